@@ -2,9 +2,10 @@
 // with mmdebstrap and cached in build/vm/<hash of the build's sources>/. Packages are unpacked but not configured, so
 // no maintainer scripts run.
 import { createHash } from "node:crypto";
-import { cpSync, existsSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { cpSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { run } from "#test-cluster/netns/system.ts";
+import { buildOnce } from "#test-cluster/vm/build-once.ts";
 
 export type BootFiles = { readonly kernel: string; readonly initrd: string; readonly root: string };
 
@@ -46,23 +47,15 @@ export const ensureBootFiles = (): BootFiles => {
     root: join(dir, "root.erofs"),
   });
   const dir = join(bootFilesFolder, key);
-  if (existsSync(dir)) return files(dir);
-  const unfinished = `${dir}.${process.pid}`;
-  try {
-    build(files(unfinished), unfinished);
-    renameSync(unfinished, dir);
-  } finally {
-    rmSync(unfinished, { recursive: true, force: true });
-  }
+  buildOnce(dir, (unfinished) => build(files(unfinished), unfinished));
   // Remove older builds, but keep names with a dot: they are unfinished builds of other processes.
   for (const name of readdirSync(bootFilesFolder))
-    if (name !== key && !name.includes(".")) rmSync(join(bootFilesFolder, name), { recursive: true });
+    if (name !== key && !name.includes(".")) rmSync(join(bootFilesFolder, name), { recursive: true, force: true });
   return files(dir);
 };
 
 const build = ({ kernel, initrd, root: disk }: BootFiles, dir: string): void => {
   const root = join(dir, "root");
-  mkdirSync(dir, { recursive: true });
   const options = ["--quiet", "--mode=root", "--variant=extract", "--hook-dir=/usr/share/mmdebstrap/hooks/merged-usr"];
   run("mmdebstrap", [...options, `--include=${PACKAGES.join(",")}`, SUITE, root]);
   for (const name of EMPTY_FOLDERS) mkdirSync(join(root, name), { recursive: true });
