@@ -105,10 +105,22 @@ export const nodeValue = (node: Node, key: string): string => {
   }
 };
 
+/** The same few constraints are matched against all nodes, and parsing takes longer than matching. */
+const parsed = new Map<string, Constraint | undefined>();
+const MAX_PARSED = 256;
+
+const parseOnce = (text: string): Constraint | undefined => {
+  if (!parsed.has(text)) {
+    if (parsed.size >= MAX_PARSED) parsed.clear();
+    parsed.set(text, parseConstraint(text));
+  }
+  return parsed.get(text);
+};
+
 /** Invalid constraints match no node, so that no task runs where the user may not want it. */
 export const matchesConstraints = (node: Node, constraints: readonly string[]): boolean =>
   constraints.every((text) => {
-    const constraint = parseConstraint(text);
+    const constraint = parseOnce(text);
     if (constraint === undefined) return false;
     const { key, value, equal } = constraint;
     const found = nodeValue(node, key).toLowerCase();

@@ -16,6 +16,7 @@ import {
   UpdateOrder,
   UpdateState,
 } from "#proto/gen/types.ts";
+import { orchestrate } from "./orchestrate.ts";
 import { createFakeCluster, type FakeCluster, makeNode, makeSpec, setSpec } from "./testing/fake-cluster.ts";
 import { DEFAULT_UPDATE } from "./update.ts";
 
@@ -571,6 +572,26 @@ describe("orchestrator", () => {
       deploy(cluster, "web", 2, placed("node.hostname==n1"));
       cluster.settle(60_000);
       expect(running(cluster).map(nodeOf)).to.deep.equal(["n1", "n1"]);
+    });
+
+    it("looks at few nodes of a large cluster for a step of an update", () => {
+      const cluster = createFakeCluster(31, 100);
+      deploy(cluster, "web", 2, image("1"));
+      cluster.settle(60_000);
+      deploy(cluster, "web", 2, image("2"));
+      const tx = cluster.state.begin();
+      const all = tx.all.bind(tx);
+      let nodes = 0;
+      tx.all = function* (table) {
+        for (const object of all(table)) {
+          if (table === "node") nodes++;
+          yield object;
+        }
+      };
+      const dirty = { services: new Set(["web"]), nodes: new Set<string>() };
+      const { created } = orchestrate(tx, { now: cluster.now, newId: () => "replacement" }, dirty);
+      expect(created).to.have.length(1);
+      expect(nodes).to.be.below(10);
     });
 
     it("pauses without stopping any task when no node supports the new network", () => {

@@ -90,18 +90,20 @@ const haltReason = (
 const noPlacementReason = ({ tx, service }: Pass): string | undefined => {
   const spec = service.spec?.task;
   const constraints = spec?.placement?.constraints ?? [];
-  const suitable = [...tx.all("node")].filter(
-    (node) =>
-      !isLost(node) && node.spec?.availability === NodeAvailability.ACTIVE && matchesConstraints(node, constraints),
-  );
-  if (suitable.length === 0)
+  // This runs for each step of an update. Usually one of the first nodes is the answer, however many there are.
+  const suitable = () =>
+    Iterator.from(tx.all("node")).filter(
+      (node) =>
+        !isLost(node) && node.spec?.availability === NodeAvailability.ACTIVE && matchesConstraints(node, constraints),
+    );
+  if (suitable().next().done)
     return constraints.length === 0 ? undefined : `no active node satisfies ${constraints.join(", ")}`;
   const networks = spec === undefined ? [] : networksFor(tx, spec, meshPorts(service).length > 0);
-  const impossible = networks.filter((network) => suitable.every((node) => lacksNetwork(node, network)));
+  const impossible = networks.filter((network) => suitable().every((node) => lacksNetwork(node, network)));
   if (impossible.length > 0) return `no suitable node supports network ${impossible.map(objectName).join(", ")}`;
   // For example, the image of an earlier version was removed before a rollback.
   const missing = spec === undefined ? [] : missingImages(tx.all("node"), spec);
-  const lacksImages = missing.length > 0 && !suitable.some((node) => hasImages(node, spec!));
+  const lacksImages = missing.length > 0 && !suitable().some((node) => hasImages(node, spec!));
   return lacksImages ? `no suitable node has the image ${missing.join(", ")}` : undefined;
 };
 
