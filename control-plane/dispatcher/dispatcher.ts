@@ -464,6 +464,23 @@ export const createDispatcher = ({
     session.out.end();
   };
 
+  /** The first message has the statuses of all tasks of the node. The session must not keep it in memory. */
+  const open = async (messages: AsyncIterable<AgentMessage>, context: RpcContext): Promise<Session> => {
+    const { nodeId } = context.peer!;
+    refuseSecondHost(nodeId, context.address);
+    const iterator = messages[Symbol.asyncIterator]();
+    const first = await iterator.next();
+    if (first.done || first.value.message?.$case !== "start")
+      throw new TswarmError("invalid", "the first message of a session must be `start`");
+    const start = first.value.message.value;
+    await budgets.begin(nodeId, start, context.signal);
+    await ownTurn();
+    const session = await admission.open(start, context, () => begin(nodeId, context));
+    logger.info("session opened", { nodeId, session: session.id });
+    receiveAll(session, iterator).catch((error) => session.out.fail(error));
+    return session;
+  };
+
   const notLeader = (): TswarmError =>
     new TswarmError(
       "not_leader",
@@ -494,23 +511,12 @@ export const createDispatcher = ({
     },
     handlers: {
       async *session(messages, context) {
-        const { nodeId } = context.peer!;
-        refuseSecondHost(nodeId, context.address);
-        const iterator = messages[Symbol.asyncIterator]();
-        const first = await iterator.next();
-        if (first.done || first.value.message?.$case !== "start")
-          throw new TswarmError("invalid", "the first message of a session must be `start`");
-        const start = first.value.message.value;
-        await budgets.begin(nodeId, start, context.signal);
-        await ownTurn();
-        const session = await admission.open(start, context, () => begin(nodeId, context));
-        logger.info("session opened", { nodeId, session: session.id });
-        receiveAll(session, iterator).catch((error) => session.out.fail(error));
+        const session = await open(messages, context);
         try {
           yield* session.out;
         } finally {
           end(session, new TswarmError("unavailable", "the session has ended"));
-          logger.info("session ended", { nodeId, session: session.id });
+          logger.info("session ended", { nodeId: session.nodeId, session: session.id });
         }
       },
       serve: (frames, context) => broker.serve(frames, context),

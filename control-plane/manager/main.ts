@@ -5,7 +5,7 @@ import { writeSync } from "node:fs";
 import { flushCompileCache } from "node:module";
 import { setPriority } from "node:os";
 import { join } from "node:path";
-import { type Client, Server } from "@grpc/grpc-js";
+import type { Client } from "@grpc/grpc-js";
 import { TswarmError } from "#base/errors.ts";
 import { newId } from "#base/ids.ts";
 import { keepMemoryOutOfCoreDumps } from "#base/node/core-dumps.ts";
@@ -53,9 +53,9 @@ import { CaDefinition } from "#proto/gen/ca.ts";
 import { ControlDefinition } from "#proto/gen/control.ts";
 import { QuorumDefinition } from "#proto/gen/quorum.ts";
 import { connected, MANAGER_KEEPALIVE, openChannel } from "#proto/rpc/client.ts";
+import { createGrpcServer } from "#proto/rpc/create-server.ts";
 import { createServers, listenSecurely } from "#proto/rpc/listener.ts";
 import { grpcListen, listenLocally } from "#proto/rpc/local-socket.ts";
-import { MAX_REQUEST_BYTES } from "#proto/rpc/request.ts";
 import { clientCredentials, identitySource } from "#proto/rpc/security.ts";
 import { addService, type Peer } from "#proto/rpc/server.ts";
 
@@ -127,7 +127,7 @@ const main = async (): Promise<void> => {
   const keys = openMemberKeys(join(config.dataDir, "raft"), identity, givenKey);
   const replicated = createReplicatedState(createState(), realClock, systemRandom, logger);
   const servers = createServers();
-  const local = new Server({ "grpc.max_receive_message_length": MAX_REQUEST_BYTES });
+  const local = createGrpcServer();
 
   const refusals = createRefusals(realClock, logger);
   let leadership: Leadership | undefined;

@@ -1,5 +1,5 @@
 // The gRPC server on the agent's local socket, which tsctl uses.
-import { Server } from "@grpc/grpc-js";
+import type { Server } from "@grpc/grpc-js";
 import { createLocalService, type LocalOptions } from "#node-agent/api/local-service.ts";
 import { ownContainerCalls } from "#node-agent/api/own-containers.ts";
 import type { StreamContext } from "#node-agent/streams/stream-context.ts";
@@ -7,7 +7,7 @@ import { ControlDefinition } from "#proto/gen/control.ts";
 import { NodeLocalDefinition } from "#proto/gen/node.ts";
 import { QuorumDefinition } from "#proto/gen/quorum.ts";
 import { NodeRole } from "#proto/gen/types.ts";
-import { MAX_REQUEST_BYTES } from "#proto/rpc/request.ts";
+import { createGrpcServer } from "#proto/rpc/create-server.ts";
 import { addService } from "#proto/rpc/server.ts";
 
 /**
@@ -15,7 +15,7 @@ import { addService } from "#proto/rpc/server.ts";
  * requests about the cluster to a manager.
  */
 export const createLocalServer = (options: LocalOptions & { readonly streams: StreamContext }): Server => {
-  const server = new Server({ "grpc.max_receive_message_length": MAX_REQUEST_BYTES });
+  const server = createGrpcServer();
   addService(server, NodeLocalDefinition, createLocalService(options), { isForUsers: true });
   const forwardTo = () => options.node.control();
   const isManager = () => options.node.info().role === NodeRole.MANAGER;

@@ -60,6 +60,7 @@ export const openChannel = (
     "grpc.initial_reconnect_backoff_ms": 100,
     "grpc.max_reconnect_backoff_ms": 2_000,
     "grpc.enable_retries": 0,
+    "grpc.enable_channelz": 0,
     // A process on this host accepts connections as soon as it has restarted, so retry more often.
     ...(address.startsWith("unix:")
       ? { "grpc.default_authority": "localhost", "grpc.max_reconnect_backoff_ms": 200 }

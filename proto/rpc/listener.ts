@@ -4,10 +4,10 @@
 import { constants, X509Certificate } from "node:crypto";
 import { createServer as createTcpServer, type Socket } from "node:net";
 import { createServer, type PeerCertificate, type TLSSocket } from "node:tls";
-import { type ConnectionInjector, Server, ServerCredentials } from "@grpc/grpc-js";
+import { type ConnectionInjector, type Server, ServerCredentials } from "@grpc/grpc-js";
 import { TswarmError } from "#base/errors.ts";
 import { splitCertificates } from "#base/node/pki.ts";
-import { MAX_REQUEST_BYTES } from "#proto/rpc/request.ts";
+import { createGrpcServer } from "#proto/rpc/create-server.ts";
 import type { Identity, IdentitySource } from "#proto/rpc/security.ts";
 import { type Peer, peerOfCertificate } from "#proto/rpc/server.ts";
 
@@ -43,7 +43,6 @@ const WORKER_LIMITS = {
 /** A manager forwards the calls of all its clients to the leader over one connection. */
 const MANAGER_LIMITS = {
   ...MAX_RESPONSE,
-  "grpc.max_receive_message_length": MAX_REQUEST_BYTES,
   "grpc.max_concurrent_streams": 4_096,
 } as const;
 
@@ -71,9 +70,9 @@ export type Servers = {
 
 /** Creates the gRPC servers for the three kinds of clients. The caller registers the same services on each. */
 export const createServers = (): Servers => ({
-  managers: new Server(MANAGER_LIMITS),
-  workers: new Server(WORKER_LIMITS),
-  anonymous: new Server(ANONYMOUS_LIMITS),
+  managers: createGrpcServer(MANAGER_LIMITS),
+  workers: createGrpcServer(WORKER_LIMITS),
+  anonymous: createGrpcServer(ANONYMOUS_LIMITS),
 });
 
 export type SecureListener = {
