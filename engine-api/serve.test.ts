@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect } from "chai";
 import { silentLogger } from "#base/log.ts";
-import { createCa } from "#base/node/pki.ts";
+import { createCa } from "#base/node/x509.ts";
 import { freePort } from "#base/testing/free-port.ts";
 import { networkListener, tryToLink } from "#engine-api/serve.ts";
 

@@ -4,7 +4,7 @@
 // V8's compile cache first. This makes it start fast. The bundles of a node's processes start faster than the sources
 // and need less memory: they load neither the type stripper nor a module record for each source file.
 import { execFile } from "node:child_process";
-import { cpSync, mkdirSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { cpSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { promisify } from "node:util";
 import { Server, ServerCredentials } from "@grpc/grpc-js";
@@ -57,6 +57,7 @@ const PROCESSES = {
   manager: "control-plane/manager/main.ts",
   recovery: "control-plane/recovery/main.ts",
   networking: "net/exec/worker.ts",
+  x509: "base/node/x509-worker.ts",
   layers: "node-agent/images/layer-worker.ts",
 };
 rmSync(join(dist, "node.new"), { recursive: true, force: true });
@@ -70,6 +71,13 @@ await build({
   external: ["koffi", "@peculiar/x509", "reflect-metadata"],
   banner: { js: 'import{createRequire}from"node:module";const require=createRequire(import.meta.url);' },
 });
+// V8 keeps the source in memory, with two bytes for each character unless all are ASCII. esbuild escapes the others, except
+// in regular expressions.
+for (const name of Object.keys(PROCESSES)) {
+  const path = join(dist, `node.new/${name}.mjs`);
+  const escaped = (character: string): string => `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`;
+  writeFileSync(path, readFileSync(path, "utf8").replace(/[\u0080-\uffff]/g, escaped));
+}
 // Linked statically, because it runs in the mount namespaces of containers.
 const ENTER = "node-agent/runtime/enter";
 await promisify(execFile)("cc", ["-Os", "-s", "-static", "-o", join(dist, "node.new/enter"), join(root, `${ENTER}.c`)]);

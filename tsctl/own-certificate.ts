@@ -23,7 +23,7 @@ const ownNames = (): string[] => {
 export const ownCertificate = async (path: string, now: number): Promise<string> => {
   const known = existsSync(path) ? readFileSync(path, "utf8") : undefined;
   if (known !== undefined && Date.parse(new X509Certificate(known).validTo) > now + RENEW_MS) return known;
-  const { createServerCertificate } = await import("#base/node/pki.ts");
+  const { createServerCertificate } = await import("#base/node/x509.ts");
   const { certificatePem, keyPem } = await createServerCertificate(ownNames(), now, VALIDITY_MS);
   const pem = `${certificatePem}\n${keyPem}\n`;
   mkdirSync(dirname(path), { recursive: true, mode: 0o700 });

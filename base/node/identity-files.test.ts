@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { expect } from "chai";
 import { writeFileDurably } from "#base/node/files.ts";
 import { deleteIdentity, loadIdentity, lockedSubject, saveIdentity } from "#base/node/identity-files.ts";
-import { createCa, createKeyAndRequest, issueCertificate } from "#base/node/pki.ts";
+import { createCa, createKeyAndRequest, issueCertificate } from "#base/node/x509.ts";
 import { seededRandom } from "#base/random.ts";
 import { newUnlockKey } from "#base/unlock-key.ts";
 

@@ -1,16 +1,8 @@
 import { X509Certificate } from "node:crypto";
 import { connect, createServer, type TLSSocket } from "node:tls";
 import { expect } from "chai";
-import {
-  certificateDigest,
-  createCa,
-  createKeyAndRequest,
-  crossSign,
-  issueCertificate,
-  type KeyAndCertificate,
-  readCa,
-  readCertificate,
-} from "#base/node/pki.ts";
+import { certificateDigest, type KeyAndCertificate, readCa, readCertificate } from "#base/node/pki.ts";
+import { createCa, createKeyAndRequest, crossSign, issueCertificate } from "#base/node/x509.ts";
 
 describe("pki", () => {
   it("issues a certificate that is signed by the CA and contains node, cluster and role", async () => {

@@ -1,7 +1,8 @@
 // Shows the cluster's CA to operators and begins its rotation.
 
 import { newJoinToken } from "#base/join-token.ts";
-import { certificateDigest, createCa, crossSign, readCa } from "#base/node/pki.ts";
+import { certificateDigest, readCa } from "#base/node/pki.ts";
+import { createCa, crossSign } from "#base/node/x509-thread.ts";
 import { nodeName } from "#base/object-names.ts";
 import type { Random } from "#base/random.ts";
 import type { ReplicatedState } from "#control-plane/manager/replicated-state.ts";

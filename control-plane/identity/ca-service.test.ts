@@ -1,6 +1,6 @@
 import { expect } from "chai";
 import { TswarmError } from "#base/errors.ts";
-import { createKeyAndRequest } from "#base/node/pki.ts";
+import { createKeyAndRequest } from "#base/node/x509.ts";
 import { checkNat } from "#control-plane/identity/ca-service.ts";
 import { startTestManager } from "#control-plane/manager/testing/manager.ts";
 import { CaDefinition, IssueCertificateRequest } from "#proto/gen/ca.ts";

@@ -1,6 +1,7 @@
 // Determines which CA signs certificates and which CAs are trusted. During a rotation there are two CAs. The new one
 // signs. The old one has cross-signed it, so that nodes which don't know the new CA yet accept its certificates.
-import { issueCertificate, type KeyAndCertificate, type Subject } from "#base/node/pki.ts";
+import type { KeyAndCertificate, Subject } from "#base/node/pki.ts";
+import { issueCertificate } from "#base/node/x509-thread.ts";
 import type { Cluster, Node } from "#proto/gen/types.ts";
 
 const DEFAULT_VALIDITY_MS = 90 * 24 * 3600 * 1000;

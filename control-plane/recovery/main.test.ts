@@ -7,7 +7,7 @@ import { fileURLToPath } from "node:url";
 import { expect } from "chai";
 import { silentLogger } from "#base/log.ts";
 import { loadIdentity, type NodeIdentity, saveIdentity } from "#base/node/identity-files.ts";
-import { createCa, createKeyAndRequest, issueCertificate } from "#base/node/pki.ts";
+import { createCa, createKeyAndRequest, issueCertificate } from "#base/node/x509.ts";
 import { openMemberKeys } from "#control-plane/manager/member-keys.ts";
 import { openMemberFiles } from "#control-plane/raft-host/member-files.ts";
 import { nodeDisk } from "#control-plane/raft-host/node-disk.ts";

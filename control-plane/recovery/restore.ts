@@ -3,7 +3,7 @@
 import { createReadStream } from "node:fs";
 import type { Logger } from "#base/log.ts";
 import type { NodeIdentity } from "#base/node/identity-files.ts";
-import { createKeyAndRequest } from "#base/node/pki.ts";
+import { createKeyAndRequest } from "#base/node/x509.ts";
 import { type BackupContents, contentsOf, stateOf } from "#control-plane/backup/contents.ts";
 import { decodeBackup, openBackup } from "#control-plane/backup/format.ts";
 import { issueNodeCertificate } from "#control-plane/identity/issuing-ca.ts";

@@ -1,8 +1,6 @@
 // The agent's side of the worker thread that unpacks and removes layers. The thread only runs while images are changed,
 // because an idle thread costs as much memory as a small container.
-import { Worker } from "node:worker_threads";
-import { TswarmError } from "#base/errors.ts";
-import type { LayerAnswer, LayerRequest } from "./layer-worker.ts";
+import { createThread } from "#base/node/thread.ts";
 import type { UnpackedLayer } from "./unpack-layer.ts";
 
 /** Wait for the end of a call before the next one. */
@@ -18,35 +16,13 @@ export type LayerThread = {
 
 /** Calls `use`. The thread starts with its first request, and ends when `use` has finished. */
 export const withLayerThread = async <T>(use: (thread: LayerThread) => Promise<T>): Promise<T> => {
-  let worker: Worker | undefined;
-  let pending: PromiseWithResolvers<UnpackedLayer | undefined> | undefined;
-  const start = (): Worker => {
-    const started = new Worker(new URL(import.meta.resolve("#node-agent/images/layer-worker.ts")));
-    const fail = (why: string, cause?: unknown) =>
-      pending?.reject(new TswarmError("internal", `the thread for image layers has failed: ${why}`, { cause }));
-    started.on("message", (answer: LayerAnswer) => {
-      if (answer.kind === "done") pending!.resolve(answer.layer);
-      else pending!.reject(new TswarmError(answer.code, answer.message, { issues: answer.issues }));
-    });
-    started.on("error", (error: Error) => fail(error.message, error));
-    started.on("exit", (code) => {
-      worker = undefined;
-      fail(`exit code ${code}`);
-    });
-    return started;
-  };
-  const send = (request: LayerRequest): Promise<UnpackedLayer | undefined> => {
-    worker ??= start();
-    pending = Promise.withResolvers();
-    worker.postMessage(request);
-    return pending.promise;
-  };
+  const { bind, end } = createThread<LayerThread>(
+    import.meta.resolve("#node-agent/images/layer-worker.ts"),
+    "image layers",
+  );
   try {
-    return await use({
-      unpack: async (archive, dir) => (await send({ kind: "unpack", archive, dir }))!,
-      remove: async (paths) => void (await send({ kind: "remove", paths })),
-    });
+    return await use({ unpack: bind("unpack"), remove: bind("remove") });
   } finally {
-    await worker?.terminate();
+    await end();
   }
 };

@@ -3,7 +3,7 @@
 import { readFileSync, rmSync } from "node:fs";
 import { newId } from "#base/ids.ts";
 import { writeFileDurably } from "#base/node/files.ts";
-import { createKeyAndRequest } from "#base/node/pki.ts";
+import { createKeyAndRequest } from "#base/node/x509-thread.ts";
 import type { Random } from "#base/random.ts";
 
 export type JoinAttempt = {

@@ -3,7 +3,7 @@ import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { expect } from "chai";
-import { createCa, createKeyAndRequest, issueCertificate } from "#base/node/pki.ts";
+import { createCa, createKeyAndRequest, issueCertificate } from "#base/node/x509.ts";
 import { identityOf } from "#node-agent/membership/identity.ts";
 import { createNodeStore, nodePaths } from "#node-agent/membership/node-store.ts";
 

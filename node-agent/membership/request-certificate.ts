@@ -2,7 +2,7 @@
 // The new one contains the role that the cluster has assigned to the node.
 import type { Client } from "@grpc/grpc-js";
 import { TswarmError } from "#base/errors.ts";
-import { createKeyAndRequest } from "#base/node/pki.ts";
+import { createKeyAndRequest } from "#base/node/x509-thread.ts";
 import { issuedIdentity } from "#node-agent/membership/identity.ts";
 import type { Identity } from "#node-agent/membership/state/node-state.ts";
 import { CaDefinition } from "#proto/gen/ca.ts";

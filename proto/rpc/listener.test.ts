@@ -2,7 +2,7 @@ import { once } from "node:events";
 import { type ClientHttp2Session, connect as connectHttp2 } from "node:http2";
 import { connect, type TLSSocket } from "node:tls";
 import { expect } from "chai";
-import { createCa, createKeyAndRequest, issueCertificate } from "#base/node/pki.ts";
+import { createCa, createKeyAndRequest, issueCertificate } from "#base/node/x509.ts";
 import { CaDefinition } from "#proto/gen/ca.ts";
 import { createClient, openChannel } from "#proto/rpc/client.ts";
 import { createServers, listenSecurely, type SecureListener } from "#proto/rpc/listener.ts";

@@ -1,13 +1,7 @@
 import { expect } from "chai";
 import { TswarmError } from "#base/errors.ts";
-import {
-  type CertificateRole,
-  certificateDigest,
-  createCa,
-  createKeyAndRequest,
-  issueCertificate,
-  readCa,
-} from "#base/node/pki.ts";
+import { type CertificateRole, certificateDigest, readCa } from "#base/node/pki.ts";
+import { createCa, createKeyAndRequest, issueCertificate } from "#base/node/x509.ts";
 import { CaDefinition } from "#proto/gen/ca.ts";
 import { createClient, openChannel } from "#proto/rpc/client.ts";
 import { createServers, listenSecurely, type SecureListener } from "#proto/rpc/listener.ts";

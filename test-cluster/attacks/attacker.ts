@@ -1,7 +1,7 @@
 // Runs on a host of the cluster. Calls every method with every given identity, and prints the outcomes as JSON.
 import { readFileSync } from "node:fs";
 import { type Client, credentials } from "@grpc/grpc-js";
-import { createKeyAndRequest } from "#base/node/pki.ts";
+import { createKeyAndRequest } from "#base/node/x509.ts";
 import { openChannel } from "#proto/rpc/client.ts";
 import { allMethods, attempt, harmfulRequests, type Outcome, type RaftClaim } from "#test-cluster/attacks/calls.ts";
 

@@ -1,7 +1,8 @@
 import { join } from "node:path";
 import { expect } from "chai";
 import { loadIdentity, saveIdentity } from "#base/node/identity-files.ts";
-import { createKeyAndRequest, issueCertificate, readCertificate } from "#base/node/pki.ts";
+import { readCertificate } from "#base/node/pki.ts";
+import { createKeyAndRequest, issueCertificate } from "#base/node/x509.ts";
 import { eventually, list, startCluster } from "#test-cluster/e2e/fixture.ts";
 import { caOfCluster } from "#test-cluster/netns/ca.ts";
 import { type TestCluster, tsctl } from "#test-cluster/netns/cluster.ts";

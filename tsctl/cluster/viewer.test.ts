@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import { createServerCertificate } from "#base/node/pki.ts";
+import { createServerCertificate } from "#base/node/x509.ts";
 import { credentialOf } from "#dashboard/server/credential.ts";
 import type { CreateViewerRequest } from "#proto/gen/control.ts";
 import { FakeCluster, tsctl } from "#tsctl/testing/fake-cluster.ts";

@@ -8,7 +8,7 @@ import { runInNewContext } from "node:vm";
 import { Server, ServerCredentials } from "@grpc/grpc-js";
 import { expect } from "chai";
 import { fieldError, TswarmError } from "#base/errors.ts";
-import { createCa, createKeyAndRequest, issueCertificate } from "#base/node/pki.ts";
+import { createCa, createKeyAndRequest, issueCertificate } from "#base/node/x509.ts";
 import {
   ControlDefinition,
   type ExecInput,

@@ -4,14 +4,9 @@ import type { Client } from "@grpc/grpc-js";
 import { newId } from "#base/ids.ts";
 import { newJoinToken } from "#base/join-token.ts";
 import { silentLogger } from "#base/log.ts";
-import {
-  type CertificateRole,
-  certificateDigest,
-  createCa,
-  createKeyAndRequest,
-  issueCertificate,
-} from "#base/node/pki.ts";
+import { type CertificateRole, certificateDigest } from "#base/node/pki.ts";
 import { realClock } from "#base/node/system.ts";
+import { createCa, createKeyAndRequest, issueCertificate } from "#base/node/x509.ts";
 import { seededRandom } from "#base/random.ts";
 import { addClusterServices } from "#control-plane/api/cluster-services.ts";
 import { createControlService } from "#control-plane/api/control-service.ts";
