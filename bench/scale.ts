@@ -2,11 +2,13 @@
 // tasks, in one process without network and disk. The last column is the result: the growth should stay near 1.
 // Usage: node bench/scale.ts [nodes = 1000] [tasks = 1000,10000,100000]
 import { createNetwork, createService, updateService } from "#control-plane/operations/index.ts";
-import { NetworkSpec, ServiceSpec, type Task, TaskState } from "#proto/gen/types.ts";
+import { isLost } from "#control-plane/state/task-life.ts";
+import { NetworkSpec, PortConfig, ServiceSpec, type Task, TaskState } from "#proto/gen/types.ts";
 import { type Cost, createLeader, IMAGE, type Leader } from "#test-cluster/scale/leader.ts";
 import { spread } from "./measure/figures.ts";
 
 const REPLICAS = 100;
+const LARGE = 5_000;
 const RUNS = 7;
 const [nodes = 1_000, sizes = [1_000, 10_000, 100_000]] = [
   process.argv[2] && Number(process.argv[2]),
@@ -48,10 +50,16 @@ const report = (leader: Leader, n: number, to: TaskState): Promise<Cost> => {
 };
 
 const scaleByOne = (leader: Leader, n: number): Promise<Cost> => {
-  const service = [...leader.state.all("service")][n]!;
+  const services = [...leader.state.all("service")];
+  const service = services[n % services.length]!;
   const spec = { ...service.spec!, replicas: service.spec!.replicas + 1 };
   const request = { id: service.id, version: service.meta!.version, spec, rollback: false };
   return leader.measure((write) => write((tx, ctx) => updateService(tx, ctx, request)));
+};
+
+const lose = (leader: Leader, count: number): Promise<Cost> => {
+  const up = leader.nodeIds.filter((id) => !isLost(leader.state.get("node", id)));
+  return leader.measure(() => leader.lose(up.slice(1, 1 + count)));
 };
 
 const CHANGES: readonly (readonly [what: string, change: (leader: Leader, n: number) => Promise<Cost>])[] = [
@@ -59,7 +67,7 @@ const CHANGES: readonly (readonly [what: string, change: (leader: Leader, n: num
   ["a task fails", (leader, n) => report(leader, n, TaskState.TASK_FAILED)],
   ["a service is scaled up by one", scaleByOne],
   ["a node joins", (leader) => leader.measure(() => leader.join())],
-  ["a node is lost", (leader, n) => leader.measure(() => leader.lose([leader.nodeIds[n + 1]!]))],
+  ["a node is lost", (leader) => lose(leader, 1)],
 ];
 
 const first = new Map<string, number>();
@@ -73,6 +81,18 @@ const printRow = (what: string, tasks: number, costs: readonly Cost[]): void => 
   console.log(`${what.padEnd(32)}${String(tasks).padStart(9)}${columns.map((c) => c.padStart(16)).join("")}`);
 };
 
+const measureChanges = async (leader: Leader, tasks: number): Promise<void> => {
+  for (const [what, change] of CHANGES) {
+    const costs: Cost[] = [];
+    for (let n = 0; n < RUNS; n++) {
+      costs.push(await change(leader, n));
+      await leader.settle();
+    }
+    printRow(what, tasks, costs);
+  }
+  printRow("a new leader takes over", tasks, [await leader.measure(leader.takeOver)]);
+};
+
 console.log(`${nodes} nodes, services of ${REPLICAS} replicas with a network each\n`);
 const titles = ["CPU ms", "longest turn ms", "to nodes kB", "growth"];
 console.log(`${"change".padEnd(32)}${"tasks".padStart(9)}${titles.map((title) => title.padStart(16)).join("")}`);
@@ -84,12 +104,28 @@ for (const tasks of sizes) {
   printRow("the networks are created", tasks, [await createNetworks(leader, tasks / REPLICAS)]);
   printRow("all tasks get a node", tasks, [await createServices(leader, tasks / REPLICAS)]);
   printRow("all tasks run", tasks, [await leader.settle()]);
-  for (const [what, change] of CHANGES) {
-    const costs: Cost[] = [];
-    for (let n = 0; n < RUNS; n++) {
-      costs.push(await change(leader, n));
-      await leader.settle();
+  await measureChanges(leader, tasks);
+  printRow("a tenth of the nodes is lost", tasks, [await lose(leader, nodes / 10)]);
+}
+
+console.log(`\nservices of ${LARGE} replicas on one network, each with a published port\n`);
+const leader = await createLeader(nodes);
+await leader.measure(async (write) => {
+  const ipam = [{ subnet: "10.64.0.0/16" }];
+  const spec = NetworkSpec.fromPartial({ annotations: { name: "wide" }, driver: "overlay", ipv4: true, ipam });
+  await write((tx, ctx) => createNetwork(tx, ctx, { spec }));
+});
+first.clear();
+let services = 0;
+for (const tasks of [LARGE, 10 * LARGE]) {
+  const created = await leader.measure(async (write) => {
+    for (; services < tasks / LARGE; services++) {
+      const ports = [PortConfig.fromPartial({ target: 80, published: 8_000 + services })];
+      const spec = { ...specOf(`svc${services}`, "wide", LARGE), ports };
+      await write((tx, ctx) => createService(tx, ctx, { spec }));
     }
-    printRow(what, tasks, costs);
-  }
+  });
+  printRow("all tasks get a node", tasks, [created]);
+  await leader.settle();
+  await measureChanges(leader, tasks);
 }

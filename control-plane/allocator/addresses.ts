@@ -47,14 +47,16 @@ const lastAllocated = (tx: ReadTx, network: Network, subnet: Subnet): string => 
     const text = (family === 6 ? attachment?.ipv6 : attachment?.ipv4)?.split("/")[0] ?? "";
     return text === "" || isOnlySubnet || isInside(text) ? text : "";
   };
-  let newest: Task | undefined;
-  for (const task of tx.tasksOfNetwork(network.id)) {
-    const text = address(task);
+  let newest: { readonly task: Task; readonly text: string; readonly value: bigint } | undefined;
+  // The network may have 65,000 tasks. The newest ones are usually last, so that few addresses have to be read.
+  for (const task of tx.tasksOfNetwork(network.id).toReversed()) {
+    const order = newest === undefined ? -1 : newestFirst(task, newest.task);
+    const text = order > 0 ? "" : address(task);
     if (text === "") continue;
-    const order = newest === undefined ? -1 : newestFirst(task, newest);
-    if (order < 0 || (order === 0 && parseAddress(text) > parseAddress(address(newest!)))) newest = task;
+    const value = parseAddress(text);
+    if (order < 0 || value > newest!.value) newest = { task, text, value };
   }
-  return newest === undefined ? "" : address(newest);
+  return newest?.text ?? "";
 };
 
 /** The union of two sets of addresses, without copying them. */

@@ -10,21 +10,24 @@ import { createHeartbeats, type Heartbeats, heartbeatPeriodMs } from "#control-p
 import { createAdmission, statusWrites } from "#control-plane/dispatcher/admission.ts";
 import { type Broker, createBroker } from "#control-plane/dispatcher/broker.ts";
 import { createDescriptionLimit } from "#control-plane/dispatcher/description-limit.ts";
+import { encodeNetworksInSteps } from "#control-plane/dispatcher/encode-views.ts";
 import { createImageRelay } from "#control-plane/dispatcher/image-relay.ts";
 import { type LeavingTasks, trackLeavingTasks } from "#control-plane/dispatcher/leaving-tasks.ts";
 import { createPacedSends } from "#control-plane/dispatcher/paced-sends.ts";
 import { createSessionBudgets } from "#control-plane/dispatcher/session-budgets.ts";
+import { createSilentNodes } from "#control-plane/dispatcher/silent-nodes.ts";
 import { createUnsentView, type UnsentView } from "#control-plane/dispatcher/unsent-view.ts";
 import { type Operation, writeAll } from "#control-plane/dispatcher/write-all.ts";
 import { trustedRoots } from "#control-plane/identity/issuing-ca.ts";
 import type { Refusals } from "#control-plane/identity/refusals.ts";
 import type { ReplicatedState } from "#control-plane/manager/replicated-state.ts";
 import { createNodeViews, type NodeViews, type ViewChanges } from "#control-plane/node-view/node-views.ts";
-import { applyNodeSession, leaveNode, setNodeState } from "#control-plane/operations/nodes.ts";
+import { applyNodeSession, leaveNode } from "#control-plane/operations/nodes.ts";
 import { comesFrom } from "#control-plane/reports/node-report.ts";
 import type { StateBatch } from "#control-plane/state/types.ts";
 import type {
   AgentMessage,
+  Assignments,
   DispatcherDefinition,
   ManagerAddr,
   ManagerMessage,
@@ -164,6 +167,7 @@ export const createDispatcher = ({
     );
   });
   const budgets = createSessionBudgets(clock);
+  const silentNodes = createSilentNodes(replicated, clock, logger);
   const admission = createAdmission({ replicated, logger, refusals, descriptions, isAt, endSession: endSessionOf });
 
   const sendManagers = ({ nodeId, out }: Session): void =>
@@ -181,13 +185,20 @@ export const createDispatcher = ({
 
   // ---- node views -----------------------------------------------------------------------------------------------
   const sendView = (session: Session): void => {
-    const { view, out } = session;
+    const { nodeId, view, out, ended } = session;
+    if (ended) return;
+    if (active?.views.buildNetworks(nodeId) === false) return void ownTurn().then(() => sendView(session));
     const makeMessage = (): ManagerMessage | undefined => {
       const value = view.next();
       return value && { message: { $case: "assignments", value } };
     };
     out.put("assignments", makeMessage, view.bytes);
     endIfUnread(session);
+  };
+
+  const encodeAhead = async (session: Session, view: Assignments): Promise<void> => {
+    const steps = encodeNetworksInSteps(view);
+    while (!session.ended && !steps.next().done) await ownTurn();
   };
 
   const sendUnsent = (session: Session): number | undefined => {
@@ -322,10 +333,7 @@ export const createDispatcher = ({
     const session = sessions.get(nodeId);
     if (session) end(session, new TswarmError("unavailable", "no heartbeat for three periods: open a new session"));
     active?.leaving.nodeLost(nodeId);
-    const message = `no heartbeat for ${Math.round(silentMs / 100) / 10} s`;
-    writeNode("failed to write node state", nodeId, (tx, ctx) =>
-      setNodeState(tx, ctx, nodeId, NodeState.NODE_DOWN, message),
-    );
+    silentNodes.add(nodeId, `no heartbeat for ${Math.round(silentMs / 100) / 10} s`);
   };
 
   /** Corrects the state of a node that opened a session while it was being marked as down. */
@@ -378,6 +386,7 @@ export const createDispatcher = ({
     };
     sessions.set(nodeId, session);
     active.awaited.delete(nodeId);
+    silentNodes.delete(nodeId);
     active.heartbeats.beat(nodeId, session.heartbeatMs);
     ensureReady(session);
     const cluster = state.cluster()!;
@@ -513,7 +522,10 @@ export const createDispatcher = ({
       async *session(messages, context) {
         const session = await open(messages, context);
         try {
-          yield* session.out;
+          for await (const next of session.out) {
+            if (next.message?.$case === "assignments") await encodeAhead(session, next.message.value);
+            if (!session.ended) yield next;
+          }
         } finally {
           end(session, new TswarmError("unavailable", "the session has ended"));
           logger.info("session ended", { nodeId: session.nodeId, session: session.id });
@@ -541,6 +553,7 @@ export const createDispatcher = ({
     stop(addr) {
       active?.unwatch();
       active?.heartbeats.stop();
+      silentNodes.clear();
       active = undefined;
       const error = new TswarmError(
         "not_leader",

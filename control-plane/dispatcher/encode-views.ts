@@ -1,6 +1,8 @@
 // Encodes node views. The changes of a network are sent to every node on it, so they are encoded only once and their
 // bytes are copied into the messages of all sessions.
 import { constants, deflateRawSync } from "node:zlib";
+import type { Steps } from "#base/steps.ts";
+import { PART_ITEMS } from "#control-plane/node-view/network-table.ts";
 import {
   type Assignment,
   Assignments,
@@ -23,20 +25,21 @@ const PACK_FROM_BYTES = 4_096;
 /** The usual settings allocate 256 KiB for each call. */
 const SMALL_AND_FAST = { level: constants.Z_BEST_SPEED, windowBits: 13, memLevel: 6 };
 
+const ENCODED = Symbol("encoded");
+
 /**
  * Keeps the result of `encode` for each object. The objects are immutable. It is a property of the object itself: with a
  * `WeakMap` of 100,000 objects, the garbage collector stops the manager for 300 ms.
  */
-const cached = <T extends object>(encode: (value: T) => Buffer): ((value: T) => Buffer) => {
-  const key = Symbol("encoded");
-  return (value) => {
-    const known = (value as Record<symbol, Buffer | undefined>)[key];
+const cached =
+  <T extends object>(encode: (value: T) => Buffer): ((value: T) => Buffer) =>
+  (value) => {
+    const known = (value as { [ENCODED]?: Buffer })[ENCODED];
     if (known !== undefined) return known;
     const bytes = encode(value);
-    Object.defineProperty(value, key, { value: bytes });
+    Object.defineProperty(value, ENCODED, { value: bytes });
     return bytes;
   };
-};
 
 export const encodeItem = cached(
   (item: Assignment): Buffer => encodeWith((writer) => Item.encode(item, writer.uint32(PUT).fork()).join()),
@@ -55,6 +58,26 @@ const encodeNetwork = cached(({ networkId, complete, put, remove }: NetworkItems
     return (packed === undefined ? writer.raw(changes) : writer).join();
   });
 });
+
+const countItems = ({ put, remove }: NetworkItems): number => put.length + remove.length;
+
+/**
+ * Prepares `encodeManagerMessage` for a message with many items of networks. It yields before it does anything, because
+ * many sessions may get this message at the same time, and even copying its bytes takes a while.
+ */
+export const encodeNetworksInSteps = function* ({ networks }: Assignments): Steps<void> {
+  if (networks.reduce((sum, part) => sum + countItems(part), 0) <= PART_ITEMS) return;
+  yield;
+  let items = 0;
+  for (const part of networks) {
+    if (items >= PART_ITEMS) {
+      items = 0;
+      yield;
+    }
+    if (!(ENCODED in part)) items += countItems(part);
+    encodeNetwork(part);
+  }
+};
 
 const encodeOther = cached((message: ManagerMessage): Buffer => encodeMessage(ManagerMessage, message));
 

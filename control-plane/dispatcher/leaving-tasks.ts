@@ -62,14 +62,12 @@ export const trackLeavingTasks = ({ state, sequenceOf, send }: LeavingTasksOptio
   const disconnected = new Set<string>();
   for (const { id } of state.all("node")) disconnected.add(id);
 
-  /** Checks whether a node without a session may have these tasks of a service as backends. */
-  const mayHold = (nodeId: string, serviceId: string, tasks: readonly Task[]): boolean => {
-    // Every node forwards connections to published ports.
-    if ((state.get("service", serviceId)?.ports.length ?? 0) > 0) return true;
-    const networks = new Set(tasks.flatMap((task) => task.attachments.map((a) => a.networkId)));
-    return state
-      .tasksOfNode(nodeId)
-      .some((task) => !hasEnded(task) && task.attachments.some((a) => networks.has(a.networkId)));
+  /** The ids of the networks on which a node has tasks. */
+  const networksOfNode = (nodeId: string): Set<string> => {
+    const networks = new Set<string>();
+    for (const task of state.tasksOfNode(nodeId))
+      if (!hasEnded(task)) for (const { networkId } of task.attachments) networks.add(networkId);
+    return networks;
   };
 
   /** The changes that remove backends, by service. Before, nodes on these networks had the tasks as backends. */
@@ -89,7 +87,10 @@ export const trackLeavingTasks = ({ state, sequenceOf, send }: LeavingTasksOptio
   const begin = (leaving: readonly Task[], networks: ViewUpdate["networks"]): void => {
     if (leaving.length === 0) return;
     const services = Map.groupBy(leaving, (task) => task.serviceId);
-    const mayBeOld = [...disconnected].filter((nodeId) => !isLost(state.get("node", nodeId)));
+    // For a new leader these are all nodes, so their tasks are read only once.
+    const mayBeOld = [...disconnected]
+      .filter((nodeId) => !isLost(state.get("node", nodeId)))
+      .map((nodeId) => ({ nodeId, networks: networksOfNode(nodeId) }));
     for (const [serviceId, removals] of removalsOf(leaving, networks)) {
       const tasks = services.get(serviceId)!;
       const holders = new Map<string, number>();
@@ -101,7 +102,11 @@ export const trackLeavingTasks = ({ state, sequenceOf, send }: LeavingTasksOptio
         nodes.forEach(add);
         left.forEach(add);
       }
-      for (const nodeId of mayBeOld) if (mayHold(nodeId, serviceId, tasks)) holders.set(nodeId, WITHOUT_SESSION);
+      // Every node forwards connections to published ports.
+      const isPublished = (state.get("service", serviceId)?.ports.length ?? 0) > 0;
+      const attached = new Set(tasks.flatMap((task) => task.attachments.map(({ networkId }) => networkId)));
+      for (const node of mayBeOld)
+        if (isPublished || !attached.isDisjointFrom(node.networks)) holders.set(node.nodeId, WITHOUT_SESSION);
       drains.begin(tasks, holders);
     }
   };

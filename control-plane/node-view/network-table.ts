@@ -15,27 +15,60 @@ const MIN_LOG = 20;
 /** The position of a node that has no items of the network. */
 export const NOTHING = 0;
 
+/** Items are sent in parts of this size, so that they can be encoded in several turns of the event loop, in 10 ms each. */
+export const PART_ITEMS = 2_000;
+/** All items are collected again when there were more changes than this share of them since the last time. */
+const MAX_CHANGES_SINCE_CHECKPOINT = 0.05;
+
+/** The ids of objects that have items in a table. */
+type Objects = {
+  readonly network: boolean;
+  /** Nodes with an endpoint on the ingress network, or with tasks on this one. */
+  readonly nodes: Iterable<string>;
+  readonly tasks: Iterable<string>;
+  readonly services: Iterable<string>;
+};
+
 export class NetworkTable {
+  readonly #state: ReadTx;
   readonly #id: string;
   readonly #items = new Map<string, Assignment>();
+  /** Ids of the tasks whose items `build` has not computed yet. */
+  readonly #unbuilt: string[];
   #log: string[] = [];
   /** The position of the first key in the log. */
   #begin = NOTHING + 1;
   /** The results of `since` by position, until an item changes. Most nodes have the same position. */
-  readonly #results = new Map<number, NetworkItems>();
+  readonly #results = new Map<number, readonly NetworkItems[]>();
+  /**
+   * All items at an earlier position. A node without items gets these and the changes since. Otherwise a large network that
+   * keeps changing would be encoded again for each node.
+   */
+  #checkpoint: { readonly position: number; readonly parts: readonly NetworkItems[] } | undefined;
 
   constructor(state: ReadTx, id: string) {
+    this.#state = state;
     this.#id = id;
     const isIngress = state.get("network", id)?.spec?.ingress === true;
     const attached = state.tasksOfNetwork(id);
-    const tasks = attached.map((task) => task.id);
+    this.#unbuilt = attached.map((task) => task.id).reverse();
     const nodes = isIngress
       ? [...state.all("node")].map((node) => node.id)
       : new Set(attached.map((task) => task.nodeId));
     const published = isIngress ? state.publishedServices() : [];
     const services = new Set([...state.servicesOfNetwork(id), ...published].map((service) => service.id));
-    this.refresh(state, { network: true, nodes, tasks, services });
-    this.#log = [];
+    this.#compute({ network: true, nodes, tasks: [], services });
+  }
+
+  /** The number of tasks whose items are still missing. */
+  get unbuilt(): number {
+    return this.#unbuilt.length;
+  }
+
+  /** Computes the items of up to `most` further tasks. The table may be refreshed between two calls. */
+  build(most: number): void {
+    const tasks = this.#unbuilt.splice(Math.max(0, this.#unbuilt.length - most)).reverse();
+    this.#compute({ network: false, nodes: [], tasks, services: [] });
   }
 
   /** The position of a node that has all current items. */
@@ -44,16 +77,19 @@ export class NetworkTable {
   }
 
   /**
-   * The number of items that `since` must collect for this position, counting repeated changes of an item. 0 if another
+   * About the number of items that `since` must collect for this position, counting repeated changes of an item. 0 if another
    * node at the same position already has the result.
    */
   uncollected(position: number): number {
-    if (this.#results.has(this.#from(position))) return 0;
-    return position < this.#begin ? this.#items.size : this.position - position;
+    const from = this.#from(position);
+    if (this.#results.has(from)) return 0;
+    if (from !== NOTHING) return this.position - from;
+    const checkpoint = this.#recentCheckpoint();
+    return checkpoint === undefined ? this.#items.size + this.unbuilt : this.position - checkpoint.position;
   }
 
-  /** Returns what a node at this position needs. It is the same object for all of them until an item changes. */
-  since(position: number): NetworkItems {
+  /** Returns what a node at this position must apply, in order. All of them get the same objects until an item changes. */
+  since(position: number): readonly NetworkItems[] {
     const from = this.#from(position);
     const known = this.#results.get(from);
     if (known !== undefined) return known;
@@ -67,11 +103,24 @@ export class NetworkTable {
     return position < this.#begin ? NOTHING : position;
   }
 
-  #complete(): NetworkItems {
-    return { networkId: this.#id, complete: true, put: [...this.#items.values()], remove: [], packed: NONE };
+  #recentCheckpoint() {
+    const { position = NOTHING } = this.#checkpoint ?? {};
+    const isRecent = this.position - position <= this.#items.size * MAX_CHANGES_SINCE_CHECKPOINT;
+    return isRecent && position >= this.#begin ? this.#checkpoint : undefined;
   }
 
-  #changes(from: number): NetworkItems {
+  #complete(): readonly NetworkItems[] {
+    this.build(this.unbuilt);
+    const { position, parts } = this.#recentCheckpoint() ?? this.#newCheckpoint();
+    return position === this.position ? parts : [...parts, ...this.since(position)];
+  }
+
+  #newCheckpoint() {
+    this.#checkpoint = { position: this.position, parts: this.#parts(true, [...this.#items.values()], []) };
+    return this.#checkpoint;
+  }
+
+  #changes(from: number): NetworkItems[] {
     const put: Assignment[] = [];
     const remove: string[] = [];
     for (const key of new Set(this.#log.slice(from - this.#begin))) {
@@ -79,20 +128,29 @@ export class NetworkTable {
       if (item === undefined) remove.push(key);
       else put.push(item);
     }
-    return { networkId: this.#id, complete: false, put, remove, packed: NONE };
+    return this.#parts(false, put, remove);
+  }
+
+  #parts(complete: boolean, put: readonly Assignment[], remove: readonly string[]): NetworkItems[] {
+    const length = Math.ceil(Math.max(put.length, remove.length, 1) / PART_ITEMS);
+    return Array.from({ length }, (_, i) => ({
+      networkId: this.#id,
+      complete: complete && i === 0,
+      put: put.slice(i * PART_ITEMS, (i + 1) * PART_ITEMS),
+      remove: remove.slice(i * PART_ITEMS, (i + 1) * PART_ITEMS),
+      packed: NONE,
+    }));
   }
 
   /** Computes these items again. Returns the keys of those that have changed. */
-  refresh(
-    state: ReadTx,
-    what: {
-      readonly network: boolean;
-      /** Nodes with an endpoint on the ingress network, or with tasks on this one. */
-      readonly nodes: Iterable<string>;
-      readonly tasks: Iterable<string>;
-      readonly services: Iterable<string>;
-    },
-  ): ReadonlySet<string> {
+  refresh(what: Objects): ReadonlySet<string> {
+    const changed = this.#compute(what);
+    if (changed.size > 0) this.#record(changed);
+    return changed;
+  }
+
+  #compute(what: Objects): ReadonlySet<string> {
+    const state = this.#state;
     const changed = new Set<string>();
     const set = (key: string, next: Assignment | undefined): void => {
       const old = this.#items.get(key);
@@ -116,7 +174,6 @@ export class NetworkTable {
       set(serviceKey(serviceId), serviceItem(state, this.#id, serviceId));
       set(publishKey(serviceId), publishItem(state, this.#id, serviceId));
     }
-    if (changed.size > 0) this.#record(changed);
     return changed;
   }
 

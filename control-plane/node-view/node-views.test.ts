@@ -368,7 +368,6 @@ describe("node view", () => {
           // Some agents are so slow that they need whole networks again.
           if (random.int(SLOWNESS[nodeId] ?? 1) !== 0) continue;
           const networks = views.readNetworks(nodeId);
-          expect(new Set(networks.map(({ networkId }) => networkId)).size).to.equal(networks.length);
           applyChanges(held.get(nodeId)!, { put: [], remove: [], networks });
           unread.delete(nodeId);
         }

@@ -50,6 +50,11 @@ export type NodeViews = {
   unsubscribe(nodeId: string): void;
   /** Must be called for every batch in order, before the next command is applied. */
   update(batch: StateBatch): ViewUpdate;
+  /**
+   * Computes some items of the node's networks, if it is the first node on them. Returns false if more are missing.
+   * `readNetworks` would compute all of them at once.
+   */
+  buildNetworks(nodeId: string): boolean;
   /** Returns the changes of the node's networks since the last call. */
   readNetworks(nodeId: string): NetworkItems[];
   /** The number of items that `readNetworks` would be the first to return, counting repeated changes of an item. */
@@ -88,6 +93,9 @@ type Touched = {
   readonly tasks: Map<string, Task>;
   readonly networks: Map<string, TouchedNetwork>;
 };
+
+/** The items of this many tasks take some 10 ms. */
+const BUILT_AT_ONCE = 2_000;
 
 const noChanges = (): ViewChanges => ({ put: [], remove: [] });
 
@@ -228,7 +236,7 @@ export const createNodeViews = (state: ReadTx): NodeViews => {
       const network = seenNetworks.get(networkId);
       if (network === undefined) continue;
       const { table, nodes, upToDate } = network;
-      const keys = table.refresh(state, what);
+      const keys = table.refresh(what);
       if (keys.size === 0) continue;
       changes.set(networkId, { keys, nodes, left: [] });
       for (const nodeId of upToDate) {
@@ -249,9 +257,22 @@ export const createNodeViews = (state: ReadTx): NodeViews => {
     return changes;
   };
 
+  const buildNetworks = (nodeId: string): boolean => {
+    let allowed = BUILT_AT_ONCE;
+    for (const networkId of subscribed.get(nodeId)!.unread) {
+      const table = seenNetworks.get(networkId)?.table;
+      if (table === undefined || table.unbuilt === 0) continue;
+      const { unbuilt } = table;
+      table.build(allowed);
+      allowed -= unbuilt;
+      if (allowed < 0) return false;
+    }
+    return true;
+  };
+
   const readNetworks = (nodeId: string): NetworkItems[] => {
     const { unread, positions } = subscribed.get(nodeId)!;
-    const changes = [...unread].map((networkId) => {
+    const changes = [...unread].flatMap((networkId) => {
       const network = seenNetworks.get(networkId);
       if (!network?.nodes.has(nodeId)) return left(networkId);
       const items = network.table.since(positions.get(networkId) ?? NOTHING);
@@ -291,7 +312,7 @@ export const createNodeViews = (state: ReadTx): NodeViews => {
     );
   };
 
-  return { subscribe, unsubscribe, update, readNetworks, newItems };
+  return { subscribe, unsubscribe, update, buildNetworks, readNetworks, newItems };
 };
 
 /** Determines which items may have changed after these events. */

@@ -173,7 +173,7 @@ export interface Assignments {
   put: Assignment[];
   /** keys */
   remove: string[];
-  /** each network at most once */
+  /** applied in this order. A network with many items has several */
   networks: NetworkItems[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }

@@ -1,5 +1,6 @@
 // A leader without disk and network, for measuring its own work. It has the real control loops and the real dispatcher
 // with a session for each node. Time is virtual, so only computing counts.
+import { TswarmError } from "#base/errors.ts";
 import { newId } from "#base/ids.ts";
 import { silentLogger } from "#base/log.ts";
 import { createQueue, type Queue } from "#base/queue.ts";
@@ -7,21 +8,14 @@ import { seededRandom } from "#base/random.ts";
 import { createLeaderLoop } from "#control-plane/controllers/leader-loop.ts";
 import { createDispatcher } from "#control-plane/dispatcher/dispatcher.ts";
 import { encodeManagerMessage } from "#control-plane/dispatcher/encode-views.ts";
+import { createSilentNodes } from "#control-plane/dispatcher/silent-nodes.ts";
 import { createRefusals } from "#control-plane/identity/refusals.ts";
 import { createMemoryLog } from "#control-plane/log/testing/memory-log.ts";
 import { createReplicatedState, type ReplicatedState } from "#control-plane/manager/replicated-state.ts";
-import { applyNodeSession, initCluster, registerNode, setNodeState } from "#control-plane/operations/index.ts";
+import { applyNodeSession, initCluster, registerNode } from "#control-plane/operations/index.ts";
 import { createState } from "#control-plane/state/state.ts";
 import type { AgentMessage, TaskStatusUpdate } from "#proto/gen/dispatcher.ts";
-import {
-  ClusterSpec,
-  NodeDescription,
-  NodeRole,
-  NodeState,
-  type Task,
-  TaskState,
-  TaskStatus,
-} from "#proto/gen/types.ts";
+import { ClusterSpec, NodeDescription, NodeRole, type Task, TaskState, TaskStatus } from "#proto/gen/types.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
 
 export type Cost = {
@@ -126,12 +120,13 @@ export const createLeader = async (count: number, hasAgents = true) => {
     refusals,
   });
   const loop = createLeaderLoop({ replicated, clock, logger });
+  const silentNodes = createSilentNodes(replicated, clock, logger);
   const nodeIds: string[] = [];
   const agents = new Map<string, Queue<AgentMessage>>();
   let sentBytes = 0;
   let reports = 0;
 
-  const openSession = async (nodeId: string, address: string, description: NodeDescription): Promise<void> => {
+  const runSession = async (nodeId: string, address: string, description: NodeDescription): Promise<void> => {
     const messages = createQueue<AgentMessage>();
     agents.set(nodeId, messages);
     messages.push({ message: { $case: "start", value: { description, addr: address, statuses: [] } } });
@@ -145,6 +140,11 @@ export const createLeader = async (count: number, hasAgents = true) => {
     }
   };
 
+  const openSession = (...node: Parameters<typeof runSession>): void =>
+    void runSession(...node).catch((error) => {
+      if (TswarmError.from(error).code !== "not_leader") throw error;
+    });
+
   const join = async (): Promise<void> => {
     const n = nodeIds.length;
     const id = newId(random);
@@ -155,7 +155,7 @@ export const createLeader = async (count: number, hasAgents = true) => {
     const role = n === 0 ? NodeRole.MANAGER : NodeRole.WORKER;
     nodeIds.push(id);
     await replicated.write((tx, ctx) => registerNode(tx, ctx, { id, hostname, role, addr }));
-    if (hasAgents) void openSession(id, addr, description);
+    if (hasAgents) openSession(id, addr, description);
     else await replicated.write((tx, ctx) => applyNodeSession(tx, ctx, id, { description, addr }));
   };
 
@@ -228,12 +228,23 @@ export const createLeader = async (count: number, hasAgents = true) => {
         await pass(QUARANTINE_MS);
         await runAgents();
       }),
+    /** Starts again as a new leader does, which has only the state. All agents connect to it at once. */
+    takeOver(): void {
+      dispatcher.stop("");
+      loop.stop();
+      loop.start();
+      dispatcher.start("");
+      for (const nodeId of agents.keys()) {
+        const { status, description } = state.get("node", nodeId)!;
+        openSession(nodeId, status!.addr, description!);
+      }
+    },
     /** Marks nodes as down whose agents have become silent. */
     lose(lost: readonly string[]): void {
       for (const nodeId of lost) {
         agents.get(nodeId)!.end();
         agents.delete(nodeId);
-        void replicated.write((tx, ctx) => setNodeState(tx, ctx, nodeId, NodeState.NODE_DOWN, "silent"));
+        silentNodes.add(nodeId, "silent");
       }
     },
   };

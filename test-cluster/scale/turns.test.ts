@@ -71,6 +71,12 @@ describe("the leader's event loop", () => {
     expect(running).to.have.length(REPLICAS);
   });
 
+  it("stays responsive while all agents connect to a new leader", async () => {
+    const cost = await leader.measure(leader.takeOver);
+    expectShort(cost);
+    expect(cost.sentBytes).to.be.above(NODES * REPLICAS * 10);
+  });
+
   it("stays responsive while many nodes go down at once", async () => {
     expectShort(await leader.measure(() => leader.lose(leader.nodeIds.slice(1, 31))));
     expectShort(await leader.settle());
