@@ -2,6 +2,7 @@ import { expect } from "chai";
 import { isAlive, sendSignal, startTicks, watchProcess } from "./pidfd.ts";
 import { PROGRAM_ENV, spawn } from "./spawn.ts";
 import { forbidFiles } from "./testing/forbid-files.ts";
+import { startWithoutFirstThread } from "./testing/without-first-thread.ts";
 
 describe("pidfd", () => {
   it("reports the end of a process that Node has not started itself, and its exit code", async () => {
@@ -28,6 +29,15 @@ describe("pidfd", () => {
   it("does not send a signal to a later process with the same pid", () => {
     expect(isAlive({ pid: process.pid, startTicks: startTicks(process.pid)! })).to.equal(true);
     expect(sendSignal({ pid: process.pid, startTicks: 1 }, 9)).to.equal(false);
+  });
+  it("kills a process whose first thread has ended before the others", async () => {
+    const pid = await startWithoutFirstThread();
+    const id = { pid, startTicks: startTicks(pid) ?? 0 };
+    const isSent = sendSignal(id, 9);
+    if (!isSent) process.kill(pid, "SIGKILL");
+    expect(isSent).to.equal(true);
+    await new Promise<void>((resolve) => watchProcess(pid, resolve));
+    expect(isAlive(id)).to.equal(false);
   });
   it("throws an error that names the missing program", () => {
     expect(() => spawn(["/no/such"], ["null"], [])).to.throw("start /no/such: ENOENT");

@@ -50,8 +50,7 @@ type ProcessStat = { readonly startTicks: number; readonly group: number; readon
 
 /**
  * Returns the start time, process group and session of a process: fields 22, 5 and 6 of /proc/pid/stat (proc(5)).
- * Undefined when the process does not exist or is a zombie. Throws when the file can't be read for another reason, such
- * as EMFILE.
+ * Undefined when the process has ended. Throws when the file can't be read for another reason, such as EMFILE.
  */
 const processStat = (pid: number): ProcessStat | undefined => {
   let stat: string;
@@ -64,14 +63,16 @@ const processStat = (pid: number): ProcessStat | undefined => {
   }
   // The process name is in parentheses, and may itself contain blanks and parentheses.
   const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" ");
-  if (fields[0] === "Z" || fields[0] === "X") return undefined;
+  // The state is that of the first thread. Others may still run after it has ended (pthread_exit).
+  const threads = Number(fields[17]);
+  if (fields[0] === "X" || (fields[0] === "Z" && threads <= 1)) return undefined;
   return { startTicks: Number(fields[19]), group: Number(fields[2]), session: Number(fields[3]) };
 };
 
-/** The start time of a process, see `ProcessId`. Undefined when it does not exist or is a zombie. */
+/** The start time of a process, see `ProcessId`. Undefined when it has ended. */
 export const startTicks = (pid: number): number | undefined => processStat(pid)?.startTicks;
 
-/** The session of a process. Undefined when it does not exist or is a zombie. */
+/** The session of a process. Undefined when it has ended. */
 export const sessionOf = (pid: number): number | undefined => processStat(pid)?.session;
 
 export const isAlive = (process: ProcessId): boolean => startTicks(process.pid) === process.startTicks;

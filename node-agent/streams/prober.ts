@@ -1,11 +1,13 @@
 // Serves the probes of `tsctl net why`, `test` and `matrix`: sends packets from the namespaces of this node's tasks. The
 // image of a task needs no tools for that.
+
 import { createReadStream } from "node:fs";
 import { isIP } from "node:net";
 import type { Clock } from "#base/clock.ts";
 import { TswarmError } from "#base/errors.ts";
 import { createFairLimiter } from "#base/fair-limiter.ts";
 import type { Queue } from "#base/queue.ts";
+import { runningThread } from "#net/kernel/running-thread.ts";
 import { dropRules } from "#net/probe/drop-rules.ts";
 import { lookUp, type ResolverFiles } from "#net/probe/look-up.ts";
 import { probeLoss } from "#net/probe/loss.ts";
@@ -96,8 +98,9 @@ export const createProber = ({ tasks, tasksDir, clock }: ProberOptions): Prober 
     if (taskId === "")
       return { netnsPath: null, pid: "self", files: { hosts: "/etc/hosts", resolvConf: "/etc/resolv.conf" } };
     const pid = tasks.get(taskId)?.pid ?? 0;
-    if (pid === 0) throw new TswarmError("conflict", "the container is not running");
-    return { netnsPath: `/proc/${pid}/ns/net`, pid, files: taskPaths(tasksDir, taskId) };
+    const thread = runningThread(pid);
+    if (thread === undefined) throw new TswarmError("conflict", "the container is not running");
+    return { netnsPath: `/proc/${thread}/ns/net`, pid: thread, files: taskPaths(tasksDir, taskId) };
   };
 
   const run = async (probe: Probe, hold: AbortSignal | undefined): Promise<Result> => {

@@ -4,6 +4,7 @@ import { TswarmError } from "#base/errors.ts";
 import { createQueue } from "#base/queue.ts";
 import { createManualClock } from "#base/testing/manual-clock.ts";
 import type { TaskRunner } from "#node-agent/reconcile/task-runner.ts";
+import { startWithoutFirstThread } from "#node-agent/runtime/testing/without-first-thread.ts";
 import { createMeter } from "#node-agent/usage/meter.ts";
 import type { StatsResponse } from "#proto/gen/control.ts";
 import { type AgentFrame, AgentStatsRequest } from "#proto/gen/dispatcher.ts";
@@ -105,6 +106,14 @@ describe("the meter of resource usage", () => {
       running.set("c", process.pid);
     });
     expect(answers.map(({ containers }) => containers.map(({ taskId }) => taskId))).to.deep.equal([["a", "c"], ["c"]]);
+  });
+
+  it("leaves out a container whose end the runner has not noticed, but not one without its first thread", async () => {
+    const pid = await startWithoutFirstThread();
+    const noProcess = 2 ** 22 + 1;
+    const measured = measure({}, 1, ({ running }) => void running.set("a", noProcess).set("c", pid));
+    const { answers } = await measured.finally(() => process.kill(pid, "SIGKILL"));
+    expect(answers[0]!.containers.map(({ taskId }) => taskId)).to.deep.equal(["b", "c"]);
   });
 
   it("measures the host", async () => {

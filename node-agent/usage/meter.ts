@@ -3,6 +3,7 @@
 import { availableParallelism } from "node:os";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import type { Queue } from "#base/queue.ts";
+import { runningThread } from "#net/kernel/running-thread.ts";
 import type { RunnerTask, TaskRunner } from "#node-agent/reconcile/task-runner.ts";
 import { type CounterSource, readCounters } from "#node-agent/usage/container.ts";
 import { type Counters, usageSince } from "#node-agent/usage/counters.ts";
@@ -45,12 +46,14 @@ export const createMeter = ({ tasks, tasksDir, runtime, clock }: MeterOptions): 
     });
   };
 
-  /** Returns undefined if the container has ended meanwhile. */
+  /** Returns undefined if the container has ended. The runner learns that later, when its output is complete. */
   const readContainer = async ({ task, pid }: RunnerTask): Promise<Counters | undefined> => {
+    const thread = runningThread(pid);
+    if (thread === undefined) return undefined;
     try {
-      return await readCounters({ runtime, clock }, task.id, `/proc/${pid}/ns/net`);
+      return await readCounters({ runtime, clock }, task.id, `/proc/${thread}/ns/net`);
     } catch (error) {
-      if (tasks.get(task.id)?.pid !== pid) return undefined;
+      if (tasks.get(task.id)?.pid !== pid || runningThread(pid) !== thread) return undefined;
       throw error;
     }
   };
