@@ -71,6 +71,7 @@ export const createContainerRequests = (options: ContainerRequestsOptions): Cont
           `${entry.task.name} is ${isPaused ? "already" : "not"} paused`,
           "See its state with `tsctl ps`",
         );
+      if (isPaused) entry.pauses++;
       await runtime.pause(taskId, isPaused);
       statuses.setPaused(entry, isPaused);
     },

@@ -25,6 +25,8 @@ export type Entry = {
   drainingSince: number | undefined;
   /** Undefined for a container that an earlier agent process has created. */
   netns: ContainerSpec["netns"] | undefined;
+  /** How often this agent has paused the container. */
+  pauses: number;
   /** What the container had used when it ended. */
   used: Counters | undefined;
   /** Whether draining has found that no clients are left. */
@@ -77,6 +79,7 @@ export const newEntry = (task: Task, clock: Clock): Entry => {
     exit: status.state === TaskState.TASK_RUNNING ? UNKNOWN_EXIT : undefined,
     holdsResources: false,
     netns: undefined,
+    pauses: 0,
     used: undefined,
     // If an earlier agent process was already draining the task, continue from its start time.
     drainingSince: status.message === DRAINING ? clock.monotonic() - Math.max(clock.now() - status.at, 0) : undefined,

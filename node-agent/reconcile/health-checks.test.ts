@@ -73,6 +73,28 @@ describe("health checks", () => {
     expect(probes()).to.equal(before);
   });
 
+  it("does not check a paused container, and ignores a check that the pause has frozen", async () => {
+    const frozen = Promise.withResolvers<ProbeResult>();
+    const late = { code: undefined, output: "" };
+    const task = checked("a");
+    task.spec!.container!.health!.retries = 1;
+    const { runner } = await host.agent();
+    runner.assign(view(task));
+    await settle();
+    await pass(1);
+    host.runtime.probes.set("a", frozen.promise);
+    await pass(1);
+    await runner.requests.pause("a", true);
+    frozen.resolve(late);
+    await pass(5);
+    expect(probes()).to.equal(2);
+    host.runtime.probes.clear();
+    await runner.requests.pause("a", false);
+    await pass(1);
+    expect(probes()).to.equal(3);
+    expect([last("a").state, last("a").health?.state]).to.deep.equal([TASK_RUNNING, HEALTH_HEALTHY]);
+  });
+
   it("fails a task that never becomes healthy", async () => {
     const { runner } = await host.agent();
     host.runtime.probes.set("a", { code: undefined, output: "" });

@@ -60,11 +60,13 @@ export const createHealthChecks = (options: HealthChecksOptions): HealthChecks =
     const { entry, check, startedAt } = checked;
     const { id, serviceId } = entry.task;
     let began = 0;
+    let pauses = 0;
     let result: CommandResult | undefined;
     try {
       await limiter.run(serviceId || id, async () => {
-        if (running.get(entry) !== checked) return;
+        if (running.get(entry) !== checked || entry.status.paused) return;
         began = clock.monotonic();
+        pauses = entry.pauses;
         const at = clock.now();
         result = resultOf(await checked.probe.run(check.timeoutMs), at, check);
       });
@@ -75,7 +77,8 @@ export const createHealthChecks = (options: HealthChecksOptions): HealthChecks =
       if (running.get(entry) === checked) logger.warn("failed to run health check, retrying", { task: id, error });
     }
     if (running.get(entry) !== checked) return;
-    if (result !== undefined) {
+    // A pause freezes the check too, so it may have taken too long.
+    if (result !== undefined && entry.pauses === pauses) {
       const before = checked.progress.health.state;
       checked.progress = afterCheck(check, checked.progress, result, began - startedAt);
       if (checked.progress.health.state !== before) statuses.setHealth(entry, checked.progress.health);
