@@ -1,7 +1,8 @@
 // Filters of list requests. Every key must match; the values of one key are alternatives. Unknown keys are an error.
+
 import { fieldError } from "#base/errors.ts";
+import { isNameOrId } from "#base/name-or-id.ts";
 import { ownValue } from "#base/own-value.ts";
-import { isSameName } from "#base/same-name.ts";
 import type { Filter, Volume } from "#proto/gen/control.ts";
 
 type Matcher<O> = (object: O, value: string) => boolean;
@@ -52,7 +53,7 @@ export const selectVolumes = (volumes: readonly Volume[], filters: readonly Filt
     name: (volume, v) => volume.name.includes(v),
     driver: { values: ["local"], matches: () => true },
     label: (volume, v) => hasLabel(volume.labels, v),
-    node: (volume, v) => (v !== "" && volume.nodeId.startsWith(v)) || isSameName(volume.hostname, v),
+    node: (volume, v) => isNameOrId(v, volume.hostname, volume.nodeId),
     "label!": (volume, v) => !hasLabel(volume.labels, v),
     // Of a volume on a node that did not answer, only the name is known.
     dangling: {

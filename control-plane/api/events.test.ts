@@ -67,7 +67,7 @@ describe("event stream", () => {
     commit((tx) => {
       const task = {
         name: "web.1",
-        serviceId: "s1",
+        serviceId: "db0123456789abcdefghijklm",
         serviceName: "web",
         stack: "shop",
         status: { state: 448 },
@@ -96,6 +96,8 @@ describe("event stream", () => {
         ["web.1", "box"],
       ],
       [["service", "WEB"], ["web.1"]],
+      [["service", "db0123456789"], ["web.1"]],
+      [["service", "db"], []],
       [["node", "n2"], ["box"]],
       [["stack", "shop"], ["web.1"]],
       [["container", "box"], ["box"]],

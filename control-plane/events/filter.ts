@@ -1,5 +1,5 @@
 import { fieldError } from "#base/errors.ts";
-import { isSameName } from "#base/same-name.ts";
+import { isNameOrId } from "#base/name-or-id.ts";
 import type { Event, Filter } from "#proto/gen/control.ts";
 import { EVENT_KINDS } from "./kinds.ts";
 
@@ -10,9 +10,6 @@ const KINDS = Object.values(EVENT_KINDS).flat();
 const TYPES: ReadonlySet<string> = new Set([...KINDS.map(({ type }) => type), "container"]);
 const ACTIONS: ReadonlySet<string> = new Set(KINDS.map(({ action }) => action));
 
-const isObject = (id: string, name: string, value: string): boolean =>
-  value !== "" && (isSameName(name, value) || id.startsWith(value));
-
 /** Every task is a container, as in Docker. */
 const typesOf = ({ type }: Event): readonly string[] => (type === "task" ? ["task", "container"] : [type]);
 
@@ -20,13 +17,13 @@ const typesOf = ({ type }: Event): readonly string[] => (type === "task" ? ["tas
 const ofType =
   (type: string): Matcher =>
   (event, value) =>
-    typesOf(event).includes(type) && isObject(event.id, event.name, value);
+    typesOf(event).includes(type) && isNameOrId(value, event.name, event.id);
 
 const MATCHERS: Readonly<Record<string, Matcher>> = {
   type: (event, value) => typesOf(event).includes(value),
   event: ({ action }, value) => action === value,
-  service: ({ serviceId, service }, value) => isObject(serviceId, service, value),
-  node: ({ nodeId, node }, value) => isObject(nodeId, node, value),
+  service: ({ serviceId, service }, value) => isNameOrId(value, service, serviceId),
+  node: ({ nodeId, node }, value) => isNameOrId(value, node, nodeId),
   stack: ({ stack }, value) => stack === value,
   task: ofType("task"),
   container: ofType("container"),

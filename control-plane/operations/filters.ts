@@ -1,6 +1,6 @@
 // The filters of each kind of object in the state.
+import { isNameOrId } from "#base/name-or-id.ts";
 import { specName } from "#base/object-names.ts";
-import { isSameName } from "#base/same-name.ts";
 import { isCurrent } from "#control-plane/orchestrator/slot.ts";
 import { hasEnded, kindOfFile } from "#control-plane/state/keys.ts";
 import { createdAt } from "#control-plane/state/task-life.ts";
@@ -135,10 +135,8 @@ export const selectTasks = (state: ReadTx, filters: readonly Filter[]): Task[] =
   return select<Task>(state.all("task"), filters, {
     id: idMatches,
     name: (t, v) => t.name.startsWith(v),
-    service: (t, v) => isSameName(t.serviceName, v) || (v !== "" && t.serviceId.startsWith(v)),
-    node: (t, v) =>
-      t.nodeId !== "" &&
-      (t.nodeId.startsWith(v) || isSameName(state.get("node", t.nodeId)?.description?.hostname ?? "", v)),
+    service: (t, v) => isNameOrId(v, t.serviceName, t.serviceId),
+    node: (t, v) => isNameOrId(v, state.get("node", t.nodeId)?.description?.hostname ?? "", t.nodeId),
     "desired-state": {
       values: ["running", "shutdown", "accepted", "ready"],
       matches: (t, v) => desiredState(t) === (v === "ready" ? "accepted" : v),
