@@ -9,4 +9,10 @@ describe("event bus settings", () => {
     expect(reasons("http://n1", "n1:4222", "nats://")).to.have.length(3);
     expect(reasons("nats://me:secret@n1")).to.deep.equal(["an address must not contain a user or a password"]);
   });
+
+  it("refuse a CA for a connection without TLS", () => {
+    const fields = (server: string) =>
+      eventBusIssues({ servers: [server], credentials: "", ca: "ca" }).map(({ field }) => field);
+    expect([fields("nats://n1"), fields("tls://n1")]).to.deep.equal([["eventBus.ca"], []]);
+  });
 });

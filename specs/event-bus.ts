@@ -5,8 +5,8 @@ import type { EventBus } from "#proto/gen/types.ts";
 const SERVER = /^(nats|tls):\/\/([\w.-]+|\[[\da-fA-F:.]+\])(:\d{1,5})?\/?$/;
 
 /** Returns an issue for each server whose address can't be used. */
-export const eventBusIssues = (bus: EventBus | undefined): Issue[] =>
-  (bus?.servers ?? []).flatMap((server): Issue[] => {
+const serverIssues = (servers: readonly string[]): Issue[] =>
+  servers.flatMap((server): Issue[] => {
     const field = "eventBus.servers";
     // The address is shown to everyone who can see the cluster's status.
     if (server.includes("@"))
@@ -22,3 +22,18 @@ export const eventBusIssues = (bus: EventBus | undefined): Issue[] =>
       { field, reason: `"${server}" is not the address of a NATS server`, remedy: 'Write it like "nats://nats1:4222"' },
     ];
   });
+
+/** Users who name a CA expect encryption, but the addresses decide about that. */
+const caIssues = ({ servers, ca }: EventBus): Issue[] => {
+  if (ca === "" || servers.some((server) => server.startsWith("tls:"))) return [];
+  return [
+    {
+      field: "eventBus.ca",
+      reason: 'a CA has no effect with "nats://"',
+      remedy: 'Write the addresses with "tls://", or remove the CA with --event-bus-ca ""',
+    },
+  ];
+};
+
+export const eventBusIssues = (bus: EventBus | undefined): Issue[] =>
+  bus === undefined ? [] : [...serverIssues(bus.servers), ...caIssues(bus)];

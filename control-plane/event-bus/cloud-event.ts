@@ -18,9 +18,14 @@ export const subjectRoot = (clusterName: string): string => `tswarm.${token(clus
 
 const formatId = (clusterId: string, { version, ordinal }: EventId): string => `${clusterId}.${version}.${ordinal}`;
 
+const MESSAGE_ID = /^(.+)\.(\d+)\.(\d+)$/;
+
+/** Whether a message with this id is an event of some cluster. Other programs can publish on the same subjects. */
+export const isEventId = (id: string): boolean => MESSAGE_ID.test(id);
+
 /** The part of a message id that identifies the event; undefined if another cluster published it. */
 export const parseId = (clusterId: string, id: string): EventId | undefined => {
-  const match = /^(.+)\.(\d+)\.(\d+)$/.exec(id);
+  const match = MESSAGE_ID.exec(id);
   return match?.[1] === clusterId ? { version: Number(match[2]), ordinal: Number(match[3]) } : undefined;
 };
 
@@ -64,21 +69,37 @@ export const busMessage = (cluster: BusCluster, recorded: RecordedEvent): BusMes
   };
 };
 
-/** NATS accepts 1 MB by default. The largest items have about 300 bytes. */
-const MAX_ITEMS = 2_000;
+/** Room for the rest of a message with samples. */
+const ENVELOPE_BYTES = 512;
 
-/** Messages with a list of samples. Without `items`, one message without a list. */
+/** Splits a list so that the JSON of each part has at most `maxBytes`, unless a single item is larger. */
+const splitBySize = (items: readonly object[], maxBytes: number): object[][] => {
+  const parts: object[][] = [[]];
+  let bytes = 0;
+  for (const item of items) {
+    const size = Buffer.byteLength(JSON.stringify(item)) + ",".length;
+    if (bytes > 0 && bytes + size > maxBytes) {
+      parts.push([]);
+      bytes = 0;
+    }
+    parts.at(-1)!.push(item);
+    bytes += size;
+  }
+  return parts;
+};
+
+/** Messages of at most `maxBytes` with a list of samples. Without `items`, one message without a list. */
 export const sampleMessages = (
   cluster: BusCluster,
   name: string,
   items: readonly object[] | undefined,
   at: number,
+  maxBytes: number,
 ): BusMessage[] => {
   const subject = `${subjectRoot(cluster.name)}.${name}`;
-  const parts = Math.max(1, Math.ceil((items?.length ?? 0) / MAX_ITEMS));
-  return Array.from({ length: parts }, (_, i) => {
+  const parts = items === undefined ? [undefined] : splitBySize(items, maxBytes - ENVELOPE_BYTES);
+  return parts.map((part, i) => {
     const id = `${cluster.id}.${name}.${at}.${i}`;
-    const data = { [name]: items?.slice(i * MAX_ITEMS, (i + 1) * MAX_ITEMS) };
-    return { subject, id, body: envelope(cluster, id, name, undefined, at, data) };
+    return { subject, id, body: envelope(cluster, id, name, undefined, at, { [name]: part }) };
   });
 };

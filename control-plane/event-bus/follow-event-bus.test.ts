@@ -23,6 +23,8 @@ describe("the event bus of a leader", () => {
         lastStored: async () => "nothing is stored",
         publish: async () => {},
         offer: async () => false,
+        maxBytes: 1 << 20,
+        refusal: () => (settings.servers.includes("nats://strict") ? "no permission" : ""),
       };
     });
     const putSecret = (id: string, name: string, text: string): void =>
@@ -59,6 +61,16 @@ describe("the event bus of a leader", () => {
     expect(connected.map(({ credentials }) => credentials)).to.deep.equal(["me:old", "me:new"]);
     follower.stop("");
     expect(follower.status()).to.equal(undefined);
+  });
+
+  it("says that the bus drops events", async () => {
+    const { follower, clock, putSecret, putBus } = setup();
+    putBus(["nats://strict"]);
+    putSecret("1", "login", "me:mine");
+    follower.start("");
+    await clock.pass(0);
+    expect(follower.status()).to.include({ connected: true, error: "no permission" });
+    follower.stop("");
   });
 
   it("says that the secret does not exist", async () => {

@@ -31,6 +31,7 @@ export const followEventBus = (
   const supervisor = createSupervisor({ clock, logger, onChange: () => {} });
   let publisher: Supervised | undefined;
   let status: EventBusStatus | undefined;
+  let connection: BusConnection | undefined;
   /** The settings for which the publisher was started, as JSON. */
   let applied: string | undefined;
   let unwatch = (): void => {};
@@ -42,10 +43,12 @@ export const followEventBus = (
       const { id, spec } = state.cluster()!;
       const cluster = { id, name: spec!.name };
       const bus = await connect(busSettings(state)!, cluster);
+      if (!signal.aborted) connection = bus;
       try {
         const onWaiting = (waiting: number) => Object.assign(own, { connected: true, error: "", waiting });
         const ended = new AbortController();
-        const sampling = { cluster, clock, logger, signal: AbortSignal.any([signal, ended.signal]), offer: bus.offer };
+        const { offer, maxBytes } = bus;
+        const sampling = { cluster, clock, logger, signal: AbortSignal.any([signal, ended.signal]), offer, maxBytes };
         const samples = publishSamples(sources, sampling);
         await publishEvents(bus, { cluster, log, signal, onWaiting }).finally(() => ended.abort());
         await samples;
@@ -92,6 +95,6 @@ export const followEventBus = (
       unwatch();
       stopPublisher();
     },
-    status: () => status,
+    status: () => (status?.connected ? { ...status, error: connection?.refusal() ?? "" } : status),
   };
 };

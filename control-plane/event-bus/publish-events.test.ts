@@ -45,6 +45,8 @@ const createBus = () => {
       fail,
       close: async () => fail(),
       offer: async () => false,
+      maxBytes: 1 << 20,
+      refusal: () => "",
       async lastStored() {
         const last = stored.at(-1);
         return last && { id: parseId(CLUSTER.id, last.id), at: last.at };

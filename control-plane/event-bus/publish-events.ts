@@ -17,6 +17,10 @@ export type BusConnection = {
   publish(message: BusMessage, previous: string | undefined): Promise<void>;
   /** Publishes a message that is not stored. Resolves with whether there are subscribers. */
   offer(message: BusMessage): Promise<boolean>;
+  /** The size of the largest message that the bus accepts. */
+  readonly maxBytes: number;
+  /** Why the bus has dropped the latest event although `publish` has resolved, or "". Only if nothing is stored. */
+  refusal(): string;
   /** Resolves when the connection has ended. */
   readonly closed: Promise<unknown>;
   close(): Promise<void>;

@@ -2,7 +2,7 @@ import { JetStreamApiError } from "@nats-io/jetstream";
 import { expect } from "chai";
 import { silentLogger } from "#base/log.ts";
 import { createManualClock } from "#base/testing/manual-clock.ts";
-import type { BusMessage } from "./cloud-event.ts";
+import { type BusMessage, sampleMessages } from "./cloud-event.ts";
 import { addReplicated } from "./nats.ts";
 import { publishSamples } from "./samples.ts";
 
@@ -23,6 +23,7 @@ describe("samples on the event bus", () => {
     const stopping = new AbortController();
     const done = publishSamples([{ name: "usage", read }], {
       ...{ cluster: { id: "c1", name: "lab" }, clock, logger: silentLogger, signal: stopping.signal },
+      maxBytes: 1 << 20,
       offer: async (message) => {
         offered.push(message);
         return known.isSubscribed;
@@ -51,6 +52,15 @@ describe("samples on the event bus", () => {
     await clock.pass(60_000);
     expect(known).to.deep.include({ measured: measured + 1, running: 0 });
     await stop();
+  });
+
+  it("are split into messages that the bus accepts", () => {
+    const cluster = { id: "c".repeat(25), name: "lab" };
+    const items = Array.from({ length: 1_000 }, (_, i) => ({ container: `größe.${i}` }));
+    const bodies = sampleMessages(cluster, "usage", items, Date.UTC(2026, 0, 1), 4_096).map(({ body }) => body);
+    expect(Math.max(...bodies.map((body) => Buffer.byteLength(body)))).to.be.within(3_000, 4_096);
+    expect(bodies.flatMap((body) => JSON.parse(body).data.usage)).to.deep.equal(items);
+    expect(sampleMessages(cluster, "usage", [], 0, 4_096)).to.have.length(1);
   });
 });
 

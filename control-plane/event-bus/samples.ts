@@ -20,14 +20,16 @@ export type Sampling = {
   readonly clock: Pick<Clock, "now" | "after">;
   readonly logger: Logger;
   readonly signal: AbortSignal;
+  /** The size of the largest message that the bus accepts. */
+  readonly maxBytes: number;
   /** Publishes a message. Resolves with whether somebody has received it. */
   readonly offer: (message: BusMessage) => Promise<boolean>;
 };
 
 const publishSource = async ({ name, read }: SampleSource, sampling: Sampling): Promise<void> => {
-  const { cluster, clock, signal, offer } = sampling;
+  const { cluster, clock, signal, maxBytes, offer } = sampling;
   const publish = async (items: readonly object[] | undefined): Promise<boolean> => {
-    const isReceived = await Promise.all(sampleMessages(cluster, name, items, clock.now()).map(offer));
+    const isReceived = await Promise.all(sampleMessages(cluster, name, items, clock.now(), maxBytes).map(offer));
     return isReceived.includes(true);
   };
   // A message without a list, to find out whether there are subscribers.

@@ -21,6 +21,7 @@ $ tsctl events --since 1h --filter service=web --filter type=task
   and \`-f\` means \`--filter\` there.
 - Filters have the form \`KEY=VALUE\`. The values of one key are alternatives, and all keys must match. The keys are \`type\`,
   \`event\`, \`service\`, \`node\`, \`stack\`, and the types of the table, for events about one object: \`task=web.1\`.
+  Objects are selected by their name, or by at least 12 characters of their id.
 - Similar events of a service's tasks are shown in one line. \`--no-trunc\` shows each of them, and so does \`--format\`.
 - \`--format json\` and templates have the fields of Docker: \`.Type\`, \`.Action\`, \`.Actor.ID\` and \`.time\`.
   \`.Actor.Attributes\` has \`name\`, \`reason\`, \`service\`, \`stack\`, \`node\`, \`image\`, \`exitCode\` and \`user\`.
@@ -102,9 +103,12 @@ tsctl cluster update --event-bus none
 - With JetStream, NATS stores the events in the stream \`tswarm-CLUSTER\`, each one once and in order. After an outage of NATS
   or a change of leader, the leader continues after the last stored event, as long as the managers still have the next one. It
   creates the stream if there is none, for 1,000,000 messages and with three replicas if NATS has three servers. You can change
-  that with \`nats stream edit\`.
-- Without JetStream, NATS passes new events on to clients that are connected, and nobody gets the others.
+  that with \`nats stream edit\`, or create the stream yourself, for the subjects \`tswarm.CLUSTER.events.>\`.
+- If the server or the account has no JetStream, NATS passes new events on to clients that are connected, and nobody gets
+  the others.
+- While events don't reach NATS, that is a problem in \`tsctl status\`, on the dashboard and in the metrics.
 - \`tls://\` encrypts the connection. \`--event-bus-ca\` names a config with the CA certificates, if the system doesn't know them.
+  Certificates must contain the name or the IP address of one of the servers.
 - \`--event-bus-credentials\` names a secret with a \`.creds\` file, with \`user:password\`, or with a token.
 - \`CLUSTER\` is the name from \`tsctl cluster init --name\`. Clusters with the same name need different NATS accounts.
 
@@ -122,7 +126,7 @@ ${JSON.stringify(JSON.parse(EXAMPLE.body), undefined, 2)}
 ### Findings, usage and flows
 
 The leader publishes these lists every 10 seconds, but only while somebody subscribes to their subject. They are not stored.
-The first message after a pause has no list, and more than 2,000 items are sent in several messages.
+The first message after a pause has no list, and lists that exceed \`max_payload\` of NATS or 1 MB are split.
 
 | subject | items in \`data\` |
 | --- | --- |

@@ -73,7 +73,11 @@ const COMMANDS: Readonly<Record<string, Names>> = {
   ),
   "net flows": { from: "--from", to: "--to" },
   "stack deploy": { planId: "--plan-id" },
-  "cluster update": { allowPrivileged: "--allow-privileged", "eventBus.servers": "--event-bus" },
+  "cluster update": {
+    allowPrivileged: "--allow-privileged",
+    "eventBus.servers": "--event-bus",
+    "eventBus.ca": "--event-bus-ca",
+  },
   "volume create": { volume: "NAME", driverOpts: "--opt", labels: "--label" },
   "node update": {
     "annotations.labels": "--label-add",
