@@ -75,7 +75,7 @@ describe("limits of all fields of specs", () => {
     const pins = (address: (n: number) => string) => Array.from({ length: 10_000 }, (_, n) => address(n));
     const ipv4 = pins((n) => `10.100.${100 + (n >> 8)}.${n & 255}`);
     const ipv6 = pins((n) => `fd00:1111:2222:3333:4444:5555:6666:${(4_096 + n).toString(16)}`);
-    expect(service({ replicas: 10_000, task: { networks: [{ target: "a", ipv4, ipv6 }] } })).to.equal("");
+    expect(service({ replicas: 10, task: { networks: [{ target: "a", ipv4, ipv6 }] } })).to.equal("");
   });
 
   it("apply to networks and nodes too", () => {

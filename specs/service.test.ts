@@ -192,4 +192,11 @@ describe("checkServiceSpec", () => {
       "node.labels.a!=b c",
     ]);
   });
+
+  it("refuses more replicas than the managers can store with such large settings", () => {
+    const task = { container: { image: "localhost/web:1", env: { LARGE: "x".repeat(60_000) } } };
+    expect(refusals(spec(task, { replicas: 500 }))).to.deep.equal([]);
+    expect(refusals(spec(task, { replicas: 600 })).join()).to.match(/^replicas: 600 tasks with 600\d\d bytes/);
+    expect(refusals(spec({}, { replicas: 10_000 }))).to.deep.equal([]);
+  });
 });

@@ -29,6 +29,9 @@ const STOP_GRACE_MS = 10_000;
 const RESTART_DELAY_MS = 5_000;
 const MONITOR_MS = 5_000;
 
+/** An update creates as many tasks again, and a list of them has to fit into a response of 64 MiB. */
+const MAX_TASKS_BYTES = 32 << 20;
+
 const updateDefaults = (given: UpdateConfig | undefined): UpdateConfig => {
   const config = given ?? UpdateConfig.fromPartial({ parallelism: 1 });
   return {
@@ -93,6 +96,19 @@ const checkReservations = (
   );
 };
 
+/** Each task has a copy of its spec, in the log and in the snapshots of all managers. */
+const checkSizeOfTasks = (issues: Issues, { replicas, task }: ServiceSpec): void => {
+  if (replicas <= 1) return;
+  const bytes = TaskSpec.encode(task!).finish().length;
+  const most = Math.floor(MAX_TASKS_BYTES / bytes);
+  issues.check(
+    replicas <= most,
+    "replicas",
+    `${replicas} tasks with ${bytes} bytes of settings each are too large for the managers`,
+    `Use at most ${most}, or move large values into a config`,
+  );
+};
+
 /**
  * Validates the spec and returns it with Docker's defaults. Throws TswarmError `invalid` with every issue.
  * @param kind as in Docker, only services have templates. For a standalone container, {{…}} is plain text.
@@ -115,6 +131,7 @@ export const checkServiceSpec = (
     if (value !== undefined) check?.(issues, field, value, filledIn);
   }
   checkReservations(issues, spec.task!.limits, spec.task!.reservations);
+  if (issues.list.length === 0) checkSizeOfTasks(issues, spec);
   // The text of an invalid template is not the value that these checks expect.
   const others = issues.list.filter(({ field }) => !templates.list.some((template) => template.field === field));
   throwIfInvalid(what, [...templates.list, ...others]);
