@@ -3,7 +3,8 @@
 import type { Clock } from "#base/clock.ts";
 import { TswarmError } from "#base/errors.ts";
 import type { Logger } from "#base/log.ts";
-import { isLostConnection, isWithoutRoute } from "#proto/rpc/status.ts";
+import { isLostConnection } from "#proto/rpc/lost-connection.ts";
+import { isWithoutRoute } from "#proto/rpc/status.ts";
 
 const PAUSE_MS = 500;
 

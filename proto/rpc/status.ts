@@ -3,6 +3,7 @@ import { Metadata, type ServiceError, status } from "@grpc/grpc-js";
 import { type ErrorCode, TswarmError } from "#base/errors.ts";
 import { ErrorDetail } from "#proto/gen/control.ts";
 import { CODE_OF_STATUS } from "#proto/rpc/codes.ts";
+import { LOST } from "#proto/rpc/lost-connection.ts";
 
 const TRAILER = "tswarm-error-bin";
 
@@ -77,8 +78,6 @@ export const toServiceError = (thrown: unknown): { code: status; details: string
   };
 };
 
-const LOST = "the connection was lost";
-
 const TRANSPORT: Readonly<Record<string, string>> = {
   ECONNREFUSED: "the connection was refused",
   ECONNRESET: LOST,
@@ -119,10 +118,6 @@ export const isWithoutRoute = (error: TswarmError): boolean => {
     if (/\bE(HOST|NET)UNREACH\b/.test(cause.message)) return true;
   return false;
 };
-
-/** Whether a connection was lost while the server may have worked on the request, here or between two managers. */
-export const isLostConnection = ({ code, message }: TswarmError): boolean =>
-  code === "unavailable" && message.includes(LOST);
 
 /** Converts an error of grpc-js. Uses the details in the trailer if there are any, else the gRPC status. */
 export const fromServiceError = (error: ServiceError): TswarmError => {

@@ -23,6 +23,12 @@ import { type Connection, connect } from "#tsctl/connection/client.ts";
 const BIG = "x".repeat(300_000);
 let aborted = 0;
 let elections = 2;
+let losses = 0;
+
+const unlessLost = <T>(answer: T): T => {
+  if (losses-- > 0) throw new TswarmError("unavailable", "the connection was lost");
+  return answer;
+};
 
 const handlers = {
   getNode: async (request: GetNodeRequest) => {
@@ -33,6 +39,8 @@ const handlers = {
     if (request.ref === "missing") throw fieldError("not_found", "ref", "no node “missing”", "See tsctl node ls");
     return { node: { node: undefined, reachability: request.ref, leader: true } };
   },
+  listTasks: async () => unlessLost({ tasks: [] }),
+  removeService: async () => unlessLost({ id: "" }),
   removeStack: async () => {
     if (elections-- > 0) throw new TswarmError("not_leader", "this manager is no longer the leader");
     return { actions: [] };
@@ -111,6 +119,13 @@ describe("gRPC over node:http2", () => {
 
   it("repeats a request that a manager refuses because it no longer leads", async () => {
     expect(await control().removeStack({ name: "s" })).to.deep.equal({ actions: [] });
+  });
+
+  it("repeats reads, but not changes, if the connection to the leader was lost", async () => {
+    losses = 1;
+    expect(await control().listTasks({ filters: [] })).to.deep.equal({ tasks: [] });
+    losses = 1;
+    expect(await failure(control().removeService({ ref: "web" }))).to.include({ code: "unavailable" });
   });
 
   it("reports the size and the limit if a request is too large", async () => {

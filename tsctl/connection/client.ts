@@ -7,6 +7,7 @@ import { connect as connectTls } from "node:tls";
 import { TswarmError } from "#base/errors.ts";
 import type { RpcClient, RpcOptions } from "#proto/rpc/client.ts";
 import type { MethodDefinition, RpcDefinition } from "#proto/rpc/definition.ts";
+import { isLostConnection } from "#proto/rpc/lost-connection.ts";
 import { withFieldNames } from "#proto/rpc/unknown-fields.ts";
 import { call } from "#tsctl/connection/http2-call.ts";
 import { isSshHost } from "#tsctl/context.ts";
@@ -94,14 +95,19 @@ const RETRY_MS = 300;
 /**
  * Repeats a request that failed because the manager no longer leads. Such a request has changed nothing, or can be
  * repeated, such as the rotation of a token.
+ * @param isRepeatable whether it may also be repeated after the connection to the leader was lost, with an unknown outcome
  */
-export const untilLeaderAnswers = async <T>(request: () => Promise<T>): Promise<T> => {
-  for (const began = performance.now(); ; await sleep(RETRY_MS))
+export const untilLeaderAnswers = async <T>(request: () => Promise<T>, isRepeatable = () => false): Promise<T> => {
+  for (const began = performance.now(); ; )
     try {
       return await request();
     } catch (error) {
-      const isRepeated = error instanceof TswarmError && error.code === "not_leader";
-      if (!isRepeated || performance.now() - began > ELECTION_MS) throw error;
+      if (!(error instanceof TswarmError) || performance.now() - began > ELECTION_MS) throw error;
+      const isLost = isLostConnection(error) && isRepeatable();
+      if (error.code !== "not_leader" && !isLost) throw error;
+      await sleep(RETRY_MS);
+      // The lost connection may turn out to be the client's own.
+      if (isLost && !isRepeatable()) throw error;
     }
 };
 
@@ -141,9 +147,11 @@ export const connectOver = (socket: Duplex, onTime?: (time: number) => void): Co
         await responses.next();
         return step.value;
       };
+      const isRead = /^(Get|List)[A-Z]/.test(method.name);
+      const isRepeatable = (): boolean => isRead && !session.closed && !session.destroyed;
       methods[name] = (input: unknown, options: RpcOptions = {}) => {
         if (method.responseStream) return open(input, options);
-        return method.requestStream ? ask(input, options) : untilLeaderAnswers(() => ask(input, options));
+        return method.requestStream ? ask(input, options) : untilLeaderAnswers(() => ask(input, options), isRepeatable);
       };
     }
     return methods as RpcClient<D>;
