@@ -67,7 +67,8 @@ export const answerFile = (
 };
 
 const stream = ({ headers }: IncomingMessage, response: ServerResponse, { browsers }: Session): void => {
-  response.writeHead(200, { ...HEADERS, "content-type": "text/event-stream" });
+  // As a reverse proxy, nginx would hold messages back until its buffer is full.
+  response.writeHead(200, { ...HEADERS, "content-type": "text/event-stream", "x-accel-buffering": "no" });
   const send = ({ id, message }: IdentifiedMessage): void => {
     if (response.writableLength > MAX_UNREAD_BYTES) response.destroy();
     else response.write(`id: ${id}\ndata: ${JSON.stringify(message)}\n\n`);

@@ -74,6 +74,12 @@ describe("dashboard server", () => {
   });
   const refusal = async (): Promise<string> => (await fetch(new URL("/", server.url))).text();
 
+  it("tells a reverse proxy not to buffer the stream", async () => {
+    const { headers, body } = await fetch(`${server.url}stream`);
+    await body!.cancel();
+    expect(headers.get("x-accel-buffering")).to.equal("no");
+  });
+
   it("refuses requests whose path is no path of a URL", async () => {
     for (const path of ["//", "//[", "*"]) {
       const { port } = new URL(server.url);
