@@ -147,17 +147,6 @@ describe("cluster of the dashboard", () => {
     expect([titles(0), titles(1)]).to.deep.equal([["service-1 can't connect to outside"], []]);
   });
 
-  it("names containers that a node does not reach", () => {
-    const path = {
-      ...{ kind: "path", object: "node 192.0.2.12", problem: "missing", expected: "containers answer pings" },
-      ...{ found: "no answer from 3 containers", since: NOW, action: "find out why: tsctl net why web.1 db.1" },
-    };
-    const drift = { "node-1": { checked: 9, differences: [path], repaired: [] } };
-    expect(read(SMALL, { drift }).findings.map(({ title, command }) => [title, command])).to.deep.equal([
-      ["node-1 does not reach node 192.0.2.12", "tsctl net why web.1 db.1"],
-    ]);
-  });
-
   it("never lets containers and nodes add something to its commands", () => {
     const lookup = { from: "service-1", name: "$(reboot)", since: NOW };
     const path = {

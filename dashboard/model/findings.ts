@@ -1,7 +1,8 @@
 // What is wrong, and what changes now. Each finding has a cause, a place, a time, and the command that helps.
 import type { Node, Service, Task } from "./cluster.ts";
 import { commandLine, nodeRef } from "./command-line.ts";
-import { pingFindings, type WrongPing } from "./ping-findings.ts";
+import { isLost, isPath, pathFindings, reportedPaths } from "./lost-paths.ts";
+import { pingedPaths, pingFindings, type WrongPing } from "./ping-findings.ts";
 import type { ClusterRecord, Difference, LookupRecord, UpdateRecord } from "./records.ts";
 import { count, duration, shortImage, taskName } from "./text.ts";
 
@@ -74,28 +75,13 @@ const ofNode = ({ name, isReady, problem, since, tasks }: Node): Finding[] => {
 /** Other programs undo the repair again and again, so the object is wrong part of the time. */
 const isContested = ({ action }: Difference): boolean => /changed again/.test(action);
 
-/** The command that explains it, from a text of the node. The rest of that text is not trusted. */
-const whyCommand = (action: string): string | undefined => /tsctl net why [\w.-]+ [\w.-]+$/.exec(action)?.[0];
-
-/** Containers that the node's own containers can't reach. */
-const ofPath = ({ name }: Node, { object, found, since, action }: Difference): Finding => ({
-  kind: "wrong",
-  title: `${name} does not reach ${object}`,
-  text: found,
-  since,
-  command: whyCommand(action) ?? commandLine`tsctl net doctor --node ${nodeRef(name)}`,
-  about: ["nodes", name],
-});
-
 const ofDrift = (node: Node): Finding[] => {
   const { name, drift } = node;
   const all = [...(drift?.differences ?? []), ...(drift?.repaired.filter(isContested) ?? [])];
-  const paths = all.filter(({ kind }) => kind === "path").map((difference) => ofPath(node, difference));
-  const [first, ...others] = all.filter(({ kind }) => kind !== "path");
-  if (first === undefined) return paths;
+  const [first, ...others] = all.filter((difference) => !isPath(difference));
+  if (first === undefined) return [];
   const more = others.length === 0 ? "" : ` and ${count(others.length, "other object")}`;
   return [
-    ...paths,
     {
       kind: "wrong",
       title: `The networking of ${name} is not as it should be`,
@@ -251,11 +237,21 @@ const joined = (ofServices: readonly Finding[]): Finding[] => {
 export const findingsOf = ({ nodes, services, flows, lookups, pings, now }: Known): Finding[] => {
   // Why a service does not run is a finding already. That nobody can connect to it follows from that.
   const stopped = new Set(services.filter(({ status, running }) => status !== "ok" && running === 0).map(nameOf));
+  const paths = [...reportedPaths(nodes), ...pingedPaths(pings)];
+  const crossesLostPath = ({ node, to, reason }: FailingFlow): boolean => {
+    const client = nodes.find(({ name }) => name === node);
+    const server = services.find(({ name }) => name === to);
+    const hasServer = ({ tasks }: Node): boolean => tasks.some(({ service }) => service === server?.id);
+    return reason !== "refused" && nodes.some((other) => isLost(paths, client, other) && hasServer(other));
+  };
+  const isExplained = ({ from, to, isExpected, nodes: ends }: WrongPing): boolean =>
+    (isExpected && isLost(paths, ...ends)) || flows.some((flow) => flow.from === from && flow.to === to);
   const all = [
     ...nodes.flatMap(ofNode),
+    ...pathFindings(paths, nodes),
     ...nodes.flatMap(ofDrift),
-    ...flows.filter(({ to }) => !stopped.has(to)).map(ofFlow),
-    ...pingFindings(pings.filter((ping) => !flows.some(({ from, to }) => from === ping.from && to === ping.to))),
+    ...flows.filter((flow) => !stopped.has(flow.to) && !crossesLostPath(flow)).map(ofFlow),
+    ...pingFindings(pings.filter((ping) => !isExplained(ping))),
     ...services.flatMap((service) =>
       lookups.filter(({ from }) => from === service.id).map((lookup) => ofLookup(service, lookup)),
     ),

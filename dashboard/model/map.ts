@@ -2,6 +2,7 @@
 // services and columns are nodes, or the other way round.
 import { naturalOrder } from "#base/natural-order.ts";
 import type { Cluster, Node, Service, Status, Task } from "./cluster.ts";
+import { isPath } from "./lost-paths.ts";
 import type { FlowRecord } from "./records.ts";
 import type { Look } from "./slots.ts";
 import { count, percent, short, shortImage, size } from "./text.ts";
@@ -94,7 +95,7 @@ const serviceText = (service: Service): string => {
 
 const nodeText = ({ isReady, manager, role, drift, availability }: Node): string => {
   if (!isReady) return "down";
-  if (drift && drift.differences.length > 0) return "drifted";
+  if (drift && drift.differences.length > 0) return drift.differences.every(isPath) ? "packet loss" : "drifted";
   if (availability !== "active") return availability === "drain" ? "drained" : "paused";
   return manager?.isLeader ? "leader" : role;
 };

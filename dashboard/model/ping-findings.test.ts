@@ -67,8 +67,7 @@ describe("findings from pings", () => {
     expect(others).to.deep.equal([]);
     expect(finding).to.include({
       title: "The containers of node-1 and node-2 can't reach each other",
-      text: "Pings between 2 pairs of services get no answer",
-      command: "tsctl net doctor --node node-1",
+      command: "tsctl net why service-1 service-2",
     });
     expect(findingsOf("1>2 3>4", {}, { probe: ANSWERED })).to.have.length(2);
   });
@@ -86,7 +85,7 @@ describe("findings from pings", () => {
     };
     const drift = { "node-1": { checked: 9, differences: [{ ...missing, action: "" }], repaired: [] } };
     const node = { ...SMALL.node, "node-2": sampleNode({ name: "node-2", address }) };
-    expect(titlesWith({ drift, node })).to.deep.equal([`node-1 does not reach node ${address}`]);
+    expect(titlesWith({ drift, node })).to.deep.equal(["The containers of node-1 and node-2 can't reach each other"]);
     const down = { ...SMALL.node, "node-2": sampleNode({ name: "node-2", isReady: false, problem: "no heartbeat" }) };
     expect(titlesWith({ node: down })).to.deep.equal(["node-2 is down"]);
     const flow = { flow: sampleFlow({ from: "service-1", to: "service-2", failed: 3, reason: "no answer" }) };

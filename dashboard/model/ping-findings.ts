@@ -1,8 +1,9 @@
 // Pings between services whose result the networks don't explain, with one finding for each cause.
 import { naturalOrder } from "#base/natural-order.ts";
 import type { Node } from "./cluster.ts";
-import { commandLine, nodeRef } from "./command-line.ts";
+import { commandLine } from "./command-line.ts";
 import type { Finding } from "./findings.ts";
+import type { LostPath } from "./lost-paths.ts";
 import { count } from "./text.ts";
 
 export type WrongPing = {
@@ -23,24 +24,6 @@ type Pings = readonly [WrongPing, ...WrongPing[]];
 const earliest = (pings: Pings): number => Math.min(...pings.map(({ since }) => since));
 
 const concerns = ({ from, to }: WrongPing, service: string): boolean => from === service || to === service;
-
-/** The net doctor of one of the nodes says that already. */
-const isKnown = ([{ nodes }]: Pings): boolean =>
-  [nodes, nodes.toReversed()].some(([node, other]) =>
-    node!.drift?.differences.some(({ kind, object }) => kind === "path" && object.split(" ").includes(other!.address)),
-  );
-
-const ofNodes = (pings: Pings): Finding => {
-  const [a, b] = pings[0].nodes.map(({ name }) => name).sort() as [string, string];
-  return {
-    kind: "wrong",
-    title: `The containers of ${a} and ${b} can't reach each other`,
-    text: `Pings between ${count(pings.length, "pair")} of services get no answer`,
-    since: earliest(pings),
-    command: commandLine`tsctl net doctor --node ${nodeRef(a)}`,
-    about: ["nodes", a],
-  };
-};
 
 /** "db", "db and 2 other services" */
 const listed = (names: readonly string[]): string => {
@@ -82,16 +65,17 @@ const byService = (pings: readonly WrongPing[]): Pings[] => {
   return [largest as unknown as Pings, ...byService(pings.filter((ping) => !largest.includes(ping)))];
 };
 
-export const pingFindings = (pings: readonly WrongPing[]): Finding[] => {
+/** The pairs of nodes between which no ping is answered. */
+export const pingedPaths = (pings: readonly WrongPing[]): LostPath[] => {
   const between = pings.filter(({ isExpected, isBetweenNodes }) => isExpected && isBetweenNodes);
   const idsOf = ({ nodes }: WrongPing): string => [nodes[0].id, nodes[1].id].sort().join();
   // If all of them concern one service, it is the cause rather than the nodes.
-  const paths = ([...Map.groupBy(between, idsOf).values()] as unknown as Pings[]).filter(
-    (same) => !byService(same).some(({ length }) => length === same.length),
-  );
-  const explained = new Set(paths.flat());
-  return [
-    ...paths.filter((path) => !isKnown(path)).map(ofNodes),
-    ...byService(pings.filter((ping) => !explained.has(ping))).map(ofServices),
-  ];
+  return ([...Map.groupBy(between, idsOf).values()] as unknown as Pings[])
+    .filter((same) => !byService(same).some(({ length }) => length === same.length))
+    .map((same) => {
+      const [{ nodes, from, to }] = same;
+      return { nodes, since: earliest(same), command: commandLine`tsctl net why ${from} ${to}` };
+    });
 };
+
+export const pingFindings = (pings: readonly WrongPing[]): Finding[] => byService(pings).map(ofServices);
