@@ -1,4 +1,5 @@
 // Reads the state of the cluster once, for commands that show what the page shows.
+import { TswarmError } from "#base/errors.ts";
 import { untilNextMultiple } from "#base/next-multiple.ts";
 import { applyMessage, emptyRecords } from "#dashboard/model/changes.ts";
 import { type Cluster as ClusterView, clusterOf } from "#dashboard/model/cluster.ts";
@@ -35,11 +36,10 @@ const countFlows = async (context: Omit<SourceContext, "isCurrent">): Promise<vo
   );
 };
 
-/**
- * Takes about two seconds, in which the nodes count connections. Without a leader, only the managers themselves can be asked. The result then has their problems, and is not complete.
- * Rejects if no manager can be reached.
- */
-export const readCluster = async (cluster: Cluster): Promise<ClusterView> => {
+/** A change of the leader ends the calls. The managers usually have a new one by the next attempt. */
+const ATTEMPTS = 3;
+
+const read = async (cluster: Cluster, attempt: number): Promise<ClusterView> => {
   const feed = createFeed("");
   const ended = new AbortController();
   const context = { cluster, feed, signal: ended.signal };
@@ -50,7 +50,9 @@ export const readCluster = async (cluster: Cluster): Promise<ClusterView> => {
     feed.put("source", "state", { at: cluster.now(), error: "" });
   } catch (error) {
     const managers = [...feed.all("manager").values()];
-    if (managers.length === 0 || managers.some(({ isLeader }) => isLeader)) throw error;
+    const hadLeader = managers.some(({ isLeader }) => isLeader);
+    if (hadLeader && attempt < ATTEMPTS && TswarmError.from(error).retryable) return read(cluster, attempt + 1);
+    if (managers.length === 0 || hadLeader) throw error;
   } finally {
     ended.abort();
   }
@@ -59,3 +61,9 @@ export const readCluster = async (cluster: Cluster): Promise<ClusterView> => {
   applyMessage(records, feed.catchUp(undefined, now).message);
   return clusterOf(records, now);
 };
+
+/**
+ * Takes about two seconds, in which the nodes count connections. Without a leader, only the managers themselves can be
+ * asked. The result then has their problems, and is not complete. Rejects if no manager can be reached.
+ */
+export const readCluster = (cluster: Cluster): Promise<ClusterView> => read(cluster, 1);
