@@ -6,6 +6,7 @@ import {
   callOrder,
   exchangeText,
   flowId,
+  flowNumber,
   flowTitle,
   mapByNode,
   mapByService,
@@ -98,6 +99,38 @@ describe("cluster of the dashboard", () => {
     });
     const { findings } = read(SMALL, { task: { "service-2.1": starting } });
     expect(findings[0]).to.include({ title: "service-2 starts", since: NOW - 5_000 });
+  });
+
+  it("finds nothing that changes in a job that waits for its next run", () => {
+    const job = sampleService({ mode: "replicated-job", running: 0, isBetweenRuns: true });
+    expect(read({ service: { job } }).findings).to.deep.equal([]);
+  });
+
+  it("says that events don't reach the event bus", () => {
+    const [finding] = read({ cluster: { cluster: sampleAbout({ busError: "connection refused" }) } }).findings;
+    expect(finding).to.include({ title: "Events don't reach the event bus", text: "connection refused" });
+  });
+
+  it("a task waits for a node since it was created, also if the reason has changed", () => {
+    const task = sampleTask({ node: "", state: "waiting", error: "no suitable node", since: NOW, createdAt: 7 });
+    const cluster = read({ service: { web: sampleService({ running: 0 }) }, task: { task } });
+    expect(cluster.findings[0]).to.include({ title: "web.1 finds no node", since: 7 });
+    expect(mapByService(cluster).rows[1]!.text).to.equal("0/1 · 1 waits");
+  });
+
+  it("suggests more memory for tasks that have reached their limit", () => {
+    const task = sampleTask({ state: "failed", error: "out of memory (exit 137)" });
+    const commandWith = (memoryLimit: number) =>
+      read({ service: { web: sampleService({ memoryLimit }) }, task: { task } }).findings[0]!.command;
+    expect(commandWith(256 << 20)).to.equal("tsctl service update --limit-memory 512m web");
+    expect(commandWith(0)).to.equal("tsctl describe service web");
+  });
+
+  it("does not show tasks as running whose node is down", () => {
+    const down = sampleNode({ isReady: false, problem: "no heartbeat" });
+    const { nodes, findings } = read(SMALL, { node: { "node-1": down } });
+    expect([...new Set(nodes[0]!.tasks.map(({ look }) => look))]).to.deep.equal(["unknown"]);
+    expect(findings.map(({ title, text }) => [title, text])).to.deep.equal([["node-1 is down", "no heartbeat"]]);
   });
 
   it("tells a rollback from an update", () => {
@@ -283,6 +316,11 @@ describe("map of the dashboard", () => {
     expect(exchangeText(flows)).to.equal("12 connections, 420 packets and 20 kB a second, round trip 0.31 ms");
     const [between] = mapByNode(read(SMALL)).flows;
     expect(exchangeText([between!])).to.match(/^[\d.]+ packets and /);
+    expect([812, 1_234, 5e7].map((traffic) => flowNumber({ ...between!, traffic }))).to.deep.equal([
+      "812",
+      "1.2k",
+      "50M",
+    ]);
     const [dns] = mapByService(read({ flow: { a: sampleFlow({ port: 53, protocol: "udp", rttMs: 0 }) } })).flows;
     expect(exchangeText([dns!])).to.equal("80 packets and 10 kB a second");
     expect(flowTitle(dns!)).to.equal("outside → outside:53/udp · 80 packets and 10 kB a second");

@@ -1,7 +1,7 @@
 // Joins the records to what the views show: objects with their names, tasks and state.
 import { naturalOrder } from "#base/natural-order.ts";
 import type { Records } from "./changes.ts";
-import { type FailingFlow, type Finding, findingsOf, managerFindings, OUTSIDE } from "./findings.ts";
+import { busFindings, type FailingFlow, type Finding, findingsOf, managerFindings, OUTSIDE } from "./findings.ts";
 import { probesOfNodes } from "./node-probes.ts";
 import type { WrongPing } from "./ping-findings.ts";
 import type {
@@ -18,7 +18,7 @@ import type {
   SourceRecord,
   UsageRecord,
 } from "./records.ts";
-import { type Slot, slotsOf } from "./slots.ts";
+import { type Look, type Slot, slotsOf } from "./slots.ts";
 
 export type Status = "ok" | "change" | "wrong";
 
@@ -87,10 +87,15 @@ const uniqueNames = (nodes: ReadonlyMap<string, NodeRecord>): ReadonlyMap<string
 const statusOfService = (record: ServiceRecord, tasks: readonly Slot[]): Status => {
   const isFailing = tasks.some(({ look }) => look === "failed");
   if (isFailing || record.hasFailed || record.update?.isPaused) return "wrong";
+  if (record.isBetweenRuns) return "ok";
   const isChanging = record.update?.endedAt === 0 || tasks.some(({ look }) => look === "starting");
   // Old tasks of a job are removed, but still counted as completed.
   return isChanging || Math.max(tasks.length, record.running) < record.desired ? "change" : "ok";
 };
+
+/** Some tasks on a lost node are not replaced, such as those of global services. Their last state says nothing. */
+const knownLook = ({ look, task }: Slot, { node: nodes }: Records): Look =>
+  task.state === "running" && nodes.get(task.node)?.isReady === false ? "unknown" : look;
 
 const makeServices = ({ service: services, usage }: Records, tasksOf: ReadonlyMap<string, Task[]>): Service[] =>
   byName(
@@ -199,7 +204,7 @@ export const clusterOf = (records: Records, now: number): Cluster => {
     tasksOf.set(
       id,
       slots
-        .map((slot) => ({ ...slot, service: id, node: slot.task.node }))
+        .map((slot) => ({ ...slot, look: knownLook(slot, records), service: id, node: slot.task.node }))
         .sort((a, b) => a.task.slot - b.task.slot || naturalOrder(a.task.name, b.task.name)),
     );
   }
@@ -221,7 +226,7 @@ export const clusterOf = (records: Records, now: number): Cluster => {
     events: [...records.event.values()].reverse(),
     findings: [
       ...managerFindings(about),
-      ...(isComplete ? findingsOf({ nodes, services, flows, lookups, pings, now }) : []),
+      ...(isComplete ? [...busFindings(about), ...findingsOf({ nodes, services, flows, lookups, pings, now })] : []),
     ],
     records,
     sources: records.source,

@@ -76,13 +76,17 @@ const summaryOf = ({ type, action, reason }: EventRecord): string => {
   return reason === "" ? words : `${words}: ${reason}`;
 };
 
+/** No link shows what their names stand for. */
+const WITHOUT_PAGE = new Set(["volume", "secret", "config"]);
+
 const eventText = (event: EventRecord): string => {
   const { type, action, reason, node, image } = event;
   const isTask = type === "task" || type === "container";
   const words = summaryOf({ ...event, reason: "" });
-  const place = isTask && node !== "" ? ` on ${node}` : "";
+  const place = (isTask || type === "volume") && node !== "" ? ` on ${node}` : "";
   const version = action === "start" && image !== "" ? ` with ${shortImage(image)}` : "";
-  return `${words}${place}${version}${reason === "" ? "" : `: ${reason}`}`;
+  const noun = WITHOUT_PAGE.has(type) ? `${type} ` : "";
+  return `${noun}${words}${place}${version}${reason === "" ? "" : `: ${reason}`}`;
 };
 
 const aboutOf = ({ type, name, service }: EventRecord): ShownEvent["about"] => {
@@ -154,23 +158,32 @@ const combine = (group: readonly ShownEvent[]): ShownEvent[] => {
     const text = `${names.size} tasks ${first!.summary}`;
     return [{ ...first!, name: first!.about[1] ?? "", text, times: group.length > names.size ? group.length : 1 }];
   }
-  return [...Map.groupBy(group, ({ name }) => name).values()].map((same) => ({ ...same[0]!, times: same.length }));
+  return [...Map.groupBy(group, ({ name }) => name).values()].map((same) => {
+    const newest = same[0]!;
+    // They may have happened on different nodes.
+    const text = same.every((event) => event.text === newest.text) ? newest.text : newest.summary;
+    return { ...newest, text, times: same.length };
+  });
 };
 
-/** Newest first. Similar events are one line at the place of the newest one. */
-export const shownEvents = (
-  { events, nodes }: Pick<Cluster, "events" | "nodes">,
-  selection: EventSelection = {},
-): ShownEvent[] => {
+type Happened = Pick<Cluster, "events" | "nodes">;
+
+/** Each event and repair by itself, newest first. */
+export const singleEvents = ({ events, nodes }: Happened, selection: EventSelection): ShownEvent[] => {
   const repairs = nodes.flatMap((node) => [
     ...(node.drift?.differences.map((difference) => toRepair(node, difference, "wrong")) ?? []),
     ...(node.drift?.repaired.map((difference) => toRepair(node, difference, "repaired")) ?? []),
   ]);
+  const all = [...events.map(toShown), ...repairs].filter((event) => isSelected(event, selection));
+  return all.sort((a, b) => b.at - a.at);
+};
+
+/** Newest first. Similar events are one line at the place of the newest one. */
+export const shownEvents = (happened: Happened, selection: EventSelection = {}): ShownEvent[] => {
   const groups: ShownEvent[][] = [];
   /** The groups that may still grow. */
   const open = new Map<string, ShownEvent[]>();
-  const all = [...events.map(toShown), ...repairs].filter((event) => isSelected(event, selection));
-  for (const event of all.sort((a, b) => b.at - a.at)) {
+  for (const event of singleEvents(happened, selection)) {
     const id = `${event.about.join()} ${event.summary}`;
     const group = open.get(id);
     if (group !== undefined && group.at(-1)!.at - event.at < MAX_GAP_MS) {

@@ -4,6 +4,7 @@ import { commandLine, nodeRef } from "./command-line.ts";
 import { isLost, isPath, pathFindings, reportedPaths } from "./lost-paths.ts";
 import { pingedPaths, pingFindings, type WrongPing } from "./ping-findings.ts";
 import type { ClusterRecord, Difference, LookupRecord, UpdateRecord } from "./records.ts";
+import { isWithoutNode, type Slot } from "./slots.ts";
 import { count, duration, shortImage, taskName } from "./text.ts";
 
 export type Finding = {
@@ -14,7 +15,7 @@ export type Finding = {
   readonly since: number;
   readonly command: string;
   /** What it is about: the path of its page. */
-  readonly about: readonly [view: "services" | "networks" | "nodes" | "map", name?: string];
+  readonly about: readonly [view: "services" | "networks" | "nodes" | "map" | "events", name?: string];
 };
 
 export type FailingFlow = {
@@ -55,16 +56,21 @@ export const managerFindings = (about: ClusterRecord | undefined): Finding[] => 
   ];
 };
 
+export const busFindings = (about: ClusterRecord | undefined): Finding[] => {
+  if (!about?.busError) return [];
+  const title = "Events don't reach the event bus";
+  return [{ kind: "wrong", title, text: about.busError, since: 0, command: "tsctl cluster status", about: ["events"] }];
+};
+
 const nameOf = ({ name }: { readonly name: string }): string => name;
 
-const ofNode = ({ name, isReady, problem, since, tasks }: Node): Finding[] => {
+const ofNode = ({ name, isReady, problem, since }: Node): Finding[] => {
   if (problem === "") return [];
-  const lost = tasks.length === 0 ? "" : `, ${count(tasks.length, "task")} ran there`;
   return [
     {
       kind: "wrong",
       title: isReady ? `${name} gets no new tasks` : `${name} is down`,
-      text: isReady ? problem : `${problem}${lost}`,
+      text: problem,
       since,
       command: commandLine`tsctl describe node ${nodeRef(name)}`,
       about: ["nodes", name],
@@ -94,7 +100,7 @@ const ofDrift = (node: Node): Finding[] => {
 };
 
 /** "7 times in 24 min, next try in 38 s" */
-const retriesText = ({ task }: Task, now: number): string => {
+const retriesText = ({ task }: Slot, now: number): string => {
   const period = task.failingSince > 0 ? ` in ${duration(now - task.failingSince)}` : "";
   const times = task.failures > 1 ? [`${task.failures} times${period}`] : [];
   const next = task.startAfter > now ? [`next try in ${duration(task.startAfter - now)}`] : [];
@@ -102,18 +108,34 @@ const retriesText = ({ task }: Task, now: number): string => {
 };
 
 /** Without a full stop at the end, because more can follow. */
-export const failureText = (task: Task, now: number): string => {
+export const failureText = (task: Slot, now: number): string => {
   const error = task.error.replace(/\.$/, "");
   // Some errors end with a sentence that says what to do.
   const separator = error.includes(". ") ? ". " : ", ";
   return [error, retriesText(task, now)].filter((text) => text !== "").join(separator);
 };
 
+/** The reason why a task waits can change, and with it the time of its state. */
+const failsSince = (failed: Task): number => {
+  // The text of a repeated failure already says since when.
+  if (failed.task.failures > 1) return 0;
+  return isWithoutNode(failed) ? failed.task.createdAt : failed.task.since;
+};
+
+const MIB = 1 << 20;
+
+const remedyOf = ({ name, update, isUpdating, error, memoryLimit }: Service): string => {
+  if (isUpdating && !update?.isRollback) return commandLine`tsctl service rollback ${name}`;
+  if (memoryLimit > 0 && error.startsWith("out of memory"))
+    return commandLine`tsctl service update --limit-memory ${Math.ceil((2 * memoryLimit) / MIB)}m ${name}`;
+  return commandLine`tsctl describe service ${name}`;
+};
+
 const failing = (service: Service, now: number): Finding[] => {
-  const { name, tasks, error, update, isUpdating } = service;
+  const { name, tasks, error, update } = service;
   const failed = tasks.filter(({ look }) => look === "failed");
   const [first] = failed;
-  const isWaiting = first?.task.node === "";
+  const isWaiting = first !== undefined && isWithoutNode(first);
   const fails = isWaiting ? "find no node" : "fail";
   const title =
     failed.length === 1
@@ -124,12 +146,8 @@ const failing = (service: Service, now: number): Finding[] => {
       kind: "wrong",
       title: first === undefined ? `${name} does not run as wanted` : title,
       text: first === undefined ? error : failureText(first, now),
-      // The text of a repeated failure already says since when.
-      since: first !== undefined && first.task.failures > 1 ? 0 : first?.task.since || update?.startedAt || 0,
-      command:
-        isUpdating && !update?.isRollback
-          ? commandLine`tsctl service rollback ${name}`
-          : commandLine`tsctl describe service ${name}`,
+      since: first === undefined ? (update?.startedAt ?? 0) : failsSince(first),
+      command: remedyOf(service),
       about: ["services", name],
     },
   ];

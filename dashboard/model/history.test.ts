@@ -20,13 +20,27 @@ const strip = (segments: ReturnType<typeof historyOf>) =>
 describe("history of a slot", () => {
   it("shows a crash loop as a comb", () => {
     const events = [event(30, "start", "a"), event(20, "die", "a"), event(15, "start", "b"), event(5, "die", "b")];
-    const segments = historyOf({ isUpdating: false, version: 1 }, sampleTask(), [], events, HOUR_AGO, NOW);
+    const segments = historyOf(
+      { isUpdating: false, version: 1 },
+      sampleTask(),
+      [],
+      { events, since: 0 },
+      HOUR_AGO,
+      NOW,
+    );
     expect(strip(segments)).to.deep.equal(["running 30-20", "failed 20-15", "running 15-5", "failed 5-0"]);
   });
 
   it("shows no failure after a completed job", () => {
     const events = [event(30, "start", "a"), event(20, "die", "a", { reason: "exit code 0" })];
-    const segments = historyOf({ isUpdating: false, version: 1 }, sampleTask(), [], events, HOUR_AGO, NOW);
+    const segments = historyOf(
+      { isUpdating: false, version: 1 },
+      sampleTask(),
+      [],
+      { events, since: 0 },
+      HOUR_AGO,
+      NOW,
+    );
     expect(strip(segments)).to.deep.equal(["running 30-20"]);
   });
 
@@ -34,8 +48,24 @@ describe("history of a slot", () => {
     const old = sampleTask({ state: "stopped", isWanted: false, since: NOW - 4 * MINUTE });
     const next = sampleTask({ version: 2, createdAt: NOW - 4 * MINUTE, since: NOW - 3 * MINUTE });
     const tasks = Object.entries({ old, next });
-    const segments = historyOf({ isUpdating: true, version: 2 }, next, tasks, [], HOUR_AGO, NOW);
+    const segments = historyOf({ isUpdating: true, version: 2 }, next, tasks, { events: [], since: 0 }, HOUR_AGO, NOW);
     expect(strip(segments)).to.deep.equal(["running 60-4", "starting 4-3", "new 3-0"]);
+  });
+
+  it("shows a task as running if the event of its start is forgotten", () => {
+    const lost = sampleTask({ state: "failed", since: NOW - 50 * MINUTE });
+    const second = sampleTask({ state: "stopped", createdAt: NOW - 49 * MINUTE, since: NOW - 4 * MINUTE });
+    const third = sampleTask({ createdAt: NOW - 4 * MINUTE, since: NOW - 3 * MINUTE });
+    const recorded = { events: [], since: NOW - 10 * MINUTE };
+    const tasks = Object.entries({ lost, second, third });
+    const segments = historyOf({ isUpdating: false, version: 1 }, third, tasks, recorded, HOUR_AGO, NOW);
+    expect(strip(segments)).to.deep.equal([
+      "running 60-50",
+      "failed 50-49",
+      "running 49-4",
+      "starting 4-3",
+      "running 3-0",
+    ]);
   });
 });
 
@@ -50,6 +80,11 @@ describe("events of the dashboard", () => {
       ["wrong", "web.1", "ended on node-1: exit 1", 3],
       ["change", "api", "5 tasks started", 1],
     ]);
+  });
+
+  it("name no node if they were repeated on different ones", () => {
+    const events = ["node-1", "node-2"].map((node, i) => event(i, "die", node, { reason: "exit 1", node }));
+    expect(shownEvents({ events, nodes: [] })[0]).to.include({ text: "ended: exit 1", times: 2 });
   });
 
   it("are in pages that neither lose nor repeat one", () => {
@@ -76,9 +111,9 @@ describe("events of the dashboard", () => {
 
   it("are sentences about all types of objects", () => {
     const types = ["network", "secret", "container"].map((type, i) =>
-      event(i, type === "container" ? "destroy" : "create", type, { type, name: type, service: "", node: "" }),
+      event(i, type === "container" ? "destroy" : "create", type, { type, name: type[0]!, service: "", node: "" }),
     );
     const lines = shownEvents({ events: types, nodes: [] }).map(({ name, text }) => `${name} ${text}`);
-    expect(lines).to.deep.equal(["network was created", "secret was created", "container was removed"]);
+    expect(lines).to.deep.equal(["n was created", "s secret was created", "c was removed"]);
   });
 });

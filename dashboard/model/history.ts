@@ -78,13 +78,13 @@ const segmentsOf = (
 /**
  * The segments of a slot between `from` and `now`, oldest first.
  * @param tasks the known tasks of the service by id
- * @param events the events of its tasks
+ * @param recorded the events of its tasks, and the time before which events are not known (ms)
  */
 export const historyOf = (
   service: Pick<Service, "isUpdating" | "version">,
   slot: Pick<TaskRecord, "name" | "slot">,
   tasks: readonly (readonly [id: string, task: TaskRecord])[],
-  events: readonly EventRecord[],
+  recorded: { readonly events: readonly EventRecord[]; readonly since: number },
   from: number,
   now: number,
 ): Segment[] => {
@@ -94,12 +94,14 @@ export const historyOf = (
     lives.set(id, life);
     return life;
   };
-  for (const event of events) if (event.name === slot.name) addEvent(lifeOf(event.id, event.image), event);
+  for (const event of recorded.events) if (event.name === slot.name) addEvent(lifeOf(event.id, event.image), event);
   for (const [id, task] of tasks) if (task.slot === slot.slot) addRecord(lifeOf(id, task.image), task);
   const ordered = [...lives.values()].sort((a, b) => beginOf(a) - beginOf(b));
-  // Older events are forgotten. A task that ended without a known start ran before.
-  const [first] = ordered;
-  if (first?.startedAt === 0 && first.endedAt > 0 && first.createdAt < from) first.startedAt = first.createdAt || from;
+  // The page has only the latest events, which a large service can fill. A task that ended without a known start ran before.
+  for (const [i, life] of ordered.entries()) {
+    const isForgotten = life.createdAt === 0 ? i === 0 : life.createdAt < Math.max(from, recorded.since);
+    if (isForgotten && life.startedAt === 0 && life.endedAt > 0) life.startedAt = life.createdAt || from;
+  }
   return ordered.flatMap((life, i) => {
     const following = ordered[i + 1];
     const next = following?.startedAt || (life.hasFailed ? now : following?.createdAt || now);

@@ -4,7 +4,7 @@ import { naturalOrder } from "#base/natural-order.ts";
 import type { Cluster, Node, Service, Status, Task } from "./cluster.ts";
 import { isPath } from "./lost-paths.ts";
 import type { FlowRecord } from "./records.ts";
-import type { Look } from "./slots.ts";
+import { isWithoutNode, type Look } from "./slots.ts";
 import { count, percent, short, shortImage, size } from "./text.ts";
 
 /** The row for hosts outside of the cluster. No service can have this name. */
@@ -47,7 +47,6 @@ export type MapFlow = {
   readonly protocol: string;
   /** New connections per second, or Mbit/s between nodes. */
   readonly rate: number;
-  readonly unit: string;
   /** Bytes per second, in both directions. */
   readonly traffic: number;
   /** The same in packets. */
@@ -87,8 +86,10 @@ const nameOf = (items: readonly { readonly id: string; readonly name: string }[]
 
 const serviceText = (service: Service): string => {
   const { tasks, desired, running, image, isUpdating, updated, status } = service;
-  const failed = tasks.filter(({ look }) => look === "failed").length;
+  const waiting = tasks.filter(isWithoutNode).length;
+  const failed = tasks.filter(({ look }) => look === "failed").length - waiting;
   if (failed > 0) return `${running}/${desired} · ${count(failed, "fails", "fail")}`;
+  if (waiting > 0) return `${running}/${desired} · ${count(waiting, "waits", "wait")}`;
   if (isUpdating) return `${updated}/${desired} have ${shortImage(image)}`;
   return status === "wrong" ? `${running}/${desired} · wrong` : `${running}/${desired} · ${shortImage(image)}`;
 };
@@ -132,12 +133,16 @@ export const exchangeText = (flows: readonly MapFlow[]): string => {
   return `${connections}${short(packets)} packets and ${size(traffic)} a second${roundTrip}`;
 };
 
+/** The number on its arrow. Traffic between nodes can be anything from bytes to gigabytes, so it needs a prefix. */
+export const flowNumber = ({ isMutual, rate, traffic }: MapFlow): string =>
+  isMutual ? size(traffic).replace(/ (\w?)B$/, "$1") : short(rate);
+
 /** "web → db:5432 · 12 connections, …" */
 export const flowTitle = (flow: MapFlow): string => {
-  const { from, to, rate, unit, isMutual, isWrong, reason } = flow;
+  const { from, to, rate, isMutual, isWrong, reason } = flow;
   const ends = `${rowName(from)} ${isMutual ? "↔" : "→"} ${to.map(rowName).join(", ")}${portText(flow)}`;
-  if (isWrong) return `${ends} · ${short(rate)}${unit} fail: ${reason}`;
-  return `${ends} · ${isMutual ? `${short(rate)}${unit}` : exchangeText([flow])}`;
+  if (isWrong) return `${ends} · ${short(rate)}/s fail: ${reason}`;
+  return `${ends} · ${exchangeText([flow])}`;
 };
 
 /** One flow for the connections of each pair, and another one for those that fail. */
@@ -153,7 +158,6 @@ const flowsOfServices = (cluster: Cluster): MapFlow[] => {
     port: flow.port,
     protocol: flow.protocol,
     rate: isWrong ? flow.failed : flow.rate,
-    unit: "/s",
     ...{ traffic: flow.traffic, packets: flow.packets, rttMs: flow.rttMs },
     isWrong,
     place: nodes.get(flow.node) ?? "",
@@ -271,7 +275,7 @@ const flowsOfNodes = ({ records }: Cluster, shares: Shares, only: string | undef
         const known = flows.get(id);
         const measured = known === undefined ? own : sumOf([known, own]);
         const ends = { key, from: first, to: [second], network, port: 0, protocol: "" };
-        flows.set(id, { ...ends, ...measured, unit: " Mbit/s", isWrong: false, place: "", reason: "", isMutual: true });
+        flows.set(id, { ...ends, ...measured, isWrong: false, place: "", reason: "", isMutual: true });
       }
   return [...flows.values()];
 };
@@ -328,7 +332,7 @@ export const mapByNode = (cluster: Cluster, pick?: string): MapModel => {
   };
 };
 
-const BY_SEVERITY: readonly Look[] = ["failed", "starting", "old", "new", "running"];
+const BY_SEVERITY: readonly Look[] = ["failed", "unknown", "starting", "old", "new", "running", "completed"];
 
 /** The look of one square that stands for several tasks. */
 export const worstLook = (tasks: readonly Task[]): Look =>

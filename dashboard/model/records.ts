@@ -15,8 +15,10 @@ export type ClusterRecord = {
   readonly keysSince: number;
   /** Problems of the managers. */
   readonly warnings: readonly string[];
-  /** ms; when the first manager that is missing was last heard of. 0: none is missing, or it is unknown */
+  /** ms; when the quorum was lost, or else the first manager that is missing. 0: none is missing, or it is unknown */
   readonly missingSince: number;
+  /** Why the leader can't publish events on the event bus. Empty if it can, or if there is none. */
+  readonly busError: string;
 };
 
 export type NodeRecord = {
@@ -105,6 +107,10 @@ export type ServiceRecord = {
   readonly updated: number;
   /** It does not change any more, and not all of its tasks run. */
   readonly hasFailed: boolean;
+  /** It is a job with a schedule, and waits for its next run. */
+  readonly isBetweenRuns: boolean;
+  /** Bytes that each task may use. 0: no limit */
+  readonly memoryLimit: number;
   /** Why tasks don't run, the most frequent reason first. */
   readonly reasons: readonly string[];
   readonly update: UpdateRecord | null;

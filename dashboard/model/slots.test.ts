@@ -56,7 +56,7 @@ describe("slots of the dashboard", () => {
       ["a restart that runs for long", [failed, { failures: 3, since: NOW - 40_000, createdAt: NOW }], "running"],
       ["a new version after a failure", [failed, { state: "starting", version: 2, createdAt: NOW }], "starting"],
       ["an unhealthy container", [{ state: "unhealthy", error: "timeout" }], "failed", "timeout"],
-      ["a job that is done", [{ state: "completed" }], "running"],
+      ["a job that is done", [{ state: "completed" }], "completed"],
     ];
   for (const [what, tasks, look, error = ""] of CASES)
     it(`${what}: ${look}`, () => {

@@ -1,8 +1,8 @@
 // The slots of services. A slot is a place for one task; when a task ends, another one takes its slot.
 import type { ServiceRecord, TaskRecord } from "./records.ts";
 
-/** How a slot is drawn. Only during an update, versions are told apart. */
-export type Look = "running" | "new" | "old" | "starting" | "failed";
+/** How a slot is drawn. Only during an update, versions are told apart. `unknown`: its node is down. */
+export type Look = "running" | "new" | "old" | "starting" | "failed" | "completed" | "unknown";
 
 export type Slot = {
   /** Of the newest task. */
@@ -15,6 +15,9 @@ export type Slot = {
 
 /** After a failure, a task has to run for this long before its slot is shown as running. */
 const PROVEN_MS = 30_000;
+
+/** No node can run it, so it has not failed itself. */
+export const isWithoutNode = ({ task, look }: Slot): boolean => look === "failed" && task.node === "";
 
 const isUp = ({ state }: TaskRecord): boolean => state === "running" || state === "completed";
 
@@ -36,6 +39,7 @@ const lookOf = (
   const isFlapping = task.failures > 0 && error !== "" && (!isUp(task) || now - task.since < PROVEN_MS);
   if (task.state === "failed" || task.state === "unhealthy" || isFlapping) return "failed";
   if (!isUp(task)) return task.state === "waiting" && error !== "" ? "failed" : "starting";
+  if (task.state === "completed") return "completed";
   if (service?.update?.endedAt !== 0) return "running";
   if (task.version === service.version) return "new";
   // Most of these tasks have the restored settings already, under an older version.

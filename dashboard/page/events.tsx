@@ -1,7 +1,14 @@
 // What happened before it broke?
 import { useEffect, useState } from "preact/hooks";
 import type { Cluster } from "../model/cluster.ts";
-import { type EventKind, type PastEvents, pageOf, type ShownEvent, shownEvents } from "../model/events.ts";
+import {
+  type EventKind,
+  type PastEvents,
+  pageOf,
+  type ShownEvent,
+  shownEvents,
+  singleEvents,
+} from "../model/events.ts";
 import { clock, day } from "../model/text.ts";
 import { useAnswer } from "./answer.ts";
 import { Filter, Head, Missing, Switch } from "./parts.tsx";
@@ -43,9 +50,7 @@ const Density = ({ events }: { events: readonly ShownEvent[] }) => {
       {[...columns].map(([minute, own]) => {
         let top = HEIGHT;
         return ORDER.map((kind) => {
-          const height = heightOf(
-            own.filter((event) => event.kind === kind).reduce((sum, { times }) => sum + times, 0),
-          );
+          const height = heightOf(own.filter((event) => event.kind === kind).length);
           if (height === 0 || minute < 0) return null;
           top -= height + 1;
           return (
@@ -114,7 +119,7 @@ const Recent = ({ cluster }: { cluster: Cluster }) => {
       <Head title="Events" text="the last hour">
         <Controls />
       </Head>
-      <Density events={events} />
+      <Density events={singleEvents(cluster, query)} />
       <div class="axis label events-axis">
         {[...axis, "now"].map((text) => (
           <span key={text}>{text}</span>

@@ -42,6 +42,8 @@ const SQUARES = [
   ["old", "has the old version"],
   ["starting", "starts"],
   ["failed", "fails"],
+  ["unknown", "its node is down"],
+  ["completed", "has completed"],
 ] as const;
 
 const Legend = ({ by }: { by: MapModel["by"] }) => (
@@ -54,8 +56,8 @@ const Legend = ({ by }: { by: MapModel["by"] }) => (
       </svg>
       <span>
         {by === "node"
-          ? "traffic between two nodes: thick is busy"
-          : "a flow: thick is busy, the arrow ends at the server"}
+          ? "bytes a second between two nodes: thick is busy"
+          : "connections a second: thick is busy, the arrow ends at the server"}
       </span>
       <svg width={20} height={6} aria-hidden="true">
         <line x1={0} x2={20} y1={3} y2={3} stroke="var(--net-2)" stroke-width={2} opacity={0.5} />

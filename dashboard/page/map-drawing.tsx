@@ -1,6 +1,6 @@
 // Draws the map as SVG.
 import type { Task } from "../model/cluster.ts";
-import { flowId, flowTitle, type MapColumn, type MapRow, rowName, worstLook } from "../model/map.ts";
+import { flowId, flowNumber, flowTitle, type MapColumn, type MapRow, rowName, worstLook } from "../model/map.ts";
 import {
   type Band,
   clamp,
@@ -11,7 +11,7 @@ import {
   type MapLayout,
   NAME_CHARACTER,
 } from "../model/map-layout.ts";
-import { fitted, short } from "../model/text.ts";
+import { fitted } from "../model/text.ts";
 import { taskTitle } from "./parts.tsx";
 import { go, here, linkTo, route } from "./route.ts";
 
@@ -236,7 +236,7 @@ const Flow = ({
         ),
       )}
       {flow.isWrong && <path class="cross" d={`M${x - 5} ${stop - 5}l10 10m0-10l-10 10`} />}
-      {layout.hasNumbers && flow.rate > 0 && <Plate x={x} y={middle} text={short(flow.rate)} />}
+      {layout.hasNumbers && flow.rate > 0 && <Plate x={x} y={middle} text={flowNumber(flow)} />}
       {layout.hasNumbers && flow.isWrong && hasPlace && flow.place !== "" && (
         <Plate x={x} y={stop + 16} text={flow.place} />
       )}

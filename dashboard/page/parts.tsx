@@ -67,13 +67,15 @@ const LOOK_TEXTS: Readonly<Record<Look, string>> = {
   old: "running, old version",
   starting: "starting",
   failed: "failing",
+  completed: "completed",
+  unknown: "its node is down",
 };
 
 export const taskTitle = ({ task, look, error }: Task, node = ""): string =>
   [taskName(task.name), node, LOOK_TEXTS[look], shortImage(task.image), error].filter(Boolean).join(" · ");
 
 const MAX_SQUARES = 16;
-const PARTS: readonly Look[] = ["failed", "starting", "new", "old", "running"];
+const PARTS: readonly Look[] = ["failed", "unknown", "starting", "new", "old", "running", "completed"];
 
 /** "2 of 3 running" */
 export const runningText = ({ mode, running, desired }: Service): string =>

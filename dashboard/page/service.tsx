@@ -3,6 +3,7 @@ import type { Cluster, Service as ServiceOfCluster, Task } from "../model/cluste
 import { shownEvents } from "../model/events.ts";
 import { historyOf, type Segment } from "../model/history.ts";
 import type { LogRecord } from "../model/records.ts";
+import { isWithoutNode, type Look } from "../model/slots.ts";
 import { clock, duration, shortImage, size, taskName } from "../model/text.ts";
 import { useAnswer } from "./answer.ts";
 import { Head, NetworkLink, networksOf, runningText } from "./parts.tsx";
@@ -39,12 +40,15 @@ const Strip = ({ segments, from }: { segments: readonly Segment[]; from: number 
   );
 };
 
-const stateText = ({ look, task }: Task): string => {
+const stateText = (slot: Task): string => {
+  const { look, task } = slot;
+  if (isWithoutNode(slot)) return "finds no node";
+  if (look === "unknown") return "node down";
   if (look === "failed") return task.failures > 1 ? `fails, ${task.failures} times` : "fails";
   return look === "old" ? "old version" : task.state;
 };
 
-const STATE_CLASSES = { failed: "wrong", starting: "change", running: "muted", new: "muted", old: "muted" } as const;
+const STATE_CLASSES: Partial<Record<Look, string>> = { failed: "wrong", unknown: "wrong", starting: "change" };
 
 type RowProps = Props & { readonly task: Task; readonly segments: readonly Segment[]; readonly from: number };
 
@@ -68,7 +72,7 @@ const SlotRow = ({ cluster, task, segments, from }: RowProps) => {
       <td class="time">
         <Strip segments={segments} from={from} />
       </td>
-      <td class={STATE_CLASSES[task.look]}>{stateText(task)}</td>
+      <td class={STATE_CLASSES[task.look] ?? "muted"}>{stateText(task)}</td>
     </tr>
   );
 };
@@ -81,7 +85,8 @@ const SlotTable = ({ cluster, service }: Props) => {
   const from = now.value - (isRecent ? 5 : 60) * 60_000;
   const known = [...cluster.records.task].filter(([, task]) => task.service === service.id);
   const events = cluster.events.filter((event) => event.type === "task" && event.service === service.name);
-  const historyOfSlot = ({ task }: Task) => historyOf(service, task, known, events, from, now.value);
+  const recorded = { events, since: cluster.events.at(-1)?.at ?? now.value };
+  const historyOfSlot = ({ task }: Task) => historyOf(service, task, known, recorded, from, now.value);
   return (
     <div>
       <table class="strips">
@@ -133,14 +138,18 @@ const Logs = ({ cluster, service }: Props) => {
   return (
     // biome-ignore lint/a11y/noNoninteractiveTabindex: it scrolls, so the keyboard must reach it
     <div class="log" tabIndex={0} role="log" aria-label="Last lines">
-      {logs.map(({ task, at, text }, i) => (
-        <div key={`${task}${at}${i}`}>
-          <span>
-            {clock(at)} {taskName(cluster.records.task.get(task)?.name ?? "").padEnd(service.name.length + 3)}
-          </span>{" "}
-          {text}
-        </div>
-      ))}
+      {/* The single child of a reversed column, so that the newest lines are in view. */}
+      <div>
+        {logs.map(({ task, at, text }, i) => (
+          <div key={`${task}${at}${i}`}>
+            <span>
+              {clock(at)}{" "}
+              {taskName(cluster.records.task.get(task)?.name ?? service.name).padEnd(service.name.length + 3)}
+            </span>{" "}
+            {text}
+          </div>
+        ))}
+      </div>
     </div>
   );
 };

@@ -1,6 +1,18 @@
 import { expect } from "chai";
-import { nodeRecord, taskRecord } from "#dashboard/server/records-of.ts";
-import { type DeepPartial, HealthState, Node, NodeState, RestartCondition, Task, TaskState } from "#proto/gen/types.ts";
+import { clusterRecord, nodeRecord, serviceRecord, taskRecord } from "#dashboard/server/records-of.ts";
+import { ServiceView } from "#proto/gen/control.ts";
+import { QuorumStatusResponse } from "#proto/gen/quorum.ts";
+import {
+  type DeepPartial,
+  HealthState,
+  type JobRuns,
+  Node,
+  NodeState,
+  RestartCondition,
+  Service,
+  Task,
+  TaskState,
+} from "#proto/gen/types.ts";
 
 describe("record of a standalone container", () => {
   const { TASK_ACCEPTED, TASK_FAILED, TASK_RUNNING } = TaskState;
@@ -51,4 +63,25 @@ describe("record of a node", () => {
   ] as const)
     it(`names the problem of ${what}`, () =>
       expect(nodeRecord(Node.fromPartial(node as Parameters<typeof Node.fromPartial>[0])).problem).to.equal(problem));
+});
+
+describe("record of the cluster", () => {
+  it("has the time when the quorum was lost, not when the first manager was", () => {
+    const sinceWith = (...heard: number[]): number => {
+      const members = heard.map((heardAt) => ({ voter: true, reachable: heardAt === 0, heardAt }));
+      const reachableVoters = members.filter(({ reachable }) => reachable).length;
+      const status = QuorumStatusResponse.fromPartial({ members, voters: 3, needed: 2, reachableVoters });
+      return clusterRecord(status).missingSince;
+    };
+    expect([sinceWith(0, 0, 0), sinceWith(0, 0, 10), sinceWith(0, 70, 10)]).to.deep.equal([0, 10, 70]);
+  });
+});
+
+describe("record of a job with a schedule", () => {
+  it("waits before its first run, and after the end of each one", () => {
+    const waits = (runs?: Partial<JobRuns>): boolean =>
+      serviceRecord(Service.fromPartial({ runs }), ServiceView.fromPartial({})).isBetweenRuns;
+    const all = [waits(), waits({}), waits({ specVersion: 1 }), waits({ specVersion: 1, endedAt: 5 })];
+    expect(all).to.deep.equal([false, true, false, true]);
+  });
 });

@@ -142,6 +142,8 @@ export const serviceRecord = (service: Service, { rollout, running, desired }: S
   running: running + (rollout?.completed ?? 0),
   updated: rollout?.updated ?? 0,
   hasFailed: FAILED_PHASES.includes(rollout?.phase ?? RolloutPhase.ROLLOUT_WORKING),
+  isBetweenRuns: service.runs !== undefined && (service.runs.specVersion === 0 || service.runs.endedAt > 0),
+  memoryLimit: service.spec?.task?.limits?.memoryBytes ?? 0,
   reasons: rollout?.reasons.map(({ error }) => withoutPrefix(error)) ?? [],
   update: updateRecord(service),
 });
@@ -213,10 +215,11 @@ export const eventRecord = (event: Event): EventRecord => {
   return { at, type, action, id, name, reason, service, node, image, user };
 };
 
-/** When the first manager that can't be reached was last heard of. */
-const missingSince = ({ members }: QuorumStatusResponse): number => {
-  const times = members.flatMap(({ reachable, heardAt }) => (reachable || heardAt === 0 ? [] : [heardAt]));
-  return times.length === 0 ? 0 : Math.min(...times);
+/** When the manager was last heard of whose loss has ended the quorum. With a quorum, the first one that is missing. */
+const missingSince = ({ members, voters, reachableVoters, needed }: QuorumStatusResponse): number => {
+  const missing = members.filter(({ reachable }) => !reachable).sort((a, b) => a.heardAt - b.heardAt);
+  if (reachableVoters < needed) return missing.filter(({ voter }) => voter)[voters - needed]?.heardAt ?? 0;
+  return missing.find(({ heardAt }) => heardAt > 0)?.heardAt ?? 0;
 };
 
 export const clusterRecord = (status: QuorumStatusResponse): ClusterRecord => ({
@@ -229,6 +232,7 @@ export const clusterRecord = (status: QuorumStatusResponse): ClusterRecord => ({
   keysSince: status.cluster?.encryption?.since ?? 0,
   warnings: status.warnings,
   missingSince: missingSince(status),
+  busError: status.members.find(({ leader }) => leader)?.own?.eventBus?.error ?? "",
 });
 
 export const managerRecord = ({ leader, reachable, lag, own }: QuorumManager): ManagerRecord => ({

@@ -25,7 +25,7 @@ describe("usage in the dashboard", () => {
     };
     const cluster = { control: async () => control, now: () => polls * 3_000, sleep } as unknown as Cluster;
     await createUsageSource().read({ cluster, feed, signal: stop.signal, isCurrent: () => {} });
-    const usage = { cpu: 1, memory: 200, traffic: 4_000, disk: 8_000, processes: 6, history: [0, 4_000] };
+    const usage = { cpu: 1, memory: 200, traffic: 4_000, disk: 8_000, processes: 6, history: [4_000] };
     expect(feed.get("usage", "web")).to.deep.equal(usage);
   });
 });

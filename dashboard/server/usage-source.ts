@@ -73,7 +73,9 @@ const createPoll = () => {
     feed.replace(
       "usage",
       [...sums].map(([key, sum]) => {
-        const history = [...(feed.get("usage", key)?.history ?? []), sum.traffic].slice(-MAX_HISTORY);
+        // The first measurement has no rate yet.
+        const before = feed.get("usage", key);
+        const history = before === undefined ? [] : [...before.history, sum.traffic].slice(-MAX_HISTORY);
         return [key, { ...sum, cpu: round(sum.cpu), memory: round(sum.memory), history }];
       }),
     );
