@@ -1,6 +1,6 @@
 import { expect } from "chai";
 import { fieldError } from "#base/errors.ts";
-import { Event, EventsResponse, type NetworkView, type NodeView } from "#proto/gen/control.ts";
+import { DoctorResponse, Event, EventsResponse, type NetworkView, type NodeView } from "#proto/gen/control.ts";
 import {
   Network,
   Node,
@@ -25,6 +25,7 @@ describe("tsctl describe", () => {
       filters = request.filters;
       yield EventsResponse.fromPartial({ version: 1, events: [recorded] });
     } as never,
+    doctor: async function* () {} as never,
   };
   const run = async (cluster: FakeCluster, args: string[], others: Partial<Control> = {}): Promise<string> => {
     const { out, err, code } = await tsctl(cluster, ["describe", ...args], { control: { ...control, ...others } });
@@ -167,6 +168,60 @@ describe("tsctl describe", () => {
       description: { hostname: "node-1", componentErrors: ["networking: EMFILE"] },
     });
     expect(broken).to.match(/FAILED +accepts tasks +networking: EMFILE; availability pause/);
+  });
+
+  it("does not call a task fine that runs between its failures", async () => {
+    const cluster = new FakeCluster();
+    put(cluster, "web", 1);
+    putTask(cluster, "web", 1, TaskState.TASK_FAILED, "task: non-zero exit (3)");
+    const failed = cluster.tasks.get("web.1-id")!;
+    cluster.putTask({ ...failed, desiredState: TaskState.TASK_SHUTDOWN });
+    const status = { ...failed.status!, state: TaskState.TASK_RUNNING, error: "", at: NOW };
+    const task = { ...failed, id: "next", status, attempts: 7, attemptsSince: NOW - 5 * MINUTE };
+    cluster.putTask(task);
+    for (const args of [
+      ["service", "web"],
+      ["task", "web.1"],
+    ])
+      expect(await run(cluster, args, { getTask: async () => ({ task }) })).to.match(
+        /FAILED +stable +5 minutes ago +web\.1: non-zero exit \(3\), 7 times in 5 min$/m,
+      );
+  });
+
+  it("lists only two of many tasks with the same error", async () => {
+    const cluster = new FakeCluster();
+    put(cluster, "web", 30);
+    for (let slot = 1; slot < 30; slot++) putTask(cluster, "web", slot, TaskState.TASK_PENDING, "no suitable node");
+    putTask(cluster, "web", 30, TaskState.TASK_RUNNING);
+    const out = await run(cluster, ["service", "web"]);
+    expect(out.match(/^web\.\d+/gm)).to.deep.equal(["web.1", "web.2", "web.30"]);
+    expect(out).to.include("… and 27 more: tsctl service ps web\n");
+  });
+
+  it("says that packets are lost between the nodes of a network", async () => {
+    const nodes = [1, 2, 3].map((n) => {
+      const status = { state: NodeState.NODE_READY, addr: `192.0.2.${n}` };
+      const node = Node.fromPartial({ id: `n${n}`, description: { hostname: `node-${n}` }, status });
+      return { node, reachability: "", leader: false, reserved: undefined } as NodeView;
+    });
+    const findings = [{ kind: "path", object: "node 192.0.2.3", found: "no answer from db.1" }];
+    const answers = {
+      listNodes: async () => ({ nodes }),
+      getNode: async () => ({ node: nodes[0] }),
+      async *doctor() {
+        for (const nodeId of ["n1", "n2", "n3"])
+          yield DoctorResponse.fromPartial({ nodeId, findings: nodeId === "n1" ? findings : [] });
+      },
+    } as unknown as Partial<Control>;
+    const networkOn = (...ids: string[]): Promise<string> => {
+      const network = Network.fromPartial({ spec: { annotations: { name: "back" } } });
+      const view = { network, tasks: ids.map((nodeId) => Task.fromPartial({ nodeId })), services: [], usage: [] };
+      return run(new FakeCluster(), ["network", "back"], { ...answers, getNetwork: async () => ({ view }) });
+    };
+    const lost = /FAILED +networking +node-1 does not reach node 192\.0\.2\.3: no answer from db\.1$/m;
+    expect(await run(new FakeCluster(), ["node", "node-1"], answers)).to.match(lost);
+    expect(await networkOn("n1", "n3")).to.match(lost);
+    expect(await networkOn("n1", "n2")).to.match(/ok +networking/);
   });
 
   it("describes a network without free addresses", async () => {

@@ -3,9 +3,15 @@ import { shellWord } from "#base/shell-word.ts";
 import type { NetworkView, NodeView } from "#proto/gen/control.ts";
 import { usesLanAddresses } from "#specs/network.ts";
 import type { Description } from "#tsctl/describe/description.ts";
+import { concerning, type Examined, networking } from "#tsctl/describe/networking.ts";
 import { networkWarnings } from "#tsctl/network/details.ts";
 
-export const describeNetwork = (view: NetworkView, nodes: readonly NodeView[]): Description => {
+/** @param examined the nodes with tasks on it */
+export const describeNetwork = (
+  view: NetworkView,
+  nodes: readonly NodeView[],
+  examined: readonly Examined[],
+): Description => {
   const { id, spec, subnets, pendingDelete, meta } = view.network!;
   const name = objectName(view.network!);
   /** Networks of a node can have any name. */
@@ -36,6 +42,7 @@ export const describeNetwork = (view: NetworkView, nodes: readonly NodeView[]): 
         remedy: `tsctl network update --subnet-add SUBNET ${ref}`,
       },
       { name: "all nodes", holds: warnings.length === 0, text: warnings.length === 0 ? "" : "some nodes can't use it" },
+      ...networking(concerning(name, examined)),
     ],
     causes: warnings.map((text) => ({ text, causes: [] })),
     next: `tsctl network inspect --pretty ${ref}`,

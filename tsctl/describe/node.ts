@@ -1,6 +1,7 @@
 import type { NodeView } from "#proto/gen/control.ts";
 import { NodeAvailability, NodeRole, NodeState } from "#proto/gen/types.ts";
 import type { Condition, Description } from "#tsctl/describe/description.ts";
+import { type Examined, networking } from "#tsctl/describe/networking.ts";
 import { freeResources, nodeNameOf } from "#tsctl/node/ls.ts";
 import { describeMissing } from "#tsctl/node/missing.ts";
 import { enumName } from "#tsctl/output/plain.ts";
@@ -22,7 +23,7 @@ const acceptsTasks = ({ node }: NodeView, name: string): Condition => {
   };
 };
 
-export const describeNode = (view: NodeView): Description => {
+export const describeNode = (view: NodeView, examined: readonly Examined[]): Description => {
   const { node, reachability, leader } = view;
   const { status, description } = node ?? {};
   const name = nodeNameOf(view);
@@ -63,6 +64,7 @@ export const describeNode = (view: NodeView): Description => {
         text: portErrors.join("; "),
         remedy: "tsctl net doctor",
       },
+      ...networking(examined),
     ],
     causes: [],
     next: `tsctl node ps ${name}`,

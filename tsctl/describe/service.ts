@@ -5,6 +5,7 @@ import { HealthState, type Task, TaskState, UpdateState } from "#proto/gen/types
 import { isJob } from "#specs/policies.ts";
 import { statusTime } from "#specs/status-time.ts";
 import type { Cause, Condition, Description } from "#tsctl/describe/description.ts";
+import { stable } from "#tsctl/describe/stable.ts";
 import { modeText } from "#tsctl/service/ls.ts";
 import { servicePorts } from "#tsctl/service/ports.ts";
 import { nextRunText } from "#tsctl/service/runs.ts";
@@ -109,7 +110,7 @@ export const describeService = (
       ["Mode", modeText(spec?.serviceMode)],
       ["Ports", servicePorts(ports)],
     ],
-    conditions: [running(view, tasks, now), ...healthy(tasks, name), ...updated(view, now)],
+    conditions: [running(view, tasks, now), ...stable(tasks, now), ...healthy(tasks, name), ...updated(view, now)],
     causes: causesOf(view, services),
     next: `tsctl service logs --tail 50 ${name}`,
   };

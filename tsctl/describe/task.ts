@@ -2,6 +2,7 @@ import type { NodeView } from "#proto/gen/control.ts";
 import { HealthState, NodeState, type Task, TaskState, type TaskStatus } from "#proto/gen/types.ts";
 import { statusTime } from "#specs/status-time.ts";
 import type { Condition, Description } from "#tsctl/describe/description.ts";
+import { stable } from "#tsctl/describe/stable.ts";
 import { nodeNameOf } from "#tsctl/node/ls.ts";
 import { enumName } from "#tsctl/output/plain.ts";
 import { taskPorts } from "#tsctl/service/ports.ts";
@@ -56,8 +57,16 @@ const healthy = ({ id, status }: Task): Condition[] => {
   return [{ name: "healthy", holds, since: last?.at, text: holds ? "" : text, remedy: `tsctl logs --tail 50 ${id}` }];
 };
 
-/** @param node undefined if the task has none, or if it was removed */
-export const describeTask = (task: Task, node: NodeView | undefined): Description => {
+/**
+ * @param node undefined if the task has none, or if it was removed
+ * @param ofService all tasks of its service
+ */
+export const describeTask = (
+  task: Task,
+  node: NodeView | undefined,
+  ofService: readonly Task[],
+  now: number,
+): Description => {
   const addresses = task.attachments.flatMap(({ ipv4, ipv6 }) => [ipv4, ipv6]).filter((address) => address !== "");
   return {
     fields: [
@@ -71,6 +80,10 @@ export const describeTask = (task: Task, node: NodeView | undefined): Descriptio
       placed(task, node === undefined ? task.nodeId : nodeNameOf(node)),
       ...nodeReady(node, task),
       running(task),
+      ...stable(
+        ofService.filter(({ name }) => name === task.name),
+        now,
+      ),
       ...healthy(task),
     ],
     causes: [],

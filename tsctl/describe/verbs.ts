@@ -5,6 +5,7 @@ import type { Cli, Control, Verb } from "#tsctl/cli.ts";
 import { readEvents } from "#tsctl/connection/events.ts";
 import { type Description, latestEvents, nextCommand, stateText } from "#tsctl/describe/description.ts";
 import { describeNetwork } from "#tsctl/describe/network.ts";
+import { examine } from "#tsctl/describe/networking.ts";
 import { describeNode } from "#tsctl/describe/node.ts";
 import { describeService } from "#tsctl/describe/service.ts";
 import { describeTask } from "#tsctl/describe/task.ts";
@@ -12,6 +13,8 @@ import { resolveSelf } from "#tsctl/node/self.ts";
 import { printTaskTable } from "#tsctl/service/task-list.ts";
 
 const MAX_TASKS = 10;
+/** More tasks with the same error say nothing new. */
+const MAX_ALIKE = 2;
 
 const eventsAbout = async (cli: Cli, filter: Filter): Promise<Event[]> => {
   const found: Event[] = [];
@@ -27,6 +30,11 @@ const shownTasks = (tasks: readonly Task[]): Task[] => {
   return [...wanted.filter((task) => !isRunning(task)), ...wanted.filter(isRunning)];
 };
 
+const withoutRepeats = (tasks: readonly Task[]): Task[] =>
+  [...Map.groupBy(tasks, ({ id, status }) => status?.error || id).values()].flatMap((alike) =>
+    alike.slice(0, MAX_ALIKE),
+  );
+
 type Parts = {
   readonly description: Description;
   /** Selects the events of the object. */
@@ -40,12 +48,13 @@ type Parts = {
 const print = async (cli: Cli, { description, events, tasks = [], nodes = [], listTasks }: Parts): Promise<void> => {
   const latest = latestEvents(await eventsAbout(cli, events));
   cli.out.write(stateText(description, cli.now()));
-  const shown = shownTasks(tasks);
+  const all = shownTasks(tasks);
+  const shown = withoutRepeats(all).slice(0, MAX_TASKS);
   if (shown.length > 0) {
     cli.out.write("\n");
-    printTaskTable(cli, shown.slice(0, MAX_TASKS), nodes);
+    printTaskTable(cli, shown, nodes);
   }
-  if (shown.length > MAX_TASKS) cli.out.write(`… and ${shown.length - MAX_TASKS} more: ${listTasks}\n`);
+  if (all.length > shown.length) cli.out.write(`… and ${all.length - shown.length} more: ${listTasks}\n`);
   cli.out.write(`${latest}${nextCommand(description)}`);
 };
 
@@ -88,7 +97,9 @@ const task: Verb = (noun, cli) =>
       const node = nodes.find((view) => view.node?.id === task!.nodeId);
       // By name, so that the former tasks of the slot are included.
       const events = { key: "container", values: [task!.name] };
-      await print(cli, { description: describeTask(task!, node), events });
+      const filters = [{ key: "service", values: [task!.serviceId] }];
+      const ofService = task!.serviceId === "" ? [] : (await control.listTasks({ filters })).tasks;
+      await print(cli, { description: describeTask(task!, node, ofService, cli.now()), events });
     });
 
 const node: Verb = (noun, cli) =>
@@ -101,7 +112,7 @@ const node: Verb = (noun, cli) =>
       const view = (await control.getNode({ ref: await resolveSelf(cli, ref) })).node!;
       const filter = { key: "node", values: [view.node!.id] };
       const { tasks } = await control.listTasks({ filters: [filter] });
-      const description = describeNode(view);
+      const description = describeNode(view, await examine(control, [view.node!]));
       await print(cli, { description, events: filter, tasks, nodes: [view], listTasks: `tsctl node ps ${ref}` });
     });
 
@@ -116,8 +127,10 @@ const network: Verb = (noun, cli) =>
         control.getNetwork({ ref }),
         control.listNodes({ filters: [] }),
       ]);
+      const used = new Set(view!.tasks.map(({ nodeId }) => nodeId));
+      const members = nodes.flatMap(({ node }) => (node && used.has(node.id) ? [node] : []));
       await print(cli, {
-        description: describeNetwork(view!, nodes),
+        description: describeNetwork(view!, nodes, await examine(control, members)),
         events: { key: "network", values: [view!.network!.id] },
         tasks: view!.tasks,
         nodes,
