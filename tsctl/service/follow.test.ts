@@ -1,5 +1,6 @@
 import { expect } from "chai";
 import { TswarmError } from "#base/errors.ts";
+import { RolloutPhase, ServiceRollout } from "#proto/gen/control.ts";
 import { type Service, Task, TaskState, UpdateState } from "#proto/gen/types.ts";
 import type { Control } from "#tsctl/cli.ts";
 import { FakeCluster, NOW, tsctl } from "#tsctl/testing/fake-cluster.ts";
@@ -124,6 +125,19 @@ describe("waiting for services", () => {
       await new Promise((resolve) => setTimeout(resolve, 1));
     const ran = await tsctl(cluster, ["service", "wait", "--timeout", "30s", "a", "b"]);
     expect(ran.out).to.contain("b: 0 out of 1 tasks, no node\n");
+  });
+
+  it("prints its help once, although services fail by turns", async () => {
+    const cluster = new FakeCluster();
+    const names = ["a", "b"];
+    for (const name of names) await tsctl(cluster, ["service", "create", "-d", "--name", name, "i"]);
+    async function* followService() {
+      for (const failing of [1, 0, 1, 0, 1]) yield ServiceRollout.fromPartial({ desired: 1, failing });
+      yield ServiceRollout.fromPartial({ phase: RolloutPhase.ROLLOUT_FAILED });
+    }
+    const control = { followService } as unknown as Partial<Control>;
+    const { out } = await tsctl(cluster, ["service", "wait", ...names], { control });
+    expect(out.match(/describe service a/g)).to.have.length(1);
   });
 
   it("does not regard a service as stable while the stream is interrupted", async () => {

@@ -121,11 +121,14 @@ export const followServices = async (
     (service): Followed => ({ id: service.id, name: objectName(service), leftMs: 0, over: false }),
   );
   const [only] = followed.length === 1 ? followed : [];
+  /** The help stays with one service, because that of a crash loop fails only part of the time. */
+  let failing: Followed | undefined;
   const show = (): void => {
+    if (failing === undefined || failing.over) failing = followed.find(isFailing);
     const lines = only?.rollout
       ? progressLines(only.rollout, verifyLine(cli, only))
       : followed.flatMap((service) => (service.rollout ? [severalLine(service)] : []));
-    display.show([...lines, ...followed.filter(isFailing).slice(0, 1).map(helpLine)]);
+    display.show([...lines, ...(failing ? [helpLine(failing)] : [])]);
   };
   try {
     await Promise.all(followed.map((service) => followOne(cli, service, show, waiting.signal)));
