@@ -317,13 +317,15 @@ services:
   other: { image: i, profiles: [q] }
   listed: { image: i, environment: [TAG, UNSET, X=] }
 volumes: { data: , gone: { name: g } }
-configs: { c: { file: ./c.txt } }`;
+configs: { c: { file: ./c.txt } }
+x-tests: [{ from: web, to: listed }]`;
     const files = { "a.yaml": a, "b.yaml": "volumes: { gone: !reset null }", "web.env": "Z=1", "c.txt": "text" };
     const options = { name: "", env: { TAG: "7" }, profiles: ["p"] };
     const stack = load(files, ["a.yaml", "b.yaml"], options);
     const text = renderStack(stack);
     expect(text)
       .to.match(/^name: shop\n/)
+      .and.to.contain("x-tests:\n  - from: web\n")
       .and.not.to.match(/x-common|gone|other|profiles/);
     const again = load({ ...files, "c.yaml": text }, ["c.yaml"], { name: "", directory: "/elsewhere" });
     for (const key of ["name", "services", "networks", "files"] as const)

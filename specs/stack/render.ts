@@ -33,7 +33,9 @@ const toYaml = (node: Node, write: Write): Scalar | YAMLMap | YAMLSeq => {
   return mapping;
 };
 
-/** Extensions at the top are left out: they only contain anchors, which are already replaced by their contents. */
+/** Other extensions than the tests only contain anchors, which are already replaced by their contents. */
+const isWritten = (key: string): boolean => key === "x-tests" || (key !== "name" && !key.startsWith("x-"));
+
 export const renderStack = (
   { name, merged }: { readonly name: string; readonly merged: Node },
   hasVariables = false,
@@ -41,7 +43,7 @@ export const renderStack = (
   // With this schema, numbers and booleans stay as they were written.
   const document = new Document(null, { schema: "failsafe" });
   const top = merged.kind === "mapping" ? [...merged.entries] : [];
-  const kept = top.filter(([key]) => key !== "name" && !key.startsWith("x-"));
+  const kept = top.filter(([key]) => isWritten(key));
   const contents = toYaml(
     { kind: "mapping", entries: new Map(kept) },
     hasVariables ? asWritten : escapeDollars,
