@@ -1,12 +1,13 @@
 // `tsctl net flows`: streams who talks to whom, as the nodes count it.
 import { fieldError } from "#base/errors.ts";
-import { nodeName, objectName } from "#base/object-names.ts";
+import { nodeName, objectName, STACK_LABEL } from "#base/object-names.ts";
 import { isSameName } from "#base/same-name.ts";
 import { askNodes, type Question } from "#control-plane/api/ask-nodes.ts";
 import type { Broker } from "#control-plane/dispatcher/broker.ts";
 import { containerByName } from "#control-plane/operations/references.ts";
 import type { ReadTx, State } from "#control-plane/state/types.ts";
 import { type Flow, type FlowEnd, type FlowsRequest, FlowsResponse } from "#proto/gen/control.ts";
+import type { Service } from "#proto/gen/types.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
 import { failedAttempts } from "#specs/flow-sums.ts";
 
@@ -44,6 +45,15 @@ const namedFlow = (state: ReadTx, flow: Flow): Flow | undefined => {
   return network && { ...flow, from, to, network: objectName(network) };
 };
 
+/** The service with this name in its stack, if only one has it: "shop_web" for "web". */
+const serviceInStack = (state: ReadTx, name: string): Service | undefined => {
+  const found = [...state.all("service")].filter((service) => {
+    const stack = service.spec?.annotations?.labels[STACK_LABEL];
+    return stack !== undefined && isSameName(objectName(service), `${stack}_${name}`);
+  });
+  return found.length === 1 ? found[0] : undefined;
+};
+
 /** Returns a function that selects the end that the user has named. Throws `not_found` if there is none. */
 const selects = (
   state: ReadTx,
@@ -57,7 +67,8 @@ const selects = (
     state.get("service", ref) ??
     state.serviceByName(ref) ??
     containerByName(state, ref, ownNode) ??
-    [...state.all("node")].find((node) => node.id === ref || isSameName(nodeName(node), ref));
+    [...state.all("node")].find((node) => node.id === ref || isSameName(nodeName(node), ref)) ??
+    serviceInStack(state, ref);
   if (found === undefined)
     throw fieldError(
       "not_found",

@@ -1,4 +1,5 @@
 import { expect } from "chai";
+import { STACK_LABEL } from "#base/object-names.ts";
 import { createQueue } from "#base/queue.ts";
 import { createManualClock } from "#base/testing/manual-clock.ts";
 import { streamDoctor } from "#control-plane/api/doctor.ts";
@@ -323,6 +324,20 @@ describe("streams of several nodes", () => {
       const { state, broker } = setup(frames);
       const unknown = streamFlows(state, broker, FlowsRequest.fromPartial({ to: "none" }), contextOf(""));
       const error = await unknown.next().catch((thrown) => thrown);
+      expect(error).to.have.property("code", "not_found");
+    });
+
+    it("are selected by the name of a service in its stack, if only one has it", async () => {
+      const { state, broker, gather } = setup(frames);
+      const deployAndAsk = (stack: string) => {
+        const annotations = { name: `${stack}_db`, labels: { [STACK_LABEL]: stack } };
+        commit(state, (tx) => tx.put("service", Service.fromPartial({ id: stack, spec: { annotations } })));
+        return streamFlows(state, broker, FlowsRequest.fromPartial({ to: "db" }), contextOf(""));
+      };
+      expect((await gather(deployAndAsk("shop"))).answers).to.not.be.empty;
+      const error = await deployAndAsk("blog")
+        .next()
+        .catch((thrown) => thrown);
       expect(error).to.have.property("code", "not_found");
     });
   });
