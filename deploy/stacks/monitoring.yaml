@@ -8,7 +8,7 @@
 #   sudo RUN_DIR='/var/lib/tswarm-test/tswarm/{{.Node.Hostname}}/run' \
 #     ./bin/tsctl stack deploy -c deploy/stacks/monitoring.yaml monitoring
 #
-# Then open http://127.0.0.1:9090/alerts on any node, for example through `ssh -L 9090:127.0.0.1:9090 NODE`.
+# Then open http://127.0.0.1:9090/classic/alerts on any node, for example through `ssh -L 9090:127.0.0.1:9090 NODE`.
 
 services:
   # Gives Prometheus access to the metrics of the node's agent, which has them on a Unix socket.

@@ -13,7 +13,7 @@ services:
     configs: [{ source: server, target: /etc/nats.conf }]
     # Only programs on the nodes can connect. Without this address, set up authentication first.
     ports: ["127.0.0.1:4222:4222"]
-    volumes: ["data{{.Task.Slot}}:/data"]
+    volumes: [data:/data]
     deploy:
       replicas: 3
       update_config: { parallelism: 1, monitor: 10s }
@@ -28,3 +28,7 @@ configs:
         listen: 0.0.0.0:6222
         routes: [nats://1.nats:6222, nats://2.nats:6222, nats://3.nats:6222]
       }
+
+volumes:
+  # Each server has its own, also if several run on one node.
+  data: { name: "${COMPOSE_PROJECT_NAME}_data{{.Task.Slot}}" }

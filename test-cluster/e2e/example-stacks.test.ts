@@ -101,6 +101,10 @@ describe("example stacks", () => {
     const host = `unix:${cluster.node("node1").socket}`;
     const check = ["--host", host, "exec", "-i", "monitoring_prometheus.1", "promtool", "check", "metrics"];
     expect(run(join(ROOT, "bin/tsctl"), check, { input: metrics, stdio: "pipe" })).to.equal("");
+    // The page that the stack file names, with a script from another package.
+    const page = /http:\/\/127\S+/.exec(readFileSync(join(ROOT, "deploy/stacks/monitoring.yaml"), "utf8"))![0];
+    expect(cluster.onHost("node1", "curl", "-fsm5", page)).to.contain("TswarmNoLeader");
+    cluster.onHost("node1", "curl", "-fsm5", new URL("static/jquery/jquery.min.js", page).href);
     await eventually("both nodes are scraped", 30_000, () => targets().length === 2);
     // This cluster has only one manager, which is a problem for `tsctl status`.
     await eventually("there is only one alert", 30_000, () => alerts().join() === "TswarmSomethingWrong");
@@ -129,6 +133,7 @@ describe("example stacks", () => {
   });
 
   it("NATS servers that store each event of the cluster once, while one of them fails", async () => {
+    expect(list(cluster, "node1", "volume", "ls").map(({ Name }) => Name)).to.include("nats_data1");
     at("cluster", "update", "--event-bus", "nats://127.0.0.1:4222");
     const stored = (): string[] => {
       const script = join(ROOT, "test-cluster/e2e/print-stream.ts");

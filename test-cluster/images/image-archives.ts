@@ -2,7 +2,16 @@
 // bytes.
 import { execFile } from "node:child_process";
 import { createHash } from "node:crypto";
-import { mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import {
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from "node:fs";
 import { dirname, join, posix } from "node:path";
 import { promisify } from "node:util";
 import { type Header, pack } from "tar-stream";
@@ -55,6 +64,12 @@ const layerContent = async (root: string, recipe: LayerRecipe): Promise<Content>
     copy(program);
     for (const library of await librariesOf(root, program)) copy(library);
   }
+  const copyFolder = (path: string): void => {
+    const source = join(root, realPathInside(root, path));
+    if (statSync(source).isDirectory()) for (const name of readdirSync(source)) copyFolder(posix.join(path, name));
+    else content.set(path, { mode: 0o644, content: readFileSync(source) });
+  };
+  for (const path of recipe.folders ?? []) copyFolder(path);
   for (const name of recipe.libraries ?? []) copy(findLibrary(root, name));
   for (const [path, text] of Object.entries(recipe.files ?? {}))
     content.set(path, { mode: 0o644, content: Buffer.from(text) });

@@ -14,6 +14,8 @@ export type LayerRecipe = {
   readonly programs: readonly string[];
   /** Libraries that programs load by name at run time, which are not listed in their headers. */
   readonly libraries?: readonly string[];
+  /** Folders of the packages to include with everything in them. Symlinks are replaced by their targets. */
+  readonly folders?: readonly string[];
   readonly files?: Readonly<Record<string, string>>;
   readonly directories?: Readonly<Record<string, number>>;
   readonly symlinks?: Readonly<Record<string, string>>;
@@ -109,6 +111,7 @@ export const layers: Readonly<Record<string, LayerRecipe>> = {
   prometheus: {
     packages: ["prometheus"],
     programs: ["/usr/bin/prometheus", "/usr/bin/promtool"],
+    folders: ["usr/share/prometheus/web"],
     directories: { data: 0o755 },
   },
 };
