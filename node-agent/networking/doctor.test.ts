@@ -41,6 +41,8 @@ const setUp = () => {
     drift: [] as Difference[],
     errors: [] as ApplyReport["errors"][number][],
     differs: [] as Difference[],
+    /** What only one inspection finds, for each of the next ones. */
+    passing: [] as Difference[][],
     firewalls: [] as ClosedFirewall[],
   };
   const ports: string[] = [];
@@ -59,7 +61,12 @@ const setUp = () => {
       return { ops: 0, durationUs: 0, flowErrors: [], errors: kernel.errors, drift: kernel.drift };
     },
     encryption: () => ({ encrypted: [], ipsecErrors: {} }),
-    inspect: async () => ({ differences: kernel.differs, checked: 9, durationUs: 5, firewalls: kernel.firewalls }),
+    inspect: async () => ({
+      differences: [...kernel.differs, ...(kernel.passing.shift() ?? [])],
+      checked: 9,
+      durationUs: 5,
+      firewalls: kernel.firewalls,
+    }),
     portErrors: () => ports,
     lanProblems: () => lan,
     dnsProblems: () => dns,
@@ -85,6 +92,14 @@ const setUp = () => {
 };
 
 describe("doctor of a node's networking", () => {
+  it("does not report what differs only because the cluster state has just changed", async () => {
+    const { doctor, kernel } = setUp();
+    kernel.differs = [difference()];
+    kernel.passing = [[difference({ object: "veth1" })], [difference({ object: "veth2" })]];
+    const { findings } = await doctor.examine({ repair: false });
+    expect(findings.map(({ object }) => object)).to.deep.equal(["br0"]);
+  });
+
   it("repairs changed namespaces, combining simultaneous changes, and everything once a minute", async () => {
     const { doctor, advance, repaired } = setUp();
     doctor.disturbed(["", "o-4097"]);

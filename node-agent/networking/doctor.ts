@@ -8,7 +8,7 @@ import type { Logger } from "#base/log.ts";
 import type { ApplyReport, InspectReport } from "#net/exec/host-networking.ts";
 import { renderDifference } from "#net/plan/differences.ts";
 import type { EncryptionStatus } from "#node-agent/encryption/status.ts";
-import { createFindings, type Findings, type FindingsOptions } from "#node-agent/networking/findings.ts";
+import { createFindings, differenceKey, type Findings, type FindingsOptions } from "#node-agent/networking/findings.ts";
 import type { DoctorResponse, Finding } from "#proto/gen/control.ts";
 
 /** A full pass takes the worker thread about 0.2 s with 100 containers. */
@@ -123,6 +123,16 @@ export const startDoctor = (options: DoctorOptions): Doctor => {
     schedule();
   };
 
+  /** The cluster state can change during an inspection. What differs only for that reason is gone in a second one. */
+  const inspectConfirmed = async (): Promise<InspectReport> => {
+    const first = await options.inspect();
+    if (first.differences.length === 0) return first;
+    await options.settle();
+    const second = await options.inspect();
+    const seen = new Set(first.differences.map(differenceKey));
+    return { ...second, differences: second.differences.filter((difference) => seen.has(differenceKey(difference))) };
+  };
+
   return {
     disturbed,
     drift: findings.drift,
@@ -130,7 +140,7 @@ export const startDoctor = (options: DoctorOptions): Doctor => {
       if (!options.needsNetworking()) return { findings: findings.others(), checked: 0, durationUs: 0 };
       await options.settle();
       if (repair) await fullPass();
-      const { differences, checked, durationUs, firewalls } = await options.inspect();
+      const { differences, checked, durationUs, firewalls } = await inspectConfirmed();
       const found = findings.inspected(differences, firewalls, pendingSince());
       disturbed([...new Set(differences.map(({ namespace }) => namespace))]);
       return { findings: found, checked, durationUs, ...options.encryption() };

@@ -38,7 +38,7 @@ export type Findings = {
   others(): Finding[];
 };
 
-const keyOf = ({ namespace, kind, object }: Difference): string => `${namespace} ${kind} ${object}`;
+export const differenceKey = ({ namespace, kind, object }: Difference): string => `${namespace} ${kind} ${object}`;
 
 const describeRepairs = (times: number): string =>
   times === 1 ? "repaired" : `repaired; changed again ${times === 2 ? "once" : `${times - 1} times`} by others`;
@@ -159,7 +159,7 @@ export const createFindings = (options: FindingsOptions): Findings => {
       others();
       failures = errors;
       const findings = drift.map((difference) => {
-        const key = keyOf(difference);
+        const key = differenceKey(difference);
         const times = (repairs.get(key)?.times ?? 0) + 1;
         const failure = failureOf(difference);
         const finding = findingOf(difference, {
@@ -181,10 +181,10 @@ export const createFindings = (options: FindingsOptions): Findings => {
     },
     inspected(differences, firewalls, since) {
       closedFirewalls = firewalls;
-      const now = new Set(differences.map(keyOf));
+      const now = new Set(differences.map(differenceKey));
       for (const key of differsSince.keys()) if (!now.has(key)) differsSince.delete(key);
       const open = differences.map((difference) => {
-        const key = keyOf(difference);
+        const key = differenceKey(difference);
         const seen = differsSince.get(key) ?? since.get(difference.namespace) ?? clock.now();
         differsSince.set(key, seen);
         return findingOf(difference, { since: seen, action: failureOf(difference) ?? "will be repaired", at: 0 });
