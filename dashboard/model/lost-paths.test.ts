@@ -38,6 +38,11 @@ describe("findings about paths between nodes", () => {
     expect(mapByNode(cluster).rows[2]!.text).to.equal("packet loss");
   });
 
+  it("include reports about single networks and containers on that node", () => {
+    const parts = { 1: "network app on node 192.0.2.3", 2: "container service-1.3", 3: "all other nodes" };
+    expect(titlesOf(parts)).to.deep.equal([CUT_OFF]);
+  });
+
   it("leave failures that have another cause", () => {
     const probe = { a: sampleProbe({ nodes: ["node-1", "node-2"] }) };
     const refused = sampleFlow({ from: "service-3", to: "service-4", node: "node-2", failed: 1, reason: "refused" });

@@ -67,24 +67,32 @@ const ofPaths = (paths: readonly LostPath[]): Finding[] => {
   return [finding, ...ofPaths(paths.filter(({ nodes }) => !nodes.includes(worst.node)))];
 };
 
-/** Reports about a single network or container. Nodes know each other only by their addresses. */
-const ofParts = (node: Node, nodes: readonly Node[]): Finding[] =>
-  (node.drift?.differences.filter(isPath) ?? [])
-    .filter((report) => silentNodes(node, report, nodes).length === 0)
-    .map((report) => {
-      const other = nodes.find(({ address }) => report.object.endsWith(` node ${address}`));
-      const object = other === undefined ? report.object : report.object.replace(/node \S+$/, () => other.name);
-      return {
+/** The node of the network or container that a report is about. Nodes know each other only by their addresses. */
+const placeOf = ({ object }: Difference, nodes: readonly Node[]): Node | undefined =>
+  nodes.find(
+    ({ address, tasks }) =>
+      object.endsWith(` node ${address}`) || tasks.some(({ task }) => object === `container ${task.name}`),
+  );
+
+/** Reports about a single network or container, unless nothing at all reaches its node. */
+const ofParts = (node: Node, nodes: readonly Node[], paths: readonly LostPath[]): Finding[] =>
+  (node.drift?.differences.filter(isPath) ?? []).flatMap((report): Finding[] => {
+    const other = placeOf(report, nodes);
+    if (silentNodes(node, report, nodes).length > 0 || isLost(paths, node, other)) return [];
+    const object = other === undefined ? report.object : report.object.replace(/node \S+$/, () => other.name);
+    return [
+      {
         kind: "wrong",
         title: `${node.name} does not reach ${object}`,
         text: report.found,
         since: report.since,
         command: commandOf(node, report),
         about: ["nodes", node.name],
-      };
-    });
+      },
+    ];
+  });
 
 export const pathFindings = (paths: readonly LostPath[], nodes: readonly Node[]): Finding[] => [
   ...ofPaths(paths),
-  ...nodes.flatMap((node) => ofParts(node, nodes)),
+  ...nodes.flatMap((node) => ofParts(node, nodes, paths)),
 ];
