@@ -50,6 +50,12 @@ describe("the page of the dashboard", () => {
     }
   });
 
+  it("counts tasks on the map whose squares would cover other rows", async () => {
+    const changes = { ...sampleCluster({ nodes: 3, services: 2, tasksPerService: 150 }), source: { state: current() } };
+    const body = await renderPage(changes, "/map");
+    expect(body.text().match(/×50/g)).to.have.length(6);
+  });
+
   it("says what passes between two services, and where connections fail", async () => {
     const ends = { from: "service-1", to: "service-2", network: "app" };
     const bad = sampleFlow({ ...ends, rate: 0, failed: 3, reason: "refused", node: "node-2" });

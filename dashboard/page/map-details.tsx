@@ -6,6 +6,7 @@ import type { Finding } from "../model/findings.ts";
 import {
   exchangeText,
   flowId,
+  flowNumber,
   flowOrder,
   type MapFlow,
   type MapModel,
@@ -128,7 +129,7 @@ const FlowTable = ({
           <tr>
             <th>{title}</th>
             <th>network</th>
-            <th class="num">{flows[0]!.isMutual ? "Mbit/s" : "conn/s"}</th>
+            <th class="num">{flows[0]!.isMutual ? "bytes/s" : "conn/s"}</th>
           </tr>
         </thead>
         <tbody>
@@ -143,7 +144,7 @@ const FlowTable = ({
               <td>
                 <NetworkName cluster={cluster} flow={flow} />
               </td>
-              <td class="num">{flow.protocol === "udp" ? "–" : short(flow.rate)}</td>
+              <td class="num">{flow.protocol === "udp" ? "–" : flowNumber(flow)}</td>
             </tr>
           ))}
         </tbody>

@@ -26,7 +26,16 @@ type Props = {
 /** The width of a square with the space around it. */
 const SQUARE = 13;
 
-/** The tasks of a row in one column: a square each, or one for all of them on large maps. */
+/** One square with the worst state of the tasks, and their number. */
+const CountedSquare = ({ tasks, x, y }: { tasks: readonly Task[]; x: number; y: number }) => (
+  <>
+    <rect class="mask" x={x - 20} y={y - 1} width={42} height={2} />
+    <rect class={`t ${worstLook(tasks)}`} x={x - 16} y={y - 5} width={10} height={10} />
+    <text class="sub" x={x - 3} y={y + 4}>{`×${tasks.length}`}</text>
+  </>
+);
+
+/** The tasks of a row in one column: a square each, or one for all of them on large maps and where they don't fit. */
 const Squares = ({
   tasks,
   x,
@@ -49,6 +58,7 @@ const Squares = ({
   }
   const perLine = Math.min(tasks.length, clamp(2, Math.floor((columnWidth - 3) / SQUARE), 4));
   const lines = Math.ceil(tasks.length / perLine);
+  if (lines * SQUARE > rowHeight) return <CountedSquare {...{ tasks, x, y }} />;
   const left = x - (perLine * SQUARE) / 2;
   const top = y - (lines * SQUARE) / 2;
   return (
