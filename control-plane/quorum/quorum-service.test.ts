@@ -7,7 +7,7 @@ import { createMemoryLog, type MemoryLog, member } from "#control-plane/log/test
 import { createReplicatedState } from "#control-plane/manager/replicated-state.ts";
 import { createQuorumService } from "#control-plane/quorum/quorum-service.ts";
 import { createState } from "#control-plane/state/state.ts";
-import { type EventBusStatus, QuorumDefinition } from "#proto/gen/quorum.ts";
+import { QuorumDefinition } from "#proto/gen/quorum.ts";
 import { createClient, openChannel } from "#proto/rpc/client.ts";
 import { addService } from "#proto/rpc/server.ts";
 
@@ -22,16 +22,14 @@ describe("quorum service", () => {
     return channel;
   };
   const ask = (n: number) => createClient(QuorumDefinition, dial(managers[n - 1]!.address)).status({});
-  let eventBus: EventBusStatus | undefined;
 
   beforeEach(async () => {
-    eventBus = undefined;
     for (const raftId of [1, 2, 3]) {
       const replicated = createReplicatedState(createState(), realClock, seededRandom(raftId));
       const log = createMemoryLog(replicated.machine);
       const server = new Server();
       const service = createQuorumService({
-        eventBus: () => (log.status().isLeader ? eventBus : undefined),
+        eventBus: () => undefined,
         log,
         state: replicated.state,
         clock: realClock,
@@ -67,13 +65,6 @@ describe("quorum service", () => {
       ]);
       expect(status.warnings).to.deep.equal([]);
     }
-  });
-
-  it("warns if the leader can't publish events", async () => {
-    eventBus = { connected: true, error: "", waiting: 3 };
-    expect((await ask(2)).warnings).to.deep.equal([]);
-    eventBus = { connected: false, error: "connection refused", waiting: 3 };
-    expect((await ask(2)).warnings).to.deep.equal(["events don't reach the event bus: connection refused."]);
   });
 
   it("answers on the last manager when the others are down", async () => {

@@ -11,7 +11,7 @@ import { encodeBackup } from "#control-plane/backup/format.ts";
 import { heartbeatPeriodMs } from "#control-plane/controllers/heartbeats.ts";
 import type { Refusals } from "#control-plane/identity/refusals.ts";
 import type { ReplicatedLog } from "#control-plane/log/log.ts";
-import { eventBusWarnings, lockWarnings, quorumView, rotationWarnings } from "#control-plane/quorum/status.ts";
+import { lockWarnings, quorumView, rotationWarnings } from "#control-plane/quorum/status.ts";
 import { SALT_BYTES } from "#control-plane/raft-host/keys.ts";
 import type { State } from "#control-plane/state/types.ts";
 import { type EventBusStatus, QuorumDefinition, type QuorumMember } from "#proto/gen/quorum.ts";
@@ -102,7 +102,6 @@ export const createQuorumService = (options: QuorumOptions): Handlers<QuorumDefi
           ...view.warnings,
           ...lockWarnings(view.members, cluster?.spec?.autolock ?? false),
           ...rotationWarnings(state),
-          ...eventBusWarnings(view.members),
         ],
         cluster: cluster && withoutSecrets(cluster),
         answeredBy: own.peers.find((p) => p.raftId === own.raftId)?.nodeId ?? "",

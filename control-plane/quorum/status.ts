@@ -94,12 +94,6 @@ export const lockWarnings = (members: readonly QuorumManager[], autolock: boolea
   return [`autolock is on: if ${named(missing)} restarted, run \`tsctl cluster unlock\` there.`];
 };
 
-/** Only the leader publishes events. */
-export const eventBusWarnings = (members: readonly QuorumManager[]): string[] =>
-  members.flatMap(({ own }) =>
-    own?.eventBus?.error ? [`events don't reach the event bus: ${own.eventBus.error}.`] : [],
-  );
-
 const heardOf = (report: QuorumMember, raftId: number): number =>
   report.peers.find((p) => p.raftId === raftId)?.heardAt ?? 0;
 
