@@ -104,9 +104,9 @@ export const trackLeavingTasks = ({ state, sequenceOf, send }: LeavingTasksOptio
       }
       // Every node forwards connections to published ports.
       const isPublished = (state.get("service", serviceId)?.ports.length ?? 0) > 0;
-      const attached = new Set(tasks.flatMap((task) => task.attachments.map(({ networkId }) => networkId)));
+      const attached = [...new Set(tasks.flatMap((task) => task.attachments.map(({ networkId }) => networkId)))];
       for (const node of mayBeOld)
-        if (isPublished || !attached.isDisjointFrom(node.networks)) holders.set(node.nodeId, WITHOUT_SESSION);
+        if (isPublished || attached.some((id) => node.networks.has(id))) holders.set(node.nodeId, WITHOUT_SESSION);
       drains.begin(tasks, holders);
     }
   };

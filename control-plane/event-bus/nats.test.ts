@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import { createServerCertificate } from "#base/node/pki.ts";
+import { createServerCertificate } from "#base/node/x509.ts";
 import { connectNats } from "./nats.ts";
 import type { BusConnection } from "./publish-events.ts";
 import { type FakeNats, startFakeNats } from "./testing/fake-nats.ts";
