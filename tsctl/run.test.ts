@@ -472,6 +472,13 @@ node3-012345     node-3     Down      Active                          0.1.0
     expect(sent("updateService", "noResolveImage")).to.deep.equal([true, false, true, true]);
   });
 
+  it("stack config warns about tests that can't be run", async () => {
+    const files = { "a.yaml": "services: { web: { image: web } }\nx-tests: [{ from: web, to: db, expect: maybe }]" };
+    const { err, code } = await tsctl(undefined, ["stack", "config", "-c", "a.yaml", "--name", "demo"], { files });
+    expect(err).to.contain("The tests of this stack can't be run").and.contain("maybe");
+    expect(code).to.equal(0);
+  });
+
   it("stack config --skip-interpolation only merges the files", async () => {
     const files = {
       "a.yaml": "services: { web: { image: 'web:$TAG', environment: [HOME] } }",

@@ -25,7 +25,7 @@ x-tests:
     max_loss: 1%
     http_status: 200
     full_size: true
-  - { from: node1, to: dns:53/udp, expect: unreachable }
+  - { from: node1, to: dns:53/udp, expect: dropped }
 `);
     expect(stack).to.equal("shop");
     expect(tests[0]).to.deep.equal({
@@ -63,7 +63,7 @@ x-tests:
   - { from: web, to: db, http_status: 200 }
   - { from: web, to: "db:80", expect: refused, max_rtt: 5ms }
   - { from: web, to: "db:80", expects: refused }
-  - { from: web, to: "db:80", expect: dropped, client_address: lost }
+  - { from: web, to: "db:80", expect: lost, client_address: lost }
 `);
     for (const line of [
       "x-tests[0].from, line 2: is missing",
@@ -71,7 +71,7 @@ x-tests:
       "x-tests[1].http_status, line 3: needs a TCP connection",
       "x-tests[2].max_rtt, line 4: has no meaning with `expect: refused`",
       "x-tests[3].expects, line 5: is unknown. Write expect",
-      'x-tests[4].expect, line 6: is "dropped". Use one of: reachable, refused, unreachable',
+      'x-tests[4].expect, line 6: is "lost". Use one of: reachable, refused, unreachable',
       'x-tests[4].client_address, line 6: is "lost". Use one of: kept',
     ])
       expect(message).to.contain(line);

@@ -1,5 +1,5 @@
 // Reads `x-tests` of a stack file: which connections the network should allow. `tsctl net test` checks them.
-import { fieldError } from "#base/errors.ts";
+import { fieldError, TswarmError } from "#base/errors.ts";
 import { keys } from "#specs/stack/key-set.ts";
 import { loadStack, type StackText, withDotenv } from "#specs/stack/load.ts";
 import { type StackOptions, throwIfFound } from "#specs/stack/parse.ts";
@@ -84,7 +84,7 @@ const readTest = (at: Value): NetworkTest => {
   const written = required(at, given.to, "to");
   const to = parseTarget(written);
   if (to === undefined && written !== "") addIssue(given.to!, `"${written}" is no target`, TARGET_EXAMPLES);
-  const expect = oneOf<Expected>(given.expect, EXPECTED, "reachable");
+  const expect = oneOf<Expected>(given.expect, EXPECTED, "reachable", { dropped: "unreachable" });
   for (const key of ONLY_REACHABLE)
     if (!isNothing(given[key]) && expect !== "reachable")
       addIssue(given[key], `has no meaning with \`expect: ${expect}\``, "Remove one of them");
@@ -106,17 +106,36 @@ const readTest = (at: Value): NetworkTest => {
   };
 };
 
-/**
- * Returns the tests in a parsed file. Throws `invalid` with an issue for each problem, and if there are no tests.
- */
-export const networkTestsIn = (file: Node): readonly NetworkTest[] => {
+const readTests = (file: Node): readonly NetworkTest[] => {
   const found = noFindings();
   const root: Value = { path: "", file: "", line: 1, column: 1, node: file, found };
   const tests = items(valueAt(root, "x-tests")).map(readTest);
   throwIfFound(found);
+  return tests;
+};
+
+/**
+ * Returns the tests in a parsed file. Throws `invalid` with an issue for each problem, and if there are no tests.
+ */
+export const networkTestsIn = (file: Node): readonly NetworkTest[] => {
+  const tests = readTests(file);
   if (tests.length === 0)
     throw fieldError("invalid", "x-tests", "the file has no tests", "See docs/reference/network-tests.md");
   return tests;
+};
+
+/**
+ * Returns warnings about the tests in a parsed file that is not tested now. They are no errors, because Docker ignores all keys
+ * that begin with "x-", and other programs may use this one.
+ */
+export const networkTestWarnings = (file: Node): string[] => {
+  try {
+    readTests(file);
+    return [];
+  } catch (error) {
+    if (!(error instanceof TswarmError)) throw error;
+    return [`The tests of this stack can't be run: ${error.message}`];
+  }
 };
 
 /** Reads the tests in stack files, which need no services, and the name of the stack if a file has one. */

@@ -70,7 +70,7 @@ export const readStackFiles = async (cli: Cli, paths: readonly string[]): Promis
 /** Reads and merges stack files and converts them to specs. Prints warnings to stderr. */
 export const readStack = async (
   cli: Cli,
-  options: StackFileOptions,
+  options: StackFileOptions & { readonly test?: true },
   naming: Pick<StackOptions, "name" | "needsName">,
 ): Promise<Stack> => {
   const { composeFile: paths, profile = [] } = options;
@@ -84,6 +84,9 @@ export const readStack = async (
     readFile: readLocalFile,
     profiles: profile,
   });
-  for (const warning of stack.warnings) cli.err.write(`${warning}\n`);
+  const { networkTestWarnings } = await import("#specs/stack/network-tests.ts");
+  // With `--test` they are errors.
+  const ofTests = options.test ? [] : networkTestWarnings(stack.merged);
+  for (const warning of [...stack.warnings, ...ofTests]) cli.err.write(`${warning}\n`);
   return stack;
 };
