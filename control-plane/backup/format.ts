@@ -5,9 +5,9 @@
 //             snapshot of the state. A piece of length 0 marks the end.
 //   checksum  SHA-256 of all bytes before it
 //
-// A backup contains the CA's key and the join tokens, so whoever can read it can become a manager of the cluster. If
-// autolock is on, the backup is sealed: each piece after the header is encrypted with the unlock key. A sealed empty
-// piece is the last one, so that missing pieces are detected.
+// A backup contains the CA's key and the join tokens, so whoever can read it can become a manager of the cluster. With
+// a key of the user, or the unlock key of a cluster with autolock, the backup is sealed: each piece after the header is
+// encrypted. A sealed empty piece is the last one, so that missing pieces are detected.
 import { createHash, type Hash } from "node:crypto";
 import { decodeOrThrow, fieldError, TswarmError } from "#base/errors.ts";
 import { unlockBoxKey } from "#base/node/sealed-box.ts";
@@ -156,7 +156,7 @@ export const decodeBackup = async (pieces: AsyncIterable<Uint8Array>): Promise<B
 };
 
 /**
- * Decrypts the backup of a cluster with autolock. Returns other backups as they are. Throws `forbidden` if it was
+ * Decrypts a sealed backup. Returns other backups as they are. Throws `forbidden` if it was
  * sealed with another key, `invalid` if it was modified.
  */
 export const openBackup = (backup: Backup, unlockKey: string): Backup => {
@@ -168,7 +168,7 @@ export const openBackup = (backup: Backup, unlockKey: string): Backup => {
       "forbidden",
       "unlock key",
       "the backup was sealed with another key",
-      "Give the unlock key that the cluster had when the backup was created",
+      "Give the key file of the backup, or the unlock key that the cluster had when the backup was created",
     );
   const opener = new Opener(key, header.salt, PURPOSE);
   const last = backup.chunks.length - 1;

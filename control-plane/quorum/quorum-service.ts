@@ -3,8 +3,9 @@
 import { randomBytes } from "node:crypto";
 import type { Client } from "@grpc/grpc-js";
 import type { Clock } from "#base/clock.ts";
-import { TswarmError } from "#base/errors.ts";
+import { fieldError, TswarmError } from "#base/errors.ts";
 import { nodeName } from "#base/object-names.ts";
+import { parseUnlockKey } from "#base/unlock-key.ts";
 import { VERSION } from "#base/version.ts";
 import { withoutSecrets } from "#control-plane/api/without-secrets.ts";
 import { encodeBackup } from "#control-plane/backup/format.ts";
@@ -109,13 +110,21 @@ export const createQuorumService = (options: QuorumOptions): Handlers<QuorumDefi
         heartbeatMs: heartbeatPeriodMs(state),
       };
     },
-    async *backup() {
+    async *backup(request) {
       await log.readBarrier();
       const cluster = state.cluster();
       if (cluster === undefined)
         throw new TswarmError("unavailable", "the cluster is being set up: try again in a moment");
       const { raftIds } = log.health();
-      const { id: clusterId, unlockKey } = cluster;
+      const clusterId = cluster.id;
+      const unlockKey = request.key === "" ? cluster.unlockKey : parseUnlockKey(request.key);
+      if (unlockKey === "" && [...state.all("file")].some(({ spec }) => spec?.secret))
+        throw fieldError(
+          "conflict",
+          "key-file",
+          "the cluster has secrets, which everybody could read in a backup without encryption",
+          "Add `--key-file FILE`, which creates a key if the file does not exist, or turn on autolock",
+        );
       const header = { clusterId, createdAt: clock.now(), index: state.index, version: VERSION, raftIds: [...raftIds] };
       // The state is captured here. The backup does not contain changes that are committed while it is being sent.
       const lock = unlockKey === "" ? undefined : { unlockKey, salt: randomBytes(SALT_BYTES) };

@@ -20,7 +20,7 @@ import { NodeRole } from "#proto/gen/types.ts";
 export type RestoreOptions = {
   /** Path of the backup. */
   readonly backup: string;
-  /** The unlock key at the time of the backup if the cluster had autolock; else empty. */
+  /** The key that seals the backup; empty if it is not sealed. */
   readonly unlockKey: string;
   readonly dataDir: string;
   readonly nodeId: string;

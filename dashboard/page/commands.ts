@@ -70,7 +70,7 @@ const OF_VIEWS: Readonly<Record<Route["view"], Commands>> = {
     others: [
       ["Cluster", "tsctl cluster status"],
       ["Add a worker", "tsctl cluster join-token worker"],
-      ["Backup", "tsctl cluster backup cluster.backup"],
+      ["Backup", "tsctl cluster backup --key-file backup.key cluster.backup"],
     ],
   },
   events: { current: "tsctl events -f", others: [["Last day", "tsctl events --since 24h"]] },

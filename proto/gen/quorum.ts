@@ -159,14 +159,16 @@ export interface BackupHeader {
   version: string;
   /** of all current and former managers */
   raftIds: number[];
-  /** set if the backup is sealed with the cluster's unlock key */
+  /** set if the backup is sealed */
   salt: Buffer;
-  /** identifies that unlock key */
+  /** identifies the key that seals it */
   key: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
 export interface BackupRequest {
+  /** seals the backup. It has the form of an unlock key. Default: the cluster's unlock key */
+  key: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1735,11 +1737,14 @@ export const BackupHeader: MessageFns<BackupHeader> = {
 };
 
 function createBaseBackupRequest(): BackupRequest {
-  return {};
+  return { key: "" };
 }
 
 export const BackupRequest: MessageFns<BackupRequest> = {
   encode(message: BackupRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.key !== "") {
+      writer.uint32(10).string(message.key);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -1764,6 +1769,14 @@ export const BackupRequest: MessageFns<BackupRequest> = {
       while (reader.pos < end) {
         const tag = reader.uint32();
         switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.key = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1791,8 +1804,9 @@ export const BackupRequest: MessageFns<BackupRequest> = {
   create(base?: DeepPartial<BackupRequest>): BackupRequest {
     return BackupRequest.fromPartial(base ?? {});
   },
-  fromPartial(_: DeepPartial<BackupRequest>): BackupRequest {
+  fromPartial(object: DeepPartial<BackupRequest>): BackupRequest {
     const message = createBaseBackupRequest();
+    message.key = object.key ?? "";
     return message;
   },
 };

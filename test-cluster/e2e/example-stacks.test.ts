@@ -165,7 +165,7 @@ describe("example stacks", () => {
         .replace(/^service (create|scale|update)/, "$& --detach")
         .replace("web=30", "web=7")
         .replace(" -f ", " ")
-        .replace("cluster.backup", join(cluster.layout.dir, "backup"));
+        .replace(/backup\.key|cluster\.backup/g, (name) => join(cluster.layout.dir, name));
       // Commands fail until the tasks of earlier ones run.
       await eventually(command, 60_000, () => at(...splitCommand(quick)!) !== undefined);
     }

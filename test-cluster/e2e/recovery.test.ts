@@ -1,6 +1,6 @@
 // Recovers a cluster whose managers are lost for good, from one manager's log or from a backup. Containers on the nodes
 // must not be affected.
-import { existsSync, statSync, truncateSync, writeFileSync } from "node:fs";
+import { existsSync, readFileSync, statSync, truncateSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "chai";
 import { eventually, list, type Row, refused, startCluster } from "#test-cluster/e2e/fixture.ts";
@@ -250,12 +250,19 @@ describe("recovery", function () {
 
   it("a worker joins a cluster restored at an unknown address again and keeps its containers", async () => {
     const backup = join(cluster.layout.dir, "again");
-    at("node3", "cluster", "backup", backup);
+    const secret = join(cluster.layout.dir, "secret");
+    writeFileSync(secret, "correct horse");
+    at("node3", "secret", "create", "password", secret);
+    expect(refused(cluster, "node3", "cluster", "backup", backup)).to.contain("the cluster has secrets");
+    const key = ["--key-file", join(cluster.layout.dir, "key")];
+    at("node3", "cluster", "backup", ...key, backup);
+    expect(readFileSync(backup, "latin1")).to.not.contain("correct horse");
     const before = containersOn("node4");
     at("node3", "cluster", "leave", "--force");
     const address = "192.168.72.103";
     cluster.onHost("node3", "ip", "addr", "add", `${address}/24`, "dev", "eth0");
-    at("node3", "cluster", "restore", "--advertise-addr", address, "--listen-addr", address, backup);
+    at("node3", "cluster", "restore", "--advertise-addr", address, "--listen-addr", address, ...key, backup);
+    expect(at("node3", "secret", "ls")).to.contain("password");
     const token = at("node3", "cluster", "join-token", "--quiet", "worker").trim();
     const nodeId = at("node4", "info", "--format", "{{.NodeId}}").trim();
     expect(at("node4", "cluster", "join", "--token", token, `${address}:2377`)).to.contain(nodeId);

@@ -41,6 +41,29 @@ describe("tsctl cluster backup", () => {
     expect(out).to.contain("2 services, 4 networks, 4 nodes, 0 tasks").and.contain("contains the keys of the cluster");
   });
 
+  it("encrypts with a key file, which it creates only once", async () => {
+    const saved = new Map<string, Uint8Array>();
+    const backUp = (...args: string[]) =>
+      tsctl(new FakeCluster(), ["cluster", "backup", "--key-file", "/key", ...args], {
+        saved,
+        files: Object.fromEntries(saved),
+        quorum: {
+          async *backup({ key }) {
+            const lock = { unlockKey: key, salt: Buffer.alloc(32, 1) };
+            for (const data of encodeBackup(HEADER, oldState().snapshot(), lock)) yield { data };
+          },
+        },
+      });
+    expect((await backUp("/first")).err).to.contain("Created the key /key");
+    expect(await backUp("/second")).to.include({ code: 0, err: "" });
+    expect((await backUp("--verify", "/first")).out).to.contain("is complete");
+    expect((await backUp("/key")).err).to.contain("would replace its own key");
+    saved.set("/key", Buffer.from("something else"));
+    expect((await backUp("/third")).err).to.contain("/key contains no key");
+    saved.delete("/key");
+    expect((await backUp("--verify", "/first")).err).to.contain("/key does not exist");
+  });
+
   it("leaves no file if the backup is incomplete", async () => {
     const saved = new Map<string, Uint8Array>();
     const { err, code } = await run(["/b"], PIECES.slice(0, -1), { saved });

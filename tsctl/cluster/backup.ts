@@ -1,5 +1,8 @@
+import { resolve } from "node:path";
+import { Readable } from "node:stream";
 import { fieldError, TswarmError } from "#base/errors.ts";
-import { parseUnlockKey } from "#base/unlock-key.ts";
+import { systemRandom } from "#base/node/system.ts";
+import { newUnlockKey, parseUnlockKey } from "#base/unlock-key.ts";
 import type { BackupContents } from "#control-plane/backup/contents.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
 import { askSecret } from "#tsctl/output/ask-secret.ts";
@@ -11,7 +14,7 @@ export const describeBackup = (c: BackupContents): string =>
 
 /**
  * Checks a backup by decoding all of it, as a restore does. Throws when it is incomplete or damaged.
- * @param unlockKey is called if the backup is encrypted, because its cluster had autolock on
+ * @param unlockKey is called if the backup is encrypted
  */
 export const checkBackup = async (
   pieces: AsyncIterable<Uint8Array>,
@@ -25,19 +28,50 @@ export const checkBackup = async (
   return contentsOf(backup.sealed ? openBackup(backup, await unlockKey()) : backup);
 };
 
-export const askUnlockKey = async (cli: Cli): Promise<string> => {
+/** Returns undefined if the file does not exist. */
+const readKeyFile = async (cli: Cli, path: string): Promise<string | undefined> => {
+  const invalid = (reason: string, remedy: string) => fieldError("invalid", "--key-file", reason, remedy);
+  const bytes = await cli.read(path).catch((error: Error) => {
+    if ((error.cause as NodeJS.ErrnoException | undefined)?.code === "ENOENT") return undefined;
+    throw invalid(`${path} can't be read: ${error.message}`, "Check the path and its permissions");
+  });
+  try {
+    return bytes && parseUnlockKey(Buffer.from(bytes).toString());
+  } catch {
+    throw invalid(`${path} contains no key`, "Name a file that `tsctl cluster backup --key-file` has created");
+  }
+};
+
+const readOrCreateKeyFile = async (cli: Cli, path: string): Promise<string> => {
+  const known = await readKeyFile(cli, path);
+  if (known !== undefined) return known;
+  const key = newUnlockKey(systemRandom);
+  await cli.save(path, Readable.from([Buffer.from(`${key}\n`)]), async () => {});
+  cli.err.write(
+    `Created the key ${path}. Keep a copy on another machine: without it, nobody can restore the backup.\n`,
+  );
+  return key;
+};
+
+/** Returns the key of an existing backup. Without a key file it asks the user. */
+export const keyOfBackup = async (cli: Cli, keyFile: string | undefined): Promise<string> => {
+  if (keyFile !== undefined) {
+    const key = await readKeyFile(cli, keyFile);
+    if (key !== undefined) return key;
+    throw fieldError("not_found", "--key-file", `${keyFile} does not exist`, "Name the key file of this backup");
+  }
   const written = await askSecret(cli, "The backup is encrypted. Enter unlock key: ");
   if (written === undefined) throw new TswarmError("cancelled", "cancelled");
   return parseUnlockKey(written);
 };
 
-async function* receiveBackup(cli: Cli): AsyncGenerator<Uint8Array> {
-  for await (const { data } of (await cli.quorum()).backup({})) yield data;
+async function* receiveBackup(cli: Cli, key: string): AsyncGenerator<Uint8Array> {
+  for await (const { data } of (await cli.quorum()).backup({ key })) yield data;
 }
 
 /** Writes the backup to standard output, and yields the same data so that it can be checked. */
-async function* copyToOutput(cli: Cli): AsyncGenerator<Uint8Array> {
-  for await (const data of receiveBackup(cli)) {
+async function* copyToOutput(cli: Cli, key: string): AsyncGenerator<Uint8Array> {
+  for await (const data of receiveBackup(cli, key)) {
     cli.out.write(data);
     await cli.out.drained();
     yield data;
@@ -52,15 +86,20 @@ export const clusterBackup: Verb = (noun, cli) =>
     .command("backup")
     .description("Back up the state of the cluster to a file")
     .argument("<file>", 'file to write, or "-" for standard output')
+    .option("--key-file <file>", "encrypt with the key in this file, which is created if it does not exist")
     .option("--verify", "check an existing backup instead; needs no cluster")
-    .action(async (path: string, { verify }: { verify?: true }) => {
+    .action(async (path: string, { verify, keyFile }: { verify?: true; keyFile?: string }) => {
       if (verify) {
         cli.out.write(
-          `${path} is complete: ${describeBackup(await checkBackup(cli.pieces(path), () => askUnlockKey(cli)))}\n`,
+          `${path} is complete: ${describeBackup(await checkBackup(cli.pieces(path), () => keyOfBackup(cli, keyFile)))}\n`,
         );
         return;
       }
-      const key = async () => (await (await cli.control()).getUnlockKey({ rotate: false })).unlockKey;
+      if (keyFile !== undefined && resolve(keyFile) === resolve(path))
+        throw fieldError("invalid", "--key-file", "the backup would replace its own key", "Choose two different files");
+      const ownKey = keyFile === undefined ? "" : await readOrCreateKeyFile(cli, keyFile);
+      const advice = keyFile === undefined ? KEYS : `The backup is encrypted with the key in ${keyFile}.\n`;
+      const key = async () => ownKey || (await (await cli.control()).getUnlockKey({ rotate: false })).unlockKey;
       if (path === "-") {
         if (cli.out.isTTY)
           throw fieldError(
@@ -69,15 +108,15 @@ export const clusterBackup: Verb = (noun, cli) =>
             "a backup can't be written to a terminal",
             "Specify a file, or redirect the output",
           );
-        const contents = await checkBackup(copyToOutput(cli), key);
-        cli.err.write(`Backed up ${describeBackup(contents)}\n${KEYS}`);
+        const contents = await checkBackup(copyToOutput(cli, ownKey), key);
+        cli.err.write(`Backed up ${describeBackup(contents)}\n${advice}`);
         return;
       }
       let contents: BackupContents | undefined;
-      const replaced = await cli.save(path, receiveBackup(cli), async (written) => {
+      const replaced = await cli.save(path, receiveBackup(cli, ownKey), async (written) => {
         contents = await checkBackup(written, key);
       });
       cli.out.write(
-        `${path}: ${describeBackup(contents!)}\n${replaced ? "The existing file was replaced.\n" : ""}${KEYS}`,
+        `${path}: ${describeBackup(contents!)}\n${replaced ? "The existing file was replaced.\n" : ""}${advice}`,
       );
     });

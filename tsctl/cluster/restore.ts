@@ -1,8 +1,8 @@
 import type { RestorePiece } from "#proto/gen/node.ts";
 import type { Verb } from "#tsctl/cli.ts";
-import { askUnlockKey, checkBackup, describeBackup } from "#tsctl/cluster/backup.ts";
+import { checkBackup, describeBackup, keyOfBackup } from "#tsctl/cluster/backup.ts";
 
-type Flags = { advertiseAddr?: string; listenAddr?: string };
+type Flags = { advertiseAddr?: string; listenAddr?: string; keyFile?: string };
 
 export const clusterRestore: Verb = (noun, cli) =>
   noun
@@ -14,6 +14,7 @@ export const clusterRestore: Verb = (noun, cli) =>
       "--listen-addr <address>",
       "listen address of the manager: address[:port] (default: the advertised address; needed behind NAT)",
     )
+    .option("--key-file <file>", "file with the key of an encrypted backup (default: ask for the key)")
     .addHelpText(
       "after",
       "\nStop all former managers of the cluster first. Nodes reconnect automatically if they know the address of this\n" +
@@ -21,7 +22,10 @@ export const clusterRestore: Verb = (noun, cli) =>
     )
     .action(async (path: string, flags: Flags) => {
       let unlockKey = "";
-      const contents = await checkBackup(cli.pieces(path), async () => (unlockKey = await askUnlockKey(cli)));
+      const contents = await checkBackup(
+        cli.pieces(path),
+        async () => (unlockKey = await keyOfBackup(cli, flags.keyFile)),
+      );
       const start = { advertiseAddr: flags.advertiseAddr ?? "", listenAddr: flags.listenAddr ?? "", unlockKey };
       const pieces = async function* (): AsyncGenerator<RestorePiece> {
         yield { piece: { $case: "start", value: start } };

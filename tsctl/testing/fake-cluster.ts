@@ -285,7 +285,7 @@ export const tsctl = async (
   let config: Configuration = options.config ?? { contexts: {} };
   const read = async (path: string) => {
     const text = options.files?.[path];
-    if (text === undefined) throw new Error("no such file");
+    if (text === undefined) throw new Error("no such file", { cause: { code: "ENOENT" } });
     return typeof text === "string" ? Buffer.from(text) : text;
   };
   const cli: Cli = {
