@@ -9,7 +9,7 @@ import { schedule } from "#control-plane/scheduler/schedule.ts";
 import { ADDRESS_QUARANTINE_MS } from "#control-plane/state/apply.ts";
 import { hasEnded } from "#control-plane/state/task-life.ts";
 import type { State } from "#control-plane/state/types.ts";
-import { NetworkAttachmentConfig, NodeState, type Task, TaskState } from "#proto/gen/types.ts";
+import { EncryptionKey, NetworkAttachmentConfig, NodeState, type Task, TaskState } from "#proto/gen/types.ts";
 import * as ops from "./index.ts";
 import { refused, report, running, start } from "./testing/container-fixture.ts";
 import { cluster, commit, create, ctx, network, service } from "./testing/network-fixture.ts";
@@ -63,6 +63,26 @@ describe("connecting running tasks to networks", () => {
     );
     connect(state, "one", "box");
     expect(disconnect(state, "bridge", "box").attachments.map((a) => a.interfaceName)).to.deep.equal(["eth1"]);
+  });
+
+  it("remembers the subnets of former encrypted networks until the container has stopped", () => {
+    const { state, box } = setup();
+    const options = { encrypted: "" };
+    create(state, network("secure", { attachable: true, options, ipam: [{ subnet: "10.83.0.0/24" }] }));
+    commit(state, (tx) => {
+      const node = tx.get("node", box.nodeId)!;
+      const encryptionKeys = [EncryptionKey.fromPartial({})];
+      tx.put("node", { ...node, description: { ...node.description!, encryptionKeys } });
+    });
+    for (const name of ["secure", "one", "secure"]) {
+      connect(state, name, "box");
+      expect(disconnect(state, name, "box").formerEncryptedSubnets).to.deep.equal(["10.83.0.0/24"]);
+    }
+    const restart = (): Task => commit(state, (tx) => ops.restartContainer(tx, ctx, { ref: "box", signal: "" }));
+    // The former run still sends while it is being stopped.
+    expect(restart().formerEncryptedSubnets).to.have.length(1);
+    report(state, box, TaskState.TASK_COMPLETE);
+    expect(restart().formerEncryptedSubnets).to.deep.equal([]);
   });
 
   it("quarantines the address of a disconnected task", () => {

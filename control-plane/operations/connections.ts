@@ -241,5 +241,7 @@ export const disconnectNetwork = (
     );
   const attachments = nameInterfaces(tx, task.attachments).filter((a) => a.networkId !== network.id);
   const networks = (task.spec?.networks ?? []).filter(({ target }) => target !== network.id);
-  return put(tx, task, attachments, networks);
+  const encrypted = isEncrypted(network) ? network.subnets.map(({ subnet }) => subnet) : [];
+  const formerEncryptedSubnets = [...new Set([...task.formerEncryptedSubnets, ...encrypted])];
+  return put(tx, { ...task, formerEncryptedSubnets }, attachments, networks);
 };

@@ -74,7 +74,9 @@ const runAgain = (tx: Tx, ctx: WriteContext, task: Task, stop?: StopConfig): Tas
   return again;
 };
 
-const startOnNode = (tx: Tx, ctx: WriteContext, task: Task): Task => {
+const startOnNode = (tx: Tx, ctx: WriteContext, stopped: Task): Task => {
+  // No program is left that knows peers on former networks.
+  const task = { ...stopped, formerEncryptedSubnets: [] };
   const { nodeId, requestedPorts, spec, id } = task;
   if (task.byWorker) checkAddressShare(tx, task);
   if (nodeId === "") {

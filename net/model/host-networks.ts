@@ -92,6 +92,8 @@ export type LocalContainer = {
   /** The container's first process. Undefined or 0 when it has none. */
   readonly pid?: number;
   readonly attachments: readonly Attachment[];
+  /** Subnets of the encrypted networks from which it was disconnected. Absent: none. */
+  readonly formerEncryptedSubnets?: readonly string[];
 };
 
 export type Attachment = {

@@ -122,6 +122,7 @@ const CONTAINER: Rules<LocalContainer> = {
     expected: "the name of a container's namespace",
     accepts: (text) => text === "" || (isContainerNs(text) && /^[\w-]+$/.test(text)),
   },
+  formerEncryptedSubnets: { expected: "prefixes", accepts: (subnets = []) => subnets.every(isPrefix) },
 };
 /** Destinations may be networks and "0.0.0.0/0", which no host can have as its address. */
 const isDestination = (text: string): boolean =>
@@ -166,7 +167,8 @@ const macOn = (networks: Networks) => ({
 
 const attachmentRules = (networks: Networks): Rules<Attachment> => ({
   networkId: { expected: "a network that is valid on this node", accepts: (id) => networks.has(id) },
-  ifname: LINK,
+  // Rulesets contain the name.
+  ifname: { ...LINK, accepts: (text) => isLinkName(text) && /^[\w.-]+$/.test(text) },
   ipv4: prefix(4),
   ipv6: prefix(6),
   mac: macOn(networks),

@@ -6,6 +6,9 @@ import { isRoutedByParent } from "#net/model/driver-options.ts";
 import { DRIVERS } from "#net/model/drivers.ts";
 import type { Attachment, HostNetwork, LocalContainer } from "#net/model/host-networks.ts";
 import { DEFAULT_ROUTE, MAIN_TABLE, OWN_NETWORKS, RETURN_ROUTES, routeKey } from "#net/model/host-state.ts";
+import { encryptedSubnetGuard } from "#net/plan/nat/encrypted-subnets.ts";
+import { lanGuard } from "#net/plan/nat/lan-guard.ts";
+import type { Chain } from "#net/plan/nat/ruleset.ts";
 import {
   type Ruleset,
   type Target,
@@ -17,12 +20,12 @@ import {
 
 /**
  * Writes the container's namespace into the target. `rulesetFor` returns the ruleset for containers on exactly these
- * networks.
+ * networks, with these further chains.
  */
 export const planContainer = (
   container: LocalContainer,
   networks: ReadonlyMap<string, HostNetwork>,
-  rulesetFor: (networks: readonly HostNetwork[]) => Ruleset | undefined,
+  rulesetFor: (networks: readonly HostNetwork[], guard: readonly Chain[]) => Ruleset | undefined,
   target: Target,
 ): void => {
   const ns = targetNamespace(target, container.netns);
@@ -44,7 +47,10 @@ export const planContainer = (
   const byPriority = on.toSorted((a, b) => b.attachment.gatewayPriority - a.attachment.gatewayPriority);
   for (const place of byPriority) wantNetworkRoutes(ns, place, on.indexOf(place), on.length === 1);
   if (on.some(({ network }) => DRIVERS[network.driver].needsParent)) protectOwnNetworks(ns, on);
-  ns.ruleset = rulesetFor(on.map(({ network }) => network));
+  const attached = on.map(({ network }) => network);
+  const interfaces = on.map(({ attachment: { ifname }, network }) => ({ ifname, network }));
+  const guard = [...lanGuard(attached), ...encryptedSubnetGuard(interfaces, container.formerEncryptedSubnets ?? [])];
+  ns.ruleset = rulesetFor(attached, guard);
 };
 
 /**

@@ -16,8 +16,8 @@ import { planOverlay } from "#net/plan/drivers/overlay.ts";
 import { keepRouters } from "#net/plan/forwarding.ts";
 import { noPlacement, type Placement } from "#net/plan/nat/backend-sets.ts";
 import { encryptedPortChains } from "#net/plan/nat/encrypted-ports.ts";
-import { lanGuard } from "#net/plan/nat/lan-guard.ts";
 import { type GatewayLink, hostRuleset } from "#net/plan/nat/masquerade.ts";
+import type { Chain } from "#net/plan/nat/ruleset.ts";
 import { vipRuleset } from "#net/plan/nat/vip.ts";
 import type { NetOp } from "#net/plan/op.ts";
 import { inOrder } from "#net/plan/order.ts";
@@ -107,14 +107,14 @@ const attachmentsByNetwork = (desired: HostNetworks): ReadonlyMap<string, readon
 };
 
 /**
- * Returns the ruleset for a list of networks. Containers on the same networks share one ruleset. Its backends have the
- * indexes that they have in one of the existing containers, so new containers get these indexes too, and later changes
- * are the same for all.
+ * Returns the ruleset for a list of networks and further chains. Containers with the same ones share one ruleset. Its
+ * backends have the indexes that they have in one of the existing containers, so new containers get these indexes too,
+ * and later changes are the same for all.
  */
 const rulesetsByNetworks = (
   containers: readonly LocalContainer[],
   { namespaces }: HostState,
-): ((on: readonly HostNetwork[]) => Ruleset | undefined) => {
+): ((on: readonly HostNetwork[], guard: readonly Chain[]) => Ruleset | undefined) => {
   const existing = new Map<string, NamespaceState>();
   for (const { netns, attachments } of containers) {
     const state = namespaces.get(netns);
@@ -122,11 +122,12 @@ const rulesetsByNetworks = (
     if (state !== undefined && state.nftBackends.size > 0 && !existing.has(key)) existing.set(key, state);
   }
   const known = new Map<string, Ruleset | undefined>();
-  return (on) => {
-    const key = on.map((network) => network.id).join(" ");
+  return (on, guard) => {
+    const ids = on.map((network) => network.id).join(" ");
+    const key = [ids, ...guard.flatMap(({ rules }) => rules)].join("\n");
     if (!known.has(key)) {
       const services = on.flatMap((network) => network.services);
-      known.set(key, vipRuleset(services, placementIn(existing.get(key)), lanGuard(on)));
+      known.set(key, vipRuleset(services, placementIn(existing.get(ids)), guard));
     }
     return known.get(key);
   };

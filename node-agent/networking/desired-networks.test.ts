@@ -24,7 +24,7 @@ const byId = <T extends { readonly id: string }>(...items: readonly T[]): Map<st
 
 const view: NetworkView = {
   tasks: byId(
-    task("t1", "over"),
+    { ...task("t1", "over"), formerEncryptedSubnets: ["10.9.0.0/24"] },
     task("t2", "over", "bri"),
     task("t3", "hosted"),
     task("t4", "nothing"),
@@ -89,6 +89,7 @@ describe("desiredNetworks", () => {
       {
         taskId: "t1",
         netns: "c-t1",
+        formerEncryptedSubnets: ["10.9.0.0/24"],
         attachments: [
           {
             networkId: "over",

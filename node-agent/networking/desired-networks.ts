@@ -168,7 +168,7 @@ const containerOf = (task: Task, { networks, lanPlan }: NetworkView): LocalConta
       attachments.push({ ...attachment, ipv6, lan: { ...settings, hasIpv6: spec?.ipv6 ?? false } });
     }
   }
-  return { taskId: task.id, netns, attachments };
+  return { taskId: task.id, netns, attachments, formerEncryptedSubnets: task.formerEncryptedSubnets };
 };
 
 /** Returns the first free name of eth0, eth1, …, and adds it to `used`. */

@@ -97,6 +97,7 @@ const hasSameNetworking = (a: Task | undefined, b: Task | undefined): boolean =>
   a === b ||
   (a?.desiredState === b?.desiredState &&
     isDeepStrictEqual(a?.attachments, b?.attachments) &&
+    isDeepStrictEqual(a?.formerEncryptedSubnets, b?.formerEncryptedSubnets) &&
     isDeepStrictEqual(a?.ports, b?.ports));
 
 /** The parts of the node view that affect the host networking, besides the tasks. */

@@ -1112,6 +1112,11 @@ export interface Task {
   requestedPorts: PortConfig[];
   /** A worker has created the standalone container on itself. The node gets no images of other nodes for it. */
   byWorker: boolean;
+  /**
+   * Subnets of the encrypted networks from which it was disconnected while it ran. Its programs may still send to their
+   * peers there, and these packets must not follow the default route.
+   */
+  formerEncryptedSubnets: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -9828,6 +9833,7 @@ function createBaseTask(): Task {
     awaitAttach: false,
     requestedPorts: [],
     byWorker: false,
+    formerEncryptedSubnets: [],
   };
 }
 
@@ -9916,6 +9922,9 @@ export const Task: MessageFns<Task> = {
     }
     if (message.byWorker !== false) {
       writer.uint32(224).bool(message.byWorker);
+    }
+    for (const v of message.formerEncryptedSubnets) {
+      writer.uint32(234).string(v!);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -10165,6 +10174,14 @@ export const Task: MessageFns<Task> = {
             message.byWorker = reader.bool();
             continue;
           }
+          case 29: {
+            if (tag !== 234) {
+              break;
+            }
+
+            message.formerEncryptedSubnets.push(reader.string());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -10230,6 +10247,7 @@ export const Task: MessageFns<Task> = {
     message.awaitAttach = object.awaitAttach ?? false;
     message.requestedPorts = object.requestedPorts?.map((e) => PortConfig.fromPartial(e)) || [];
     message.byWorker = object.byWorker ?? false;
+    message.formerEncryptedSubnets = object.formerEncryptedSubnets?.map((e) => e) || [];
     return message;
   },
 };

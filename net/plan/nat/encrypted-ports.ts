@@ -22,8 +22,8 @@ const ERRORS = [
 ] as const;
 
 /**
- * If a container loses its interface on an encrypted overlay, its packets follow the default route. They must not leave the
- * host that way.
+ * Packets for encrypted overlays must not leave the host by a default route, even if a container has deleted the rules in its
+ * own namespace (encrypted-subnets.ts).
  */
 const subnetChains = ({ networks }: HostNetworks): readonly Chain[] => {
   const rules = networks
