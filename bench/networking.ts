@@ -11,7 +11,8 @@ import { execFileSync } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { type ApplyReport, Reconciler } from "#net/exec/reconciler.ts";
+import type { ApplyReport } from "#net/exec/reconciler.ts";
+import { PatientReconciler } from "#net/exec/testing/patient-reconciler.ts";
 import { createNetns, deleteNetns } from "#net/kernel/netns.ts";
 import { Rtnl } from "#net/kernel/rtnl.ts";
 import type { HostNetwork, HostNetworks, PublishedPort } from "#net/model/host-networks.ts";
@@ -138,7 +139,7 @@ const main = (): void => {
   const runDir = mkdtempSync(join(tmpdir(), "tswarm-bench-"));
   createNetns(netns);
   // Watch the kernel for changes, like the agent does.
-  const reconciler = new Reconciler({ runDir, hostNetns: netns }, { onDisturbed: () => {} });
+  const reconciler = new PatientReconciler({ runDir, hostNetns: netns }, { onDisturbed: () => {} });
   try {
     const ip = (...args: string[]) => execFileSync("ip", ["-n", `tsbench-${process.pid}`, ...args]);
     ip("link", "add", "uplink", "type", "bridge");

@@ -6,6 +6,7 @@ import { once } from "node:events";
 import { expect } from "chai";
 import { seededRandom } from "#base/random.ts";
 import { Reconciler } from "#net/exec/reconciler.ts";
+import { PatientReconciler } from "#net/exec/testing/patient-reconciler.ts";
 import { type ScratchHost, scratchHost } from "#net/exec/testing/scratch-host.ts";
 import { runNft } from "#net/kernel/nft.ts";
 import { scratchNetns } from "#net/kernel/testing/scratch-netns.ts";
@@ -79,7 +80,7 @@ describe("backends that come and go", () => {
     exec("ip", "link", "add", "dev", "uplink", "type", "veth", "peer", "name", "far");
     for (const link of ["uplink", "far", "lo"]) exec("ip", "link", "set", "dev", link, "up");
     exec("ip", "addr", "add", "192.0.2.1/24", "dev", "uplink");
-    reconciler = new Reconciler(scratch.place);
+    reconciler = new PatientReconciler(scratch.place);
   });
   afterEach(() => {
     for (const child of children.splice(0)) child.kill();

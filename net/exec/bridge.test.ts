@@ -1,7 +1,8 @@
 // Connectivity on the bridges of one host, also with br_netfilter, which passes bridged packets through the rules.
 
 import { expect } from "chai";
-import { Reconciler } from "#net/exec/reconciler.ts";
+import type { Reconciler } from "#net/exec/reconciler.ts";
+import { PatientReconciler } from "#net/exec/testing/patient-reconciler.ts";
 import { type ScratchHost, scratchHost } from "#net/exec/testing/scratch-host.ts";
 import type { HostNetwork } from "#net/model/host-networks.ts";
 import { attach, bridgeNetwork, container, host as hostNetworks } from "#net/plan/testing/testdata.ts";
@@ -26,7 +27,7 @@ describe("bridges of a host", () => {
 
   before(() => {
     host = scratchHost();
-    reconciler = new Reconciler(host.place);
+    reconciler = new PatientReconciler(host.place);
     host.netns.exec("ip", "link", "set", "lo", "up");
     host.netns.exec("ip", "addr", "add", "203.0.113.1/32", "dev", "lo");
     host.netns.exec("ip", "addr", "add", "2001:db8::1/128", "dev", "lo");

@@ -1,7 +1,8 @@
 // ipvlan and VLANs on two hosts that share a network segment with a router. Many kernels of build machines lack these
 // modules, so `make vm-test` runs this file in a virtual machine.
 import { expect } from "chai";
-import { type ApplyReport, Reconciler } from "#net/exec/reconciler.ts";
+import type { ApplyReport, Reconciler } from "#net/exec/reconciler.ts";
+import { PatientReconciler } from "#net/exec/testing/patient-reconciler.ts";
 import { type ScratchHost, scratchHost } from "#net/exec/testing/scratch-host.ts";
 import { type ScratchNetns, scratchNetns } from "#net/kernel/testing/scratch-netns.ts";
 import type { HostNetwork, HostNetworks } from "#net/model/host-networks.ts";
@@ -39,7 +40,7 @@ describe("ipvlan and VLANs on two hosts", () => {
     segment.exec("sysctl", "-qw", "net.ipv4.ip_forward=1", "net.ipv6.conf.all.forwarding=1");
     for (const i of [0, 1]) {
       const host = scratchHost();
-      hosts.push({ ...host, reconciler: new Reconciler(host.place) });
+      hosts.push({ ...host, reconciler: new PatientReconciler(host.place) });
       ip(segment, `link add p${i} master segment type veth peer name uplink netns ${host.netns.name}`);
       ip(segment, `link set p${i} up`);
       segment.exec("bridge", "vlan", "add", "dev", `p${i}`, "vid", "50");

@@ -5,7 +5,8 @@ import { type ChildProcess, spawn as spawnProcess } from "node:child_process";
 import { once } from "node:events";
 import { expect } from "chai";
 import { netnsPathOf } from "#net/exec/kernel.ts";
-import { Reconciler } from "#net/exec/reconciler.ts";
+import type { Reconciler } from "#net/exec/reconciler.ts";
+import { PatientReconciler } from "#net/exec/testing/patient-reconciler.ts";
 import { arpAnswer, neighbourAdvertisement, sendFrame, udpFrame, vxlanPayload } from "#net/exec/testing/raw-frames.ts";
 import { type ScratchHost, scratchHost } from "#net/exec/testing/scratch-host.ts";
 import { type ScratchNetns, scratchNetns } from "#net/kernel/testing/scratch-netns.ts";
@@ -75,7 +76,7 @@ describe("isolation of containers", () => {
     segment.exec("ip", "link", "set", "segment", "up");
     for (const side of [0, 1] as const) {
       const host = scratchHost();
-      hosts.push({ ...host, reconciler: new Reconciler(host.place) });
+      hosts.push({ ...host, reconciler: new PatientReconciler(host.place) });
       const peer = ["type", "veth", "peer", "name", "uplink", "netns", host.netns.name];
       segment.exec("ip", "link", "add", `p${side}`, "master", "segment", ...peer);
       segment.exec("ip", "link", "set", `p${side}`, "up");

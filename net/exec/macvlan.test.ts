@@ -2,7 +2,8 @@
 
 import { setTimeout as delay } from "node:timers/promises";
 import { expect } from "chai";
-import { type ApplyReport, Reconciler } from "#net/exec/reconciler.ts";
+import type { ApplyReport, Reconciler } from "#net/exec/reconciler.ts";
+import { PatientReconciler } from "#net/exec/testing/patient-reconciler.ts";
 import { type ScratchHost, scratchHost } from "#net/exec/testing/scratch-host.ts";
 import { type ScratchNetns, scratchNetns } from "#net/kernel/testing/scratch-netns.ts";
 import type { HostNetwork, HostNetworks } from "#net/model/host-networks.ts";
@@ -39,7 +40,7 @@ describe("macvlan on two hosts", () => {
     ip(segment, "link set lo up");
     for (const i of [0, 1]) {
       const host = scratchHost();
-      hosts.push({ ...host, reconciler: new Reconciler(host.place) });
+      hosts.push({ ...host, reconciler: new PatientReconciler(host.place) });
       ip(segment, `link add p${i} master segment type veth peer name eth0 netns ${host.netns.name}`);
       ip(segment, `link set p${i} up`);
       ip(host.netns, "link set eth0 up");

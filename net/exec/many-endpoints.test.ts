@@ -1,7 +1,8 @@
 // An overlay with more endpoints on a host than a Linux bridge has ports: several joined bridges form one segment.
 
 import { expect } from "chai";
-import { type ApplyReport, Reconciler } from "#net/exec/reconciler.ts";
+import type { ApplyReport, Reconciler } from "#net/exec/reconciler.ts";
+import { PatientReconciler } from "#net/exec/testing/patient-reconciler.ts";
 import { type ScratchHost, scratchHost } from "#net/exec/testing/scratch-host.ts";
 import { type ScratchNetns, scratchNetns } from "#net/kernel/testing/scratch-netns.ts";
 import type { Attachment, HostNetworks } from "#net/model/host-networks.ts";
@@ -48,7 +49,7 @@ describe("an overlay with more endpoints than a bridge has ports", () => {
       segment.exec("ip", "link", "set", "segment", "up");
       for (const side of [0, 1] as const) {
         const host = scratchHost();
-        hosts.push({ ...host, reconciler: new Reconciler(host.place, { limits: { portsPerBridge: 2 } }) });
+        hosts.push({ ...host, reconciler: new PatientReconciler(host.place, { limits: { portsPerBridge: 2 } }) });
         const ip = (command: string) => void segment.exec("ip", ...command.split(" "));
         ip(`link add p${side} master segment type veth peer name uplink netns ${host.netns.name}`);
         ip(`link set p${side} up`);
@@ -120,7 +121,7 @@ describe("an overlay with more endpoints than a bridge has ports", () => {
 
   it("works with 1,100 endpoints", () => {
     const host = scratchHost();
-    const reconciler = new Reconciler(host.place);
+    const reconciler = new PatientReconciler(host.place);
     try {
       host.netns.exec("ip", "link", "add", "uplink", "type", "bridge");
       host.netns.exec("ip", "addr", "add", `${VTEPS[0]}/24`, "dev", "uplink");

@@ -1,7 +1,8 @@
 // The MTU of an overlay is the smallest on the paths to its peers, whichever link has the VTEP address.
 
 import { expect } from "chai";
-import { Reconciler } from "#net/exec/reconciler.ts";
+import type { Reconciler } from "#net/exec/reconciler.ts";
+import { PatientReconciler } from "#net/exec/testing/patient-reconciler.ts";
 import { type ScratchHost, scratchHost } from "#net/exec/testing/scratch-host.ts";
 import type { HostNetwork, HostNetworks } from "#net/model/host-networks.ts";
 import { overlayNs } from "#net/model/ifname.ts";
@@ -18,7 +19,7 @@ describe("MTU of the ways to the peers", () => {
 
   beforeEach(() => {
     host = scratchHost();
-    reconciler = new Reconciler(host.place);
+    reconciler = new PatientReconciler(host.place);
     for (const [name, address] of [
       ["uplink", `${NODE.vtep}/24`],
       ["second", "198.51.100.1/24"],

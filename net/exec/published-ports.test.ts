@@ -4,7 +4,8 @@
 import { type ChildProcess, execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
 import { expect } from "chai";
-import { type ApplyReport, Reconciler } from "#net/exec/reconciler.ts";
+import type { ApplyReport, Reconciler } from "#net/exec/reconciler.ts";
+import { PatientReconciler } from "#net/exec/testing/patient-reconciler.ts";
 import { type ScratchHost, scratchHost } from "#net/exec/testing/scratch-host.ts";
 import { releasePort, takePort } from "#net/kernel/listeners.ts";
 import { type ScratchNetns, scratchNetns } from "#net/kernel/testing/scratch-netns.ts";
@@ -131,7 +132,7 @@ describe("published ports on two hosts", () => {
     upstream("link set lo up");
     for (const side of [0, 1] as const) {
       const host = scratchHost();
-      hosts.push({ ...host, reconciler: new Reconciler(host.place) });
+      hosts.push({ ...host, reconciler: new PatientReconciler(host.place) });
       host.netns.exec("sysctl", "-qw", "net.ipv6.conf.default.accept_dad=0");
       upstream(`link add p${side} master segment type veth peer name uplink netns ${host.netns.name}`);
       upstream(`link set p${side} up`);

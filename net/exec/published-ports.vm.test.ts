@@ -6,7 +6,8 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
-import { Reconciler } from "#net/exec/reconciler.ts";
+import type { Reconciler } from "#net/exec/reconciler.ts";
+import { PatientReconciler } from "#net/exec/testing/patient-reconciler.ts";
 import { type ScratchHost, scratchHost } from "#net/exec/testing/scratch-host.ts";
 import { type ScratchNetns, scratchNetns } from "#net/kernel/testing/scratch-netns.ts";
 import type { HostNetworks, MeshMember, PublishedPort } from "#net/model/host-networks.ts";
@@ -54,7 +55,7 @@ describe("published ports with Debian's kernel", () => {
     ip(segment, `addr add ${CLIENT}/24 dev segment`);
     for (const side of [0, 1] as const) {
       const host = scratchHost();
-      hosts.push({ ...host, reconciler: new Reconciler(host.place) });
+      hosts.push({ ...host, reconciler: new PatientReconciler(host.place) });
       ip(segment, `link add p${side} master segment type veth peer name uplink netns ${host.netns.name}`);
       ip(segment, `link set p${side} up`);
       ip(host.netns, "link set lo up");

@@ -9,6 +9,7 @@ import { execute } from "#net/exec/executor.ts";
 import { Kernel } from "#net/exec/kernel.ts";
 import { learnSysctls, observe } from "#net/exec/observe.ts";
 import { type ApplyReport, Reconciler } from "#net/exec/reconciler.ts";
+import { PatientReconciler } from "#net/exec/testing/patient-reconciler.ts";
 import { type ScratchHost, scratchHost } from "#net/exec/testing/scratch-host.ts";
 import type { HostNetwork, HostNetworks, LocalContainer } from "#net/model/host-networks.ts";
 import { deriveMac } from "#net/model/mac.ts";
@@ -245,7 +246,7 @@ describe("random damage", () => {
     const random = seededRandom(SEED);
     makeForeign();
     const before = foreign(true);
-    const reconciler = new Reconciler(scratch.place);
+    const reconciler = new PatientReconciler(scratch.place);
     done(reconciler.apply(wanted(random)));
     const ping = scratch.spawn("c-calm2", "ping", "-n", "-i0.02", "10.9.0.3");
     let said = "";
@@ -271,7 +272,7 @@ describe("random damage", () => {
   });
 
   it("has its rules again after a firewall was reloaded", () => {
-    const reconciler = new Reconciler(scratch.place);
+    const reconciler = new PatientReconciler(scratch.place);
     done(reconciler.apply(REPRESENTATIVE));
     makeForeign();
     const before = foreign(false);
@@ -299,7 +300,7 @@ describe("random damage", () => {
       // Single operations may fail, because the kernel may not have deleted everything of the last round yet.
       execute(ops.slice(0, k), kernel, () => {});
       kernel.releaseAll();
-      const reconciler = new Reconciler(scratch.place);
+      const reconciler = new PatientReconciler(scratch.place);
       done(reconciler.apply(desired));
       expectExactly(desired, `after ${k} ops`);
       done(reconciler.teardown());

@@ -68,13 +68,8 @@ export type InspectReport = {
 /** The kernel sends a few notifications for each operation, and the sockets can hold some thousands. */
 const OPS_BETWEEN_DRAINS = 64;
 const ATTEMPTS = 3;
-/** Pause before each further attempt. */
+/** Pause before each further attempt. It delays all other changes, so callers do any longer waiting. */
 const PAUSE_MS = 30;
-/**
- * Pauses after a conflict. The kernel deletes the links of a namespace some time after the namespace, so a used name
- * may become free. On a busy host that takes seconds.
- */
-const TAKEN_PAUSES_MS = [PAUSE_MS, PAUSE_MS, 100, 300, 1_000, 3_000];
 
 type Outcome = Pick<ApplyReport, "ops" | "errors"> & Partial<Pick<ApplyReport, "flowErrors" | "drift">>;
 
@@ -208,11 +203,11 @@ export class Reconciler {
         return { ops: done, errors: [{ namespace: "", link: "", object: "plan", code, reason: message }] };
       }
       // After the last attempt the state is only read, so that the watch can recognise changes by others.
-      if (attempt > attemptsAfter(errors)) break;
+      if (attempt > ATTEMPTS) break;
       errors = this.#run(ops);
       done += ops.length - errors.length;
       if (this.#memory !== undefined) break;
-      if (attempt < attemptsAfter(errors)) pause(TAKEN_PAUSES_MS[attempt - 1]!);
+      if (attempt < ATTEMPTS) pause(PAUSE_MS);
     }
     this.#applied = desired;
     return { ops: done, errors, flowErrors: this.#dropFlows(desired) };
@@ -302,8 +297,5 @@ const linkOf = (op: NetOp): string => {
   if ("link" in op) return op.link;
   return op.op === "sysctl-set" ? (linkOfSysctl(op.key) ?? "") : "";
 };
-
-const attemptsAfter = (errors: readonly ApplyError[]): number =>
-  errors.some(({ code }) => code === "conflict") ? TAKEN_PAUSES_MS.length + 1 : ATTEMPTS;
 
 const pause = (ms: number): void => void Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);

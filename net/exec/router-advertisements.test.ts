@@ -3,7 +3,8 @@
 
 import { setTimeout } from "node:timers/promises";
 import { expect } from "chai";
-import { Reconciler } from "#net/exec/reconciler.ts";
+import type { Reconciler } from "#net/exec/reconciler.ts";
+import { PatientReconciler } from "#net/exec/testing/patient-reconciler.ts";
 import { routerAdvertisement, sendFrame } from "#net/exec/testing/raw-frames.ts";
 import { type ScratchHost, scratchHost } from "#net/exec/testing/scratch-host.ts";
 import { type ScratchNetns, scratchNetns } from "#net/kernel/testing/scratch-netns.ts";
@@ -21,7 +22,7 @@ describe("routers that a host knows by their advertisements", () => {
   beforeEach(() => {
     host = scratchHost();
     segment = scratchNetns();
-    reconciler = new Reconciler(host.place);
+    reconciler = new PatientReconciler(host.place);
     host.netns.exec("sysctl", "-qw", "net.ipv6.conf.default.accept_dad=0");
     const ip = (command: string) => void host.netns.exec("ip", ...command.split(" "));
     ip(`link add uplink type veth peer name router netns ${segment.name}`);

@@ -3,7 +3,8 @@
 import type { ChildProcessWithoutNullStreams } from "node:child_process";
 import { once } from "node:events";
 import { expect } from "chai";
-import { Reconciler } from "#net/exec/reconciler.ts";
+import type { Reconciler } from "#net/exec/reconciler.ts";
+import { PatientReconciler } from "#net/exec/testing/patient-reconciler.ts";
 import { type ScratchHost, scratchHost } from "#net/exec/testing/scratch-host.ts";
 import type { HostNetworks } from "#net/model/host-networks.ts";
 import { attach, container, host as hostOf, overlayNetwork, virtualService } from "#net/plan/testing/testdata.ts";
@@ -71,7 +72,7 @@ describe("flows to backends that leave", () => {
     host = scratchHost();
     host.netns.exec("ip", "link", "add", "uplink", "up", "type", "bridge");
     host.netns.exec("ip", "addr", "add", "192.0.2.1/24", "dev", "uplink");
-    reconciler = new Reconciler(host.place);
+    reconciler = new PatientReconciler(host.place);
     apply([3]);
     for (const server of [start("b", SERVER, "b"), start("c", SERVER, "c")]) await once(server.stdout, "data");
   });
@@ -110,7 +111,7 @@ describe("flows to backends that leave", () => {
   it("flows that became stale while no agent ran are found by the next one", async () => {
     const udp = client("udp", VIP["-4"]);
     expect(await udp()).to.equal("b");
-    reconciler = new Reconciler(host.place);
+    reconciler = new PatientReconciler(host.place);
     apply([4]);
     expect(await udp()).to.equal("c");
   });

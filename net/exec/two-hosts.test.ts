@@ -5,7 +5,8 @@ import { type ChildProcess, execFileSync } from "node:child_process";
 import { once } from "node:events";
 import { expect } from "chai";
 import { netnsPathOf } from "#net/exec/kernel.ts";
-import { type ApplyReport, Reconciler } from "#net/exec/reconciler.ts";
+import type { ApplyReport, Reconciler } from "#net/exec/reconciler.ts";
+import { PatientReconciler } from "#net/exec/testing/patient-reconciler.ts";
 import { type ScratchHost, scratchHost } from "#net/exec/testing/scratch-host.ts";
 import { type ScratchNetns, scratchNetns } from "#net/kernel/testing/scratch-netns.ts";
 import type { Attachment, HostNetwork, HostNetworks } from "#net/model/host-networks.ts";
@@ -100,7 +101,7 @@ describe("networking of two hosts", () => {
     upstream("link set lo up");
     for (const [i, vtep] of VTEPS.entries()) {
       const host = scratchHost();
-      hosts.push({ ...host, reconciler: new Reconciler(host.place) });
+      hosts.push({ ...host, reconciler: new PatientReconciler(host.place) });
       upstream(`link add p${i} master segment type veth peer name uplink netns ${host.netns.name}`);
       upstream(`link set p${i} up`);
       const ip = ipIn(host.netns);
@@ -379,7 +380,7 @@ describe("networking of two hosts", () => {
 
 it("a host gets overlays as soon as it has the address for them", () => {
   const { netns, place, remove } = scratchHost();
-  const reconciler = new Reconciler(place);
+  const reconciler = new PatientReconciler(place);
   const overlay = overlayNetwork(1);
   const desired = host({ networks: [overlay], containers: [container("t1", attach(overlay, 2))] });
   try {

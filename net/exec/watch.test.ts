@@ -75,11 +75,18 @@ describe("what others change", () => {
   });
 
   const settled = () => new Promise((resolve) => setTimeout(resolve, 250));
+  /** Repeats a request until the kernel has deleted the links of former namespaces. */
+  const patiently = async (request: () => ReturnType<HostNetworking["apply"]>) => {
+    for (;;) {
+      const { errors } = await request();
+      if (!errors.some(({ code }) => code === "conflict")) return errors;
+    }
+  };
 
   it("is nothing when it was this process, once and again", async () => {
     await settled();
     await networking.apply(host({ ...desired, containers: desired.containers.slice(0, 1) }));
-    await networking.apply(desired);
+    await patiently(() => networking.apply(desired));
     await networking.apply({ ...desired, networks: [plain, bridge, secure], remotes: [] });
     await networking.repair(desired);
     await settled();
@@ -121,7 +128,7 @@ describe("what others change", () => {
     const path = netnsPathOf(scratch.place.runDir, "o-4097");
     scratch.inside("o-4097", "sh", "-c", `bridge link set dev ${outer} isolated on; umount ${path}; rm ${path}`);
     while (!disturbed.has("o-4097")) await settled();
-    expect((await networking.repair(desired, disturbed)).errors).to.deep.equal([]);
+    expect(await patiently(() => networking.repair(desired, disturbed))).to.deep.equal([]);
     expect((await networking.inspect(desired)).differences).to.deep.equal([]);
   });
 

@@ -5,6 +5,7 @@ import { createHistogram, type HistogramCounts } from "#base/histogram.ts";
 import type { Logger } from "#base/log.ts";
 import type { ApplyReport } from "#net/exec/host-networking.ts";
 import type { Acknowledgements } from "#node-agent/networking/acknowledgements.ts";
+import type { ConflictRetries } from "#node-agent/networking/conflict-retries.ts";
 import { backendDelayMs, withoutNewBackends } from "#node-agent/networking/delayed-backends.ts";
 import type { View } from "#node-agent/session/view.ts";
 
@@ -32,6 +33,7 @@ export type ApplyRunnerOptions = {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly acknowledgements: Pick<Acknowledgements, "begin">;
+  readonly retries: Pick<ConflictRetries, "record" | "isPending">;
   readonly wantedServices: () => Services;
   readonly apply: (services: Services) => Promise<ApplyReport>;
 };
@@ -43,7 +45,7 @@ export type ApplyRunnerOptions = {
 const isReliedOn = (object: string): boolean => object === "plan" || /: (nft|esp) /.test(object);
 
 export const createApplyRunner = (options: ApplyRunnerOptions): ApplyRunner => {
-  const { clock, logger, acknowledgements, wantedServices } = options;
+  const { clock, logger, acknowledgements, retries, wantedServices } = options;
   /** The next apply, as long as it can still include further changes. */
   let next: Promise<ApplyReport> | undefined;
   const times = createHistogram();
@@ -91,7 +93,10 @@ export const createApplyRunner = (options: ApplyRunnerOptions): ApplyRunner => {
       hasApplied = true;
       isStale ||= report.errors.length > 0;
       if (report.errors.length === 0) times.add((clock.monotonic() - began) / 1_000);
-      for (const error of report.errors) logger.error("failed to set up networking", { ...error });
+      retries.record(report.errors);
+      // Errors that remain are logged after the last retry.
+      if (!retries.isPending(report.errors))
+        for (const error of report.errors) logger.error("failed to set up networking", { ...error });
       for (const error of report.flowErrors)
         logger.warn("failed to clean up connections to removed backends", { error });
       return report;

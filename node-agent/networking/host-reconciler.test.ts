@@ -7,7 +7,7 @@ import { egressName } from "#net/model/ifname.ts";
 import { type HostReconciler, startHostReconciler } from "#node-agent/networking/host-reconciler.ts";
 import { emptyView, type View } from "#node-agent/session/view.ts";
 import { Endpoint, PublishedService } from "#proto/gen/dispatcher.ts";
-import { Network } from "#proto/gen/types.ts";
+import { Network, Task } from "#proto/gen/types.ts";
 
 const VTEP = "192.0.2.1";
 const VNI = 4096;
@@ -65,6 +65,29 @@ describe("host networking", () => {
   });
 
   const links = (): string[] => scratch.netns.ip("link").map((link) => link.ifname);
+
+  it("connects other tasks while one waits for a name that is in use", async () => {
+    const onBridge = (n: number) => {
+      const options = { "com.docker.network.bridge.name": `own${n}` };
+      const subnets = [{ subnet: `172.20.${n}.0/24`, gateway: `172.20.${n}.1` }];
+      const network = Network.fromPartial({ id: `net${n}`, spec: { driver: "bridge", options }, subnets });
+      const attachments = [{ networkId: network.id, ipv4: `172.20.${n}.2/24`, mac: `02:42:00:00:00:0${n}` }];
+      return { network, task: Task.fromPartial({ id: `t${n}`, attachments }) };
+    };
+    const [waiting, other] = [onBridge(1), onBridge(2)];
+    host.inputs.self = { ...host.inputs.self, nodeId: "n1", vtep: VTEP, ownVtep: VTEP };
+    host.inputs.view = {
+      ...emptyView,
+      networks: new Map([waiting, other].map(({ network }) => [network.id, network])),
+    };
+    scratch.netns.exec("ip", "link", "add", "own1", "type", "bridge");
+    for (const { task } of [waiting, other]) host.inputs.tasks.set(task.id, task);
+    const connected = host.applyFor(waiting.task);
+    await host.applyFor(other.task);
+    scratch.netns.exec("ip", "link", "del", "own1");
+    await connected;
+    expect(scratch.inside("c-t1", "ping", "-c1", "-W10", "172.20.1.1")).to.match(/ 1 received/);
+  });
 
   it("does not restore published ports after the node has left its cluster", async () => {
     host.inputs.self = { ...host.inputs.self, nodeId: "n1", vtep: VTEP, ownVtep: VTEP };

@@ -7,13 +7,14 @@ import { realClock } from "#base/node/system.ts";
 import type { Supervisor } from "#base/supervisor.ts";
 import { type ApplyReport, HostNetworking } from "#net/exec/host-networking.ts";
 import { hasEspStates } from "#net/exec/observe.ts";
-import { describeInvalid } from "#net/model/valid-networks.ts";
+import { describeInvalid, type InvalidItem } from "#net/model/valid-networks.ts";
 import type { Difference } from "#net/plan/differences.ts";
 import { createEncryption, type Encryption } from "#node-agent/encryption/encryption.ts";
 import { encryptionPeers } from "#node-agent/encryption/peers.ts";
 import { readEncryptionStatus } from "#node-agent/encryption/status.ts";
 import { type Acknowledgements, createAcknowledgements } from "#node-agent/networking/acknowledgements.ts";
 import { type ApplyRunner, createApplyRunner } from "#node-agent/networking/apply-runner.ts";
+import { createConflictRetries } from "#node-agent/networking/conflict-retries.ts";
 import { describeObject } from "#node-agent/networking/describe-object.ts";
 import { hostPortOf } from "#node-agent/networking/desired-networks.ts";
 import { createDesiredState, type NetworkingInputs } from "#node-agent/networking/desired-state.ts";
@@ -21,11 +22,20 @@ import { type Doctor, startDoctor } from "#node-agent/networking/doctor.ts";
 import type { FindingsOptions } from "#node-agent/networking/findings.ts";
 import type { LanAddresses } from "#node-agent/networking/lan-addresses.ts";
 import { createPublishedPorts, type PublishedPorts } from "#node-agent/networking/published-ports.ts";
-import { describeError, errorForTask } from "#node-agent/networking/task-errors.ts";
+import { describeError, errorsForTask } from "#node-agent/networking/task-errors.ts";
 import { emptyView } from "#node-agent/session/view.ts";
 import type { Task } from "#proto/gen/types.ts";
 
 const DEFAULT_DATA_PATH_PORT = 4789;
+const NOT_MEMBER: NetworkingInputs["self"] = {
+  nodeId: "",
+  vtep: "",
+  ownVtep: "",
+  hostname: "",
+  labels: {},
+  managers: [],
+  dataPathPort: DEFAULT_DATA_PATH_PORT,
+};
 
 export type HostReconcilerOptions = {
   readonly runDir: string;
@@ -63,14 +73,34 @@ export type HostReconciler = {
   apply(): Promise<ApplyReport>;
   /** Like `apply`, but logs errors instead of returning a promise. */
   applyView(): void;
-  /** Throws if one of the errors of an apply affects the task, or if one of its ports is not available. */
-  requireNetworking(task: Task, errors: ApplyReport["errors"]): void;
+  /**
+   * Like `apply`, but waits for names and addresses of the task that are still in use. Rejects if an error affects the
+   * task, or if one of its ports is not available.
+   */
+  applyFor(task: Task): Promise<void>;
   removeAll(): Promise<void>;
   stop(): Promise<void>;
 };
 
 const isLostState = ({ kind, problem, object }: Difference): boolean =>
   kind === "ipsec" && problem === "missing" && /^state/.test(object);
+
+/** Throws if the task lacks a part of its networking. `errors`: those that affect it. */
+const requireNetworking = (
+  task: Task,
+  ports: PublishedPorts,
+  invalidItems: readonly InvalidItem[],
+  errors: ApplyReport["errors"],
+): void => {
+  for (const port of task.ports) {
+    const error = ports.errorFor(hostPortOf(port));
+    if (error) throw error;
+  }
+  const invalid = invalidItems.find(({ taskId }) => taskId === task.id);
+  if (invalid) throw new TswarmError("invalid", `networking: ${describeInvalid(invalid)}`);
+  const [failed] = errors;
+  if (failed) throw new TswarmError("internal", describeError(failed));
+};
 
 export const startHostReconciler = (options: HostReconcilerOptions): HostReconciler => {
   const {
@@ -85,12 +115,7 @@ export const startHostReconciler = (options: HostReconcilerOptions): HostReconci
     onViewApplied,
     ...place
   } = options;
-  const notMember = { nodeId: "", vtep: "", ownVtep: "", hostname: "", labels: {}, managers: [] };
-  const inputs: NetworkingInputs = {
-    view: emptyView,
-    self: { ...notMember, dataPathPort: DEFAULT_DATA_PATH_PORT },
-    tasks: new Map(),
-  };
+  const inputs: NetworkingInputs = { view: emptyView, self: NOT_MEMBER, tasks: new Map() };
   const ports = createPublishedPorts(place.hostNetns ?? null);
   const encryption = createEncryption({
     file: join(place.runDir, "encryption-keys"),
@@ -115,10 +140,12 @@ export const startHostReconciler = (options: HostReconcilerOptions): HostReconci
       if (isMember()) applyView();
     },
   });
+  const retries = createConflictRetries({ clock: realClock, apply: () => apply() });
   const applyRunner = createApplyRunner({
     clock: realClock,
     logger,
     acknowledgements,
+    retries,
     wantedServices: () => inputs.view.services,
     apply: (services) => networking.apply(desiredState.networks(services)),
   });
@@ -145,7 +172,8 @@ export const startHostReconciler = (options: HostReconcilerOptions): HostReconci
         encryption.renew();
         applyView();
       }
-      return report;
+      retries.record(report.errors);
+      return { ...report, errors: (await retries.settle(report)).errors };
     },
     encryption: () =>
       readEncryptionStatus(place.hostNetns ?? null, desiredState.last(), encryptionPeers(inputs.view, inputs.self)),
@@ -169,17 +197,13 @@ export const startHostReconciler = (options: HostReconcilerOptions): HostReconci
     needsNetworking: isWired,
     apply,
     applyView,
-    requireNetworking(task, errors) {
-      for (const port of task.ports) {
-        const error = ports.errorFor(hostPortOf(port));
-        if (error) throw error;
-      }
-      const invalid = desiredState.invalid().find(({ taskId }) => taskId === task.id);
-      if (invalid) throw new TswarmError("invalid", `networking: ${describeInvalid(invalid)}`);
-      const failed = errorForTask(task, inputs.view.networks, errors);
-      if (failed) throw new TswarmError("internal", describeError(failed));
+    async applyFor(task) {
+      const ofTask = (errors: ApplyReport["errors"]) => errorsForTask(task, inputs.view.networks, errors);
+      const { errors } = await retries.settle(await apply(), ofTask);
+      requireNetworking(task, ports, desiredState.invalid(), ofTask(errors));
     },
     async removeAll() {
+      retries.cancel();
       inputs.tasks.clear();
       // With the old view, the next repair would create the published ports and the ingress network again.
       inputs.view = emptyView;
@@ -187,6 +211,9 @@ export const startHostReconciler = (options: HostReconcilerOptions): HostReconci
       encryption.forget();
       await networking.teardown();
     },
-    stop: () => networking.stop(),
+    async stop() {
+      await networking.stop();
+      retries.cancel();
+    },
   };
 };

@@ -96,10 +96,10 @@ describe("addresses from the LAN", () => {
   /** Does what `Networking.attach` does. Returns the container's IPv4 address. */
   const run = async (task: Task): Promise<string> => {
     host.inputs.tasks.set(task.id, task);
-    host.requireNetworking(task, (await host.apply()).errors);
+    await host.applyFor(task);
     lan.follow(task, host.inputs.view.networks);
     await lan.ready(task.id);
-    host.requireNetworking(task, (await host.apply()).errors);
+    await host.applyFor(task);
     return lan.of(task.id)[0]!.ipv4;
   };
   const remove = async (id: string): Promise<void> => {

@@ -245,9 +245,6 @@ export const startNetworking = (options: NetworkingOptions): Networking => {
 
   const hasOwnNamespace = (task: Task): boolean => !usesNodeInterfaces(task, inputs.view.networks);
 
-  /** Applies the desired state. Rejects if the task's part of it failed. */
-  const applyFor = async (task: Task): Promise<void> => host.requireNetworking(task, (await host.apply()).errors);
-
   const serveAdopted = (): void => {
     // The servers log their errors and are restarted until they work.
     for (const task of adopted.values()) if (hasOwnNamespace(task)) dnsServers.serve(task).catch(() => {});
@@ -265,11 +262,11 @@ export const startNetworking = (options: NetworkingOptions): Networking => {
       }
       for (const { networkId } of task.attachments) requireParent(inputs.view.networks.get(networkId), inputs.self);
       inputs.tasks.set(task.id, task);
-      await applyFor(task);
+      await host.applyFor(task);
       lan.follow(task, inputs.view.networks);
       if (lan.of(task.id).length > 0) {
         await lan.ready(task.id);
-        await applyFor(task);
+        await host.applyFor(task);
       }
       await dnsServers.serve(task);
       return { path: netnsPath(task.id) };

@@ -1,7 +1,7 @@
 import { expect } from "chai";
 import type { ApplyError } from "#net/exec/reconciler.ts";
 import { hostEndName } from "#net/model/ifname.ts";
-import { describeError, errorForTask } from "#node-agent/networking/task-errors.ts";
+import { describeError, errorsForTask } from "#node-agent/networking/task-errors.ts";
 import { Network, Task } from "#proto/gen/types.ts";
 
 const network = (id: string, driver: string, vni = 0, options: Record<string, string> = {}): [string, Network] => [
@@ -37,7 +37,7 @@ describe("errors of an apply", () => {
   ];
   for (const [what, affected, failed, isAffected] of cases)
     it(`${isAffected ? "affect" : "do not affect"} a task: ${what}`, () => {
-      expect(errorForTask(affected, NETWORKS, [failed])).to.equal(isAffected ? failed : undefined);
+      expect(errorsForTask(affected, NETWORKS, [failed])).to.deep.equal(isAffected ? [failed] : []);
     });
 
   it("are described with the reason first", () => {

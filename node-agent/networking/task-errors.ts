@@ -7,13 +7,12 @@ import { ESP_LINK } from "#net/model/encryption.ts";
 import { bridgeName, containerNs, egressName, hostEndName, overlayNs, shimName } from "#net/model/ifname.ts";
 import type { Network, Task } from "#proto/gen/types.ts";
 
-/** Returns undefined if no error affects the task. */
-export const errorForTask = (
+export const errorsForTask = (
   task: Task,
   networks: ReadonlyMap<string, Network>,
   errors: readonly ApplyError[],
-): ApplyError | undefined => {
-  if (errors.length === 0) return undefined;
+): readonly ApplyError[] => {
+  if (errors.length === 0) return [];
   const namespaces = new Set([containerNs(task.id)]);
   const links = new Set([""]);
   task.attachments.forEach(({ networkId, interfaceName }, i) => {
@@ -29,7 +28,7 @@ export const errorForTask = (
     namespaces.add(overlayNs(vni));
     if (overlayOptions(spec?.options ?? {}).cipher !== undefined) links.add(ESP_LINK);
   });
-  return errors.find(({ namespace, link }) => (namespace === "" ? links.has(link) : namespaces.has(namespace)));
+  return errors.filter(({ namespace, link }) => (namespace === "" ? links.has(link) : namespaces.has(namespace)));
 };
 
 /** The reason comes first, because lists cut long texts at the end. */

@@ -5,7 +5,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { expect } from "chai";
-import { type ApplyReport, Reconciler } from "#net/exec/reconciler.ts";
+import type { ApplyReport, Reconciler } from "#net/exec/reconciler.ts";
+import { PatientReconciler } from "#net/exec/testing/patient-reconciler.ts";
 import { type ScratchHost, scratchHost } from "#net/exec/testing/scratch-host.ts";
 import { type ScratchNetns, scratchNetns } from "#net/kernel/testing/scratch-netns.ts";
 import type { HostNetworks } from "#net/model/host-networks.ts";
@@ -95,7 +96,7 @@ export const createEncryptedHosts = (onWornKey = (): void => {}, isBehindNat = f
     const file = join(folder, `keys-${side}`);
     const encryption = createEncryption({ file, isSupported: true, hasStates: false, onPublished() {} });
     encryption.setSelf({ nodeId: `node-${side}`, vtep: VTEPS[side], ownVtep: ownVteps[side] });
-    return { ...host, reconciler: new Reconciler(host.place, { onDisturbed: () => {}, onWornKey }), encryption };
+    return { ...host, reconciler: new PatientReconciler(host.place, { onDisturbed: () => {}, onWornKey }), encryption };
   };
   const hosts = [create(0), create(1)] as const;
 
