@@ -152,6 +152,25 @@ describe("rollout of a service", () => {
     expect([...seen]).to.deep.equal([PROGRAM_ENDED]);
   });
 
+  it("counts the restarts of a failing replica, unless its restart policy ends them", () => {
+    const countsWith = (maxAttempts: number): number[] => {
+      const cluster = createFakeCluster(3, 2);
+      cluster.fate = () => "fail";
+      const restart = { condition: RestartCondition.RESTART_ANY, delayMs: 5_000, maxAttempts, windowMs: 0 };
+      deploy(cluster, 1, "1", { restart });
+      const seen = new Set<number>();
+      for (let steps = 0; steps < 100; steps++) {
+        cluster.control();
+        cluster.agentStep();
+        cluster.now += 1_000;
+        seen.add(rollout(cluster).restarts);
+      }
+      return [...seen];
+    };
+    expect(countsWith(0).slice(0, 4)).to.deep.equal([0, 1, 2, 3]);
+    expect(countsWith(5)).to.deep.equal([0]);
+  });
+
   it("reports why a replica does not run", () => {
     const cluster = createFakeCluster(4, 2);
     deploy(cluster, 3, "1", { placement: { constraints: ["node.hostname==n9"], spread: [], maxReplicasPerNode: 0 } });

@@ -52,6 +52,7 @@ export const rolloutOf = (target: ServiceInState, tasks: readonly Task[], now: n
     message: service.updateStatus?.message ?? "",
     slots: described.length > MAX_SLOTS ? [] : described,
     failing: described.filter(({ error }) => error !== "").length,
+    restarts: all.reduce((most, slot) => Math.max(most, endlessRestarts(slot)), 0),
     reasons:
       service.waitsFor === "" ? countReasons(described) : [{ error: `waits for ${service.waitsFor}`, slots: desired }],
   });
@@ -79,6 +80,14 @@ const lastHasCompleted = (slot: Slot): boolean => {
 };
 
 const hasCompleted = (slot: Slot): boolean => slot.finished && lastHasCompleted(slot);
+
+/** 0 if the slot's task runs, or if the restart policy ends the restarts. With a window it may never do that. */
+const endlessRestarts = (slot: Slot): number => {
+  const task = slot.current.find(isWanted);
+  if (task === undefined || isRunning(task)) return 0;
+  const { maxAttempts = 0, windowMs = 0 } = task.spec?.restart ?? {};
+  return maxAttempts === 0 || windowMs !== 0 ? task.attempts : 0;
+};
 
 const describeSlot = (slot: Slot): SlotRollout => {
   const current = [...slot.current].sort((a, b) => Number(isLive(b)) - Number(isLive(a)) || byAge(a, b));

@@ -536,6 +536,8 @@ export interface ServiceRollout {
   reasons: RolloutReason[];
   /** replicas whose task has failed or can't be placed */
   failing: number;
+  /** The most restarts of a replica that is not running, and that its restart policy would restart without end. */
+  restarts: number;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -6917,6 +6919,7 @@ function createBaseServiceRollout(): ServiceRollout {
     slots: [],
     reasons: [],
     failing: 0,
+    restarts: 0,
   };
 }
 
@@ -6954,6 +6957,9 @@ export const ServiceRollout: MessageFns<ServiceRollout> = {
     }
     if (message.failing !== 0) {
       writer.uint32(88).uint64(message.failing);
+    }
+    if (message.restarts !== 0) {
+      writer.uint32(96).uint64(message.restarts);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -7067,6 +7073,14 @@ export const ServiceRollout: MessageFns<ServiceRollout> = {
             message.failing = longToNumber(reader.uint64());
             continue;
           }
+          case 12: {
+            if (tag !== 96) {
+              break;
+            }
+
+            message.restarts = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -7107,6 +7121,7 @@ export const ServiceRollout: MessageFns<ServiceRollout> = {
     message.slots = object.slots?.map((e) => SlotRollout.fromPartial(e)) || [];
     message.reasons = object.reasons?.map((e) => RolloutReason.fromPartial(e)) || [];
     message.failing = object.failing ?? 0;
+    message.restarts = object.restarts ?? 0;
     return message;
   },
 };

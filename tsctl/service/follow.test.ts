@@ -48,6 +48,27 @@ describe("waiting for services", () => {
     expect(bad.err).to.contain('--timeout: "soon" is not a duration');
   });
 
+  it("gives up on a service that keeps failing", async () => {
+    const cluster = new FakeCluster();
+    cluster.onTask = () => [{ state: TASK_PENDING }];
+    await tsctl(cluster, [...create, "-d", "i"]);
+    const reasons = [{ error: "task: exit 3", slots: 2 }];
+    const control = {
+      // The countdown lets 10 s pass on the fake clock after each message.
+      followService: async function* (_: never, { signal }: { signal: AbortSignal }) {
+        for (let restarts = 1; !signal.aborted; restarts++) {
+          yield ServiceRollout.fromPartial({ desired: 2, failing: 2, restarts, reasons, stableInMs: 10_000 });
+          await new Promise((resolve) => setTimeout(resolve, 21));
+          if (restarts === 12) cancel.abort();
+        }
+      },
+    } as unknown as Partial<Control>;
+    const cancel = new AbortController();
+    const ran = await tsctl(cluster, ["service", "wait", "web"], { control, interrupt: cancel.signal });
+    expect(ran.code).to.equal(1);
+    expect(ran.err).to.match(/^ {2}2 tasks: exit 3\ntsctl: service web keeps failing/);
+  });
+
   it("says how to find out more about a service with more tasks than it lists", async () => {
     const cluster = new FakeCluster();
     cluster.onTask = () => [{ state: TASK_PENDING, error: "no suitable node" }];

@@ -1,4 +1,5 @@
-// Shows the progress of services until their rollouts are over. The leader decides when that is.
+// Shows the progress of services until their rollouts are over. The leader decides when that is, except for
+// services that are restarted without end (crash-loops.ts).
 
 import { TswarmError } from "#base/errors.ts";
 import { objectName } from "#base/object-names.ts";
@@ -9,6 +10,7 @@ import { acrossLeaders } from "#tsctl/connection/watch.ts";
 import { escapeLine, writeLine } from "#tsctl/output/control-characters.ts";
 import { renderError } from "#tsctl/output/errors.ts";
 import { isVerifying, lineDisplay, progressLines, summaryLine } from "#tsctl/output/progress.ts";
+import { createCrashLoops } from "#tsctl/service/crash-loops.ts";
 import { startWaiting, type TimeoutOption } from "#tsctl/waiting.ts";
 
 export type FollowOptions = TimeoutOption & {
@@ -94,7 +96,15 @@ const failureOf = ({ name, rollout }: Followed): string | undefined => {
   }
 };
 
-/** Tasks may fail and start again forever. Services that wait for others don't count. */
+/** The error for a service that was not waited for any longer, because those in `crashing` keep failing. */
+const givenUpOn = (service: Followed, crashing: readonly Followed[]): string | undefined => {
+  if (crashing.length === 0) return undefined;
+  const { name } = service;
+  const state = crashing.includes(service) ? "keeps failing, and is still being restarted" : "is not stable yet";
+  return `service ${name} ${state}. See: tsctl describe service ${name}. To wait longer: tsctl service wait --timeout 10m ${name}`;
+};
+
+/** Services that wait for others don't count. */
 const isFailing = ({ over, rollout }: Followed): boolean => !over && rollout !== undefined && rollout.failing > 0;
 
 const helpLine = ({ name }: Followed): string =>
@@ -107,7 +117,7 @@ const describeMissing = ({ name, rollout }: Followed): string => {
 
 /**
  * Shows the progress of several services until all their rollouts are over. Sets exit code 1 if one failed, was paused
- * or was rolled back. Ctrl-C and the timeout end only the display.
+ * or was rolled back, and without a timeout also if one keeps failing. Ctrl-C and the timeout end only the display.
  */
 export const followServices = async (
   cli: Cli,
@@ -130,13 +140,24 @@ export const followServices = async (
       : followed.flatMap((service) => (service.rollout ? [severalLine(service)] : []));
     display.show([...lines, ...(failing ? [helpLine(failing)] : [])]);
   };
+  const crashLoops = createCrashLoops<Followed>();
+  let crashing: readonly Followed[] = [];
+  const changed = (): void => {
+    show();
+    if (options.timeout !== undefined || waiting.signal.aborted) return;
+    crashing = crashLoops(
+      followed.filter(({ over }) => !over),
+      cli.monotonic(),
+    );
+    if (crashing.length > 0) waiting.stop();
+  };
   try {
-    await Promise.all(followed.map((service) => followOne(cli, service, show, waiting.signal)));
+    await Promise.all(followed.map((service) => followOne(cli, service, changed, waiting.signal)));
   } finally {
     waiting.stop();
   }
   for (const service of followed) {
-    const failure = service.over ? failureOf(service) : undefined;
+    const failure = service.over ? failureOf(service) : givenUpOn(service, crashing);
     if (service.over && failure === undefined) continue;
     if (service.rollout?.phase !== RolloutPhase.ROLLOUT_BLOCKED) reportReasons(cli, service.rollout);
     if (failure !== undefined) cli.err.write(renderError(new TswarmError("conflict", failure)));
@@ -147,7 +168,7 @@ export const followServices = async (
     missing.length > 0
       ? waiting.reportEarlyEnd(missing.map(describeMissing).join(", "), `tsctl service wait ${names}`)
       : undefined;
-  const hasFailed = followed.some((service) => service.over && failureOf(service) !== undefined);
+  const hasFailed = crashing.length > 0 || followed.some((service) => service.over && failureOf(service) !== undefined);
   if (hasFailed) cli.exit(1);
   if (early === "interrupt") return "interrupted";
   return hasFailed || early === "timeout" ? "failed" : "stable";
