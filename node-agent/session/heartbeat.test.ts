@@ -30,4 +30,19 @@ describe("heartbeats of agents", () => {
     await pass(10_000);
     for (const heartbeat of heartbeats) heartbeat.stop();
   });
+
+  it("give a manager 5 s to accept a session, or half of a long period", async () => {
+    for (const [formerPeriodMs, limitMs] of [
+      [0, 5_000],
+      [5_000, 5_000],
+      [30_000, 15_000],
+    ] as const) {
+      const clock = createManualClock(0);
+      let silentAt = 0;
+      const onSilence = () => void (silentAt = clock.monotonic());
+      const heartbeat = createHeartbeat({ clock, random: seededRandom(1), formerPeriodMs, send: () => {}, onSilence });
+      await clock.pass(60_000);
+      expect([silentAt, heartbeat.period()]).to.deep.equal([limitMs, formerPeriodMs]);
+    }
+  });
 });

@@ -6,6 +6,11 @@ import type { Random } from "#base/random.ts";
 /** Time for a manager to accept a session. Without this limit, connecting to an unreachable host would take minutes. */
 const ACCEPT_TIMEOUT_MS = 5_000;
 /**
+ * With a long period, the limit is this part of it. Operators raise the period for slow or busy hosts, which also need
+ * longer to open a session. Together with `SILENT_PERIODS` it stays below the three periods after which a node is down.
+ */
+const ACCEPT_PERIODS = 0.5;
+/**
  * After this many periods without a message from the manager, the session ends. The manager's host may be unreachable
  * without a TCP reset. One period would be too short, because the answer to a heartbeat can take almost that long. With
  * three, the node would be too late for the next leader, which gives all nodes three periods to connect.
@@ -25,20 +30,30 @@ export type Heartbeat = {
   start(periodMs: number): void;
   /** Must be called with the period that the manager answers to each heartbeat. */
   setPeriod(periodMs: number): void;
+  /** The last period that a manager has named. 0 if there is none. */
+  period(): number;
   stop(): void;
 };
 
 export type HeartbeatOptions = {
   readonly clock: Clock;
   readonly random: Random;
+  /** The `period` of the former session. */
+  readonly formerPeriodMs?: number;
   readonly send: () => void;
   /** Called once when the manager does not respond in time. */
   readonly onSilence: () => void;
 };
 
-export const createHeartbeat = ({ clock, random, send, onSilence }: HeartbeatOptions): Heartbeat => {
+export const createHeartbeat = ({
+  clock,
+  random,
+  formerPeriodMs = 0,
+  send,
+  onSilence,
+}: HeartbeatOptions): Heartbeat => {
   let receivedAt = clock.monotonic();
-  let cancelSilence = clock.after(ACCEPT_TIMEOUT_MS, onSilence);
+  let cancelSilence = clock.after(Math.max(ACCEPT_TIMEOUT_MS, ACCEPT_PERIODS * formerPeriodMs), onSilence);
   let cancelBeat = (): void => {};
   let periodMs = 0;
   /** Sends the next heartbeat in the slot that is nearest to this time. */
@@ -73,6 +88,7 @@ export const createHeartbeat = ({ clock, random, send, onSilence }: HeartbeatOpt
       checkSilence();
     },
     setPeriod,
+    period: () => periodMs || formerPeriodMs,
     stop() {
       cancelSilence();
       cancelBeat();

@@ -39,6 +39,7 @@ export const createLeaderLink = (options: SessionOptions, choice: ManagerChoice)
   let connection: Client | undefined;
   let isLeaving = false;
   let isGathering = false;
+  let formerPeriodMs = 0;
   let ending = new AbortController();
 
   const sendStatuses = (): void => {
@@ -76,13 +77,16 @@ export const createLeaderLink = (options: SessionOptions, choice: ManagerChoice)
   };
 
   const run = async (address: string): Promise<void> => {
-    const channel = options.dial(address);
-    const outbox = createOutbox<AgentMessage>();
     const stopping = new AbortController();
     ending = stopping;
+    // This can take seconds on a busy host, which must not count as the manager's silence.
+    const description = await options.description();
+    const channel = options.dial(address);
+    const outbox = createOutbox<AgentMessage>();
     const heartbeat = createHeartbeat({
       clock,
       random,
+      formerPeriodMs,
       send: () => outbox.put("heartbeat", () => ({ message: { $case: "heartbeat", value: {} } })),
       onSilence() {
         logger.warn("manager does not respond", { manager: address });
@@ -91,7 +95,6 @@ export const createLeaderLink = (options: SessionOptions, choice: ManagerChoice)
       },
     });
     try {
-      const description = await options.description();
       const start = { description, addr: options.addr, statuses: statuses.begin(options.statuses()) };
       outbox.put("start", () => ({ message: { $case: "start", value: start } }));
       for await (const message of createClient(DispatcherDefinition, channel).session(outbox, stopping)) {
@@ -106,6 +109,7 @@ export const createLeaderLink = (options: SessionOptions, choice: ManagerChoice)
       }
     } finally {
       heartbeat.stop();
+      formerPeriodMs = heartbeat.period();
       outbox.end();
       out = undefined;
       leader = undefined;

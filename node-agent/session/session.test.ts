@@ -4,6 +4,7 @@ import { TswarmError } from "#base/errors.ts";
 import { silentLogger } from "#base/log.ts";
 import { realClock } from "#base/node/system.ts";
 import { seededRandom } from "#base/random.ts";
+import { createSkippingClock } from "#base/testing/skipping-clock.ts";
 import { startTestManager, type TestManager } from "#control-plane/manager/testing/manager.ts";
 import { registerNode, removeNode, resolveNode, updateNode } from "#control-plane/operations/index.ts";
 import { type Session, type SessionOptions, startSession } from "#node-agent/session/session.ts";
@@ -383,6 +384,16 @@ describe("session with a manager", () => {
     } finally {
       cable.close();
     }
+  });
+
+  it("does not count the time for its own description as the manager's silence", async () => {
+    const clock = createSkippingClock();
+    const description = async () => {
+      clock.skip(6_000);
+      return NodeDescription.fromPartial({ hostname: "beta" });
+    };
+    const { seen } = await open({ clock, description });
+    await until("accepted", () => seen.accepted === 1);
   });
 
   it("tries the next manager if one does not answer", async () => {
