@@ -96,10 +96,11 @@ const checkReservations = (
   );
 };
 
-/** Each task has a copy of its spec, in the log and in the snapshots of all managers. */
-const checkSizeOfTasks = (issues: Issues, { replicas, task }: ServiceSpec): void => {
+/** Each task has a copy of its spec, and one with expanded templates, in the log and in the snapshots of all managers. */
+const checkSizeOfTasks = (issues: Issues, { replicas, task }: ServiceSpec, expanded: ContainerSpec): void => {
   if (replicas <= 1) return;
-  const bytes = TaskSpec.encode(task!).finish().length;
+  const expandedBytes = expanded === task!.container ? 0 : ContainerSpec.encode(expanded).finish().length;
+  const bytes = TaskSpec.encode(task!).finish().length + expandedBytes;
   const most = Math.floor(MAX_TASKS_BYTES / bytes);
   issues.check(
     replicas <= most,
@@ -131,7 +132,7 @@ export const checkServiceSpec = (
     if (value !== undefined) check?.(issues, field, value, filledIn);
   }
   checkReservations(issues, spec.task!.limits, spec.task!.reservations);
-  if (issues.list.length === 0) checkSizeOfTasks(issues, spec);
+  if (issues.list.length === 0) checkSizeOfTasks(issues, spec, container);
   // The text of an invalid template is not the value that these checks expect.
   const others = issues.list.filter(({ field }) => !templates.list.some((template) => template.field === field));
   throwIfInvalid(what, [...templates.list, ...others]);

@@ -1,12 +1,14 @@
 import { expect } from "chai";
+import { TswarmError } from "#base/errors.ts";
 import { silentLogger } from "#base/log.ts";
 import { rescheduled } from "#control-plane/orchestrator/job-runs.ts";
 import { makeNode, makeSpec, setSpec } from "#control-plane/orchestrator/testing/fake-cluster.ts";
+import { MAX_PROPOSAL_BYTES } from "#control-plane/raft-host/loop.ts";
 import { ADDRESS_QUARANTINE_MS } from "#control-plane/state/apply.ts";
 import { createState } from "#control-plane/state/state.ts";
 import { isLive, observed } from "#control-plane/state/task-life.ts";
 import type { ApplyResult, Tx } from "#control-plane/state/types.ts";
-import { Change_Kind, type Command } from "#proto/gen/store.ts";
+import { Change_Kind, Command } from "#proto/gen/store.ts";
 import { Lease, Network, RestartCondition, ServiceMode, Task, TaskState } from "#proto/gen/types.ts";
 import { createManualClock } from "../../base/testing/manual-clock.ts";
 import { bundlesOf } from "./bundles.ts";
@@ -14,9 +16,8 @@ import { createLeaderLoop } from "./leader-loop.ts";
 import { splitChanges } from "./split-changes.ts";
 
 /** A leader loop over a log in memory, which applies proposals after `delayMs`. With `log.fails` they are rejected. */
-const setup = (delayMs = 5) => {
+const setup = (delayMs = 5, clock = createManualClock()) => {
   const state = createState();
-  const clock = createManualClock();
   const proposed: Command[] = [];
   let made = 0;
   let inFlight = 0;
@@ -27,6 +28,8 @@ const setup = (delayMs = 5) => {
       log.mostInFlight = Math.max(log.mostInFlight, ++inFlight);
       clock.after(delayMs, () => {
         inFlight--;
+        if (Command.encode(command).finish().length > MAX_PROPOSAL_BYTES)
+          return reject(new TswarmError("invalid", "it is too large"));
         if (log.fails) return reject(new Error("no quorum"));
         proposed.push(command);
         return resolve({ result: state.apply(state.index + 1, command) });
@@ -56,6 +59,44 @@ const setup = (delayMs = 5) => {
 };
 
 describe("leader loop", () => {
+  const withText = (text: string) => ({ container: { image: "web:1", env: { TEXT: text } } });
+  const withNode = (tasks: Iterable<Task>): Task[] => [...tasks].filter(({ nodeId }) => nodeId !== "");
+
+  for (const character of ["x", "€"])
+    it(`places a few tasks with a large spec (${character}) that don't fit into one log entry together`, async () => {
+      const { state, clock, loop, deploy } = setup();
+      loop.start();
+      deploy(40, withText(character.repeat(60_000)));
+      await clock.pass(1_000);
+      expect(withNode(state.all("task"))).to.have.length(40);
+    });
+
+  it("continues with other services if a task is too large for the log", async () => {
+    const { state, clock, loop, write, deploy } = setup();
+    loop.start();
+    write((tx) => setSpec(tx, "huge", makeSpec("huge", 1, withText("x".repeat(MAX_PROPOSAL_BYTES)))));
+    deploy(2);
+    await clock.pass(1_000);
+    expect(withNode(state.tasksOfService("web"))).to.have.length(2);
+  });
+
+  it("places tasks that take long in several passes", async () => {
+    const manual = createManualClock();
+    let computedMs = 0;
+    const { state, clock, proposed, loop, deploy } = setup(5, {
+      ...manual,
+      now: () => manual.now() + computedMs,
+      monotonic: () => manual.monotonic() + (computedMs += 10),
+    });
+    loop.start();
+    deploy(30);
+    await clock.pass(1_000);
+    const tasksOf = ({ changes }: Command): Task[] =>
+      changes.flatMap(({ object }) => (object?.object?.$case === "task" ? object.object.value : []));
+    expect(withNode(tasksOf(proposed[0]!)).length).to.be.within(1, 10);
+    expect(["n1", "n2", "n3"].map((id) => state.tasksOfNode(id).length)).to.deep.equal([10, 10, 10]);
+  });
+
   it("creates 200 tasks with addresses and nodes in one log entry", async () => {
     const { state, clock, proposed, loop, write, deploy } = setup();
     loop.start();

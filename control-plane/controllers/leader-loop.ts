@@ -3,6 +3,7 @@
 // arrive during a proposal are processed together by the next pass. 200 new tasks therefore get their addresses and
 // nodes in a single log entry; larger numbers take several passes.
 import type { Clock } from "#base/clock.ts";
+import { TswarmError } from "#base/errors.ts";
 import { createHistogram, type HistogramCounts } from "#base/histogram.ts";
 import type { Logger } from "#base/log.ts";
 import { allocate } from "#control-plane/allocator/allocate.ts";
@@ -51,6 +52,12 @@ const CLOCK_STEP_MS = 1_000;
  * or after the services with this many tasks, which cost about 5 µs each.
  */
 const LIMITS = { writes: 250, tasks: 2_500 };
+
+/**
+ * The scheduler stops after this time. Usual tasks take a small part of it, but one with many templates, constraints or ports
+ * takes a hundred times as long.
+ */
+const SCHEDULE_MS = 50;
 
 /**
  * The maximum number of changes per command after consecutive conflicts. Agents write statuses all the time, and one
@@ -106,10 +113,8 @@ export const createLeaderLoop = ({ replicated, clock, logger }: LeaderLoopOption
       if (Math.abs(offset - lastOffset) > CLOCK_STEP_MS) queue.reset();
       lastOffset = offset;
       const work = queue.next(state, ctx.now);
-      let commands: Command[];
-      try {
-        commands = decide(ctx, work);
-      } catch (error) {
+      /** Keeps the service that has caused the error from stopping all others. */
+      const isolate = (error: unknown): void => {
         const serviceId = queue.failed(work, ctx.now);
         if (serviceId === undefined) logger.error("reconcile pass failed, processing services one by one", { error });
         else logger.error("failed to reconcile service, retrying later", { serviceId, error });
@@ -117,7 +122,13 @@ export const createLeaderLoop = ({ replicated, clock, logger }: LeaderLoopOption
         const hasServices = work.dirty === "all" || work.dirty.services.size > 0;
         if (!hasServices) throw error;
         inFlight = false;
-        return schedulePass();
+        schedulePass();
+      };
+      let commands: Command[];
+      try {
+        commands = decide(ctx, work);
+      } catch (error) {
+        return isolate(error);
       }
       let conflict = false;
       const decidedFor = specVersions(commands);
@@ -129,7 +140,14 @@ export const createLeaderLoop = ({ replicated, clock, logger }: LeaderLoopOption
           conflict = true;
           continue;
         }
-        const { result } = await replicated.propose(command);
+        let result: ApplyResult;
+        try {
+          ({ result } = await replicated.propose(command));
+        } catch (error) {
+          // The log refuses a command that is too large, and would do so in every pass.
+          if (started === generation && TswarmError.from(error).code === "invalid") return isolate(error);
+          throw error;
+        }
         if (started !== generation) return;
         if (result.ok) continue;
         logger.debug("command refused because the state has changed", {
@@ -178,7 +196,10 @@ export const createLeaderLoop = ({ replicated, clock, logger }: LeaderLoopOption
     const waiting = [...tasks, ...created];
     const scope = { tasks: waiting, services: capacityChanged ? undefined : services };
     allocatorWake = allocate(tx, ctx, scope, queue.lastAddresses).wakeAt ?? Number.POSITIVE_INFINITY;
-    schedule(tx, ctx, { tasks: waiting }, queue.candidates);
+    const until = clock.monotonic() + SCHEDULE_MS;
+    queue.postponeTasks(
+      schedule(tx, ctx, { tasks: waiting, isOver: () => clock.monotonic() > until }, queue.candidates),
+    );
     const bundles = (changes: readonly Change[]) => bundlesOf(changes, state);
     return splitChanges(tx.changes(), mostChanges(conflicts), bundles).map((changes) => ({
       id: ctx.newId(),

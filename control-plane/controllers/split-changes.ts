@@ -4,8 +4,6 @@ import type { Change } from "#proto/gen/store.ts";
 /** The maximum number of changes in a command, and their maximum size in bytes. */
 export const MOST_CHANGES = 2_000;
 const MOST_BYTES = 1 << 20;
-/** This many changes can't reach the limit in bytes, so their size is not computed. */
-const MEASURE_FROM = 100;
 
 /** Returns a function that estimates the size of a change. Tasks of a service share their spec: it is measured once. */
 const createMeasure = (): ((change: Change) => number) => {
@@ -33,7 +31,6 @@ export const splitChanges = (
   bundlesOf: (changes: readonly Change[]) => Change[][] = (all) => all.map((change) => [change]),
 ): Change[][] => {
   if (changes.length === 0) return [];
-  if (changes.length <= Math.min(MEASURE_FROM, most)) return [[...changes]];
   const sizeOf = createMeasure();
   const total = changes.reduce((sum, change) => sum + sizeOf(change), 0);
   if (changes.length <= most && total <= MOST_BYTES) return [[...changes]];

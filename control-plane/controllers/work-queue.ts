@@ -137,6 +137,11 @@ export class WorkQueue {
     for (const id of services) this.#services.add(id);
   }
 
+  /** Adds tasks for which a pass has not looked for a node. */
+  postponeTasks(tasks: Iterable<string>): void {
+    for (const id of tasks) this.#untried.add(id);
+  }
+
   /**
    * Must be called after a failed pass. One service must not stop all others, so the following passes process one
    * service at a time. A service whose pass fails again is ignored for a while.

@@ -5,8 +5,8 @@ import type { ReplicatedState } from "#control-plane/manager/replicated-state.ts
 export type Operation = Parameters<ReplicatedState["write"]>[0];
 
 /**
- * Commits the operations in order, if possible as one command. If a command is refused because of its contents, usually
- * its size, it is split in halves. Resolves with the operations that can't be committed even alone, and their errors.
+ * Commits the operations in order, as one command unless that would be too large. They must be safe to repeat: if one of them
+ * fails, they are split in halves. Resolves with the operations that can't be committed even alone, and their errors.
  * Rejects if the log is not available or the result is unknown; some operations may have been committed then.
  */
 export const writeAll = async (
@@ -14,9 +14,10 @@ export const writeAll = async (
   operations: readonly Operation[],
 ): Promise<Map<Operation, TswarmError>> => {
   try {
-    await write((tx, ctx) => {
+    const all: Operation = (tx, ctx) => {
       for (const operation of operations) operation(tx, ctx);
-    });
+    };
+    await write(all, { isDivisible: true });
     return new Map();
   } catch (thrown) {
     const error = TswarmError.from(thrown);

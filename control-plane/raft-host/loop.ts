@@ -68,7 +68,7 @@ const RESEND_MS = { first: 500, last: 4000 };
 const TURN_BYTES = MIB / 4;
 const TURN_ENTRIES = 2000;
 /** A larger entry would delay heartbeats and all other entries. */
-const MAX_PROPOSAL_BYTES = 2 * MIB;
+export const MAX_PROPOSAL_BYTES = 2 * MIB;
 const UNCONFIRMED =
   "the leader changed before the change was confirmed, so it may or may not have been applied: check before you retry";
 

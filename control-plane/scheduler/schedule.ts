@@ -15,34 +15,47 @@ import { available, countingFilters, type Filter, fixedFilters, missingImages, t
 import { spread } from "./spread.ts";
 import { hasVolumes, nodesWithData } from "./volumes.ts";
 
+export type Scope = {
+  readonly tasks: Iterable<string>;
+  /** The nodes that may get the tasks. Default: all. */
+  readonly only?: readonly Node[];
+  /** Asked after each task. Ends the run if it returns true. */
+  readonly isOver?: () => boolean;
+};
+
 /**
  * Assigns nodes to those of `tasks` (ids) that are PENDING and should run. Others are ignored.
- * @param only the nodes that may get the tasks; default: all
  * @param known cached view of the nodes from earlier runs
+ * @return the ids of the tasks that were left because of `isOver`
  */
 export const schedule = (
   tx: Tx,
   ctx: WriteContext,
-  { tasks, only }: { readonly tasks: Iterable<string>; readonly only?: readonly Node[] },
+  { tasks, only, isOver }: Scope,
   known = new Candidates(),
-): void => {
+): string[] => {
   const waiting: Task[] = [];
   for (const id of tasks) {
     const task = tx.get("task", id);
     if (task !== undefined && isWanted(task) && observed(task) === TaskState.TASK_PENDING) waiting.push(task);
   }
-  if (waiting.length === 0) return;
+  if (waiting.length === 0) return [];
   const nodes = known.in(tx, only);
   const groups = Map.groupBy(waiting, (task) =>
     task.serviceId === "" || task.fixedNodeId !== "" || task.moveTo !== "" || hasVolumes(task)
       ? `task/${task.id}`
       : `${task.serviceId}/${task.specVersion}/${JSON.stringify(task.ports)}`,
   );
+  const left = new Set(waiting.map(({ id }) => id));
   for (const group of groups.values()) {
     countForService(known.byId, tx, group[0]!, ctx.now);
     const allowed = allowedNodes(tx, group[0]!, nodes);
-    placeGroup(tx, ctx, allowed, group, (taskId, nodeId) => known.placed(taskId, nodeId));
+    for (const id of placeGroup(tx, ctx, allowed, group, (taskId, nodeId) => known.placed(taskId, nodeId))) {
+      left.delete(id);
+      if (isOver?.()) return [...left];
+    }
   }
+  return [];
 };
 
 const NONE: ReadonlySet<string> = new Set();
@@ -119,14 +132,17 @@ export const canTake = (tx: ReadTx, service: Service, nodeId: string): boolean =
   );
 };
 
-/** Places tasks with the same service, spec and ports. Their requirements are therefore computed only once. */
-const placeGroup = (
+/**
+ * Places tasks with the same service, spec and ports. Their requirements are therefore computed only once. Yields the id of
+ * each task when it has a node, or the reason why it has none.
+ */
+function* placeGroup(
   tx: Tx,
   ctx: WriteContext,
   { nodes, because }: Allowed,
   group: readonly Task[],
   counted: (taskId: string, nodeId: string) => void,
-): void => {
+): Generator<string> {
   const first = group[0];
   const spec = first?.spec;
   if (first === undefined || spec === undefined) return;
@@ -145,6 +161,7 @@ const placeGroup = (
       // The following tasks have the same requirements, and no more space.
       reason ??= nodes.length === 0 ? "the cluster has no nodes" : because + reasons(nodes, wanted);
       explain(tx, ctx, task, reason);
+      yield task.id;
       continue;
     }
     const placed = {
@@ -164,8 +181,9 @@ const placeGroup = (
       moveTo: task.moveTo === "" ? "" : target.node.id,
       status: { ...blankStatus, run: task.run, state: TaskState.TASK_ASSIGNED, at: ctx.now, message: "assigned" },
     });
+    yield task.id;
   }
-};
+}
 
 /** Expands the templates of the container spec, such as {{.Node.Hostname}}. Only services have templates. */
 const expandedOn = (tx: Tx, task: Task, node: Node): Task["expanded"] => {
