@@ -54,81 +54,110 @@ type Listening = { readonly node: Node; readonly text: string };
 const containersOn = (tx: ReadTx, { id }: Node): Task[] =>
   tx.tasksOfNode(id).filter((task) => task.serviceId === "" && task.ports.length > 0 && !hasEnded(task));
 
-/** What uses the port on a node: a program that listens on it, or a standalone container that publishes it. */
-const userOn = (tx: ReadTx, node: Node, port: PortConfig): string | undefined => {
-  const name = node.description?.hostname || node.id;
-  for (const listener of node.description?.hostPorts ?? []) {
-    const listened = { ...listener, published: listener.port };
-    if (portsConflict(listened, port))
-      return `${listener.owner || "a program"} on node ${name} listens on ${portText(listened)}`;
-  }
-  const container = containersOn(tx, node).find(({ ports }) => ports.some((other) => portsConflict(other, port)));
-  return container && `container ${container.name} on node ${name} publishes ${portText(port)}`;
-};
+type Port = Pick<PortConfig, "protocol" | "published" | "hostIp">;
+type Use<O> = readonly [port: Port, owner: O];
 
 /**
- * Programs and standalone containers on ready nodes that use this port. These nodes don't accept connections for the
- * published port, but the others do.
+ * Returns a function that finds the uses that conflict with a port. `list` is called once, when it is first needed: a service
+ * can publish a thousand ports, and the state is too large to search it for each of them.
  */
-export const listenersOn = (tx: ReadTx, port: PortConfig): Listening[] => {
-  const found: Listening[] = [];
-  for (const node of tx.all("node")) {
-    const text = node.status?.state === NodeState.NODE_READY ? userOn(tx, node, port) : undefined;
-    if (text !== undefined) found.push({ node, text });
-  }
-  return found;
+const conflictsIn = <O>(list: () => Iterable<Use<O>>): ((port: Port) => Use<O>[]) => {
+  let byNumber: ReadonlyMap<number, Use<O>[]> | undefined;
+  return (port) => {
+    byNumber ??= Map.groupBy(list(), ([{ published }]) => published);
+    return (byNumber.get(port.published) ?? []).filter(([used]) => portsConflict(used, port));
+  };
 };
 
+/** The ports of programs and of standalone containers on a node. `user` is the container, or the name of the program. */
+function* usesOn(tx: ReadTx, node: Node): Generator<Use<{ readonly node: Node; readonly user: Task | string }>> {
+  for (const { protocol, port, hostIp, owner } of node.description?.hostPorts ?? [])
+    yield [
+      { protocol, published: port, hostIp },
+      { node, user: owner },
+    ];
+  for (const user of containersOn(tx, node)) for (const port of user.ports) yield [port, { node, user }];
+}
+
 /**
- * Checks whether the port is used by a program or container on a manager or on most nodes, or by the task of a service in
+ * Returns a function that finds programs and standalone containers on ready nodes that use a port, one for each node. These
+ * nodes don't accept connections for the published port, but the others do.
+ */
+export const listenersIn = (tx: ReadTx): ((port: PortConfig) => Listening[]) => {
+  const conflicts = conflictsIn(function* () {
+    for (const node of tx.all("node")) if (node.status?.state === NodeState.NODE_READY) yield* usesOn(tx, node);
+  });
+  return (port) =>
+    [...Map.groupBy(conflicts(port), ([, { node }]) => node).values()].map((uses) => {
+      const [used, { node, user }] = uses[0]!;
+      const name = node.description?.hostname || node.id;
+      if (typeof user === "string")
+        return { node, text: `${user || "a program"} on node ${name} listens on ${portText(used)}` };
+      return { node, text: `container ${user.name} on node ${name} publishes ${portText(port)}` };
+    });
+};
+
+type FindOwner = (port: PortConfig) => Owner | undefined;
+
+/**
+ * Finds out whether a port is used by a program or container on a manager or on most nodes, or by the task of a service in
  * mode host.
  */
-const ownerOnNodes = (tx: ReadTx, serviceId: string, port: PortConfig): Owner | undefined => {
-  const listening = listenersOn(tx, port);
-  const isDecisive = countsForCluster(tx.all("node"));
-  if (isDecisive(listening.map(({ node }) => node))) {
-    const first = listening.find(({ node }) => isDecisive([node])) ?? listening[0]!;
-    return { reason: first.text, remedy: "Stop it there, or publish another port" };
-  }
-  for (const task of tx.all("task"))
-    if (
-      !["", serviceId].includes(task.serviceId) &&
-      !hasEnded(task) &&
-      task.ports.some((other) => portsConflict(other, port))
-    )
-      return {
+const ownersOnNodes = (tx: ReadTx, serviceId: string): FindOwner => {
+  const listenersOn = listenersIn(tx);
+  const ofTasks = conflictsIn(function* () {
+    for (const task of tx.all("task"))
+      if (!["", serviceId].includes(task.serviceId) && !hasEnded(task))
+        for (const port of task.ports) yield [port, task] as const;
+  });
+  return (port) => {
+    const listening = listenersOn(port);
+    if (listening.length > 0) {
+      const isDecisive = countsForCluster(tx.all("node"));
+      const first = listening.find(({ node }) => isDecisive([node])) ?? listening[0]!;
+      if (isDecisive(listening.map(({ node }) => node)))
+        return { reason: first.text, remedy: "Stop it there, or publish another port" };
+    }
+    const [[, task] = []] = ofTasks(port);
+    return (
+      task && {
         reason: `task ${task.name} publishes ${portText(port)} on its node in mode host`,
         remedy: "Publish another port, or remove that task first",
-      };
-  return undefined;
+      }
+    );
+  };
 };
 
-/** Checks whether another service publishes the port, even if that service currently has no tasks. */
-const ownerInServices = (tx: ReadTx, serviceId: string, port: PortConfig): Owner | undefined => {
-  const portName = `${protocolName(port.protocol)} port ${port.published}`;
-  const found = (service: Service, mode: string): Owner => ({
-    reason: `service ${objectName(service)} publishes ${portName} in mode ${mode}`,
-    remedy: "Publish another port, or remove that service first",
+/** Finds out whether another service publishes a port, even if that service currently has no tasks. */
+const ownersInServices = (tx: ReadTx, serviceId: string): FindOwner => {
+  const inModeHost = conflictsIn(function* () {
+    for (const service of tx.all("service"))
+      if (service.id !== serviceId && !service.pendingDelete)
+        for (const port of hostPorts(service.ports)) yield [port, service] as const;
   });
-  if (port.mode === PortMode.INGRESS) {
+  return (port) => {
+    const portName = `${protocolName(port.protocol)} port ${port.published}`;
+    const found = (service: Service, mode: string): Owner => ({
+      reason: `service ${objectName(service)} publishes ${portName} in mode ${mode}`,
+      remedy: "Publish another port, or remove that service first",
+    });
     const holder = tx.serviceByPort(port.protocol, port.published);
-    if (holder !== undefined && holder.id !== serviceId) return found(holder, "ingress");
-    for (const service of tx.all("service")) {
-      if (service.id === serviceId || service.pendingDelete) continue;
-      if (hostPorts(service.ports).some((other) => portsConflict(other, port))) return found(service, "host");
+    const isHeld = holder !== undefined && holder.id !== serviceId;
+    if (port.mode === PortMode.INGRESS) {
+      if (isHeld) return found(holder, "ingress");
+      const [[, service] = []] = inModeHost(port);
+      return service && found(service, "host");
     }
-    return undefined;
-  }
-  const holder = tx.serviceByPort(port.protocol, port.published);
-  if (holder === undefined || holder.id === serviceId) return undefined;
-  return ingressPorts(holder.ports).some((other) => portsConflict(other, port)) ? found(holder, "ingress") : undefined;
+    const isInMesh = isHeld && ingressPorts(holder.ports).some((other) => portsConflict(other, port));
+    return isInMesh ? found(holder, "ingress") : undefined;
+  };
 };
 
 const isKept = (current: readonly PortConfig[], port: PortConfig): boolean =>
   current.some((known) => known.mode === port.mode && known.hostIp === port.hostIp && portsConflict(known, port));
 
-/** The number that was allocated earlier for a port without a fixed number, or 0. */
-const keptNumber = (current: readonly PortConfig[], port: PortConfig, used: readonly PortConfig[]): number =>
+/** The number that was allocated earlier for a port without a fixed number, or 0. @param used numbers of its protocol */
+const keptNumber = (current: readonly PortConfig[], port: PortConfig, used: ReadonlySet<number>): number =>
   current.find(
     (known) =>
       known.mode === port.mode &&
@@ -136,42 +165,46 @@ const keptNumber = (current: readonly PortConfig[], port: PortConfig, used: read
       known.target === port.target &&
       known.published >= FIRST_DYNAMIC &&
       known.published <= LAST_DYNAMIC &&
-      !used.some((other) => portsConflict({ ...other, hostIp: "" }, known)),
+      !used.has(known.published),
   )?.published ?? 0;
 
-/** A number that nothing on any node uses or, if there is none, one that only programs and containers on workers use. */
-const freeNumber = (tx: ReadTx, serviceId: string, port: PortConfig, used: readonly PortConfig[]): number => {
-  const taken = takenNumbers(tx, serviceId, port);
-  for (const other of used) if (other.protocol === port.protocol) taken.add(other.published);
+/**
+ * Yields the numbers that nothing on any node uses, then those that only programs and containers on workers use. Throws
+ * `exhausted` after the last one.
+ * @param used numbers of the service's other ports, which may grow meanwhile
+ */
+function* freeNumbers(
+  tx: ReadTx,
+  serviceId: string,
+  protocol: PortProtocol,
+  used: ReadonlySet<number>,
+): Generator<number, never> {
+  const taken = takenNumbers(tx, serviceId, protocol);
   const nodes = [...tx.all("node")];
   for (const avoided of [nodes, nodes.filter((node) => node.spec?.role === NodeRole.MANAGER)]) {
-    const listened = numbersOn(tx, avoided, port);
+    const unavailable = [used, taken, numbersOn(tx, avoided, protocol)];
     for (let published = FIRST_DYNAMIC; published <= LAST_DYNAMIC; published++)
-      if (!taken.has(published) && !listened.has(published) && !tx.serviceByPort(port.protocol, published))
-        return published;
+      if (!unavailable.some((numbers) => numbers.has(published)) && !tx.serviceByPort(protocol, published))
+        yield published;
   }
   throw fieldError(
     "exhausted",
     "ports",
-    `no ${protocolName(port.protocol)} port from ${FIRST_DYNAMIC} to ${LAST_DYNAMIC} is free`,
+    `no ${protocolName(protocol)} port from ${FIRST_DYNAMIC} to ${LAST_DYNAMIC} is free`,
     "Remove published ports, or name a published port outside of that range",
   );
-};
+}
 
 /** The ports of programs and standalone containers on these nodes. */
-const numbersOn = (tx: ReadTx, nodes: readonly Node[], { protocol }: PortConfig): Set<number> => {
+const numbersOn = (tx: ReadTx, nodes: readonly Node[], protocol: PortProtocol): Set<number> => {
   const numbers = new Set<number>();
-  for (const node of nodes) {
-    for (const listener of node.description?.hostPorts ?? [])
-      if (listener.protocol === protocol) numbers.add(listener.port);
-    for (const { ports } of containersOn(tx, node))
-      for (const port of ports) if (port.protocol === protocol) numbers.add(port.published);
-  }
+  for (const node of nodes)
+    for (const [port] of usesOn(tx, node)) if (port.protocol === protocol) numbers.add(port.published);
   return numbers;
 };
 
 /** Numbers of all host ports of services and their tasks, regardless of their address. */
-const takenNumbers = (tx: ReadTx, serviceId: string, { protocol }: PortConfig): Set<number> => {
+const takenNumbers = (tx: ReadTx, serviceId: string, protocol: PortProtocol): Set<number> => {
   const taken = new Set<number>();
   const add = (ports: readonly PortConfig[]): void => {
     for (const port of ports) if (port.protocol === protocol) taken.add(port.published);
@@ -193,22 +226,25 @@ export const allocatePorts = (
   current: readonly PortConfig[],
   serviceId: string,
 ): PortConfig[] => {
-  const fixed = ports.filter((port) => port.published !== 0);
-  const given: PortConfig[] = [...fixed];
+  const byProtocol = Map.groupBy(ports, ({ protocol }) => protocol);
+  const numbers = new Map(
+    [...byProtocol].map(([protocol, given]) => {
+      const used = new Set(given.map(({ published }) => published));
+      return [protocol, { used, free: freeNumbers(tx, serviceId, protocol, used) }];
+    }),
+  );
+  const [ownerInServices, ownerOnNodes] = [ownersInServices(tx, serviceId), ownersOnNodes(tx, serviceId)];
   return ports.map((port, i) => {
     if (port.published === 0) {
       if (port.mode === PortMode.HOST) return port;
-      const published = keptNumber(current, port, given) || freeNumber(tx, serviceId, port, given);
-      const allocated = { ...port, published };
-      given.push(allocated);
-      return allocated;
+      const { used, free } = numbers.get(port.protocol)!;
+      const published = keptNumber(current, port, used) || free.next().value;
+      used.add(published);
+      return { ...port, published };
     }
     if (isKept(current, port)) return port;
     const mesh = port.mode === PortMode.INGRESS;
-    const owner =
-      ownerInCluster(tx, port) ??
-      ownerInServices(tx, serviceId, port) ??
-      (mesh ? ownerOnNodes(tx, serviceId, port) : undefined);
+    const owner = ownerInCluster(tx, port) ?? ownerInServices(port) ?? (mesh ? ownerOnNodes(port) : undefined);
     if (owner !== undefined) throw fieldError("conflict", `ports[${i}].published`, owner.reason, owner.remedy);
     return port;
   });

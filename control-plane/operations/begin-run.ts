@@ -47,7 +47,7 @@ export const checkFree = (tx: ReadTx, node: Node, ports: Task["ports"]): void =>
   const taken = new HostPorts(node, tx.tasksOfNode(node.id), () => false);
   for (const task of tasks) taken.add(task);
   for (const [i, port] of ports.entries()) {
-    if (taken.choose([port], 0) !== undefined) continue;
+    if (taken.isFree(port)) continue;
     const task = tasks.find((other) => other.ports.some((p) => portsConflict(p, port)));
     const listener = node.description?.hostPorts.find((l) => portsConflict({ ...l, published: l.port }, port));
     const owner = task === undefined ? listener?.owner || "another program" : `task ${task.name}`;

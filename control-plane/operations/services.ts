@@ -2,7 +2,7 @@ import { fieldError } from "#base/errors.ts";
 import { specName } from "#base/object-names.ts";
 import { sameData } from "#base/same-data.ts";
 import { checkPins } from "#control-plane/allocator/pins.ts";
-import { allocatePorts, listenersOn, needsIngress } from "#control-plane/allocator/ports.ts";
+import { allocatePorts, listenersIn, needsIngress } from "#control-plane/allocator/ports.ts";
 import { allocateVips } from "#control-plane/allocator/vips.ts";
 import { rescheduled } from "#control-plane/orchestrator/job-runs.ts";
 import { slotsOf } from "#control-plane/orchestrator/slot.ts";
@@ -274,7 +274,7 @@ const startFirstWarnings = (tx: ReadTx, spec: ServiceSpec | undefined): string[]
 
 /** Warnings about a service that was accepted. */
 export const serviceWarnings = (tx: ReadTx, { spec, ports }: Service, answers?: RegistryAnswers): string[] => {
-  const listening = ingressPorts(ports).flatMap((port) => listenersOn(tx, port));
+  const listening = ingressPorts(ports).flatMap(listenersIn(tx));
   return [
     ...imageWarnings(tx, spec!.task!.container!, answers),
     ...startFirstWarnings(tx, spec),

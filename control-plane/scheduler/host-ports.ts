@@ -2,7 +2,7 @@
 // don't conflict if the protocol or the address differs.
 
 import type { Node, PortConfig, PortProtocol, Task } from "#proto/gen/types.ts";
-import { hostPorts, portsConflict, portText } from "#specs/ports.ts";
+import { hostPorts, portText } from "#specs/ports.ts";
 
 /** Linux's default ip_local_port_range. Docker allocates published ports from it too. */
 const FIRST_DYNAMIC = 32_768;
@@ -12,8 +12,31 @@ type UsedPort = Pick<PortConfig, "protocol" | "published" | "hostIp">;
 /** Checks whether the routing mesh publishes this port on all nodes. */
 export type InMesh = (protocol: PortProtocol, published: number) => boolean;
 
+const keyOf = ({ protocol, published }: UsedPort): number => (protocol << 16) | published;
+
+/** Finds conflicts like `portsConflict`, in constant time. A container can have a thousand ports. */
+class PortSet {
+  /** The host addresses by number and protocol. */
+  readonly #addresses = new Map<number, Set<string>>();
+
+  constructor(ports: Iterable<UsedPort> = []) {
+    for (const port of ports) this.add(port);
+  }
+
+  add(port: UsedPort): void {
+    if (port.published === 0) return;
+    const key = keyOf(port);
+    this.#addresses.set(key, (this.#addresses.get(key) ?? new Set<string>()).add(port.hostIp));
+  }
+
+  conflictsWith(port: UsedPort): boolean {
+    const addresses = this.#addresses.get(keyOf(port));
+    return addresses !== undefined && (port.hostIp === "" || addresses.has("") || addresses.has(port.hostIp));
+  }
+}
+
 export class HostPorts {
-  readonly #taken = new Map<number, UsedPort[]>();
+  readonly #taken = new PortSet();
   readonly #inMesh: InMesh;
 
   /**
@@ -23,26 +46,21 @@ export class HostPorts {
     this.#inMesh = inMesh;
     // A listener of a container in host networking may still be reported after the container has ended. Listeners that
     // belong to our own tasks are therefore ignored here.
-    const ours = tasks.flatMap((task) => task.ports);
+    const ours = new PortSet(tasks.flatMap((task) => task.ports));
     for (const { protocol, port, hostIp } of node.description?.hostPorts ?? []) {
       const listener = { protocol, published: port, hostIp };
-      if (!ours.some((own) => portsConflict(own, listener))) this.#markUsed(listener);
+      if (!ours.conflictsWith(listener)) this.#taken.add(listener);
     }
   }
 
   /** Adds the ports of a task that is on this node and has not ended. */
   add(task: Task): void {
-    for (const port of task.ports) if (port.published !== 0) this.#markUsed(port);
+    for (const port of task.ports) this.#taken.add(port);
   }
 
-  #markUsed(port: UsedPort): void {
-    const others = this.#taken.get(port.published);
-    if (others === undefined) this.#taken.set(port.published, [port]);
-    else others.push(port);
-  }
-
-  #isFree(port: UsedPort): boolean {
-    return !this.#taken.get(port.published)?.some((other) => portsConflict(other, port));
+  /** Ports without a number are always free. */
+  isFree(port: UsedPort): boolean {
+    return !this.#taken.conflictsWith(port);
   }
 
   /**
@@ -50,26 +68,29 @@ export class HostPorts {
    * for it begins at the offset `start`, so that a port that was just released is not reused immediately.
    */
   choose(ports: readonly PortConfig[], start: number): PortConfig[] | undefined {
-    const chosen: PortConfig[] = ports.filter((port) => port.published !== 0);
-    if (!chosen.every((port) => this.#isFree(port))) return undefined;
+    if (!ports.every((port) => this.isFree(port))) return undefined;
+    const fixed = new PortSet(ports);
+    const count = LAST_DYNAMIC - FIRST_DYNAMIC + 1;
+    /** How many numbers of each protocol were looked at. The search for the next port continues there. */
+    const searched = new Map<PortProtocol, number>();
+    const withNumber = (port: PortConfig): PortConfig | undefined => {
+      const { protocol, hostIp } = port;
+      for (let i = searched.get(protocol) ?? 0; i < count; i++) {
+        const published = FIRST_DYNAMIC + ((start + i) % count);
+        const candidate = { protocol, published, hostIp };
+        if (!this.isFree(candidate) || fixed.conflictsWith(candidate) || this.#inMesh(protocol, published)) continue;
+        searched.set(protocol, i + 1);
+        return { ...port, published };
+      }
+      return undefined;
+    };
     const all: PortConfig[] = [];
     for (const port of ports) {
-      const found = port.published !== 0 ? port : this.#find(port, start, chosen);
+      const found = port.published === 0 ? withNumber(port) : port;
       if (found === undefined) return undefined;
       all.push(found);
-      if (port.published === 0) chosen.push(found);
     }
     return all;
-  }
-
-  #find(port: PortConfig, start: number, chosen: readonly PortConfig[]): PortConfig | undefined {
-    const count = LAST_DYNAMIC - FIRST_DYNAMIC + 1;
-    for (let i = 0; i < count; i++) {
-      const candidate = { ...port, published: FIRST_DYNAMIC + ((start + i) % count) };
-      const free = this.#isFree(candidate) && !chosen.some((other) => portsConflict(other, candidate));
-      if (free && !this.#inMesh(port.protocol, candidate.published)) return candidate;
-    }
-    return undefined;
   }
 }
 

@@ -10,7 +10,7 @@ import {
   updateService,
 } from "#control-plane/operations/index.ts";
 import { createState } from "#control-plane/state/state.ts";
-import { NetworkSpec, type Service, ServiceSpec, TaskState } from "#proto/gen/types.ts";
+import { NetworkSpec, PortMode, type Service, ServiceSpec, TaskState } from "#proto/gen/types.ts";
 import { type Cost, createLeader, IMAGE, type Leader } from "./leader.ts";
 
 const NODES = 100;
@@ -75,6 +75,22 @@ describe("the leader's event loop", () => {
     const cost = await leader.measure(leader.takeOver);
     expectShort(cost);
     expect(cost.sentBytes).to.be.above(NODES * REPLICAS * 10);
+  });
+
+  it("stays responsive while services with a thousand ports are created", async () => {
+    const cases = [
+      { mode: PortMode.HOST, first: 0 },
+      { mode: PortMode.INGRESS, first: 0 },
+      { mode: PortMode.INGRESS, first: 5_000 },
+    ];
+    for (const [n, { mode, first }] of cases.entries()) {
+      const ports = Array.from({ length: 1_000 }, (_, i) => ({ mode, target: i + 1, published: first && first + i }));
+      const name = `ports${n}`;
+      const spec = ServiceSpec.fromPartial({ ...specOf(2), annotations: { name }, ports });
+      expectShort(await leader.measure((write) => write((tx, ctx) => createService(tx, ctx, { spec }))));
+      await leader.measure((write) => write((tx, ctx) => removeService(tx, ctx, { ref: name })));
+      await leader.settle();
+    }
   });
 
   it("stays responsive while many nodes go down at once", async () => {
