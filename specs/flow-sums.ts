@@ -1,6 +1,9 @@
 // Adds up counted flows: on the nodes for all connections of a service, and for clients what several nodes have sent.
 import type { Flow } from "#proto/gen/control.ts";
 
+/** The most flows that a node reports per second. Others are left out. */
+export const MAX_FLOWS = 10_000;
+
 const COUNTERS = [
   "connections",
   "refused",

@@ -5,6 +5,7 @@ import type { Clock } from "#base/clock.ts";
 import type { Dispatcher } from "#control-plane/dispatcher/dispatcher.ts";
 import { encodeManagerMessage } from "#control-plane/dispatcher/encode-views.ts";
 import { presentPeer, renewingPeer } from "#control-plane/identity/present-peer.ts";
+import { createReadLimits } from "#control-plane/identity/read-limits.ts";
 import type { Refusals } from "#control-plane/identity/refusals.ts";
 import { admitViewers, controlForViewers, quorumForViewers } from "#control-plane/identity/viewers.ts";
 import { controlByRole, controlForWorkers } from "#control-plane/identity/workers.ts";
@@ -46,6 +47,7 @@ export const addClusterServices = (server: Server, services: ClusterServices): v
   const common: ServiceOptions = {
     ...(expired && { expired }),
     identify: presentPeer(replicated.state, clusterId),
+    readLimit: createReadLimits(clock),
     onRefused: (peer, address, { issues: [issue], message }) =>
       refusals.note(peer?.nodeId, address, issue?.reason ?? message),
   };

@@ -434,7 +434,7 @@ const handlersFor = (
     doctor: (request, context) => streamDoctor(state, broker, request, context),
     probe: (request, context) => streamProbes(state, broker, clock, request, context),
     stats: (request, context) => streamStats(state, broker, request, context),
-    flows: (request, context) => streamFlows(state, broker, request, context),
+    flows: (request, context) => streamFlows(state, broker, clock, request, context),
   };
 };
 

@@ -1,4 +1,6 @@
 // `tsctl net flows`: streams who talks to whom, as the nodes count it.
+import { createBudgets } from "#base/budgets.ts";
+import type { Clock } from "#base/clock.ts";
 import { fieldError } from "#base/errors.ts";
 import { nodeName, objectName, STACK_LABEL } from "#base/object-names.ts";
 import { isSameName } from "#base/same-name.ts";
@@ -9,10 +11,15 @@ import type { ReadTx, State } from "#control-plane/state/types.ts";
 import { type Flow, type FlowEnd, type FlowsRequest, FlowsResponse } from "#proto/gen/control.ts";
 import type { Service } from "#proto/gen/types.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
-import { failedAttempts } from "#specs/flow-sums.ts";
+import { failedAttempts, MAX_FLOWS } from "#specs/flow-sums.ts";
 
-/** More flows of one node are left out, so that a broken or malicious node can't hide those of the others. */
-const MAX_FLOWS = 10_000;
+/**
+ * A node sends up to MAX_FLOWS per second, and those of several seconds may arrive together. More are dropped, so that a
+ * broken or malicious node can't fill the memory of those who add them up.
+ */
+const ANSWER_MS = 1_000;
+const BURST_MS = 5_000;
+const MAX_PORT = 65_535;
 /** Names in DNS are not longer. */
 const MAX_NAME = 255;
 
@@ -38,9 +45,9 @@ const namedEnd = (state: ReadTx, end: FlowEnd | undefined): FlowEnd | undefined 
 
 const namedFlow = (state: ReadTx, flow: Flow): Flow | undefined => {
   const [from, to] = [namedEnd(state, flow.from), namedEnd(state, flow.to)];
-  if (from === undefined || to === undefined) return undefined;
+  if (from === undefined || to === undefined || flow.port > MAX_PORT) return undefined;
   // Names are looked up on all networks of the container.
-  if (to.kind === "name") return { ...flow, from, to, network: "" };
+  if (to.kind === "name") return { ...flow, from, to, networkId: "", network: "" };
   const network = state.get("network", flow.networkId);
   return network && { ...flow, from, to, network: objectName(network) };
 };
@@ -52,6 +59,13 @@ const serviceInStack = (state: ReadTx, name: string): Service | undefined => {
     return stack !== undefined && isSameName(objectName(service), `${stack}_${name}`);
   });
   return found.length === 1 ? found[0] : undefined;
+};
+
+/** A node counts the packets of its own containers, so it knows nothing about flows between others. */
+const flowsOfNode = (state: ReadTx, nodeId: string, flows: readonly Flow[]): Flow[] => {
+  const own = new Set(state.tasksOfNode(nodeId).map(({ id, serviceId }) => serviceId || id));
+  const isOwn = (end: FlowEnd | undefined): boolean => end?.kind !== "name" && own.has(end?.id ?? "");
+  return flows.flatMap((flow) => namedFlow(state, flow) ?? []).filter(({ from, to }) => isOwn(from) || isOwn(to));
 };
 
 /** Returns a function that selects the end that the user has named. Throws `not_found` if there is none. */
@@ -83,21 +97,24 @@ const selects = (
 export async function* streamFlows(
   state: ReadTx & Pick<State, "watch">,
   broker: Pick<Broker, "follow" | "ask">,
+  clock: Pick<Clock, "monotonic">,
   { from, to, failed }: FlowsRequest,
   { signal, peer }: RpcContext,
 ): AsyncGenerator<FlowsResponse> {
   const [isFrom, isTo] = [selects(state, from, "from", peer?.nodeId), selects(state, to, "to", peer?.nodeId)];
   const isSelected = (flow: Flow): boolean =>
     isFrom(flow.from) && isTo(flow.to) && (!failed || failedAttempts(flow) > 0);
+  const budgets = createBudgets(clock, BURST_MS);
   const question: Question<FlowsResponse> = {
     nodes: [...state.all("node")].map(({ id }) => id),
     watch: true,
     withNewNodes: true,
     requestFor: () => ({ $case: "flows", value: {} }),
-    toAnswer(frame) {
-      if (frame?.$case !== "flows") return undefined;
+    toAnswer(frame, nodeId) {
+      if (frame?.$case !== "flows" || budgets.waitMs(nodeId) > 0) return undefined;
       const counted = frame.value.flows.slice(0, MAX_FLOWS);
-      const flows = counted.flatMap((flow) => namedFlow(state, flow) ?? []).filter(isSelected);
+      budgets.spend(nodeId, (ANSWER_MS * counted.length) / MAX_FLOWS);
+      const flows = flowsOfNode(state, nodeId, counted).filter(isSelected);
       // The first answer has no flows: the node has begun to count.
       return counted.length > 0 && flows.length === 0 ? undefined : FlowsResponse.fromPartial({ flows });
     },

@@ -290,8 +290,8 @@ describe("streams of several nodes", () => {
       ],
       n2: [{ $case: "error", value: { code: "unsupported", message: "no BPF" } } as unknown as AgentFrame["frame"]],
     };
-    const ask = async (request: Partial<FlowsRequest>) => {
-      const { state, broker, gather } = setup(frames);
+    const ask = async (request: Partial<FlowsRequest>, sent: Parameters<typeof setup>[0] = frames) => {
+      const { state, broker, clock, gather } = setup(sent);
       commit(state, (tx) => {
         tx.put("network", Network.fromPartial({ id: "net", spec: { annotations: { name: "back" } } }));
         tx.put("task", Task.fromPartial({ id: "box", name: "box", nodeId: "n1" }));
@@ -300,7 +300,9 @@ describe("streams of several nodes", () => {
           status: Node.fromPartial({ status: { addr: "192.0.2.1" } }).status,
         });
       });
-      const { answers } = await gather(streamFlows(state, broker, FlowsRequest.fromPartial(request), contextOf("")));
+      const { answers } = await gather(
+        streamFlows(state, broker, clock, FlowsRequest.fromPartial(request), contextOf("")),
+      );
       return answers.map(({ hostname, error, flows }) => {
         const names = flows.map(({ from, to, network }) => `${from!.kind} ${from!.name} > ${to!.name} on ${network}`);
         return [hostname, error, ...names].filter(Boolean).join(": ");
@@ -315,14 +317,25 @@ describe("streams of several nodes", () => {
       ]);
     });
 
+    it("are dropped if no container of the node takes part", async () => {
+      const forged = flows([end("service", "box"), end("outside")], [end("service", "box"), end("name", "web")]);
+      const answers = await ask({}, { n1: [], n2: [forged, flows([end("service", "box"), end("service", "web")])] });
+      expect(answers).to.deep.equal(["n2: container box > web on back"]);
+    });
+
+    it("are dropped if a node sends more of them than it can count", async () => {
+      const full = flows(...Array(10_000).fill([end("service", "web"), end("outside")]));
+      expect(await ask({}, { n1: [], n2: Array(20).fill(full) })).to.have.length(6);
+    });
+
     it("are selected by their ends, and by failures", async () => {
       expect(await ask({ from: "web" })).to.include("n1: service web > outside on back: service web > box on back");
       expect(await ask({ to: "outside" })).to.include("n1: service web > outside on back");
       expect(await ask({ from: "n1", to: "web" })).to.include("n1: node n1 > web on back");
       expect(await ask({ failed: true })).to.include("n1: service web > box on back");
       expect(await ask({ to: "n2" })).to.have.members(["n1", "n2: no BPF"]);
-      const { state, broker } = setup(frames);
-      const unknown = streamFlows(state, broker, FlowsRequest.fromPartial({ to: "none" }), contextOf(""));
+      const { state, broker, clock } = setup(frames);
+      const unknown = streamFlows(state, broker, clock, FlowsRequest.fromPartial({ to: "none" }), contextOf(""));
       const error = await unknown.next().catch((thrown) => thrown);
       expect(error).to.have.property("code", "not_found");
     });

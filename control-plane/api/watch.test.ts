@@ -46,6 +46,25 @@ describe("watch", () => {
   };
   const selector = (more: object) => ({ table: "", id: "", serviceId: "", nodeId: "", ...more });
 
+  it("does not compare each change with each selector", async () => {
+    let looks = 0;
+    const counted = (id: string) => ({
+      ...selector({ table: "task" }),
+      get id() {
+        looks++;
+        return id;
+      },
+    });
+    const { events, put } = setup([counted("a"), counted("b"), selector({ serviceId: "other" })]);
+    await events.next();
+    looks = 0;
+    put("c");
+    put("b");
+    put("d", "other");
+    const next = async () => ((await events.next()).value as WatchResponse).events[0]!.object!.object!.value.id;
+    expect([await next(), await next(), looks]).to.deep.equal(["b", "d", 0]);
+  });
+
   it("reports every change after its first message", async () => {
     const { events, put } = setup();
     put("before");

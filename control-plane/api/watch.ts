@@ -19,24 +19,38 @@ const forClients = (table: TableName, object: StateEvent["object"]): StateEvent[
 const toObject = ({ table }: StateEvent, value: StateEvent["object"] | undefined): StoreObject | undefined =>
   value === undefined ? undefined : ({ object: { $case: table, value: forClients(table, value) } } as StoreObject);
 
-const matches = (event: StateEvent, { table, id, serviceId, nodeId }: WatchSelector): boolean =>
-  (table === "" || table === event.table) &&
-  (id === "" || id === event.object.id) &&
-  (serviceId === "" || (event.table === "task" && event.object.serviceId === serviceId)) &&
-  (nodeId === "" || (event.table === "task" && event.object.nodeId === nodeId));
+const FIELDS = ["table", "id", "serviceId", "nodeId"] as const;
+type Field = (typeof FIELDS)[number];
+type Matcher = (event: StateEvent) => boolean;
 
-const toResponse = (
-  batch: Pick<StateBatch, "index" | "events">,
-  selectors: readonly WatchSelector[],
-): WatchResponse => ({
+/** The selector with all fields of the event's object. */
+const selectorOf = ({ table, object }: StateEvent): WatchSelector => {
+  const { serviceId = "", nodeId = "" } = table === "task" ? object : {};
+  return { table, id: object.id, serviceId, nodeId };
+};
+
+/** Its time does not depend on the number of selectors, because it runs for every change while the client watches. */
+const matcherOf = (selectors: readonly WatchSelector[]): Matcher => {
+  if (selectors.length === 0) return () => true;
+  const usedFields = (selector: WatchSelector): Field[] => FIELDS.filter((field) => selector[field] !== "");
+  const groups = [...Map.groupBy(selectors, (selector) => usedFields(selector).join()).values()].map((group) => {
+    const fields = usedFields(group[0]!);
+    const keyOf = (selector: WatchSelector): string => fields.map((field) => selector[field]).join("\0");
+    return { keyOf, keys: new Set(group.map(keyOf)) };
+  });
+  return (event) => {
+    const selector = selectorOf(event);
+    return groups.some(({ keyOf, keys }) => keys.has(keyOf(selector)));
+  };
+};
+
+const toResponse = (batch: Pick<StateBatch, "index" | "events">, matches: Matcher): WatchResponse => ({
   version: batch.index,
-  events: batch.events
-    .filter((event) => selectors.length === 0 || selectors.some((s) => matches(event, s)))
-    .map((event) => ({
-      action: event.action,
-      object: toObject(event, event.object),
-      previous: toObject(event, event.previous),
-    })),
+  events: batch.events.filter(matches).map((event) => ({
+    action: event.action,
+    object: toObject(event, event.object),
+    previous: toObject(event, event.previous),
+  })),
   snapshot: false,
 });
 
@@ -54,7 +68,7 @@ const restartNeeded = (why: string): TswarmError =>
 const SNAPSHOT_PIECE = 500;
 
 /** Captures the state when it is called. The messages are created lazily. */
-const snapshotOf = (state: Watched, selectors: readonly WatchSelector[]): Generator<WatchResponse> => {
+const snapshotOf = (state: Watched, matches: Matcher): Generator<WatchResponse> => {
   const version = state.index;
   const events = TABLE_NAMES.flatMap((table) =>
     [...(state.all(table) as Iterable<StateEvent["object"]>)].map(
@@ -64,7 +78,7 @@ const snapshotOf = (state: Watched, selectors: readonly WatchSelector[]): Genera
   return (function* () {
     for (let at = 0; at < events.length; at += SNAPSHOT_PIECE) {
       const piece = { index: version, events: events.slice(at, at + SNAPSHOT_PIECE) };
-      const response = toResponse(piece, selectors);
+      const response = toResponse(piece, matches);
       if (response.events.length > 0) yield { ...response, snapshot: true };
     }
   })();
@@ -80,8 +94,9 @@ export async function* watchState(
   { selectors, since }: WatchRequest,
   { signal }: RpcContext,
 ): AsyncGenerator<WatchResponse> {
+  const matches = matcherOf(selectors);
   const missed = since === undefined ? [] : state.since(since);
-  const snapshot = missed === undefined ? snapshotOf(state, selectors) : [];
+  const snapshot = missed === undefined ? snapshotOf(state, matches) : [];
   // A new leader may not have applied yet what the client received from its predecessor.
   const from = missed === undefined || since === undefined ? state.index : since;
   const queue = createQueue<WatchResponse>(messageBytes);
@@ -93,7 +108,7 @@ export async function* watchState(
     if (batch.restored) return cutOff("the manager restored its state from a snapshot");
     if (queue.size > MAX_UNREAD_BYTES) return cutOff(`the client has not read ${queue.size >> 20} MiB of changes`);
     if (batch.index <= from) return;
-    const response = toResponse(batch, selectors);
+    const response = toResponse(batch, matches);
     if (response.events.length > 0) queue.push(response);
   });
   if (signal.aborted) queue.end();
@@ -102,7 +117,7 @@ export async function* watchState(
     yield* snapshot;
     yield { version: from, events: [], snapshot: false };
     for (const batch of missed ?? []) {
-      const response = toResponse(batch, selectors);
+      const response = toResponse(batch, matches);
       if (response.events.length > 0) yield response;
     }
     yield* queue;

@@ -97,6 +97,12 @@ describe("the Control API for workers", () => {
     );
   const first = (stream: AsyncIterable<unknown>): Promise<unknown> => stream[Symbol.asyncIterator]().next();
 
+  it("refuses more filters than anybody needs, because each is compared with all networks", async () => {
+    const filters = [{ key: "label", values: Array(101).fill("a") }];
+    expect(await worker.listNetworks({ filters }).catch((error) => error.message)).to.include("at most 100");
+    expect(await control.listNetworks({ filters })).to.deep.equal({ networks: [] });
+  });
+
   it("has only the methods that standalone containers need", async () => {
     const allowed: string[] = [];
     for (const [name, { requestType, requestStream, responseStream }] of Object.entries(ControlDefinition.methods)) {

@@ -11,7 +11,7 @@ import { checkWorkerNetwork } from "#control-plane/operations/worker-limits.ts";
 import { homeOf } from "#control-plane/state/keys.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { driverProperties } from "#net/model/drivers.ts";
-import { ControlDefinition, type WatchEvent, type WatchSelector } from "#proto/gen/control.ts";
+import { ControlDefinition, type Filter, type WatchEvent, type WatchSelector } from "#proto/gen/control.ts";
 import type { ContainerSpec, Network, NetworkSpec, Task } from "#proto/gen/types.ts";
 import type { Handlers, RpcContext } from "#proto/rpc/server.ts";
 
@@ -82,6 +82,14 @@ const refuseFiles = ({ secrets, configs, registryAuth }: ContainerSpec): void =>
       throw refused(`task.container.${field}`, "containers that a worker creates can't use secrets and configs");
 };
 
+/** Each value is compared with each network. */
+const MOST_FILTERS = 100;
+
+const checkFilters = (filters: readonly Filter[]): void => {
+  const count = filters.reduce((sum, { values }) => sum + Math.max(values.length, 1), 0);
+  if (count > MOST_FILTERS) throw refused("filters", `there are ${count}, and workers can use at most ${MOST_FILTERS}`);
+};
+
 const refusedWatch = (): TswarmError =>
   refused("selectors", "workers can only watch their own node and single containers on it");
 
@@ -148,6 +156,7 @@ export const controlForWorkers = (
       return control.removeNetwork({ ...request, ref: id }, context);
     },
     async listNetworks(request, context) {
+      checkFilters(request.filters);
       const { networks } = await control.listNetworks(request, context);
       return { networks: networks.filter((network) => isUsable(network, context.peer!.nodeId)) };
     },

@@ -11,7 +11,7 @@ import { ownersOf } from "#node-agent/flows/owners.ts";
 import type { View } from "#node-agent/session/view.ts";
 import { type Flow, FlowsResponse } from "#proto/gen/control.ts";
 import type { AgentFrame } from "#proto/gen/dispatcher.ts";
-import { createFlowSums } from "#specs/flow-sums.ts";
+import { createFlowSums, MAX_FLOWS } from "#specs/flow-sums.ts";
 
 const INTERVAL_MS = 1_000;
 /** If this much data waits for the manager, later flows are added up until there is room. */
@@ -88,7 +88,7 @@ export const createFlowMeter = ({ open, failedLookups, view, nodeAddress, clock 
         }
       let waiting = createFlowSums();
       const send = (flows: readonly Flow[]): void =>
-        out.push({ frame: { $case: "flows", value: FlowsResponse.fromPartial({ flows: [...flows] }) } });
+        out.push({ frame: { $case: "flows", value: FlowsResponse.fromPartial({ flows: flows.slice(0, MAX_FLOWS) }) } });
       send([]);
       const ended = Promise.withResolvers<void>();
       const follower: Follower = {

@@ -27,6 +27,7 @@ import {
   VIEWER_HEADER,
 } from "#proto/rpc/definition.ts";
 import { encodeMessage } from "#proto/rpc/encode.ts";
+import { type CountingReader, noReadLimit, type ReadLimit } from "#proto/rpc/read-limit.ts";
 import { toServiceError, transportStatus } from "#proto/rpc/status.ts";
 import { decodeCompletely } from "#proto/rpc/unknown-fields.ts";
 
@@ -108,6 +109,8 @@ export type ServiceOptions = {
   readonly identify?: (certified: Peer) => Peer;
   /** Decides whether the caller may call the method. Throws to refuse. */
   readonly guard?: (method: string, context: Pick<RpcContext, "peer">) => void;
+  /** Limits the work of decoding the caller's messages. Default: no limit. */
+  readonly readLimit?: (peer: Peer | undefined) => ReadLimit;
   readonly forwardTo?: FindServer;
   /** By method name. Calls in the name of a viewer are forwarded nevertheless. */
   readonly own?: Readonly<Record<string, FindOwnHandler>>;
@@ -239,7 +242,7 @@ const requestsOf = (call: Call, decode: (bytes: Buffer) => unknown): AsyncIterab
   const next = async (): Promise<IteratorResult<unknown, undefined>> => {
     for (;;) {
       const bytes = call.destroyed ? null : (call.read() as Buffer | null);
-      if (bytes !== null) return { done: false, value: decode(bytes) };
+      if (bytes !== null) return { done: false, value: await decode(bytes) };
       if (ended?.error) throw ended.error;
       // After a connection loss, grpc-js ends the requests as if they were complete. But then the stream is closed.
       if (ended && http2Stream(call).closed)
@@ -288,13 +291,14 @@ const handle = async (
   // biome-ignore lint/suspicious/noExplicitAny: the definition determines which of the four signatures it has
   handler: (request: any, context: RpcContext) => any,
   context: RpcContext,
-  isForUsers: boolean,
+  { isForUsers, readLimit }: Pick<ServiceOptions, "isForUsers" | "readLimit">,
 ): Promise<void> => {
   const encode = (message: unknown): Buffer => encodeMessage(method.responseType, message);
-  const decode = (bytes: Buffer): unknown =>
-    isForUsers ? decodeCompletely(method, bytes) : method.requestType.decode(bytes);
+  const decode = (bytes: Buffer, reader: CountingReader): unknown =>
+    isForUsers ? decodeCompletely(method, bytes, reader) : method.requestType.decode(reader);
+  const limited = readLimit?.(context.peer) ?? noReadLimit;
   const requests = requestsOf(call, (bytes) =>
-    decodeOrThrow("invalid", `the request of ${method.name}`, () => decode(bytes)),
+    limited(bytes, (reader) => decodeOrThrow("invalid", `the request of ${method.name}`, () => decode(bytes, reader))),
   );
   const request = method.requestStream
     ? requests
@@ -437,7 +441,7 @@ const serve = async (
     const own = await findOwnHandler(call, method, options.own?.[name]);
     if (own !== undefined) {
       const context = { peer: options.local, address: call.getPeer(), signal: controller.signal, reset: () => {} };
-      await handle(call, writer, method, own, context, true);
+      await handle(call, writer, method, own, context, { isForUsers: true });
       call.end();
       return;
     }
@@ -476,7 +480,7 @@ const serve = async (
         ended = reason;
         controller.abort();
       });
-    await handle(call, writer, method, handler.bind(allowed), context, options.isForUsers ?? false);
+    await handle(call, writer, method, handler.bind(allowed), context, options);
     if (ended) throw ended;
     call.end();
   } catch (thrown) {

@@ -6,16 +6,10 @@ import { type Issue, TswarmError, validationError } from "#base/errors.ts";
 import { VERSION } from "#base/version.ts";
 import type { MethodDefinition } from "#proto/rpc/definition.ts";
 import { encodeMessage } from "#proto/rpc/encode.ts";
+import { CountingReader } from "#proto/rpc/read-limit.ts";
 
-/** Records the positions of skipped fields. The generated code only skips fields that it does not know. */
-class RecordingReader extends BinaryReader {
-  readonly skipped: number[] = [];
-
-  override skip(...args: Parameters<BinaryReader["skip"]>): Uint8Array {
-    this.skipped.push(this.pos);
-    return super.skip(...args);
-  }
-}
+/** Finding the numbers of a field takes a pass over the request. */
+const MOST_NAMED = 10;
 
 /** The numbers of the fields that lead to the value at `position`, such as "#1.3.27". */
 const numbersOf = (bytes: Uint8Array, position: number): string => {
@@ -45,11 +39,15 @@ const refusal = (method: MethodDefinition, fields: readonly string[]): TswarmErr
 };
 
 /** Decodes a request. Throws `unsupported` if it has fields that this version does not know. */
-export const decodeCompletely = (method: MethodDefinition, bytes: Uint8Array): unknown => {
-  const reader = new RecordingReader(bytes);
+export const decodeCompletely = (
+  method: MethodDefinition,
+  bytes: Uint8Array,
+  reader = new CountingReader(bytes),
+): unknown => {
   const message = method.requestType.decode(reader);
   if (reader.skipped.length === 0) return message;
-  throw refusal(method, [...new Set(reader.skipped.map((position) => numbersOf(bytes, position)))]);
+  const fields = reader.skipped.slice(0, MOST_NAMED).map((position) => numbersOf(bytes, position));
+  throw refusal(method, [...new Set(fields)]);
 };
 
 /** Returns an encoded message without all fields that don't lead to the one with these numbers. */
