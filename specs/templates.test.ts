@@ -42,6 +42,22 @@ describe("templates of a service", () => {
   for (const [written, expected] of texts)
     it(`expand ${written} to ${expected}`, () => expect(expandText(written, scope)).to.equal(expected));
 
+  it("refuses work on large values before it is done", () => {
+    const check = (template: string) => () =>
+      checkServiceSpec(
+        ServiceSpec.fromPartial({
+          annotations: { name: "web", labels: { large: "x".repeat(60_000) } },
+          task: { container: { image: "web", env: { A: `{{$a := .Service.Labels.large}}${template}` } } },
+        }),
+      );
+    expect(check("{{if lt $a $a}}{{end}}")).to.not.throw();
+    expect(check("{{if lt $a $a}}{{end}}".repeat(100))).to.throw("it has too many steps");
+    expect(check(`{{print${" $a".repeat(5_000)}}}`)).to.throw("it has too many steps");
+    expect(check(`{{join $a${" 1".repeat(5_000)}}}`)).to.throw("join: it creates too much text");
+    const deep = (body: string): string => `${"{{if 1}}".repeat(200)}${body}${"{{end}}".repeat(200)}`;
+    expect(check(deep(`{{and${" $a".repeat(5_000)}}}`))).to.throw("it has too many steps");
+  });
+
   it("are expanded in the options of volumes", () => {
     const driverOpts = { type: "nfs", device: ":/export/{{.Task.Slot}}" };
     const { task } = specOf({ mounts: [{ type: "volume", source: "a", target: "/a", driverOpts }] });

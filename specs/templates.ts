@@ -51,11 +51,16 @@ const fieldOf = (value: unknown, name: string): unknown => {
   throw new Error(`there is no field .${name}`);
 };
 
+const MAX_LENGTH = 1 << 20;
+
 /** In services, `join` begins with the separator. In `--format` it ends with it. */
-const FUNCTIONS: TemplateFunctions = {
-  ...GO_FUNCTIONS,
-  join: (separator, ...texts) => texts.map(format).join(format(separator)),
+const join: TemplateFunction = (given, ...texts) => {
+  const separator = format(given);
+  if (separator.length * (texts.length - 1) > MAX_LENGTH) throw new Error("it creates too much text");
+  return texts.map(format).join(separator);
 };
+
+const FUNCTIONS: TemplateFunctions = { ...GO_FUNCTIONS, join };
 
 const TEMPLATE_REMEDY =
   "Use .Service.ID, .Service.Name, .Service.Labels, .Node.ID, .Node.Hostname, .Node.Platform.OS, " +
@@ -63,7 +68,7 @@ const TEMPLATE_REMEDY =
   'For literal braces write {{"{{"}}';
 
 /** For all templates of a container together, because the managers expand them and must not be busy for long. */
-const newBudget = (): Budget => ({ steps: 50_000, length: 1 << 20 });
+export const newBudget = (): Budget => ({ steps: 50_000, length: MAX_LENGTH });
 
 /** @param position where the template is wrong. The reason begins with it, and may quote the template. */
 type Fail = (reason: string, position?: string) => void;
@@ -134,7 +139,8 @@ const found =
   (kind: string, find: (name: string) => string | undefined): TemplateFunction =>
   (name) => {
     const value = find(format(name));
-    if (value === undefined) throw new Error(`the container has no ${kind} ${JSON.stringify(format(name))}`);
+    // Without the name: it may be the content of a secret or variable, and errors of tasks are in events.
+    if (value === undefined) throw new Error(`the container has no ${kind} with this target`);
     return value;
   };
 

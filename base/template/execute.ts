@@ -1,3 +1,4 @@
+import { messageBytes } from "../message-bytes.ts";
 import { TemplateError } from "./error.ts";
 import { format, isTrue, type TemplateFunctions } from "./functions.ts";
 import type { Expression, Node, Pipeline, Template } from "./parse.ts";
@@ -12,13 +13,19 @@ export type TemplateOptions = {
 
 /** What is left for templates. Each execution reduces it, so several templates can share it. */
 export type Budget = {
-  /** The number of texts, actions, values and items of ranges, each counted whenever it is executed. */
+  /**
+   * The number of texts, actions, values and items of ranges, each counted whenever it is executed. Large arguments of
+   * functions and variables of distant blocks count as several.
+   */
   steps: number;
   /** The length of the output, and of all texts that functions create. */
   length: number;
 };
 
 const unlimited = (): Budget => ({ steps: Number.POSITIVE_INFINITY, length: Number.POSITIVE_INFINITY });
+
+const BYTES_PER_STEP = 100;
+const SCOPES_PER_STEP = 8;
 
 type Scope = { readonly values: Map<string, unknown>; readonly outer: Scope | undefined };
 type Exit = "break" | "continue" | undefined;
@@ -120,7 +127,8 @@ class Execution {
 
   #scopeOf(name: string): Scope {
     let scope = this.#scope;
-    while (!scope.values.has(name) && scope.outer !== undefined) scope = scope.outer;
+    for (; !scope.values.has(name) && scope.outer !== undefined; scope = scope.outer)
+      this.#budget.steps -= 1 / SCOPES_PER_STEP;
     return scope;
   }
 
@@ -155,6 +163,9 @@ class Execution {
       return value;
     }
     const values = args.map((arg) => this.#evaluate(arg));
+    // Counted in advance: a single call could create hundreds of megabytes from the same large variable.
+    if (this.#options.budget)
+      for (const value of values) this.#countSteps(at, Math.floor(messageBytes(value) / BYTES_PER_STEP));
     const result = this.#explained(at, () => this.#options.functions[name]!(...values), `${name}: `);
     if (typeof result === "string") this.#countText(result, at);
     return result;

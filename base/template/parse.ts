@@ -156,7 +156,9 @@ class Parser {
   readonly #pieces: readonly Piece[];
   readonly #functions: ReadonlySet<string>;
   /** The variables that can be used here. */
-  #variables: readonly string[] = ["$"];
+  readonly #variables = new Set(["$"]);
+  /** The same in the order of their declaration, so that the end of a block can remove its own. */
+  readonly #declared: string[] = [];
   #index = 0;
   /** The position of the last action. */
   #at = 0;
@@ -204,14 +206,14 @@ class Parser {
 
   /** Reads the rest of `{{if …}}…{{else if …}}…{{else}}…{{end}}`. */
   #control(read: Reader, kind: Control, at: number): Node {
-    const outer = this.#variables;
+    const outer = this.#declared.length;
     const pipeline = this.#pipeline(read, kind === "range");
     if (kind === "range") this.#ranges++;
     const { nodes: body, end } = this.#block();
     if (kind === "range") this.#ranges--;
     if (end === undefined) throw new TemplateError(at, `${kind} has no {{end}}`);
     const otherwise = this.#otherwise(end, at);
-    this.#variables = outer;
+    for (const name of this.#declared.splice(outer)) this.#variables.delete(name);
     return { kind, pipeline, body, otherwise, at };
   }
 
@@ -234,8 +236,13 @@ class Parser {
     const declares = variables.length > 0 && read.next()!.text === ":=";
     const value = this.#piped(read);
     read.finish();
-    if (declares) this.#variables = [...this.#variables, ...variables];
+    if (declares) for (const name of variables) this.#declare(name);
     return { variables, declares, value };
+  }
+
+  #declare(name: string): void {
+    if (!this.#variables.has(name)) this.#declared.push(name);
+    this.#variables.add(name);
   }
 
   /** Reads the variables before ":=" or "=". Only `range` can set two. */
@@ -249,7 +256,7 @@ class Parser {
       names.push(read.next()!);
     }
     for (const { text, at } of names)
-      if (sign === "=" && !this.#variables.includes(text)) throw new TemplateError(at, `there is no variable ${text}`);
+      if (sign === "=" && !this.#variables.has(text)) throw new TemplateError(at, `there is no variable ${text}`);
     return names.map(({ text }) => text);
   }
 
@@ -297,7 +304,7 @@ class Parser {
       return { kind: "field", of: { kind: "variable", name: ".", at }, name: token.text.slice(1), at };
     if (token.text === ".") return { kind: "variable", name: ".", at };
     if (token.kind === "variable") {
-      if (!this.#variables.includes(token.text)) throw new TemplateError(at, `there is no variable ${token.text}`);
+      if (!this.#variables.has(token.text)) throw new TemplateError(at, `there is no variable ${token.text}`);
       return { kind: "variable", name: token.text, at };
     }
     if (token.text === "(") {

@@ -5,7 +5,7 @@ import type { ReadTx } from "#control-plane/state/types.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { Node, Service } from "#proto/gen/types.ts";
 import { matchesConstraints } from "#specs/constraint.ts";
-import { expandText } from "#specs/templates.ts";
+import { expandText, newBudget } from "#specs/templates.ts";
 import type { Candidate } from "./candidate.ts";
 
 /**
@@ -14,12 +14,13 @@ import type { Candidate } from "./candidate.ts";
  */
 const volumesOf = (tx: ReadTx, task: Task): Set<string> => {
   const service = tx.get("service", task.serviceId) ?? Service.fromPartial({});
+  const budget = newBudget();
   const names = (task.spec?.container?.mounts ?? [])
     .flatMap(({ type, source, driverOpts }) =>
       type === "volume" && Object.keys(driverOpts).length === 0 ? source : [],
     )
     .filter((source) => source !== "" && !source.includes(".Node."))
-    .map((source) => expandText(source, { service, node: Node.fromPartial({}), task }));
+    .map((source) => expandText(source, { service, node: Node.fromPartial({}), task }, undefined, budget));
   return new Set(names);
 };
 

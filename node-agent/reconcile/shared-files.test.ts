@@ -48,7 +48,7 @@ describe("secrets and configs of containers", () => {
       "web.2@alpha debug",
     );
     expect(write('{{.Service.Labels.tier}} password={{secret "key"}}')).to.equal("front password=secret");
-    expect(() => write('{{secret "other"}}')).to.throw('the container has no secret "other"');
+    expect(() => write('{{secret "other"}}')).to.throw("the container has no secret with this target");
   });
 
   it("don't reveal secrets in the errors of templates, which everybody can see", () => {
@@ -77,6 +77,8 @@ describe("secrets and configs of containers", () => {
       `printf VALUE`,
       "slice VALUE VALUE",
       "range VALUE",
+      "secret VALUE",
+      "config VALUE",
     ];
     for (const use of uses) {
       const message = errorOf(
