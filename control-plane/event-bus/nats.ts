@@ -9,7 +9,6 @@ import {
 } from "@nats-io/jetstream";
 import {
   type Authenticator,
-  connect,
   credsAuthenticator,
   errors,
   type NatsConnection,
@@ -20,6 +19,7 @@ import type { Clock } from "#base/clock.ts";
 import { TswarmError } from "#base/errors.ts";
 import { realClock } from "#base/node/system.ts";
 import { type BusCluster, type BusMessage, isEventId, parseId, subjectRoot } from "./cloud-event.ts";
+import { connectLimited } from "./limited-transport.ts";
 import type { BusConnection, Stored } from "./publish-events.ts";
 import type { BusSettings } from "./settings.ts";
 
@@ -64,7 +64,7 @@ const tlsOptions = (servers: readonly string[], ca: string | undefined) => ({
 });
 
 const open = ({ servers, credentials, ca }: BusSettings, name: string): Promise<NatsConnection> =>
-  connect({
+  connectLimited({
     servers: [...servers],
     name,
     // The supervisor connects again, and looks then what the bus has stored.

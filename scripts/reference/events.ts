@@ -110,6 +110,8 @@ tsctl cluster update --event-bus none
 - \`tls://\` encrypts the connection. \`--event-bus-ca\` names a config with the CA certificates, if the system doesn't know them.
   Certificates must contain the name or the IP address of one of the servers.
 - \`--event-bus-credentials\` names a secret with a \`.creds\` file, with \`user:password\`, or with a token.
+- The leader disconnects from a server that sends much more than acknowledgements, and tries again later.
+- Events contain the output of failed health checks, so a check should not print passwords.
 - \`CLUSTER\` is the name from \`tsctl cluster init --name\`. Clusters with the same name need different NATS accounts.
 
 [deploy/stacks/nats.yaml](../../deploy/stacks/nats.yaml) runs NATS on the cluster itself.
