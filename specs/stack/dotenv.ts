@@ -4,9 +4,12 @@
 import { ownValue } from "#base/own-value.ts";
 import { interpolate, type Variables } from "#specs/stack/interpolate.ts";
 
-/** A value in quotes may have several lines, such as a private key. */
+/**
+ * A value in quotes may have several lines, such as a private key. Other values can't end in a space, so that a long run of
+ * spaces is not searched again from each of them.
+ */
 const ASSIGNMENT =
-  /^[^\S\n]*(?:export[^\S\n]+)?([A-Za-z_][\w.-]*)[^\S\n]*[=:][^\S\n]*(?:'([^']*)'|"((?:[^"\\]|\\[\s\S])*)"|(.*?))[^\S\n]*(?:[^\S\n]#.*)?$/gm;
+  /^[^\S\n]*(?:export[^\S\n]+)?([A-Za-z_][\w.-]*)[^\S\n]*[=:][^\S\n]*(?:'([^']*)'|"((?:[^"\\]|\\[\s\S])*)"|((?:.*?\S)??))[^\S\n]*(?:[^\S\n]#.*)?$/gm;
 const ESCAPES: Readonly<Record<string, string>> = { n: "\n", r: "\r", t: "\t", $: "$$" };
 
 const withoutEscapes = (quoted: string): string =>
@@ -35,10 +38,12 @@ const expand = (written: string, variables: Variables): string => {
  */
 export const readDotenv = (content: string, env: Variables): { readonly values: Variables; readonly rest: string } => {
   const values: Record<string, string> = {};
+  const known = { ...env };
   const lines = content.replaceAll("\r\n", "\n");
   const read = (all: string, name: string, literal?: string, quoted?: string, plain = ""): string => {
     const written = quoted === undefined ? plain : withoutEscapes(quoted);
-    values[name] = literal ?? expand(written, { ...values, ...env });
+    values[name] = literal ?? expand(written, known);
+    if (!Object.hasOwn(env, name)) known[name] = values[name];
     return all.replace(/./g, "");
   };
   return { rest: lines.replace(ASSIGNMENT, read), values };

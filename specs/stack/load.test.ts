@@ -37,6 +37,27 @@ const names = ({ services }: Stack) => services.map(({ annotations }) => annotat
 /** A file with one service, with these lines. */
 const service = (lines: string): string => `services:\n  a:\n${lines.trim().replace(/^/gm, "    ")}\n`;
 
+describe("files that are made to take long", () => {
+  it("are refused if they include the same files again and again", () => {
+    const chain = Array.from({ length: 40 }, (_, i) => [`${i}.yaml`, `include: [${i + 1}.yaml, ${i + 1}.yaml]`]);
+    const files = { ...Object.fromEntries(chain), "40.yaml": "networks: {}" };
+    expect(issues(files, ["0.yaml"])).to.deep.equal(["include: more than 1000 files are included"]);
+  });
+
+  it("are refused if they have a long chain of services that extend each other", () => {
+    const chain = Array.from({ length: 60 }, (_, i) => `  s${i + 1}: {extends: s${i}}\n`).join("");
+    expect(issues({ "a.yaml": `services:\n  s0: {image: web}\n${chain}` })).to.deep.equal([
+      "extends: more than 50 services extend each other",
+    ]);
+  });
+
+  it("are read if they have many variables, or many spaces", () => {
+    const many = Array.from({ length: 50_000 }, (_, i) => `A${i}=${i}\n`).join("");
+    const files = { "a.yaml": service("image: web:${A49999}"), ".env": `${many}B=x${" ".repeat(1_000_000)}y\n` };
+    expect(container(load(files)).image).to.equal("web:49999");
+  });
+});
+
 describe("files with another encoding than UTF-8", () => {
   const loadWith = (name: string): (() => Stack) => {
     const bytes = Buffer.from("PASSWORD=schön", "latin1");

@@ -36,9 +36,16 @@ type Scope = {
   readonly readFile: (path: string) => Buffer;
   /** The paths of the files that include this one. */
   readonly includedBy: readonly string[];
+  /** How many files were included so far, by all files together. */
+  readonly included: { count: number };
   /** The files that were read for `extends`, by path. */
   readonly opened: Map<string, Value | undefined>;
 };
+
+/** Thirty small files that each include the next one twice would be read a billion times. */
+const MAX_INCLUDED = 1_000;
+/** Each service of a chain merges all those before it again. */
+const MAX_EXTENDED = 50;
 
 const EMPTY: MapNode = { kind: "mapping", entries: new Map() };
 
@@ -112,6 +119,8 @@ const extend = (service: Value, source: Source, extending: readonly string[]): C
   const name = text(named);
   const base = valueAt(valueAt(from.root, "services"), name);
   const id = `${name} ${from.path}`;
+  if (extending.length > MAX_EXTENDED)
+    throw fieldError("invalid", "extends", `more than ${MAX_EXTENDED} services extend each other`, "Use fewer levels");
   if (base !== undefined && !extending.includes(id))
     return merge(extend(base, from, [...extending, id]), without(service, "extends"), "services.*");
   if (base !== undefined) addIssue(named, "the service extends itself", "Extend another service");
@@ -139,6 +148,8 @@ const included = (entry: Value, scope: Scope): Child[] => {
       addIssue(at, "the file includes itself", "Remove it");
       return [];
     }
+    if (++scope.included.count > MAX_INCLUDED)
+      throw fieldError("invalid", "include", `more than ${MAX_INCLUDED} files are included`, "Include each file once");
     const inner = { ...scope, env, directory, includedBy: [...scope.includedBy, path], opened: new Map() };
     const root = open(at, path, inner);
     return root === undefined ? [] : [resolve({ root, path, scope: inner })];
@@ -171,8 +182,11 @@ const resolve = (source: Source): Child => {
 };
 
 /** Merges the files. Later ones have more weight. */
-export const loadStack = (files: readonly StackText[], given: Omit<Scope, "includedBy" | "opened">): Value => {
-  const scope = { ...given, includedBy: [], opened: new Map() };
+export const loadStack = (
+  files: readonly StackText[],
+  given: Omit<Scope, "includedBy" | "included" | "opened">,
+): Value => {
+  const scope = { ...given, includedBy: [], included: { count: 0 }, opened: new Map() };
   const merged = orRefusal(() =>
     mergeAll(files.map((file) => resolve({ root: parse(file, scope), path: file.name, scope }))),
   );
