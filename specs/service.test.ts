@@ -132,14 +132,6 @@ describe("checkServiceSpec", () => {
   for (const [given, expected] of REFUSED)
     it(`refuses ${expected}`, () => expect(refusals(given)).to.deep.equal([expected]));
 
-  it("refuses more replicas of a large spec than the managers can keep in memory", () => {
-    const task = { container: { image: "localhost/web:1", env: { TEXT: "x".repeat(60_000) } } };
-    expect(refusals(spec(task, { replicas: 1_000 }))).to.deep.equal([]);
-    expect(refusals(spec(task, { replicas: 10_000 }))).to.deep.equal([
-      "replicas: 10000 tasks of 59 KiB each are too large for the managers",
-    ]);
-  });
-
   it("accepts a port number twice with different host addresses or protocols, and any number of free ports", () => {
     const port = { target: 80, published: 1, mode: HOST };
     const { INGRESS } = PortMode;

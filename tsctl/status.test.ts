@@ -27,10 +27,11 @@ describe("tsctl status", () => {
   it("says what helps if the managers have no leader", async () => {
     const warnings = ["no quorum: 1 of 3 managers can be reached.", "bring node-2 back."];
     const members = [
-      { nodeId: "n1", reachable: true },
-      { nodeId: "n2", heardAt: NOW - 90_000 },
+      { nodeId: "n1", voter: true, reachable: true },
+      { nodeId: "n2", voter: true, heardAt: NOW - 90_000 },
+      { nodeId: "n3", voter: true, heardAt: NOW - 600_000 },
     ];
-    const status = { leaderNodeId: "", reachableVoters: 1, needed: 2, members, warnings };
+    const status = { leaderNodeId: "", voters: 3, reachableVoters: 1, needed: 2, members, warnings };
     const refuse = () => Promise.reject(new TswarmError("unavailable", "no manager leads"));
     const { out, code } = await tsctl(new FakeCluster(), ["status"], {
       quorum: { status: async () => QuorumStatusResponse.fromPartial(status) },

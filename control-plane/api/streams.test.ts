@@ -341,11 +341,11 @@ describe("streams of several nodes", () => {
     });
 
     it("are selected by the name of a service in its stack, if only one has it", async () => {
-      const { state, broker, gather } = setup(frames);
+      const { state, broker, clock, gather } = setup(frames);
       const deployAndAsk = (stack: string) => {
         const annotations = { name: `${stack}_db`, labels: { [STACK_LABEL]: stack } };
         commit(state, (tx) => tx.put("service", Service.fromPartial({ id: stack, spec: { annotations } })));
-        return streamFlows(state, broker, FlowsRequest.fromPartial({ to: "db" }), contextOf(""));
+        return streamFlows(state, broker, clock, FlowsRequest.fromPartial({ to: "db" }), contextOf(""));
       };
       expect((await gather(deployAndAsk("shop"))).answers).to.not.be.empty;
       const error = await deployAndAsk("blog")
