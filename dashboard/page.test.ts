@@ -56,6 +56,17 @@ describe("the page of the dashboard", () => {
     expect(body.text().match(/×50/g)).to.have.length(6);
   });
 
+  it("draws the history of CPU, memory and traffic for nodes and services", async () => {
+    const history = { cpu: [0.1, 0.5], memory: [0.2, 0.3], traffic: [10, 20] };
+    const record = { cpu: 0.5, memory: 0.3, traffic: 20, disk: 0, processes: 1, history };
+    const changes = sample({ nodes: 1, services: 1 }, { usage: { "node-1": record, "service-1": record } });
+    for (const link of ["/nodes", "/services/service-1"]) {
+      const paths = (await renderPage(changes, link)).all().filter(({ localName }) => localName === "path");
+      // Each history has a line and an area.
+      expect(paths, link).to.have.length(6);
+    }
+  });
+
   it("says what passes between two services, and where connections fail", async () => {
     const ends = { from: "service-1", to: "service-2", network: "app" };
     const bad = sampleFlow({ ...ends, rate: 0, failed: 3, reason: "refused", node: "node-2" });

@@ -182,8 +182,8 @@ export type UsageRecord = {
   readonly disk: number;
   /** With their threads. */
   readonly processes: number;
-  /** Earlier values of `traffic`, oldest first. */
-  readonly history: readonly number[];
+  /** The values of the last minutes, oldest first. */
+  readonly history: Readonly<Record<"cpu" | "memory" | "traffic", readonly number[]>>;
 };
 
 export type Difference = {

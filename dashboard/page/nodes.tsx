@@ -2,7 +2,7 @@
 import type { Cluster, Node } from "../model/cluster.ts";
 import { commandLine, nodeRef } from "../model/command-line.ts";
 import { count, percent, shortImage, size, taskName } from "../model/text.ts";
-import { Bar, CommandLink, DifferenceDetails, Filter, Head, matchesFilter, Spark, taskTitle } from "./parts.tsx";
+import { CommandLink, DifferenceDetails, Filter, Head, matchesFilter, Spark, TIGHT, taskTitle } from "./parts.tsx";
 import { linkTo, route } from "./route.ts";
 import { type Column, RowLink, Table } from "./table.tsx";
 
@@ -20,10 +20,11 @@ const Version = ({ version, usual }: { version: string; usual: string }) =>
     </code>
   );
 
-const Load = ({ part }: { part: number | undefined }) =>
-  part === undefined ? null : (
+const Load = ({ node: { usage }, of }: { node: Node; of: "cpu" | "memory" }) =>
+  usage === undefined ? null : (
     <span class="usage">
-      <Bar part={part} /> {percent(part)}
+      <Spark values={usage.history[of]} width={56} />
+      <span class={usage[of] >= TIGHT ? "change" : ""}>{percent(usage[of])}</span>
     </span>
   );
 
@@ -62,14 +63,14 @@ const columnsFor = (nodes: readonly Node[]): Column<Node>[] => {
     { title: "Role", cell: (node) => <Role node={node} />, order: ({ role }) => role },
     { title: "Raft lag", cell: (node) => <Lag node={node} />, order: ({ manager }) => manager?.lag ?? -1 },
     { title: "Address", kind: "low", cell: ({ address }) => <code class="muted">{address}</code> },
-    { title: "CPU", cell: ({ usage }) => <Load part={usage?.cpu} />, order: ({ usage }) => usage?.cpu ?? 0 },
-    { title: "Memory", cell: ({ usage }) => <Load part={usage?.memory} />, order: ({ usage }) => usage?.memory ?? 0 },
+    { title: "CPU", cell: (node) => <Load node={node} of="cpu" />, order: ({ usage }) => usage?.cpu ?? 0 },
+    { title: "Memory", cell: (node) => <Load node={node} of="memory" />, order: ({ usage }) => usage?.memory ?? 0 },
     {
       title: "Traffic",
       cell: ({ usage }) =>
         usage && (
           <span class="measured usage">
-            <Spark values={usage.history} width={80} />
+            <Spark values={usage.history.traffic} width={80} />
             <span class="muted">{size(usage.traffic)}/s</span>
           </span>
         ),

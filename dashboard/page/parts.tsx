@@ -24,8 +24,11 @@ export const NetworkLink = ({ network, isBig = false }: { network: Network; isBi
 export const networksOf = (cluster: Cluster, ids: readonly string[]): Network[] =>
   ids.flatMap((id) => cluster.networks.filter((network) => network.id === id));
 
+/** If this part of something is used, little is left. */
+export const TIGHT = 0.8;
+
 /** How much of something is used. Amber if little is left. */
-export const Bar = ({ part, tight = 0.8 }: { part: number; tight?: number }) => (
+export const Bar = ({ part, tight = TIGHT }: { part: number; tight?: number }) => (
   <span class={`bar ${part >= tight ? "tight" : ""}`}>
     <i style={{ width: `${Math.min(100, Math.round(part * 100))}%` }} />
   </span>

@@ -6,7 +6,7 @@ import type { LogRecord } from "../model/records.ts";
 import { isWithoutNode, type Look } from "../model/slots.ts";
 import { clock, duration, shortImage, size, taskName } from "../model/text.ts";
 import { useAnswer } from "./answer.ts";
-import { Head, NetworkLink, networksOf, runningText } from "./parts.tsx";
+import { Head, NetworkLink, networksOf, runningText, Spark } from "./parts.tsx";
 import { linkTo } from "./route.ts";
 import { ErrorText, UpdateText, versionNames } from "./services.tsx";
 import { now } from "./store.ts";
@@ -185,14 +185,21 @@ const Networks = ({ cluster, service }: Props) => (
   </table>
 );
 
+const Measured = ({ text, history }: { text: string; history: readonly number[] }) => (
+  <span class="usage">
+    {text}
+    <Spark values={history} width={56} />
+  </span>
+);
+
 const Facts = ({ service }: { service: ServiceOfCluster }) => {
   const { image, mode, desired, usage, createdAt } = service;
   const facts = [
     ["Image", <code>{shortImage(image)}</code>],
     ["Mode", mode === "global" ? "global" : `${mode}, ${desired}`],
-    ["CPU", usage && `${usage.cpu.toFixed(2)} cores`],
-    ["Memory", usage && size(usage.memory)],
-    ["Traffic", usage && `${size(usage.traffic)}/s`],
+    ["CPU", usage && <Measured text={`${usage.cpu.toFixed(2)} cores`} history={usage.history.cpu} />],
+    ["Memory", usage && <Measured text={size(usage.memory)} history={usage.history.memory} />],
+    ["Traffic", usage && <Measured text={`${size(usage.traffic)}/s`} history={usage.history.traffic} />],
     ["Disk", usage && `${size(usage.disk)}/s`],
     ["Processes", usage?.processes],
     ["Created", `${duration(now.value - createdAt)} ago`],

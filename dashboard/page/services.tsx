@@ -34,7 +34,7 @@ const columnsFor = (cluster: Cluster): Column<Service>[] => [
     cell: ({ usage }) =>
       usage && (
         <span class="measured usage">
-          <Spark values={usage.history} />
+          <Spark values={usage.history.traffic} />
           <span class="muted">{size(usage.traffic)}/s</span>
         </span>
       ),

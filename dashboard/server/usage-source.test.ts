@@ -6,26 +6,35 @@ import { sampleTask } from "#dashboard/testing/sample-cluster.ts";
 import { type StatsRequest, StatsResponse } from "#proto/gen/control.ts";
 
 describe("usage in the dashboard", () => {
-  it("is the sum of a service's containers, with rates per second", async () => {
+  it("is the sum of a service's containers, with rates per second and a history", async () => {
     const feed = createFeed("");
     for (const id of ["web.1", "web.2"]) feed.put("task", id, sampleTask({ service: "web" }));
+    const old = { cpu: 9, memory: 9, traffic: 9, disk: 9, processes: 9 };
+    feed.put("usage", "web", { ...old, history: { cpu: [9], memory: [9], traffic: [9] } });
     let polls = 0;
     const control = {
       async *stats({ hosts }: StatsRequest) {
         if (hosts) return;
         polls++;
         const counted = polls * 6_000;
-        const usage = { nanoCpus: 5e8, memoryBytes: 100, sentBytes: counted, writtenBytes: 2 * counted, pids: 3 };
+        const usage = {
+          nanoCpus: 5e8,
+          memoryBytes: 100 * polls,
+          sentBytes: counted,
+          writtenBytes: 2 * counted,
+          pids: 3,
+        };
         yield StatsResponse.fromPartial({ containers: ["web.1", "web.2"].map((taskId) => ({ taskId, usage })) });
       },
     };
     const stop = new AbortController();
     const sleep = async (): Promise<void> => {
-      if (polls === 2) stop.abort();
+      if (polls === 3) stop.abort();
     };
     const cluster = { control: async () => control, now: () => polls * 3_000, sleep } as unknown as Cluster;
     await createUsageSource().read({ cluster, feed, signal: stop.signal, isCurrent: () => {} });
-    const usage = { cpu: 1, memory: 200, traffic: 4_000, disk: 8_000, processes: 6, history: [4_000] };
+    const history = { cpu: [1, 1], memory: [400, 600], traffic: [4_000, 4_000] };
+    const usage = { cpu: 1, memory: 600, traffic: 4_000, disk: 8_000, processes: 6, history };
     expect(feed.get("usage", "web")).to.deep.equal(usage);
   });
 });

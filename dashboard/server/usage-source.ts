@@ -26,6 +26,15 @@ const add = (sums: Map<string, Sum>, key: string, more: Sum): void => {
 
 const round = (value: number): number => Number(value.toPrecision(3));
 
+const NO_HISTORY: UsageRecord["history"] = { cpu: [], memory: [], traffic: [] };
+
+const extended = (history: UsageRecord["history"], { cpu, memory, traffic }: Sum): UsageRecord["history"] => ({
+  // Smaller changes are not visible, and the history of each idle service would be sent again and again.
+  cpu: [...history.cpu, Number(cpu.toFixed(2))].slice(-MAX_HISTORY),
+  memory: [...history.memory, round(memory)].slice(-MAX_HISTORY),
+  traffic: [...history.traffic, traffic].slice(-MAX_HISTORY),
+});
+
 const ask = async ({ cluster, signal }: SourceContext, hosts: boolean): Promise<StatsResponse[]> => {
   const control = await cluster.control();
   const answers: StatsResponse[] = [];
@@ -69,13 +78,15 @@ const createPoll = () => {
           ...measured(taskId, usage),
         });
     }
+    // The feed can have records from hours ago, when the page was last open.
+    const isFirst = last.size === 0;
     last = samples;
     feed.replace(
       "usage",
       [...sums].map(([key, sum]) => {
         // The first measurement has no rate yet.
-        const before = feed.get("usage", key);
-        const history = before === undefined ? [] : [...before.history, sum.traffic].slice(-MAX_HISTORY);
+        const before = isFirst ? undefined : feed.get("usage", key);
+        const history = before === undefined ? NO_HISTORY : extended(before.history, sum);
         return [key, { ...sum, cpu: round(sum.cpu), memory: round(sum.memory), history }];
       }),
     );
