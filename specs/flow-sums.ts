@@ -21,7 +21,8 @@ export type FlowSums = {
   all(): Flow[];
 };
 
-const keyOf = ({ from, to, networkId, protocol, port }: Flow): string =>
+/** The same for the flows that have a common sum. */
+export const flowKey = ({ from, to, networkId, protocol, port }: Flow): string =>
   [from?.kind, from?.id, to?.kind, to?.id, networkId, protocol, port].join(" ");
 
 /** Flows with the same ends, network, protocol and port have a common sum. */
@@ -29,7 +30,7 @@ export const createFlowSums = (): FlowSums => {
   const sums = new Map<string, Flow>();
   return {
     add(flow) {
-      const key = keyOf(flow);
+      const key = flowKey(flow);
       const sum = sums.get(key);
       if (sum === undefined) {
         sums.set(key, { ...flow });
@@ -37,6 +38,7 @@ export const createFlowSums = (): FlowSums => {
       }
       for (const counter of COUNTERS) sum[counter] += flow[counter];
       sum.rttUs = flow.rttUs || sum.rttUs;
+      sum.failingMs = Math.max(sum.failingMs, flow.failingMs);
     },
     all: () => [...sums.values()],
   };

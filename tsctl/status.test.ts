@@ -78,14 +78,16 @@ describe("tsctl status", () => {
       async *flows() {
         yield FlowsResponse.fromPartial({
           nodeId: cluster.nodes[0]!.id,
-          flows: [{ from, to, port: 5_432, refused: 3 }],
+          flows: [{ from, to, port: 5_432, refused: 3, failingMs: 90_000 }],
         });
         await new Promise(() => {});
       },
     };
     const quorum = { status: async () => ({ leaderNodeId: "n1", members: [], warnings: [] }) as never };
     const { out, code } = await tsctl(cluster, ["status"], { quorum, control: control as never });
-    expect(out).to.include("  web can't connect to db\n    Connections to port 5432 fail on node-1: refused\n");
+    expect(out).to.match(
+      /web can't connect to db \(for at least 1 min \d\d s\)\n +Connections to port 5432 fail on node-1: refused\n/,
+    );
     expect(code).to.equal(1);
   });
 

@@ -1,16 +1,18 @@
 // `tsctl status` prints what the head of the dashboard shows. The exit code is 1 if something is wrong.
-import type { Finding } from "#dashboard/model/findings.ts";
-import { count, duration } from "#dashboard/model/text.ts";
+import { ageText, type Finding } from "#dashboard/model/findings.ts";
+import { count } from "#dashboard/model/text.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { escapeLine } from "#tsctl/output/control-characters.ts";
 
 /** Nodes report some of the texts. A line break in them could look like another finding, with a harmful command. */
-const block = ({ title, text, since, command }: Finding, now: number): string =>
-  [
-    `  ${escapeLine(title)}${since === 0 ? "" : ` (for ${duration(now - since)})`}\n`,
+const block = (finding: Finding, now: number): string => {
+  const { title, text, since, command } = finding;
+  return [
+    `  ${escapeLine(title)}${since === 0 ? "" : ` (for ${ageText(finding, now)})`}\n`,
     `    ${escapeLine(text)}\n`,
     `    $ ${escapeLine(command)}\n`,
   ].join("");
+};
 
 /** The findings under a heading. Empty if there are none. */
 const section = (heading: string, findings: readonly Finding[], now: number): string =>

@@ -54,7 +54,7 @@ describe("the event bus of a leader", () => {
     expect(follower.status()).to.equal(undefined);
     putBus(["nats://n1"]);
     await clock.pass(0);
-    expect(follower.status()).to.deep.equal({ connected: true, error: "", waiting: 0 });
+    expect(follower.status()).to.deep.equal({ connected: true, error: "", waiting: 0, failingSince: 0 });
     putSecret("2", "other", "x");
     putSecret("3", "login", "me:new");
     await clock.pass(0);
@@ -73,12 +73,19 @@ describe("the event bus of a leader", () => {
     follower.stop("");
   });
 
-  it("says that the secret does not exist", async () => {
-    const { follower, clock, putBus } = setup();
+  it("says that the secret does not exist, and since when", async () => {
+    const { follower, clock, putSecret, putBus } = setup();
+    await clock.pass(1_000);
+    const failingSince = clock.now();
     putBus(["nats://n1"]);
     follower.start("");
     await clock.pass(0);
+    await clock.pass(60_000);
     expect(follower.status()?.error).to.contain("there is no secret login");
+    expect(follower.status()).to.include({ failingSince });
+    putSecret("1", "login", "me:mine");
+    await clock.pass(0);
+    expect(follower.status()).to.include({ error: "", failingSince: 0 });
     follower.stop("");
   });
 });

@@ -30,11 +30,19 @@ export const followEventBus = (
 ): FollowEventBus => {
   const supervisor = createSupervisor({ clock, logger, onChange: () => {} });
   let publisher: Supervised | undefined;
-  let status: EventBusStatus | undefined;
+  let status: Omit<EventBusStatus, "failingSince"> | undefined;
+  let failingSince = 0;
   let connection: BusConnection | undefined;
   /** The settings for which the publisher was started, as JSON. */
   let applied: string | undefined;
   let unwatch = (): void => {};
+
+  /** Returns the status, and notes the time at which an error is first seen. */
+  const checkStatus = (): EventBusStatus | undefined => {
+    const error = (status?.connected ? connection?.refusal() : status?.error) ?? "";
+    failingSince = error === "" ? 0 : failingSince || clock.now();
+    return status && { ...status, error, failingSince };
+  };
 
   const publish = async (signal: AbortSignal): Promise<void> => {
     const own = { connected: false, error: status?.error ?? "", waiting: status?.waiting ?? 0 };
@@ -45,7 +53,10 @@ export const followEventBus = (
       const bus = await connect(busSettings(state)!, cluster);
       if (!signal.aborted) connection = bus;
       try {
-        const onWaiting = (waiting: number) => Object.assign(own, { connected: true, error: "", waiting });
+        const onWaiting = (waiting: number): void => {
+          if (!own.connected) failingSince = 0;
+          Object.assign(own, { connected: true, error: "", waiting });
+        };
         const ended = new AbortController();
         const { offer, maxBytes } = bus;
         const sampling = { cluster, clock, logger, signal: AbortSignal.any([signal, ended.signal]), offer, maxBytes };
@@ -57,6 +68,7 @@ export const followEventBus = (
       }
     } catch (error) {
       Object.assign(own, { connected: false, error: (error as Error).message });
+      checkStatus();
       throw error;
     }
   };
@@ -65,6 +77,7 @@ export const followEventBus = (
     void publisher?.stop();
     publisher = undefined;
     status = undefined;
+    failingSince = 0;
     applied = undefined;
   };
 
@@ -95,6 +108,6 @@ export const followEventBus = (
       unwatch();
       stopPublisher();
     },
-    status: () => (status?.connected ? { ...status, error: connection?.refusal() ?? "" } : status),
+    status: checkStatus,
   };
 };

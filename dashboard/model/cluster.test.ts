@@ -1,6 +1,7 @@
 import { expect } from "chai";
 import { applyMessage, type Changes, emptyRecords } from "#dashboard/model/changes.ts";
 import { clusterOf, oldData } from "#dashboard/model/cluster.ts";
+import { ageText } from "#dashboard/model/findings.ts";
 import { foldStacks } from "#dashboard/model/fold-stacks.ts";
 import {
   callOrder,
@@ -107,8 +108,9 @@ describe("cluster of the dashboard", () => {
   });
 
   it("says that events don't reach the event bus", () => {
-    const [finding] = read({ cluster: { cluster: sampleAbout({ busError: "connection refused" }) } }).findings;
-    expect(finding).to.include({ title: "Events don't reach the event bus", text: "connection refused" });
+    const cluster = sampleAbout({ busError: "connection refused", busFailingSince: 7 });
+    const [finding] = read({ cluster: { cluster } }).findings;
+    expect(finding).to.include({ title: "Events don't reach the event bus", text: "connection refused", since: 7 });
   });
 
   it("a task waits for a node since it was created, also if the reason has changed", () => {
@@ -170,6 +172,7 @@ describe("cluster of the dashboard", () => {
       text: "Connections to port 5432 fail on node-2: refused",
       command: "tsctl net why service-1 service-2:5432",
     });
+    expect(ageText(finding!, 2_000)).to.equal("at least 2 s");
   });
 
   it("names failed connections to other hosts only if none of them answers", () => {

@@ -13,6 +13,8 @@ export type Finding = {
   readonly text: string;
   /** ms; 0 if it is unknown */
   readonly since: number;
+  /** `since` is when it was first seen. It may have begun earlier. */
+  readonly mayBeOlder?: boolean;
   readonly command: string;
   /** What it is about: the path of its page. */
   readonly about: readonly [view: "services" | "networks" | "nodes" | "map" | "events", name?: string];
@@ -27,6 +29,10 @@ export type FailingFlow = {
   readonly reason: string;
   readonly since: number;
 };
+
+/** "3 min 20 s", or "at least 1 s" for what is seen for the first time. Only for findings whose time is known. */
+export const ageText = ({ since, mayBeOlder }: Finding, now: number): string =>
+  mayBeOlder ? `at least ${duration(Math.max(1_000, now - since))}` : duration(now - since);
 
 /** The name of all hosts that are not part of the cluster. */
 export const OUTSIDE = "outside";
@@ -59,7 +65,9 @@ export const managerFindings = (about: ClusterRecord | undefined): Finding[] => 
 export const busFindings = (about: ClusterRecord | undefined): Finding[] => {
   if (!about?.busError) return [];
   const title = "Events don't reach the event bus";
-  return [{ kind: "wrong", title, text: about.busError, since: 0, command: "tsctl cluster status", about: ["events"] }];
+  const { busError: text, busFailingSince: since } = about;
+  // The error can have begun under another leader.
+  return [{ kind: "wrong", title, text, since, mayBeOlder: true, command: "tsctl cluster status", about: ["events"] }];
 };
 
 const nameOf = ({ name }: { readonly name: string }): string => name;
@@ -221,6 +229,8 @@ const ofFlow = ({ from, to, port, node, reason, since }: FailingFlow): Finding =
     title: `${from} can't connect to ${to}`,
     text: `Connections to ${port === 0 ? "many ports" : `port ${port}`} fail${place}: ${reason}`,
     since,
+    // Nodes count connections only while somebody looks.
+    mayBeOlder: true,
     command: isOutside ? "tsctl net flows --failed" : commandLine`tsctl net why ${from} ${target}`,
     about: ["map"],
   };

@@ -19,6 +19,8 @@ export type ClusterRecord = {
   readonly missingSince: number;
   /** Why the leader can't publish events on the event bus. Empty if it can, or if there is none. */
   readonly busError: string;
+  /** ms; 0 without an error */
+  readonly busFailingSince: number;
 };
 
 export type NodeRecord = {
@@ -227,7 +229,7 @@ export type FlowRecord = {
   readonly failed: number;
   readonly reason: string;
   readonly node: string;
-  /** ms; when the failures began. 0: unknown */
+  /** ms; when a node first saw the failures. 0: there are none */
   readonly since: number;
 };
 

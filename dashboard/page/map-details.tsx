@@ -2,7 +2,7 @@
 import type { ComponentChildren } from "preact";
 import type { Cluster } from "../model/cluster.ts";
 import { commandLine, nodeRef } from "../model/command-line.ts";
-import type { Finding } from "../model/findings.ts";
+import { ageText, type Finding } from "../model/findings.ts";
 import {
   exchangeText,
   flowId,
@@ -16,7 +16,7 @@ import {
   portText,
   rowName,
 } from "../model/map.ts";
-import { count, duration, short } from "../model/text.ts";
+import { count, short } from "../model/text.ts";
 import { CommandLink, DifferenceDetails, NetworkLink, networksOf } from "./parts.tsx";
 import { here, linkTo } from "./route.ts";
 import { now } from "./store.ts";
@@ -28,7 +28,7 @@ export const FindingItem = ({ finding }: { finding: Finding }) => {
       <i class={`glyph ${kind}`} />
       <a href={linkTo(...about)}>{title}</a>
       <p class="small muted">
-        {text}.{since > 0 && <span class="faint"> For {duration(now.value - since)}.</span>}
+        {text}.{since > 0 && <span class="faint"> For {ageText(finding, now.value)}.</span>}
       </p>
       <p>
         <CommandLink text={command} />

@@ -13,15 +13,14 @@ export type FailingNames = {
 };
 
 export const createFailingNames = (): FailingNames => {
-  const known = new Map<string, { readonly record: LookupRecord; lastAt: number }>();
+  const known = new Map<string, { readonly record: LookupRecord; readonly lastAt: number }>();
   return {
     add(flows, now) {
-      for (const { from, to } of flows) {
+      for (const { from, to, failingMs } of flows) {
         if (from?.kind !== "service" || to?.kind !== "name" || to.id === "" || to.id.includes(".")) continue;
         const key = `${from.id}/${to.id}`;
-        const entry = known.get(key) ?? { record: { from: from.id, name: to.id, since: now }, lastAt: now };
-        entry.lastAt = now;
-        known.set(key, entry);
+        const since = Math.min(known.get(key)?.record.since ?? now, now - failingMs);
+        known.set(key, { record: { from: from.id, name: to.id, since }, lastAt: now });
       }
     },
     all(now) {

@@ -39,8 +39,8 @@ describe("flows of the dashboard", () => {
 
   it("say where and why connections fail", () => {
     const rates = createFlowRates();
-    rates.add("n1", [flow("web", "db", { unanswered: 10 })], 1_000);
-    expect([...rates.all(1_500).values()][0]).to.include({ failed: 2, reason: "no answer", node: "n1", since: 1_500 });
+    rates.add("n1", [flow("web", "db", { unanswered: 10, failingMs: 700 })], 1_000);
+    expect([...rates.all(1_500).values()][0]).to.include({ failed: 2, reason: "no answer", node: "n1", since: 300 });
     expect([...rates.all(4_000).values()][0]).to.include({ failed: 2 });
     expect([...rates.all(6_000).values()][0]).to.include({ failed: 0, reason: "", node: "", since: 0 });
   });

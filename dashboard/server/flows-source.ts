@@ -70,7 +70,7 @@ const worksAgain = (counts: readonly Count[], now: number): boolean => {
 
 export const createFlowRates = (): FlowRates => {
   const counts = new Map<string, Count[]>();
-  /** When the present failures began. */
+  /** When the present failures were first seen. */
   const failingSince = new Map<string, number>();
 
   const recordOf = (key: string, known: readonly Count[], now: number): FlowRecord => {
@@ -79,7 +79,8 @@ export const createFlowRates = (): FlowRates => {
     const { flow } = known.at(-1)!;
     const [from, to] = [endId(flow.from), endId(flow.to)];
     if (failing.length === 0) failingSince.delete(key);
-    else if (!failingSince.has(key)) failingSince.set(key, now);
+    for (const { at, flow: failed } of failing)
+      failingSince.set(key, Math.min(failingSince.get(key) ?? at, at - failed.failingMs));
     return {
       from,
       to,

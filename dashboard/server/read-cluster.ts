@@ -25,15 +25,6 @@ const countFlows = async (context: Omit<SourceContext, "isCurrent">): Promise<vo
   flowsSource.read({ ...context, isCurrent: () => {} }).catch(() => {});
   await cluster.sleep(untilNextMultiple(cluster.now(), 1_000) + 1_000 + ANSWERS_MS, signal);
   feed.next(cluster.now());
-  // The failures began at an unknown time before.
-  feed.replace(
-    "flow",
-    [...feed.all("flow")].map(([key, flow]) => [key, { ...flow, since: 0 }]),
-  );
-  feed.replace(
-    "lookup",
-    [...feed.all("lookup")].map(([key, lookup]) => [key, { ...lookup, since: 0 }]),
-  );
 };
 
 /** A change of the leader ends the calls. The managers usually have a new one by the next attempt. */

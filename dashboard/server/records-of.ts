@@ -222,6 +222,8 @@ const missingSince = ({ members, voters, reachableVoters, needed }: QuorumStatus
   return missing.find(({ heardAt }) => heardAt > 0)?.heardAt ?? 0;
 };
 
+const busStatus = ({ members }: QuorumStatusResponse) => members.find(({ leader }) => leader)?.own?.eventBus;
+
 export const clusterRecord = (status: QuorumStatusResponse): ClusterRecord => ({
   name: status.cluster?.spec?.name ?? "",
   term: status.term,
@@ -232,7 +234,8 @@ export const clusterRecord = (status: QuorumStatusResponse): ClusterRecord => ({
   keysSince: status.cluster?.encryption?.since ?? 0,
   warnings: status.warnings,
   missingSince: missingSince(status),
-  busError: status.members.find(({ leader }) => leader)?.own?.eventBus?.error ?? "",
+  busError: busStatus(status)?.error ?? "",
+  busFailingSince: busStatus(status)?.failingSince ?? 0,
 });
 
 export const managerRecord = ({ leader, reachable, lag, own }: QuorumManager): ManagerRecord => ({

@@ -83,7 +83,7 @@ export const sampleTask = (more: Partial<TaskRecord> = {}): TaskRecord => ({
 
 export const sampleAbout = (more: Partial<ClusterRecord> = {}): ClusterRecord => ({
   ...{ name: "harbor", term: 41, index: 1_204_377, canLose: 1, managers: 3, hasQuorum: true, keysSince: 0 },
-  ...{ warnings: [], missingSince: 0, busError: "" },
+  ...{ warnings: [], missingSince: 0, busError: "", busFailingSince: 0 },
   ...more,
 });
 

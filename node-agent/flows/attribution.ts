@@ -43,11 +43,12 @@ export const flowOf = (count: FlowCount, ownerOf: (address: string) => Owner | u
 const DNS_PORT = 53;
 
 /** The other end of a lookup that has failed is the name. */
-export const flowOfLookup = ({ name, count }: FailedLookup, { id, serviceId }: Task): Flow =>
+export const flowOfLookup = ({ name, count, failingMs }: FailedLookup, { id, serviceId }: Task): Flow =>
   Flow.fromPartial({
     from: { kind: "service", id: serviceId || id },
     to: { kind: "name", id: name },
     protocol: PortProtocol.UDP,
     port: DNS_PORT,
     unresolved: count,
+    failingMs,
   });

@@ -1,6 +1,13 @@
 // The names that containers have looked up without success, until somebody asks for them.
+import { createFailureTimes } from "#node-agent/flows/failure-times.ts";
 
-export type FailedLookup = { readonly taskId: string; readonly name: string; readonly count: number };
+export type FailedLookup = {
+  readonly taskId: string;
+  readonly name: string;
+  readonly count: number;
+  /** How long ago this lookup first failed, also if nobody has asked then. */
+  readonly failingMs: number;
+};
 
 export type FailedLookups = {
   add(taskId: string, name: string): void;
@@ -11,19 +18,21 @@ export type FailedLookups = {
 /** Of one container. The lookups of further names are counted under the name "". */
 const MAX_NAMES = 50;
 
-export const createFailedLookups = (): FailedLookups => {
-  let byTask = new Map<string, Map<string, number>>();
+export const createFailedLookups = (monotonic: () => number): FailedLookups => {
+  const noteFailure = createFailureTimes(monotonic);
+  let byTask = new Map<string, Map<string, FailedLookup>>();
   return {
     add(taskId, name) {
-      const counts = byTask.get(taskId) ?? new Map<string, number>();
+      const counts = byTask.get(taskId) ?? new Map<string, FailedLookup>();
       byTask.set(taskId, counts);
       const key = counts.has(name) || counts.size < MAX_NAMES ? name : "";
-      counts.set(key, (counts.get(key) ?? 0) + 1);
+      const count = (counts.get(key)?.count ?? 0) + 1;
+      counts.set(key, { taskId, name: key, count, failingMs: noteFailure(`${taskId} ${name}`) });
     },
     take() {
       const taken = byTask;
       byTask = new Map();
-      return [...taken].flatMap(([taskId, counts]) => [...counts].map(([name, count]) => ({ taskId, name, count })));
+      return [...taken.values()].flatMap((counts) => [...counts.values()]);
     },
   };
 };

@@ -59,8 +59,9 @@ const traffic = { connections: 1, in: { packets: 2, bytes: 20 }, out: { packets:
 const text = (flow: Flow): string => {
   const { from, to, port, connections, refused, unanswered, unresolved, sentBytes, receivedBytes } = flow;
   const lookups = unresolved > 0 ? `, ${unresolved} not resolved` : "";
+  const age = flow.failingMs > 0 ? `, for ${flow.failingMs} ms` : "";
   const ends = [from, to].map((end) => `${end?.kind} ${end?.id}`.trim()).join(" > ");
-  return `${ends}:${port} ${connections}+${refused}+${unanswered} ${sentBytes}/${receivedBytes}${lookups}`;
+  return `${ends}:${port} ${connections}+${refused}+${unanswered} ${sentBytes}/${receivedBytes}${lookups}${age}`;
 };
 
 describe("the meter of flows", () => {
@@ -104,6 +105,34 @@ describe("the meter of flows", () => {
     expect(await flowsOf(count("10.1.0.10", "10.1.0.20", traffic))).to.equal(undefined);
   });
 
+  it("remembers for some minutes when attempts first failed, also while nobody asks", async () => {
+    const failed = [count("10.1.0.10", "10.1.0.20", { refused: 1 })];
+    const { clock, follow } = setup([failed, failed, failed]);
+    const lookAfter = async (ms: number): Promise<string | undefined> => {
+      await clock.pass(ms);
+      const { answers, end } = follow();
+      await clock.pass(1_000);
+      await end();
+      return answers[1]?.[0];
+    };
+    const first = await lookAfter(0);
+    expect(await lookAfter(59_000)).to.equal(`${first}, for 60000 ms`);
+    expect(await lookAfter(600_000)).to.equal(first);
+  });
+
+  it("knows since when a lookup fails before anybody asks", async () => {
+    let now = 0;
+    const lookups = createFailedLookups(() => now);
+    lookups.add("web", "dbx");
+    const { clock, follow } = setup([], lookups.take);
+    const { answers, end } = follow();
+    now = 90_000;
+    lookups.add("web", "dbx");
+    await clock.pass(1_000);
+    await end();
+    expect(answers[1]?.[0]).to.contain("1 not resolved, for 90000 ms");
+  });
+
   it("reports failed attempts at the client's end, without the traffic", async () => {
     const failed = [
       count("10.1.0.10", "10.1.0.2", { ...traffic, refused: 2 }),
@@ -127,7 +156,7 @@ describe("the meter of flows", () => {
   });
 
   it("reports lookups that have failed since somebody looks", async () => {
-    const lookups = createFailedLookups();
+    const lookups = createFailedLookups(() => 0);
     const { clock, follow } = setup([[]], lookups.take);
     lookups.add("web", "before");
     const { answers, end } = follow();

@@ -6,12 +6,13 @@ import type { Queue } from "#base/queue.ts";
 import type { FlowCounter } from "#net/flows/counter.ts";
 import { flowOf, flowOfLookup } from "#node-agent/flows/attribution.ts";
 import type { FailedLookup } from "#node-agent/flows/failed-lookups.ts";
+import { createFailureTimes } from "#node-agent/flows/failure-times.ts";
 import { combineManyPorts } from "#node-agent/flows/many-ports.ts";
 import { ownersOf } from "#node-agent/flows/owners.ts";
 import type { View } from "#node-agent/session/view.ts";
 import { type Flow, FlowsResponse } from "#proto/gen/control.ts";
 import type { AgentFrame } from "#proto/gen/dispatcher.ts";
-import { createFlowSums, MAX_FLOWS } from "#specs/flow-sums.ts";
+import { createFlowSums, flowKey, MAX_FLOWS } from "#specs/flow-sums.ts";
 
 const INTERVAL_MS = 1_000;
 /** If this much data waits for the manager, later flows are added up until there is room. */
@@ -30,7 +31,7 @@ export type FlowMeterOptions = {
   readonly view: () => View;
   /** The address of this node. */
   readonly nodeAddress: () => string;
-  readonly clock: Pick<Clock, "now" | "after">;
+  readonly clock: Pick<Clock, "now" | "monotonic" | "after">;
 };
 
 type Follower = { readonly onFlows: (flows: readonly Flow[]) => void; readonly onError: (error: unknown) => void };
@@ -38,6 +39,9 @@ type Follower = { readonly onFlows: (flows: readonly Flow[]) => void; readonly o
 export const createFlowMeter = ({ open, failedLookups, view, nodeAddress, clock }: FlowMeterOptions): FlowMeter => {
   const followers = new Set<Follower>();
   let stop = (): void => {};
+  const noteFailure = createFailureTimes(() => clock.monotonic());
+  const withFailureTime = (flow: Flow): Flow =>
+    flow.refused + flow.unanswered === 0 ? flow : { ...flow, failingMs: noteFailure(flowKey(flow)) };
 
   const start = (): void => {
     const counter = open();
@@ -54,7 +58,7 @@ export const createFlowMeter = ({ open, failedLookups, view, nodeAddress, clock 
         const task = view().tasks.get(lookup.taskId);
         if (task !== undefined) sums.add(flowOfLookup(lookup, task));
       }
-      const flows = combineManyPorts(sums.all());
+      const flows = combineManyPorts(sums.all()).map(withFailureTime);
       for (const { onFlows } of followers) onFlows(flows);
     };
     let cancel = (): void => {};

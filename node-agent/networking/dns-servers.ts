@@ -72,7 +72,7 @@ export const createDnsServers = ({
   const served = new Map<string, Served>();
   const zones = new Zones(first);
   const queries = Object.fromEntries(DNS_OUTCOMES.map((outcome) => [outcome, 0])) as Record<DnsOutcome, number>;
-  const failedLookups = createFailedLookups();
+  const failedLookups = createFailedLookups(() => realClock.monotonic());
   const onAnswer = (outcome: DnsOutcome): void => void queries[outcome]++;
 
   /**

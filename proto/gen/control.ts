@@ -1435,6 +1435,8 @@ export interface Flow {
   rttUs: number;
   /** lookups of a name that does not exist, or for which no resolver has answered */
   unresolved: number;
+  /** how long ago the node first saw these attempts or lookups fail */
+  failingMs: number;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -17251,6 +17253,7 @@ function createBaseFlow(): Flow {
     receivedBytes: 0,
     rttUs: 0,
     unresolved: 0,
+    failingMs: 0,
   };
 }
 
@@ -17300,6 +17303,9 @@ export const Flow: MessageFns<Flow> = {
     }
     if (message.unresolved !== 0) {
       writer.uint32(120).uint64(message.unresolved);
+    }
+    if (message.failingMs !== 0) {
+      writer.uint32(128).uint64(message.failingMs);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -17445,6 +17451,14 @@ export const Flow: MessageFns<Flow> = {
             message.unresolved = longToNumber(reader.uint64());
             continue;
           }
+          case 16: {
+            if (tag !== 128) {
+              break;
+            }
+
+            message.failingMs = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -17489,6 +17503,7 @@ export const Flow: MessageFns<Flow> = {
     message.receivedBytes = object.receivedBytes ?? 0;
     message.rttUs = object.rttUs ?? 0;
     message.unresolved = object.unresolved ?? 0;
+    message.failingMs = object.failingMs ?? 0;
     return message;
   },
 };

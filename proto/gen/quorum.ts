@@ -62,6 +62,8 @@ export interface EventBusStatus {
   error: string;
   /** events that are not published yet */
   waiting: number;
+  /** ms since the epoch; 0 without an error */
+  failingSince: number;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -589,7 +591,7 @@ export const QuorumMember: MessageFns<QuorumMember> = {
 };
 
 function createBaseEventBusStatus(): EventBusStatus {
-  return { connected: false, error: "", waiting: 0 };
+  return { connected: false, error: "", waiting: 0, failingSince: 0 };
 }
 
 export const EventBusStatus: MessageFns<EventBusStatus> = {
@@ -602,6 +604,9 @@ export const EventBusStatus: MessageFns<EventBusStatus> = {
     }
     if (message.waiting !== 0) {
       writer.uint32(24).uint64(message.waiting);
+    }
+    if (message.failingSince !== 0) {
+      writer.uint32(32).int64(message.failingSince);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -651,6 +656,14 @@ export const EventBusStatus: MessageFns<EventBusStatus> = {
             message.waiting = longToNumber(reader.uint64());
             continue;
           }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.failingSince = longToNumber(reader.int64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -683,6 +696,7 @@ export const EventBusStatus: MessageFns<EventBusStatus> = {
     message.connected = object.connected ?? false;
     message.error = object.error ?? "";
     message.waiting = object.waiting ?? 0;
+    message.failingSince = object.failingSince ?? 0;
     return message;
   },
 };
