@@ -135,6 +135,42 @@ describe("cluster of the dashboard", () => {
     expect(findings.map(({ title, text }) => [title, text])).to.deep.equal([["node-1 is down", "no heartbeat"]]);
   });
 
+  describe("with a manager that is down", () => {
+    const warnings = ["node-3 can't be reached."];
+    const slot = (service: string, more: Partial<TaskRecord> = {}) => {
+      const same = { service, name: `${service}.1` };
+      const error = `no suitable node (the data of volume ${service} is on node-3)`;
+      return {
+        [`${service}.1`]: sampleTask({ ...same, node: "", state: "waiting", error, createdAt: NOW, ...more }),
+        [`${service}.old`]: sampleTask({ ...same, node: "node-3", isWanted: false }),
+      };
+    };
+    const lost: Changes = {
+      cluster: { cluster: sampleAbout({ warnings }) },
+      node: { "node-3": sampleNode({ name: "node-3", isReady: false, problem: "no heartbeat" }) },
+      manager: { "node-3": { isLeader: false, isReachable: false, lag: 0, syncMs: 0 } },
+      task: { ...slot("service-1"), ...slot("service-2") },
+    };
+    const titlesWith = (more: Changes): string[] => read(SMALL, lost, more).findings.map(({ title }) => title);
+
+    it("has one finding with all consequences", () => {
+      expect(read(SMALL, lost).findings.map(({ text }) => text)).to.deep.equal([
+        "no heartbeat. No other node can run its tasks of service-1, service-2. It is a manager: node-3 can't be reached",
+      ]);
+    });
+
+    it("keeps other problems apart", () => {
+      const down = "node-3 is down";
+      expect(titlesWith({ task: slot("service-2", { version: 2 }) })).to.eql([down, "service-2.1 finds no node"]);
+      const failed = slot("service-2", { node: "node-1", state: "failed", error: "exit 1" });
+      expect(titlesWith({ task: failed })).to.eql([down, "service-2.1 fails"]);
+      const manager = { "node-2": lost.manager!["node-3"]! };
+      expect(titlesWith({ manager })).to.eql(["The managers need attention", down]);
+      const cluster = { cluster: sampleAbout({ warnings, hasQuorum: false }) };
+      expect(titlesWith({ cluster })).to.eql(["The managers have no quorum", down]);
+    });
+  });
+
   it("tells a rollback from an update", () => {
     const update = { isRollback: true, from: "", to: "web:1", startedAt: NOW, endedAt: 0, isPaused: false };
     const service = sampleService({ desired: 3, updated: 2, update: { ...update, message: "", policy: "" } });

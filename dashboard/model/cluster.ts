@@ -1,7 +1,7 @@
 // Joins the records to what the views show: objects with their names, tasks and state.
 import { naturalOrder } from "#base/natural-order.ts";
 import type { Records } from "./changes.ts";
-import { busFindings, type FailingFlow, type Finding, findingsOf, managerFindings, OUTSIDE } from "./findings.ts";
+import { type FailingFlow, type Finding, findingsOf, managerFindings, OUTSIDE } from "./findings.ts";
 import { probesOfNodes } from "./node-probes.ts";
 import type { WrongPing } from "./ping-findings.ts";
 import type {
@@ -224,10 +224,7 @@ export const clusterOf = (records: Records, now: number): Cluster => {
     networks: makeNetworks(records, tasks),
     tasks,
     events: [...records.event.values()].reverse(),
-    findings: [
-      ...managerFindings(about),
-      ...(isComplete ? [...busFindings(about), ...findingsOf({ nodes, services, flows, lookups, pings, now })] : []),
-    ],
+    findings: isComplete ? findingsOf({ about, nodes, services, flows, lookups, pings, now }) : managerFindings(about),
     records,
     sources: records.source,
   };

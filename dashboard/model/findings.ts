@@ -38,6 +38,7 @@ export const ageText = ({ since, mayBeOlder }: Finding, now: number): string =>
 export const OUTSIDE = "outside";
 
 type Known = {
+  readonly about: ClusterRecord | undefined;
   readonly flows: readonly FailingFlow[];
   readonly lookups: readonly LookupRecord[];
   readonly pings: readonly WrongPing[];
@@ -47,6 +48,9 @@ type Known = {
   readonly now: number;
 };
 
+const warningsText = ({ warnings }: ClusterRecord): string =>
+  warnings.map((text) => text.replace(/\.$/, "")).join("; ");
+
 /** The problems of the managers have one cause most of the time, and one command that helps. */
 export const managerFindings = (about: ClusterRecord | undefined): Finding[] => {
   if (about === undefined || about.warnings.length === 0) return [];
@@ -54,7 +58,7 @@ export const managerFindings = (about: ClusterRecord | undefined): Finding[] => 
     {
       kind: "wrong",
       title: about.hasQuorum ? "The managers need attention" : "The managers have no quorum",
-      text: about.warnings.map((text) => text.replace(/\.$/, "")).join("; "),
+      text: warningsText(about),
       since: about.missingSince,
       command: "tsctl cluster status",
       about: ["nodes"],
@@ -62,7 +66,7 @@ export const managerFindings = (about: ClusterRecord | undefined): Finding[] => 
   ];
 };
 
-export const busFindings = (about: ClusterRecord | undefined): Finding[] => {
+const busFindings = (about: ClusterRecord | undefined): Finding[] => {
   if (!about?.busError) return [];
   const title = "Events don't reach the event bus";
   const { busError: text, busFailingSince: since } = about;
@@ -72,13 +76,41 @@ export const busFindings = (about: ClusterRecord | undefined): Finding[] => {
 
 const nameOf = ({ name }: { readonly name: string }): string => name;
 
-const ofNode = ({ name, isReady, problem, since }: Node): Finding[] => {
+const isDown = ({ isReady, problem }: Node): boolean => !isReady && problem !== "";
+
+/** The node whose loss explains the warnings of the managers. The loss of the quorum is always a finding of its own. */
+const lostManager = (about: ClusterRecord | undefined, nodes: readonly Node[]): Node | undefined => {
+  const missing = nodes.filter(({ manager }) => manager?.isReachable === false);
+  return about?.hasQuorum && about.warnings.length > 0 && missing.every(isDown) ? missing[0] : undefined;
+};
+
+/** Whether the task replaces one on this node, and no other node can run it: for example, its volume is there. */
+const waitsFor = (task: Task, { id }: Node): boolean => isWithoutNode(task) && task.formerNode === id;
+
+/** Whether all that is wrong with the service is that its tasks wait for these nodes. */
+const onlyWaitsFor = ({ tasks, update }: Service, nodes: readonly Node[]): boolean => {
+  const failed = tasks.filter(({ look }) => look === "failed");
+  return !update?.isPaused && failed.length > 0 && failed.every((task) => nodes.some((node) => waitsFor(task, node)));
+};
+
+const MAX_NAMES = 5;
+
+/** @param waiting the services whose tasks wait for nodes that are down */
+const waitingText = (node: Node, waiting: readonly Service[]): string => {
+  const names = waiting.filter(({ tasks }) => tasks.some((task) => waitsFor(task, node))).map(nameOf);
+  if (names.length === 0) return "";
+  const more = names.length > MAX_NAMES ? ` and ${count(names.length - MAX_NAMES, "other service")}` : "";
+  return `No other node can run its tasks of ${names.slice(0, MAX_NAMES).join(", ")}${more}`;
+};
+
+/** @param consequences sentences without a full stop, which may be empty */
+const ofNode = ({ name, isReady, problem, since }: Node, consequences: readonly string[]): Finding[] => {
   if (problem === "") return [];
   return [
     {
       kind: "wrong",
       title: isReady ? `${name} gets no new tasks` : `${name} is down`,
-      text: problem,
+      text: [problem, ...consequences].filter((text) => text !== "").join(". "),
       since,
       command: commandLine`tsctl describe node ${nodeRef(name)}`,
       about: ["nodes", name],
@@ -262,7 +294,15 @@ const joined = (ofServices: readonly Finding[]): Finding[] => {
 };
 
 /** What is wrong comes first. Otherwise the order does not change while findings come and go. */
-export const findingsOf = ({ nodes, services, flows, lookups, pings, now }: Known): Finding[] => {
+export const findingsOf = ({ about, nodes, services, flows, lookups, pings, now }: Known): Finding[] => {
+  // What follows from the loss of a node is a part of that node's finding.
+  const down = nodes.filter(isDown);
+  const waiting = services.filter((service) => onlyWaitsFor(service, down));
+  const manager = lostManager(about, nodes);
+  const consequencesOf = (node: Node): string[] => [
+    waitingText(node, waiting),
+    about && node === manager ? `It is a manager: ${warningsText(about)}` : "",
+  ];
   // Why a service does not run is a finding already. That nobody can connect to it follows from that.
   const stopped = new Set(services.filter(({ status, running }) => status !== "ok" && running === 0).map(nameOf));
   const paths = [...reportedPaths(nodes), ...pingedPaths(pings)];
@@ -275,7 +315,9 @@ export const findingsOf = ({ nodes, services, flows, lookups, pings, now }: Know
   const isExplained = ({ from, to, isExpected, nodes: ends }: WrongPing): boolean =>
     (isExpected && isLost(paths, ...ends)) || flows.some((flow) => flow.from === from && flow.to === to);
   const all = [
-    ...nodes.flatMap(ofNode),
+    ...(manager === undefined ? managerFindings(about) : []),
+    ...busFindings(about),
+    ...nodes.flatMap((node) => ofNode(node, consequencesOf(node))),
     ...pathFindings(paths, nodes),
     ...nodes.flatMap(ofDrift),
     ...flows.filter((flow) => !stopped.has(flow.to) && !crossesLostPath(flow)).map(ofFlow),
@@ -283,7 +325,7 @@ export const findingsOf = ({ nodes, services, flows, lookups, pings, now }: Know
     ...services.flatMap((service) =>
       lookups.filter(({ from }) => from === service.id).map((lookup) => ofLookup(service, lookup)),
     ),
-    ...joined(services.flatMap((service) => ofService(service, now))),
+    ...joined(services.flatMap((service) => (waiting.includes(service) ? updating(service) : ofService(service, now)))),
     ...nodes.flatMap((node) => ofContainers(node, now)),
   ];
   return [...all.filter(({ kind }) => kind === "wrong"), ...all.filter(({ kind }) => kind === "change")];

@@ -11,6 +11,8 @@ export type Slot = {
   readonly look: Look;
   /** Why it fails. Empty if it does not. */
   readonly error: string;
+  /** Id of the node that the slot's previous task was on, if it had the same settings. Otherwise empty. */
+  readonly formerNode: string;
 };
 
 /** After a failure, a task has to run for this long before its slot is shown as running. */
@@ -61,11 +63,11 @@ export const slotsOf = (
     const [newest] = all.filter(([, { isWanted }]) => isWanted).sort(([, a], [, b]) => b.createdAt - a.createdAt);
     if (newest === undefined) return [];
     const [id, task] = newest;
-    const error = errorOf(
-      task,
-      all.map(([, other]) => other),
-    );
+    const others = all.map(([, other]) => other).filter((other) => other !== task);
+    const error = errorOf(task, others);
+    const [former] = others.sort((a, b) => b.createdAt - a.createdAt);
+    const formerNode = former?.version === task.version ? former.node : "";
     const look = lookOf(task, error, service, now);
-    return [{ id, task, look, error: look === "failed" ? error : "" }];
+    return [{ id, task, look, error: look === "failed" ? error : "", formerNode }];
   });
 };
