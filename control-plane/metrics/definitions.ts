@@ -45,7 +45,7 @@ const LEADER_METRICS = {
   tswarm_raft_lag_entries: {
     type: "gauge",
     label: "node",
-    help: "Entries of the log that each manager has not stored yet, by node id. Only on the leader.",
+    help: "Entries of the log that each manager has not stored yet, by hostname. Only on the leader.",
   },
   tswarm_cluster_findings: {
     type: "gauge",

@@ -27,7 +27,10 @@ describe("the metrics of a manager", () => {
   const collect = () => {
     const state = createState();
     commit(state, (tx) => {
-      tx.put("node", Node.fromPartial({ id: "n1", status: { state: NodeState.NODE_DOWN } }));
+      tx.put(
+        "node",
+        Node.fromPartial({ id: "m2", description: { hostname: "beta" }, status: { state: NodeState.NODE_DOWN } }),
+      );
       for (const id of ["t1", "t2"])
         tx.put("task", Task.fromPartial({ id, name: id, status: { state: TaskState.TASK_RUNNING } }));
     });
@@ -65,7 +68,7 @@ describe("the metrics of a manager", () => {
       "tswarm_raft_leader 1",
       "tswarm_raft_committed_entries_total 100",
       "tswarm_raft_unapplied_entries 2",
-      'tswarm_raft_lag_entries{node="m2"} 10',
+      'tswarm_raft_lag_entries{node="beta"} 10',
       "tswarm_manager_event_loop_longest_turn_seconds 0.25",
       'tswarm_cluster_findings{kind="wrong"} 2',
       "tswarm_cluster_sessions 7",

@@ -1,6 +1,7 @@
 // Collects the metrics of this manager from the components that count them.
 import type { HistogramCounts } from "#base/histogram.ts";
 import { formatMetrics, type MetricValues } from "#base/metrics.ts";
+import { nodeName } from "#base/object-names.ts";
 import type { ReplicatedLog } from "#control-plane/log/log.ts";
 import { MANAGER_METRICS } from "#control-plane/metrics/definitions.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
@@ -10,7 +11,7 @@ import { countNodeStates, countTaskStates } from "#specs/state-counts.ts";
 
 export type ManagerMetricsOptions = {
   readonly log: Pick<ReplicatedLog, "status" | "health" | "onStatus">;
-  readonly state: Pick<ReadTx, "all">;
+  readonly state: Pick<ReadTx, "all" | "get">;
   /** Whether this manager leads and its leader components are running. */
   readonly leading: () => boolean;
   /** The number of connected agents. */
@@ -39,10 +40,15 @@ export const createManagerMetrics = (options: ManagerMetricsOptions): (() => Pro
     const { commit, members } = log.status();
     const count = (wanted: Finding["kind"]): number => found!.filter(({ kind }) => kind === wanted).length;
     const tasks = [...state.all("task")].map(({ status }) => status?.state ?? TaskState.TASK_NEW);
+    const lags = new Map<string, number>();
+    for (const { nodeId, match } of members) {
+      const node = state.get("node", nodeId);
+      const name = node === undefined ? nodeId : nodeName(node);
+      // Two hosts may have the same name.
+      lags.set(name, Math.max(lags.get(name) ?? 0, commit - match));
+    }
     return {
-      tswarm_raft_lag_entries: Object.fromEntries(
-        members.map(({ nodeId, match }) => [nodeId, Math.max(0, commit - match)]),
-      ),
+      tswarm_raft_lag_entries: Object.fromEntries(lags),
       tswarm_cluster_findings: found && { wrong: count("wrong"), change: count("change") },
       tswarm_cluster_sessions: sessions(),
       tswarm_cluster_nodes: countNodeStates(state.all("node")),
