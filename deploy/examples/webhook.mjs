@@ -1,41 +1,27 @@
-// Posts the failures of a tswarm cluster to a webhook, one after the other. NATS remembers what was posted, so nothing is
-// lost while this program does not run. The first start begins with new events.
-//
-//   npm install @nats-io/transport-node @nats-io/jetstream
-//   node webhook.mjs nats://127.0.0.1:4222 https://hooks.example.com/ops
+// Posts the failures of a tswarm cluster to a webhook. From its first start on, NATS keeps what is not posted yet.
+// Usage: npm install @nats-io/transport-node @nats-io/jetstream && node webhook.mjs NATS_URL WEBHOOK_URL
 import { jetstream, jetstreamManager } from "@nats-io/jetstream";
 import { connect } from "@nats-io/transport-node";
 
 const FAILURES = ["task.die", "task.reject", "task.give_up", "service.update_paused", "node.down", "node.degraded"];
-/** "tswarm-" and the name of the cluster. */
-const STREAM = "tswarm-default";
-
+const STREAM = "tswarm-default"; // "tswarm-" and the name of the cluster
+const CONSUMER = { durable_name: "webhook", deliver_policy: "new", ack_policy: "explicit", max_ack_pending: 1 };
 const [servers, webhook] = process.argv.slice(2);
+
+const postFailure = async (event) => {
+  // Tasks of jobs also end with `task.die`, but without an error.
+  if (!FAILURES.includes(event.type.replace("tswarm.", "")) || event.data.reason === "exit code 0") return;
+  const body = JSON.stringify({ text: `${event.type} ${event.subject}: ${event.data.reason ?? ""}`, event });
+  const response = await fetch(webhook, { method: "POST", body, headers: { "content-type": "application/json" } });
+  if (!response.ok) throw new Error(`the webhook answered ${response.status}`);
+};
+
 const connection = await connect({ servers, maxReconnectAttempts: -1 });
-const manager = await jetstreamManager(connection);
-await manager.consumers.add(STREAM, {
-  durable_name: "webhook",
-  deliver_policy: "new",
-  ack_policy: "explicit",
-  max_ack_pending: 1,
-});
-const consumer = await jetstream(connection).consumers.get(STREAM, "webhook");
-
-/** Tasks of jobs also end with `task.die`, but without an error. */
-const isFailure = ({ type, data }) => FAILURES.includes(type.replace("tswarm.", "")) && data.reason !== "exit code 0";
-
+await (await jetstreamManager(connection)).consumers.add(STREAM, CONSUMER);
+const consumer = await jetstream(connection).consumers.get(STREAM, CONSUMER.durable_name);
 for await (const message of await consumer.consume()) {
-  const event = message.json();
   try {
-    if (isFailure(event)) {
-      const body = JSON.stringify({ text: `${event.type} ${event.subject}: ${event.data.reason ?? ""}`, event });
-      const { ok, status } = await fetch(webhook, {
-        method: "POST",
-        body,
-        headers: { "content-type": "application/json" },
-      });
-      if (!ok) throw new Error(`the webhook answered ${status}`);
-    }
+    await postFailure(message.json());
     message.ack();
   } catch (error) {
     console.error(error.message);
