@@ -78,6 +78,17 @@ describe("the page of the dashboard", () => {
     expect(text).to.include("tsctl net why service-1 service-2:5432");
   });
 
+  it("shows earlier events below the many of a large service", async () => {
+    const at = Date.now();
+    const common = { id: "", reason: "", node: "", image: "", user: "" };
+    const down = { ...common, at: at - 1_000, type: "node", action: "down", name: "node-1", service: "" };
+    const pending = { ...common, at, type: "task", action: "pending", service: "big" };
+    const many = Array.from({ length: 500 }, (_, i) => [`task${i}`, { ...pending, name: `big.${i}` }]);
+    const event = { down, ...Object.fromEntries(many) };
+    const body = await renderPage(sample({ nodes: 3, services: 1 }, { event }), "/events");
+    expect(body.text()).to.match(/500 tasks waiting for a node.*is down/s);
+  });
+
   it("pages back to the oldest event, with the days", async () => {
     const DAY_MS = 86_400_000;
     const at = Date.now() - 3 * DAY_MS;

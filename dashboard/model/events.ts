@@ -127,6 +127,28 @@ export type PastEvents = EventPage & {
   readonly missingBefore: number;
 };
 
+/** The stream has the events of this time, but not more than `MAX_RECENT_EVENTS`. */
+export const RECENT_MS = 3_600_000;
+export const MAX_RECENT_EVENTS = 2_000;
+
+/**
+ * The keys of the events to drop if there are too many: those before the last hour, and then the oldest ones of the services
+ * that have most. So a large service does not displace the others. Events without a service count by their type.
+ * @param events oldest first
+ */
+export const excessEvents = (events: ReadonlyMap<string, EventRecord>, now: number): string[] => {
+  if (events.size <= MAX_RECENT_EVENTS) return [];
+  const counts = new Map<string, number>();
+  const ranked = [...events].reverse().map(([key, { at, service, type }]) => {
+    const group = service || `type ${type}`;
+    const newer = counts.get(group) ?? 0;
+    counts.set(group, newer + 1);
+    return { key, rank: at < now - RECENT_MS ? events.size : newer };
+  });
+  ranked.sort((a, b) => a.rank - b.rank);
+  return ranked.slice(MAX_RECENT_EVENTS).map(({ key }) => key);
+};
+
 /** A page has about this many events. Those of the same time are never split. */
 const PAGE_SIZE = 400;
 

@@ -3,8 +3,9 @@ import { useEffect, useState } from "preact/hooks";
 import type { Cluster } from "../model/cluster.ts";
 import {
   type EventKind,
+  MAX_RECENT_EVENTS,
   type PastEvents,
-  pageOf,
+  RECENT_MS,
   type ShownEvent,
   shownEvents,
   singleEvents,
@@ -105,18 +106,23 @@ const Older = ({ until }: { until: number }) => (
   </p>
 );
 
-const RECENT_MS = MINUTES * 60_000;
+const MAX_LINES = 400;
 
 /** What happened in the last hour, and what happens now. */
 const Recent = ({ cluster }: { cluster: Cluster }) => {
   const { query } = route.value;
-  const { events: all, nodes } = cluster;
-  const page = pageOf(all, query);
-  const events = shownEvents({ events: page.events, nodes }, query);
+  const lines = shownEvents(cluster, query);
+  const events = lines.slice(0, MAX_LINES);
+  const shownUntil = lines[MAX_LINES]?.at ?? (cluster.events.at(-1)?.at ?? now.value - RECENT_MS) - 1;
+  // If events were dropped, any part of the hour can have more of them.
+  const isPartial = cluster.events.length >= MAX_RECENT_EVENTS;
   const axis = [60, 50, 40, 30, 20, 10].map((minutes) => clock(now.value - minutes * 60_000).slice(0, 5));
   return (
     <>
-      <Head title="Events" text="the last hour">
+      <Head
+        title="Events"
+        text={isPartial ? "the last hour, without the older events of busy services" : "the last hour"}
+      >
         <Controls />
       </Head>
       <Density events={singleEvents(cluster, query)} />
@@ -127,7 +133,7 @@ const Recent = ({ cluster }: { cluster: Cluster }) => {
       </div>
       <Lines events={events} />
       {events.length === 0 && <Missing>Nothing happened in the last hour.</Missing>}
-      <Older until={page.next || (all.at(-1)?.at ?? now.value - RECENT_MS) - 1} />
+      <Older until={isPartial ? cluster.events[0]!.at : shownUntil} />
     </>
   );
 };

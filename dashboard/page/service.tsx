@@ -84,8 +84,8 @@ const SlotTable = ({ cluster, service }: Props) => {
   const axis = isRecent ? UPDATE_AXIS : AXIS;
   const from = now.value - (isRecent ? 5 : 60) * 60_000;
   const known = [...cluster.records.task].filter(([, task]) => task.service === service.id);
-  const events = cluster.events.filter((event) => event.type === "task" && event.service === service.name);
-  const recorded = { events, since: cluster.events.at(-1)?.at ?? now.value };
+  const own = cluster.events.filter((event) => event.service === service.name);
+  const recorded = { events: own.filter(({ type }) => type === "task"), since: own.at(-1)?.at ?? now.value };
   const historyOfSlot = ({ task }: Task) => historyOf(service, task, known, recorded, from, now.value);
   return (
     <div>
