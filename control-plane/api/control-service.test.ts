@@ -6,7 +6,7 @@ import { createMemoryLog } from "#control-plane/log/testing/memory-log.ts";
 import { createReplicatedState } from "#control-plane/manager/replicated-state.ts";
 import { registerNode } from "#control-plane/operations/index.ts";
 import { createState } from "#control-plane/state/state.ts";
-import { NodeRole, Service, SharedFileSpec, Task } from "#proto/gen/types.ts";
+import { NetworkSpec, NodeRole, Service, SharedFileSpec, Task } from "#proto/gen/types.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
 
 const callFrom = (nodeId: string) => ({ peer: { nodeId, role: "manager" } }) as Partial<RpcContext> as RpcContext;
@@ -67,6 +67,32 @@ describe("the control service", () => {
       for (const nodeId of ["m1", "m2"]) tx.put("task", Task.fromPartial({ id: `c-${nodeId}`, name: "web.1", nodeId }));
     });
     expect((await control.getTask({ ref: "web.1" }, callFrom("m1"))).task!.id).to.equal("t1");
+  });
+
+  it("gives different subnets to networks that are created or extended at the same time", async () => {
+    const { log, control } = setup();
+    const context = {} as RpcContext;
+    const create = async (name: string) => {
+      const spec = NetworkSpec.fromPartial({ annotations: { name }, driver: "bridge", ipv4: true });
+      return (await control.createNetwork({ spec }, context)).network!;
+    };
+    let second!: ReturnType<typeof create>;
+    log.beforeCommit(() => {
+      second = create("back");
+    });
+    const networks = [await create("front"), await second];
+    expect(networks.map(({ subnets }) => subnets[0]!.subnet)).to.deep.equal(["10.0.0.0/24", "10.0.1.0/24"]);
+
+    const extend = ({ id, meta, spec }: (typeof networks)[number]) => {
+      const extended = NetworkSpec.fromPartial({ ...spec, ipam: [{ subnet: "10.9.0.0/24" }] });
+      return control.updateNetwork({ id, version: meta!.version, spec: extended }, context);
+    };
+    let refusal!: Promise<unknown>;
+    log.beforeCommit(() => {
+      refusal = extend(networks[1]!).catch((error) => error.message);
+    });
+    await extend(networks[0]!);
+    expect(await refusal).to.match(/overlaps 10.9.0.0\/24 of network front/);
   });
 
   it("keeps one manager when the last two are demoted at the same time", async () => {

@@ -57,8 +57,9 @@ export type ControlOptions = {
 
 /**
  * For operations that rely on objects which they only read, because the store detects no conflicts with those. Services
- * and containers refer to networks, which could be removed at the same time, and depend on settings of the cluster. And
- * while one manager is demoted, another one must remain. These operations run without concurrent writes.
+ * and containers refer to networks, which could be removed at the same time, and depend on settings of the cluster. A new
+ * subnet must not overlap those of other networks. And while one manager is demoted, another one must remain. These
+ * operations run without concurrent writes.
  */
 const ALONE = { alone: true };
 
@@ -168,7 +169,7 @@ const handlersFor = (
     },
 
     async createNetwork({ spec }) {
-      const { value } = await write((tx, ctx) => ops.createNetwork(tx, ctx, { spec }));
+      const { value } = await write((tx, ctx) => ops.createNetwork(tx, ctx, { spec }), ALONE);
       return { network: current("network", value), warnings: routeWarnings(value) };
     },
     getNetwork: ({ ref }) => read((tx) => ({ view: ops.viewNetwork(tx, ops.resolveNetwork(tx, ref)) })),
@@ -179,7 +180,7 @@ const handlersFor = (
     },
 
     async updateNetwork(request) {
-      const { value } = await write((tx, ctx) => ops.updateNetwork(tx, ctx, request));
+      const { value } = await write((tx, ctx) => ops.updateNetwork(tx, ctx, request), ALONE);
       return { network: current("network", value), warnings: routeWarnings(value) };
     },
     async pruneNetworks(request) {
