@@ -6,6 +6,8 @@ import { createGunzip, createZstdDecompress } from "node:zlib";
 
 const GZIP = Buffer.from([0x1f, 0x8b]);
 const ZSTD = Buffer.from([0x28, 0xb5, 0x2f, 0xfd]);
+/** Each piece of output is a task for the thread pool. With the default of 16 KiB, handing them over costs more than the work. */
+const PIECE_BYTES = 256 << 10;
 
 /**
  * Yields the bytes of `source`, decompressed when they are gzip or zstd. Throws at the end when the data is truncated.
@@ -43,8 +45,8 @@ export const compressionOf = (head: Buffer): "gzip" | "zstd" | "" => {
 
 const unpackerFor = (head: Buffer): Transform | undefined => {
   const compression = compressionOf(head);
-  if (compression === "gzip") return createGunzip();
-  return compression === "zstd" ? createZstdDecompress() : undefined;
+  if (compression === "gzip") return createGunzip({ chunkSize: PIECE_BYTES });
+  return compression === "zstd" ? createZstdDecompress({ chunkSize: PIECE_BYTES }) : undefined;
 };
 
 async function* prepend(head: Uint8Array, rest: AsyncIterator<Uint8Array>): AsyncGenerator<Uint8Array> {

@@ -7,6 +7,7 @@ import { createHash } from "node:crypto";
 import {
   chmodSync,
   chownSync,
+  closeSync,
   constants,
   fchmodSync,
   fchownSync,
@@ -15,11 +16,12 @@ import {
   linkSync,
   lutimesSync,
   mkdirSync,
+  openSync,
   rmSync,
   symlinkSync,
   utimesSync,
+  writeFileSync,
 } from "node:fs";
-import { open } from "node:fs/promises";
 import { join, posix } from "node:path";
 import { fieldError } from "#base/errors.ts";
 import { makeNode, makeWhiteout, markOpaque, setXattr } from "#node-agent/runtime/overlay-whiteout.ts";
@@ -41,7 +43,10 @@ const REMEDY = "Build the image again: archives like this one could write outsid
 const WHITEOUT = ".wh.";
 const OPAQUE = ".wh..wh..opq";
 
-/** Unpacks `source` (tar, optionally gzip or zstd) into the existing, empty directory `dir`. Needs root. */
+/**
+ * Unpacks `source` (tar, optionally gzip or zstd) into the existing, empty directory `dir`. Needs root, and blocks the thread:
+ * asynchronous calls for each file would take several times as long.
+ */
 export const unpackLayer = async (source: AsyncIterable<Uint8Array>, dir: string): Promise<UnpackedLayer> => {
   const hash = createHash("sha256");
   const hashed = async function* () {
@@ -81,19 +86,19 @@ class LayerDirectory {
       return;
     }
     const path = this.#replace(name, "other");
-    const handle = await open(path, "wx", 0o600);
+    const file = openSync(path, "wx", 0o600);
     try {
       for await (const chunk of content) {
         this.sizeBytes += chunk.byteLength;
-        await handle.writeFile(chunk);
+        writeFileSync(file, chunk);
       }
       const owner = ownerOf(header);
-      fchownSync(handle.fd, owner.uid, owner.gid);
+      fchownSync(file, owner.uid, owner.gid);
       setXattrs(path, header);
-      fchmodSync(handle.fd, owner.mode);
-      futimesSync(handle.fd, owner.mtime, owner.mtime);
+      fchmodSync(file, owner.mode);
+      futimesSync(file, owner.mtime, owner.mtime);
     } finally {
-      await handle.close();
+      closeSync(file);
     }
   }
 
