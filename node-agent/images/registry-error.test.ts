@@ -32,6 +32,12 @@ describe("errors of registries", () => {
       "image: b:1: the registry did not answer in time. " +
         "Check the node's network and DNS, or load the image from a file: tsctl image load.",
     ],
+    [
+      "writing blob: write /tmp/blob: no space left on device",
+      "exhausted",
+      "image: b:1: writing blob: write /tmp/blob: no space left on device. " +
+        "Free space on the node, for example with `tsctl system prune`.",
+    ],
   ];
   for (const [text, code, message] of cases)
     it(`have a remedy: ${text.slice(-40).trim()}`, () => {

@@ -26,6 +26,11 @@ type Kind = { readonly pattern: RegExp; readonly code: ErrorCode; readonly remed
 
 const KINDS: readonly Kind[] = [
   {
+    pattern: /write .*: (?:no space left on device|disk quota exceeded)$/,
+    code: "exhausted",
+    remedy: () => "Free space on the node, for example with `tsctl system prune`",
+  },
+  {
     pattern: /manifest unknown|name unknown|not found/i,
     code: "not_found",
     remedy: () => "Check the name and the tag",

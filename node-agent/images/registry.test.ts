@@ -173,6 +173,14 @@ describe("registry", () => {
     expect(images.list()).to.deep.equal([]);
   });
 
+  it("removes the blobs of an image that it can't unpack", async () => {
+    await openStore("hostile");
+    await publish(server.host, "hostile", "1", [await layer("good"), await layer("../outside")]);
+    expect(await failure(() => registry.pull(`${server.host}/hostile:1`, ""))).to.match(/^invalid .*entry with \.\./);
+    for (const folder of ["blobs/sha256", "layers", "tmp"])
+      expect(readdirSync(join(root, "hostile", folder)), folder).to.deep.equal([]);
+  });
+
   describe("with TLS and passwords", () => {
     // Certificates of registries on the loopback addresses 127.0.0.0/8 are not checked.
     const address = `198.51.100.${(process.pid % 250) + 1}`;

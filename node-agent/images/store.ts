@@ -21,7 +21,7 @@ import {
 } from "node:fs";
 import { mkdtemp, rm } from "node:fs/promises";
 import { dirname, join } from "node:path";
-import { fieldError } from "#base/errors.ts";
+import { fieldError, TswarmError } from "#base/errors.ts";
 import type { Logger } from "#base/log.ts";
 import { syncFilesystem } from "#node-agent/runtime/overlay-whiteout.ts";
 import { Image } from "#proto/gen/node.ts";
@@ -93,8 +93,9 @@ export type ImageStore = {
    */
   load(source: AsyncIterable<Uint8Array>, wanted?: WantedImage): Promise<NodeImage[]>;
   /**
-   * Adds an image that `copy` writes: the missing blobs to the existing ones, and index.json to `layout`. Blobs that a
-   * failed copy leaves are used by the next one, or removed later. Other changes don't wait for the copy.
+   * Adds an image that `copy` writes: the missing blobs to the existing ones, and index.json to `layout`. If the copy
+   * is cancelled or its source is unavailable, the next one can use the blobs that it has left. After other errors they are
+   * removed. Other changes don't wait for the copy.
    * @param architecture such as "arm64"; default: that of this node
    */
   receive(
@@ -382,6 +383,8 @@ const removeImage = async (
   return { untagged, deleted: [image.digest] };
 };
 
+const isInterruption = (error: unknown): boolean => ["cancelled", "unavailable"].includes(TswarmError.from(error).code);
+
 /** Opens the store in the directory `dir`, or creates it there. Removes the files of interrupted changes. */
 export const openImageStore = async ({ dir, logger }: { dir: string; logger: Logger }): Promise<ImageStore> => {
   const store = await openImages(dir, logger);
@@ -393,7 +396,7 @@ export const openImageStore = async ({ dir, logger }: { dir: string; logger: Log
     lastChange = result.catch(() => {});
     return result;
   };
-  const receive: ImageStore["receive"] = (wanted, copy, architecture = nodeArchitecture) =>
+  const tryToReceive: ImageStore["receive"] = (wanted, copy, architecture = nodeArchitecture) =>
     store.keepBlobs(async () => {
       // A removal that began before may still remove blobs.
       await serialize(async () => {});
@@ -407,6 +410,11 @@ export const openImageStore = async ({ dir, logger }: { dir: string; logger: Log
       } finally {
         await rm(layout, { recursive: true, force: true });
       }
+    });
+  const receive: ImageStore["receive"] = (...args) =>
+    tryToReceive(...args).catch(async (error) => {
+      if (!isInterruption(error)) await serialize(() => removeUnreferenced(paths, index(), store.isReceiving()));
+      throw error;
     });
   return {
     receive,
