@@ -1,7 +1,7 @@
 // Each container has its own conmon process. conmon runs `crun create`, holds the container's pipes or terminal, writes
 // the log and, when the container ends, its exit code. It keeps running when the agent stops or is killed. Options and
 // sync pipe are those of conmon 2.1, see conmon(8).
-import { readdirSync, readFileSync, type Stats, statSync } from "node:fs";
+import { readdirSync, readFileSync, type Stats, statfsSync, statSync } from "node:fs";
 import { open } from "node:fs/promises";
 import { join } from "node:path";
 import { TswarmError } from "#base/errors.ts";
@@ -53,6 +53,16 @@ const conmonArgs = (options: ConmonOptions): string[] => [
   ...(options.openStdin && !options.stdinOnce ? ["--leave-stdin-open"] : []),
 ];
 
+/** More than crun and conmon write for one container. */
+const NEEDED_BYTES = 1 << 20;
+
+/** Their messages don't always say why a write has failed. */
+const creationError = ({ bundle }: ConmonOptions, message: string): TswarmError => {
+  const { bfree, bsize } = statfsSync(bundle);
+  const isFull = bfree * bsize < NEEDED_BYTES;
+  return new TswarmError("internal", isFull ? `${message} (no space left on the disk of ${bundle})` : message);
+};
+
 /**
  * Starts conmon and resolves when the container is created. `pid` is the container's first process. Rejects with the
  * runtime's error message, or after `limitMs`.
@@ -70,11 +80,11 @@ export const createWithConmon = async (options: ConmonOptions): Promise<{ pid: n
   }
   const line = await withinLimit(conmon, "failed to create container", options.limitMs, answer);
   if (line === "")
-    throw new TswarmError("internal", `conmon exited with code ${await conmon.exit} before the container was created`);
+    throw creationError(options, `conmon exited with code ${await conmon.exit} before the container was created`);
   const { data, message } = JSON.parse(line) as { data: number; message?: string };
   if (data > 0) return { pid: data, conmon };
   await conmon.exit;
-  throw new TswarmError("internal", `failed to create container: ${cleanMessage(message ?? "") || `code ${data}`}`);
+  throw creationError(options, `failed to create container: ${cleanMessage(message ?? "") || `code ${data}`}`);
 };
 
 /** The exit code that conmon wrote to `path`, and the time in whole ms. Undefined when conmon wrote none. */

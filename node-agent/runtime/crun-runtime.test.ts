@@ -939,6 +939,24 @@ exec crun $(echo "$*" | sed "s/--pid-file=[^ ]*/&.early/")
     }
   });
 
+  it("names the full disk at whichever write the creation fails", async () => {
+    const stateDir = join(dir, "tight");
+    mkdirSync(stateDir);
+    execFileSync("mount", ["-t", "tmpfs", "-o", "size=4k", "none", stateDir]);
+    const small = new CrunRuntime({ ...options, stateDir });
+    try {
+      const ends = spec(["true"]);
+      for (let kib = 8; (await small.list()).length === 0; kib += 4) {
+        execFileSync("mount", ["-o", `remount,size=${kib}k`, stateDir]);
+        await small.create(ends).catch(({ message }) => expect(message).to.match(/no space left/i));
+      }
+      await small.remove(ends.id);
+    } finally {
+      small.close();
+      execFileSync("umount", [stateDir]);
+    }
+  });
+
   it("returns the exit code when the filesystem of the directory for exit codes is full", async () => {
     const run = join(dir, "run");
     mkdirSync(run);
