@@ -34,7 +34,7 @@ export type LocalOptions = {
   readonly images: ImageStore;
   readonly registry: Registry;
   readonly builder: Builder;
-  readonly volumes: Pick<Volumes, "list" | "create" | "remove">;
+  readonly volumes: Pick<Volumes, "list" | "create" | "fill" | "remove">;
   readonly description: () => Promise<NodeDescription>;
   readonly tasks: Pick<TaskRunner, "running">;
   readonly containers: Pick<ContainerFeed, "list" | "watch">;

@@ -15,6 +15,7 @@ import {
   writeFileSync,
 } from "node:fs";
 import { join } from "node:path";
+import { Readable } from "node:stream";
 import { buffer } from "node:stream/consumers";
 import { expect } from "chai";
 import { pack } from "tar-stream";
@@ -221,6 +222,18 @@ describe("files of a container", () => {
       put("file");
       const other = await unpack("/", await tarOf([{ name: "file/x", text: "" }])).catch((e) => e);
       expect(other, "the archive is fine").to.have.property("code", "ENOTDIR");
+    });
+
+    it("can refuse an archive that was cut between two entries", async () => {
+      const whole = await tarOf([
+        { name: "a", text: "1" },
+        { name: "b".repeat(200), text: "2" },
+      ]);
+      const unpackWhole = (bytes: number) =>
+        unpackFiles(root, "/", Readable.from([whole.subarray(0, bytes)]), { keepsKinds: false, needsEnd: true });
+      for (let bytes = 0; bytes <= whole.length - 1_024; bytes += 512)
+        expect(await unpackWhole(bytes).catch((e) => e.message), `${bytes}`).to.match(/damaged, truncated/);
+      await unpackWhole(whole.length);
     });
 
     it("accepts an empty body", () => unpack("/", Buffer.alloc(0)));

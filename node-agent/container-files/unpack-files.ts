@@ -31,6 +31,8 @@ export type UnpackOptions = {
   readonly keepsKinds: boolean;
   /** Treat names that lead out of the folder as if it were the root folder, instead of refusing them. */
   readonly isRoot?: boolean;
+  /** Refuse an archive without the blocks that mark its end. */
+  readonly needsEnd?: boolean;
   /** The owner of all files, instead of those in the archive. */
   readonly owner?: { readonly uid: number; readonly gid: number } | undefined;
 };
@@ -187,7 +189,7 @@ export const unpackFiles = async (
 ): Promise<void> => {
   const unpacker = new Unpacker(root, folder, options);
   try {
-    for await (const { header, content } of tarEntries(source)) await unpacker.add(header, content);
+    for await (const { header, content } of tarEntries(source, options.needsEnd)) await unpacker.add(header, content);
   } catch (error) {
     throw (error as NodeJS.ErrnoException).syscall === undefined ? archiveError(error) : error;
   }

@@ -12,7 +12,9 @@ export type TarEntry = { readonly header: TarHeader; readonly content: TarConten
 
 /** What the types of tar-stream don't have. */
 type Internals = {
-  readonly _header: { readonly type: string };
+  /** The last one that was read. Null for the blocks of zeros that end an archive. */
+  readonly _header: { readonly type: string } | null;
+  readonly _buffer: { readonly shifted: number };
   readonly _pax: Record<string, string>;
   _decodeLongHeader(bytes: Buffer): void;
 };
@@ -24,7 +26,7 @@ const createExtractor = () => {
   const decode = internals._decodeLongHeader;
   internals._decodeLongHeader = (bytes) => {
     decode.call(extractor, bytes);
-    if (internals._header.type === "pax-header") Object.assign(internals._pax, xattrRecords(Buffer.from(bytes)));
+    if (internals._header?.type === "pax-header") Object.assign(internals._pax, xattrRecords(Buffer.from(bytes)));
   };
   return extractor;
 };
@@ -32,13 +34,17 @@ const createExtractor = () => {
 /**
  * Yields the entries of a tar stream (optionally gzip or zstd). Before requesting the next entry, read the content to
  * its end or skip it with `content.resume()`.
+ * @param needsEnd require the blocks that mark the end. Some programs omit them, but without them an archive that was cut
+ * between two entries looks complete
  * @throws the source's errors, or an Error when the stream is damaged or truncated
  */
-export async function* tarEntries(source: AsyncIterable<Uint8Array>): AsyncGenerator<TarEntry> {
+export async function* tarEntries(source: AsyncIterable<Uint8Array>, needsEnd = false): AsyncGenerator<TarEntry> {
   const reader = createExtractor();
   const fed = pipeline(decompress(source), reader);
   fed.catch(() => {});
   // The types of tar-stream don't specify the pax records.
   for await (const content of reader) yield { header: content.header as TarHeader, content: content as TarContent };
   await fed;
+  const { _header: last, _buffer: read } = reader as unknown as Internals;
+  if (needsEnd && (last !== null || read.shifted === 0)) throw new Error("its end is missing");
 }

@@ -1,5 +1,5 @@
 // Serves `tsctl cp`, `diff`, `export` and `commit` for containers of this node.
-import { closeSync, constants, fstatSync, openSync, readdirSync } from "node:fs";
+import { closeSync, constants, fstatSync, openSync } from "node:fs";
 import { posix } from "node:path";
 import { fieldError, TswarmError } from "#base/errors.ts";
 import type { Queue } from "#base/queue.ts";
@@ -95,6 +95,15 @@ const commitPaused = async (
 
 type Request = NonNullable<FilesStart["request"]>;
 
+const withFolder = async (path: string, use: (folder: number) => Promise<void>): Promise<void> => {
+  const folder = openSync(path, constants.O_RDONLY | constants.O_DIRECTORY);
+  try {
+    await use(folder);
+  } finally {
+    closeSync(folder);
+  }
+};
+
 /** Reads or writes the files of a volume. */
 const serveVolume = async (
   name: string,
@@ -114,23 +123,15 @@ const serveVolume = async (
       `${name} is not mounted`,
       "Start a container that uses it, and use `tsctl cp`",
     );
-  const root = openSync(mountpoint, constants.O_RDONLY | constants.O_DIRECTORY);
-  try {
-    if (request.$case === "read")
-      return await withPlace(root, request.value, (place) => sendArchive(packFiles(place, ".")));
-    if (request.$case !== "write") throw new TswarmError("unsupported", "volumes can only be read and written");
-    const { path, keepKinds, onlyEmpty } = request.value;
-    if (onlyEmpty && readdirSync(mountpoint).length > 0)
-      throw fieldError(
-        "conflict",
-        "volume",
-        `${name} is not empty`,
-        "Use --force to add files and overwrite existing ones",
-      );
-    await unpackFiles(root, path, archive, { keepsKinds: keepKinds });
-  } finally {
-    closeSync(root);
-  }
+  if (request.$case === "read")
+    return withFolder(mountpoint, (root) =>
+      withPlace(root, request.value, (place) => sendArchive(packFiles(place, "."))),
+    );
+  if (request.$case !== "write") throw new TswarmError("unsupported", "volumes can only be read and written");
+  const { path, keepKinds, onlyEmpty } = request.value;
+  const unpackIn = (folder: string): Promise<void> =>
+    withFolder(folder, (root) => unpackFiles(root, path, archive, { keepsKinds: keepKinds, needsEnd: true }));
+  return onlyEmpty ? volumes.fill({ name, mountpoint }, unpackIn) : unpackIn(mountpoint);
 };
 
 /** Resolves when everything was sent. */

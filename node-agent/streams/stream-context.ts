@@ -20,7 +20,7 @@ export type StreamContext = {
   readonly nodeId: string;
   readonly tasks: TaskRunner;
   readonly runtime: Runtime;
-  readonly volumes: Pick<Volumes, "list" | "create" | "remove">;
+  readonly volumes: Pick<Volumes, "list" | "create" | "fill" | "remove">;
   readonly images: Pick<ImageStore, "save" | "inspect" | "receive">;
   readonly registry: Pick<Registry, "resolve">;
   readonly doctor: Pick<Doctor, "examine" | "follow">;

@@ -137,9 +137,20 @@ export const lastUse = (folder: string): number => {
   }
 };
 
-/** Creates the folder for the files. It is empty until a task uses the volume, as in Docker. */
-export const createEmpty = (folder: string): void => {
-  for (const name of [NEW, DATA]) mkdirSync(join(folder, name), { recursive: true, mode: 0o755 });
+/**
+ * Creates a volume. It is empty until a task uses it, as in Docker. If that fails, for example on a full disk, no volume without
+ * its labels and options is left.
+ */
+export const createVolume = (folder: string, spec: VolumeSpec): void => {
+  const isNew = !existsSync(folder);
+  try {
+    if (!hasOptions(spec.driverOpts))
+      for (const name of [NEW, DATA]) mkdirSync(join(folder, name), { recursive: true, mode: 0o755 });
+    writeSpec(folder, spec);
+  } catch (error) {
+    if (isNew) rmSync(folder, { recursive: true, force: true });
+    throw error;
+  }
 };
 
 /** Reads a folder in which a filesystem may be mounted. */

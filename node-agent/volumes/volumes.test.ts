@@ -203,6 +203,41 @@ describe("volumes", () => {
     expect((await volumes.list({ size: false }))[0]).to.deep.include({ tasks: ["t1.1"], sizeBytes: undefined });
   });
 
+  it("are not created in part on a full disk", async () => {
+    const disk = join(dir, "volumes");
+    execFileSync("mount", ["-t", "tmpfs", "-o", "size=4k", "none", disk]);
+    try {
+      writeFileSync(join(disk, "filler"), "x");
+      expect((await refusal(volumes.create({ name: "", driverOpts: {}, labels: {} }))).code).to.equal("ENOSPC");
+      expect(readdirSync(disk)).to.deep.equal(["filler"]);
+    } finally {
+      execFileSync("umount", [disk]);
+    }
+  });
+
+  it("are filled completely or not at all, and keep their owner", async () => {
+    const volume = await volumes.create({ name: "data", driverOpts: {}, labels: {} });
+    chownSync(volume.mountpoint, 70, 70);
+    const write = async (folder: string): Promise<void> => {
+      writeFileSync(join(folder, "a"), "");
+      // The agent may end here.
+      expect(readdirSync(volume.mountpoint)).to.deep.equal([]);
+    };
+    const fail = (folder: string) => write(folder).then(() => Promise.reject(new Error("truncated")));
+    expect((await refusal(volumes.fill(volume, fail))).message).to.equal("truncated");
+    await volumes.fill(volume, write);
+    expect(readdirSync(await sourceOf({ source: "data" }))).to.deep.equal(["a"]);
+    expect(statSync(volume.mountpoint)).to.include({ uid: 70, gid: 70, mode: 0o40755 });
+    expect((await refusal(volumes.fill(volume, write))).message).to.contain("data is not empty");
+  });
+
+  it("are filled in place while a task uses them, and not if one begins meanwhile", async () => {
+    const volume = await volumes.create({ name: "data", driverOpts: {}, labels: {} });
+    const use = async (): Promise<void> => void (await sourceOf({ source: "data", noCopy: true }));
+    expect((await refusal(volumes.fill(volume, use))).message).to.contain("data is in use by t1.1");
+    await volumes.fill(volume, async (folder) => void expect(folder).to.equal(volume.mountpoint));
+  });
+
   it("get a random name and Docker's label if they have no name", async () => {
     const { name, labels } = await volumes.create({ name: "", driverOpts: {}, labels: {} });
     expect(name).to.match(/^[0-9a-f]{64}$/);

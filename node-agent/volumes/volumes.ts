@@ -1,12 +1,13 @@
 // The volumes of this node: files that outlive the tasks that use them, each volume in a folder `<dir>/<name>`.
 import { randomBytes } from "node:crypto";
 import { EventEmitter, once } from "node:events";
-import { chmodSync, mkdirSync, mkdtempSync, readdirSync, realpathSync, renameSync } from "node:fs";
+import { chmodSync, chownSync, mkdirSync, mkdtempSync, readdirSync, realpathSync, renameSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { isDeepStrictEqual } from "node:util";
 import { fieldError, TswarmError } from "#base/errors.ts";
 import type { Logger } from "#base/log.ts";
 import { sizesOf } from "#node-agent/runtime/folder-sizes.ts";
+import { syncFilesystem } from "#node-agent/runtime/overlay-whiteout.ts";
 import { runProgram } from "#node-agent/runtime/program.ts";
 import { checkFilesystem, isMounted, mountPoints, unmountFilesystem } from "#node-agent/volumes/filesystem.ts";
 import {
@@ -17,15 +18,15 @@ import {
 } from "#node-agent/volumes/task-volumes.ts";
 import {
   checkVolumeName,
-  createEmpty,
+  createVolume,
   filesPath,
   hasOptions,
+  isEmpty,
   isVolume,
   lastUse,
   mountedFilesystems,
   readSpec,
   type VolumeSpec,
-  writeSpec,
 } from "#node-agent/volumes/volume-folder.ts";
 import { type CreateVolumeRequest, Volume } from "#proto/gen/control.ts";
 import type { Task } from "#proto/gen/types.ts";
@@ -33,7 +34,7 @@ import { isVolumeName } from "#specs/mount-text.ts";
 
 const DELETE_LIMIT_MS = 3_600_000;
 const RELEASE_LIMIT_MS = 10_000;
-/** Folders of removed volumes. The name can't be that of a volume. */
+/** Folders of removed volumes, and of files that are not complete yet. The name can't be that of a volume. */
 const REMOVED = ".removed-";
 /** The label with which Docker marks volumes without a name. */
 const ANONYMOUS = "com.docker.volume.anonymous";
@@ -47,6 +48,13 @@ export type Volumes = TaskVolumes & {
   list(options: { readonly size: boolean }): Promise<Volume[]>;
   /** Returns an existing volume, unless other options are requested. */
   create(request: Pick<CreateVolumeRequest, "name" | "driverOpts" | "labels">): Promise<Volume>;
+  /**
+   * Gives an empty volume the files that `write` puts into a folder. They appear all at once, or not at all if `write` fails or
+   * the agent ends. That is not possible if a task uses the volume, or if it is another filesystem. Then `write` gets the
+   * folder of the volume itself.
+   * @throws TswarmError `conflict` if the volume is not empty
+   */
+  fill(volume: Pick<Volume, "name" | "mountpoint">, write: (folder: string) => Promise<void>): Promise<void>;
   /** Deletes a volume. Throws `conflict` if a task uses it. */
   remove(name: string): Promise<void>;
 };
@@ -59,6 +67,37 @@ const deleteFolder = (path: string, logger: Logger): void => {
   runProgram("failed to delete a removed volume", command, DELETE_LIMIT_MS).catch((error) =>
     logger.error("failed to delete a removed volume", { path, error }),
   );
+};
+
+const refuseIfUsed = (name: string, by: readonly Task[]): void => {
+  const users = usersOf(name, by);
+  if (users.length > 0)
+    throw fieldError("conflict", "volume", `${name} is in use by ${users.join(", ")}`, "Remove the tasks first");
+};
+
+const fillVolume = async (
+  { dir, tasks, logger }: TaskVolumesOptions,
+  { name, mountpoint }: Pick<Volume, "name" | "mountpoint">,
+  write: (folder: string) => Promise<void>,
+): Promise<void> => {
+  const remedy = "Use --force to add files and overwrite existing ones";
+  const notEmpty = fieldError("conflict", "volume", `${name} is not empty`, remedy);
+  if (!(await isEmpty(mountpoint))) throw notEmpty;
+  if (usersOf(name, tasks()).length > 0 || [join(dir, name), mountpoint].some(isMounted)) return write(mountpoint);
+  const unfinished = mkdtempSync(join(dir, REMOVED));
+  try {
+    await write(unfinished);
+    const { uid, gid, mode } = statSync(mountpoint);
+    chownSync(unfinished, uid, gid);
+    chmodSync(unfinished, mode);
+    await syncFilesystem(unfinished);
+    // A task that has begun meanwhile would keep the empty folder.
+    refuseIfUsed(name, tasks());
+    renameSync(unfinished, mountpoint);
+  } catch (error) {
+    deleteFolder(unfinished, logger);
+    throw (error as NodeJS.ErrnoException).code === "ENOTEMPTY" ? notEmpty : error;
+  }
 };
 
 export const openVolumes = (options: TaskVolumesOptions): Volumes => {
@@ -90,12 +129,6 @@ export const openVolumes = (options: TaskVolumesOptions): Volumes => {
     } catch (error) {
       return Volume.fromPartial({ name, tasks: usersOf(name, tasks()), error: TswarmError.from(error).message });
     }
-  };
-
-  const refuseIfUsed = (name: string, by: readonly Task[]): void => {
-    const users = usersOf(name, by);
-    if (users.length > 0)
-      throw fieldError("conflict", "volume", `${name} is in use by ${users.join(", ")}`, "Remove the tasks first");
   };
 
   const isStaying = ({ id }: Task): boolean => !hasEnded(id);
@@ -145,14 +178,14 @@ export const openVolumes = (options: TaskVolumesOptions): Volumes => {
       await checkFilesystem(name, folder);
       const existing = readSpec(folder);
       if (existing === undefined) {
-        if (!hasOptions(driverOpts)) createEmpty(folder);
         const all = wanted === "" ? { ...labels, [ANONYMOUS]: "" } : labels;
-        writeSpec(folder, { driverOpts, labels: all, createdAt: Date.now() });
+        createVolume(folder, { driverOpts, labels: all, createdAt: Date.now() });
         onChange();
       } else if (hasOptions(driverOpts) && !isDeepStrictEqual(existing.driverOpts, driverOpts))
         throw fieldError("name_conflict", "volume", `${name} exists with other options`, "Choose another name");
       return describe(name);
     },
+    fill: (volume, write) => fillVolume({ ...options, dir }, volume, write),
     async remove(name) {
       checkVolumeName(name);
       const folder = join(dir, name);
