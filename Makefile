@@ -120,7 +120,7 @@ install-test: vm-packages deb ## Install, upgrade and remove the Debian package 
 	@$(NODEJS) node_modules/mocha/bin/mocha.js --no-config --timeout 1200000 test-cluster/install/machine.ts
 
 bench: root build ## Run all benchmarks
-	@$(call apt_install,chromium)
+	@$(call apt_install,chromium iptables)
 	@for b in bench/*.ts; do echo "== $$b"; $(NODEJS) $$b || exit 1; done
 
 sim: install ## Simulate raft clusters for SECONDS (60) each, with SEEDS (1000) seeds or for MINUTES, beginning with seed FIRST
@@ -137,7 +137,7 @@ part = $(shell expr \( $(1) \* $(PERCENT) + 99 \) / 100)
 
 CORES = $(shell nproc)
 
-verify: root build ## Run simulations, fuzzing and fault injection for about 50 minutes, or for PERCENT of that time
+verify: root build ## Run simulations, fuzzing and fault injection for about an hour, or for PERCENT of that time
 	@THOROUGH=1 $(MAKE) unit
 	@$(NODEJS) test-cluster/sim/main.ts --first 1 --seeds $(call part,3000)
 	@$(NODEJS) test-cluster/sim/main.ts --mutants
@@ -146,6 +146,7 @@ verify: root build ## Run simulations, fuzzing and fault injection for about 50 
 		$(NODEJS) test-cluster/control-sim/main.ts --first {} --step $(CORES) --seeds $(call part,1000 / $(CORES))
 	@FUZZ_SECONDS=$(call part,300) FUZZ_SEED=$$(date +%s) $(NODEJS) node_modules/mocha/bin/mocha.js --timeout 0 test-cluster/fuzz/decoders.test.ts
 	@ROUNDS=$(call part,100) STRIDE=1 $(NODEJS) node_modules/mocha/bin/mocha.js --timeout 0 net/exec/random-damage.test.ts net/exec/backend-sets.test.ts
+	@$(NODEJS) test-cluster/interruptions/main.ts --kills $(call part,12) --containers $(call part,500)
 	@$(MAKE) nemesis nemesis-agents MINUTES=$(call part,8)
 
 clean: down ## Stop the cluster, and remove the build and node_modules

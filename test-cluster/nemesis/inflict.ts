@@ -57,9 +57,10 @@ export const removeRules = (cluster: TestCluster, name: string): void => {
 
 const filler = (cluster: TestCluster, name: string): string => join(cluster.node(name).dir, "data/filler");
 
-export const fillDisk = (cluster: TestCluster, name: string): void => {
+export const fillDisk = (cluster: TestCluster, name: string, freeKib = 0): void => {
+  const file = filler(cluster, name);
   // `cat` fails when the disk is full, which is intended.
-  cluster.onHost(name, "sh", "-c", `cat /dev/zero >${filler(cluster, name)} 2>/dev/null || true`);
+  cluster.onHost(name, "sh", "-c", `cat /dev/zero >${file} 2>/dev/null; truncate -s -${freeKib}K ${file} || true`);
 };
 
 export const emptyDisk = (cluster: TestCluster, name: string): void => {
