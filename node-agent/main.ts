@@ -113,7 +113,11 @@ const followHostResolvers = ({ dataDir }: AgentConfig, tasksDir: string, logger:
   });
 
 /** Opens the image store, and creates what adds images to it. `leader`: the connection to the leader, if there is one. */
-const openImages = async ({ dataDir, runDir }: AgentConfig, logger: Logger, leader: () => Client | undefined) => {
+const openImages = async (
+  { dataDir, runDir, cgroupParent }: AgentConfig,
+  logger: Logger,
+  leader: () => Client | undefined,
+) => {
   const images = await openImageStore({ dir: join(dataDir, "images"), logger });
   const registry = createRegistry({ images, credentials: join(dataDir, "registry-auth.json"), runDir });
   const fetch: SupplyOptions["fetch"] = (request, signal) => {
@@ -121,7 +125,14 @@ const openImages = async ({ dataDir, runDir }: AgentConfig, logger: Logger, lead
     if (channel === undefined) throw new TswarmError("unavailable", "this node is not connected to a manager");
     return createClient(DispatcherDefinition, channel).fetchImage(request, { signal });
   };
-  const builder = createBuilder({ dir: join(dataDir, "build"), runDir: join(runDir, "build"), images, registry });
+  const builder = createBuilder({
+    dir: join(dataDir, "build"),
+    runDir: join(runDir, "build"),
+    cgroupParent,
+    logger,
+    images,
+    registry,
+  });
   return { images, registry, builder, supplyImage: createImageSupply({ images, registry, fetch, logger }) };
 };
 

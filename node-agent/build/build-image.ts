@@ -1,15 +1,5 @@
 // Builds images from Dockerfiles with buildah, which runs the steps with crun.
-import {
-  closeSync,
-  constants,
-  existsSync,
-  mkdirSync,
-  openSync,
-  readdirSync,
-  readFileSync,
-  writeFileSync,
-} from "node:fs";
-import { mkdtemp, rm } from "node:fs/promises";
+import { closeSync, constants, openSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { messageBytes } from "#base/message-bytes.ts";
@@ -20,15 +10,17 @@ import { requireName } from "#node-agent/images/reference.ts";
 import type { Registry } from "#node-agent/images/registry.ts";
 import type { ImageStore } from "#node-agent/images/store.ts";
 import { followProgram } from "#node-agent/runtime/program.ts";
+import { isInstalled } from "#node-agent/runtime/spawn.ts";
 import { type BuildImageRequest, BuildImageResponse, type BuildStart, type SshData } from "#proto/gen/node.ts";
 import { registryOf } from "#specs/image-name.ts";
 import { buildArguments } from "./build-arguments.ts";
 import { readBuildOutput } from "./build-output.ts";
 import { installBuildRuntime } from "./build-runtime.ts";
-import { BUILD_ENV, openBuildStore } from "./build-store.ts";
+import { openBuildStore } from "./build-store.ts";
 import { readContextFile } from "./context-file.ts";
 import { parseDockerfile } from "./dockerfile.ts";
 import { forwardSsh, type SshForwarding } from "./ssh-forwarding.ts";
+import { openWorkspaces, type Workspace, type WorkspaceOptions } from "./workspaces.ts";
 
 export type Builder = {
   /** Builds an image, and yields the output of the build. */
@@ -39,11 +31,7 @@ export type Builder = {
   pruneCache(): Promise<void>;
 };
 
-export type BuilderOptions = {
-  /** The folder for the cache, and for the files of running builds. */
-  readonly dir: string;
-  /** A folder in memory. */
-  readonly runDir: string;
+export type BuilderOptions = WorkspaceOptions & {
   readonly images: ImageStore;
   readonly registry: Pick<Registry, "pull">;
 };
@@ -61,14 +49,14 @@ const receiveSsh = async (requests: AsyncIterator<BuildImageRequest>, { receive 
     if (next.value.input?.$case === "ssh") receive(next.value.input.value);
 };
 
-/** When buildah is killed, the kernel ends all programs that it has started. */
-const IN_OWN_NAMESPACE = ["unshare", "--pid", "--fork", "--kill-child", "--mount-proc"];
+/** When buildah is killed or the agent ends, the kernel ends all programs of the build. */
+const IN_OWN_NAMESPACE = [
+  ...["setpriv", "--pdeathsig", "KILL"],
+  ...["unshare", "--pid", "--fork", "--kill-child", "--mount-proc"],
+];
 
 /** Output that the client has not received. Above it, the build waits. */
 const MAX_WAITING_BYTES = 1 << 20;
-
-/** The prefix of folders with the files of running builds. */
-const CONTEXT = "context-";
 
 /**
  * Those that containers have, and builds would not have. Without CAP_NET_RAW: builds have the network of the node, and could read
@@ -112,13 +100,10 @@ const secretFlags = ({ secrets }: BuildStart, folder: string): string[] =>
     return ["--secret", `id=${id},src=${source}`];
   });
 
-export const createBuilder = ({ dir, runDir, images, registry }: BuilderOptions): Builder => {
-  const store = openBuildStore(join(dir, "storage"), join(runDir, "storage"), images);
-
-  let running = 0;
-  // An earlier agent may have ended during a build.
-  const left = existsSync(dir) ? readdirSync(dir).filter((name) => name.startsWith(CONTEXT)) : [];
-  for (const name of left) void rm(join(dir, name), { recursive: true, force: true });
+export const createBuilder = (options: BuilderOptions): Builder => {
+  const { dir, runDir, images, registry } = options;
+  const store = openBuildStore(join(dir, "storage"), join(runDir, "storage"), join(dir, "tmp"), images);
+  const workspaces = openWorkspaces(options, store);
 
   /** Returns the digest of a base image. Pulls it if it is not on this node, or if the user wants the newest version. */
   const findBase = async (image: string, start: BuildStart, signal: AbortSignal): Promise<string> => {
@@ -132,8 +117,7 @@ export const createBuilder = ({ dir, runDir, images, registry }: BuilderOptions)
 
   const build = async (
     start: BuildStart,
-    context: string,
-    work: string,
+    { context, work, cgroup }: Workspace,
     ssh: SshForwarding,
     responses: Queue<BuildImageResponse>,
     signal: AbortSignal,
@@ -157,16 +141,21 @@ export const createBuilder = ({ dir, runDir, images, registry }: BuilderOptions)
     const original = (instruction: string): string =>
       [...bases].reduce((text, [image, { name }]) => text.replaceAll(name, image), instruction);
     const output = readBuildOutput(dockerfile.steps, original, responses.push);
-    const isolation = ["--isolation", "oci", "--runtime", installBuildRuntime(dir), "--cap-add", CAPABILITIES];
-    const options = ["--pull-never", "--force-rm", "--identity-label=false", "--format", "docker"];
+    const isolation = [
+      ...["--isolation", "oci", "--runtime", installBuildRuntime(dir), "--cap-add", CAPABILITIES],
+      ...["--cgroup-manager", "cgroupfs", "--cgroup-parent", cgroup],
+    ];
+    const fixed = ["--pull-never", "--force-rm", "--identity-label=false", "--format", "docker"];
     const access = [...secretFlags(start, work), ...ssh.flags];
     const command = [
       ...IN_OWN_NAMESPACE,
-      ...["buildah", ...store.flags, "build", ...options, ...isolation, ...flags, ...args.flags, ...access],
+      ...["buildah", ...store.flags, "build", ...fixed, ...isolation, ...flags, ...args.flags, ...access],
       ...(ignored === undefined ? [] : ["--ignorefile", ignoreFile]),
       ...["--iidfile", idFile, "--file", file, context],
     ];
-    const code = await followProgram(command, { env: [...BUILD_ENV, ...args.env], signal }, (line, isStderr) => {
+    // crun keeps the state of its containers in XDG_RUNTIME_DIR.
+    const env = [...store.env, `XDG_RUNTIME_DIR=${work}`, ...args.env];
+    const code = await followProgram(command, { env, signal }, (line, isStderr) => {
       output.add(line, isStderr);
       return responses.waitForRoom(MAX_WAITING_BYTES);
     });
@@ -181,11 +170,13 @@ export const createBuilder = ({ dir, runDir, images, registry }: BuilderOptions)
     if (first.done || first.value.input?.$case !== "start")
       throw new TswarmError("invalid", "the first message of a build must be `start`");
     const start = first.value.input.value;
-    mkdirSync(dir, { recursive: true, mode: 0o700 });
-    mkdirSync(runDir, { recursive: true, mode: 0o700 });
-    running++;
-    const context = await mkdtemp(join(dir, CONTEXT));
-    const work = await mkdtemp(join(runDir, "build-"));
+    if (!isInstalled("buildah"))
+      throw fieldError("unsupported", "build", "buildah is not installed on this node", "Install the package buildah");
+    const workspace = await workspaces.open();
+    const { context, work } = workspace;
+    const ending = new AbortController();
+    /** Whether the build has failed. Resolves when buildah has ended. */
+    let hasFailed = Promise.resolve(false);
     try {
       const root = openSync(context, constants.O_RDONLY | constants.O_DIRECTORY);
       await unpackFiles(root, "/", filesOf(iterator), { keepsKinds: false, isRoot: true }).finally(() =>
@@ -195,19 +186,19 @@ export const createBuilder = ({ dir, runDir, images, registry }: BuilderOptions)
       const sendSsh = (value: SshData): void => responses.push({ output: { $case: "ssh", value } });
       const ssh = await forwardSsh(start.sshAgents, work, sendSsh);
       receiveSsh(iterator, ssh).catch(() => {});
-      const built = build(start, context, work, ssh, responses, signal).finally(ssh.close).finally(responses.end);
-      built.catch(() => {});
+      const cancelled = AbortSignal.any([signal, ending.signal]);
+      const built = build(start, workspace, ssh, responses, cancelled).finally(ssh.close).finally(responses.end);
+      hasFailed = built.then(
+        () => false,
+        () => true,
+      );
       yield* responses;
       yield BuildImageResponse.fromPartial({ output: { $case: "image", value: await built } });
-    } catch (error) {
-      if ((error as NodeJS.ErrnoException).code !== "ENOENT" || (error as NodeJS.ErrnoException).path !== undefined)
-        throw error;
-      throw fieldError("unsupported", "build", "buildah is not installed on this node", "Install the package buildah");
     } finally {
-      running--;
-      await Promise.all([context, work].map((path) => rm(path, { recursive: true, force: true })));
+      ending.abort();
+      await workspace.close(await hasFailed);
     }
   };
 
-  return { build: buildImage, cacheBytes: store.bytes, pruneCache: () => store.prune(running > 0) };
+  return { build: buildImage, cacheBytes: store.bytes, pruneCache: workspaces.prune };
 };

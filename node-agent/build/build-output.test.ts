@@ -59,6 +59,11 @@ describe("readBuildOutput", () => {
     expect(read(1, "!Error: one", ...lines).message).to.have.lengthOf.below(100_000);
   });
 
+  it("names the disk if buildah can't write a layer", () => {
+    const line = '!Error: committing container: storing layer "8718" to file: io: read/write on closed pipe';
+    expect(read(125, line).message).to.contain("closed pipe. The disk is full");
+  });
+
   it("passes on other errors", () =>
     expect(read(1, '!Error: building at STEP "COPY x /": no such file').message).to.equal(
       'building at STEP "COPY x /": no such file',

@@ -16,6 +16,8 @@ const ERROR = /^Error: (.*)$/;
 /** A program can write as much as it wants after a line that looks like an error of buildah. */
 const MAX_PROBLEM_LENGTH = 64 << 10;
 const FAILED_RUN = /building at STEP "(?:RUN )?(.*)": .*exit status (\d+)$/s;
+/** buildah drops the error of the disk here, and reports only what follows from it. */
+const FAILED_WRITE = /storing layer "\w+" to file: io: read\/write on closed pipe$/;
 
 export type BuildOutput = {
   /** Handles one line. */
@@ -60,7 +62,10 @@ export const readBuildOutput = (
         command === undefined
           ? problem || `buildah ended with exit code ${code}`
           : `The command '${command.startsWith("[") ? command : `/bin/sh -c ${command}`}' returned a non-zero code: ${status}`;
-      return new TswarmError("invalid", message);
+      return new TswarmError(
+        "invalid",
+        FAILED_WRITE.test(message) ? `${message}. The disk is full, or it has failed.` : message,
+      );
     },
   };
 };

@@ -48,7 +48,7 @@ const RUNTIME = `#!/bin/sh
 # buildah asks for the state ten times per second.
 case $1 in start | state | kill | delete) exec crun "$@" ;; esac
 dir=$(readlink -f "$(dirname "$0")")
-wrong=$(awk -v dir="$dir" -v tmp="$(readlink -f /var/tmp)" '${CHECK_MOUNTS}' /proc/self/mountinfo) || exit 1
+wrong=$(awk -v dir="$dir" -v tmp="$(readlink -f "$dir/tmp")" '${CHECK_MOUNTS}' /proc/self/mountinfo) || exit 1
 if [ -n "$wrong" ]; then
   echo "RUN --mount: a source leads to $wrong on the node. Use one without symbolic links and .." >&2
   exit 1

@@ -27,16 +27,20 @@ export type BaseImage = {
 export type BuildStore = {
   /** The options with which buildah uses the store. */
   readonly flags: readonly string[];
+  /** The environment of buildah. */
+  readonly env: readonly string[];
+  /** The folder for the temporary files of buildah, and for those of cache mounts. */
+  readonly tmp: string;
   /** Makes an image of the image store available to buildah. */
   addBase(digest: string): Promise<BaseImage>;
   /** Adds an image that buildah has made to the image store, and returns its digest. */
   takeImage(id: string, names: readonly string[], bases: readonly BaseImage[]): Promise<string>;
   bytes(): Promise<number>;
-  /** Removes all images. With `isInUse`, those that a running build needs stay. */
-  prune(isInUse: boolean): Promise<void>;
+  /** Removes the containers in which buildah runs the steps. No build may be running. */
+  removeContainers(): Promise<void>;
+  /** Removes all images. Without `force`, those that a container uses stay. */
+  removeImages(force: boolean): Promise<void>;
 };
-
-export const BUILD_ENV = [...PROGRAM_ENV, "HOME=/root"];
 
 const MANIFEST = "application/vnd.oci.image.manifest.v1+json";
 
@@ -53,11 +57,6 @@ const writeBlob = (folder: string, value: object): { readonly digest: string; re
   return { digest, size: bytes.length };
 };
 
-const copy = async (...args: string[]): Promise<void> => {
-  const { code, stderr } = await captureProgram(["skopeo", "copy", "-q", ...args], { env: BUILD_ENV });
-  if (code !== 0) throw new TswarmError("internal", `failed to copy an image for a build: ${stderr.trim()}`);
-};
-
 /** buildah refuses images whose history does not have one step for each layer. */
 const withHistory = (configuration: Configuration): Configuration => {
   const { history = [], rootfs } = configuration;
@@ -66,9 +65,11 @@ const withHistory = (configuration: Configuration): Configuration => {
 };
 
 /** @param runDir a folder that is empty after a reboot */
-export const openBuildStore = (dir: string, runDir: string, images: ImageStore): BuildStore => {
+export const openBuildStore = (dir: string, runDir: string, tmp: string, images: ImageStore): BuildStore => {
   const driver = "overlay";
-  const place = `containers-storage:[${driver}@${dir}+${runDir}]`;
+  // Otherwise each program mounts the folder of the layers onto itself, and leaves that mount when it is killed.
+  const option = "overlay.skip_mount_home=true";
+  const place = `containers-storage:[${driver}@${dir}+${runDir}:${option}]`;
 
   const isPresent = (name: string): boolean => {
     const list = join(dir, `${driver}-images/images.json`);
@@ -76,12 +77,18 @@ export const openBuildStore = (dir: string, runDir: string, images: ImageStore):
     return readJson<readonly { readonly names?: readonly string[] }[]>(list).some(({ names }) => names?.includes(name));
   };
 
-  const flags = ["--root", dir, "--runroot", runDir, "--storage-driver", driver];
+  const flags = ["--root", dir, "--runroot", runDir, "--storage-driver", driver, "--storage-opt", option];
+  const env = [...PROGRAM_ENV, "HOME=/root", `TMPDIR=${tmp}`];
+
+  const copy = async (...args: string[]): Promise<void> => {
+    const { code, stderr } = await captureProgram(["skopeo", "--tmpdir", tmp, "copy", "-q", ...args], { env });
+    if (code !== 0) throw new TswarmError("internal", `failed to copy an image for a build: ${stderr.trim()}`);
+  };
 
   /** skopeo leaves out what only Docker has, such as the health check. */
   const configurationOf = async (id: string): Promise<object> => {
     const command = ["buildah", ...flags, "inspect", "--type", "image", "--format", "{{.Config}}", id];
-    const { code, stdout, stderr } = await captureProgram(command, { env: BUILD_ENV });
+    const { code, stdout, stderr } = await captureProgram(command, { env });
     if (code !== 0) throw new TswarmError("internal", `failed to read the settings of an image: ${stderr.trim()}`);
     const configuration = JSON.parse(stdout.toString()) as Configuration;
     // An image without files has null here.
@@ -90,13 +97,22 @@ export const openBuildStore = (dir: string, runDir: string, images: ImageStore):
 
   return {
     flags,
-    bytes: async () => (await sizesOf(existsSync(dir) ? [dir] : [])).get(dir) ?? 0,
+    env,
+    tmp,
+    async bytes() {
+      const sizes = await sizesOf([dir, tmp].filter((folder) => existsSync(folder)));
+      return (sizes.get(dir) ?? 0) + (sizes.get(tmp) ?? 0);
+    },
 
-    async prune(isInUse) {
+    async removeContainers() {
       if (!existsSync(dir)) return;
-      // With --force, also what builds have left that were interrupted.
-      const force = isInUse ? [] : ["--force"];
-      await captureProgram(["buildah", ...flags, "rmi", "--all", ...force], { env: BUILD_ENV });
+      const { code, stderr } = await captureProgram(["buildah", ...flags, "rm", "--all"], { env });
+      if (code !== 0) throw new TswarmError("internal", `failed to remove the containers of builds: ${stderr.trim()}`);
+    },
+
+    async removeImages(force) {
+      if (!existsSync(dir)) return;
+      await captureProgram(["buildah", ...flags, "rmi", "--all", ...(force ? ["--force"] : [])], { env });
     },
 
     addBase: (digest) =>

@@ -2,6 +2,7 @@
 // loop for up to 30 ms. posix_spawn takes 0.1 ms. The child inherits only the given file descriptors, runs in its own
 // session without a controlling terminal, and has default signal handling: Node ignores SIGPIPE, and a container's
 // process would inherit that.
+import { existsSync } from "node:fs";
 import koffi from "koffi";
 import { reap, SyscallError } from "./libc.ts";
 import { watchProcess } from "./pidfd.ts";
@@ -84,5 +85,10 @@ const awaitExit = (pid: number, ended: (code: number) => void): void => {
   }
 };
 
+const PATH = ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin"];
+
 /** The environment of every program that the runtime starts. */
-export const PROGRAM_ENV: readonly string[] = ["PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"];
+export const PROGRAM_ENV: readonly string[] = [`PATH=${PATH.join(":")}`];
+
+/** For a program that another one starts, whose error would not be ENOENT. */
+export const isInstalled = (program: string): boolean => PATH.some((folder) => existsSync(`${folder}/${program}`));

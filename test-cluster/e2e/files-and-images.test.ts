@@ -7,6 +7,7 @@ import { unpackPackage } from "#base/testing/debian-package.ts";
 import { type RegistryServer, startRegistry } from "#node-agent/images/testing/registry-server.ts";
 import { eventually, refused } from "#test-cluster/e2e/fixture.ts";
 import { ensureImages } from "#test-cluster/images/images.ts";
+import { inventory } from "#test-cluster/interruptions/inventory.ts";
 import { createCluster, findCluster, type TestCluster, tsctl } from "#test-cluster/netns/cluster.ts";
 import { formCluster, loadImages } from "#test-cluster/netns/form.ts";
 
@@ -183,17 +184,37 @@ CMD ["cat", "/x", "/files/one"]
     expect(() => at("build", context)).to.throw("a source leads to / on the node");
   });
 
-  it("an interrupted build leaves no programs behind", async () => {
+  it("a build leaves nothing behind when it is cancelled, or when the agent is killed", async () => {
     const context = join(dir, "slow");
     mkdirSync(context);
     writeFileSync(join(context, "Dockerfile"), "FROM localhost/busybox:1\nRUN echo begun; sleep 54321\n");
     const isRunning = () => spawnSync("pgrep", ["-fx", "sleep 54321"]).status === 0;
-    const build = spawn(program, ["build", context], { env, stdio: ["ignore", "pipe", "inherit"] });
-    let output = "";
-    build.stdout.on("data", (data) => (output += data));
-    await eventually("the step to begin", 60_000, () => output.includes("begun") && isRunning());
-    build.kill("SIGINT");
+    const ofBuilds = () => inventory(cluster, "node1").filter((line) => /^(?:file|cgroup) .*[ /]build/.test(line));
+    const before = new Set(ofBuilds());
+    const startBuild = async () => {
+      const build = spawn(program, ["build", context], { env, stdio: ["ignore", "pipe", "ignore"] });
+      let output = "";
+      build.stdout.on("data", (data) => (output += data));
+      await eventually("the step to begin", 60_000, () => output.includes("begun") && isRunning());
+      return build;
+    };
+    const untilNothingIsLeft = () =>
+      eventually(
+        "nothing to be left",
+        10_000,
+        () => expect(ofBuilds().filter((line) => !before.has(line))).to.be.empty,
+      );
+
+    (await startBuild()).kill("SIGINT");
     await eventually("the step to end", 30_000, () => !isRunning());
+    await untilNothingIsLeft();
+
+    await startBuild();
+    process.kill(cluster.agentPid("node1"), "SIGKILL");
+    await eventually("the step to end", 30_000, () => !isRunning() && cluster.agentPid("node1") === 0);
+    await cluster.startAgent("node1");
+    await untilNothingIsLeft();
+    await eventually("the node to be back", 10_000, () => at("exec", "box", "true"));
   });
 
   it("docker-py", () => {
