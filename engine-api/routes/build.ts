@@ -3,6 +3,7 @@ import { fieldError, TswarmError } from "#base/errors.ts";
 import { errorLine, jsonLines } from "#engine-api/http/json-lines.ts";
 import { flagOf } from "#engine-api/http/query.ts";
 import type { Api, Call, Route } from "#engine-api/http/route.ts";
+import { NO_BUILDKIT } from "#engine-api/routes/unsupported.ts";
 import { buildLines, buildStart, cacheImages, exitCodeOf } from "#engine-api/translate/build.ts";
 import type { BuildImageRequest, BuildStart } from "#proto/gen/node.ts";
 
@@ -73,13 +74,7 @@ export const buildRoutes: readonly Route[] = [
     method: "POST",
     path: "/build",
     async handle(call, api) {
-      if (call.query.get("version") === "2")
-        throw fieldError(
-          "unsupported",
-          "version",
-          "tswarm has no BuildKit",
-          "Set DOCKER_BUILDKIT=0 to use the classic builder",
-        );
+      if (call.query.get("version") === "2") throw new TswarmError("unsupported", NO_BUILDKIT);
       return { headers: { "Content-Type": "application/json" }, stream: await jsonLines(build(call, api)) };
     },
   },

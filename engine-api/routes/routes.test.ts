@@ -5,6 +5,17 @@ import { silentLogger } from "#base/log.ts";
 import type { Api } from "#engine-api/http/route.ts";
 import { createEngineServer } from "#engine-api/http/server.ts";
 import { ROUTES } from "#engine-api/routes/routes.ts";
+import { OPERATIONS } from "#engine-api/testing/specification.ts";
+
+describe("routes", () => {
+  it("exist for all operations of the specification, also for those that are refused", () => {
+    const anonymous = (operation: string): string => operation.replaceAll(/\{\w+\}/g, "{}");
+    const routes = ROUTES.map(({ method, path }) => anonymous(`${method} ${path}`));
+    const missing = OPERATIONS.filter((operation) => !routes.includes(anonymous(operation)));
+    // It came after API 1.44.
+    expect(missing).to.deep.equal(["GET /images/{name}/attestations"]);
+  });
+});
 
 describe("read-only socket", () => {
   it("refuses requests whose answers may contain secrets", async () => {

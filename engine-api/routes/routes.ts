@@ -13,11 +13,11 @@ import { fileRoutes } from "#engine-api/routes/files.ts";
 import { imageRoutes } from "#engine-api/routes/images.ts";
 import { networkRoutes } from "#engine-api/routes/networks.ts";
 import { nodeRoutes } from "#engine-api/routes/nodes.ts";
-import { pluginRoutes } from "#engine-api/routes/plugins.ts";
 import { serviceLogRoutes } from "#engine-api/routes/service-logs.ts";
 import { serviceRoutes } from "#engine-api/routes/services.ts";
 import { swarmRoutes } from "#engine-api/routes/swarm.ts";
 import { systemRoutes } from "#engine-api/routes/system.ts";
+import { unsupportedRoutes } from "#engine-api/routes/unsupported.ts";
 import { volumeRoutes } from "#engine-api/routes/volumes.ts";
 
 /** Adds the condition that the node is in a swarm. */
@@ -42,7 +42,7 @@ export const ROUTES: readonly Route[] = [
   ...swarmRoutes,
   ...inSwarm([...serviceRoutes, ...serviceLogRoutes, ...nodeRoutes, ...fileRoutes]),
   ...distributionRoutes,
-  ...pluginRoutes,
+  ...unsupportedRoutes,
   ...eventRoutes,
   ...containerRoutes,
   ...lifeRoutes,

@@ -103,6 +103,11 @@ export const requestProblems = (method: string, path: string, body: unknown): st
   return schema === undefined ? ["there should be no body"] : problems(schema, body, "body");
 };
 
+/** Such as "GET /containers/{id}/json". */
+export const OPERATIONS: readonly string[] = Object.entries(specification.paths).flatMap(([path, operations]) =>
+  Object.keys(operations).map((method) => `${method.toUpperCase()} ${path}`),
+);
+
 /** Returns what is wrong with the JSON body of an answer. */
 export const answerProblems = (method: string, path: string, status: number, body: unknown): string[] => {
   const response = operationOf(method, path).responses[status];
