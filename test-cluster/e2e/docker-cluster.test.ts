@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { expect } from "chai";
 import { unpackPackage } from "#base/testing/debian-package.ts";
 import { freePort } from "#base/testing/free-port.ts";
+import { answerProblems } from "#engine-api/testing/specification.ts";
 import { eventually, startCluster } from "#test-cluster/e2e/fixture.ts";
 import { type TestCluster, tsctl } from "#test-cluster/netns/cluster.ts";
 
@@ -28,6 +29,14 @@ volumes: { data: {} }
 secrets: { key: { file: ./key } }
 configs: { page: { file: ./key } }
 `;
+
+/** Fields that Docker has sent with API 1.44, and that the specification of a later version lacks. */
+const FORMER_FIELDS = [
+  /^\/system\/df: body\.(?:LayersSize|Images|Containers|Volumes|BuildCache|BuilderSize) is unknown/,
+  /^\/networks: body\[\]\.Containers is unknown/,
+  /NetworksAttachments\[\]\.Network\.(?:ID|Version|CreatedAt|UpdatedAt|Spec) is unknown/,
+  /^\/images.*body\.(?:Parent|DockerVersion|Config\.(?:Hostname|Domainname|AttachStd\w+|Tty|OpenStdin|StdinOnce|Image)) is unknown/,
+];
 
 describe("Docker's command line in a cluster", () => {
   let cluster: TestCluster;
@@ -183,6 +192,34 @@ describe("Docker's command line in a cluster", () => {
       return nodes.includes("node3 Ready");
     });
     expect(stateOf("node3")).to.equal("active");
+  });
+
+  it("answers as Docker's specification says", () => {
+    docker("node1", "stack", "deploy", "-c", "stack.yaml", "spec");
+    const flags = ["-p", "8092:80", "-v", "spec:/data", "-m", "64m", "--health-cmd", "true"];
+    docker("node1", "run", "-d", "--name", "spec", ...flags, "localhost/web:1");
+    docker("node1", "container", "create", "--name", "created", "localhost/web:1");
+    const socket = join(cluster.node("node1").dir, "run/docker.sock");
+    const problems = new Set<string>();
+    const get = (path: string, id = "", query = "") => {
+      const url = `http://docker/v1.44${path.replace(/\{\w+\}/, id)}?${query}`;
+      const body = JSON.parse(execFileSync("curl", ["-sSf", "--unix-socket", socket, url], { encoding: "utf8" }));
+      for (const problem of answerProblems("GET", path, 200, body))
+        problems.add(`${path}: ${problem.replaceAll(/\[\d+\]/g, "[]")}`);
+      return body;
+    };
+    for (const path of ["/info", "/version", "/system/df", "/swarm", "/swarm/unlockkey", "/plugins", "/volumes"])
+      get(path);
+    for (const kind of ["/networks", "/nodes", "/services", "/tasks", "/secrets", "/configs"])
+      for (const { ID, Id } of get(kind, "", "status=1")) get(`${kind}/{id}`, ID ?? Id);
+    get("/volumes/{name}", "spec");
+    get("/images/json");
+    for (const part of ["json", "history"]) get(`/images/{name}/${part}`, "localhost/web:1");
+    get("/containers/json", "", "all=1&size=1");
+    get("/containers/{id}/json", "created");
+    for (const part of ["json", "top", "changes", "stats"])
+      get(`/containers/{id}/${part}`, "spec", "stream=0&one-shot=1");
+    expect([...problems].filter((problem) => !FORMER_FIELDS.some((field) => field.test(problem)))).to.deep.equal([]);
   });
 
   it("is the source of Prometheus' targets", async () => {

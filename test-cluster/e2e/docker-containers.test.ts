@@ -1,17 +1,67 @@
-// Clients of Docker against the containers of a node: the command line, docker-py, dockerode and testcontainers.
+// Clients of Docker against the containers of a node: the command line, Compose, docker-py, dockerode and testcontainers.
 import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdtempSync, rmSync } from "node:fs";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { expect } from "chai";
 import Docker from "dockerode";
 import { unpackPackage } from "#base/testing/debian-package.ts";
-import { startCluster } from "#test-cluster/e2e/fixture.ts";
+import { eventually, startCluster } from "#test-cluster/e2e/fixture.ts";
 import type { TestCluster } from "#test-cluster/netns/cluster.ts";
 
 const TOOLS = "localhost/tools:1";
+
+/** Compose, and the libraries that it needs besides docker-py. */
+const COMPOSE_PACKAGES = [
+  "docker-compose",
+  ...[
+    "attr",
+    "distro",
+    "distutils",
+    "dockerpty",
+    "docopt",
+    "dotenv",
+    "jsonschema",
+    "pyrsistent",
+    "texttable",
+    "yaml",
+  ].map((name) => `python3-${name}`),
+];
+
+const PROJECT = `
+services:
+  web:
+    build: .
+    init: true
+    networks: [front, back]
+    volumes: ["data:/www"]
+    healthcheck: { test: wget -qO- 127.0.0.1, interval: 200ms, retries: 1000 }
+  client:
+    image: ${TOOLS}
+    networks: [back]
+    depends_on: { web: { condition: service_healthy } }
+networks: { front: {}, back: { internal: true } }
+volumes: { data: {} }
+`;
+
+const DOCKERFILE = `FROM localhost/busybox:1
+RUN mkdir /www && echo built > /www/index.html
+CMD ["httpd", "-f", "-h", "/www"]
+`;
+
+/** Creates a CA with certificates for a node and a client, and the folder `stranger` with those of another CA. */
+const CERTIFICATES = `set -e
+key="-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes"
+mkdir node client stranger
+openssl req -x509 $key -keyout ca.key -out ca.pem -subj /CN=CA
+openssl req -x509 $key -keyout stranger/key.pem -out stranger/cert.pem -subj /CN=stranger
+for name in node client; do
+  openssl req -x509 $key -CA ca.pem -CAkey ca.key -keyout $name/key.pem -out $name/cert.pem -subj /CN=$name \\
+    -addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=CA:FALSE
+done
+for name in node client stranger; do cp ca.pem $name; done`;
 
 describe("Docker's clients and the containers of a node", () => {
   let cluster: TestCluster;
@@ -143,5 +193,53 @@ describe("Docker's clients and the containers of a node", () => {
     // On the node, because it connects to the published port.
     const output = cluster.onHost("node1", "env", ...variables, process.execPath, script);
     expect(JSON.parse(output)).to.deep.equal({ hasPort: true, output: "in\n", exitCode: 2 });
+  });
+
+  it("runs a project of Compose with a built service, networks and a volume", async () => {
+    const packages = COMPOSE_PACKAGES.map(unpackPackage);
+    const path = packages.flatMap((folder) => [
+      `${folder}/usr/lib/python3/dist-packages`,
+      `${folder}/usr/lib/python3.11`,
+    ]);
+    const compose = `PYTHONPATH=${path.join(":")} COMPOSE_DOCKER_CLI_BUILD=0 /usr/bin/python3 -m compose -p shop`;
+    const project = mkdtempSync(join(home, "project-"));
+    writeFileSync(join(project, "docker-compose.yml"), PROJECT);
+    writeFileSync(join(project, "Dockerfile"), DOCKERFILE);
+    const run = async (args: string): Promise<string> => {
+      const { out, err, code } = await shell(`cd ${project} && ${compose} ${args}`);
+      expect(code, err).to.equal(0);
+      return out;
+    };
+    await run("up -d web");
+    const web = await shell("docker ps -q --filter name=shop_web");
+    expect(await run("run --rm -T client curl -s web")).to.equal("built\n");
+    // Compose finds the settings that it has written, so it keeps the container.
+    expect(await shell("docker ps -q --filter name=shop_web")).to.deep.equal(web);
+    await run("down --volumes --rmi local");
+    const left = ["ps -a", "network ls", "volume ls", "images"].map((list) => `docker ${list}`).join("; ");
+    expect((await shell(left)).out).not.to.contain("shop");
+  });
+
+  it("serves clients with a certificate over the network, and no others", async () => {
+    const certificates = mkdtempSync(join(home, "certificates-"));
+    execFileSync("sh", ["-c", CERTIFICATES], { cwd: certificates, stdio: "pipe" });
+    process.kill(cluster.agentPid("node1"), "SIGTERM");
+    await eventually("the agent to end", 10_000, () => cluster.agentPid("node1") === 0);
+    await cluster.startAgent("node1", "--docker-addr=127.0.0.1:2376", `--docker-certs=${certificates}/node`);
+    const remote = (name: string, ...args: string[]): string[] => [
+      ...[`DOCKER_CERT_PATH=${certificates}/${name}`, program, "-H", "tcp://127.0.0.1:2376"],
+      ...args,
+    ];
+    const onNode = (name: string, ...args: string[]): string =>
+      cluster.onHost("node1", "env", ...remote(name, ...args));
+    await eventually("the manager to answer", 20_000, () => onNode("client", "--tlsverify", "node", "ls"));
+    const count = cluster.command(
+      "node1",
+      "env",
+      ...remote("client", "--tlsverify", "run", "-i", "--rm", TOOLS, "wc", "-c"),
+    );
+    expect(await shell(`head -c 300000 /dev/zero | ${count.join(" ")}`)).to.include({ out: "300000\n", code: 0 });
+    expect(() => onNode("stranger", "--tlsverify", "ps")).to.throw("error during connect");
+    expect(() => onNode("client", "ps")).to.throw("error during connect");
   });
 });
