@@ -1,7 +1,8 @@
 // buildah has a store of its own. Base images are copied there when a build needs them for the first time, and finished images are
 // copied back. Only layers that the other store lacks are transferred.
 import { createHash } from "node:crypto";
-import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
+import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { TswarmError } from "#base/errors.ts";
 import { indexText } from "#node-agent/images/layout.ts";
@@ -105,9 +106,15 @@ export const openBuildStore = (dir: string, runDir: string, tmp: string, images:
     },
 
     async removeContainers() {
-      if (!existsSync(dir)) return;
-      const { code, stderr } = await captureProgram(["buildah", ...flags, "rm", "--all"], { env });
-      if (code !== 0) throw new TswarmError("internal", `failed to remove the containers of builds: ${stderr.trim()}`);
+      const containers = join(dir, `${driver}-containers`);
+      if (!existsSync(containers)) return;
+      await captureProgram(["buildah", ...flags, "rm", "--all"], { env });
+      if (!readdirSync(containers, { withFileTypes: true }).some((entry) => entry.isDirectory())) return;
+      // buildah can't remove a container whose state it has not written completely, as on a full disk. The store is only a cache.
+      // It is moved first, so that no part of it is used again if the agent ends meanwhile.
+      const removed = join(tmp, "removed");
+      renameSync(dir, removed);
+      for (const folder of [runDir, removed]) await rm(folder, { recursive: true, force: true });
     },
 
     async removeImages(force) {
