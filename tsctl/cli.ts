@@ -79,7 +79,7 @@ export type Cli = {
   save(
     path: string,
     pieces: AsyncIterable<Uint8Array>,
-    check: (written: AsyncIterable<Uint8Array>) => Promise<void>,
+    check?: (written: AsyncIterable<Uint8Array>) => Promise<void>,
   ): Promise<boolean>;
   /** Removes a file. Does nothing if there is none. */
   remove(path: string): Promise<void>;

@@ -13,7 +13,7 @@ const syncFolder = async (dir: string): Promise<void> => {
 export const saveChecked = async (
   path: string,
   pieces: AsyncIterable<Uint8Array>,
-  check: (written: AsyncIterable<Uint8Array>) => Promise<void>,
+  check?: (written: AsyncIterable<Uint8Array>) => Promise<void>,
 ): Promise<boolean> => {
   const part = `${path}.part`;
   const notWritten = (error: unknown): never => {
@@ -30,7 +30,7 @@ export const saveChecked = async (
     } finally {
       await file.close();
     }
-    await check(createReadStream(part));
+    await check?.(createReadStream(part));
     replaces = existsSync(path);
     await rename(part, path).catch(notWritten);
   } catch (error) {

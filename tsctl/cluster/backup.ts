@@ -46,7 +46,7 @@ const readOrCreateKeyFile = async (cli: Cli, path: string): Promise<string> => {
   const known = await readKeyFile(cli, path);
   if (known !== undefined) return known;
   const key = newUnlockKey(systemRandom);
-  await cli.save(path, Readable.from([Buffer.from(`${key}\n`)]), async () => {});
+  await cli.save(path, Readable.from([Buffer.from(`${key}\n`)]));
   cli.err.write(
     `Created the key ${path}. Keep a copy on another machine: without it, nobody can restore the backup.\n`,
   );

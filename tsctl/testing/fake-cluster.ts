@@ -328,7 +328,7 @@ export const tsctl = async (
     save: async (path, pieces, check) => {
       const written: Uint8Array[] = [];
       for await (const piece of pieces) written.push(piece);
-      await check(
+      await check?.(
         (async function* () {
           yield* written;
         })(),
