@@ -15,9 +15,7 @@ export const containerExport: Verb = (program, cli) =>
       await disableOptimizer();
       const archive = archiveOf(callFiles(cli, ref, { $case: "export", value: true }));
       if (options.output !== undefined) {
-        await cli.save(options.output, archive, async (written) => {
-          for await (const _ of written);
-        });
+        await cli.save(options.output, archive);
         return;
       }
       for await (const bytes of archive) {

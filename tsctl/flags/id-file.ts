@@ -16,9 +16,7 @@ export const withIdFile = async <T>(
     const pieces = async function* () {
       yield Buffer.from(id);
     };
-    await cli.save(path, pieces(), async (written) => {
-      for await (const _ of written);
-    });
+    await cli.save(path, pieces());
   };
   await save("");
   let isSaved = false;

@@ -19,9 +19,7 @@ export const imageSave: Verb = (noun, cli) =>
       await disableOptimizer();
       const bytes = bytesOf((await cli.local()).saveImages({ images }));
       if (options.output !== undefined) {
-        await cli.save(options.output, bytes, async (written) => {
-          for await (const _ of written);
-        });
+        await cli.save(options.output, bytes);
         return;
       }
       for await (const data of bytes) {

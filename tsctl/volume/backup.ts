@@ -29,9 +29,7 @@ export const volumeBackup: Verb = (noun, cli) =>
       await disableOptimizer();
       const archive = readVolume(cli, name, options.node ?? "");
       if (options.output !== undefined) {
-        await cli.save(options.output, archive, async (written) => {
-          for await (const _ of written);
-        });
+        await cli.save(options.output, archive);
         return;
       }
       for await (const bytes of archive) {
