@@ -1,11 +1,19 @@
 // Measures how the leader's cost of a change grows with the cluster. It applies the same changes with more and more
 // tasks, in one process without network and disk. The last column is the result: the growth should stay near 1.
 // Usage: node bench/scale.ts [nodes = 1000] [tasks = 1000,10000,100000]
+import { spawnSync } from "node:child_process";
 import { createNetwork, createService, updateService } from "#control-plane/operations/index.ts";
 import { isLost } from "#control-plane/state/task-life.ts";
+import { MANAGER_HEAP } from "#node-agent/manager/manager-process.ts";
 import { NetworkSpec, PortConfig, ServiceSpec, type Task, TaskState } from "#proto/gen/types.ts";
 import { type Cost, createLeader, IMAGE, type Leader } from "#test-cluster/scale/leader.ts";
 import { spread } from "./measure/figures.ts";
+
+// The longest turns depend on the settings of the garbage collector, so they must be those of a manager.
+if (!MANAGER_HEAP.every((flag) => process.execArgv.includes(flag))) {
+  const args = [...process.execArgv, ...MANAGER_HEAP, ...process.argv.slice(1)];
+  process.exit(spawnSync(process.execPath, args, { stdio: "inherit" }).status ?? 1);
+}
 
 const REPLICAS = 100;
 const LARGE = 5_000;

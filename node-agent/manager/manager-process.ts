@@ -74,8 +74,11 @@ const serveKeys = (child: ChildProcess, lock: ManagerLock, logger: Logger, { sen
 /**
  * The agent runs with a small young generation, to save memory. In a manager with many nodes this would cost CPU time.
  * A larger one than this needs more memory and saves no time (`bench/managers.ts`).
+ *
+ * Without the second flag, V8 begins a full garbage collection whenever buffers have grown by 64 MiB, and each further buffer
+ * then waits for a step of it. Messages to 1,000 agents block the event loop twice as long that way (`bench/scale.ts`).
  */
-const MANAGER_HEAP = ["--max-semi-space-size=8"];
+export const MANAGER_HEAP = ["--max-semi-space-size=8", "--external-memory-accounted-in-global-limit"];
 
 const end = (child: ChildProcess, clock: Clock): Promise<void> =>
   new Promise((resolve) => {
