@@ -8,6 +8,7 @@ import { encryptionPeers } from "#node-agent/encryption/peers.ts";
 import { desiredNetworks, type Self } from "#node-agent/networking/desired-networks.ts";
 import { type LanAddresses, withPresentAddresses } from "#node-agent/networking/lan-addresses.ts";
 import type { PublishedPorts } from "#node-agent/networking/published-ports.ts";
+import { followVanishedNetworks } from "#node-agent/networking/vanished-networks.ts";
 import type { View } from "#node-agent/session/view.ts";
 import type { Task } from "#proto/gen/types.ts";
 
@@ -55,6 +56,7 @@ export const createDesiredState = ({
 }: DesiredStateOptions): DesiredState => {
   let last = emptyHostNetworks({ vtep: "", dataPathPort: inputs.self.dataPathPort, managers: [] });
   let invalid: readonly InvalidItem[] = [];
+  const withVanishedNetworks = followVanishedNetworks();
 
   const setInvalid = (items: readonly InvalidItem[]): void => {
     const before = new Set(invalid.map(describeInvalid));
@@ -78,9 +80,8 @@ export const createDesiredState = ({
   return {
     networks(services) {
       const { view, self, tasks } = inputs;
-      const newest = new Map(
-        [...tasks].map(([id, task]) => [id, withPresentAddresses(view.tasks.get(id) ?? task, lan.of(id))]),
-      );
+      const latest = [...tasks].map(([id, task]) => withPresentAddresses(view.tasks.get(id) ?? task, lan.of(id)));
+      const newest = new Map(withVanishedNetworks(latest, view.networks).map((task) => [task.id, task]));
       const present = { ...view, services, tasks: newest, lanPlan: lan.planFor };
       const wanted = {
         ...desiredNetworks(present, self, new Set(tasks.keys())),
