@@ -1,6 +1,7 @@
 // Opens sockets in other namespaces, which are then passed to Node by descriptor (`dgram.bind({fd})`,
 // `server.listen({fd})`). The caller owns a descriptor until it has passed it to Node.
 import { addressBytes } from "#net/codec/address.ts";
+import { errnoOf } from "./errno.ts";
 import * as c from "./libc.ts";
 import { withNetns } from "./netns.ts";
 
@@ -53,9 +54,10 @@ const boundSocket = (netnsPath: string | null, address: string, port: number, ki
  * Opens a socket that only reserves a port: it is bound but does not listen. The address "::" reserves the port for
  * both families.
  *
- * For TCP, SO_REUSEADDR allows binding while connections of a former server are still closing. It is disabled
- * afterwards, because another server with that option could bind the port too. UDP does not use it: there are no
- * closing connections, and with it servers would share the port.
+ * For TCP, SO_REUSEADDR is needed while connections of a former server are still closing. It is used only then, and disabled
+ * afterwards: other sockets with that option can't listen on the port, but newer kernels let them bind it
+ * (`inet_csk_get_port`, "fastreuse"). UDP does not use it: there are no closing connections, and with it servers would share
+ * the port.
  */
 export const boundSocketIn = (
   netnsPath: string | null,
@@ -64,7 +66,13 @@ export const boundSocketIn = (
   port: number,
 ): number => {
   const what = `take ${protocol} ${address} port ${port}`;
-  const fd = boundSocket(netnsPath, address, port, { protocol, reuse: protocol === "tcp", bothFamilies: true, what });
+  const bind = (reuse: boolean) => boundSocket(netnsPath, address, port, { protocol, reuse, bothFamilies: true, what });
+  try {
+    return bind(false);
+  } catch (error) {
+    if (protocol !== "tcp" || errnoOf(error) !== "EADDRINUSE") throw error;
+  }
+  const fd = bind(true);
   c.setOption(fd, c.SOL_SOCKET, SO_REUSEADDR, 0);
   return fd;
 };
