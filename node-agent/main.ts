@@ -38,6 +38,7 @@ import { openViewStore, type ViewStore } from "#node-agent/session/view-store.ts
 import { createProber } from "#node-agent/streams/prober.ts";
 import { serveStream } from "#node-agent/streams/serve-stream.ts";
 import { isEnded } from "#node-agent/task/step.ts";
+import type { DiskOptions } from "#node-agent/usage/disk.ts";
 import { createMeter } from "#node-agent/usage/meter.ts";
 import { openVolumes } from "#node-agent/volumes/volumes.ts";
 import { DispatcherDefinition } from "#proto/gen/dispatcher.ts";
@@ -164,9 +165,10 @@ const flowMeterFor = (
   });
 
 /** Creates what measures containers while a client asks for it. */
-const createMeasuring = (tasks: TaskRunner, runtime: Runtime, tasksDir: string) => ({
-  prober: createProber({ tasks, tasksDir, clock: realClock }),
-  meter: createMeter({ tasks, tasksDir, runtime, clock: realClock }),
+const createMeasuring = (tasks: TaskRunner, runtime: Runtime, disk: DiskOptions) => ({
+  prober: createProber({ tasks, tasksDir: disk.tasksDir, clock: realClock }),
+  meter: createMeter({ tasks, tasksDir: disk.tasksDir, runtime, clock: realClock }),
+  disk,
 });
 
 const removeTasks = async (kept: ViewStore, tasks: TaskRunner, networking: Networking): Promise<void> => {
@@ -234,7 +236,7 @@ const main = async (): Promise<void> => {
     describe: () => describeNode({ images, volumes, config, containers: containerPids(tasks), networking }),
     onChange: () => node.session()?.describe(),
   });
-  const measuring = createMeasuring(tasks, runtime, tasksDir);
+  const measuring = createMeasuring(tasks, runtime, { images, builder, volumes, containers, tasksDir });
   const flowMeter = flowMeterFor(config, kept, networking, () => hostOf(node.info().advertiseAddr));
   const served = { tasks, runtime, volumes, images, registry, doctor: networking.doctor, ...measuring, flowMeter };
   const node = createClusterNode({

@@ -279,7 +279,7 @@ export const NOUNS: readonly Noun[] = [
   },
   {
     name: "system",
-    text: "Show and free disk space of the connected node",
+    text: "Show and free disk space of nodes",
     group: "Other:",
     verbs: [systemDf, systemPrune],
   },

@@ -1,6 +1,6 @@
 import { expect } from "chai";
 import { fieldError, TswarmError } from "#base/errors.ts";
-import { type ExecInput, ResolveImage } from "#proto/gen/control.ts";
+import { type DiskRequest, DiskResponse, type ExecInput, ResolveImage } from "#proto/gen/control.ts";
 import { InfoResponse } from "#proto/gen/node.ts";
 import {
   NetworkAttachmentConfig,
@@ -694,27 +694,18 @@ node3-012345     node-3     Down      Active                          0.1.0
   });
 
   it("image pull, history, inspect and prune show what the node answers", async () => {
-    const removed: string[] = [];
+    const pruned: unknown[] = [];
     const image = { digest: "sha256:1", names: ["web:1"], indexDigests: ["sha256:2"], inUse: true, layerSizes: [] };
-    const unnamed = {
-      ...image,
-      names: [],
-      digest: "sha256:3",
-      inUse: false,
-      layerSizes: [{ digest: "a", sizeBytes: 1000 }],
-    };
     const config = { os: "linux", history: [{ created_by: "ADD a" }, { created_by: "CMD b", empty_layer: true }] };
     const local = {
       async *pullImage() {
         yield { image, isNew: true };
       },
       inspectImage: async () => ({ digest: "sha256:1", config: JSON.stringify(config) }),
-      listImages: async () => ({
-        images: [image, unnamed, { ...image, inUse: false }].filter(({ digest }) => !removed.includes(digest)),
-      }),
-      removeImage: async ({ ref }: { ref: string }) => {
-        removed.push(ref);
-        return { untagged: [], deleted: [ref] };
+      listImages: async () => ({ images: [image] }),
+      async disk({ prune }: DiskRequest) {
+        pruned.push(prune);
+        return DiskResponse.fromPartial({ deletedImages: ["sha256:3"], reclaimedBytes: 1_000 });
       },
     } as unknown as Partial<NodeLocal>;
     const run = async (...args: string[]) => (await tsctl(new FakeCluster(), ["image", ...args], { local })).out;
@@ -723,8 +714,11 @@ node3-012345     node-3     Down      Active                          0.1.0
       "CMD b false\nADD a true\n",
     );
     expect(await run("inspect", "--format", "{{.Os}} {{.RepoTags}}", "web:1")).to.match(/^linux .*web:1/);
-    expect(await run("prune", "-f")).to.equal("Deleted: sha256:3\nTotal reclaimed space: 1kB\n");
-    expect(removed).to.deep.equal(["sha256:3"]);
+    expect(await run("prune", "-f", "--filter", "until=1h")).to.equal(
+      "Deleted: sha256:3\nTotal reclaimed space: 1kB\n",
+    );
+    const filters = [{ key: "until", values: [String(NOW / 1_000 - 3_600)] }];
+    expect(pruned).to.deep.equal([{ images: true, named: false, filters, buildCache: false, keep: [] }]);
   });
 
   it("login sends the password from standard input", async () => {

@@ -10,6 +10,7 @@ import type { Steps } from "#base/steps.ts";
 import { newUnlockKey } from "#base/unlock-key.ts";
 import { askContainer, streamAttach } from "#control-plane/api/attach.ts";
 import { rotateCa, viewCa } from "#control-plane/api/ca.ts";
+import { streamDisk } from "#control-plane/api/disk.ts";
 import { streamDoctor } from "#control-plane/api/doctor.ts";
 import { streamEvents } from "#control-plane/api/events.ts";
 import { streamExec } from "#control-plane/api/exec.ts";
@@ -434,6 +435,7 @@ const handlersFor = (
     attach: (inputs, context) => streamAttach(state, broker, inputs, context),
     doctor: (request, context) => streamDoctor(state, broker, request, context),
     probe: (request, context) => streamProbes(state, broker, clock, request, context),
+    disk: (request, context) => streamDisk(state, broker, request, context),
     stats: (request, context) => streamStats(state, broker, request, context),
     flows: (request, context) => streamFlows(state, broker, clock, request, context),
   };

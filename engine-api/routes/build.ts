@@ -1,10 +1,12 @@
 // Builds of images, as the classic builder of Docker does them: the client sends the files with the request.
+
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { errorLine, jsonLines } from "#engine-api/http/json-lines.ts";
 import { flagOf } from "#engine-api/http/query.ts";
 import type { Api, Call, Route } from "#engine-api/http/route.ts";
 import { NO_BUILDKIT } from "#engine-api/routes/unsupported.ts";
 import { buildLines, buildStart, cacheImages, exitCodeOf } from "#engine-api/translate/build.ts";
+import { DiskRequest } from "#proto/gen/control.ts";
 import type { BuildImageRequest, BuildStart } from "#proto/gen/node.ts";
 
 const PIECE = 256 << 10;
@@ -66,7 +68,7 @@ export const buildRoutes: readonly Route[] = [
     method: "POST",
     path: "/build/prune",
     async handle(_call, { local }) {
-      const { reclaimedBytes } = await local.pruneBuildCache({});
+      const { reclaimedBytes } = await local.disk(DiskRequest.fromPartial({ prune: { buildCache: true } }));
       return { body: { CachesDeleted: null, SpaceReclaimed: reclaimedBytes } };
     },
   },

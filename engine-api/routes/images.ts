@@ -5,18 +5,10 @@ import { limitFilter } from "#engine-api/http/limit-filter.ts";
 import { filtersOf, flagOf } from "#engine-api/http/query.ts";
 import type { Api, Call, Route } from "#engine-api/http/route.ts";
 import { imageEvent } from "#engine-api/translate/events.ts";
-import {
-  filterImages,
-  type ImageConfiguration,
-  imageDetails,
-  imageHistory,
-  imageSummary,
-  isTrue,
-  LIST_FILTERS,
-  splitName,
-} from "#engine-api/translate/images.ts";
+import { type ImageConfiguration, imageDetails, imageHistory, imageSummary } from "#engine-api/translate/images.ts";
 import { registryAuth } from "#engine-api/translate/registry-auth.ts";
 import type { Image, ImportImageRequest, LoadImageRequest } from "#proto/gen/node.ts";
+import { filterImages, isTrue, LIST_FILTERS, splitName } from "#specs/image-filters.ts";
 import { imageBytes } from "#specs/image-sizes.ts";
 
 /** Messages of gRPC should be small, because both sides hold them in memory. */

@@ -1,8 +1,9 @@
 import { expect } from "chai";
 import { Image } from "#proto/gen/node.ts";
+import { filterImages, timeFilter } from "#specs/image-filters.ts";
 import { instructionsOf } from "./container-config.ts";
 import { goFileMode, pathStat } from "./file-info.ts";
-import { filterImages, imageDetails, imageHistory, imageSummary, timeFilter } from "./images.ts";
+import { imageDetails, imageHistory, imageSummary } from "./images.ts";
 import { registryAuth } from "./registry-auth.ts";
 
 const DAY = 86_400_000;

@@ -14,10 +14,10 @@ import type { ImageStore } from "#node-agent/images/store.ts";
 import type { ClusterNode } from "#node-agent/membership/cluster-node.ts";
 import type { TaskRunner } from "#node-agent/reconcile/task-runner.ts";
 import { detectCgroups } from "#node-agent/runtime/cgroup.ts";
+import { imageUse, manageDisk } from "#node-agent/usage/disk.ts";
 import { writtenBytes } from "#node-agent/usage/written-bytes.ts";
 import type { Volumes } from "#node-agent/volumes/volumes.ts";
 import {
-  type ListContainersResponse,
   type LoadImageRequest,
   type NodeLocalDefinition,
   type PullImageRequest,
@@ -26,7 +26,6 @@ import {
 import type { NodeDescription } from "#proto/gen/types.ts";
 import type { Handlers } from "#proto/rpc/server.ts";
 import { selectVolumes } from "#specs/filters.ts";
-import { usedImages } from "#specs/used-images.ts";
 import { checkVolume } from "#specs/volume-options.ts";
 
 export type LocalOptions = {
@@ -45,13 +44,6 @@ export type LocalOptions = {
 const operatingSystem = (): string => {
   const text = existsSync("/etc/os-release") ? readFileSync("/etc/os-release", "utf8") : "";
   return /^PRETTY_NAME="?(.*?)"?$/m.exec(text)?.[1] ?? "Linux";
-};
-
-/** Returns a function that tells whether a container uses an image. */
-const imageUse = ({ tasks }: ListContainersResponse): ((digest: string) => boolean) => {
-  const images = tasks.flatMap(({ spec }) => (spec?.container === undefined ? [] : usedImages(spec.container)));
-  const used = new Set(images.map(({ imageDigest }) => imageDigest));
-  return (digest) => used.has(digest);
 };
 
 /** Images are sent in pieces of this many bytes, because both sides hold whole messages in memory. */
@@ -134,11 +126,7 @@ export const createLocalService = ({
     containers: await writtenBytes(join(dataDir, "tasks")),
     buildCacheBytes: await builder.cacheBytes(),
   }),
-  async pruneBuildCache() {
-    const before = await builder.cacheBytes();
-    await builder.pruneCache();
-    return { reclaimedBytes: Math.max(0, before - (await builder.cacheBytes())) };
-  },
+  disk: (request) => manageDisk({ images, builder, volumes, containers, tasksDir: join(dataDir, "tasks") }, request),
   listImages: async () => ({ images: images.list(imageUse(containers.list(""))) }),
   async removeImage({ ref, force }) {
     const { untagged, deleted } = await images.remove(ref, {

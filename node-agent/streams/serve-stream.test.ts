@@ -19,6 +19,7 @@ import type { ExecHandle, Runtime } from "#node-agent/runtime/runtime.ts";
 import { type Session, startSession } from "#node-agent/session/session.ts";
 import type { Prober } from "#node-agent/streams/prober.ts";
 import { serveStream } from "#node-agent/streams/serve-stream.ts";
+import type { DiskOptions } from "#node-agent/usage/disk.ts";
 import { createMeter } from "#node-agent/usage/meter.ts";
 import { openVolumes } from "#node-agent/volumes/volumes.ts";
 import {
@@ -198,7 +199,7 @@ describe("logs and exec from client to container", () => {
           const meter = createMeter({ tasks, tasksDir: dir, runtime, clock: realClock });
           const flowMeter = { serve: async () => {} };
           const parts = { tasks, runtime, doctor, volumes: volumes(), prober, images, registry, meter, flowMeter };
-          const context = { nodeId: "w1", ...parts };
+          const context = { nodeId: "w1", ...parts, disk: {} as DiskOptions };
           serveStream(request, channel, context)
             .catch((error) => failures.push(error))
             .finally(() => serving--);

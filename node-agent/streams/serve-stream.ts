@@ -13,6 +13,7 @@ import { serveImage } from "#node-agent/streams/images.ts";
 import { sendLogs } from "#node-agent/streams/logs.ts";
 import { MAX_WAITING_BYTES, type StreamContext } from "#node-agent/streams/stream-context.ts";
 import { manageVolumes } from "#node-agent/streams/volumes.ts";
+import { manageDisk } from "#node-agent/usage/disk.ts";
 import { type AgentFrame, type ClientFrame, DispatcherDefinition, type StreamRequest } from "#proto/gen/dispatcher.ts";
 import { createClient } from "#proto/rpc/client.ts";
 import { toErrorDetail } from "#proto/rpc/status.ts";
@@ -74,5 +75,7 @@ export const answer = async (
   else if (request?.$case === "files") await serveFiles(request.value, context, out, input, signal);
   else if (request?.$case === "stats") await context.meter.serve(request.value, out, signal);
   else if (request?.$case === "flows") await context.flowMeter.serve(out, signal);
+  else if (request?.$case === "disk")
+    out.push({ frame: { $case: "disk", value: await manageDisk(context.disk, request.value) } });
   else throw new TswarmError("unsupported", "this node's version does not support this request. Upgrade the node.");
 };

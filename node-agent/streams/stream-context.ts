@@ -5,6 +5,7 @@ import type { Doctor } from "#node-agent/networking/doctor.ts";
 import type { TaskRunner } from "#node-agent/reconcile/task-runner.ts";
 import type { Runtime } from "#node-agent/runtime/runtime.ts";
 import type { Prober } from "#node-agent/streams/prober.ts";
+import type { DiskOptions } from "#node-agent/usage/disk.ts";
 import type { Meter } from "#node-agent/usage/meter.ts";
 import type { Volumes } from "#node-agent/volumes/volumes.ts";
 
@@ -27,4 +28,5 @@ export type StreamContext = {
   readonly prober: Prober;
   readonly meter: Meter;
   readonly flowMeter: FlowMeter;
+  readonly disk: DiskOptions;
 };

@@ -1372,6 +1372,49 @@ export interface Usage {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
+/** Measures what takes disk space on nodes. With `prune`, removes what is not used instead. */
+export interface DiskRequest {
+  /** id, name or hostname; empty: all */
+  nodes: string[];
+  prune: DiskPruning | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface DiskPruning {
+  /** those without a name that no container uses */
+  images: boolean;
+  /** those with a name too */
+  named: boolean;
+  /** of images: label, label!, until (s since the epoch) */
+  filters: Filter[];
+  /** digests of images that stay. Managers add those of all services */
+  keep: string[];
+  buildCache: boolean;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface DiskResponse {
+  nodeId: string;
+  hostname: string;
+  /** why the node did not answer */
+  error: string;
+  shares: DiskShare[];
+  /** digests */
+  deletedImages: string[];
+  reclaimedBytes: number;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** `type`: "Images", "Containers", "Volumes" or "Build cache". Layers that images share count once. */
+export interface DiskShare {
+  type: string;
+  count: number;
+  active: number;
+  bytes: number;
+  reclaimableBytes: number;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
 /**
  * Counts who talks to whom. Nodes count only while a client asks. Each node answers at once, and then whenever it has
  * counted something, at most once a second, until the client ends the call. An answer contains only what is new since the
@@ -16927,6 +16970,476 @@ export const Usage: MessageFns<Usage> = {
   },
 };
 
+function createBaseDiskRequest(): DiskRequest {
+  return { nodes: [], prune: undefined };
+}
+
+export const DiskRequest: MessageFns<DiskRequest> = {
+  encode(message: DiskRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.nodes) {
+      writer.uint32(10).string(v!);
+    }
+    if (message.prune !== undefined) {
+      DiskPruning.encode(message.prune, writer.uint32(18).fork()).join();
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): DiskRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseDiskRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.nodes.push(reader.string());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.prune = DiskPruning.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<DiskRequest>): DiskRequest {
+    return DiskRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<DiskRequest>): DiskRequest {
+    const message = createBaseDiskRequest();
+    message.nodes = object.nodes?.map((e) => e) || [];
+    message.prune = (object.prune !== undefined && object.prune !== null)
+      ? DiskPruning.fromPartial(object.prune)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseDiskPruning(): DiskPruning {
+  return { images: false, named: false, filters: [], keep: [], buildCache: false };
+}
+
+export const DiskPruning: MessageFns<DiskPruning> = {
+  encode(message: DiskPruning, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.images !== false) {
+      writer.uint32(8).bool(message.images);
+    }
+    if (message.named !== false) {
+      writer.uint32(16).bool(message.named);
+    }
+    for (const v of message.filters) {
+      Filter.encode(v!, writer.uint32(26).fork()).join();
+    }
+    for (const v of message.keep) {
+      writer.uint32(34).string(v!);
+    }
+    if (message.buildCache !== false) {
+      writer.uint32(40).bool(message.buildCache);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): DiskPruning {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseDiskPruning();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.images = reader.bool();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.named = reader.bool();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.filters.push(Filter.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.keep.push(reader.string());
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.buildCache = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<DiskPruning>): DiskPruning {
+    return DiskPruning.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<DiskPruning>): DiskPruning {
+    const message = createBaseDiskPruning();
+    message.images = object.images ?? false;
+    message.named = object.named ?? false;
+    message.filters = object.filters?.map((e) => Filter.fromPartial(e)) || [];
+    message.keep = object.keep?.map((e) => e) || [];
+    message.buildCache = object.buildCache ?? false;
+    return message;
+  },
+};
+
+function createBaseDiskResponse(): DiskResponse {
+  return { nodeId: "", hostname: "", error: "", shares: [], deletedImages: [], reclaimedBytes: 0 };
+}
+
+export const DiskResponse: MessageFns<DiskResponse> = {
+  encode(message: DiskResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.nodeId !== "") {
+      writer.uint32(10).string(message.nodeId);
+    }
+    if (message.hostname !== "") {
+      writer.uint32(18).string(message.hostname);
+    }
+    if (message.error !== "") {
+      writer.uint32(26).string(message.error);
+    }
+    for (const v of message.shares) {
+      DiskShare.encode(v!, writer.uint32(34).fork()).join();
+    }
+    for (const v of message.deletedImages) {
+      writer.uint32(42).string(v!);
+    }
+    if (message.reclaimedBytes !== 0) {
+      writer.uint32(48).uint64(message.reclaimedBytes);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): DiskResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseDiskResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.nodeId = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.hostname = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.error = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.shares.push(DiskShare.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.deletedImages.push(reader.string());
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.reclaimedBytes = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<DiskResponse>): DiskResponse {
+    return DiskResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<DiskResponse>): DiskResponse {
+    const message = createBaseDiskResponse();
+    message.nodeId = object.nodeId ?? "";
+    message.hostname = object.hostname ?? "";
+    message.error = object.error ?? "";
+    message.shares = object.shares?.map((e) => DiskShare.fromPartial(e)) || [];
+    message.deletedImages = object.deletedImages?.map((e) => e) || [];
+    message.reclaimedBytes = object.reclaimedBytes ?? 0;
+    return message;
+  },
+};
+
+function createBaseDiskShare(): DiskShare {
+  return { type: "", count: 0, active: 0, bytes: 0, reclaimableBytes: 0 };
+}
+
+export const DiskShare: MessageFns<DiskShare> = {
+  encode(message: DiskShare, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.type !== "") {
+      writer.uint32(10).string(message.type);
+    }
+    if (message.count !== 0) {
+      writer.uint32(16).uint32(message.count);
+    }
+    if (message.active !== 0) {
+      writer.uint32(24).uint32(message.active);
+    }
+    if (message.bytes !== 0) {
+      writer.uint32(32).uint64(message.bytes);
+    }
+    if (message.reclaimableBytes !== 0) {
+      writer.uint32(40).uint64(message.reclaimableBytes);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): DiskShare {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseDiskShare();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.type = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.count = reader.uint32();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.active = reader.uint32();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.bytes = longToNumber(reader.uint64());
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.reclaimableBytes = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<DiskShare>): DiskShare {
+    return DiskShare.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<DiskShare>): DiskShare {
+    const message = createBaseDiskShare();
+    message.type = object.type ?? "";
+    message.count = object.count ?? 0;
+    message.active = object.active ?? 0;
+    message.bytes = object.bytes ?? 0;
+    message.reclaimableBytes = object.reclaimableBytes ?? 0;
+    return message;
+  },
+};
+
 function createBaseFlowsRequest(): FlowsRequest {
   return { from: "", to: "", failed: false };
 }
@@ -19552,6 +20065,14 @@ export const ControlDefinition = {
       requestType: ProbeRequest as typeof ProbeRequest,
       requestStream: false,
       responseType: ProbeResult as typeof ProbeResult,
+      responseStream: true,
+      options: {},
+    },
+    disk: {
+      name: "Disk",
+      requestType: DiskRequest as typeof DiskRequest,
+      requestStream: false,
+      responseType: DiskResponse as typeof DiskResponse,
       responseStream: true,
       options: {},
     },

@@ -9,6 +9,8 @@ import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
 import {
   AttachStart,
   CreateVolumeRequest,
+  DiskRequest,
+  DiskResponse,
   DoctorRequest,
   DoctorResponse,
   ErrorDetail,
@@ -346,6 +348,7 @@ export interface StreamRequest {
     | { $case: "attach"; value: AgentAttachRequest }
     | { $case: "container"; value: AgentContainerRequest }
     | { $case: "files"; value: AgentFilesRequest }
+    | { $case: "disk"; value: DiskRequest }
     | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -484,6 +487,7 @@ export interface AgentFrame {
     | { $case: "processes"; value: ProcessesResponse }
     | { $case: "done"; value: boolean }
     | { $case: "files"; value: FilesOutput }
+    | { $case: "disk"; value: DiskResponse }
     | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -3468,6 +3472,9 @@ export const StreamRequest: MessageFns<StreamRequest> = {
       case "files":
         AgentFilesRequest.encode(message.request.value, writer.uint32(98).fork()).join();
         break;
+      case "disk":
+        DiskRequest.encode(message.request.value, writer.uint32(106).fork()).join();
+        break;
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -3589,6 +3596,14 @@ export const StreamRequest: MessageFns<StreamRequest> = {
             message.request = { $case: "files", value: AgentFilesRequest.decode(reader, reader.uint32()) };
             continue;
           }
+          case 13: {
+            if (tag !== 106) {
+              break;
+            }
+
+            message.request = { $case: "disk", value: DiskRequest.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3683,6 +3698,12 @@ export const StreamRequest: MessageFns<StreamRequest> = {
       case "files": {
         if (object.request?.value !== undefined && object.request?.value !== null) {
           message.request = { $case: "files", value: AgentFilesRequest.fromPartial(object.request.value) };
+        }
+        break;
+      }
+      case "disk": {
+        if (object.request?.value !== undefined && object.request?.value !== null) {
+          message.request = { $case: "disk", value: DiskRequest.fromPartial(object.request.value) };
         }
         break;
       }
@@ -5236,6 +5257,9 @@ export const AgentFrame: MessageFns<AgentFrame> = {
       case "files":
         FilesOutput.encode(message.frame.value, writer.uint32(114).fork()).join();
         break;
+      case "disk":
+        DiskResponse.encode(message.frame.value, writer.uint32(122).fork()).join();
+        break;
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -5373,6 +5397,14 @@ export const AgentFrame: MessageFns<AgentFrame> = {
             message.frame = { $case: "files", value: FilesOutput.decode(reader, reader.uint32()) };
             continue;
           }
+          case 15: {
+            if (tag !== 122) {
+              break;
+            }
+
+            message.frame = { $case: "disk", value: DiskResponse.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5484,6 +5516,12 @@ export const AgentFrame: MessageFns<AgentFrame> = {
       case "files": {
         if (object.frame?.value !== undefined && object.frame?.value !== null) {
           message.frame = { $case: "files", value: FilesOutput.fromPartial(object.frame.value) };
+        }
+        break;
+      }
+      case "disk": {
+        if (object.frame?.value !== undefined && object.frame?.value !== null) {
+          message.frame = { $case: "disk", value: DiskResponse.fromPartial(object.frame.value) };
         }
         break;
       }

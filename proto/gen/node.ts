@@ -9,6 +9,8 @@ import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
 import {
   CreateVolumeRequest,
   CreateVolumeResponse,
+  DiskRequest,
+  DiskResponse,
   ListVolumesRequest,
   ListVolumesResponse,
   RemoveVolumeRequest,
@@ -334,15 +336,6 @@ export interface DiskUsageResponse {
 export interface DiskUsageResponse_ContainersEntry {
   key: string;
   value: number;
-  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
-}
-
-export interface PruneBuildCacheRequest {
-  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
-}
-
-export interface PruneBuildCacheResponse {
-  reclaimedBytes: number;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -4226,144 +4219,6 @@ export const DiskUsageResponse_ContainersEntry: MessageFns<DiskUsageResponse_Con
   },
 };
 
-function createBasePruneBuildCacheRequest(): PruneBuildCacheRequest {
-  return {};
-}
-
-export const PruneBuildCacheRequest: MessageFns<PruneBuildCacheRequest> = {
-  encode(message: PruneBuildCacheRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
-    if (message._unknownFields !== undefined) {
-      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
-        const tag = parseInt(key, 10);
-        for (const value of values) {
-          writer.uint32(tag).raw(value);
-        }
-      }
-    }
-    return writer;
-  },
-
-  decode(input: BinaryReader | Uint8Array, length?: number): PruneBuildCacheRequest {
-    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
-    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
-    if (previousRecursionDepth >= 100) {
-      throw new globalThis.Error("protobuf decode recursion limit exceeded");
-    }
-    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
-    try {
-      const end = length === undefined ? reader.len : reader.pos + length;
-      const message = createBasePruneBuildCacheRequest();
-      while (reader.pos < end) {
-        const tag = reader.uint32();
-        switch (tag >>> 3) {
-        }
-        if ((tag & 7) === 4 || tag === 0) {
-          break;
-        }
-        const buf = reader.skip(tag & 7);
-
-        if (message._unknownFields === undefined) {
-          message._unknownFields = {};
-        }
-
-        const list = message._unknownFields[tag];
-
-        if (list === undefined) {
-          message._unknownFields[tag] = [buf];
-        } else {
-          list.push(buf);
-        }
-      }
-      return message;
-    } finally {
-      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
-    }
-  },
-
-  create(base?: DeepPartial<PruneBuildCacheRequest>): PruneBuildCacheRequest {
-    return PruneBuildCacheRequest.fromPartial(base ?? {});
-  },
-  fromPartial(_: DeepPartial<PruneBuildCacheRequest>): PruneBuildCacheRequest {
-    const message = createBasePruneBuildCacheRequest();
-    return message;
-  },
-};
-
-function createBasePruneBuildCacheResponse(): PruneBuildCacheResponse {
-  return { reclaimedBytes: 0 };
-}
-
-export const PruneBuildCacheResponse: MessageFns<PruneBuildCacheResponse> = {
-  encode(message: PruneBuildCacheResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
-    if (message.reclaimedBytes !== 0) {
-      writer.uint32(8).uint64(message.reclaimedBytes);
-    }
-    if (message._unknownFields !== undefined) {
-      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
-        const tag = parseInt(key, 10);
-        for (const value of values) {
-          writer.uint32(tag).raw(value);
-        }
-      }
-    }
-    return writer;
-  },
-
-  decode(input: BinaryReader | Uint8Array, length?: number): PruneBuildCacheResponse {
-    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
-    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
-    if (previousRecursionDepth >= 100) {
-      throw new globalThis.Error("protobuf decode recursion limit exceeded");
-    }
-    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
-    try {
-      const end = length === undefined ? reader.len : reader.pos + length;
-      const message = createBasePruneBuildCacheResponse();
-      while (reader.pos < end) {
-        const tag = reader.uint32();
-        switch (tag >>> 3) {
-          case 1: {
-            if (tag !== 8) {
-              break;
-            }
-
-            message.reclaimedBytes = longToNumber(reader.uint64());
-            continue;
-          }
-        }
-        if ((tag & 7) === 4 || tag === 0) {
-          break;
-        }
-        const buf = reader.skip(tag & 7);
-
-        if (message._unknownFields === undefined) {
-          message._unknownFields = {};
-        }
-
-        const list = message._unknownFields[tag];
-
-        if (list === undefined) {
-          message._unknownFields[tag] = [buf];
-        } else {
-          list.push(buf);
-        }
-      }
-      return message;
-    } finally {
-      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
-    }
-  },
-
-  create(base?: DeepPartial<PruneBuildCacheResponse>): PruneBuildCacheResponse {
-    return PruneBuildCacheResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<PruneBuildCacheResponse>): PruneBuildCacheResponse {
-    const message = createBasePruneBuildCacheResponse();
-    message.reclaimedBytes = object.reclaimedBytes ?? 0;
-    return message;
-  },
-};
-
 function createBaseListImagesRequest(): ListImagesRequest {
   return {};
 }
@@ -6601,11 +6456,12 @@ export const NodeLocalDefinition = {
       responseStream: false,
       options: {},
     },
-    pruneBuildCache: {
-      name: "PruneBuildCache",
-      requestType: PruneBuildCacheRequest as typeof PruneBuildCacheRequest,
+    /** ignores `nodes` */
+    disk: {
+      name: "Disk",
+      requestType: DiskRequest as typeof DiskRequest,
       requestStream: false,
-      responseType: PruneBuildCacheResponse as typeof PruneBuildCacheResponse,
+      responseType: DiskResponse as typeof DiskResponse,
       responseStream: false,
       options: {},
     },

@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
 import { type RegistryServer, startRegistry } from "#node-agent/images/testing/registry-server.ts";
-import { list, refused } from "#test-cluster/e2e/fixture.ts";
+import { eventually, list, refused } from "#test-cluster/e2e/fixture.ts";
 import { ensureImages } from "#test-cluster/images/images.ts";
 import { createCluster, findCluster, type TestCluster, tsctl } from "#test-cluster/netns/cluster.ts";
 import { formCluster } from "#test-cluster/netns/form.ts";
@@ -83,4 +83,24 @@ describe("images in a cluster", () => {
     ...["bin/tsctl", "--host", `unix:${cluster.node(node).socket}`, "login", "-u", "joe", "--password-stdin"],
     registry.host,
   ];
+
+  it("the disks of all nodes are measured and pruned, except for the images of services", async () => {
+    const { images } = await ensureImages();
+    for (const version of ["localhost/web:1", "localhost/web:2"])
+      onNode("node2", "image", "load", "-i", images.find(({ name }) => name === version)!.archive);
+    const idle = ["--name", "idle", "--replicas", "0", "localhost/web:1"];
+    await eventually("the manager knows the image", 30_000, () => onNode("node1", "service", "create", ...idle));
+    expect(onNode("node2", "image", "ls", "--format", "{{.Tag}}", "localhost/w*")).to.equal("1\n2\n");
+    const counts = () =>
+      list(cluster, "node1", "system", "df", "--all-nodes")
+        .filter(({ Type }) => Type === "Images")
+        .map(({ Node, TotalCount }) => `${Node} ${TotalCount}`);
+    // The second node has the loaded and the pulled image of the tests above too.
+    expect(counts()).to.deep.equal(["node1 1", "node2 4", "(all) 5"]);
+    const prune = (...flags: string[]) => onNode("node1", "image", "prune", "-af", ...flags);
+    expect(prune("--all-nodes", "--filter", "label=none")).to.equal("Total reclaimed space: 0B\n");
+    expect(prune("--node", "node2")).to.match(/^Deleted: sha256:\w+ \(node2\)\nTotal reclaimed space: [1-9]/);
+    expect(imagesOn("node2")).to.include("localhost/web:1").and.not.include("localhost/web:2");
+    expect(onNode("node2", "system", "df")).to.match(/^Images +3 +2 /m);
+  });
 });

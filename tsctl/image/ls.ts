@@ -1,8 +1,9 @@
 import { naturalOrder } from "#base/natural-order.ts";
 import type { Image } from "#proto/gen/node.ts";
+import { filterImages, splitName } from "#specs/image-filters.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { ago, humanSize } from "#tsctl/output/human.ts";
-import { type ListOptions, listOptions, printList, type Row } from "#tsctl/output/list.ts";
+import { type ListOptions, listOptions, printList, type Row, toFilters } from "#tsctl/output/list.ts";
 
 const LAYOUT = {
   headers: {
@@ -19,21 +20,17 @@ const LAYOUT = {
   key: "ID",
 };
 
-/** Splits a name into repository and tag: "localhost:5000/web:1" into "localhost:5000/web" and "1". */
-export const splitName = (name: string): [string, string] => {
-  const match = /^(.*):([^/:]+)$/.exec(name);
-  return match ? [match[1]!, match[2]!] : [name, "<none>"];
-};
+const FILTERS = ["dangling", "label", "reference", "before", "since"];
 
 /** One row for each name of each image, as in Docker. */
 export const imageRows = (images: readonly Image[], now: number, options: { trunc: boolean }): Row[] =>
   images
     .flatMap((image) =>
       (image.names.length > 0 ? image.names : ["<none>"]).map((name) => {
-        const [Repository, Tag] = splitName(name);
+        const { repository, tag } = splitName(name);
         return {
-          Repository,
-          Tag,
+          Repository: repository,
+          Tag: tag || "<none>",
           ID: options.trunc ? image.digest.replace(/^sha256:/, "").slice(0, 12) : image.digest,
           CreatedSince: image.createdAt === 0 ? "N/A" : ago(image.createdAt, now),
           Size: humanSize(image.sizeBytes),
@@ -45,10 +42,23 @@ export const imageRows = (images: readonly Image[], now: number, options: { trun
     )
     .sort((a, b) => naturalOrder(a.Repository, b.Repository) || naturalOrder(a.Tag, b.Tag));
 
+type Options = ListOptions & { readonly filter: string[]; readonly digests?: true };
+
 export const imageLs: Verb = (noun, cli) =>
-  listOptions(LAYOUT, noun.command("ls").alias("list").description("List images on the connected node")).action(
-    async (options: ListOptions) => {
-      const { images } = await (await cli.local()).listImages({});
-      printList(cli, LAYOUT, imageRows(images, cli.now(), options), options);
-    },
-  );
+  listOptions(LAYOUT, noun.command("ls").alias("list").description("List images on the connected node"), FILTERS)
+    .argument("[repository]", "show only this repository, or repository:tag; * stands for any text without a slash")
+    .option("--digests", "show digests")
+    .action(async (reference: string | undefined, options: Options) => {
+      const given = reference === undefined ? options.filter : [...options.filter, `reference=${reference}`];
+      const filters = new Map(toFilters(given).map(({ key, values }) => [key, values]));
+      const local = await cli.local();
+      const { images } = await local.listImages({});
+      const createdAt = new Map<string, number>();
+      for (const ref of [...(filters.get("before") ?? []), ...(filters.get("since") ?? [])]) {
+        const { digest } = await local.inspectImage({ ref });
+        createdAt.set(ref, images.find((image) => image.digest === digest)?.createdAt ?? 0);
+      }
+      const selected = filterImages(images, filters, cli.now(), (ref) => createdAt.get(ref)!);
+      const columns = options.digests ? LAYOUT.columns.toSpliced(2, 0, "Digest") : LAYOUT.columns;
+      printList(cli, { ...LAYOUT, columns }, imageRows(selected, cli.now(), options), options);
+    });

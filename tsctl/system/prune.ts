@@ -1,33 +1,42 @@
+import { fieldError } from "#base/errors.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { pruneContainers } from "#tsctl/container/prune.ts";
-import { pruneImages } from "#tsctl/image/prune.ts";
+import { type PruneOptions, pruneImages } from "#tsctl/image/prune.ts";
 import { pruneNetworks } from "#tsctl/network/prune.ts";
 import { confirm } from "#tsctl/output/confirm.ts";
 import { humanSize } from "#tsctl/output/human.ts";
+import { filterOption } from "#tsctl/output/list.ts";
+import { pruneFilters } from "#tsctl/output/prune-filters.ts";
+import { describeNodes, nodeOptions } from "#tsctl/system/nodes.ts";
 import { pruneVolumes, UNUSED } from "#tsctl/volume/prune.ts";
 
 export const systemPrune: Verb = (noun, cli) =>
-  noun
-    .command("prune")
+  nodeOptions(filterOption(noun.command("prune"), "--filter", ["label", "label!", "until"]))
     .description("Remove what is not used: stopped containers, networks, images without a name, and the build cache")
     .option("-a, --all", "remove all unused images, not only those without a name")
     .option("--volumes", "delete unused anonymous volumes too")
     .option("-f, --force", "skip the confirmation prompt")
-    .action(async ({ all, volumes, force }: { all?: true; volumes?: true; force?: true }) => {
+    .action(async (options: PruneOptions & { volumes?: true }) => {
+      const { all, volumes, force } = options;
+      const filters = await pruneFilters(cli, options.filter);
+      if (volumes && filters.some(({ key }) => key === "until"))
+        throw fieldError("invalid", "--filter", "volumes can't be filtered by `until`", "Leave out --volumes");
+      // Nothing is removed if a name is wrong.
+      for (const ref of options.node ?? []) await (await cli.control()).getNode({ ref });
       const question = [
         "This will remove, in the whole cluster:",
         "  - all stopped standalone containers",
         "  - all unused networks",
         ...(volumes ? ["  - all unused anonymous volumes"] : []),
-        "and on the connected node:",
+        `and on ${describeNodes(options)}:`,
         `  - all unused images${all ? "" : " without a name"}`,
-        "  - the build cache",
+        ...(filters.length === 0 ? ["  - the build cache"] : [`but only those with ${options.filter.join(", ")}`]),
       ];
       if (!force && !(await confirm(cli, question.join("\n")))) return;
-      await pruneContainers(cli, []);
-      await pruneNetworks(cli, []);
-      const ofVolumes = volumes ? await pruneVolumes(cli, [UNUSED], false) : 0;
-      const ofImages = await pruneImages(cli, all ?? false);
-      const { reclaimedBytes } = await (await cli.local()).pruneBuildCache({});
-      cli.out.write(`Total reclaimed space: ${humanSize(ofVolumes + ofImages + reclaimedBytes)}\n`);
+      await pruneContainers(cli, filters);
+      await pruneNetworks(cli, filters);
+      const ofVolumes = volumes ? await pruneVolumes(cli, [...filters, UNUSED], false) : 0;
+      // The build cache has no labels, and can only be removed as a whole.
+      const ofImages = await pruneImages(cli, options, filters, filters.length === 0);
+      cli.out.write(`Total reclaimed space: ${humanSize(ofVolumes + ofImages)}\n`);
     });

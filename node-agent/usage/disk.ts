@@ -1,0 +1,98 @@
+// Serves `tsctl system df` and the pruning of images and of the build cache, for clients of this node and for the managers.
+import { TswarmError } from "#base/errors.ts";
+import type { ContainerFeed } from "#node-agent/api/container-feed.ts";
+import type { Builder } from "#node-agent/build/build-image.ts";
+import type { ImageStore } from "#node-agent/images/store.ts";
+import { writtenBytes } from "#node-agent/usage/written-bytes.ts";
+import type { Volumes } from "#node-agent/volumes/volumes.ts";
+import { type DiskPruning, type DiskRequest, DiskResponse, type DiskShare } from "#proto/gen/control.ts";
+import type { ListContainersResponse } from "#proto/gen/node.ts";
+import { TaskState } from "#proto/gen/types.ts";
+import { filterImages } from "#specs/image-filters.ts";
+import { imageBytes } from "#specs/image-sizes.ts";
+import { usedImages } from "#specs/used-images.ts";
+
+export type DiskOptions = {
+  readonly images: Pick<ImageStore, "list" | "remove">;
+  readonly builder: Pick<Builder, "cacheBytes" | "pruneCache">;
+  readonly volumes: Pick<Volumes, "list">;
+  readonly containers: Pick<ContainerFeed, "list">;
+  readonly tasksDir: string;
+};
+
+/** Returns a function that tells whether a container uses an image. */
+export const imageUse = ({ tasks }: ListContainersResponse): ((digest: string) => boolean) => {
+  const images = tasks.flatMap(({ spec }) => (spec?.container === undefined ? [] : usedImages(spec.container)));
+  const used = new Set(images.map(({ imageDigest }) => imageDigest));
+  return (digest) => used.has(digest);
+};
+
+type Item = { readonly bytes: number; readonly isActive: boolean };
+
+const shareOf = (type: string, items: readonly Item[]): DiskShare => {
+  const sum = (some: readonly Item[]): number => some.reduce((total, { bytes }) => total + bytes, 0);
+  const unused = items.filter(({ isActive }) => !isActive);
+  const active = items.length - unused.length;
+  return { type, count: items.length, active, bytes: sum(items), reclaimableBytes: sum(unused) };
+};
+
+const measure = async ({ images, builder, volumes, containers, tasksDir }: DiskOptions): Promise<DiskShare[]> => {
+  const [written, sized, cacheBytes] = await Promise.all([
+    writtenBytes(tasksDir),
+    volumes.list({ size: true }),
+    builder.cacheBytes(),
+  ]);
+  const listed = containers.list("");
+  const running = new Set(
+    listed.tasks.filter(({ status }) => status?.state === TaskState.TASK_RUNNING).map(({ id }) => id),
+  );
+  const all = images.list(imageUse(listed));
+  const used = all.filter(({ inUse }) => inUse);
+  // Images share layers. An image in use keeps its layers.
+  const bytes = imageBytes(all);
+  return [
+    { type: "Images", count: all.length, active: used.length, bytes, reclaimableBytes: bytes - imageBytes(used) },
+    shareOf(
+      "Containers",
+      Object.entries(written).map(([id, size]) => ({ bytes: size, isActive: running.has(id) })),
+    ),
+    shareOf(
+      "Volumes",
+      sized.map(({ sizeBytes = 0, tasks }) => ({ bytes: sizeBytes, isActive: tasks.length > 0 })),
+    ),
+    shareOf("Build cache", cacheBytes > 0 ? [{ bytes: cacheBytes, isActive: false }] : []),
+  ];
+};
+
+const pruneImages = async ({ images, containers }: DiskOptions, { named, filters, keep }: DiskPruning) => {
+  const inUse = () => imageUse(containers.list(""));
+  const before = images.list(inUse());
+  const kept = new Set(keep);
+  const byKey = new Map(filters.map(({ key, values }) => [key, values]));
+  const deletedImages: string[] = [];
+  for (const image of filterImages(before, byKey, Date.now(), () => 0)) {
+    const isKept = [image.digest, ...image.indexDigests].some((digest) => kept.has(digest));
+    if (image.inUse || isKept || (image.names.length > 0 && !named)) continue;
+    try {
+      deletedImages.push(...(await images.remove(image.digest, { force: true, inUse: inUse() })).deleted);
+    } catch (error) {
+      // A container has begun to use it, or somebody else has removed it.
+      if (!(error instanceof TswarmError && ["conflict", "not_found"].includes(error.code))) throw error;
+    }
+  }
+  return { deletedImages, bytes: imageBytes(before) - imageBytes(images.list(inUse())) };
+};
+
+const pruneBuildCache = async ({ builder }: DiskOptions): Promise<number> => {
+  const before = await builder.cacheBytes();
+  await builder.pruneCache();
+  return Math.max(0, before - (await builder.cacheBytes()));
+};
+
+/** Measures the disk usage, or with `prune` removes what is not used. */
+export const manageDisk = async (options: DiskOptions, { prune }: DiskRequest): Promise<DiskResponse> => {
+  if (prune === undefined) return DiskResponse.fromPartial({ shares: await measure(options) });
+  const { deletedImages = [], bytes = 0 } = prune.images ? await pruneImages(options, prune) : {};
+  const cacheBytes = prune.buildCache ? await pruneBuildCache(options) : 0;
+  return DiskResponse.fromPartial({ deletedImages, reclaimedBytes: Math.max(0, bytes) + cacheBytes });
+};
