@@ -19,6 +19,8 @@ const ICMP_HEADER = 8;
 const RECEIVE_BYTES = 128;
 /** The event loop continues after this many packets, so that a flood does not block the process. */
 const MOST_AT_ONCE = 64;
+/** More packets than fit into the receive buffer of a socket. */
+const MOST_BUFFERED = 10_000;
 
 /** The Internet checksum (RFC 1071). The kernel adds it to ICMPv6 packets itself. */
 const checksum = (bytes: Uint8Array): number => {
@@ -73,16 +75,19 @@ export const openEchoSocket = (
     c.highFd(c.call(what, c.libc.socket(is.family, c.SOCK_RAW | c.SOCK_CLOEXEC | c.SOCK_NONBLOCK, is.protocol))),
   );
   c.ownFd(fd);
+  const buffer = new Uint8Array(RECEIVE_BYTES);
   try {
     c.call(what, c.setOption(fd, is.level, is.discover, FORBID_FRAGMENTS));
     attachFilter(fd, answersTo(id, is.reply, is.ipHeader === 20 ? AFTER_IPV4_HEADER : AT_START), what);
     // A connected socket receives packets and errors of this address only.
     c.call(what, c.libc.connect(fd, target, target.length));
+    // Until now it has received all ICMP packets of the namespace. They would be taken for answers.
+    for (let i = 0; i < MOST_BUFFERED; i++)
+      if (Number(c.libc.recv(fd, buffer, buffer.length, c.MSG_DONTWAIT)) < 0) break;
   } catch (error) {
     c.closeFd(fd);
     throw error;
   }
-  const buffer = new Uint8Array(RECEIVE_BYTES);
   const view = new DataView(buffer.buffer);
   let isClosed = false;
   const receive = (): void => {

@@ -152,7 +152,7 @@ describe("tsctl net explains", () => {
     const tests = net("test", "-f", file, "--stack", "n");
     expect(tests.out).to.match(/^0 failed, 4 passed$/m);
     const matrix = net("matrix", "--stack", "n");
-    expect(matrix.out).to.match(/^0 wrong, 42 correct$/m);
+    expect(matrix.out, matrix.out).to.match(/^0 wrong, 42 correct$/m);
     expect(tests.ok && matrix.ok).to.equal(true);
   });
 
