@@ -13,6 +13,7 @@ import {
 } from "node:fs";
 import { hostname } from "node:os";
 import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { expect } from "chai";
 import koffi from "koffi";
@@ -566,7 +567,8 @@ function suite() {
     }
     const sequence = Array.from({ length: 6 }, () => Array.from({ length: 1000 }, (_, i) => String(i + 1))).flat();
     expect(lines).to.deep.equal([...sequence, "the-end"]);
-    expect(readdirSync(join(dir, "logs"))).to.include(`${started.id}.1`);
+    // On a slow machine, the rotation may come after the last line.
+    while (!existsSync(`${started.logPath}.1`)) await sleep(50);
     expect(await logs(started.logPath, 2)).to.deep.equal(["out 1000", "out the-end"]);
   });
 
