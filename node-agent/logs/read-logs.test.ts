@@ -50,6 +50,17 @@ describe("readLogs", () => {
     expect(await texts({ tail: 5 })).to.deep.equal([]);
   });
 
+  it("misses no file when the log is rotated while it is opened", async () => {
+    const written: string[] = [];
+    const reopen = async () => writeFileSync(path, "");
+    for (let n = 0; n < 40; n++) {
+      written.push(`${n}`);
+      appendFileSync(path, line(n, `${n}`));
+      const [found] = await Promise.all([texts(), rotate({ path, files: n + 2, reopen })]);
+      expect(found).to.deep.equal(written);
+    }
+  });
+
   it("reads rotated files from oldest to newest, and joins a line across two files", async () => {
     writeFileSync(`${path}.2`, line(1, "one"));
     writeFileSync(`${path}.1`, line(2, "two") + line(3, "thr", "stdout", "P"));

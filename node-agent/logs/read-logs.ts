@@ -61,16 +61,14 @@ const createLines = (handle: FileHandle) => {
   };
 };
 
-/** The existing files of a log, from oldest to newest: "x.log.2", "x.log.1", "x.log". */
-export const logFiles = async (path: string): Promise<string[]> => {
+/** The numbers of a log's rotated files: 1 for "x.log.1". */
+const rotatedNumbers = async (path: string): Promise<number[]> => {
   const name = basename(path);
   const entries = await readdir(dirname(path)).catch((): string[] => []);
-  const numbers = entries.flatMap((entry) => {
+  return entries.flatMap((entry) => {
     const rest = entry.slice(name.length + 1);
     return entry.startsWith(`${name}.`) && /^[1-9]\d*$/.test(rest) ? [Number(rest)] : [];
   });
-  const rotated = numbers.toSorted((a, b) => b - a).map((number) => `${path}.${number}`);
-  return entries.includes(name) ? [...rotated, path] : rotated;
 };
 
 type LogFile = {
@@ -82,9 +80,11 @@ type LogFile = {
 /** Opens the files of a log, from oldest to newest. The caller closes them. */
 const openLog = async (path: string): Promise<LogFile[]> => {
   const files: LogFile[] = [];
-  // Open the newest file first. If the log is rotated meanwhile, this finds a file twice instead of missing one.
-  for (const name of (await logFiles(path)).reverse()) {
-    const handle = await open(name, "r").catch((e: NodeJS.ErrnoException) => {
+  // A rotation at the same time gives each file the next number. Trying these numbers too, and the newest file first,
+  // finds a file twice instead of missing one.
+  const numbers = new Set([0, 1, ...(await rotatedNumbers(path)).flatMap((number) => [number, number + 1])]);
+  for (const number of [...numbers].sort((a, b) => a - b)) {
+    const handle = await open(number === 0 ? path : `${path}.${number}`, "r").catch((e: NodeJS.ErrnoException) => {
       if (e.code !== "ENOENT") throw e;
     });
     if (!handle) continue;
