@@ -41,6 +41,8 @@ const signal = (pid: number, name: NodeJS.Signals): boolean => {
     return false;
   }
 };
+/** Also true for a process that has left its cgroups and is still exiting, or that its parent has not reaped yet. */
+const hasEnded = (pid: number): boolean => !existsSync(`/proc/${pid}/ns/net`);
 /** linux/mount.h */
 const MS_SHARED = 1 << 20;
 const sh = (script: string) => ["sh", "-c", script];
@@ -147,7 +149,7 @@ function suite() {
 
   before(() => {
     dir = mkdtempSync("/tmp/tswarm-runtime-");
-    mkdirSync(join(dir, "logs"));
+    for (const folder of ["logs", "data"]) mkdirSync(join(dir, folder));
     makeRootfs(join(dir, "rootfs"));
     options = {
       stateDir: join(dir, "state"),
@@ -395,7 +397,6 @@ function suite() {
   });
 
   it("supports a read-only root filesystem with writable and read-only mounts", async () => {
-    mkdirSync(join(dir, "data"), { recursive: true });
     writeFileSync(join(dir, "data/file"), "from the host\n");
     const bind = { type: "bind", source: join(dir, "data"), tmpfsSizeBytes: 0, tmpfsOptions: "", propagation: "" };
     const mounts = [
@@ -485,19 +486,22 @@ function suite() {
   });
 
   it("pauses the processes of a container, and changes its limits while it runs", async () => {
-    const { id, logPath } = await launch(sh("while :; do echo x; sleep 0.01; done"));
+    const { id } = await launch(sh("while :; do echo x >>/tmp/ticks; sleep 0.01; done"));
+    const size = () => statSync(join(dir, "rootfs/tmp/ticks"), { throwIfNoEntry: false })?.size ?? 0;
+    while (size() === 0) await sleep(10);
     await runtime.pause(id, true);
-    const size = () => statSync(logPath).size;
-    // conmon may still have to write what it has read before.
-    let paused = 0;
-    for (; paused < size(); await new Promise((resolve) => setTimeout(resolve, 200))) paused = size();
+    const [folder, file, frozen] =
+      cgroups.version === 2 ? ["", "cgroup.events", "frozen 1"] : ["freezer", "freezer.state", "FROZEN"];
+    const state = join(cgroups.root, folder, options.cgroupParent, id, file);
+    while (!readFileSync(state, "latin1").includes(frozen)) await sleep(10);
+    const paused = size();
     await runtime.limit(id, { memoryBytes: 64 << 20, nanoCpus: 0, pids: 0, cpuShares: 512, cpusetCpus: "0" });
     expect((await runtime.stats(id)).memoryLimitBytes).to.equal(64 << 20);
     await runtime.limit(id, { memoryBytes: 0, nanoCpus: 0, pids: 0 });
     expect((await runtime.stats(id)).memoryLimitBytes).to.equal(0);
     expect(size()).to.equal(paused);
     await runtime.pause(id, false);
-    await lineWith(logPath, "x");
+    while (size() === paused) await sleep(10);
     const own = await collect(await runtime.exec(id, { args: ["grep", "Cpus_allowed_list", "/proc/1/status"] }));
     expect(own.out).to.equal("Cpus_allowed_list:\t0\n");
     expect((await runtime.stop(id, 0, "SIGKILL")).code).to.equal(137);
@@ -832,7 +836,7 @@ exec crun $(echo "$*" | sed "s/--pid-file=[^ ]*/&.early/")
       const pid = Number(readFileSync(join(options.stateDir, half.id, "pid"), "latin1"));
       const next = await openRuntime(options);
       expect(await next.list()).to.deep.equal([]);
-      expect(existsSync(`/proc/${pid}`)).to.equal(false);
+      expect(hasEnded(pid)).to.equal(true);
       next.close();
     });
 
@@ -855,7 +859,7 @@ exec crun $(echo "$*" | sed "s/--pid-file=[^ ]*/&.early/")
         execFileSync("mount", ["-o", "remount,ro,bind", options.stateDir]);
         const next = await openRuntime(options);
         expect((await next.list()).map(({ id }) => id)).to.deep.equal([whole.id]);
-        expect(existsSync(`/proc/${pid}`)).to.equal(false);
+        expect(hasEnded(pid)).to.equal(true);
         expect(await next.stop(whole.id, 0)).to.include({ code: 137 });
         next.close();
       } finally {
@@ -870,7 +874,7 @@ exec crun $(echo "$*" | sed "s/--pid-file=[^ ]*/&.early/")
       rmSync(join(options.stateDir, lost.id), { recursive: true });
       const next = await openRuntime(options);
       expect(await next.list()).to.deep.equal([]);
-      expect(existsSync(`/proc/${pid}`)).to.equal(false);
+      expect(hasEnded(pid)).to.equal(true);
       next.close();
     });
 
@@ -1045,11 +1049,12 @@ setsid sh -c 'echo $$ > ${group}/cgroup.procs; exec sleep 1000' &
 sleep 1000
 `;
     writeFileSync(crunPath, script, { mode: 0o755 });
-    const slow = new CrunRuntime({ ...options, crunPath, limitMs: 500 });
+    const slow = new CrunRuntime({ ...options, crunPath, limitMs: 2000 });
     const { message } = await slow.create(hangs).catch((error) => error);
-    expect(message).to.equal("failed to create container: no answer within 0.5 s");
+    expect(message).to.equal("failed to create container: no answer within 2 s");
     expect(await slow.list()).to.deep.equal([]);
-    expect(spawnSync("pgrep", ["-f", `${crunPath}|cid=${hangs.id} .*${dir}`]).status).to.equal(1);
+    // They have got SIGKILL, but may not have run since.
+    while (spawnSync("pgrep", ["-f", `${crunPath}|cid=${hangs.id} .*${dir}`]).status === 0) await sleep(10);
     expect(cgroupsOf(hangs.id)).to.equal("");
     slow.close();
   });
@@ -1062,7 +1067,7 @@ sleep 1000
       rmSync(join(folder, other.id), { recursive: true });
     await runtime.remove(id);
     await runtime.remove(other.id);
-    for (const process of [pid, other.pid]) expect(existsSync(`/proc/${process}`)).to.equal(false);
+    for (const process of [pid, other.pid]) expect(hasEnded(process)).to.equal(true);
     expect(cgroupsOf(other.id)).to.equal("");
     expect(await runtime.list()).to.deep.equal([]);
   });
@@ -1092,7 +1097,7 @@ sleep 1000
       }
     });
     expect(withId).to.deep.equal([]);
-    expect(existsSync(`/proc/${pid}`)).to.equal(false);
+    expect(hasEnded(pid)).to.equal(true);
     expect(cgroupsOf(id)).to.equal("");
     await runtime.teardown();
     expect(readFileSync("/proc/self/mountinfo", "utf8")).to.not.include(dir);

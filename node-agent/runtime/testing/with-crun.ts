@@ -25,9 +25,11 @@ export const describeWithCrun = (title: string, self: string, suite: () => void)
     // Each test of the file has a limit of its own.
     this.timeout(0);
     it("passes its tests", () => {
-      const mocha = ["node", "node_modules/mocha/bin/mocha.js", "--reporter", "spec", self];
+      const mocha = ["node", "node_modules/mocha/bin/mocha.js", self];
       const { status, stdout, stderr } = spawnSync("bin/tswarm-private-mounts", mocha, { cwd: root, encoding: "utf8" });
-      expect(status, `${stdout}${stderr}`).to.equal(0);
+      // Without the summary, whose numbers `.ci/run` would count.
+      const [failures = ""] = stdout.split(/^ *\d+ passing/m);
+      expect(status, `${failures.replace(/^[\s.!]*FAILED at \S+ /, "")}${stderr}`).to.equal(0);
       expect(stdout).to.match(/[1-9]\d* passing/);
     });
   });
