@@ -164,7 +164,7 @@ const flowMeterFor = (
     clock: realClock,
   });
 
-/** Creates what measures containers while a client asks for it. */
+/** Creates what measures containers. */
 const createMeasuring = (tasks: TaskRunner, runtime: Runtime, disk: DiskOptions) => ({
   prober: createProber({ tasks, tasksDir: disk.tasksDir, clock: realClock }),
   meter: createMeter({ tasks, tasksDir: disk.tasksDir, runtime, clock: realClock }),
@@ -262,6 +262,7 @@ const main = async (): Promise<void> => {
     return removeTasks(kept, tasks, networking).then(() => runtime.teardown().then(() => process.exit(0)));
   describeAgain = described.changed;
   images.onChange(describeAgain);
+  supervisor.keep("usage history", measuring.meter.keepHistory);
 
   await node.resume();
   views.resume(node.info().state !== "inactive");

@@ -4,15 +4,24 @@ import type { Broker } from "#control-plane/dispatcher/broker.ts";
 import { resolveNode, resolveWriter } from "#control-plane/operations/references.ts";
 import { hasEnded } from "#control-plane/state/keys.ts";
 import type { ReadTx, State } from "#control-plane/state/types.ts";
-import { type StatsRequest, StatsResponse } from "#proto/gen/control.ts";
+import { type StatsRequest, StatsResponse, type UsageHistory } from "#proto/gen/control.ts";
 import type { Task } from "#proto/gen/types.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
+import { MAX_SAMPLES } from "#specs/usage-history.ts";
+
+/** A node reports only about itself and the services of its tasks, once for each. */
+const ownHistories = (state: ReadTx, nodeId: string, { histories }: StatsResponse): UsageHistory[] => {
+  const allowed = new Set(["", ...state.tasksOfNode(nodeId).map(({ serviceId }) => serviceId)]);
+  return histories
+    .filter(({ serviceId }) => allowed.delete(serviceId))
+    .map(({ serviceId, samples }) => ({ serviceId, samples: samples.slice(-MAX_SAMPLES) }));
+};
 
 /** Streams an answer of each node, and with `watch` a new one every second. Throws `not_found` for unknown references. */
 export async function* streamStats(
   state: ReadTx & Pick<State, "watch">,
   broker: Pick<Broker, "follow" | "ask">,
-  { refs, nodes, hosts, watch, files = false, ...request }: StatsRequest,
+  { refs, nodes, hosts, watch, files = false, history = false, ...request }: StatsRequest,
   { signal, peer }: RpcContext,
 ): AsyncGenerator<StatsResponse> {
   // Containers that don't run have files too.
@@ -41,9 +50,10 @@ export async function* streamStats(
     nodes: watch || hosts || refs.length === 0 ? ids : ids.filter(hasSelected),
     watch,
     withNewNodes: nodes.length === 0,
-    requestFor: () => ({ $case: "stats", value: { serviceIds, taskIds, hosts, watch, files } }),
+    requestFor: () => ({ $case: "stats", value: { serviceIds, taskIds, hosts, watch, files, history } }),
     toAnswer(frame, nodeId) {
       if (frame?.$case !== "stats") return undefined;
+      if (history) return StatsResponse.fromPartial({ histories: ownHistories(state, nodeId, frame.value) });
       const { host } = frame.value;
       return StatsResponse.fromPartial(hosts ? { host } : { containers: namedContainers(nodeId, frame.value) });
     },

@@ -255,6 +255,21 @@ describe("streams of several nodes", () => {
       ]);
     });
 
+    it("contain the history of a node and its own services, once and with a limited length", async () => {
+      const samples = Array.from({ length: 99 }, () => ({ memoryBytes: 1 }));
+      const histories = ["", "web", "other", "web"].map((serviceId) => ({ serviceId, samples }));
+      const { state, broker, gather } = setup({
+        n1: [{ $case: "stats", value: StatsResponse.fromPartial({ histories }) }],
+      });
+      const request = StatsRequest.fromPartial({ nodes: ["n1"], history: true });
+      const { answers } = await gather(streamStats(state, broker, request, contextOf("")));
+      const lengths = answers[0]!.histories.map(({ serviceId, samples }) => [serviceId, samples.length]);
+      expect(lengths).to.deep.equal([
+        ["", 20],
+        ["web", 20],
+      ]);
+    });
+
     it("contain the tasks of the given services, tasks and nodes", async () => {
       const frames = { n1: [stats("task-n1")], n2: [stats("task-n2")] };
       expect(await ask(frames, { refs: ["web"] })).to.deep.equal(["n1 n1 web.n1=50%", "n2 n2 web.n2=50%"]);

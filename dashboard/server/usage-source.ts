@@ -1,10 +1,16 @@
-// CPU, memory and traffic of nodes and services. The nodes measure only when they are asked.
+// CPU, memory and traffic of nodes and services. The curves begin with what the nodes remember.
 import type { UsageRecord } from "#dashboard/model/records.ts";
+import { type Point, pastUsage, sharesOf } from "#dashboard/server/past-usage.ts";
 import { polled, type SourceContext } from "#dashboard/server/sources.ts";
 import { StatsRequest, type StatsResponse, type Usage } from "#proto/gen/control.ts";
+import { SAMPLE_INTERVAL_MS } from "#specs/usage-history.ts";
 
 const INTERVAL_MS = 4_000;
 const MAX_HISTORY = 40;
+/** After a longer time without a poll, the history is taken from the nodes. */
+const MAX_GAP_MS = 20_000;
+/** A poll takes one more second, in which the nodes measure. */
+const POINTS_PER_SAMPLE = SAMPLE_INTERVAL_MS / (INTERVAL_MS + 1_000);
 
 /** A counter of bytes. */
 type Sample = { readonly at: number; readonly bytes: number };
@@ -28,17 +34,20 @@ const round = (value: number): number => Number(value.toPrecision(3));
 
 const NO_HISTORY: UsageRecord["history"] = { cpu: [], memory: [], traffic: [] };
 
-const extended = (history: UsageRecord["history"], { cpu, memory, traffic }: Sum): UsageRecord["history"] => ({
+const extended = (history: UsageRecord["history"], { cpu, memory, traffic }: Point): UsageRecord["history"] => ({
   // Smaller changes are not visible, and the history of each idle service would be sent again and again.
   cpu: [...history.cpu, Number(cpu.toFixed(2))].slice(-MAX_HISTORY),
   memory: [...history.memory, round(memory)].slice(-MAX_HISTORY),
   traffic: [...history.traffic, traffic].slice(-MAX_HISTORY),
 });
 
-const ask = async ({ cluster, signal }: SourceContext, hosts: boolean): Promise<StatsResponse[]> => {
+const historyOf = (samples: readonly Point[] = []): UsageRecord["history"] =>
+  samples.flatMap((point) => Array<Point>(POINTS_PER_SAMPLE).fill(point)).reduce(extended, NO_HISTORY);
+
+const ask = async ({ cluster, signal }: SourceContext, request: Partial<StatsRequest>): Promise<StatsResponse[]> => {
   const control = await cluster.control();
   const answers: StatsResponse[] = [];
-  for await (const answer of control.stats(StatsRequest.fromPartial({ hosts }), { signal }))
+  for await (const answer of control.stats(StatsRequest.fromPartial(request), { signal }))
     if (answer.error === "") answers.push(answer);
   return answers;
 };
@@ -46,9 +55,16 @@ const ask = async ({ cluster, signal }: SourceContext, hosts: boolean): Promise<
 const createPoll = () => {
   /** The counters at the last poll, each by the id of the node or task and its name. */
   let last: ReadonlyMap<string, Sample> = new Map();
+  let lastAt = Number.NEGATIVE_INFINITY;
   return async (context: SourceContext): Promise<void> => {
     const { cluster, feed } = context;
-    const [nodes, containers] = await Promise.all([ask(context, true), ask(context, false)]);
+    // The feed can have records from hours ago, when the page was last open.
+    const isFirst = cluster.now() - lastAt > MAX_GAP_MS;
+    const [nodes, containers, remembered] = await Promise.all([
+      ask(context, { hosts: true }),
+      ask(context, {}),
+      isFirst ? ask(context, { history: true }) : [],
+    ]);
     const now = cluster.now();
     const samples = new Map<string, Sample>();
     const rate = (key: string, bytes: number): number => {
@@ -62,31 +78,20 @@ const createPoll = () => {
       processes: usage.pids,
     });
     const sums = new Map<string, Sum>();
-    for (const { nodeId, host } of nodes)
-      if (host)
-        add(sums, nodeId, {
-          cpu: host.nanoCpus / 1e9 / Math.max(1, host.cpus),
-          memory: host.memoryBytes / Math.max(1, host.memoryLimitBytes),
-          ...measured(nodeId, host),
-        });
+    const hosts = new Map(nodes.flatMap(({ nodeId, host }) => (host ? [[nodeId, host]] : [])));
+    for (const [nodeId, host] of hosts) add(sums, nodeId, { ...sharesOf(host, host), ...measured(nodeId, host) });
     for (const { taskId, usage } of containers.flatMap((answer) => answer.containers)) {
       const service = feed.get("task", taskId)?.service;
-      if (service && usage)
-        add(sums, service, {
-          cpu: usage.nanoCpus / 1e9,
-          memory: usage.memoryBytes,
-          ...measured(taskId, usage),
-        });
+      if (service && usage) add(sums, service, { ...sharesOf(usage), ...measured(taskId, usage) });
     }
-    // The feed can have records from hours ago, when the page was last open.
-    const isFirst = last.size === 0;
-    last = samples;
+    [last, lastAt] = [samples, now];
+    const past = pastUsage(remembered, hosts);
     feed.replace(
       "usage",
       [...sums].map(([key, sum]) => {
         // The first measurement has no rate yet.
         const before = isFirst ? undefined : feed.get("usage", key);
-        const history = before === undefined ? NO_HISTORY : extended(before.history, sum);
+        const history = before === undefined ? historyOf(past.get(key)) : extended(before.history, sum);
         return [key, { ...sum, cpu: round(sum.cpu), memory: round(sum.memory), history }];
       }),
     );

@@ -1,16 +1,21 @@
-// Serves `tsctl stats` and `tsctl node stats`: measures the resource usage of this node or of its containers. Nothing is
-// read while no client asks.
+// Serves `tsctl stats` and `tsctl node stats`: measures the resource usage of this node or of its containers. While no
+// client asks, it only takes the samples of the history.
 import { availableParallelism } from "node:os";
 import { setImmediate as nextTurn } from "node:timers/promises";
+import { untilNextMultiple } from "#base/next-multiple.ts";
 import type { Queue } from "#base/queue.ts";
+import { sleepWith } from "#base/sleep.ts";
+import type { Component } from "#base/supervisor.ts";
 import { runningThread } from "#net/kernel/running-thread.ts";
 import type { RunnerTask, TaskRunner } from "#node-agent/reconcile/task-runner.ts";
 import { type CounterSource, readCounters } from "#node-agent/usage/container.ts";
 import { type Counters, usageSince } from "#node-agent/usage/counters.ts";
+import { createHistory, type Measured } from "#node-agent/usage/history.ts";
 import { readHost } from "#node-agent/usage/host.ts";
 import { writtenBytes } from "#node-agent/usage/written-bytes.ts";
 import { StatsResponse } from "#proto/gen/control.ts";
 import type { AgentFrame, AgentStatsRequest } from "#proto/gen/dispatcher.ts";
+import { SAMPLE_INTERVAL_MS } from "#specs/usage-history.ts";
 
 const INTERVAL_MS = 1_000;
 /** The agent measures less often if this much data waits for the manager. */
@@ -19,9 +24,11 @@ const MAX_WAITING_BYTES = 64 << 10;
 export type Meter = {
   /**
    * Sends the usage of the first second. With `watch`, sends it every second until `signal` is aborted. With `files`, sends only
-   * the sizes of the containers' files, at once.
+   * the sizes of the containers' files, at once, and with `history` only that.
    */
   serve(request: AgentStatsRequest, out: Queue<AgentFrame>, signal: AbortSignal): Promise<void>;
+  /** Takes the samples of the history. */
+  readonly keepHistory: Component;
   /** The counters of all containers by task id. Those of ended ones stay as long as the node remembers their tasks. */
   containers(): Promise<ReadonlyMap<string, Counters>>;
 };
@@ -81,17 +88,20 @@ export const createMeter = ({ tasks, tasksDir, runtime, clock }: MeterOptions): 
     return StatsResponse.fromPartial(host === undefined ? { containers: usages } : { host });
   };
 
-  const pause = (signal: AbortSignal): Promise<void> =>
-    new Promise((resolve) => {
-      if (signal.aborted) return resolve();
-      const end = (): void => {
-        cancel();
-        signal.removeEventListener("abort", end);
-        resolve();
-      };
-      const cancel = clock.after(INTERVAL_MS, end);
-      signal.addEventListener("abort", end);
-    });
+  const sleep = sleepWith(clock);
+  const history = createHistory();
+
+  const sample = async (): Promise<void> => {
+    const measured: Measured[] = [{ taskId: "", serviceId: "", counters: { ...readHost(), at: clock.monotonic() } }];
+    for (const running of selected(ALL_CONTAINERS)) {
+      const { id: taskId, serviceId } = running.task;
+      // Standalone containers have no history. A container that can't be read leaves a gap, and `tsctl stats` says why.
+      const counters = serviceId === "" ? undefined : await readContainer(running).catch(() => undefined);
+      if (counters !== undefined) measured.push({ taskId, serviceId, counters });
+      await nextTurn();
+    }
+    history.add(measured);
+  };
 
   return {
     async containers() {
@@ -101,7 +111,15 @@ export const createMeter = ({ tasks, tasksDir, runtime, clock }: MeterOptions): 
       });
       return new Map([...ended, ...(await read(ALL_CONTAINERS)).counters]);
     },
+    async keepHistory(signal) {
+      while (!signal.aborted) {
+        await sample();
+        await sleep(untilNextMultiple(clock.now(), SAMPLE_INTERVAL_MS), signal);
+      }
+    },
     async serve(request, out, signal) {
+      if (request.history)
+        return out.push({ frame: { $case: "stats", value: StatsResponse.fromPartial({ histories: history.all() }) } });
       if (request.files) {
         const containers = Object.entries(await writtenBytes(tasksDir)).map(([taskId, filesBytes]) => ({
           taskId,
@@ -111,7 +129,7 @@ export const createMeter = ({ tasks, tasksDir, runtime, clock }: MeterOptions): 
       }
       let before = await read(request);
       do {
-        await pause(signal);
+        await sleep(INTERVAL_MS, signal);
         if (signal.aborted) return;
         const now = await read(request);
         out.push({ frame: { $case: "stats", value: compare(before, now) } });

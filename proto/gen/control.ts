@@ -1310,8 +1310,8 @@ export interface Finding {
 }
 
 /**
- * Measures the resource usage of containers, or of the nodes themselves. Nodes measure only while a client asks. Every node
- * sends an answer after a second, and with `watch` again every second until the client ends the call.
+ * Measures the resource usage of containers, or of the nodes themselves. Every node sends an answer after a second, and with
+ * `watch` again every second until the client ends the call.
  */
 export interface StatsRequest {
   /** services (name, id) and tasks (service.slot, id); empty: all */
@@ -1324,7 +1324,11 @@ export interface StatsRequest {
   all: boolean;
   watch: boolean;
   /** only measure the files of containers, also of those that don't run */
-  files?: boolean | undefined;
+  files?:
+    | boolean
+    | undefined;
+  /** only return what the nodes remember of themselves and of all services, at once */
+  history?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1335,6 +1339,22 @@ export interface StatsResponse {
   error: string;
   containers: ContainerUsage[];
   host: Usage | undefined;
+  histories: UsageHistory[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** What the tasks of a service have used on one node. Without a service: the node itself. */
+export interface UsageHistory {
+  serviceId: string;
+  /** one for every 10 s, at most 20, from oldest to newest */
+  samples: UsageSample[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface UsageSample {
+  nanoCpus: number;
+  memoryBytes: number;
+  trafficBytesPerSecond: number;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -16431,6 +16451,9 @@ export const StatsRequest: MessageFns<StatsRequest> = {
     if (message.files !== undefined) {
       writer.uint32(48).bool(message.files);
     }
+    if (message.history !== undefined) {
+      writer.uint32(56).bool(message.history);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -16503,6 +16526,14 @@ export const StatsRequest: MessageFns<StatsRequest> = {
             message.files = reader.bool();
             continue;
           }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.history = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -16538,12 +16569,13 @@ export const StatsRequest: MessageFns<StatsRequest> = {
     message.all = object.all ?? false;
     message.watch = object.watch ?? false;
     message.files = object.files ?? undefined;
+    message.history = object.history ?? undefined;
     return message;
   },
 };
 
 function createBaseStatsResponse(): StatsResponse {
-  return { nodeId: "", hostname: "", error: "", containers: [], host: undefined };
+  return { nodeId: "", hostname: "", error: "", containers: [], host: undefined, histories: [] };
 }
 
 export const StatsResponse: MessageFns<StatsResponse> = {
@@ -16562,6 +16594,9 @@ export const StatsResponse: MessageFns<StatsResponse> = {
     }
     if (message.host !== undefined) {
       Usage.encode(message.host, writer.uint32(42).fork()).join();
+    }
+    for (const v of message.histories) {
+      UsageHistory.encode(v!, writer.uint32(50).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -16627,6 +16662,14 @@ export const StatsResponse: MessageFns<StatsResponse> = {
             message.host = Usage.decode(reader, reader.uint32());
             continue;
           }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.histories.push(UsageHistory.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -16661,6 +16704,193 @@ export const StatsResponse: MessageFns<StatsResponse> = {
     message.error = object.error ?? "";
     message.containers = object.containers?.map((e) => ContainerUsage.fromPartial(e)) || [];
     message.host = (object.host !== undefined && object.host !== null) ? Usage.fromPartial(object.host) : undefined;
+    message.histories = object.histories?.map((e) => UsageHistory.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseUsageHistory(): UsageHistory {
+  return { serviceId: "", samples: [] };
+}
+
+export const UsageHistory: MessageFns<UsageHistory> = {
+  encode(message: UsageHistory, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.serviceId !== "") {
+      writer.uint32(10).string(message.serviceId);
+    }
+    for (const v of message.samples) {
+      UsageSample.encode(v!, writer.uint32(18).fork()).join();
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): UsageHistory {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseUsageHistory();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.serviceId = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.samples.push(UsageSample.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<UsageHistory>): UsageHistory {
+    return UsageHistory.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<UsageHistory>): UsageHistory {
+    const message = createBaseUsageHistory();
+    message.serviceId = object.serviceId ?? "";
+    message.samples = object.samples?.map((e) => UsageSample.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseUsageSample(): UsageSample {
+  return { nanoCpus: 0, memoryBytes: 0, trafficBytesPerSecond: 0 };
+}
+
+export const UsageSample: MessageFns<UsageSample> = {
+  encode(message: UsageSample, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.nanoCpus !== 0) {
+      writer.uint32(8).uint64(message.nanoCpus);
+    }
+    if (message.memoryBytes !== 0) {
+      writer.uint32(16).uint64(message.memoryBytes);
+    }
+    if (message.trafficBytesPerSecond !== 0) {
+      writer.uint32(24).uint64(message.trafficBytesPerSecond);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): UsageSample {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseUsageSample();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.nanoCpus = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.memoryBytes = longToNumber(reader.uint64());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.trafficBytesPerSecond = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<UsageSample>): UsageSample {
+    return UsageSample.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<UsageSample>): UsageSample {
+    const message = createBaseUsageSample();
+    message.nanoCpus = object.nanoCpus ?? 0;
+    message.memoryBytes = object.memoryBytes ?? 0;
+    message.trafficBytesPerSecond = object.trafficBytesPerSecond ?? 0;
     return message;
   },
 };

@@ -372,13 +372,14 @@ export interface AgentLogsRequest_SeenEntry {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
-/** Without services and tasks: all containers. `hosts`, `watch`, `files`: as in StatsRequest. */
+/** Without services and tasks: all containers. `hosts`, `watch`, `files`, `history`: as in StatsRequest. */
 export interface AgentStatsRequest {
   serviceIds: string[];
   taskIds: string[];
   hosts: boolean;
   watch: boolean;
   files?: boolean | undefined;
+  history?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -3990,6 +3991,9 @@ export const AgentStatsRequest: MessageFns<AgentStatsRequest> = {
     if (message.files !== undefined) {
       writer.uint32(40).bool(message.files);
     }
+    if (message.history !== undefined) {
+      writer.uint32(48).bool(message.history);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -4054,6 +4058,14 @@ export const AgentStatsRequest: MessageFns<AgentStatsRequest> = {
             message.files = reader.bool();
             continue;
           }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.history = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4088,6 +4100,7 @@ export const AgentStatsRequest: MessageFns<AgentStatsRequest> = {
     message.hosts = object.hosts ?? false;
     message.watch = object.watch ?? false;
     message.files = object.files ?? undefined;
+    message.history = object.history ?? undefined;
     return message;
   },
 };
