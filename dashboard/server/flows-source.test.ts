@@ -109,6 +109,36 @@ describe("flows of the dashboard", () => {
       expect(isFailing).to.deep.equal(seconds.map((_, i) => i < end));
     });
 
+  /** Connections of each second, the unanswered attempts of the second before, and whether the flow is shown as failing. */
+  const DROPS: Readonly<Record<string, readonly (readonly [number, number, boolean])[]>> = {
+    "don't fail again for attempts from before the repair": [
+      [5, 0, false],
+      [2, 0, false],
+      [0, 3, true],
+      [0, 5, true],
+      [9, 5, false],
+      [9, 2, false],
+      [5, 0, false],
+    ],
+    "keep failing while some attempts are unanswered": [
+      [3, 0, false],
+      [3, 2, true],
+      [3, 0, true],
+      [3, 1, true],
+      [3, 0, true],
+      [3, 0, false],
+    ],
+  };
+  for (const [what, seconds] of Object.entries(DROPS))
+    it(what, () => {
+      const rates = createFlowRates();
+      const shown = seconds.map(([connections, unanswered], i) => {
+        rates.add("n1", [flow("web", "db", { connections, unanswered })], i * 1_000 + 10_040);
+        return [connections, unanswered, [...rates.all(i * 1_000 + 10_150).values()][0]!.failed > 0];
+      });
+      expect(shown).to.deep.equal(seconds);
+    });
+
   it("end with their services", async () => {
     const feed = createFeed("");
     for (const id of ["web", "db", "idle"]) feed.put("service", id, sampleService({ desired: id === "idle" ? 0 : 1 }));

@@ -43,29 +43,39 @@ const failures = ({ refused, unanswered }: Flow): number => refused + unanswered
 /** The second of a count. Nodes count by full seconds, and their answers arrive soon after. */
 const secondOf = ({ at }: Pick<Count, "at">): number => Math.floor((at + 250) / 1_000);
 
+type Second = { readonly second: number; connections: number; failures: number };
+
+/** By the time of the attempts, in order. One without an answer is counted a second after its beginning. */
+const bySecond = (counts: readonly Count[]): Second[] => {
+  const seconds = new Map<number, Second>();
+  const of = (second: number): Second =>
+    seconds.get(second) ?? seconds.set(second, { second, connections: 0, failures: 0 }).get(second)!;
+  for (const count of counts) {
+    of(secondOf(count)).connections += count.flow.connections;
+    of(secondOf(count)).failures += count.flow.refused;
+    of(secondOf(count) - 1).failures += count.flow.unanswered;
+  }
+  return [...seconds.values()].sort((a, b) => a.second - b.second);
+};
+
 /**
  * Whether connections work again, from the counts of the last seconds. If none did before, the first ones prove it. If only some
  * have failed, such as those to one of several tasks, it takes longer. Otherwise the failures would come and go.
  */
 const worksAgain = (counts: readonly Count[], now: number): boolean => {
-  const sum = (all: readonly Count[], value: (flow: Flow) => number): number =>
-    all.reduce((total, { flow }) => total + value(flow), 0);
-  const seconds = [...Map.groupBy(counts, secondOf)].map(([second, all]) => ({
-    second,
-    connections: sum(all, ({ connections }) => connections),
-    failures: sum(all, failures),
-  }));
-  const failing = seconds.filter((second) => second.failures > 0);
-  const last = failing.pop();
+  const seconds = bySecond(counts);
+  const last = seconds.findLast((second) => second.failures > 0);
   if (last === undefined) return true;
   const worksSince = seconds.some(({ second, connections }) => second > last.second && connections > 0);
-  const [first = last] = failing;
-  const before =
-    failing.length === 0 ? [last] : seconds.filter(({ second }) => second >= first.second && second < last.second);
-  const hasWorked = before.some(({ connections }) => connections > 0);
-  if (hasWorked) return worksSince && secondOf({ at: now }) - last.second >= RECOVERED_S;
-  // The failures can have ended in the middle of a second.
-  return worksSince || last.connections > last.failures;
+  // The failures can have ended in the middle of their last second.
+  const before = seconds.findLast(({ second, failures }) => second < last.second && failures > 0) ?? last;
+  const hasWorked = seconds.some(
+    ({ second, connections }) =>
+      connections > 0 && second >= before.second && second <= Math.max(before.second, last.second - 1),
+  );
+  if (!hasWorked) return worksSince || last.connections > last.failures;
+  const lastSeen = counts.findLast(({ flow }) => failures(flow) > 0)!;
+  return worksSince && secondOf({ at: now }) - secondOf(lastSeen) >= RECOVERED_S;
 };
 
 export const createFlowRates = (): FlowRates => {
