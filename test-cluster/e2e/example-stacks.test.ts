@@ -132,22 +132,65 @@ describe("example stacks", () => {
     allRun();
   });
 
-  it("NATS servers that store each event of the cluster once, while one of them fails", async () => {
-    expect(list(cluster, "node1", "volume", "ls").map(({ Name }) => Name)).to.include("nats_data1");
-    at("cluster", "update", "--event-bus", "nats://127.0.0.1:4222");
+  describe("NATS servers", () => {
+    const SERVER = "nats://127.0.0.1:4222";
+    const isConnected = (): boolean => at("cluster", "status").includes("(connected)");
     const stored = (): string[] => {
       const script = join(ROOT, "test-cluster/e2e/print-stream.ts");
-      const output = cluster.onHost("node1", process.execPath, script, "nats://127.0.0.1:4222", "tswarm-default");
-      return output.trim().split("\n");
+      return cluster.onHost("node1", process.execPath, script, SERVER, "tswarm-default").trim().split("\n");
     };
-    await eventually("the events are published", 30_000, () => at("cluster", "status").includes("(connected)"));
-    at("service", "scale", "-d", "queue_worker=4");
-    exec(cluster, "nats_nats.1", "kill", "1");
-    at("service", "scale", "queue_worker=1");
     const format = "tswarm.{{.Type}}.{{.Action}} {{.Actor.Attributes.name}}";
     const happened = (): string[] => at("events", "--since", "1h", "--format", format).trim().split("\n");
-    await eventually("all events are stored", 30_000, () => stored().join() === happened().join());
-    at("cluster", "update", "--event-bus", "none");
+    const allAreStored = () => eventually("all events are stored", 30_000, () => stored().join() === happened().join());
+
+    before(async () => {
+      at("cluster", "update", "--event-bus", SERVER);
+      await allAreStored();
+    });
+    after(() => void at("cluster", "update", "--event-bus", "none"));
+
+    it("pass failures on to the example that posts them to a webhook", async () => {
+      const printPosts = `http.createServer((post, answer) => post.on("data", (data) => process.stdout.write(data))
+        .on("end", () => answer.end())).listen(8098)`;
+      const start = (...args: string[]) => {
+        const [program, ...rest] = cluster.command("node1", process.execPath, ...args);
+        return spawn(program!, rest, { stdio: ["ignore", "pipe", "inherit"] });
+      };
+      const webhook = start("-e", printPosts);
+      const example = start(join(ROOT, "deploy/examples/webhook.mjs"), SERVER, "http://127.0.0.1:8098/");
+      let posted = "";
+      webhook.stdout.on("data", (data) => (posted += data));
+      try {
+        // It fails again and again, also after the example has connected.
+        at("service", "create", "-d", "--name", "bad", "--restart-delay", "1s", "localhost/tools:1", "false");
+        const text = '{"text":"tswarm.task.die bad.1: non-zero exit (1)"';
+        await eventually("a failure is posted", 20_000, () => posted.includes(text));
+        expect(posted).to.not.contain("service.create");
+      } finally {
+        for (const child of [example, webhook]) child.kill();
+        at("service", "rm", "bad");
+      }
+    });
+
+    it("store each event of the cluster once, while their answers are cut off", async () => {
+      const chain = "chain input { type filter hook input priority 200; tcp sport 4222 drop; }";
+      cluster.onHost("node1", "nft", `table inet cut { ${chain}; }`);
+      try {
+        at("service", "scale", "queue_worker=3");
+        await eventually("the cut is noticed", 20_000, () => !isConnected());
+      } finally {
+        cluster.onHost("node1", "nft", "delete table inet cut");
+      }
+      await allAreStored();
+    });
+
+    it("store each event of the cluster once, while one of them fails", async () => {
+      expect(list(cluster, "node1", "volume", "ls").map(({ Name }) => Name)).to.include("nats_data1");
+      at("service", "scale", "-d", "queue_worker=4");
+      exec(cluster, "nats_nats.1", "kill", "1");
+      at("service", "scale", "queue_worker=1");
+      await allAreStored();
+    });
   });
 
   it("an appliance with an address of the LAN", () => {
