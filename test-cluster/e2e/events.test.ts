@@ -157,6 +157,13 @@ describe("events", () => {
         await team.page.fill("#token", token);
         await team.page.keyboard.press("Enter");
         await team.page.locator(".score .row", { hasText: "loop" }).waitFor({ timeout: LIMIT_MS });
+        // Her curves begin with what the nodes remember. Without that, the first one would have two points.
+        await team.page.keyboard.press("4");
+        const curve = await team.page
+          .locator(".spark path:not(.area)")
+          .first()
+          .getAttribute("d", { timeout: LIMIT_MS });
+        expect(curve!.split("L")).to.have.length.above(2);
         at("cluster", "viewer", "rm", "alice");
         await team.page.locator("#token").waitFor({ timeout: LIMIT_MS });
         expect(team.problems).to.deep.equal([]);
