@@ -33,6 +33,16 @@ const change = (): void => {
 };
 setInterval(change, 100);
 
+const measureUsage = (): void => {
+  const curve = (): number[] => Array.from({ length: 40 }, () => Number(Math.random().toFixed(2)));
+  for (const key of [...Object.keys(sample.node!), ...Object.keys(sample.service!)]) {
+    const history = { cpu: curve(), memory: curve(), traffic: curve() };
+    feed.put("usage", key, { cpu: Math.random(), memory: Math.random(), traffic: 9, disk: 9, processes: 9, history });
+  }
+};
+measureUsage();
+setInterval(measureUsage, 5_000);
+
 const cluster = { now: Date.now, sleep } as Cluster;
 const server = await startHttpServer(await readPage(resolve(import.meta.dirname, "../dist/dashboard")), {
   browsers: createBrowsers(cluster, feed, () => []),
