@@ -8,6 +8,8 @@ PACKAGES := crun conmon nftables libnftables1 iproute2 iputils-ping tcpdump dnsu
 # To compile node-agent/runtime/enter.c
 BUILD_PACKAGES := gcc libc6-dev
 VM_PACKAGES := qemu-system-x86 nbdkit socat openssh-client erofs-utils e2fsprogs mmdebstrap
+# From conda-forge, because Debian has no such packages, or old ones
+DOCKER_CLIENTS := docker-cli=29.5.2 docker-compose=5.5.1 docker-buildx=0.34.1 traefik=3.7.1
 export PATH := $(CURDIR)/node_modules/.bin:$(PATH)
 
 # Installs those of the Debian packages $(1) that are missing.
@@ -19,7 +21,7 @@ missing=; for p in $(1); do dpkg-query -W -f '$${Status}' $$p 2>/dev/null | grep
 endef
 
 .PHONY: help install build deb up down node-kill node-start node-cut node-heal node-run vm-up vm-down vm-packages vagrant-box images unit test \
-	verify vm-test install-test check bench sim nemesis nemesis-agents clean root
+	docker-clients verify vm-test install-test check bench sim nemesis nemesis-agents clean root
 
 help: ## List all targets
 	@grep -hE '^[a-z-]+:.*##' Makefile | sed 's/:.*##/\t/' | expand -t 16
@@ -79,6 +81,14 @@ vm-down: down ## Like `make down`
 vm-packages: root install
 	@$(call apt_install,$(VM_PACKAGES))
 
+docker-clients: ## Install docker, Compose, buildx and Traefik for the tests in build/docker-clients (needs micromamba)
+	@[ "$$(cat build/docker-clients/.installed 2>/dev/null)" != "$(DOCKER_CLIENTS)" ] || exit 0; \
+	command -v micromamba >/dev/null || { echo "micromamba is missing. The tests need it to install Docker's clients from conda-forge." \
+	  "Install it: https://mamba.readthedocs.io/en/latest/installation/micromamba-installation.html" >&2; exit 1; }; \
+	rm -rf build/docker-clients && \
+	micromamba create --yes --quiet --prefix "$(CURDIR)/build/docker-clients" --override-channels --channel conda-forge $(DOCKER_CLIENTS) && \
+	echo "$(DOCKER_CLIENTS)" >build/docker-clients/.installed
+
 check: build ## Check types, style, import rules, generated files, and links and paths in the docs
 	@tsc
 	@tsc -p dashboard/page
@@ -102,7 +112,7 @@ unit: install ## Run the tests of pure code, without root (about 30 seconds on t
 # which mostly wait.
 COMPUTING := test-cluster/{{sim,control-sim,fuzz}/**/*,vm/encrypted-overlay}.test
 
-test: vm-packages check ## Run all checks and tests
+test: vm-packages docker-clients check ## Run all checks and tests
 	@$(call apt_install,chromium)
 	@mkdir -p build
 	@nice -n 19 $(NODEJS) node_modules/mocha/bin/mocha.js "$(COMPUTING).ts" >build/computing.log 2>&1 & \
