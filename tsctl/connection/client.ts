@@ -1,15 +1,16 @@
 // RPC clients for commands. They have the types of proto/rpc/client.ts and share one HTTP/2 connection.
 import { connect as connectHttp2 } from "node:http2";
 import { connect as connectSocket, type Socket } from "node:net";
+import { hostname, userInfo } from "node:os";
 import type { Duplex } from "node:stream";
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect as connectTls } from "node:tls";
 import { TswarmError } from "#base/errors.ts";
 import type { RpcClient, RpcOptions } from "#proto/rpc/client.ts";
-import type { MethodDefinition, RpcDefinition } from "#proto/rpc/definition.ts";
+import { type MethodDefinition, type RpcDefinition, USER_HEADER, VIEWER_HEADER } from "#proto/rpc/definition.ts";
+import { call } from "#proto/rpc/http2-call.ts";
 import { isLostConnection } from "#proto/rpc/lost-connection.ts";
 import { withFieldNames } from "#proto/rpc/unknown-fields.ts";
-import { call } from "#tsctl/connection/http2-call.ts";
 import { isSshHost } from "#tsctl/context.ts";
 
 /** The address of a host and, for TCP, the certificates in PEM format. */
@@ -27,6 +28,9 @@ export type Connection = {
   /** Resolves when the connection is closed, by either side. */
   readonly closed: Promise<void>;
 };
+
+/** With sudo, the one who has called it. */
+const USER = encodeURIComponent(`${process.env.SUDO_USER || userInfo().username}@${hostname()}`);
 
 const hostAndPort = (address: string): { host: string; port: number } => {
   const match = /^(?:\[([^\]]+)\]|([^:]+)):(\d+)$/.exec(address);
@@ -132,11 +136,12 @@ export const connectOver = (socket: Duplex, onTime?: (time: number) => void): Co
   const closed = new Promise<void>((resolve) => session.once("close", resolve));
 
   const client = <D extends RpcDefinition>(definition: D, viewer?: string): RpcClient<D> => {
+    const headers = { [USER_HEADER]: USER, ...(viewer === undefined ? {} : { [VIEWER_HEADER]: viewer }) };
     const methods: Record<string, unknown> = {};
     for (const [name, method] of Object.entries(definition.methods)) {
       const open = (input: unknown, { signal }: RpcOptions): AsyncGenerator<unknown> => {
         const requests = method.requestStream ? (input as AsyncIterable<unknown>) : singleRequest(input);
-        const answers = call(session, definition, method, requests, { signal, viewer, onTime });
+        const answers = call(session, definition, method, requests, { signal, headers, onTime });
         return method.requestStream ? answers : withNamedFields(answers, method, input);
       };
       const ask = async (input: unknown, options: RpcOptions): Promise<unknown> => {

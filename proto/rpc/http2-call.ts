@@ -1,23 +1,13 @@
-// A minimal gRPC client on top of node:http2. Most commands run for 50 ms, and loading a gRPC library would take 40 ms.
+// A minimal gRPC client on top of node:http2. Most commands of tsctl run for 50 ms, and loading grpc-js would take 40 ms.
+// Unlike grpc-js, it can also use a connection that the server has opened.
 // Wire format: github.com/grpc/grpc, doc/PROTOCOL-HTTP2.md. There is no compression, retrying or load balancing.
-import type { ClientHttp2Session, ClientHttp2Stream, IncomingHttpHeaders } from "node:http2";
-import { hostname, userInfo } from "node:os";
+import type { ClientHttp2Session, ClientHttp2Stream, IncomingHttpHeaders, OutgoingHttpHeaders } from "node:http2";
 import { type ErrorCode, TswarmError } from "#base/errors.ts";
 import { createLatch } from "#base/latch.ts";
 import { ErrorDetail } from "#proto/gen/control.ts";
 import { CODE_OF_STATUS } from "#proto/rpc/codes.ts";
-import {
-  type MethodDefinition,
-  methodPath,
-  type RpcDefinition,
-  TIME_HEADER,
-  USER_HEADER,
-  VIEWER_HEADER,
-} from "#proto/rpc/definition.ts";
+import { type MethodDefinition, methodPath, type RpcDefinition, TIME_HEADER } from "#proto/rpc/definition.ts";
 import { encodeRequest } from "#proto/rpc/request.ts";
-
-/** With sudo, the one who has called it. */
-const USER = encodeURIComponent(`${process.env.SUDO_USER || userInfo().username}@${hostname()}`);
 
 const header = (headers: IncomingHttpHeaders, name: string): string => {
   const value = headers[name];
@@ -50,7 +40,7 @@ const frame = (message: Uint8Array): Buffer => {
 };
 
 /** Splits a byte stream into messages. A chunk may contain several messages or a part of one. */
-async function* messages(stream: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
+async function* messages(stream: AsyncIterable<Buffer>, maxBytes: number): AsyncGenerator<Buffer> {
   let held: Buffer[] = [];
   let size = 0;
   let wanted = 5;
@@ -60,6 +50,7 @@ async function* messages(stream: AsyncIterable<Buffer>): AsyncGenerator<Buffer> 
     while (size >= wanted) {
       const all = held.length === 1 ? held[0]! : Buffer.concat(held);
       wanted = 5 + all.readUInt32BE(1);
+      if (wanted - 5 > maxBytes) throw new TswarmError("invalid", `a response has more than ${maxBytes} bytes`);
       if (size < wanted) {
         held = [all];
         break;
@@ -90,8 +81,10 @@ const send = async (stream: ClientHttp2Stream, method: MethodDefinition, request
 
 export type CallOptions = {
   readonly signal?: AbortSignal | undefined;
-  /** The credential of the viewer in whose name the call is made. */
-  readonly viewer?: string | undefined;
+  /** The metadata of the call. */
+  readonly headers?: OutgoingHttpHeaders;
+  /** The size of the largest message that a server may send, if it is not trusted. */
+  readonly maxResponseBytes?: number;
   /** Called with the server's time, in ms since the epoch, when the response begins. */
   readonly onTime?: ((time: number) => void) | undefined;
 };
@@ -102,7 +95,7 @@ export async function* call(
   definition: RpcDefinition,
   method: MethodDefinition,
   requests: AsyncIterable<unknown>,
-  { signal, viewer, onTime }: CallOptions = {},
+  { signal, headers: metadata, maxResponseBytes = Number.POSITIVE_INFINITY, onTime }: CallOptions = {},
 ): AsyncGenerator<unknown> {
   if (signal?.aborted) throw new TswarmError("cancelled", "cancelled");
   const stream = session.request({
@@ -110,8 +103,7 @@ export async function* call(
     ":path": methodPath(definition, method),
     "content-type": "application/grpc",
     te: "trailers",
-    [USER_HEADER]: USER,
-    ...(viewer === undefined ? {} : { [VIEWER_HEADER]: viewer }),
+    ...metadata,
   });
   let trailers: IncomingHttpHeaders | undefined;
   // A response without a message has its status in the first headers ("Trailers-Only").
@@ -131,7 +123,7 @@ export async function* call(
     stream.close(8);
   });
   try {
-    for await (const bytes of messages(stream)) yield method.responseType.decode(bytes);
+    for await (const bytes of messages(stream, maxResponseBytes)) yield method.responseType.decode(bytes);
     if (failed !== undefined) throw failed;
     if (signal?.aborted) throw new TswarmError("cancelled", "cancelled");
     const error = errorOf(trailers ?? {});
