@@ -17,4 +17,13 @@ describe("body of a request for an upgrade", () => {
     expect(socket.listenerCount("close")).to.equal(before);
     expect(String(socket.read())).to.equal("b");
   });
+
+  it("may be chunked if it is empty", async () => {
+    const request = { headers: { "transfer-encoding": "chunked" } } as IncomingMessage;
+    const socket = new PassThrough();
+    expect(await takeBody(request, socket, Buffer.from("0\r\n\r\nnext"))).to.have.length(0);
+    expect(String(socket.read())).to.equal("next");
+    const refusal = takeBody(request, socket, Buffer.from("2\r\n{}\r\n0\r\n\r\n"));
+    expect(await refusal.catch(({ message }) => message)).to.contain("with a Content-Length");
+  });
 });

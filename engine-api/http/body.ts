@@ -7,17 +7,11 @@ const MAX_JSON_BYTES = 4 << 20;
 
 const EVENTS = ["readable", "end", "close"] as const;
 
-/**
- * Node.js does not parse the body of a request that asks for an upgrade: it is at the beginning of the connection. Returns
- * the body. What follows stays in `socket`. `head` is what the parser has read already.
- */
-export const takeBody = async (request: IncomingMessage, socket: Duplex, head: Buffer): Promise<Buffer> => {
-  const length = Number(request.headers["content-length"] ?? 0);
-  if (request.headers["transfer-encoding"] !== undefined || !(length <= MAX_JSON_BYTES))
-    throw new TswarmError("invalid", "a request that asks for an upgrade must have a short body with a Content-Length");
-  if (head.length > 0) socket.unshift(head);
-  if (length === 0) return Buffer.alloc(0);
-  return new Promise((resolve, reject) => {
+/** An empty body with `Transfer-Encoding: chunked`. dockerode opens sessions of BuildKit with one. */
+const NO_CHUNKS = "0\r\n\r\n";
+
+const takeBytes = (socket: Duplex, length: number): Promise<Buffer> =>
+  new Promise((resolve, reject) => {
     // One listener for all pieces: a new one would be called again at once for the pieces that are there already, forever.
     const look = (): void => {
       const body: Buffer | null = socket.read(length);
@@ -28,6 +22,18 @@ export const takeBody = async (request: IncomingMessage, socket: Duplex, head: B
     };
     for (const event of EVENTS) socket.on(event, look);
   });
+
+/**
+ * Node.js does not parse the body of a request that asks for an upgrade: it is at the beginning of the connection. Returns
+ * the body. What follows stays in `socket`. `head` is what the parser has read already.
+ */
+export const takeBody = async (request: IncomingMessage, socket: Duplex, head: Buffer): Promise<Buffer> => {
+  const length = Number(request.headers["content-length"] ?? 0);
+  const isChunked = request.headers["transfer-encoding"] !== undefined;
+  if (head.length > 0) socket.unshift(head);
+  if (isChunked ? String(await takeBytes(socket, NO_CHUNKS.length)) !== NO_CHUNKS : !(length <= MAX_JSON_BYTES))
+    throw new TswarmError("invalid", "a request that asks for an upgrade must have a short body with a Content-Length");
+  return isChunked || length === 0 ? Buffer.alloc(0) : takeBytes(socket, length);
 };
 
 /** Reads a whole body. Throws `invalid` if it is too large for JSON. */
