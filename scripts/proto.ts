@@ -1,4 +1,4 @@
-// Generates proto/gen from proto/v1 with protoc and ts-proto. With `--check`, only compares the result with the
+// Generates proto/gen from proto/v1 and proto/buildkit with protoc and ts-proto. With `--check`, only compares the result with the
 // committed files, and fails when they differ.
 import { execFileSync } from "node:child_process";
 import { cpSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 
 const root = resolve(import.meta.dirname, "..");
-const source = join(root, "proto/v1");
+const sources = [join(root, "proto/v1"), join(root, "proto/buildkit")];
 const target = join(root, "proto/gen");
 const check = process.argv.includes("--check");
 const out = mkdtempSync(join(tmpdir(), "tswarm-proto-"));
@@ -16,6 +16,7 @@ const options = [
   "importSuffix=.ts",
   "env=node",
   "forceLong=number",
+  "useJsTypeOverride=true",
   "enumsAsLiterals=true",
   "oneof=unions-value",
   "outputServices=generic-definitions",
@@ -28,15 +29,15 @@ const options = [
   "unknownFields=true",
   "initializeFieldsAsUndefined=false",
 ];
-const files = readdirSync(source).filter((f) => f.endsWith(".proto"));
+const files = sources.flatMap((source) => readdirSync(source).map((f) => join(source, f)));
 execFileSync(
   "protoc",
   [
     `--plugin=protoc-gen-ts_proto=${join(root, "node_modules/.bin/protoc-gen-ts_proto")}`,
     `--ts_proto_out=${out}`,
     `--ts_proto_opt=${options.join(",")}`,
-    `-I${source}`,
-    ...files.map((f) => join(source, f)),
+    ...sources.map((source) => `-I${source}`),
+    ...files.filter((f) => f.endsWith(".proto")),
   ],
   { stdio: "inherit", env: { ...process.env, PATH: `${join(root, "node_modules/.bin")}:${process.env.PATH}` } },
 );
@@ -53,7 +54,7 @@ if (check) {
   const drift = [...names].filter((f) => read(out, f) !== read(target, f));
   rmSync(out, { recursive: true });
   if (drift.length > 0) {
-    console.error(`proto/gen does not match proto/v1: ${drift.join(", ")}. Run: node scripts/proto.ts`);
+    console.error(`proto/gen does not match the .proto files: ${drift.join(", ")}. Run: node scripts/proto.ts`);
     process.exit(1);
   }
 } else {

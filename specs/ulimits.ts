@@ -1,4 +1,5 @@
 // Resource limits of a container's processes, see setrlimit(2). Format of `docker run --ulimit`: "nofile=1024:2048".
+import type { Issue } from "#base/errors.ts";
 import type { Ulimit } from "#proto/gen/types.ts";
 import type { Issues } from "./issues.ts";
 import { parseInteger, splitPair } from "./quantities.ts";
@@ -15,6 +16,18 @@ export const parseUlimit = (written: string): Ulimit | undefined => {
   if (name === "" || soft === undefined || more.length > 0 || (hard === undefined && limits.includes(":")))
     return undefined;
   return { name, soft, hard: hard ?? soft };
+};
+
+/** Reads the value of a flag. Adds an issue and returns no limit if it is malformed. */
+export const readUlimit = (flag: string, written: string, issues: Issue[]): Ulimit[] => {
+  const limit = parseUlimit(written);
+  if (limit !== undefined) return [limit];
+  issues.push({
+    field: flag,
+    reason: `"${written}" is not a limit`,
+    remedy: 'Write it like "nofile=1024" or "nofile=1024:2048"',
+  });
+  return [];
 };
 
 export const renderUlimit = ({ name, soft, hard }: Ulimit): string =>

@@ -1,38 +1,28 @@
-// Builds of images, as the classic builder of Docker does them: the client sends the files with the request.
+// Builds of images. With the classic builder of Docker, the client sends the files with the request. For clients of BuildKit, see
+// engine-api/buildkit.
 
 import { fieldError, TswarmError } from "#base/errors.ts";
+import { buildRequests, remoteFiles } from "#engine-api/build-input.ts";
 import { errorLine, jsonLines } from "#engine-api/http/json-lines.ts";
 import { flagOf } from "#engine-api/http/query.ts";
 import type { Api, Call, Route } from "#engine-api/http/route.ts";
-import { NO_BUILDKIT } from "#engine-api/routes/unsupported.ts";
 import { buildLines, buildStart, cacheImages, exitCodeOf } from "#engine-api/translate/build.ts";
 import { DiskRequest } from "#proto/gen/control.ts";
-import type { BuildImageRequest, BuildStart } from "#proto/gen/node.ts";
+import type { BuildStart } from "#proto/gen/node.ts";
 
-const PIECE = 256 << 10;
+/** Most agents never see a client of BuildKit, so its code is loaded by the first one. */
+const buildKit = () => import("#engine-api/buildkit/requests.ts");
 
-/** The files of the build: the body, or what a URL leads to. */
-const filesOf = async ({ query, request, signal }: Call): Promise<AsyncIterable<Uint8Array>> => {
-  const remote = query.get("remote") ?? "";
-  if (remote === "") return request;
-  if (!/^https?:\/\//.test(remote) || /\.git(?:#|$)/.test(remote))
-    throw fieldError(
-      "unsupported",
-      "remote",
-      `${remote} is not the URL of an archive`,
-      "Clone it, and build the folder",
-    );
-  const response = await fetch(remote, { signal });
-  if (response.ok && response.body) return response.body;
-  throw fieldError("invalid", "remote", `${remote} answered ${response.status}`, "Check the URL");
-};
-
-async function* requests(start: BuildStart, files: AsyncIterable<Uint8Array>): AsyncGenerator<BuildImageRequest> {
-  yield { input: { $case: "start", value: start } };
-  for await (const chunk of files)
-    for (let at = 0; at < chunk.length; at += PIECE)
-      yield { input: { $case: "data", value: Buffer.from(chunk.subarray(at, at + PIECE)) } };
-}
+/** A route that hands its connection over to gRPC. */
+const upgradeRoute = (path: string, accept: "acceptSession" | "acceptControl"): Route => ({
+  method: "POST",
+  path,
+  async handle(call, api) {
+    if (call.request.headers.upgrade !== "h2c")
+      throw fieldError("invalid", "Upgrade", `POST ${path} needs an upgrade to HTTP/2`, 'Set the header to "h2c"');
+    return { contentType: "application/grpc", serve: (await buildKit())[accept](call, api) };
+  },
+});
 
 /** Whether none of the images that the build may use as a cache is there. */
 const lacksCache = async ({ query }: Call, { local }: Api): Promise<boolean> => {
@@ -48,9 +38,11 @@ async function* build(call: Call, api: Api): AsyncGenerator<object> {
   const noCache = flagOf(query, "nocache") || (await lacksCache(call, api));
   const start: BuildStart = { ...buildStart(query, header === undefined ? undefined : String(header)), noCache };
   const isQuiet = flagOf(query, "q");
+  const remote = query.get("remote");
+  const files = remote ? await remoteFiles(remote, signal) : request;
   let hasBegun = false;
   try {
-    for await (const { output } of api.local.buildImage(requests(start, await filesOf(call)), { signal }))
+    for await (const { output } of api.local.buildImage(buildRequests(start, files), { signal }))
       for (const line of output === undefined ? [] : buildLines(output, start.names, isQuiet)) {
         hasBegun = true;
         yield line;
@@ -76,8 +68,18 @@ export const buildRoutes: readonly Route[] = [
     method: "POST",
     path: "/build",
     async handle(call, api) {
-      if (call.query.get("version") === "2") throw new TswarmError("unsupported", NO_BUILDKIT);
-      return { headers: { "Content-Type": "application/json" }, stream: await jsonLines(build(call, api)) };
+      const lines = call.query.get("version") === "2" ? (await buildKit()).build(call, api) : build(call, api);
+      return { headers: { "Content-Type": "application/json" }, stream: await jsonLines(lines) };
     },
   },
+  {
+    method: "POST",
+    path: "/build/cancel",
+    async handle(call) {
+      (await buildKit()).cancelBuild(call);
+      return { status: 200 };
+    },
+  },
+  upgradeRoute("/session", "acceptSession"),
+  upgradeRoute("/grpc", "acceptControl"),
 ];

@@ -1,4 +1,5 @@
 import { once } from "node:events";
+import { request } from "node:http";
 import { type AddressInfo, createServer } from "node:net";
 import { expect } from "chai";
 import { silentLogger } from "#base/log.ts";
@@ -29,6 +30,15 @@ describe("read-only socket", () => {
     try {
       expect(await statusOf("/_ping")).to.equal(200);
       expect(await statusOf("/containers/web/archive?path=/run/secrets/key", "HEAD")).to.equal(403);
+      for (const path of ["/session", "/grpc", "/build?version=2", "/build/cancel"]) {
+        expect(await statusOf(path, "POST"), path).to.equal(403);
+        const headers = { connection: "Upgrade", upgrade: "h2c" };
+        const [response] = await once(
+          request({ host: "127.0.0.1", port, path, method: "POST", headers }).end(),
+          "response",
+        );
+        expect(response.resume().statusCode, path).to.equal(403);
+      }
       for (const path of [
         "/containers/web/archive?path=/run/secrets/key",
         "/containers/web/export",

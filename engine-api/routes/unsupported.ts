@@ -2,7 +2,6 @@
 import { TswarmError } from "#base/errors.ts";
 import type { Method, Route } from "#engine-api/http/route.ts";
 
-export const NO_BUILDKIT = "tswarm has no BuildKit. Set DOCKER_BUILDKIT=0 to use the classic builder.";
 const NO_PLUGINS = "tswarm has no plugins. Use the built-in drivers of networks, volumes and logs.";
 
 const refuse = (method: Method, path: string, message: string): Route => ({
@@ -31,7 +30,6 @@ export const unsupportedRoutes: readonly Route[] = [
   refuse("GET", "/plugins/privileges", NO_PLUGINS),
   refuse("POST", "/plugins/pull", NO_PLUGINS),
   refuse("POST", "/plugins/create", NO_PLUGINS),
-  refuse("POST", "/session", NO_BUILDKIT),
   refuse("GET", "/images/search", "tswarm can't search registries. Use the website of the registry."),
   refuse("GET", "/containers/{id}/attach/ws", "tswarm has no WebSockets. Use POST /containers/{id}/attach."),
   refuse("PUT", "/volumes/{name}", "only cluster volumes can be updated, and tswarm has none. Create another volume."),

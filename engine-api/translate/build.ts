@@ -1,5 +1,7 @@
 // Builds in Docker's JSON: parameters of `POST /build`, and the lines of the classic builder.
 import { fieldError } from "#base/errors.ts";
+import { fieldsOf } from "#engine-api/translate/fields.ts";
+import { authFile } from "#engine-api/translate/registry-auth.ts";
 import type { BuildImageResponse, BuildStart } from "#proto/gen/node.ts";
 import { registryOf } from "#specs/image-name.ts";
 
@@ -40,6 +42,11 @@ const hostsOf = (query: URLSearchParams): string[] =>
     );
   });
 
+const ulimitsOf = (query: URLSearchParams): BuildStart["ulimits"] =>
+  fieldsOf({ ulimits: jsonOf(query, "ulimits") })
+    .objects("ulimits")
+    .map((limit) => ({ name: limit.text("Name"), soft: limit.integer("Soft"), hard: limit.integer("Hard") }));
+
 /** @param credentials the header X-Registry-Config: {"registry": {"username": …, "password": …}}, in base64 */
 const authOf = (credentials: string | undefined): BuildStart["registryAuth"] => {
   if (!credentials) return [];
@@ -47,11 +54,10 @@ const authOf = (credentials: string | undefined): BuildStart["registryAuth"] => 
   const given = JSON.parse(Buffer.from(credentials, "base64url").toString() || "{}") as Given;
   return Object.entries(given ?? {})
     .filter(([, { username }]) => username)
-    .map(([server, { username, password = "" }]) => {
+    .map(([server, { username = "", password = "" }]) => {
       const host = server.replace(/^https?:\/\//, "").split("/", 1)[0]!;
       const registry = host === "index.docker.io" ? "docker.io" : registryOf(`${host}/x`);
-      const auth = Buffer.from(`${username}:${password}`).toString("base64");
-      return { registry, data: Buffer.from(JSON.stringify({ auths: { [registry]: { auth } } })) };
+      return { registry, data: authFile(registry, username, password) };
     });
 };
 
@@ -74,9 +80,18 @@ export const buildStart = (query: URLSearchParams, credentials: string | undefin
     memoryBytes: numberOf(query, "memory"),
     secrets: {},
     sshAgents: [],
+    answersQuestions: false,
+    isFiltered: false,
+    ulimits: ulimitsOf(query),
     registryAuth: authOf(credentials),
   };
 };
+
+/** The types of the outputs that a client of BuildKit wants, such as "local". */
+export const outputTypes = (query: URLSearchParams): string[] =>
+  fieldsOf({ outputs: jsonOf(query, "outputs") })
+    .objects("outputs")
+    .map((output) => output.text("Type"));
 
 /** The images that may be used as a cache. Undefined: all. */
 export const cacheImages = (query: URLSearchParams): readonly string[] | undefined => {
@@ -106,8 +121,9 @@ export const buildLines = (output: Output, names: readonly string[], isQuiet: bo
       return streams(output.value.toString());
     case "stderr":
       return streams(`${RED}${output.value}${RESET}`);
-    // The classic builder has no SSH agents.
+    // The classic builder has no SSH agents, and its clients are asked nothing.
     case "ssh":
+    case "question":
       return [];
     case "image":
       return [

@@ -4,6 +4,12 @@ import { registryOf } from "#specs/image-name.ts";
 
 const REMEDY = "Encode it as base64 of a JSON object with username and password";
 
+/** Returns the credentials for one registry as containers-auth.json(5). */
+export const authFile = (registry: string, username: string, password: string, identitytoken?: string): Buffer => {
+  const auth = Buffer.from(`${username}:${password}`).toString("base64");
+  return Buffer.from(JSON.stringify({ auths: { [registry]: { auth, identitytoken } } }));
+};
+
 /**
  * Returns the header X-Registry-Auth as containers-auth.json(5). Empty if it has no credentials. Throws `invalid` if it can't be read.
  * @param image the name of the image whose registry gets them
@@ -18,7 +24,5 @@ export const registryAuth = (header: string | readonly string[] | undefined, ima
   }
   const { username = "", password = "", identitytoken } = given;
   if (username === "" && identitytoken === undefined) return Buffer.alloc(0);
-  const auth = Buffer.from(`${username}:${password}`).toString("base64");
-  const entry = identitytoken === undefined ? { auth } : { auth, identitytoken };
-  return Buffer.from(JSON.stringify({ auths: { [registryOf(image)]: entry } }));
+  return authFile(registryOf(image), username, password, identitytoken);
 };

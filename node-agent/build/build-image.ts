@@ -11,15 +11,17 @@ import type { Registry } from "#node-agent/images/registry.ts";
 import type { ImageStore } from "#node-agent/images/store.ts";
 import { followProgram } from "#node-agent/runtime/program.ts";
 import { isInstalled } from "#node-agent/runtime/spawn.ts";
-import { type BuildImageRequest, BuildImageResponse, type BuildStart, type SshData } from "#proto/gen/node.ts";
+import { type BuildImageRequest, BuildImageResponse, type BuildStart } from "#proto/gen/node.ts";
 import { registryOf } from "#specs/image-name.ts";
+import { renderUlimit } from "#specs/ulimits.ts";
 import { buildArguments } from "./build-arguments.ts";
+import { type BuildClient, followClient } from "./build-client.ts";
 import { readBuildOutput } from "./build-output.ts";
 import { installBuildRuntime } from "./build-runtime.ts";
+import { secretFlags } from "./build-secrets.ts";
 import { openBuildStore } from "./build-store.ts";
 import { readContextFile } from "./context-file.ts";
 import { parseDockerfile } from "./dockerfile.ts";
-import { forwardSsh, type SshForwarding } from "./ssh-forwarding.ts";
 import { openWorkspaces, type Workspace, type WorkspaceOptions } from "./workspaces.ts";
 
 export type Builder = {
@@ -42,12 +44,6 @@ async function* filesOf(requests: AsyncIterator<BuildImageRequest>): AsyncGenera
     if (next.value.input?.$case === "data") yield next.value.input.value;
   }
 }
-
-/** Passes on what the client's SSH agents answer, until the client has gone. */
-const receiveSsh = async (requests: AsyncIterator<BuildImageRequest>, { receive }: SshForwarding): Promise<void> => {
-  for (let next = await requests.next(); !next.done; next = await requests.next())
-    if (next.value.input?.$case === "ssh") receive(next.value.input.value);
-};
 
 /** When buildah is killed or the agent ends, the kernel ends all programs of the build. */
 const IN_OWN_NAMESPACE = [
@@ -78,8 +74,10 @@ const flagsOf = (start: BuildStart): string[] => {
   if (!["", "host", "none"].includes(network))
     throw fieldError("unsupported", "network", `builds can't use the network ${network}`, 'Use "host" or "none"');
   return [
-    ...each("--label", pairs(start.labels)),
+    // Each label is a step. Some clients send them in a random order, and would get another image each time.
+    ...each("--label", pairs(start.labels).sort()),
     ...each("--add-host", start.hosts),
+    ...each("--ulimit", start.ulimits.map(renderUlimit)),
     ...(start.target === "" ? [] : ["--target", start.target]),
     ...(start.platform === "" ? [] : ["--platform", `linux/${architectureOf(start.platform)}`]),
     // Without --layers, buildah makes a single layer, and has no use for a cache.
@@ -92,25 +90,22 @@ const flagsOf = (start: BuildStart): string[] => {
   ];
 };
 
-/** Writes the secrets to `folder`, and returns the options of buildah for them. */
-const secretFlags = ({ secrets }: BuildStart, folder: string): string[] =>
-  Object.entries(secrets).flatMap(([id, data], i) => {
-    const source = join(folder, `secret-${i}`);
-    writeFileSync(source, data, { mode: 0o600 });
-    return ["--secret", `id=${id},src=${source}`];
-  });
-
 export const createBuilder = (options: BuilderOptions): Builder => {
   const { dir, runDir, images, registry } = options;
   const store = openBuildStore(join(dir, "storage"), join(runDir, "storage"), join(dir, "tmp"), images);
   const workspaces = openWorkspaces(options, store);
 
   /** Returns the digest of a base image. Pulls it if it is not on this node, or if the user wants the newest version. */
-  const findBase = async (image: string, start: BuildStart, signal: AbortSignal): Promise<string> => {
+  const findBase = async (
+    image: string,
+    start: BuildStart,
+    client: BuildClient,
+    signal: AbortSignal,
+  ): Promise<string> => {
     const present = images.resolve(image);
     const isLocal = image.startsWith("localhost/");
     if (present !== undefined && (!start.pull || isLocal)) return present.digest;
-    const auth = start.registryAuth.find((item) => item.registry === registryOf(image))?.data;
+    const auth = await client.registryAuth(registryOf(image));
     const architecture = start.platform === "" ? {} : { architecture: architectureOf(start.platform) };
     return (await registry.pull(image, "", { ...architecture, auth, signal })).image.digest;
   };
@@ -118,7 +113,7 @@ export const createBuilder = (options: BuilderOptions): Builder => {
   const build = async (
     start: BuildStart,
     { context, work, cgroup }: Workspace,
-    ssh: SshForwarding,
+    client: BuildClient,
     responses: Queue<BuildImageResponse>,
     signal: AbortSignal,
   ): Promise<string> => {
@@ -128,13 +123,14 @@ export const createBuilder = (options: BuilderOptions): Builder => {
     const args = buildArguments(start.args);
     const names = start.names.map((name) => requireName("names", name));
     const bases = new Map<string, Awaited<ReturnType<typeof store.addBase>>>();
-    for (const image of dockerfile.images) bases.set(image, await store.addBase(await findBase(image, start, signal)));
+    for (const image of dockerfile.images)
+      bases.set(image, await store.addBase(await findBase(image, start, client, signal)));
     const file = join(work, "Dockerfile");
     writeFileSync(
       file,
       dockerfile.rename((image) => bases.get(image)!.name),
     );
-    const ignored = readContextFile(context, `${path}.dockerignore`);
+    const ignored = start.isFiltered ? "" : readContextFile(context, `${path}.dockerignore`);
     const ignoreFile = join(work, "dockerignore");
     if (ignored !== undefined) writeFileSync(ignoreFile, ignored);
     const idFile = join(work, "id");
@@ -146,14 +142,16 @@ export const createBuilder = (options: BuilderOptions): Builder => {
       ...["--cgroup-manager", "cgroupfs", "--cgroup-parent", cgroup],
     ];
     const fixed = ["--pull-never", "--force-rm", "--identity-label=false", "--format", "docker"];
-    const access = [...secretFlags(start, work), ...ssh.flags];
+    const secrets = await client.secrets(dockerfile.secrets);
+    const sshFlags = await client.forwardSsh(dockerfile.sshAgents, work);
+    const access = [...secretFlags(secrets, dockerfile.secretVariables, work), ...sshFlags];
     const command = [
       ...IN_OWN_NAMESPACE,
       ...["buildah", ...store.flags, "build", ...fixed, ...isolation, ...flags, ...args.flags, ...access],
       ...(ignored === undefined ? [] : ["--ignorefile", ignoreFile]),
       ...["--iidfile", idFile, "--file", file, context],
     ];
-    // crun keeps the state of its containers in XDG_RUNTIME_DIR.
+    // crun keeps the state of its containers in XDG_RUNTIME_DIR, and the runtime finds the secrets there.
     const env = [...store.env, `XDG_RUNTIME_DIR=${work}`, ...args.env];
     const code = await followProgram(command, { env, signal }, (line, isStderr) => {
       output.add(line, isStderr);
@@ -173,21 +171,18 @@ export const createBuilder = (options: BuilderOptions): Builder => {
     if (!isInstalled("buildah"))
       throw fieldError("unsupported", "build", "buildah is not installed on this node", "Install the package buildah");
     const workspace = await workspaces.open();
-    const { context, work } = workspace;
     const ending = new AbortController();
     /** Whether the build has failed. Resolves when buildah has ended. */
     let hasFailed = Promise.resolve(false);
     try {
-      const root = openSync(context, constants.O_RDONLY | constants.O_DIRECTORY);
+      const root = openSync(workspace.context, constants.O_RDONLY | constants.O_DIRECTORY);
       await unpackFiles(root, "/", filesOf(iterator), { keepsKinds: false, isRoot: true }).finally(() =>
         closeSync(root),
       );
       const responses = createQueue<BuildImageResponse>(messageBytes);
-      const sendSsh = (value: SshData): void => responses.push({ output: { $case: "ssh", value } });
-      const ssh = await forwardSsh(start.sshAgents, work, sendSsh);
-      receiveSsh(iterator, ssh).catch(() => {});
       const cancelled = AbortSignal.any([signal, ending.signal]);
-      const built = build(start, workspace, ssh, responses, cancelled).finally(ssh.close).finally(responses.end);
+      const client = followClient(start, iterator, responses.push, cancelled);
+      const built = build(start, workspace, client, responses, cancelled).finally(client.close).finally(responses.end);
       hasFailed = built.then(
         () => false,
         () => true,

@@ -3,6 +3,7 @@
 // there (CVE-2024-9675). Then whoever has written the Dockerfile could become root on the node.
 import { renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { MOUNT_SECRETS } from "./build-secrets.ts";
 
 /**
  * A program for awk(1). It reads /proc/self/mountinfo, where the kernel lists the device of each mount and the path in its
@@ -53,6 +54,7 @@ if [ -n "$wrong" ]; then
   echo "RUN --mount: a source leads to $wrong on the node. Use one without symbolic links and .." >&2
   exit 1
 fi
+${MOUNT_SECRETS}
 exec crun "$@"
 `;
 

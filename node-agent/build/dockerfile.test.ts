@@ -39,6 +39,24 @@ FROM scratch AS last
     ]);
   });
 
+  it("drops --link", () => {
+    const renamed = parse("FROM a\nCOPY --link --from=b x --link\nADD --link=true x y").rename((image) => `<${image}>`);
+    expect(renamed).to.equal("FROM <a>\nCOPY  --from=<b> x --link\nADD  x y");
+  });
+
+  it("finds the secrets and SSH agents that RUN instructions mount", () => {
+    const mounts = `ARG ID=none
+FROM a
+RUN --mount=type=secret,id=one --mount=type=cache,id=cache,target=/c --mount=type=ssh true
+RUN --mount=type=secret,target=/etc/two --mount=id=$ID,type=secret,env=A --mount=type=ssh,id=git true
+RUN --mount=type=secret,id="one" true`;
+    expect(parse(mounts, { ID: "three" })).to.deep.include({
+      secrets: ["one", "two", "three"],
+      secretVariables: ["three"],
+      sshAgents: ["default", "git"],
+    });
+  });
+
   it("ignores what comes after the target", () => {
     const two = "FROM a AS first\nRUN x\nFROM b\n";
     expect(parse(two, {}, "first").images).to.deep.equal(["a"]);

@@ -1,4 +1,5 @@
-// Finds the images that a Dockerfile needs, and replaces their names. Everything else is left to buildah.
+// Finds the images, secrets and SSH agents that a Dockerfile needs, and replaces the names of the images. Everything else is left to buildah.
+import { posix } from "node:path";
 import {
   DefaultVariables,
   type Dockerfile,
@@ -10,6 +11,7 @@ import {
 } from "dockerfile-ast";
 import { fieldError } from "#base/errors.ts";
 import { expandVariables } from "#node-agent/images/image-settings.ts";
+import { splitPair } from "#specs/quantities.ts";
 
 type Range = NonNullable<ReturnType<From["getImageRange"]>>;
 /** A place where the text names an image. */
@@ -20,7 +22,13 @@ export type ParsedDockerfile = {
   readonly steps: number;
   /** The images that the build needs, without those that it makes. */
   readonly images: readonly string[];
-  /** Returns the text with other names for these images. */
+  /** The ids in `RUN --mount=type=secret`. */
+  readonly secrets: readonly string[];
+  /** Those of them that become variables, with the option `env`. */
+  readonly secretVariables: readonly string[];
+  /** The ids in `RUN --mount=type=ssh`. */
+  readonly sshAgents: readonly string[];
+  /** Returns the text with other names for these images, and without `--link`. */
   rename(nameOf: (image: string) => string): string;
 };
 
@@ -56,9 +64,28 @@ const stagesUpTo = (instructions: readonly Instruction[], target: string): (read
   throw fieldError("invalid", "target", reason, "Name a stage with `FROM image AS name`");
 };
 
+const flagsOf = (instruction: Instruction) => (instruction as Partial<ModifiableInstruction>).getFlags?.() ?? [];
+
+/** The options of each `RUN --mount`. */
+const mountsOf = (instruction: Instruction, expand: (value: string) => string): ReadonlyMap<string, string>[] =>
+  flagsOf(instruction)
+    .filter((flag) => flag.getName() === "mount")
+    .map((flag) => expand(flag.getValue() ?? "").replaceAll(/["']/g, ""))
+    .map((options) => new Map(options.split(",").map((option) => splitPair(option))));
+
+/** Without an id, a secret has the name of its file. */
+const secretId = (mount: ReadonlyMap<string, string>): string =>
+  mount.get("id") ?? posix.basename(mount.get("target") ?? mount.get("dst") ?? mount.get("destination") ?? "");
+
+/** `COPY --link` only makes BuildKit's cache more useful, and the buildah of Debian 12 refuses it. */
+const linkFlags = (instruction: Instruction): Range[] =>
+  flagsOf(instruction)
+    .filter((flag) => flag.getName() === "link")
+    .map((flag) => flag.getRange());
+
 /** The images in `COPY --from` and `RUN --mount=from=`. */
 const flagReferences = (instruction: Instruction): Reference[] =>
-  ((instruction as Partial<ModifiableInstruction>).getFlags?.() ?? []).flatMap((flag) => {
+  flagsOf(instruction).flatMap((flag) => {
     const value = flag.getValue() ?? "";
     const range = flag.getValueRange();
     if (range === null) return [];
@@ -106,19 +133,32 @@ export const parseDockerfile = (
     }
     made.add(String(i)).add(from.getBuildStage()?.toLowerCase() ?? "");
   }
+  const mounts = stages.flat().flatMap((instruction) => mountsOf(instruction, expand));
+  const ofType = (type: string) => mounts.filter((mount) => mount.get("type") === type);
   return {
+    secrets: [...new Set(ofType("secret").map(secretId))],
+    secretVariables: ofType("secret")
+      .filter((mount) => mount.has("env"))
+      .map(secretId),
+    sshAgents: [...new Set(ofType("ssh").map((mount) => mount.get("id") ?? "default"))],
     steps: stages.flat().length,
     images: [...new Set(references.map(({ image }) => image))],
     rename(nameOf) {
       const lines = text.split("\n");
+      const changes = [
+        ...references.map(({ image, range }) => ({ range, written: nameOf(image) })),
+        ...dockerfile
+          .getInstructions()
+          .flatMap(linkFlags)
+          .map((range) => ({ range, written: "" })),
+      ];
       // From the end, so that the other positions stay right.
-      const last = references.toSorted(
+      const last = changes.toSorted(
         (a, b) => b.range.start.line - a.range.start.line || b.range.start.character - a.range.start.character,
       );
-      for (const { image, range } of last) {
+      for (const { written, range } of last) {
         const line = lines[range.start.line]!;
-        lines[range.start.line] =
-          line.slice(0, range.start.character) + nameOf(image) + line.slice(range.end.character);
+        lines[range.start.line] = line.slice(0, range.start.character) + written + line.slice(range.end.character);
       }
       return lines.join("\n");
     },

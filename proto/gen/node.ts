@@ -25,6 +25,7 @@ import {
   RegistryAuth,
   RegistryAuthList,
   Task,
+  Ulimit,
 } from "./types.ts";
 
 export const protobufPackage = "tswarm.v1";
@@ -222,7 +223,7 @@ export interface ImportImageResponse {
 
 /**
  * Builds an image from a Dockerfile. The first message is `start`. `data`: an archive of the files (tar, optionally gzip or zstd).
- * `data_end`: the archive is complete, and only `ssh` follows.
+ * `data_end`: the archive is complete, and only `ssh` and `answer` follow.
  */
 export interface BuildImageRequest {
   input:
@@ -230,7 +231,26 @@ export interface BuildImageRequest {
     | { $case: "data"; value: Buffer }
     | { $case: "dataEnd"; value: boolean }
     | { $case: "ssh"; value: SshData }
+    | { $case: "answer"; value: BuildAnswer }
     | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/**
+ * Asks the client for something that the Dockerfile needs: a secret or an SSH agent by its id, or the credentials for a registry.
+ * The next question follows the answer.
+ */
+export interface BuildQuestion {
+  subject: { $case: "secret"; value: string } | { $case: "sshAgent"; value: string } | {
+    $case: "registry";
+    value: string;
+  } | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** `data`: the secret, the credentials as in RegistryAuth, or empty for an SSH agent. Absent: the client has none. */
+export interface BuildAnswer {
+  data?: Buffer | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -273,6 +293,12 @@ export interface BuildStart {
   registryAuth: RegistryAuth[];
   /** ids for `RUN --mount=type=ssh`; "default" is that of mounts without an id */
   sshAgents: string[];
+  /** the client can't list its secrets, SSH agents and credentials, and must be asked */
+  answersQuestions: boolean;
+  /** the client has applied .dockerignore, so the one in the archive has no effect */
+  isFiltered: boolean;
+  /** of RUN steps */
+  ulimits: Ulimit[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -311,6 +337,7 @@ export interface BuildImageResponse {
     /** the digest of the finished image */
     { $case: "image"; value: string }
     | { $case: "ssh"; value: SshData }
+    | { $case: "question"; value: BuildQuestion }
     | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -2880,6 +2907,9 @@ export const BuildImageRequest: MessageFns<BuildImageRequest> = {
       case "ssh":
         SshData.encode(message.input.value, writer.uint32(34).fork()).join();
         break;
+      case "answer":
+        BuildAnswer.encode(message.input.value, writer.uint32(42).fork()).join();
+        break;
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -2937,6 +2967,14 @@ export const BuildImageRequest: MessageFns<BuildImageRequest> = {
             message.input = { $case: "ssh", value: SshData.decode(reader, reader.uint32()) };
             continue;
           }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.input = { $case: "answer", value: BuildAnswer.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2991,7 +3029,206 @@ export const BuildImageRequest: MessageFns<BuildImageRequest> = {
         }
         break;
       }
+      case "answer": {
+        if (object.input?.value !== undefined && object.input?.value !== null) {
+          message.input = { $case: "answer", value: BuildAnswer.fromPartial(object.input.value) };
+        }
+        break;
+      }
     }
+    return message;
+  },
+};
+
+function createBaseBuildQuestion(): BuildQuestion {
+  return { subject: undefined };
+}
+
+export const BuildQuestion: MessageFns<BuildQuestion> = {
+  encode(message: BuildQuestion, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    switch (message.subject?.$case) {
+      case "secret":
+        writer.uint32(10).string(message.subject.value);
+        break;
+      case "sshAgent":
+        writer.uint32(18).string(message.subject.value);
+        break;
+      case "registry":
+        writer.uint32(26).string(message.subject.value);
+        break;
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): BuildQuestion {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseBuildQuestion();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.subject = { $case: "secret", value: reader.string() };
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.subject = { $case: "sshAgent", value: reader.string() };
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.subject = { $case: "registry", value: reader.string() };
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<BuildQuestion>): BuildQuestion {
+    return BuildQuestion.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<BuildQuestion>): BuildQuestion {
+    const message = createBaseBuildQuestion();
+    switch (object.subject?.$case) {
+      case "secret": {
+        if (object.subject?.value !== undefined && object.subject?.value !== null) {
+          message.subject = { $case: "secret", value: object.subject.value };
+        }
+        break;
+      }
+      case "sshAgent": {
+        if (object.subject?.value !== undefined && object.subject?.value !== null) {
+          message.subject = { $case: "sshAgent", value: object.subject.value };
+        }
+        break;
+      }
+      case "registry": {
+        if (object.subject?.value !== undefined && object.subject?.value !== null) {
+          message.subject = { $case: "registry", value: object.subject.value };
+        }
+        break;
+      }
+    }
+    return message;
+  },
+};
+
+function createBaseBuildAnswer(): BuildAnswer {
+  return {};
+}
+
+export const BuildAnswer: MessageFns<BuildAnswer> = {
+  encode(message: BuildAnswer, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.data !== undefined) {
+      writer.uint32(10).bytes(message.data);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): BuildAnswer {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseBuildAnswer();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.data = Buffer.from(reader.bytes());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<BuildAnswer>): BuildAnswer {
+    return BuildAnswer.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<BuildAnswer>): BuildAnswer {
+    const message = createBaseBuildAnswer();
+    message.data = object.data ?? undefined;
     return message;
   },
 };
@@ -3126,6 +3363,9 @@ function createBaseBuildStart(): BuildStart {
     secrets: {},
     registryAuth: [],
     sshAgents: [],
+    answersQuestions: false,
+    isFiltered: false,
+    ulimits: [],
   };
 }
 
@@ -3181,6 +3421,15 @@ export const BuildStart: MessageFns<BuildStart> = {
     }
     for (const v of message.sshAgents) {
       writer.uint32(138).string(v!);
+    }
+    if (message.answersQuestions !== false) {
+      writer.uint32(144).bool(message.answersQuestions);
+    }
+    if (message.isFiltered !== false) {
+      writer.uint32(152).bool(message.isFiltered);
+    }
+    for (const v of message.ulimits) {
+      Ulimit.encode(v!, writer.uint32(162).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -3351,6 +3600,30 @@ export const BuildStart: MessageFns<BuildStart> = {
             message.sshAgents.push(reader.string());
             continue;
           }
+          case 18: {
+            if (tag !== 144) {
+              break;
+            }
+
+            message.answersQuestions = reader.bool();
+            continue;
+          }
+          case 19: {
+            if (tag !== 152) {
+              break;
+            }
+
+            message.isFiltered = reader.bool();
+            continue;
+          }
+          case 20: {
+            if (tag !== 162) {
+              break;
+            }
+
+            message.ulimits.push(Ulimit.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3421,6 +3694,9 @@ export const BuildStart: MessageFns<BuildStart> = {
     );
     message.registryAuth = object.registryAuth?.map((e) => RegistryAuth.fromPartial(e)) || [];
     message.sshAgents = object.sshAgents?.map((e) => e) || [];
+    message.answersQuestions = object.answersQuestions ?? false;
+    message.isFiltered = object.isFiltered ?? false;
+    message.ulimits = object.ulimits?.map((e) => Ulimit.fromPartial(e)) || [];
     return message;
   },
 };
@@ -3714,6 +3990,9 @@ export const BuildImageResponse: MessageFns<BuildImageResponse> = {
       case "ssh":
         SshData.encode(message.output.value, writer.uint32(58).fork()).join();
         break;
+      case "question":
+        BuildQuestion.encode(message.output.value, writer.uint32(66).fork()).join();
+        break;
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -3795,6 +4074,14 @@ export const BuildImageResponse: MessageFns<BuildImageResponse> = {
             message.output = { $case: "ssh", value: SshData.decode(reader, reader.uint32()) };
             continue;
           }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.output = { $case: "question", value: BuildQuestion.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3864,6 +4151,12 @@ export const BuildImageResponse: MessageFns<BuildImageResponse> = {
       case "ssh": {
         if (object.output?.value !== undefined && object.output?.value !== null) {
           message.output = { $case: "ssh", value: SshData.fromPartial(object.output.value) };
+        }
+        break;
+      }
+      case "question": {
+        if (object.output?.value !== undefined && object.output?.value !== null) {
+          message.output = { $case: "question", value: BuildQuestion.fromPartial(object.output.value) };
         }
         break;
       }

@@ -53,6 +53,8 @@ export type RpcContext = {
   readonly address: string;
   /** The name of the user, such as "eva@laptop". Nobody verifies it. */
   readonly user?: string;
+  /** The headers of the call. */
+  readonly metadata?: Metadata;
   /** Aborted when the call is cancelled or has ended, or when its connection is lost. */
   readonly signal: AbortSignal;
   /**
@@ -468,6 +470,7 @@ const serve = async (
       peer,
       address: header === undefined ? call.getPeer() : String(call.metadata.get(CALLER_ADDRESS)[0] ?? ""),
       user: userOf(call),
+      metadata: call.metadata,
       signal: controller.signal,
       reset: () => http2Stream(call).close(HTTP2.cancel),
     };

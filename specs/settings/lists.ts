@@ -34,7 +34,7 @@ import { tmpfsMounts, volumes } from "#specs/stack/mounts.ts";
 import { ports } from "#specs/stack/ports.ts";
 import { addIssue, entries, fields, items, pairs, sizeBytes, text, type Value } from "#specs/stack/reader.ts";
 import { usedFiles } from "#specs/stack/shared-files.ts";
-import { parseUlimit, renderUlimit } from "#specs/ulimits.ts";
+import { parseUlimit, readUlimit, renderUlimit } from "#specs/ulimits.ts";
 import type { FlagContext, List, Placed } from "./setting.ts";
 
 /** For settings whose value is an array of items. */
@@ -115,7 +115,6 @@ const ulimitOf = (written: string, refuse: () => void): readonly Ulimit[] => {
   if (limit === undefined) refuse();
   return limit === undefined ? [] : [limit];
 };
-const ULIMIT_REMEDY = 'Write it like "nofile=1024" or "nofile=1024:2048"';
 
 /** In stack files, a mapping from the name to a number or to `soft` and `hard`. */
 export const ulimits: List<Ulimit[], Ulimit> = {
@@ -123,8 +122,7 @@ export const ulimits: List<Ulimit[], Ulimit> = {
   placeholder: "<name=soft:hard>",
   key: "<name>",
   ...arrayOf(),
-  fromFlag: ({ issues }, flag, written) =>
-    ulimitOf(written, () => issues.push({ field: flag, reason: `"${written}" is not a limit`, remedy: ULIMIT_REMEDY })),
+  fromFlag: ({ issues }, flag, written) => readUlimit(flag, written, issues),
   add: (current, added) => [...current.filter(({ name }) => !added.some((limit) => limit.name === name)), ...added],
   removes:
     (_, __, written) =>

@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { expect } from "chai";
 import { unpackPackage } from "#base/testing/debian-package.ts";
 import { type RegistryServer, startRegistry } from "#node-agent/images/testing/registry-server.ts";
+import { buildKitTests } from "#test-cluster/e2e/buildkit-clients.ts";
 import { eventually, refused } from "#test-cluster/e2e/fixture.ts";
 import { ensureImages } from "#test-cluster/images/images.ts";
 import { inventory } from "#test-cluster/interruptions/inventory.ts";
@@ -172,6 +173,8 @@ CMD ["cat", "/x", "/files/one"]
     );
     expect(at("run", "--rm", "localhost/secret:1", "find", "/run", "-type", "f", "-size", "+0")).to.equal("");
   });
+
+  buildKitTests(() => ({ cluster, dir, registry }));
 
   it("a build can't mount files of the node", () => {
     const context = join(dir, "link");

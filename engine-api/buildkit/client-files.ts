@@ -1,0 +1,127 @@
+// Reads the Dockerfile and the context of a build from a client's session.
+import { once } from "node:events";
+import { posix } from "node:path";
+import { pack } from "tar-stream";
+import { fieldError } from "#base/errors.ts";
+import { createQueue } from "#base/queue.ts";
+import { type Entry, type Piece, receiveFiles } from "#engine-api/buildkit/file-sync.ts";
+import type { Selection, Session } from "#engine-api/buildkit/session.ts";
+import { ignorePatterns } from "#engine-api/translate/buildkit.ts";
+
+/** The Dockerfile must fit into the first message of the build. */
+const MAX_TEXT_BYTES = 2 << 20;
+const MAX_CONTEXT_BYTES = 64 * 2 ** 30;
+/** The part of the archive that the builder has not received yet. */
+const MAX_WAITING_BYTES = 1 << 20;
+const JOINED_BYTES = 192 << 10;
+/** As in Linux. */
+const MAX_LINKS = 40;
+
+const filesOf = (session: Session, selection: Selection, maxBytes: number): AsyncIterable<Piece> =>
+  receiveFiles((packets) => session.syncFiles(selection, packets), maxBytes);
+
+/** Fetches a few small files. Returns a function that finds their text, and follows links inside the folder. */
+const fetchTexts = async (session: Session, folder: string, only: readonly string[]) => {
+  const files = new Map<string, { readonly entry: Entry; readonly parts: Buffer[] }>();
+  let parts: Buffer[] = [];
+  for await (const piece of filesOf(session, { folder, only }, MAX_TEXT_BYTES))
+    if (Buffer.isBuffer(piece)) parts.push(piece);
+    else {
+      parts = [];
+      files.set(`/${piece.path}`, { entry: piece, parts });
+    }
+  const textOf = (path: string, links = 0): string | undefined => {
+    if (links > MAX_LINKS) return undefined;
+    const names = posix.resolve("/", path).split("/");
+    for (let depth = 2; depth <= names.length; depth++) {
+      const place = names.slice(0, depth).join("/");
+      const { entry, parts = [] } = files.get(place) ?? {};
+      const rest = names.slice(depth);
+      if (entry?.type === "symlink") return textOf(posix.resolve(place, "..", entry.link, ...rest), links + 1);
+      if (entry?.type === "link") return textOf(entry.link, links + 1);
+      if (entry?.type === "file" && rest.length === 0) return Buffer.concat(parts).toString();
+    }
+    return undefined;
+  };
+  return (path: string): string | undefined => textOf(path);
+};
+
+export type Dockerfile = {
+  readonly text: string;
+  /** The text of its own .dockerignore, which replaces that of the context. */
+  readonly ignored: string | undefined;
+};
+
+/** Throws `invalid` if the client has no such file, or if it is empty. */
+export const fetchDockerfile = async (session: Session, name: string): Promise<Dockerfile> => {
+  const names = name === "Dockerfile" ? [name, "dockerfile"] : [name];
+  const textOf = await fetchTexts(session, "dockerfile", [...names, `${name}.dockerignore`]);
+  const text = names.map(textOf).find((found) => found !== undefined);
+  if (text) return { text, ignored: textOf(`${name}.dockerignore`) };
+  const reason = text === undefined ? `Cannot locate specified Dockerfile: ${name}` : "the Dockerfile cannot be empty";
+  throw fieldError("invalid", "dockerfile", reason, "Name another one");
+};
+
+/** Packs files as tar. They belong to root, as in Docker. */
+async function* archiveOf(pieces: AsyncIterable<Piece>): AsyncGenerator<Buffer> {
+  const archive = pack();
+  const output = createQueue<Buffer>(({ length }) => length);
+  archive.on("data", (data) => output.push(data as Buffer));
+  archive.on("end", output.end).on("error", output.fail);
+  const fill = async (): Promise<void> => {
+    let content: ReturnType<typeof archive.entry> | undefined;
+    let missing = 0;
+    let written = Promise.resolve();
+    for await (const piece of pieces) {
+      if (archive.destroyed) return;
+      if (Buffer.isBuffer(piece)) {
+        missing -= piece.length;
+        if (missing === 0) content!.end(piece);
+        else if (!content!.write(piece)) await once(content as unknown as NodeJS.EventEmitter, "drain");
+      } else {
+        const { path: name, type, mode, size, modified: mtime, link: linkname } = piece;
+        const header = { name, type, mode, size, mtime, linkname };
+        missing = size;
+        written = new Promise((resolve) => {
+          const done = (): void => resolve();
+          content = size === 0 ? archive.entry(header, Buffer.alloc(0), done) : archive.entry(header, done);
+          // The archive reports the same error.
+          content.on("error", done);
+        });
+      }
+      if (missing === 0) await written;
+      await output.waitForRoom(MAX_WAITING_BYTES);
+    }
+    archive.finalize();
+  };
+  fill().catch(output.fail);
+  try {
+    yield* output;
+  } finally {
+    archive.destroy();
+  }
+}
+
+/** Joins small pieces, because each one becomes a message to the builder. */
+async function* joined(pieces: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
+  const held: Buffer[] = [];
+  let bytes = 0;
+  for await (const piece of pieces) {
+    held.push(piece);
+    bytes += piece.length;
+    if (bytes < JOINED_BYTES) continue;
+    yield Buffer.concat(held.splice(0));
+    bytes = 0;
+  }
+  yield Buffer.concat(held);
+}
+
+/**
+ * Yields the context as tar, without the files that are ignored.
+ * @param ignored the Dockerfile's own .dockerignore
+ */
+export async function* fetchContext(session: Session, ignored: string | undefined): AsyncGenerator<Buffer> {
+  const rules = ignored ?? (await fetchTexts(session, "context", [".dockerignore"]))(".dockerignore") ?? "";
+  const files = filesOf(session, { folder: "context", without: ignorePatterns(rules) }, MAX_CONTEXT_BYTES);
+  yield* joined(archiveOf(files));
+}

@@ -1,0 +1,89 @@
+// What a build gets from its client besides the files: secrets, SSH agents, and credentials for registries. tsctl sends them with
+// the first message. Clients of BuildKit can't list theirs, so they are asked for those that the Dockerfile needs.
+import { fieldError } from "#base/errors.ts";
+import type { BuildImageRequest, BuildImageResponse, BuildQuestion, BuildStart } from "#proto/gen/node.ts";
+import { forwardSsh, type SshForwarding } from "./ssh-forwarding.ts";
+
+/** Call one function at a time. */
+export type BuildClient = {
+  /** Returns at least those of the secrets that the client has. */
+  secrets(ids: readonly string[]): Promise<BuildStart["secrets"]>;
+  /** Returns undefined if the client has no credentials for the registry. */
+  registryAuth(registry: string): Promise<Buffer | undefined>;
+  /** Listens in `folder` for those of the agents that the client has. Returns the options of buildah. */
+  forwardSsh(ids: readonly string[], folder: string): Promise<readonly string[]>;
+  close(): void;
+};
+
+/** Each answer takes memory until the build ends. */
+const MAX_IDS = 100;
+
+/**
+ * @param requests the messages after the files
+ * @param signal aborted when the build is cancelled. Then no question has an answer
+ */
+export const followClient = (
+  start: BuildStart,
+  requests: AsyncIterator<BuildImageRequest>,
+  send: (response: BuildImageResponse) => void,
+  signal: AbortSignal,
+): BuildClient => {
+  let ssh: SshForwarding | undefined;
+  let isAnswering = start.answersQuestions && !signal.aborted;
+  let onAnswer = (_data: Buffer | undefined): void => {};
+
+  const receive = async (): Promise<void> => {
+    for (let next = await requests.next(); !next.done; next = await requests.next()) {
+      const { input } = next.value;
+      if (input?.$case === "ssh") ssh?.receive(input.value);
+      if (input?.$case === "answer") onAnswer(input.value.data);
+    }
+  };
+  const stopAsking = (): void => {
+    isAnswering = false;
+    onAnswer(undefined);
+  };
+  receive().then(stopAsking, stopAsking);
+  signal.addEventListener("abort", stopAsking, { once: true });
+
+  const ask = async (subject: BuildQuestion["subject"]): Promise<Buffer | undefined> => {
+    if (!isAnswering) return undefined;
+    return new Promise((resolve) => {
+      onAnswer = resolve;
+      send({ output: { $case: "question", value: { subject } } });
+    });
+  };
+
+  /** Returns the ids that the client knows, with its answers. */
+  const askForEach = async ($case: "secret" | "sshAgent", ids: readonly string[]): Promise<Map<string, Buffer>> => {
+    if (isAnswering && ids.length > MAX_IDS)
+      throw fieldError(
+        "invalid",
+        "dockerfile",
+        `it mounts ${ids.length} secrets or SSH agents`,
+        `Use at most ${MAX_IDS}`,
+      );
+    const answers = new Map<string, Buffer>();
+    for (const value of ids) {
+      const data = await ask({ $case, value });
+      if (data !== undefined) answers.set(value, data);
+    }
+    return answers;
+  };
+
+  return {
+    secrets: async (ids) => ({ ...start.secrets, ...Object.fromEntries(await askForEach("secret", ids)) }),
+    registryAuth: async (registry) =>
+      start.registryAuth.find((item) => item.registry === registry)?.data ??
+      ask({ $case: "registry", value: registry }),
+    async forwardSsh(ids, folder) {
+      const agents = [...start.sshAgents, ...(await askForEach("sshAgent", ids)).keys()];
+      ssh = await forwardSsh(agents, folder, (value) => send({ output: { $case: "ssh", value } }));
+      return ssh.flags;
+    },
+    close() {
+      signal.removeEventListener("abort", stopAsking);
+      ssh?.close();
+    },
+  };
+};

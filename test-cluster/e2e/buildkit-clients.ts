@@ -1,0 +1,137 @@
+// Builds with the clients of BuildKit: Docker 20.10, buildx and Compose. These tests share the cluster of files-and-images.test.ts.
+import { spawn, spawnSync } from "node:child_process";
+import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
+import { dirname, join } from "node:path";
+import { expect } from "chai";
+import { unpackPackage } from "#base/testing/debian-package.ts";
+import { dockerEnvironment, installDockerClients } from "#base/testing/docker-clients.ts";
+import { type RegistryServer, startRegistry } from "#node-agent/images/testing/registry-server.ts";
+import { eventually } from "#test-cluster/e2e/fixture.ts";
+import { inventory } from "#test-cluster/interruptions/inventory.ts";
+import type { TestCluster } from "#test-cluster/netns/cluster.ts";
+
+/** `dir`: a temporary folder, with the data of `registry` in "registry". */
+type Setting = { readonly cluster: TestCluster; readonly dir: string; readonly registry: RegistryServer };
+
+const BASE = "localhost/busybox:1";
+const SECRET = "open sesame";
+
+const FILES = {
+  token: SECRET,
+  "app/.dockerignore": "ignored\n",
+  "app/ignored": "",
+  "app/kept": "",
+  "app/Dockerfile": `FROM ${BASE} AS first
+ARG X
+RUN --mount=type=secret,id=t,uid=7 --mount=type=bind,target=/src echo $X $(ls /src) $(stat -c %u /run/secrets/t) $(cat /run/secrets/t) | tee /x
+FROM first
+RUN exit 3
+`,
+  "other/Own": `FROM ${BASE}\nRUN --mount=type=bind,target=/src echo $(ls /src)\n`,
+  "other/Own.dockerignore": "kept\n",
+  "other/Slow": `FROM ${BASE}\nRUN --mount=type=secret,id=t echo begun; sleep 54322\n`,
+  "compose.yaml": `name: bake
+services:
+  a: { build: { context: app, target: first, args: { X: a }, secrets: [t] }, command: cat /x, network_mode: none }
+  b: { build: { context: app, target: first, args: { X: b }, secrets: [t] }, command: cat /x, network_mode: none }
+secrets: { t: { file: token } }
+`,
+};
+
+/** conda-forge's buildx says that its version is 0.0.0, and Compose needs 0.17 or later. */
+const pluginWithVersion = (buildx: string): string => `#!/bin/sh
+[ "$1" = docker-cli-plugin-metadata ] || exec ${buildx} "$@"
+${buildx} "$@" | sed s/v0.0.0/v0.17.0/
+`;
+
+/** Declares the tests. @param setting called when the cluster is up */
+export const buildKitTests = (setting: () => Setting): void => {
+  describe("clients of BuildKit", () => {
+    let cwd: string;
+    let env: NodeJS.ProcessEnv;
+    let oldDocker: string;
+
+    before(() => {
+      const { cluster, dir } = setting();
+      cwd = join(dir, "buildkit");
+      for (const [path, text] of Object.entries(FILES)) {
+        mkdirSync(dirname(join(cwd, path)), { recursive: true });
+        writeFileSync(join(cwd, path), text);
+      }
+      symlinkSync("/", join(cwd, "app/link"));
+      const socket = join(cluster.node("node1").dir, "run/docker.sock");
+      env = { ...dockerEnvironment(join(cwd, "config"), socket, ["compose"]), DOCKER_BUILDKIT: "1" };
+      const plugin = pluginWithVersion(join(installDockerClients(), "docker-buildx"));
+      writeFileSync(join(cwd, "config/cli-plugins/docker-buildx"), plugin, { mode: 0o755 });
+      oldDocker = join(unpackPackage("docker.io"), "usr/bin/docker");
+    });
+
+    /** Runs a shell command. Returns all its output. */
+    const run = (line: string, code = 0): string => {
+      const { status, stdout } = spawnSync("sh", ["-c", `exec 2>&1; ${line}`], { cwd, env, encoding: "utf8" });
+      expect(status, stdout).to.equal(code);
+      return stdout;
+    };
+
+    it("Docker 20.10 builds with secrets, arguments, a target and .dockerignore", () => {
+      const build = `${oldDocker} build --secret id=t,src=token --build-arg X=old`;
+      const output = run(`${build} --target first --iidfile id -t old app`);
+      expect(output).to.contain(`old Dockerfile kept link 7 ${SECRET}\n`);
+      expect(run("docker image inspect -f {{.Id}} old").trim()).to.equal(readFileSync(join(cwd, "id"), "utf8"));
+      expect(run(`${build} app`, 1))
+        .to.contain("CACHED")
+        .and.contain("'/bin/sh -c exit 3' returned a non-zero code: 3");
+    });
+
+    it("buildx builds with a Dockerfile outside of the context, and with an archive", () => {
+      expect(run("docker build -f other/Own app")).to.contain("Dockerfile ignored link\n");
+      expect(run("tar cz -C other Own | docker build -q -f Own -")).to.match(/^sha256:\w{64}\n$/);
+      expect(run("docker build -o out app", 1)).to.contain('has no output of the type "local"');
+    });
+
+    it("buildx pulls base images with the client's password", async () => {
+      const { cluster, dir, registry } = setting();
+      const open = `${registry.host}/private:1`;
+      run(`docker tag ${BASE} ${open} && docker push ${open} && docker rmi ${open}`);
+      const options = { address: "127.0.0.2", isProtected: true, netns: cluster.node("node1").netns };
+      const { host, close } = await startRegistry(join(dir, "registry"), options);
+      try {
+        const auths = { [host]: { auth: btoa("joe:secret") } };
+        writeFileSync(join(cwd, "config/config.json"), JSON.stringify({ auths }));
+        run(`echo FROM ${host}/private:1 | docker build -`);
+      } finally {
+        close();
+      }
+    });
+
+    it("Compose builds services that have the same context", () => {
+      try {
+        const output = run("docker compose --ansi never up --build");
+        for (const name of ["a", "b"]) expect(output).to.contain(`| ${name} Dockerfile kept link 7 ${SECRET}\n`);
+      } finally {
+        run("docker compose down");
+      }
+    });
+
+    it("a secret is not on the disk, and a client that is killed leaves nothing", async () => {
+      const { cluster } = setting();
+      const { dir } = cluster.node("node1");
+      const ofBuilds = () => inventory(cluster, "node1").filter((line) => /^(?:file|cgroup) .*[ /]build/.test(line));
+      const before = new Set(ofBuilds());
+      const args = ["build", "--secret", "id=t,src=token", "-f", "other/Slow", "other"];
+      const client = spawn("docker-buildx", args, { cwd, env, stdio: "ignore" });
+      try {
+        await eventually("the step to begin", 60_000, () => run("pgrep -fx 'sleep 54322'"));
+        run(`grep -r -D skip '${SECRET}' ${dir}/data/build/storage/overlay-containers ${dir}/agent.log`, 1);
+      } finally {
+        client.kill("SIGKILL");
+      }
+      await eventually("the step to end", 30_000, () => run("pgrep -fx 'sleep 54322'", 1) === "");
+      await eventually(
+        "nothing to be left",
+        30_000,
+        () => expect(ofBuilds().filter((line) => !before.has(line))).to.be.empty,
+      );
+    });
+  });
+};
