@@ -208,4 +208,15 @@ describe("flags of Docker", function () {
       .and.contain(String(99 << 20));
     expect(at("run", "--rm", readFileSync(join(dir, "iid"), "utf8"), "echo", "built")).to.equal("built\n");
   });
+
+  it("build --ulimit and --squash", () => {
+    const context = join(dir, "squashed");
+    mkdirSync(context);
+    writeFileSync(join(context, "Dockerfile"), `FROM ${IMAGE}\nRUN touch /a\nRUN echo limit $(ulimit -n)\n`);
+    expect(at("build", "--ulimit", "nofile=77", "--squash", "-t", "localhost/squashed:1", context)).to.contain(
+      "limit 77\n",
+    );
+    const layers = (image: string): number => JSON.parse(at("image", "inspect", image))[0].RootFS.Layers.length;
+    expect(layers("localhost/squashed:1")).to.equal(layers(IMAGE) + 1);
+  });
 });

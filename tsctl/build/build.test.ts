@@ -35,6 +35,12 @@ describe("flags of tsctl build", () => {
     expect(err).to.contain("3 problems").and.contain("--label").and.contain("--memory").and.contain("--shm-size");
   });
 
+  it("--ulimit and --squash reach the builder", async () => {
+    const { start } = await build(["--ulimit", "nofile=70:80", "--squash"]);
+    expect(start).to.deep.include({ ulimits: [{ name: "nofile", soft: 70, hard: 80 }], squash: true });
+    expect((await build(["--ulimit", "nofile"])).err).to.contain('--ulimit: "nofile" is not a limit');
+  });
+
   it("--iidfile gets the digest, and no older one remains after a failure", async () => {
     const saved = new Map<string, Uint8Array>([["id", Buffer.from("sha256:0")]]);
     await build(["--iidfile", "id"], { saved });

@@ -4,6 +4,7 @@ import { type BuildImageRequest, type BuildImageResponse, BuildStart, type SshDa
 import { flagReader } from "#specs/flags/amounts.ts";
 import { readPairs } from "#specs/flags/pairs.ts";
 import { splitPair } from "#specs/quantities.ts";
+import { readUlimit } from "#specs/ulimits.ts";
 import { connectAgents, sshSockets } from "#tsctl/build/ssh-agents.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
 import { disableOptimizer } from "#tsctl/disable-optimizer.ts";
@@ -25,9 +26,11 @@ type Options = {
   quiet?: true;
   secret: string[];
   shmSize?: string;
+  squash?: true;
   ssh: string[];
   tag: string[];
   target?: string;
+  ulimit: string[];
 };
 
 const PIECE = 256 << 10;
@@ -101,6 +104,8 @@ export const build: Verb = (program, cli) =>
     .option("--add-host <name:address>", "add a line to /etc/hosts (repeatable)", collect, [])
     .option("-m, --memory <size>", "maximum memory of each RUN instruction")
     .option("--shm-size <size>", "size of /dev/shm (default: 64m)")
+    .option("--ulimit <name=soft:hard>", "resource limit of RUN instructions (repeatable)", collect, [])
+    .option("--squash", "make one layer of all steps, without using the cache")
     .option("--pull", "ask the registries for newer versions of the base images")
     .option("--no-cache", "run all steps again")
     .option("--iidfile <file>", "write the digest of the image to a file")
@@ -121,6 +126,7 @@ export const build: Verb = (program, cli) =>
       const labels = readPairs("--label", options.label, read.issues);
       const memoryBytes = read.size("--memory", options.memory) ?? 0;
       const shmSizeBytes = read.size("--shm-size", options.shmSize) ?? 0;
+      const ulimits = options.ulimit.flatMap((written) => readUlimit("--ulimit", written, read.issues));
       throwIfInvalid("The command", read.issues);
       const sockets = sshSockets(cli, options.ssh);
       const file = options.file ?? `${folder}/Dockerfile`;
@@ -137,6 +143,8 @@ export const build: Verb = (program, cli) =>
         hosts: options.addHost,
         pull: options.pull ?? false,
         noCache: !options.cache,
+        squash: options.squash ?? false,
+        ulimits,
         memoryBytes,
         shmSizeBytes,
         sshAgents: [...sockets.keys()],
