@@ -1,6 +1,6 @@
 // Builds images from Dockerfiles with buildah, which runs the steps with crun.
-import { closeSync, constants, openSync, readFileSync, writeFileSync } from "node:fs";
-import { join } from "node:path";
+import { chmodSync, closeSync, constants, mkdirSync, openSync, readFileSync, writeFileSync } from "node:fs";
+import { dirname, join } from "node:path";
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { messageBytes } from "#base/message-bytes.ts";
 import { createQueue, type Queue } from "#base/queue.ts";
@@ -19,9 +19,11 @@ import { type BuildClient, followClient } from "./build-client.ts";
 import { readBuildOutput } from "./build-output.ts";
 import { installBuildRuntime } from "./build-runtime.ts";
 import { secretFlags } from "./build-secrets.ts";
-import { openBuildStore } from "./build-store.ts";
+import { type BaseImage, openBuildStore } from "./build-store.ts";
+import { contextDigests } from "./context-digest.ts";
 import { readContextFile } from "./context-file.ts";
-import { parseDockerfile } from "./dockerfile.ts";
+import { type ParsedDockerfile, parseDockerfile } from "./dockerfile.ts";
+import { INLINE_FILES, type InlineFile } from "./heredocs.ts";
 import { openWorkspaces, type Workspace, type WorkspaceOptions } from "./workspaces.ts";
 
 export type Builder = {
@@ -65,6 +67,24 @@ const readDockerfile = (context: string, path: string): string => {
   if (text !== undefined) return text;
   throw fieldError("invalid", "dockerfile", `Cannot locate specified Dockerfile: ${path}`, "Name another one");
 };
+
+/** Returns the options of buildah that make the files available. */
+const writeInlineFiles = (files: readonly InlineFile[], folder: string): string[] => {
+  for (const { path, text } of files) {
+    const file = join(folder, path);
+    mkdirSync(dirname(file), { recursive: true });
+    writeFileSync(file, text);
+    // Whatever the agent's umask is.
+    chmodSync(file, 0o644);
+  }
+  return files.length === 0 ? [] : ["--build-context", `${INLINE_FILES}=${folder}`];
+};
+
+/** Returns a function that converts the instructions in buildah's output to those of the user. */
+const asWritten =
+  ({ original }: ParsedDockerfile, bases: ReadonlyMap<string, BaseImage>) =>
+  (instruction: string): string =>
+    [...bases].reduce((text, [image, { name }]) => text.replaceAll(name, image), original(instruction));
 
 const flagsOf = (start: BuildStart): string[] => {
   const each = (flag: string, values: readonly string[]): string[] => values.flatMap((value) => [flag, value]);
@@ -122,21 +142,20 @@ export const createBuilder = (options: BuilderOptions): Builder => {
     const flags = flagsOf(start);
     const args = buildArguments(start.args);
     const names = start.names.map((name) => requireName("names", name));
-    const bases = new Map<string, Awaited<ReturnType<typeof store.addBase>>>();
+    const bases = new Map<string, BaseImage>();
     for (const image of dockerfile.images)
       bases.set(image, await store.addBase(await findBase(image, start, client, signal)));
     const file = join(work, "Dockerfile");
-    writeFileSync(
-      file,
-      dockerfile.rename((image) => bases.get(image)!.name),
-    );
+    const digests = await contextDigests(context, dockerfile.mountedPaths, signal);
+    const nameOf = (image: string): string => bases.get(image)!.name;
+    writeFileSync(file, dockerfile.rewrite(nameOf, digests));
+    const inlineFiles = dockerfile.inlineFiles((image) => bases.get(image)?.env ?? []);
+    const contexts = writeInlineFiles(inlineFiles, join(work, "heredocs"));
     const ignored = start.isFiltered ? "" : readContextFile(context, `${path}.dockerignore`);
     const ignoreFile = join(work, "dockerignore");
     if (ignored !== undefined) writeFileSync(ignoreFile, ignored);
     const idFile = join(work, "id");
-    const original = (instruction: string): string =>
-      [...bases].reduce((text, [image, { name }]) => text.replaceAll(name, image), instruction);
-    const output = readBuildOutput(dockerfile.steps, original, responses.push);
+    const output = readBuildOutput(dockerfile.steps, asWritten(dockerfile, bases), responses.push);
     const isolation = [
       ...["--isolation", "oci", "--runtime", installBuildRuntime(dir), "--cap-add", CAPABILITIES],
       ...["--cgroup-manager", "cgroupfs", "--cgroup-parent", cgroup],
@@ -149,7 +168,7 @@ export const createBuilder = (options: BuilderOptions): Builder => {
       ...IN_OWN_NAMESPACE,
       ...["buildah", ...store.flags, "build", ...fixed, ...isolation, ...flags, ...args.flags, ...access],
       ...(ignored === undefined ? [] : ["--ignorefile", ignoreFile]),
-      ...["--iidfile", idFile, "--file", file, context],
+      ...[...contexts, "--iidfile", idFile, "--file", file, context],
     ];
     // crun keeps the state of its containers in XDG_RUNTIME_DIR, and the runtime finds the secrets there.
     const env = [...store.env, `XDG_RUNTIME_DIR=${work}`, ...args.env];

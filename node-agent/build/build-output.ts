@@ -57,7 +57,7 @@ export const readBuildOutput = (
         send({ $case: isStderr ? "stderr" : "stdout", value: Buffer.from(`${line}\n`) });
     },
     error(code) {
-      const [, command, status] = FAILED_RUN.exec(problem) ?? [];
+      const [, command, status] = FAILED_RUN.exec(original(problem)) ?? [];
       const message =
         command === undefined
           ? problem || `buildah ended with exit code ${code}`

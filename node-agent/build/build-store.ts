@@ -14,6 +14,7 @@ import { PROGRAM_ENV } from "#node-agent/runtime/spawn.ts";
 type Blob = { readonly digest: string; readonly size: number; readonly mediaType: string };
 type Manifest = { readonly mediaType?: string; readonly config: Blob; readonly layers: readonly Blob[] };
 type Configuration = {
+  readonly config?: { readonly Env?: readonly string[] | null };
   readonly rootfs: { readonly diff_ids: readonly string[] };
   readonly history?: readonly { readonly created?: string; readonly empty_layer?: boolean }[];
 };
@@ -23,6 +24,8 @@ export type BaseImage = {
   readonly name: string;
   /** The layers as the image store has them, by the digest of the uncompressed archive. */
   readonly layers: ReadonlyMap<string, Blob>;
+  /** Its variables, as NAME=VALUE. */
+  readonly env: readonly string[];
 };
 
 export type BuildStore = {
@@ -128,7 +131,8 @@ export const openBuildStore = (dir: string, runDir: string, tmp: string, images:
         const configuration = readJson<Configuration>(blobIn(blobs, manifest.config.digest));
         const name = `localhost/tswarm-base:${digest.slice("sha256:".length)}`;
         const layers = new Map(configuration.rootfs.diff_ids.map((id, i) => [id, manifest.layers[i]!]));
-        if (isPresent(name)) return { name, layers };
+        const env = configuration.config?.Env ?? [];
+        if (isPresent(name)) return { name, layers, env };
         const config = { ...manifest.config, ...writeBlob(blobs, withHistory(configuration)) };
         const changed = {
           schemaVersion: 2,
@@ -139,7 +143,7 @@ export const openBuildStore = (dir: string, runDir: string, tmp: string, images:
         const entry = { mediaType: changed.mediaType, ...writeBlob(blobs, changed) };
         writeFileSync(join(layout, "index.json"), indexText([entry]));
         await copy("--src-shared-blob-dir", blobs, `oci:${layout}`, `${place}${name}`);
-        return { name, layers };
+        return { name, layers, env };
       }),
 
     async takeImage(id, names, bases) {

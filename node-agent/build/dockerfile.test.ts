@@ -28,9 +28,8 @@ FROM scratch AS last
   });
 
   it("replaces their names", () => {
-    const lines = parse(text)
-      .rename((image) => `<${image}>`)
-      .split("\n");
+    const { rewrite, original } = parse(text);
+    const lines = original(rewrite((image) => `<${image}>`, new Map())).split("\n");
     expect(lines.slice(3, 7)).to.deep.equal([
       "FROM --platform=linux/amd64 <base:1> AS one",
       "RUN --mount=type=bind,from=<tools:2>,target=/x true",
@@ -40,8 +39,42 @@ FROM scratch AS last
   });
 
   it("drops --link", () => {
-    const renamed = parse("FROM a\nCOPY --link --from=b x --link\nADD --link=true x y").rename((image) => `<${image}>`);
+    const renamed = parse("FROM a\nCOPY --link --from=b x --link\nADD --link=true x y").rewrite(
+      (image) => `<${image}>`,
+      new Map(),
+    );
     expect(renamed).to.equal("FROM <a>\nCOPY  --from=<b> x --link\nADD  x y");
+  });
+
+  it("makes each bind mount depend on its files, and that of a stage on the stages before it", () => {
+    const steps = (first: string, digests: Readonly<Record<string, string>>): string[] => {
+      const mounts = [
+        "src=a,target=/a",
+        "target=/all",
+        "from=s,target=/s",
+        "from=image,target=/i",
+        "type=cache,target=/c",
+      ];
+      const dockerfile = parse(
+        `FROM a AS s\n${first}\nFROM a\n${mounts.map((m) => `RUN --mount=${m} true`).join("\n")}`,
+      );
+      expect(dockerfile.mountedPaths).to.deep.equal(["a", "."]);
+      return dockerfile
+        .rewrite((image) => image, new Map(Object.entries(digests)))
+        .split("\n")
+        .slice(3);
+    };
+    const before = steps("USER 1", { a: "1", ".": "1" });
+    const changes = (after: readonly string[]) => after.map((step, i) => step !== before[i]);
+    expect(changes(steps("USER 1", { a: "1", ".": "2" }))).to.deep.equal([false, true, true, false, false]);
+    expect(changes(steps("USER 2", { a: "2", ".": "1" }))).to.deep.equal([true, false, true, false, false]);
+  });
+
+  it("replaces the variables in a here-document by their values in its line", () => {
+    const copy = "COPY <<EOF /f\n$G $A $E $L $BASE\nEOF";
+    const text = `ARG G=global\nFROM a AS s\nARG G\nARG A=default\nENV E=$A L='$A'\n${copy}\nFROM s\n${copy}\nENV E=late`;
+    const files = parseDockerfile(text, { A: "given" }, "").inlineFiles((image) => [`BASE=${image}`]);
+    expect(files.map((file) => file.text)).to.deep.equal(["global given given $A a\n", "  given $A a\n"]);
   });
 
   it("finds the secrets and SSH agents that RUN instructions mount", () => {

@@ -1,4 +1,5 @@
-// Finds the images, secrets and SSH agents that a Dockerfile needs, and replaces the names of the images. Everything else is left to buildah.
+// Finds the images, secrets and SSH agents that a Dockerfile needs, and rewrites it for buildah.
+import { createHash, hash } from "node:crypto";
 import { posix } from "node:path";
 import {
   DefaultVariables,
@@ -12,10 +13,13 @@ import {
 import { fieldError } from "#base/errors.ts";
 import { expandVariables } from "#node-agent/images/image-settings.ts";
 import { splitPair } from "#specs/quantities.ts";
+import { INLINE_FILES, type InlineFile, replaceHeredocs } from "./heredocs.ts";
+import { type LookUp, visitVariables } from "./stage-variables.ts";
 
 type Range = NonNullable<ReturnType<From["getImageRange"]>>;
 /** A place where the text names an image. */
 type Reference = { readonly image: string; readonly range: Range };
+type Change = { readonly written: string; readonly range: Range };
 
 export type ParsedDockerfile = {
   /** The number of instructions that are executed. */
@@ -28,8 +32,17 @@ export type ParsedDockerfile = {
   readonly secretVariables: readonly string[];
   /** The ids in `RUN --mount=type=ssh`. */
   readonly sshAgents: readonly string[];
-  /** Returns the text with other names for these images, and without `--link`. */
-  rename(nameOf: (image: string) => string): string;
+  /** The paths in the context on which the files of `RUN --mount=type=bind` depend. */
+  readonly mountedPaths: readonly string[];
+  /**
+   * Returns the text for buildah: with other names for the images, and without what the buildah of Debian 12 refuses.
+   * @param digests of `mountedPaths`, see context-digest.ts
+   */
+  rewrite(nameOf: (image: string) => string, digests: ReadonlyMap<string, string>): string;
+  /** The files that this text needs, see heredocs.ts. @param envOf returns the lines NAME=VALUE of a base image */
+  inlineFiles(envOf: (image: string) => readonly string[]): InlineFile[];
+  /** Returns an instruction of this text without the digests, and with its here-documents as the user began them. */
+  original(instruction: string): string;
 };
 
 const KEYWORDS: ReadonlySet<string> = new Set(Object.values(Keyword));
@@ -66,22 +79,66 @@ const stagesUpTo = (instructions: readonly Instruction[], target: string): (read
 
 const flagsOf = (instruction: Instruction) => (instruction as Partial<ModifiableInstruction>).getFlags?.() ?? [];
 
+const optionsOf = (mount: string): ReadonlyMap<string, string> =>
+  new Map(
+    mount
+      .replaceAll(/["']/g, "")
+      .split(",")
+      .map((option) => splitPair(option)),
+  );
+
 /** The options of each `RUN --mount`. */
 const mountsOf = (instruction: Instruction, expand: (value: string) => string): ReadonlyMap<string, string>[] =>
   flagsOf(instruction)
     .filter((flag) => flag.getName() === "mount")
-    .map((flag) => expand(flag.getValue() ?? "").replaceAll(/["']/g, ""))
-    .map((options) => new Map(options.split(",").map((option) => splitPair(option))));
+    .map((flag) => optionsOf(expand(flag.getValue() ?? "")));
 
 /** Without an id, a secret has the name of its file. */
 const secretId = (mount: ReadonlyMap<string, string>): string =>
   mount.get("id") ?? posix.basename(mount.get("target") ?? mount.get("dst") ?? mount.get("destination") ?? "");
 
-/** `COPY --link` only makes BuildKit's cache more useful, and the buildah of Debian 12 refuses it. */
-const linkFlags = (instruction: Instruction): Range[] =>
+/** The buildah of Debian 12 refuses these. `COPY --link` only helps BuildKit's cache, and builds have the node's network anyway. */
+const needlessFlags = (instruction: Instruction): Change[] =>
   flagsOf(instruction)
-    .filter((flag) => flag.getName() === "link")
-    .map((flag) => flag.getRange());
+    .filter((flag) => /^(?:link=|network=(?:default|host)$)/.test(`${flag.getName()}=${flag.getValue()}`))
+    .map((flag) => ({ range: flag.getRange(), written: "" }));
+
+/** `path`: the files in the context on which it depends. `earlier`: the instructions on which it depends. */
+type BindMount = { readonly end: Range["end"]; readonly path: string | undefined; readonly earlier: string };
+
+/** Follows the options of each bind mount. Without a type, buildah would refuse it, and it ignores `consistency`. */
+const BIND_OPTIONS = ",type=bind,consistency=";
+const ADDED_OPTIONS = new RegExp(`${BIND_OPTIONS}[0-9a-f]{64}`, "g");
+
+const bindMountsOf = (stages: readonly (readonly Instruction[])[], isImage: (name: string) => boolean): BindMount[] => {
+  const before = createHash("sha256");
+  return stages.flatMap((stage) => {
+    const earlier = before.copy().digest("hex");
+    for (const instruction of stage) before.update(`${instruction.getTextContent()}\n`);
+    return stage.flatMap(flagsOf).flatMap((flag): BindMount[] => {
+      const options = optionsOf(flag.getValue() ?? "");
+      if (flag.getName() !== "mount" || (options.get("type") ?? "bind") !== "bind") return [];
+      const [from, { end }] = [options.get("from"), flag.getRange()];
+      if (from === undefined) return [{ end, path: options.get("source") ?? options.get("src") ?? ".", earlier: "" }];
+      // A stage may have copied any file. The name of an image has its digest.
+      return [isImage(from) ? { end, path: undefined, earlier: "" } : { end, path: ".", earlier }];
+    });
+  });
+};
+
+/** Returns the text with these changes. Each is within a line. */
+const changed = (text: string, changes: readonly Change[]): string => {
+  const lines = text.split("\n");
+  // From the end, so that the other positions stay right.
+  const last = changes.toSorted(
+    (a, b) => b.range.start.line - a.range.start.line || b.range.start.character - a.range.start.character,
+  );
+  for (const { written, range } of last) {
+    const line = lines[range.start.line]!;
+    lines[range.start.line] = line.slice(0, range.start.character) + written + line.slice(range.end.character);
+  }
+  return lines.join("\n");
+};
 
 /** The images in `COPY --from` and `RUN --mount=from=`. */
 const flagReferences = (instruction: Instruction): Reference[] =>
@@ -102,10 +159,11 @@ const flagReferences = (instruction: Instruction): Reference[] =>
  * @param args values of ARG instructions
  */
 export const parseDockerfile = (
-  text: string,
+  written: string,
   args: Readonly<Record<string, string>>,
   target: string,
 ): ParsedDockerfile => {
+  const { text, files, originals } = replaceHeredocs(written);
   const dockerfile = DockerfileParser.parse(text);
   const stages = stagesUpTo(check(dockerfile, text), target);
   const defaults = new Map<string, string>(DefaultVariables.map((name) => [name, ""]));
@@ -118,8 +176,9 @@ export const parseDockerfile = (
         expandVariables(value, (name) => args[name] ?? defaults.get(name)),
       );
   }
-  const expand = (value: string): string => expandVariables(value, (name) => args[name] ?? defaults.get(name));
-  const made = new Set(["scratch"]);
+  const global: LookUp = (name) => args[name] ?? defaults.get(name);
+  const expand = (value: string): string => expandVariables(value, global);
+  const made = new Set(["scratch", INLINE_FILES]);
   const references: Reference[] = [];
   for (const [i, stage] of stages.entries()) {
     const from = stage[0] as From;
@@ -134,6 +193,8 @@ export const parseDockerfile = (
     made.add(String(i)).add(from.getBuildStage()?.toLowerCase() ?? "");
   }
   const mounts = stages.flat().flatMap((instruction) => mountsOf(instruction, expand));
+  const images = new Set(references.map(({ image }) => image));
+  const binds = bindMountsOf(stages, (name) => images.has(name));
   const ofType = (type: string) => mounts.filter((mount) => mount.get("type") === type);
   return {
     secrets: [...new Set(ofType("secret").map(secretId))],
@@ -142,25 +203,34 @@ export const parseDockerfile = (
       .map(secretId),
     sshAgents: [...new Set(ofType("ssh").map((mount) => mount.get("id") ?? "default"))],
     steps: stages.flat().length,
-    images: [...new Set(references.map(({ image }) => image))],
-    rename(nameOf) {
-      const lines = text.split("\n");
-      const changes = [
+    images: [...images],
+    mountedPaths: [...new Set(binds.flatMap(({ path }) => path ?? []))],
+    rewrite(nameOf, digests) {
+      const inputs = JSON.stringify([[...images].map(nameOf), Object.entries(args).sort()]);
+      const marked = ({ end, path, earlier }: BindMount): Change => {
+        const digest = hash("sha256", `${path === undefined ? "" : digests.get(path)} ${earlier} ${earlier && inputs}`);
+        return { range: { start: end, end }, written: BIND_OPTIONS + digest };
+      };
+      return changed(text, [
         ...references.map(({ image, range }) => ({ range, written: nameOf(image) })),
-        ...dockerfile
-          .getInstructions()
-          .flatMap(linkFlags)
-          .map((range) => ({ range, written: "" })),
-      ];
-      // From the end, so that the other positions stay right.
-      const last = changes.toSorted(
-        (a, b) => b.range.start.line - a.range.start.line || b.range.start.character - a.range.start.character,
-      );
-      for (const { written, range } of last) {
-        const line = lines[range.start.line]!;
-        lines[range.start.line] = line.slice(0, range.start.character) + written + line.slice(range.end.character);
-      }
-      return lines.join("\n");
+        ...dockerfile.getInstructions().flatMap(needlessFlags),
+        ...binds.map(marked),
+      ]);
     },
+    inlineFiles(envOf) {
+      if (files.length === 0) return [];
+      const ofLine = Map.groupBy(files, ({ line }) => line);
+      const found: InlineFile[] = [];
+      visitVariables(stages, { args, global, envOf }, (instruction, lookUp) => {
+        for (const file of ofLine.get(instruction.getRange().start.line) ?? [])
+          found.push(file.isExpanded ? { ...file, text: expandVariables(file.text, lookUp) } : file);
+      });
+      return found;
+    },
+    original: (instruction) =>
+      [...originals].reduce(
+        (shown, [ours, theirs]) => shown.replace(ours, () => theirs),
+        instruction.replace(ADDED_OPTIONS, ""),
+      ),
   };
 };

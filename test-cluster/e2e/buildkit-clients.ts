@@ -30,6 +30,38 @@ RUN exit 3
   "other/Own": `FROM ${BASE}\nRUN --mount=type=bind,target=/src echo $(ls /src)\n`,
   "other/Own.dockerignore": "kept\n",
   "other/Slow": `FROM ${BASE}\nRUN --mount=type=secret,id=t echo begun; sleep 54322\n`,
+  "other/Inline": `FROM ${BASE} AS first
+ENV E=env
+FROM first
+ARG X
+COPY <<a <<-"b" /etc/
+$X $E \${PATH:+path} \\$E
+a
+\t$X
+b
+USER 7
+RUN --mount=target=/src --network=default <<EOF
+cat /etc/a /etc/b
+stat -c %a /etc/a /src/Own >&2
+EOF
+RUN <<EOF
+#!/bin/busybox sh
+echo script $X
+EOF
+RUN <<EOF
+exit 4
+EOF
+`,
+  "mounts/same": "",
+  "mounts/Dockerfile": `FROM ${BASE} AS stage
+COPY changes /
+FROM ${BASE} AS file
+RUN --mount=source=same,target=/f echo same is read
+RUN --mount=source=changes,target=/f echo file has $(cat /f)
+FROM ${BASE}
+RUN --mount=type=bind,source=/changes,target=/f,from=stage echo stage has $(cat /f)
+COPY --from=file /etc/passwd /
+`,
   "compose.yaml": `name: bake
 services:
   a: { build: { context: app, target: first, args: { X: a }, secrets: [t] }, command: cat /x, network_mode: none }
@@ -87,6 +119,23 @@ export const buildKitTests = (setting: () => Setting): void => {
       expect(run("docker build -f other/Own app")).to.contain("Dockerfile ignored link\n");
       expect(run("tar cz -C other Own | docker build -q -f Own -")).to.match(/^sha256:\w{64}\n$/);
       expect(run("docker build -o out app", 1)).to.contain('has no output of the type "local"');
+    });
+
+    it("here-documents become scripts and files, with the variables of each build", () => {
+      for (const value of ["one", "two"]) {
+        const output = run(`docker build -f other/Inline --build-arg X=${value} other`, 1);
+        for (const line of [`${value} env path $E`, "$X", "644", `script ${value}`])
+          expect(output).to.contain(` ${line}\n`);
+        expect(output).to.contain("'/bin/sh -c <<EOF' returned a non-zero code: 4");
+      }
+    });
+
+    it("a step runs again if the files that it mounts have changed", () => {
+      const build = (text: string) =>
+        run(`echo ${text} >mounts/changes; docker build mounts`).match(/(?<=\d )\w+ (has \w+|is read)$/gm);
+      expect(build("1")).to.deep.equal(["same is read", "file has 1", "stage has 1"]);
+      expect(build("2")).to.deep.equal(["file has 2", "stage has 2"]);
+      expect(build("2")).to.equal(null);
     });
 
     it("buildx pulls base images with the client's password", async () => {
