@@ -35,6 +35,13 @@ const isAtRest = (task: Task): boolean => task.serviceId === "" && (hasEnded(tas
 
 const connectableTask = (tx: ReadTx, ref: string): Task => {
   const task = resolveTask(tx, ref);
+  if (task.networkOwner !== "")
+    throw fieldError(
+      "invalid",
+      "task",
+      `${task.name} uses the network of another container`,
+      `Name that container instead: ${tx.get("task", task.networkOwner)?.name ?? task.networkOwner}`,
+    );
   if (isRunning(task) || isAtRest(task)) return task;
   throw fieldError("conflict", "task", `${task.name} is not running`, "List running tasks with `tsctl ps`");
 };

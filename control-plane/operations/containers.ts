@@ -19,6 +19,7 @@ import { pinImage, type RegistryAnswers } from "./images.ts";
 import { refusePrivileged } from "./privileged.ts";
 import { resolveNode } from "./references.ts";
 import { checkOnNetworks, resolveNetworks } from "./services.ts";
+import { resolveSharedNamespaces } from "./shared-namespaces.ts";
 import { checkAddressShare, checkWorkerContainer } from "./worker-limits.ts";
 
 /**
@@ -56,7 +57,7 @@ export const refuseUnattachable = (tx: ReadTx, field: string, networkId: string)
 
 /**
  * Creates a standalone container and, unless `noStart` is set, begins its first run. Throws TswarmError: invalid,
- * name_conflict, not_found (network, node, image on that node), forbidden (privileged, network not attachable), conflict
+ * name_conflict, not_found (network, node, image or joined container on that node), forbidden (privileged, network not attachable), conflict
  * (address or port in use, node accepts no tasks), unavailable (node not ready).
  */
 export const runContainer = (
@@ -78,16 +79,17 @@ export const runContainer = (
       "Use mode host to publish the port on the container's node, or create a service",
     );
   const wanted = given && { ...given, restart: containerRestart(given.restart) };
-  const spec = checkServiceSpec(
+  const checked = checkServiceSpec(
     ServiceSpec.fromPartial({ annotations: { name }, replicas: 1, ports, ...(wanted && { task: wanted }) }),
     "container",
   );
-  refusePrivileged(tx, spec.task);
+  refusePrivileged(tx, checked.task);
   const node = input.node === "" ? undefined : resolveNode(tx, input.node);
   refuseTakenName(tx, name, node?.id ?? "");
   if (node !== undefined) checkNode(node);
+  const { spec, networkOwner } = resolveSharedNamespaces(tx, checked, node);
   const container = spec.task!.container!;
-  const networks = resolveNetworks(tx, spec.task!.networks, [], node?.id);
+  const networks = networkOwner === "" ? resolveNetworks(tx, spec.task!.networks, [], node?.id) : [];
   const constraints = node === undefined ? (given?.placement?.constraints ?? []) : [nodeConstraint(node.id)];
   const stored: ServiceSpec = {
     ...spec,
@@ -118,6 +120,7 @@ export const runContainer = (
     status: TaskStatus.fromPartial({ state: TaskState.TASK_NEW, at: ctx.now, message: "created" }),
     desiredState: TaskState.TASK_READY,
     byWorker: input.byWorker ?? false,
+    networkOwner,
   };
   const task = input.noStart ? made : nextRun(made, ctx, input.awaitAttach);
   if (task.byWorker) {

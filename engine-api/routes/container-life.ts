@@ -1,4 +1,5 @@
 // Creates, starts, stops and removes the containers of this node.
+
 import { isDeepStrictEqual } from "node:util";
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { parseSignal } from "#base/signal.ts";
@@ -16,10 +17,11 @@ import { containerEvent } from "#engine-api/translate/events.ts";
 import { fieldsOf } from "#engine-api/translate/fields.ts";
 import { timeFromDocker } from "#engine-api/translate/times.ts";
 import { checkUpdate } from "#engine-api/translate/unsupported-settings.ts";
-import { type Task, TaskState, type TaskStatus } from "#proto/gen/types.ts";
+import { type Task, type TaskSpec, TaskState, type TaskStatus } from "#proto/gen/types.ts";
 import { containerId } from "#specs/container-id.ts";
 import { anonymousVolumes } from "#specs/container-volumes.ts";
 import { hasLabel } from "#specs/filters.ts";
+import { namespaceOwners, withNamespaceOwners } from "#specs/shared-namespaces.ts";
 import { isAutoRemoved } from "#specs/standalone-container.ts";
 
 const isUp = (task: Task): boolean => ["running", "paused", "restarting"].includes(dockerState(task));
@@ -53,6 +55,16 @@ const isNotTheImage = (error: unknown): never => {
   throw hasCode(error, "not_found") ? new TswarmError("invalid", (error as Error).message, { cause: error }) : error;
 };
 
+/** The managers don't know all names that Docker's clients have for containers, such as "/db" and "web.1.ID". */
+const withOwnerIds = async (api: Api, spec: TaskSpec): Promise<TaskSpec> => {
+  const ids = new Map<string, string>();
+  for (const { ref } of namespaceOwners(spec)) {
+    if (ref === "") throw new TswarmError("invalid", "invalid container format container:<name|id>");
+    ids.set(ref, (await findContainer(api, ref)).task.id);
+  }
+  return withNamespaceOwners(spec, ids);
+};
+
 const createContainer = async (call: Call, api: Api): Promise<Answer> => {
   const name = (call.query.get("name") ?? "").replace(/^\//, "");
   if (name !== "") checkName(name);
@@ -68,7 +80,8 @@ const createContainer = async (call: Call, api: Api): Promise<Answer> => {
   if (found === undefined)
     throw new TswarmError("not_found", `No such image: ${image}${platform === "" ? "" : ` for ${platform}`}`);
   const request = createRequest(name, body, found.config);
-  const container = request.spec!.container!;
+  request.spec = await withOwnerIds(api, request.spec!).catch(isNotTheImage);
+  const container = request.spec.container!;
   const { entrypoint, args } = commandOf(container, found.config);
   if (entrypoint.length + args.length === 0) throw new TswarmError("invalid", "no command specified");
   container.imageDigest = found.digest;
@@ -76,7 +89,7 @@ const createContainer = async (call: Call, api: Api): Promise<Answer> => {
   for (const mount of container.mounts)
     if (mount.type === "image") mount.imageDigest = (await readImage(api, mount.source))?.digest ?? "";
   request.node = (await api.local.info({})).nodeId;
-  await addLinks(api, request.spec!, body).catch(isNotTheImage);
+  await addLinks(api, request.spec, body).catch(isNotTheImage);
   await addVolumesFrom(api, container, body).catch(isNotTheImage);
   const volumes = isAutoRemoved(request) ? [] : await nameVolumes(api, container);
   const { task, warnings } = await api.control.runContainer(request).catch(async (error) => {

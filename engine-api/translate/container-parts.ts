@@ -13,6 +13,7 @@ import {
 } from "#proto/gen/types.ts";
 import { containerId } from "#specs/container-id.ts";
 import { parseExposed, portKey } from "#specs/exposed-ports.ts";
+import { namespaceOwner, sharingMode } from "#specs/shared-namespaces.ts";
 import { AUTO_REMOVE_LABEL } from "#specs/standalone-container.ts";
 
 /** Finds the networks of containers by id. */
@@ -45,9 +46,16 @@ export const orNull = <T>(items: readonly T[]): readonly T[] | null => (items.le
 export const networkName = (networks: Networks, id: string): string => networks.get(id)?.spec?.annotations?.name ?? id;
 
 /** Docker's NetworkMode: the first network, which is `bridge` by default. */
-export const networkMode = ({ spec }: Task, networks: Networks): string => {
+export const networkMode = ({ spec, networkOwner }: Task, networks: Networks): string => {
+  if (networkOwner !== "") return sharingMode(containerId(networkOwner));
   const [first] = spec?.networks ?? [];
   return first === undefined ? "bridge" : networkName(networks, first.target);
+};
+
+/** Docker's PidMode or IpcMode, which has the id of a joined container. */
+export const namespaceMode = (mode: string): string => {
+  const owner = namespaceOwner(mode);
+  return owner === undefined ? mode : sharingMode(containerId(owner));
 };
 
 const splitAddress = (text = ""): { readonly address: string; readonly length: number } => {

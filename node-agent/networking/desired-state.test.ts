@@ -25,6 +25,7 @@ describe("the desired state of a node's networking", () => {
       },
       self: { ...self, dataPathPort: 4789 },
       tasks: new Map([[task.id, task]]),
+      disconnected: new Set(),
     };
     const desired = createDesiredState({
       inputs,

@@ -19,6 +19,8 @@ export type NetworkingInputs = {
   self: Self;
   /** The tasks that need networking. They may no longer be in the view. */
   readonly tasks: Map<string, Task>;
+  /** Those of `tasks` that keep only their namespace, without interfaces and ports. */
+  readonly disconnected: Set<string>;
 };
 
 export type DesiredState = {
@@ -79,8 +81,11 @@ export const createDesiredState = ({
 
   return {
     networks(services) {
-      const { view, self, tasks } = inputs;
-      const latest = [...tasks].map(([id, task]) => withPresentAddresses(view.tasks.get(id) ?? task, lan.of(id)));
+      const { view, self, tasks, disconnected } = inputs;
+      const latest = [...tasks].map(([id, task]) => {
+        if (disconnected.has(id)) return { ...task, attachments: [], ports: [] };
+        return withPresentAddresses(view.tasks.get(id) ?? task, lan.of(id));
+      });
       const newest = new Map(withVanishedNetworks(latest, view.networks).map((task) => [task.id, task]));
       const present = { ...view, services, tasks: newest, lanPlan: lan.planFor };
       const wanted = {

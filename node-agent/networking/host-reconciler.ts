@@ -115,7 +115,7 @@ export const startHostReconciler = (options: HostReconcilerOptions): HostReconci
     onViewApplied,
     ...place
   } = options;
-  const inputs: NetworkingInputs = { view: emptyView, self: NOT_MEMBER, tasks: new Map() };
+  const inputs: NetworkingInputs = { view: emptyView, self: NOT_MEMBER, tasks: new Map(), disconnected: new Set() };
   const ports = createPublishedPorts(place.hostNetns ?? null);
   const encryption = createEncryption({
     file: join(place.runDir, "encryption-keys"),

@@ -51,10 +51,15 @@ export type NetworkingCounts = {
 export type Networking = {
   /** Connects a task to its networks. Resolves when it can reach all endpoints on them. */
   attach(task: Task): Promise<ContainerSpec["netns"]>;
+  /** The network namespace of a task that is connected. */
+  namespaceOf(task: Task): ContainerSpec["netns"];
   /** Takes over a task that was connected by a previous process of the agent. */
   adopt(task: Task): void;
-  /** Removes everything of a task from the kernel, also if a previous process of the agent has connected it. */
-  detach(taskId: string): Promise<void>;
+  /**
+   * Removes everything of a task from the kernel, also if a previous process of the agent has connected it.
+   * @param isJoined other containers use its namespace
+   */
+  detach(taskId: string, isJoined: boolean): Promise<void>;
   /**
    * Applies a new node view. `applied` is called when everything that is no longer in the view was removed from the
    * kernel and from DNS. New backends may follow later. If several views are applied together, only the last callback
@@ -200,6 +205,16 @@ const withPaths = ({ examine, follow }: Doctor, { recheck }: PathProbes): Networ
   },
 });
 
+/**
+ * The kernel removes the interfaces of a namespace when its last process has ended. Until then they would answer for addresses
+ * that another container may get.
+ */
+const removeInterfaces = async ({ inputs, isMember, apply }: HostReconciler, taskId: string): Promise<void> => {
+  if (!isMember() || !inputs.tasks.has(taskId)) return;
+  inputs.disconnected.add(taskId);
+  await apply();
+};
+
 /** Forwards queries to the resolvers of the host. */
 const hostForwarder = (): Forwarder =>
   new Forwarder({
@@ -271,16 +286,19 @@ export const startNetworking = (options: NetworkingOptions): Networking => {
       await dnsServers.serve(task);
       return { path: netnsPath(task.id) };
     },
+    namespaceOf: (task) => (hasOwnNamespace(task) ? { path: netnsPath(task.id) } : "host"),
     adopt(task) {
       inputs.tasks.set(task.id, task);
       adopted.set(task.id, task);
       lan.adopt(task.id);
       applyRunner.markStale();
     },
-    async detach(taskId) {
+    async detach(taskId, isJoined) {
       adopted.delete(taskId);
       await dnsServers.stop(taskId);
       lan.release(taskId);
+      if (isJoined) await removeInterfaces(host, taskId);
+      inputs.disconnected.delete(taskId);
       const wasAttached = inputs.tasks.delete(taskId);
       // Until the first apply, the kernel may contain remains of this task from a previous process.
       if (host.isMember() && (wasAttached || !applyRunner.hasApplied())) await host.apply();

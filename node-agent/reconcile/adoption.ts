@@ -46,7 +46,7 @@ export const adoptTasks = async (options: AdoptionOptions): Promise<Entry[]> => 
     } else if (found) {
       entry.container = found.state;
       entry.exit = found.exit;
-      if (!isEnded(entry.status.state)) networking.adopt(task);
+      if (!isEnded(entry.status.state) && task.networkOwner === "") networking.adopt(task);
     }
     adopted.push(entry);
   }

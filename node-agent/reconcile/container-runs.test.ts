@@ -1,4 +1,6 @@
+import { statSync } from "node:fs";
 import { expect } from "chai";
+import { taskPaths } from "#node-agent/reconcile/task-files.ts";
 import type { AssignedView } from "#node-agent/reconcile/task-runner.ts";
 import { createFakeHost, fakeTask, settle } from "#node-agent/reconcile/testing/fake-host.ts";
 import { emptyView } from "#node-agent/session/view.ts";
@@ -157,5 +159,35 @@ describe("runs of a standalone container on its node", () => {
       expect(running?.state, `killed at step ${n}`).to.equal("running");
       if (!killed) break;
     }
+  });
+
+  describe("that uses the network of another one", () => {
+    const side = container(1, { id: "side", name: "side", networkOwner: "box" });
+    const sideStatus = () => host.reports.findLast(({ taskId }) => taskId === "side")!.status!;
+
+    it("waits until that one has started, and shares its files", async () => {
+      const { runner } = await host.agent();
+      const owner = container(1, restarting(RestartCondition.RESTART_ANY));
+      runner.assign(view(owner));
+      await settle();
+      host.runtime.exit("box", 3);
+      await settle();
+      runner.assign(view(owner, side));
+      await settle();
+      expect(sideStatus().state).to.equal(TaskState.TASK_PREPARING);
+      host.pass(100);
+      await settle();
+      expect([sideStatus().state, [...host.wired()]]).to.deep.equal([TASK_RUNNING, ["box"]]);
+      const inode = (id: string) => statSync(taskPaths(host.dir, id).resolvConf).ino;
+      expect(inode("side")).to.equal(inode("box"));
+    });
+
+    it("is rejected if that one does not run", async () => {
+      const { runner } = await host.agent();
+      runner.assign(view(container(0), side));
+      await settle();
+      expect(sideStatus().state).to.equal(TaskState.TASK_REJECTED);
+      expect(sideStatus().error).to.contain("container box: it is not running");
+    });
   });
 });

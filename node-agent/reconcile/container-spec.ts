@@ -7,6 +7,7 @@ import type { ContainerSpec } from "#node-agent/runtime/runtime.ts";
 import type { ContainerSpec as ContainerConfig, Task } from "#proto/gen/types.ts";
 import { resourceVariables } from "#specs/generic-resources.ts";
 import { logLimits } from "#specs/logging.ts";
+import { namespaceOwner } from "#specs/shared-namespaces.ts";
 import { forbidsNewPrivileges, isUnconfined, showsSystemPaths } from "#specs/standalone-container.ts";
 
 /** The variables of the image and the container, as NAME=value. */
@@ -56,11 +57,10 @@ type Isolation = Pick<ContainerSpec, "shared" | "sharedMemory" | "noNewPrivilege
 
 const isolationOf = (container: ContainerConfig, pidOf: ContainerInput["pidOf"]): Isolation => {
   const { pidMode, ipcMode, utsMode, cgroupMode, securityOpts } = container;
-  const joined = (mode: string): number => (mode.startsWith("container:") ? pidOf(mode.slice("container:".length)) : 0);
   const namespace = (mode: string, type: string) => {
     if (mode === "host") return mode;
-    const pid = joined(mode);
-    return pid === 0 ? undefined : { path: `/proc/${pid}/ns/${type}` };
+    const owner = namespaceOwner(mode);
+    return owner === undefined ? undefined : { path: `/proc/${pidOf(owner)}/ns/${type}` };
   };
   const modes = { pid: pidMode, ipc: ipcMode, uts: utsMode, cgroup: cgroupMode };
   const shared = Object.entries(modes).flatMap(([type, mode]) => {

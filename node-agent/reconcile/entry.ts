@@ -1,6 +1,5 @@
 // The state that the task runner keeps for each task.
 import type { Clock } from "#base/clock.ts";
-import { fieldError } from "#base/errors.ts";
 import { isSameName } from "#base/same-name.ts";
 import { type Changes, createChanges } from "#node-agent/reconcile/changes.ts";
 import type { ContainerSpec, ExitStatus } from "#node-agent/runtime/runtime.ts";
@@ -99,12 +98,3 @@ export const containerNamed = (entries: Iterable<Entry>, name: string): Entry | 
 /** The container's first process, or 0. */
 export const pidOf = ({ container, status }: Entry): number =>
   container === "created" || container === "running" ? status.pid : 0;
-
-/** Returns the first process of a running container by its id or name, for containers that share its namespaces. */
-export const pidIn =
-  (entries: ReadonlyMap<string, Entry>) =>
-  (ref: string): number => {
-    const entry = entries.get(ref) ?? containerNamed(entries.values(), ref);
-    if (entry?.container === "running") return pidOf(entry);
-    throw fieldError("conflict", "container", `${ref} is not running on this node`, "Start it first");
-  };

@@ -1,7 +1,7 @@
 // Writes /etc/hosts, /etc/hostname and /etc/resolv.conf of a container, with the contents that Docker gives them. They
 // are written before the container is created, and bind-mounted into it. The container may change them. While it runs,
 // only the lines with its own addresses are updated.
-import { readFileSync, statSync, writeFileSync } from "node:fs";
+import { linkSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { hostname as hostsName } from "node:os";
 import { TswarmError } from "#base/errors.ts";
 import { parseResolvConf } from "#net/dns/resolv-conf.ts";
@@ -58,6 +58,14 @@ export const writeEtcFiles = ({ task, netns, paths, hostGateway }: EtcInput): vo
   const ownNetwork = hasNames ? "clusterDns" : "none";
   const network = netns === "host" ? "host" : ownNetwork;
   writeFileSync(paths.resolvConf, resolvConfFile({ network, dns, search, options, host: readIfExists(RESOLV_CONF) }));
+};
+
+/** Gives a container the files of the one whose network it uses. They are hard links, so both see all changes. */
+export const shareEtcFiles = (owner: TaskPaths, paths: TaskPaths): void => {
+  for (const file of ["hosts", "hostname", "resolvConf"] as const) {
+    rmSync(paths[file], { force: true });
+    linkSync(owner[file], paths[file]);
+  }
 };
 
 const readIfExists = (path: string): string => {

@@ -1,5 +1,6 @@
 // Prepares what a task's container needs on this node: image, root filesystem, networking and files in /etc. Releases
 // it afterwards.
+
 import { mkdirSync } from "node:fs";
 import type { Clock } from "#base/clock.ts";
 import { fieldError, TswarmError } from "#base/errors.ts";
@@ -14,12 +15,12 @@ import {
 } from "#node-agent/images/rootfs.ts";
 import type { ImageStore } from "#node-agent/images/store.ts";
 import type { ImageSupply } from "#node-agent/images/supply.ts";
-import { withPresentAddresses } from "#node-agent/networking/lan-addresses.ts";
 import type { Networking } from "#node-agent/networking/networking.ts";
+import { connectContainer } from "#node-agent/reconcile/container-network.ts";
 import { containerSpec, imageCommand } from "#node-agent/reconcile/container-spec.ts";
-import { type Entry, isWanted, pidIn } from "#node-agent/reconcile/entry.ts";
-import { hostnameOf, writeEtcFiles } from "#node-agent/reconcile/etc-files.ts";
+import { type Entry, isWanted, pidOf } from "#node-agent/reconcile/entry.ts";
 import { createImageMounts } from "#node-agent/reconcile/image-mounts.ts";
+import type { NamespaceOwners } from "#node-agent/reconcile/namespace-owners.ts";
 import type { SharedFiles } from "#node-agent/reconcile/shared-files.ts";
 import type { Statuses } from "#node-agent/reconcile/statuses.ts";
 import { taskPaths } from "#node-agent/reconcile/task-files.ts";
@@ -54,8 +55,7 @@ export type PreparationOptions = {
   readonly rootfs: Rootfs;
   readonly volumes: Pick<Volumes, "prepare" | "release">;
   readonly sharedFiles: SharedFiles;
-  /** The tasks of this node, for containers that share the namespaces of another one. */
-  readonly entries: ReadonlyMap<string, Entry>;
+  readonly owners: NamespaceOwners;
   /** The secrets and configs that the managers have sent. */
   readonly files: () => View["files"];
   /**
@@ -75,7 +75,7 @@ export const createPreparation = ({
   rootfs,
   volumes,
   sharedFiles,
-  entries,
+  owners,
   files,
   create,
 }: PreparationOptions) => {
@@ -139,16 +139,14 @@ export const createPreparation = ({
       const paths = taskPaths(tasksDir, task.id);
       mkdirSync(paths.dir, { recursive: true, mode: 0o700 });
       if (isOnlyCreated(task)) return rootfs.create({ dir: paths.rootfs });
+      if (task.serviceId === "" && !(await owners.waitForStarts(entry))) return;
       entry.holdsResources = true;
       // Somebody may be copying files of the container.
       if (!rootfs.isMounted({ dir: paths.rootfs }))
         rootfs.mount({ image, dir: paths.rootfs, isDurable: isDurable(task) });
       const merged = mergedPath(paths.rootfs);
-      const netns = await networking.attach(task);
+      const { netns, hostname } = await connectContainer({ tasksDir, networking, owners }, entry);
       entry.netns = netns;
-      entry.task = withPresentAddresses(entry.task, networking.lanAddresses(task.id));
-      writeEtcFiles({ task: entry.task, netns, paths, hostGateway: networking.address() });
-      const hostname = hostnameOf(task, netns);
       // The managers may have replaced a version meanwhile.
       const shared = sharedFiles.write(entry.task, files());
       const { mounts, close } = await volumes.prepare(task, paths.dir, merged);
@@ -162,7 +160,7 @@ export const createPreparation = ({
           paths,
           mounts: mountImages(mounts, paths.rootfs),
           shared,
-          pidOf: pidIn(entries),
+          pidOf: (ref: string) => pidOf(owners.running(ref)),
         };
         const created = await create(entry, containerSpec(input));
         if (created === undefined) return;
@@ -178,7 +176,7 @@ export const createPreparation = ({
       if (entry.container === "exited") entry.used = await lastCounters(entry);
       entry.container = "none";
       await runtime.remove(id);
-      await networking.detach(id);
+      await networking.detach(id, owners.isNetworkJoined(id));
       sharedFiles.remove(id);
       await rootfs.unmount({ dir: taskPaths(tasksDir, id).rootfs });
       entry.holdsResources = false;

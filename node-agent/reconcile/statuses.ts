@@ -19,6 +19,8 @@ export type StatusesOptions = {
   readonly supervisor: Supervisor;
   readonly networking: Pick<Networking, "lanAddresses">;
   readonly report: (update: TaskStatusUpdate) => void;
+  /** Called when the status of a task has changed. */
+  readonly onChange: () => void;
   /** Called when a task has ended, with its final status. */
   readonly onEnded: (task: Task, status: TaskStatus) => void;
 };
@@ -46,7 +48,7 @@ export type Statuses = {
 };
 
 export const createStatuses = (options: StatusesOptions): Statuses => {
-  const { tasksDir, save, clock, logger, supervisor, networking, report, onEnded } = options;
+  const { tasksDir, save, clock, logger, supervisor, networking, report, onChange, onEnded } = options;
   let onFailure = (_: unknown): void => {};
   /**
    * A component that fails when a record can't be written. The supervisor restarts it, which succeeds once the disk is
@@ -92,6 +94,7 @@ export const createStatuses = (options: StatusesOptions): Statuses => {
   const publish = (entry: Entry): void => {
     tryToRecord(entry);
     if (entry.assigned) report(updateOf(entry));
+    onChange();
   };
 
   return {

@@ -1,4 +1,5 @@
 // Runs the tasks of this node. Each task has its own reconcile loop (task-loop.ts), so tasks don't wait for each other.
+
 import type { Clock } from "#base/clock.ts";
 import { createFairLimiter } from "#base/fair-limiter.ts";
 import type { Logger } from "#base/log.ts";
@@ -16,6 +17,7 @@ import { createClients } from "#node-agent/reconcile/clients.ts";
 import { type ContainerRequests, createContainerRequests } from "#node-agent/reconcile/container-requests.ts";
 import { type ContainerSockets, containerSockets } from "#node-agent/reconcile/container-sockets.ts";
 import { containerNamed, type Entry, isWanted, newEntry, pidOf } from "#node-agent/reconcile/entry.ts";
+import { createNamespaceOwners } from "#node-agent/reconcile/namespace-owners.ts";
 import { createOpenFiles, type OpenFiles } from "#node-agent/reconcile/open-files.ts";
 import { createPreparation, type Rootfs } from "#node-agent/reconcile/preparation.ts";
 import { createRunningChanges } from "#node-agent/reconcile/running-changes.ts";
@@ -130,11 +132,11 @@ export const startTaskRunner = async (given: TaskRunnerOptions): Promise<TaskRun
     );
   const forwardLog = (entry: Entry): void => options.logForwarder.forward(runnerTask(entry, tasksDir));
   const attachments = createAttachments(runtime, clock, (taskId) => entries.get(taskId)?.changes.notify());
-  const statuses = createStatuses({ ...options, onEnded: attachments.ended });
-  const preparation = createPreparation({ ...options, entries, files: () => view.files, create, statuses });
-  const { imageOf, mountImages } = preparation;
-  const clients = createClients({ ...options, statuses, imageOf, view: () => view });
-  const openFiles = createOpenFiles({ ...options, entries, imageOf, mountImages, pidOf });
+  const owners = createNamespaceOwners(entries);
+  const statuses = createStatuses({ ...options, onChange: owners.statusChanged, onEnded: attachments.ended });
+  const preparation = createPreparation({ ...options, owners, files: () => view.files, create, statuses });
+  const clients = createClients({ ...options, statuses, imageOf: preparation.imageOf, view: () => view });
+  const openFiles = createOpenFiles({ ...options, ...preparation, entries, pidOf });
   const actions = createActions({
     ...options,
     preparation,

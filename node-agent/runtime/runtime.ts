@@ -36,7 +36,13 @@ export type ContainerSpec = {
   /** Absolute path of the mounted root filesystem. */
   readonly rootfs: string;
   /** An existing network namespace. "host" is the one in which the agent runs. */
-  readonly netns: { readonly path: string } | "host";
+  readonly netns:
+    | {
+        readonly path: string;
+        /** The namespace belongs to another container, so it gets no default sysctls. */
+        readonly isJoined?: boolean;
+      }
+    | "host";
   readonly hostname: string;
   readonly args: readonly string[];
   /** NAME=value; PATH, HOME, HOSTNAME and, on a terminal, TERM have defaults. */

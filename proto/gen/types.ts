@@ -707,7 +707,10 @@ export interface ContainerSpec {
   /** run in order: after each start of the container, and before each stop that is requested */
   postStart: Hook[];
   preStop: Hook[];
-  /** The following ones have the values of Docker. Only standalone containers can have "container:NAME". */
+  /**
+   * The following ones have the values of Docker. Only standalone containers can have "container:NAME", in which the
+   * managers replace the name by the task's id.
+   */
   pidMode: string;
   /** "host", "none", "private", "shareable" or "container:NAME" */
   ipcMode: string;
@@ -1117,6 +1120,8 @@ export interface Task {
    * peers there, and these packets must not follow the default route.
    */
   formerEncryptedSubnets: string[];
+  /** The id of the task on the same node whose network namespace this standalone container uses. It has no networks itself. */
+  networkOwner: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -9834,6 +9839,7 @@ function createBaseTask(): Task {
     requestedPorts: [],
     byWorker: false,
     formerEncryptedSubnets: [],
+    networkOwner: "",
   };
 }
 
@@ -9925,6 +9931,9 @@ export const Task: MessageFns<Task> = {
     }
     for (const v of message.formerEncryptedSubnets) {
       writer.uint32(234).string(v!);
+    }
+    if (message.networkOwner !== "") {
+      writer.uint32(242).string(message.networkOwner);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -10182,6 +10191,14 @@ export const Task: MessageFns<Task> = {
             message.formerEncryptedSubnets.push(reader.string());
             continue;
           }
+          case 30: {
+            if (tag !== 242) {
+              break;
+            }
+
+            message.networkOwner = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -10248,6 +10265,7 @@ export const Task: MessageFns<Task> = {
     message.requestedPorts = object.requestedPorts?.map((e) => PortConfig.fromPartial(e)) || [];
     message.byWorker = object.byWorker ?? false;
     message.formerEncryptedSubnets = object.formerEncryptedSubnets?.map((e) => e) || [];
+    message.networkOwner = object.networkOwner ?? "";
     return message;
   },
 };

@@ -89,6 +89,23 @@ describe("flags of Docker", function () {
     });
   });
 
+  it("run --network and --pid join a container on its node", () => {
+    const script = "hostname; cat /etc/hosts; readlink /proc/self/ns/net; readlink /proc/self/ns/pid";
+    const joining = ["--network", "container:far", "--pid", "container:far"];
+    const look = ["sh", "-c", script];
+    expect(at("run", "--rm", ...joining, IMAGE, ...look)).to.equal(at("exec", "far", ...look));
+  });
+
+  it("a container that uses the network of another one loses its interfaces when that one stops", async () => {
+    at("run", "-d", "--name", "vpn", IMAGE);
+    at("run", "-d", "--name", "behind", "--network", "container:vpn", IMAGE);
+    const hasInterface = () => at("exec", "behind", "cat", "/proc/net/dev").includes("eth0");
+    expect(hasInterface()).to.equal(true);
+    at("stop", "-t", "0", "vpn");
+    await eventually("the interface is gone", 20_000, () => !hasInterface());
+    at("rm", "-f", "vpn", "behind");
+  });
+
   it("run --attach connects some streams only", async () => {
     const script = "echo out; echo err >&2";
     expect(await start(["run", "--rm", "-a", "stderr", IMAGE, "sh", "-c", script]).ended).to.deep.equal({

@@ -96,7 +96,7 @@ describe("flags of tsctl run and create that refer to something", () => {
   it("--volumes-from runs the container where the volumes are", async () => {
     const mounts = [{ type: "volume", source: "data", target: "/data" }];
     const getTask = async () => ({
-      task: Task.fromPartial({ id: "db", nodeId: "n7", spec: { container: { mounts } } }),
+      task: Task.fromPartial({ id: "db", name: "db", nodeId: "n7", spec: { container: { mounts } } }),
     });
     const control = { getTask } as unknown as Partial<Control>;
     const { request } = await create("--volumes-from db:ro -v logs:/log image", { control });
@@ -106,7 +106,18 @@ describe("flags of tsctl run and create that refer to something", () => {
       ["data", true],
     ]);
     const elsewhere = await create("--volumes-from db --node node-2 image", { control });
-    expect(elsewhere.err).to.contain("--volumes-from: its volumes are not on node-2. Leave out --node.");
+    expect(elsewhere.err).to.contain("--volumes-from: db is not on node-2. Leave out --node.");
+  });
+
+  it("--network, --pid and --ipc with container:NAME run the container on the node of that one", async () => {
+    const getTask = async ({ ref }: { ref: string }) => ({
+      task: Task.fromPartial({ name: ref, nodeId: `of-${ref}` }),
+    });
+    const control = { getTask } as unknown as Partial<Control>;
+    for (const flag of ["--network", "--pid", "--ipc"])
+      expect((await create(`${flag} container:web.1 image`, { control })).request!.node).to.equal("of-web.1");
+    const { err } = await create("--network container:a --pid container:b image", { control });
+    expect(err).to.contain("--pid: a and b are on different nodes");
   });
 
   it("--attach is refused with an unknown stream, and with --detach", async () => {

@@ -3,10 +3,10 @@
 import { fieldError, TswarmError } from "#base/errors.ts";
 import type { RunContainerRequest, RunContainerResponse } from "#proto/gen/control.ts";
 import { type ContainerSpec, PullPolicy } from "#proto/gen/types.ts";
-import { mountsFrom, parseVolumesFrom } from "#specs/container-volumes.ts";
 import { publishOthers } from "#specs/exposed-ports.ts";
 import { type RunFlags, runRequest } from "#specs/flags/container.ts";
 import type { Cli } from "#tsctl/cli.ts";
+import { useOtherContainers } from "#tsctl/container/other-containers.ts";
 import { readEnvFiles, readPairFiles } from "#tsctl/flags/env-file.ts";
 import { withIdFile } from "#tsctl/flags/id-file.ts";
 import type { ImageConfiguration } from "#tsctl/image/configuration.ts";
@@ -46,38 +46,18 @@ const readImage = async (cli: Cli, { image, pullPolicy }: ContainerSpec, platfor
   return inspect();
 };
 
-/** Adds the mounts of other containers. Returns the node of these containers, because their volumes are there. */
-const addVolumes = async (cli: Cli, container: ContainerSpec, volumesFrom: readonly string[]): Promise<string> => {
-  const control = await cli.control();
-  let node = "";
-  for (const text of volumesFrom) {
-    const { ref, readOnly } = parseVolumesFrom(text, "--volumes-from");
-    const { task } = await control.getTask({ ref });
-    if (node !== "" && node !== task!.nodeId)
-      throw fieldError("conflict", "--volumes-from", "these containers are on several nodes", "Name one of them");
-    node = task!.nodeId;
-    container.mounts.push(...mountsFrom(task!, readOnly, container.mounts, "--volumes-from"));
-  }
-  return node;
-};
-
 /**
- * Chooses the node, and applies --volumes-from, --platform and --publish-all. The node is empty if tsctl is connected to a manager
- * directly: that manager chooses one.
+ * Chooses the node, and applies the flags that refer to other containers, --platform and --publish-all. The node is empty if tsctl
+ * is connected to a manager directly: that manager chooses one.
  */
 export const completeRequest = async (
   cli: Cli,
   request: RunContainerRequest,
-  { platform = "", publishAll = false, volumesFrom = [] }: RunFlags,
+  flags: RunFlags,
 ): Promise<RunContainerRequest> => {
+  const { platform = "", publishAll = false } = flags;
   const container = request.spec!.container!;
-  const nodeOfVolumes = volumesFrom.length > 0 ? await addVolumes(cli, container, volumesFrom) : "";
-  if (nodeOfVolumes !== "" && request.node !== "") {
-    const { node } = await (await cli.control()).getNode({ ref: request.node });
-    if (node?.node?.id !== nodeOfVolumes)
-      throw fieldError("conflict", "--volumes-from", `its volumes are not on ${request.node}`, "Leave out --node");
-  }
-  const node = request.node || nodeOfVolumes || (await connectedNode(cli));
+  const node = (await useOtherContainers(cli, request, flags)) || (await connectedNode(cli));
   if (platform === "" && !publishAll) return { ...request, node };
   const image = await readImage(cli, container, platform);
   // The name may mean the image of another platform on the node of the container.

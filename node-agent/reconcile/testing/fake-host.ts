@@ -95,6 +95,7 @@ const createFakeNetworking = (
         onChange(new Set(known));
         return { path: `/netns/${task.id}` };
       }),
+    namespaceOf: (task: Task) => ({ path: `/netns/${task.id}` }),
     adopt: (task: Task) => void known.add(task.id),
     address: () => "",
     lanAddresses: (id: string) => lanAddresses.get(id) ?? [],

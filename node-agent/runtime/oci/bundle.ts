@@ -345,10 +345,11 @@ export const ociConfig = (
       sysctl: {
         // As in Docker since 20.10, a container with its own network namespace may bind low ports and ping without
         // capabilities.
-        ...(spec.netns !== "host" && {
-          "net.ipv4.ip_unprivileged_port_start": "0",
-          "net.ipv4.ping_group_range": "0 2147483647",
-        }),
+        ...(spec.netns !== "host" &&
+          !spec.netns.isJoined && {
+            "net.ipv4.ip_unprivileged_port_start": "0",
+            "net.ipv4.ping_group_range": "0 2147483647",
+          }),
         ...spec.sysctls,
       },
       maskedPaths: privileged || spec.hasSystemPaths ? [] : MASKED,
