@@ -1,14 +1,7 @@
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "chai";
-import {
-  cgroupProcesses,
-  cgroupStats,
-  detectCgroups,
-  exhaustedLimit,
-  removeEmptyCgroup,
-  wasOomKilled,
-} from "./cgroup.ts";
+import { cgroupProcesses, cgroupStats, detectCgroups, exhaustedLimit, oomKills, removeEmptyCgroup } from "./cgroup.ts";
 
 // The texts are those of Linux 6.1. limits.test.ts tests the kernel's behaviour.
 describe("cgroup v2", () => {
@@ -111,11 +104,11 @@ describe("cgroup v2", () => {
         "memory.events": `low 0\nhigh 0\nmax 120\noom ${oom}\noom_kill ${kill}\noom_group_kill ${groupKill}\n`,
       });
     events(1, 0, 1);
-    expect(wasOomKilled(layout, group)).to.equal(false);
+    expect(oomKills(layout, group)).to.equal(0);
     events(1, 2, 0);
-    expect(wasOomKilled(layout, group)).to.equal(true);
+    expect(oomKills(layout, group)).to.be.above(0);
     rmSync(join(root, group), { recursive: true });
-    expect(wasOomKilled(layout, group)).to.equal(false);
+    expect(oomKills(layout, group)).to.equal(0);
     expect(cgroupProcesses(layout, group)).to.deep.equal([]);
   });
 

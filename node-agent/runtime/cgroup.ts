@@ -54,9 +54,9 @@ const field = (text: string | undefined, name: string): number =>
       ?.slice(name.length + 1) ?? 0,
   );
 
-/** Whether the OOM killer has killed a process of this group. False when the group no longer exists. */
-export const wasOomKilled = (layout: CgroupLayout, path: string): boolean =>
-  field(read(layout, "memory", path, layout.version === 2 ? "memory.events" : "memory.oom_control"), "oom_kill") > 0;
+/** How many processes of this group the OOM killer has killed. 0 when the group no longer exists. */
+export const oomKills = (layout: CgroupLayout, path: string): number =>
+  field(read(layout, "memory", path, layout.version === 2 ? "memory.events" : "memory.oom_control"), "oom_kill");
 
 /** The host pids of the group's processes. */
 export const cgroupProcesses = (layout: CgroupLayout, path: string): number[] =>

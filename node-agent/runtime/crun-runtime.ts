@@ -7,6 +7,7 @@
 // The runtime starts four programs per container: conmon, crun create, crun start and crun delete. It watches processes
 // with pidfds. The record is written after the container was created. A container without a readable record is therefore
 // left over from an agent that ended during a creation, or its directory was lost. `list` ends and removes it.
+
 import {
   closeSync,
   constants,
@@ -35,10 +36,10 @@ import {
   endCgroup,
   freeze,
   joinFiles,
+  oomKills,
   removeEmptyCgroup,
   removeStrayFiles,
   setLimits,
-  wasOomKilled,
 } from "./cgroup.ts";
 import { createWithConmon, hasOpen, readExit, reopenLog } from "./conmon.ts";
 import { grantedDevices } from "./devices.ts";
@@ -49,6 +50,7 @@ import { runHook } from "./hook.ts";
 import { hostFacts } from "./host-facts.ts";
 import { cgroupPathOf, type OciConfig, ociConfig, parseConfig } from "./oci/bundle.ts";
 import { resolveUser } from "./oci/user.ts";
+import { type MemoryOfContainer, ranOutOfMemory, watchOomKillsOfExec } from "./out-of-memory.ts";
 import {
   isAlive,
   type ProcessId,
@@ -285,7 +287,16 @@ export class CrunRuntime implements Runtime {
   }
 
   async exec(id: string, spec: ExecSpec) {
-    return startExec(this.#execTarget(id), spec);
+    const target = this.#execTarget(id);
+    const noteOomKills = watchOomKillsOfExec(this.#memory(id, this.#entry(id)));
+    const handle = await startExec(target, spec);
+    // The caller gets the errors of `exit`. Without the note, only the reason of the container's end is less exact.
+    handle.exit.then(noteOomKills).catch(() => {});
+    return handle;
+  }
+
+  #memory(id: string, { container }: ContainerRecord): MemoryOfContainer {
+    return { bundle: this.#bundle(id), pid: container.pid, kills: () => oomKills(this.#cgroups, this.#cgroup(id)) };
   }
 
   hook(id: string, name: string, spec: ExecSpec): HookRun {
@@ -452,7 +463,7 @@ export class CrunRuntime implements Runtime {
         const killed = await this.#waitForContainer(id, record);
         await this.#orKill(this.#waitForEnd(record.conmon), OUTPUT_DRAIN_MS, id, record.conmon);
         const exit = readExit(join(this.#options.exitDir, id));
-        const reason = wasOomKilled(this.#cgroups, this.#cgroup(id)) ? "out of memory" : killed;
+        const reason = ranOutOfMemory(this.#memory(id, record), exit?.code) ? "out of memory" : killed;
         if (exit !== undefined) return { ...exit, reason };
         const why = reason || this.#lostExitReason(record);
         this.#options.logger.warn("exit code of container is unknown", { container: id, reason: why });

@@ -78,6 +78,13 @@ describeWithCrun("container limits", fileURLToPath(import.meta.url), () => {
     expect(await runtime.stop(id, 0)).to.deep.include({ code: 137, reason: "out of memory" });
   });
 
+  it("does not explain the end of a container with the OOM kill of an exec", async () => {
+    const id = await launch("until [ -e /dev/shm/end ]; do sleep 0.1; done; exit 3", { memoryBytes: 16 << 20 });
+    expect(await execCode(id, ALLOCATE_200M)).to.equal(137);
+    await execCode(id, "touch /dev/shm/end");
+    expect(await runtime.wait(id)).to.deep.include({ code: 3, reason: "" });
+  });
+
   it("counts files in a tmpfs as memory, and reports the limit", async () => {
     const id = await launch("dd if=/dev/zero of=/dev/shm/file bs=1M count=20 2>/dev/null; sleep 1000", {
       memoryBytes: 64 << 20,
