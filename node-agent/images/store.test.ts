@@ -515,6 +515,17 @@ describe("image store", () => {
       expect([layersOnDisk(), readdirSync(join(dir, "l")).length]).to.deep.equal([1, 1]);
     });
 
+  it("removes the layers of a removed image when they are no longer mounted", async () => {
+    await load(await dockerArchive(["a:1"], [await tar([file("a", "a")])]));
+    mounted("a:1");
+    await store.remove("a:1", { force: false, inUse: unused });
+    await store.removeOrphanedLayers();
+    expect(layersOnDisk()).to.equal(1);
+    await unmountRootfs({ dir: join(root, "box") });
+    await store.removeOrphanedLayers();
+    expect([layersOnDisk(), readdirSync(join(dir, "l")).length]).to.deep.equal([0, 0]);
+  });
+
   it("finds the layers in use if their path has special characters", async () => {
     dir = join(root, "a, b:c\\d=é");
     store = await open();

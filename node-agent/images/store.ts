@@ -133,6 +133,8 @@ export type ImageStore = {
    * its digest later.
    */
   remove(ref: string, options: { force: boolean; inUse: (digest: string) => boolean }): Promise<RemovedImage>;
+  /** Removes the layers of removed images that were still mounted then. Call it when a container was removed. */
+  removeOrphanedLayers(): Promise<void>;
   tag(source: string, target: string, options?: { readonly isPulled: boolean }): Promise<void>;
   /** Calls `use` with an OCI layout of one image, which is removed afterwards. Throws the errors of `save`. */
   withLayout<T>(ref: string, use: (folders: ReceivingFolders) => Promise<T>): Promise<T>;
@@ -150,6 +152,8 @@ type Images = {
   /** Replaces the index on disk and calls the listeners. */
   commit(next: ImageIndex): void;
   onChange(listener: () => void): () => void;
+  /** Whether there may be layers that only mounts keep. */
+  hasOrphans: boolean;
   /** Whether blobs are being received that the index does not list yet. */
   isReceiving(): boolean;
   /** Calls `receive`, and keeps all blobs until it has finished. */
@@ -174,6 +178,7 @@ const openImages = async (dir: string, logger: Logger): Promise<Images> => {
   let receiving = 0;
   return {
     paths,
+    hasOrphans: known !== undefined,
     isReceiving: () => receiving > 0,
     async keepBlobs(receive) {
       receiving++;
@@ -345,10 +350,11 @@ const isUsed = ({ digest, indexes }: IndexedImage, inUse: (digest: string) => bo
   [digest, ...indexes].some(inUse);
 
 const removeImage = async (
-  { paths, logger, index, commit, isReceiving }: Images,
+  store: Images,
   ref: string,
   { force, inUse }: Parameters<ImageStore["remove"]>[1],
 ): Promise<RemovedImage> => {
+  const { paths, logger, index, commit, isReceiving } = store;
   const image = requireImage(index(), ref);
   const name = canonicalName(ref);
   const untagged = name !== undefined && image.names.includes(name) ? [name] : image.names;
@@ -378,9 +384,22 @@ const removeImage = async (
     return { untagged, deleted: [] };
   }
   commit(withoutImage(index(), image.digest));
+  store.hasOrphans = true;
   await removeUnreferenced(paths, index(), isReceiving());
   logger.info("image removed", { digest: image.digest, names: untagged });
   return { untagged, deleted: [image.digest] };
+};
+
+const removeOrphanedLayers = async (store: Images): Promise<void> => {
+  if (!store.hasOrphans) return;
+  const { paths, index } = store;
+  const listed = listedLayers(paths, index());
+  const areMounted = layersInUse(paths.links)
+    .values()
+    .some((path) => !listed.has(path));
+  // An interrupted pull can use its blobs again.
+  await removeUnreferenced(paths, index(), true);
+  store.hasOrphans = areMounted;
 };
 
 const isInterruption = (error: unknown): boolean => ["cancelled", "unavailable"].includes(TswarmError.from(error).code);
@@ -482,6 +501,8 @@ export const openImageStore = async ({ dir, logger }: { dir: string; logger: Log
     resolve: (ref) => resolveImage(store, ref),
 
     remove: (ref, options) => serialize(() => removeImage(store, ref, options)),
+
+    removeOrphanedLayers: () => serialize(() => removeOrphanedLayers(store)),
 
     tag: (source, target, { isPulled } = { isPulled: false }) =>
       serialize(async () => {
@@ -622,6 +643,13 @@ const linkLayer = (paths: StorePaths, diffId: string, link: number): void => {
   if (lstatSync(path, { throwIfNoEntry: false }) === undefined) symlinkSync(join("..", "layers", hexOf(diffId)), path);
 };
 
+/** The paths of the layers of an index, and of their links. */
+const listedLayers = (paths: StorePaths, { layers }: ImageIndex): ReadonlySet<string> =>
+  new Set([
+    ...Object.keys(layers).map((diffId) => layerPath(paths, diffId)),
+    ...Object.values(layers).map((layer) => join(paths.links, String(layer.link))),
+  ]);
+
 /**
  * Removes the blobs, layers and links that neither the index refers to nor a container uses. Returns their number. A layer
  * may have 100,000 files, so the removal runs on the layer thread.
@@ -630,8 +658,7 @@ const removeUnreferenced = async (paths: StorePaths, index: ImageIndex, keepBlob
   const kept = new Set([
     ...layersInUse(paths.links),
     ...index.images.flatMap((image) => blobsOf(image).map((digest) => blobPath(paths, digest))),
-    ...Object.keys(index.layers).map((diffId) => layerPath(paths, diffId)),
-    ...Object.values(index.layers).map((layer) => join(paths.links, String(layer.link))),
+    ...listedLayers(paths, index),
   ]);
   const present = [...(keepBlobs ? [] : [paths.blobs]), paths.layers, paths.links].flatMap((dir) =>
     readdirSync(dir).map((name) => join(dir, name)),

@@ -1,6 +1,8 @@
 // Performs the actions that `task/step.ts` chooses for a task.
+
 import type { Clock } from "#base/clock.ts";
 import type { Logger } from "#base/log.ts";
+import type { ImageStore } from "#node-agent/images/store.ts";
 import type { Attachments } from "#node-agent/reconcile/attachments.ts";
 import type { createClients } from "#node-agent/reconcile/clients.ts";
 import { beginRun, type Entry } from "#node-agent/reconcile/entry.ts";
@@ -20,6 +22,7 @@ const ATTACH_LIMIT_MS = 10_000;
 
 export type ActionsOptions = {
   readonly runtime: Runtime;
+  readonly images: Pick<ImageStore, "removeOrphanedLayers">;
   readonly preparation: Preparation;
   readonly clients: ReturnType<typeof createClients>;
   readonly statuses: Statuses;
@@ -42,7 +45,7 @@ export type Actions = {
 };
 
 export const createActions = (options: ActionsOptions): Actions => {
-  const { runtime, volumes, preparation, clients, attachments, clock, logger, start, forget } = options;
+  const { runtime, images, volumes, preparation, clients, attachments, clock, logger, start, forget } = options;
 
   const healthChecks = createHealthChecks({ ...options, imageOf: preparation.imageOf });
   const hooks = createHooks(options);
@@ -125,6 +128,8 @@ export const createActions = (options: ActionsOptions): Actions => {
           return preparation.release(entry);
         case "forget":
           await preparation.removeFiles(entry);
+          // The task has left the node view before, so its images may have been removed while they were mounted.
+          images.removeOrphanedLayers().catch((error) => logger.warn("failed to remove unused layers", { error }));
           return forget(entry.task);
       }
     },

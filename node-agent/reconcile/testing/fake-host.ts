@@ -40,6 +40,7 @@ const checkedImage = { ...image, digest: "sha256:2", names: ["checked:1"], confi
 
 export const fakeImages = {
   resolve: (ref: string) => [image, checkedImage].find(({ names }) => names.includes(ref)),
+  removeOrphanedLayers: async () => {},
 } as unknown as ImageStore;
 
 export const fakeTask = (id: string, desiredState: TaskState = TaskState.TASK_RUNNING): Task =>
