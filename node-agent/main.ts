@@ -1,4 +1,5 @@
 // The entry point of the agent, which runs on every node. This file creates the agent's parts and connects them.
+
 import { mkdirSync, readdirSync } from "node:fs";
 import { flushCompileCache } from "node:module";
 import { join } from "node:path";
@@ -21,7 +22,7 @@ import { openImageStore } from "#node-agent/images/store.ts";
 import { createImageSupply, type SupplyOptions } from "#node-agent/images/supply.ts";
 import { createLogForwarder } from "#node-agent/logs/forward-log.ts";
 import { hostOf } from "#node-agent/membership/advertise-address.ts";
-import { createClusterNode } from "#node-agent/membership/cluster-node.ts";
+import { type ClusterNode, createClusterNode } from "#node-agent/membership/cluster-node.ts";
 import { managerAddress } from "#node-agent/networking/desired-networks.ts";
 import { type Networking, startNetworking } from "#node-agent/networking/networking.ts";
 import { followResolvConf } from "#node-agent/reconcile/follow-resolv-conf.ts";
@@ -40,6 +41,7 @@ import { serveStream } from "#node-agent/streams/serve-stream.ts";
 import { isEnded } from "#node-agent/task/step.ts";
 import type { DiskOptions } from "#node-agent/usage/disk.ts";
 import { createMeter } from "#node-agent/usage/meter.ts";
+import { findServiceImages } from "#node-agent/usage/service-images.ts";
 import { openVolumes } from "#node-agent/volumes/volumes.ts";
 import { DispatcherDefinition } from "#proto/gen/dispatcher.ts";
 import { createClient } from "#proto/rpc/client.ts";
@@ -165,10 +167,15 @@ const flowMeterFor = (
   });
 
 /** Creates what measures containers. */
-const createMeasuring = (tasks: TaskRunner, runtime: Runtime, disk: DiskOptions) => ({
+const createMeasuring = (
+  tasks: TaskRunner,
+  runtime: Runtime,
+  disk: Omit<DiskOptions, "neededByServices">,
+  node: () => ClusterNode,
+) => ({
   prober: createProber({ tasks, tasksDir: disk.tasksDir, clock: realClock }),
   meter: createMeter({ tasks, tasksDir: disk.tasksDir, runtime, clock: realClock }),
-  disk,
+  disk: { ...disk, neededByServices: (digests: string[]) => findServiceImages(node(), digests) },
 });
 
 const removeTasks = async (kept: ViewStore, tasks: TaskRunner, networking: Networking): Promise<void> => {
@@ -236,10 +243,10 @@ const main = async (): Promise<void> => {
     describe: () => describeNode({ images, volumes, config, containers: containerPids(tasks), networking }),
     onChange: () => node.session()?.describe(),
   });
-  const measuring = createMeasuring(tasks, runtime, { images, builder, volumes, containers, tasksDir });
+  const measuring = createMeasuring(tasks, runtime, { images, builder, volumes, containers, tasksDir }, () => node);
   const flowMeter = flowMeterFor(config, kept, networking, () => hostOf(node.info().advertiseAddr));
   const served = { tasks, runtime, volumes, images, registry, doctor: networking.doctor, ...measuring, flowMeter };
-  const node = createClusterNode({
+  const node: ClusterNode = createClusterNode({
     config,
     clock: realClock,
     random: systemRandom,

@@ -11,7 +11,8 @@ type FixedMatcher<O> = { readonly values: readonly string[]; readonly matches: M
 type Matchers<O> = Readonly<Record<string, Matcher<O> | FixedMatcher<O>>>;
 
 export const BOOLEANS = ["true", "false", "1", "0"];
-export const isTrue = (value: string): boolean => value === "true" || value === "1";
+/** As Docker reads the value of a filter. */
+export const isTrue = (value: string): boolean => ["1", "t", "true"].includes(value.toLowerCase());
 
 const testOf = <O>(matcher: Matcher<O> | FixedMatcher<O>, { key, values }: Filter): ((object: O) => boolean) => {
   if (typeof matcher === "function") return (object) => values.some((value) => matcher(object, value));

@@ -1,6 +1,6 @@
 // Filters for lists of images, with the meaning that they have in Docker.
 import type { Image } from "#proto/gen/node.ts";
-import { hasLabel } from "#specs/filters.ts";
+import { hasLabel, isTrue } from "#specs/filters.ts";
 
 /** The values of each filter. */
 type Filters = ReadonlyMap<string, readonly string[]>;
@@ -23,8 +23,6 @@ const globOf = (pattern: string): RegExp => {
     return /$^/;
   }
 };
-
-export const isTrue = (text: string): boolean => ["1", "t", "true"].includes(text.toLowerCase());
 
 /** Unix seconds, or a time in RFC 3339. Durations such as "24h" count back from `now`. */
 export const timeFilter = (text: string, now: number): number => {

@@ -718,7 +718,7 @@ node3-012345     node-3     Down      Active                          0.1.0
       "Deleted: sha256:3\nTotal reclaimed space: 1kB\n",
     );
     const filters = [{ key: "until", values: [String(NOW / 1_000 - 3_600)] }];
-    expect(pruned).to.deep.equal([{ images: true, named: false, filters, buildCache: false, keep: [] }]);
+    expect(pruned).to.deep.equal([{ images: true, named: false, filters, buildCache: false }]);
   });
 
   it("login sends the password from standard input", async () => {

@@ -1,9 +1,11 @@
 // Sends a request to several nodes in parallel, and merges their answers into one stream. Used by `tsctl net doctor` and
 // `tsctl stats`.
+
 import { TswarmError } from "#base/errors.ts";
 import { messageBytes } from "#base/message-bytes.ts";
 import { createQueue } from "#base/queue.ts";
 import type { Broker } from "#control-plane/dispatcher/broker.ts";
+import { resolveNode } from "#control-plane/operations/references.ts";
 import type { ReadTx, State, StateBatch } from "#control-plane/state/types.ts";
 import type { AgentFrame, StreamRequest } from "#proto/gen/dispatcher.ts";
 
@@ -24,6 +26,12 @@ export type Question<T extends Answer> = {
   readonly toAnswer: (frame: AgentFrame["frame"], nodeId: string) => T | undefined;
   /** The answer on behalf of a node that can't be reached or does not answer in time. */
   readonly toFailure: (reason: string, nodeId: string) => T | undefined;
+};
+
+/** The ids of the nodes that a client has named, or of all if it has named none. Throws `not_found`. */
+export const chosenNodes = (state: ReadTx, refs: readonly string[]): string[] => {
+  const nodes = refs.length > 0 ? refs.map((ref) => resolveNode(state, ref)) : [...state.all("node")];
+  return [...new Set(nodes.map(({ id }) => id))];
 };
 
 /**

@@ -1,7 +1,7 @@
 // `tsctl stats` and `tsctl node stats`: streams the resource usage that the nodes measure.
-import { askNodes, type Question } from "#control-plane/api/ask-nodes.ts";
+import { askNodes, chosenNodes, type Question } from "#control-plane/api/ask-nodes.ts";
 import type { Broker } from "#control-plane/dispatcher/broker.ts";
-import { resolveNode, resolveWriter } from "#control-plane/operations/references.ts";
+import { resolveWriter } from "#control-plane/operations/references.ts";
 import { hasEnded } from "#control-plane/state/keys.ts";
 import type { ReadTx, State } from "#control-plane/state/types.ts";
 import { type StatsRequest, StatsResponse, type UsageHistory } from "#proto/gen/control.ts";
@@ -43,8 +43,7 @@ export async function* streamStats(
       .map(({ id, name }) => ({ usage: undefined, ...measured.get(id), taskId: id, taskName: name }));
   };
 
-  const chosen = nodes.length > 0 ? nodes.map((ref) => resolveNode(state, ref)) : [...state.all("node")];
-  const ids = [...new Set(chosen.map(({ id }) => id))];
+  const ids = chosenNodes(state, nodes);
   const question: Question<StatsResponse> = {
     // While a client watches a service, new tasks of it can start on any node.
     nodes: watch || hosts || refs.length === 0 ? ids : ids.filter(hasSelected),

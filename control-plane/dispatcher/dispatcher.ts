@@ -1,6 +1,7 @@
 // The dispatcher runs on the leader and serves the sessions of agents. It sends each agent its node view and later
 // changes, and receives heartbeats, statuses and descriptions. Changes are collected for a few milliseconds, so that a
 // burst of commits becomes one message. In the same way the statuses of all nodes are written with one command.
+
 import type { Clock } from "#base/clock.ts";
 import { fieldError, TswarmError } from "#base/errors.ts";
 import type { Logger } from "#base/log.ts";
@@ -14,6 +15,7 @@ import { encodeNetworksInSteps } from "#control-plane/dispatcher/encode-views.ts
 import { createImageRelay } from "#control-plane/dispatcher/image-relay.ts";
 import { type LeavingTasks, trackLeavingTasks } from "#control-plane/dispatcher/leaving-tasks.ts";
 import { createPacedSends } from "#control-plane/dispatcher/paced-sends.ts";
+import { createServiceImages } from "#control-plane/dispatcher/service-images.ts";
 import { createSessionBudgets } from "#control-plane/dispatcher/session-budgets.ts";
 import { createSilentNodes } from "#control-plane/dispatcher/silent-nodes.ts";
 import { createUnsentView, type UnsentView } from "#control-plane/dispatcher/unsent-view.ts";
@@ -533,6 +535,7 @@ export const createDispatcher = ({
       },
       serve: (frames, context) => broker.serve(frames, context),
       fetchImage: createImageRelay(state, broker, clock),
+      findServiceImages: createServiceImages(state, clock),
     },
     start(formerLeader) {
       const heartbeats = createHeartbeats({ clock, periodMs: heartbeatMs, onSilent });

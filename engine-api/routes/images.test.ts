@@ -16,6 +16,7 @@ const local = {
   pushImage: async () => ({ digest: image.digest }),
   tagImage: async () => ({}),
   removeImage: async () => ({ untagged: ["alpine:3"], deleted: [image.digest] }),
+  disk: async () => ({ deletedImages: [image.digest], reclaimedBytes: 1 }),
   loadImage: async () => ({ loaded: [{ names: ["alpine:3"], digest: image.digest }] }),
 };
 
@@ -38,9 +39,10 @@ describe("events of images", () => {
     ["POST", "/images/{name}/tag", "repo=mine&tag=1", [`tag ${digest} mine:1`]],
     ["POST", "/images/load", "", [`load ${digest} ${digest}`]],
     ["DELETE", "/images/{name}", "", ["untag alpine:3 alpine:3", `delete ${digest} ${digest}`]],
+    ["POST", "/images/prune", "", ["untag alpine:3 alpine:3", `delete ${digest} ${digest}`]],
   ];
   for (const [method, path, query, expected] of table)
-    it(expected.map((event) => event.split(" ", 1)[0]).join(", "), async () => {
+    it(`${path}: ${expected.map((event) => event.split(" ", 1)[0]).join(", ")}`, async () => {
       expect(await eventsOf(method, path, query)).to.deep.equal(expected);
     });
 });

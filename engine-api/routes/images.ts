@@ -7,9 +7,9 @@ import type { Api, Call, Route } from "#engine-api/http/route.ts";
 import { imageEvent } from "#engine-api/translate/events.ts";
 import { type ImageConfiguration, imageDetails, imageHistory, imageSummary } from "#engine-api/translate/images.ts";
 import { registryAuth } from "#engine-api/translate/registry-auth.ts";
-import type { Image, ImportImageRequest, LoadImageRequest } from "#proto/gen/node.ts";
-import { filterImages, isTrue, LIST_FILTERS, splitName } from "#specs/image-filters.ts";
-import { imageBytes } from "#specs/image-sizes.ts";
+import type { Image, ImportImageRequest, LoadImageRequest, RemoveImageResponse } from "#proto/gen/node.ts";
+import { isTrue } from "#specs/filters.ts";
+import { filterImages, LIST_FILTERS, splitName } from "#specs/image-filters.ts";
 
 /** Messages of gRPC should be small, because both sides hold them in memory. */
 const PIECE = 256 << 10;
@@ -184,30 +184,35 @@ const tagImage = async ({ params, query }: Call, api: Api): Promise<void> => {
 
 type Removed = { readonly Untagged?: string; readonly Deleted?: string };
 
-const removeImage = async ({ local, events }: Api, ref: string, force: boolean): Promise<Removed[]> => {
+/** Publishes the events of a removal, and returns the entries of the answer. */
+const reportRemoval = ({ events }: Api, { untagged, deleted }: RemoveImageResponse): Removed[] => {
+  for (const name of untagged) events.add(imageEvent("untag", name, Date.now()));
+  for (const digest of deleted) events.add(imageEvent("delete", digest, Date.now()));
+  return [...untagged.map((name) => ({ Untagged: name })), ...deleted.map((digest) => ({ Deleted: digest }))];
+};
+
+const removeImage = async (api: Api, ref: string, force: boolean): Promise<Removed[]> => {
   try {
-    const { untagged, deleted } = await local.removeImage({ ref, force });
-    for (const name of untagged) events.add(imageEvent("untag", name, Date.now()));
-    for (const digest of deleted) events.add(imageEvent("delete", digest, Date.now()));
-    return [...untagged.map((name) => ({ Untagged: name })), ...deleted.map((digest) => ({ Deleted: digest }))];
+    return reportRemoval(api, await api.local.removeImage({ ref, force }));
   } catch (error) {
     throw explainMissing(error, ref);
   }
 };
 
 const pruneImages = async ({ query }: Call, api: Api) => {
-  const filters = filtersOf(query, ["dangling", "label", "label!", "until"]);
-  const [dangling = "true"] = filters.get("dangling") ?? [];
-  const others = new Map([...filters].filter(([name]) => name !== "dangling"));
+  const given = filtersOf(query, ["dangling", "label", "label!", "until"]);
+  const [dangling = "true"] = given.get("dangling") ?? [];
+  const filters = [...given]
+    .filter(([key]) => key !== "dangling")
+    .map(([key, values]) => ({ key, values: [...values] }));
   const { images } = await api.local.listImages({});
-  const removed: Removed[] = [];
-  for (const { digest, names, inUse } of filterImages(images, others, Date.now(), () => 0)) {
-    if (inUse || (isTrue(dangling) && names.length > 0)) continue;
-    // A container may have begun to use it.
-    removed.push(...(await removeImage(api, digest, true).catch(() => [])));
-  }
-  const SpaceReclaimed = imageBytes(images) - imageBytes((await api.local.listImages({})).images);
-  return { ImagesDeleted: removed.length > 0 ? removed : null, SpaceReclaimed };
+  const namesOf = new Map(images.map(({ digest, names }) => [digest, names]));
+  const prune = { images: true, named: !isTrue(dangling), filters, buildCache: false };
+  const { deletedImages, reclaimedBytes } = await api.local.disk({ nodes: [], prune });
+  const removed = deletedImages.flatMap((digest) =>
+    reportRemoval(api, { untagged: namesOf.get(digest) ?? [], deleted: [digest] }),
+  );
+  return { ImagesDeleted: removed.length > 0 ? removed : null, SpaceReclaimed: reclaimedBytes };
 };
 
 export const imageRoutes: readonly Route[] = [

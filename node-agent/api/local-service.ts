@@ -14,7 +14,7 @@ import type { ImageStore } from "#node-agent/images/store.ts";
 import type { ClusterNode } from "#node-agent/membership/cluster-node.ts";
 import type { TaskRunner } from "#node-agent/reconcile/task-runner.ts";
 import { detectCgroups } from "#node-agent/runtime/cgroup.ts";
-import { imageUse, manageDisk } from "#node-agent/usage/disk.ts";
+import { type DiskOptions, imageUse, manageDisk } from "#node-agent/usage/disk.ts";
 import { writtenBytes } from "#node-agent/usage/written-bytes.ts";
 import type { Volumes } from "#node-agent/volumes/volumes.ts";
 import {
@@ -37,6 +37,7 @@ export type LocalOptions = {
   readonly description: () => Promise<NodeDescription>;
   readonly tasks: Pick<TaskRunner, "running">;
   readonly containers: Pick<ContainerFeed, "list" | "watch">;
+  readonly disk: DiskOptions;
   readonly dataDir: string;
 };
 
@@ -79,6 +80,7 @@ export const createLocalService = ({
   description,
   tasks,
   containers,
+  disk,
   dataDir,
 }: LocalOptions): Handlers<NodeLocalDefinition> => ({
   init: (request) => node.init(request),
@@ -126,7 +128,7 @@ export const createLocalService = ({
     containers: await writtenBytes(join(dataDir, "tasks")),
     buildCacheBytes: await builder.cacheBytes(),
   }),
-  disk: (request) => manageDisk({ images, builder, volumes, containers, tasksDir: join(dataDir, "tasks") }, request),
+  disk: (request) => manageDisk(disk, request),
   listImages: async () => ({ images: images.list(imageUse(containers.list(""))) }),
   async removeImage({ ref, force }) {
     const { untagged, deleted } = await images.remove(ref, {

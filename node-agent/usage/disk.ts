@@ -6,7 +6,7 @@ import type { ImageStore } from "#node-agent/images/store.ts";
 import { writtenBytes } from "#node-agent/usage/written-bytes.ts";
 import type { Volumes } from "#node-agent/volumes/volumes.ts";
 import { type DiskPruning, type DiskRequest, DiskResponse, type DiskShare } from "#proto/gen/control.ts";
-import type { ListContainersResponse } from "#proto/gen/node.ts";
+import type { Image, ListContainersResponse } from "#proto/gen/node.ts";
 import { TaskState } from "#proto/gen/types.ts";
 import { filterImages } from "#specs/image-filters.ts";
 import { imageBytes } from "#specs/image-sizes.ts";
@@ -18,6 +18,8 @@ export type DiskOptions = {
   readonly volumes: Pick<Volumes, "list">;
   readonly containers: Pick<ContainerFeed, "list">;
   readonly tasksDir: string;
+  /** Returns those of the digests that services need. */
+  readonly neededByServices: (digests: string[]) => Promise<readonly string[]>;
 };
 
 /** Returns a function that tells whether a container uses an image. */
@@ -64,15 +66,18 @@ const measure = async ({ images, builder, volumes, containers, tasksDir }: DiskO
   ];
 };
 
-const pruneImages = async ({ images, containers }: DiskOptions, { named, filters, keep }: DiskPruning) => {
+const digestsOf = ({ digest, indexDigests }: Image): string[] => [digest, ...indexDigests];
+
+const pruneImages = async ({ images, containers, neededByServices }: DiskOptions, { named, filters }: DiskPruning) => {
   const inUse = () => imageUse(containers.list(""));
   const before = images.list(inUse());
-  const kept = new Set(keep);
   const byKey = new Map(filters.map(({ key, values }) => [key, values]));
+  const selected = filterImages(before, byKey, Date.now(), () => 0);
+  const unused = selected.filter(({ inUse, names }) => !inUse && (named || names.length === 0));
+  const kept = new Set(unused.length === 0 ? [] : await neededByServices(unused.flatMap(digestsOf)));
   const deletedImages: string[] = [];
-  for (const image of filterImages(before, byKey, Date.now(), () => 0)) {
-    const isKept = [image.digest, ...image.indexDigests].some((digest) => kept.has(digest));
-    if (image.inUse || isKept || (image.names.length > 0 && !named)) continue;
+  for (const image of unused) {
+    if (digestsOf(image).some((digest) => kept.has(digest))) continue;
     try {
       deletedImages.push(...(await images.remove(image.digest, { force: true, inUse: inUse() })).deleted);
     } catch (error) {

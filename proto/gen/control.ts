@@ -1401,14 +1401,12 @@ export interface DiskRequest {
 }
 
 export interface DiskPruning {
-  /** those without a name that no container uses */
+  /** those without a name that no container or service uses */
   images: boolean;
   /** those with a name too */
   named: boolean;
   /** of images: label, label!, until (s since the epoch) */
   filters: Filter[];
-  /** digests of images that stay. Managers add those of all services */
-  keep: string[];
   buildCache: boolean;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -17290,7 +17288,7 @@ export const DiskRequest: MessageFns<DiskRequest> = {
 };
 
 function createBaseDiskPruning(): DiskPruning {
-  return { images: false, named: false, filters: [], keep: [], buildCache: false };
+  return { images: false, named: false, filters: [], buildCache: false };
 }
 
 export const DiskPruning: MessageFns<DiskPruning> = {
@@ -17303,9 +17301,6 @@ export const DiskPruning: MessageFns<DiskPruning> = {
     }
     for (const v of message.filters) {
       Filter.encode(v!, writer.uint32(26).fork()).join();
-    }
-    for (const v of message.keep) {
-      writer.uint32(34).string(v!);
     }
     if (message.buildCache !== false) {
       writer.uint32(40).bool(message.buildCache);
@@ -17358,14 +17353,6 @@ export const DiskPruning: MessageFns<DiskPruning> = {
             message.filters.push(Filter.decode(reader, reader.uint32()));
             continue;
           }
-          case 4: {
-            if (tag !== 34) {
-              break;
-            }
-
-            message.keep.push(reader.string());
-            continue;
-          }
           case 5: {
             if (tag !== 40) {
               break;
@@ -17406,7 +17393,6 @@ export const DiskPruning: MessageFns<DiskPruning> = {
     message.images = object.images ?? false;
     message.named = object.named ?? false;
     message.filters = object.filters?.map((e) => Filter.fromPartial(e)) || [];
-    message.keep = object.keep?.map((e) => e) || [];
     message.buildCache = object.buildCache ?? false;
     return message;
   },

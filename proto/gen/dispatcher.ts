@@ -432,6 +432,12 @@ export interface FetchImageRequest {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
+/** A node wants to prune images. The answer has those of its digests that services need, now or for a rollback. */
+export interface ServiceImages {
+  digests: string[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
 export interface ImagePiece {
   data: Buffer;
   isPulled: boolean;
@@ -4662,6 +4668,81 @@ export const FetchImageRequest: MessageFns<FetchImageRequest> = {
   },
 };
 
+function createBaseServiceImages(): ServiceImages {
+  return { digests: [] };
+}
+
+export const ServiceImages: MessageFns<ServiceImages> = {
+  encode(message: ServiceImages, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.digests) {
+      writer.uint32(10).string(v!);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ServiceImages {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseServiceImages();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.digests.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ServiceImages>): ServiceImages {
+    return ServiceImages.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ServiceImages>): ServiceImages {
+    const message = createBaseServiceImages();
+    message.digests = object.digests?.map((e) => e) || [];
+    return message;
+  },
+};
+
 function createBaseImagePiece(): ImagePiece {
   return { data: Buffer.alloc(0), isPulled: false };
 }
@@ -5688,6 +5769,14 @@ export const DispatcherDefinition = {
       requestStream: false,
       responseType: ImagePiece as typeof ImagePiece,
       responseStream: true,
+      options: {},
+    },
+    findServiceImages: {
+      name: "FindServiceImages",
+      requestType: ServiceImages as typeof ServiceImages,
+      requestStream: false,
+      responseType: ServiceImages as typeof ServiceImages,
+      responseStream: false,
       options: {},
     },
   },

@@ -103,7 +103,8 @@ describe("unauthorized calls", () => {
       letIn("worker").filter((path) => path.startsWith("Control/") === isControl),
     );
     const paths = others!.map((path) => path.replace(/:.*/, ""));
-    expect(paths).to.have.members(["Ca/GetRootCa", "Ca/IssueCertificate", "Dispatcher/Session", "Dispatcher/Serve"]);
+    const ofDispatcher = ["Dispatcher/Session", "Dispatcher/Serve", "Dispatcher/FindServiceImages"];
+    expect(paths).to.have.members(["Ca/GetRootCa", "Ca/IssueCertificate", ...ofDispatcher]);
     const missing = ["StartContainer", "StopContainer", "RestartContainer", "UpdateContainer", "RemoveContainer"];
     missing.push("GetTask", "GetNetwork", "RemoveNetwork");
     expect(ofControl).to.have.members([

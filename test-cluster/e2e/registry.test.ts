@@ -100,6 +100,7 @@ describe("images in a cluster", () => {
     const prune = (...flags: string[]) => onNode("node1", "image", "prune", "-af", ...flags);
     expect(prune("--all-nodes", "--filter", "label=none")).to.equal("Total reclaimed space: 0B\n");
     expect(prune("--node", "node2")).to.match(/^Deleted: sha256:\w+ \(node2\)\nTotal reclaimed space: [1-9]/);
+    expect(onNode("node2", "image", "prune", "-af")).to.equal("Total reclaimed space: 0B\n");
     expect(imagesOn("node2")).to.include("localhost/web:1").and.not.include("localhost/web:2");
     expect(onNode("node2", "system", "df")).to.match(/^Images +3 +2 /m);
   });

@@ -28,7 +28,6 @@ export const pruneImages = async (
     named: options.all ?? false,
     filters,
     buildCache,
-    keep: [],
   });
   for (const { hostname, deletedImages } of answers)
     for (const digest of deletedImages) cli.out.write(`Deleted: ${digest}${hostname && ` (${hostname})`}\n`);
@@ -42,7 +41,7 @@ export const imagePrune: Verb = (noun, cli) =>
     .option("-f, --force", "skip the confirmation prompt")
     .action(async (options: PruneOptions) => {
       const filters = await pruneFilters(cli, options.filter);
-      const which = options.all ? "all images that no container uses" : "all unused images without a name";
+      const which = options.all ? "all images that no container or service uses" : "all unused images without a name";
       if (!options.force && !(await confirm(cli, `This will remove ${which} on ${describeNodes(options)}.`))) return;
       cli.out.write(`Total reclaimed space: ${humanSize(await pruneImages(cli, options, filters))}\n`);
     });
