@@ -62,6 +62,13 @@ export const parseCpus = (text: string): number | undefined => {
   return whole(Number(text) * 1e9);
 };
 
+/** The kernel's default. */
+const CPU_PERIOD_US = 100_000;
+
+/** Converts the microseconds of CPU time in each period to billionths of CPUs. A quota of 0 or less means unlimited. */
+export const quotaToNanoCpus = (quotaUs: number, periodUs = 0): number =>
+  quotaUs > 0 ? Math.round((quotaUs / (periodUs || CPU_PERIOD_US)) * 1e9) : 0;
+
 /** The inverse of `parseCpus`. */
 export const formatCpus = (nanoCpus: number): string => {
   const fraction = String(nanoCpus % 1e9)

@@ -1,7 +1,16 @@
 import { expect } from "chai";
 import { orchestrate } from "#control-plane/orchestrator/orchestrate.ts";
+import { affectsNodes } from "#control-plane/scheduler/candidates.ts";
 import type { State } from "#control-plane/state/types.ts";
-import { PortMode, PortProtocol, RestartCondition, type Task, TaskState, TaskStatus } from "#proto/gen/types.ts";
+import {
+  PortMode,
+  PortProtocol,
+  Resources,
+  RestartCondition,
+  type Task,
+  TaskState,
+  TaskStatus,
+} from "#proto/gen/types.ts";
 import * as ops from "./index.ts";
 import { refused, report, running, start } from "./testing/container-fixture.ts";
 import { cluster, commit, create, ctx, network } from "./testing/network-fixture.ts";
@@ -143,5 +152,21 @@ describe("runs of standalone containers", () => {
     expect([name, spec!.limits!.memoryBytes]).to.deep.equal(["Box", 64 << 20]);
     expect(spec!.container).to.include({ cpuShares: 512, cpusetCpus: "0", cpusetMems: "" });
     expect(spec!.restart).to.deep.equal({ ...restart, delayMs: 0, windowMs: 0 });
+  });
+
+  it("can reserve more memory while their node has it", () => {
+    const state = cluster();
+    const node = state.get("node", "node1")!;
+    const resources = Resources.fromPartial({ memoryBytes: 1 << 30 });
+    commit(state, (tx) => tx.put("node", { ...node, description: { ...node.description!, resources } }));
+    const reserve = (ref: string, memoryReservationBytes: number) =>
+      commit(state, (tx) =>
+        ops.updateContainer(tx, ctx, { ref, name: "", restart: undefined, memoryReservationBytes }),
+      );
+    const before = start(state, running("box"));
+    start(state, running("other"));
+    const after = reserve("box", 768 << 20);
+    expect([after.spec!.reservations!.memoryBytes, affectsNodes(before, after)]).to.deep.equal([768 << 20, true]);
+    expect(refused(() => reserve("other", 512 << 20)).reason).to.match(/^node alpha has only 256/);
   });
 });

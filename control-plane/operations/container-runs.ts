@@ -7,12 +7,14 @@ import { isSameName } from "#base/same-name.ts";
 import { parseSignal } from "#base/signal.ts";
 import { allocatePorts } from "#control-plane/allocator/ports.ts";
 import { endTask } from "#control-plane/orchestrator/write-task.ts";
+import { reservedBy } from "#control-plane/scheduler/candidate.ts";
 import { homeOf } from "#control-plane/state/keys.ts";
 import { hasEnded, isAssigned, isLost, isWanted } from "#control-plane/state/task-life.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import type { RestartContainerRequest, StopContainerRequest, UpdateContainerRequest } from "#proto/gen/control.ts";
 import { Resources, ServiceSpec, type StopConfig, type Task, TaskState } from "#proto/gen/types.ts";
 import { containerRestart } from "#specs/policies.ts";
+import { formatSize } from "#specs/quantities.ts";
 import { checkServiceSpec } from "#specs/service.ts";
 import { isOnlyCreated } from "#specs/standalone-container.ts";
 import { checkFree, checkNode, nextRun, nodeName, place } from "./begin-run.ts";
@@ -157,16 +159,31 @@ export const removeContainer = (
   return task;
 };
 
+/** Returns the reservations with another amount of memory. Throws `exhausted` if other tasks have reserved it. */
+const reserveMemory = (tx: ReadTx, task: Task, memoryBytes: number): Resources => {
+  const { reservations } = task.spec!;
+  const node = tx.get("node", task.nodeId);
+  if (node !== undefined && memoryBytes > (reservations?.memoryBytes ?? 0)) {
+    const others = reservedBy(tx.tasksOfNode(node.id).filter(({ id }) => id !== task.id));
+    const free = Math.max(0, (node.description?.resources?.memoryBytes ?? 0) - others.memoryBytes);
+    if (memoryBytes > free) {
+      const reason = `node ${nodeName(node, node.id)} has only ${formatSize(free)} that others have not reserved`;
+      throw fieldError("exhausted", "task.reservations.memoryBytes", reason, "Reserve less");
+    }
+  }
+  return Resources.fromPartial({ ...reservations, memoryBytes });
+};
+
 /**
- * Changes the name, limits and restart policy of a container. Its agent applies the limits while it runs. Throws
- * TswarmError: not_found, invalid, name_conflict.
+ * Changes the name, limits, reserved memory and restart policy of a container. Its agent applies the limits while it runs. Throws
+ * TswarmError: not_found, invalid, name_conflict, exhausted.
  */
 export const updateContainer = (tx: Tx, _ctx: WriteContext, input: UpdateContainerRequest): Task => {
   const task = resolveContainer(tx, input.ref);
   const name = input.name || task.name;
   if (!isSameName(name, task.name)) refuseTakenName(tx, name, homeOf(task));
-  const { limits, container, restart } = task.spec!;
-  const { nanoCpus, memoryBytes, pids } = input;
+  const { limits, reservations, container, restart } = task.spec!;
+  const { nanoCpus, memoryBytes, pids, memoryReservationBytes: reserved } = input;
   const given = {
     ...(nanoCpus === undefined ? {} : { nanoCpus }),
     ...(memoryBytes === undefined ? {} : { memoryBytes }),
@@ -175,6 +192,7 @@ export const updateContainer = (tx: Tx, _ctx: WriteContext, input: UpdateContain
   const spec = {
     ...task.spec!,
     limits: Resources.fromPartial({ ...limits, ...given }),
+    reservations: reserved === undefined ? reservations : reserveMemory(tx, task, reserved),
     restart: input.restart === undefined ? restart : containerRestart(input.restart),
     container: {
       ...container!,

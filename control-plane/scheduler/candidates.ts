@@ -10,6 +10,7 @@ export const affectsNodes = (before: Task | undefined, after: Task | undefined):
   before === undefined ||
   after === undefined ||
   before.nodeId !== after.nodeId ||
+  before.spec?.reservations?.memoryBytes !== after.spec?.reservations?.memoryBytes ||
   hasEnded(before) !== hasEnded(after) ||
   isLive(before) !== isLive(after);
 

@@ -16,7 +16,7 @@ import { dockerState } from "#engine-api/translate/container-state.ts";
 import { containerEvent } from "#engine-api/translate/events.ts";
 import { fieldsOf } from "#engine-api/translate/fields.ts";
 import { timeFromDocker } from "#engine-api/translate/times.ts";
-import { checkUpdate } from "#engine-api/translate/unsupported-settings.ts";
+import { checkSupported } from "#engine-api/translate/unsupported-settings.ts";
 import { type Task, type TaskSpec, TaskState, type TaskStatus } from "#proto/gen/types.ts";
 import { containerId } from "#specs/container-id.ts";
 import { anonymousVolumes } from "#specs/container-volumes.ts";
@@ -235,12 +235,13 @@ const renameContainer = async (call: Call, api: Api): Promise<Answer> => {
 /** What `POST /containers/{id}/update` can change. */
 const updatableSettings = ({ spec }: Task) => {
   const { memorySwapBytes, cpuShares, cpusetCpus, cpusetMems } = spec!.container!;
-  return { limits: spec!.limits, restart: spec!.restart, memorySwapBytes, cpuShares, cpusetCpus, cpusetMems };
+  const { limits, reservations, restart } = spec!;
+  return { limits, reservations, restart, memorySwapBytes, cpuShares, cpusetCpus, cpusetMems };
 };
 
 const updateContainer = async (call: Call, api: Api): Promise<Answer> => {
   const body = fieldsOf(await call.body());
-  checkUpdate(body);
+  checkSupported(body);
   const { task } = await findContainer(api, call.params.id!);
   const given = (field: string): number | undefined => body.integer(field) || undefined;
   const { task: updated, warnings } = await api.control.updateContainer({
@@ -248,6 +249,7 @@ const updateContainer = async (call: Call, api: Api): Promise<Answer> => {
     name: "",
     nanoCpus: nanoCpusOf(body) || undefined,
     memoryBytes: given("Memory"),
+    memoryReservationBytes: given("MemoryReservation"),
     memorySwapBytes: given("MemorySwap"),
     pids: given("PidsLimit"),
     cpuShares: given("CpuShares"),

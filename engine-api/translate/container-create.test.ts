@@ -2,7 +2,6 @@ import { expect } from "chai";
 import { createRequest } from "#engine-api/translate/container-create.ts";
 import { keptSettings } from "#engine-api/translate/docker-settings.ts";
 import { fieldsOf } from "#engine-api/translate/fields.ts";
-import { checkUpdate } from "#engine-api/translate/unsupported-settings.ts";
 import { Mount } from "#proto/gen/types.ts";
 
 const create = (body: object) => createRequest("web", fieldsOf({ ...body }), {});
@@ -153,13 +152,5 @@ describe("the body of a request to create a container", () => {
     const empty = { BlkioWeight: 0, CgroupParent: "", DeviceCgroupRules: [], StorageOpt: {}, MaskedPaths: null };
     const { spec } = create({ HostConfig: { ...usual, ...empty } });
     expect(keptSettings(spec!.container!.dockerSettings).host).to.deep.equal(usual);
-  });
-});
-
-describe("the body of a request to update a container", () => {
-  it("is refused with limits that can't be changed", () => {
-    const possible = { Memory: 1 << 30, CpuShares: 512, CpusetCpus: "0", CpusetMems: "0", MemoryReservation: 0 };
-    expect(() => checkUpdate(fieldsOf(possible))).not.to.throw();
-    expect(() => checkUpdate(fieldsOf({ MemoryReservation: 5 }))).to.throw("MemoryReservation: it can't be changed");
   });
 });

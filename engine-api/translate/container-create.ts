@@ -1,11 +1,12 @@
 // Translates the body of `POST /containers/create` into the spec of a standalone container.
+
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { settingsToKeep } from "#engine-api/translate/docker-settings.ts";
 import { environment } from "#engine-api/translate/environment.ts";
 import type { Fields } from "#engine-api/translate/fields.ts";
 import type { ImageConfig } from "#engine-api/translate/image-config.ts";
 import { subpathOf, tmpfsMode } from "#engine-api/translate/mounts.ts";
-import { attachmentFromDocker, linksFromDocker } from "#engine-api/translate/networks.ts";
+import { attachmentFromDocker } from "#engine-api/translate/networks.ts";
 import { checkSupported, showsSystemPaths } from "#engine-api/translate/unsupported-settings.ts";
 import { RunContainerRequest } from "#proto/gen/control.ts";
 import {
@@ -22,9 +23,11 @@ import {
 import { DOMAIN_SYSCTL } from "#specs/container.ts";
 import { ALL_PERMISSIONS } from "#specs/devices.ts";
 import { publishOthers } from "#specs/exposed-ports.ts";
+import { parseLinks } from "#specs/links.ts";
 import { isLogDriver } from "#specs/logging.ts";
 import { MOUNT_TYPES, parseTmpfs, parseVolumeFlag } from "#specs/mount-text.ts";
 import { PROTOCOLS } from "#specs/ports.ts";
+import { quotaToNanoCpus } from "#specs/quantities.ts";
 import { AUTO_REMOVE_LABEL } from "#specs/standalone-container.ts";
 
 const invalid = (message: string): TswarmError => new TswarmError("invalid", message);
@@ -155,7 +158,7 @@ const networksOf = (body: Fields, host: Fields): NetworkAttachmentConfig[] => {
   const main =
     attachments.find(({ target }) => target === first) ?? NetworkAttachmentConfig.fromPartial({ target: first });
   main.mac ||= body.text("MacAddress");
-  main.links = { ...linksFromDocker(host.texts("Links")), ...main.links };
+  main.links = { ...parseLinks(host.texts("Links")), ...main.links };
   return [main, ...attachments.filter((attachment) => attachment !== main)];
 };
 
@@ -183,15 +186,9 @@ export const restartPolicy = (host: Fields): RestartPolicy => {
   return RestartPolicy.fromPartial({ condition, maxAttempts });
 };
 
-const NANO_CPUS = 1e9;
-const CPU_PERIOD_US = 100_000;
-
 /** CPUs are a number, or a quota of microseconds in each period. @param host also the body of an update */
-export const nanoCpusOf = (host: Fields): number => {
-  const quota = host.integer("CpuQuota");
-  const period = host.integer("CpuPeriod") || CPU_PERIOD_US;
-  return host.integer("NanoCpus") || (quota > 0 ? Math.round((quota / period) * NANO_CPUS) : 0);
-};
+export const nanoCpusOf = (host: Fields): number =>
+  host.integer("NanoCpus") || quotaToNanoCpus(host.integer("CpuQuota"), host.integer("CpuPeriod"));
 
 /** Clients look for these words. */
 const logDriver = (log: Fields): string => {

@@ -1,4 +1,5 @@
 // Translates a container for `GET /containers/{id}/json`.
+
 import { type Command, commandOf } from "#engine-api/translate/container-command.ts";
 import { SHM } from "#engine-api/translate/container-create.ts";
 import {
@@ -18,7 +19,6 @@ import type { Surroundings } from "#engine-api/translate/container-summary.ts";
 import { keptSettings } from "#engine-api/translate/docker-settings.ts";
 import type { ImageConfig } from "#engine-api/translate/image-config.ts";
 import { mountToDocker } from "#engine-api/translate/mounts.ts";
-import { linksFromDocker } from "#engine-api/translate/networks.ts";
 import { NEVER, timeText } from "#engine-api/translate/times.ts";
 import {
   type ContainerSpec,
@@ -31,6 +31,7 @@ import {
 import { DOMAIN_SYSCTL } from "#specs/container.ts";
 import { containerId } from "#specs/container-id.ts";
 import { portKey } from "#specs/exposed-ports.ts";
+import { parseLinks } from "#specs/links.ts";
 import { isAutoRemoved, showsSystemPaths } from "#specs/standalone-container.ts";
 
 const MS = 1e6;
@@ -155,7 +156,7 @@ const hostConfigOf = (task: Task, container: ContainerSpec, surroundings: Surrou
   }
   const written = keptSettings(container.dockerSettings).host;
   // Docker describes a link in this form. Watchtower fails with others.
-  const links = Object.entries(linksFromDocker((written.Links ?? []) as string[]));
+  const links = Object.entries(parseLinks((written.Links ?? []) as string[]));
   const tmpfs = listed.filter(({ type, target }) => type === "tmpfs" && target !== SHM);
   const imageMounts = listed.filter(({ type }) => type === "image");
   const binds = listed.filter(({ type, source }) => ["volume", "bind"].includes(type) && source !== "");

@@ -1,4 +1,5 @@
 // Docker's networks: those of this node (scope "local"), and the overlays of the cluster (scope "swarm").
+
 import { fieldError } from "#base/errors.ts";
 import { specName } from "#base/object-names.ts";
 import { containerName } from "#engine-api/translate/container-parts.ts";
@@ -17,6 +18,7 @@ import {
 } from "#proto/gen/types.ts";
 import { setEndpointOption } from "#specs/attachment-text.ts";
 import { containerId } from "#specs/container-id.ts";
+import { parseLinks } from "#specs/links.ts";
 
 const BRIDGE = "com.docker.network.bridge.";
 
@@ -188,15 +190,6 @@ export const networkFromDocker = (body: Record<string, unknown>, nodeId: string)
   });
 };
 
-/** Reads links such as "CONTAINER:ALIAS", also those from the description of a container: "/CONTAINER:/OWN-NAME/ALIAS". */
-export const linksFromDocker = (links: readonly string[]): Record<string, string> =>
-  Object.fromEntries(
-    links.map((link) => {
-      const [name = "", alias = name] = link.split(":");
-      return [alias.replace(/^.*\//, ""), name.replace(/^\//, "")];
-    }),
-  );
-
 /**
  * Reads the `EndpointSettings` with which a container is connected to a network.
  * @param target id or name of the network
@@ -218,7 +211,7 @@ export const attachmentFromDocker = (target: string, settings: Fields): NetworkA
     ipv6: one("IPv6Address"),
     mac: settings.text("MacAddress"),
     gatewayPriority: settings.integer("GwPriority"),
-    links: linksFromDocker(settings.texts("Links")),
+    links: parseLinks(settings.texts("Links")),
   });
   for (const [key, value] of Object.entries(settings.map("DriverOpts")))
     if (!setEndpointOption(config, key, value)) config.driverOpts[key] = value;

@@ -74,11 +74,3 @@ export const checkSupported = (host: Fields): void => {
     if (host.has(name) && !showsSystemPaths(host))
       refuse(host, name, host.value(name), "Leave it out, or send empty lists for both MaskedPaths and ReadonlyPaths");
 };
-
-/** Throws `invalid` for settings in the body of `POST /containers/{id}/update` that can't be changed. */
-export const checkUpdate = (body: Fields): void => {
-  checkSupported(body);
-  const name = "MemoryReservation";
-  if (!isEmpty(body.value(name)))
-    throw fieldError("invalid", name, "it can't be changed", "Create the container again with the new value");
-};

@@ -395,6 +395,7 @@ export interface UpdateContainerRequest {
   cpuShares?: number | undefined;
   cpusetCpus?: string | undefined;
   cpusetMems?: string | undefined;
+  memoryReservationBytes?: number | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -5185,6 +5186,9 @@ export const UpdateContainerRequest: MessageFns<UpdateContainerRequest> = {
     if (message.cpusetMems !== undefined) {
       writer.uint32(82).string(message.cpusetMems);
     }
+    if (message.memoryReservationBytes !== undefined) {
+      writer.uint32(88).uint64(message.memoryReservationBytes);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -5289,6 +5293,14 @@ export const UpdateContainerRequest: MessageFns<UpdateContainerRequest> = {
             message.cpusetMems = reader.string();
             continue;
           }
+          case 11: {
+            if (tag !== 88) {
+              break;
+            }
+
+            message.memoryReservationBytes = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5330,6 +5342,7 @@ export const UpdateContainerRequest: MessageFns<UpdateContainerRequest> = {
     message.cpuShares = object.cpuShares ?? undefined;
     message.cpusetCpus = object.cpusetCpus ?? undefined;
     message.cpusetMems = object.cpusetMems ?? undefined;
+    message.memoryReservationBytes = object.memoryReservationBytes ?? undefined;
     return message;
   },
 };

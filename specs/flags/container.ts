@@ -1,38 +1,45 @@
 // Converts the flags of `tsctl run` to a request. A standalone container is described by a service spec with one task.
+
 import { type Issue, TswarmError, throwIfInvalid } from "#base/errors.ts";
 import { RunContainerRequest } from "#proto/gen/control.ts";
 import { NetworkAttachmentConfig, PortMode, RestartCondition, type ServiceSpec } from "#proto/gen/types.ts";
+import { DOMAIN_SYSCTL } from "#specs/container.ts";
+import { flagReader } from "#specs/flags/amounts.ts";
+import { type CpuQuotaFlags, readCpuQuota } from "#specs/flags/cpu-quota.ts";
 import { readRestart } from "#specs/flags/restart.ts";
 import { type Flags, newServiceSpec } from "#specs/flags/service.ts";
+import { parseLinks } from "#specs/links.ts";
 import { AUTO_REMOVE_LABEL } from "#specs/standalone-container.ts";
 
 /** The flags of `run`, including those that are not settings. */
-export type RunFlags = Flags & {
-  readonly [K in
-    | "attach"
-    | "env"
-    | "envFile"
-    | "label"
-    | "labelFile"
-    | "networkAlias"
-    | "publish"
-    | "volumesFrom"]?: readonly string[];
-} & {
-  readonly [K in "ip" | "ip6" | "macAddress" | "name" | "node" | "platform" | "restart"]?: string;
-} & { readonly [K in "detach" | "interactive" | "publishAll" | "rm"]?: boolean };
+export type RunFlags = Flags &
+  CpuQuotaFlags & {
+    readonly [K in
+      | "attach"
+      | "env"
+      | "envFile"
+      | "label"
+      | "labelFile"
+      | "link"
+      | "networkAlias"
+      | "publish"
+      | "volumesFrom"]?: readonly string[];
+  } & {
+    readonly [K in "domainname" | "ip" | "ip6" | "macAddress" | "name" | "node" | "platform" | "restart"]?: string;
+  } & { readonly [K in "detach" | "interactive" | "publishAll" | "quiet" | "rm"]?: boolean };
 
 /**
- * Applies --ip, --ip6, --mac-address and --network-alias to the container's network. With several networks they are
+ * Applies --ip, --ip6, --mac-address, --network-alias and --link to the container's network. With several networks they are
  * invalid.
  */
 const ownAttachment = (flags: RunFlags, spec: ServiceSpec, issues: Issue[]): NetworkAttachmentConfig[] => {
   const networks = spec.task!.networks;
-  const given = [
-    ...(["ip", "ip6", "macAddress"] as const).filter((key) => flags[key] !== undefined),
-    ...(flags.networkAlias === undefined ? [] : (["networkAlias"] as const)),
-  ];
+  const given = (["ip", "ip6", "macAddress", "networkAlias", "link"] as const).filter(
+    (key) => flags[key] !== undefined,
+  );
   if (given.length === 0) return networks;
-  if (networks.length > 1) {
+  // A link is valid on all networks of the container.
+  if (networks.length > 1 && given[0] !== "link") {
     const field = `--${given[0]!.replace(/[A-Z]/g, (c) => `-${c.toLowerCase()}`)}`;
     issues.push({
       field,
@@ -47,6 +54,7 @@ const ownAttachment = (flags: RunFlags, spec: ServiceSpec, issues: Issue[]): Net
     ipv6: flags.ip6 === undefined ? first.ipv6 : [flags.ip6],
     mac: flags.macAddress ?? first.mac,
     aliases: [...first.aliases, ...(flags.networkAlias ?? [])],
+    links: parseLinks(flags.link ?? []),
   };
   return [own, ...others];
 };
@@ -61,7 +69,9 @@ export const runRequest = (
   flags: RunFlags,
   { env, node }: { readonly env: Readonly<Record<string, string | undefined>>; readonly node: string },
 ): RunContainerRequest => {
-  const issues: Issue[] = [];
+  const read = flagReader();
+  const { issues } = read;
+  const nanoCpus = readCpuQuota(flags, read);
   const restart = readRestart(flags.restart, issues);
   if (flags.rm && (restart?.condition ?? 0) > RestartCondition.RESTART_NONE)
     issues.push({ field: "--rm", reason: "the container would be restarted", remedy: "Leave out --restart or --rm" });
@@ -89,10 +99,12 @@ export const runRequest = (
   const attachesStdin = attach === undefined ? interactive && !detach : attach.includes("stdin");
   const stdin = { openStdin: interactive || attachesStdin, stdinOnce: attachesStdin };
   const labels = flags.rm ? { ...container.labels, [AUTO_REMOVE_LABEL]: "true" } : container.labels;
+  if (flags.domainname) container.sysctls[DOMAIN_SYSCTL] = flags.domainname;
+  const limits = nanoCpus === undefined ? task!.limits : { ...task!.limits, nanoCpus };
   return RunContainerRequest.fromPartial({
     name: flags.name ?? "",
     node,
-    spec: { ...task!, networks, ...(restart && { restart }), container: { ...container, ...stdin, labels } },
+    spec: { ...task!, networks, limits, ...(restart && { restart }), container: { ...container, ...stdin, labels } },
     ports: ports.map((port) => ({ ...port, mode: PortMode.HOST })),
   });
 };

@@ -122,7 +122,7 @@ export const isolation: readonly Setting[] = [
     check: checkExposed,
   }),
   setting("task.container.cpuShares", count, {
-    run: "--cpu-shares",
+    run: "-c, --cpu-shares",
     stack: "cpu_shares",
     title: "CPU shares",
     text: "weight of the container when the CPUs are busy",

@@ -331,7 +331,7 @@ const container: readonly Setting[] = [
   }),
   setting("task.container.hostname", text("<name>"), {
     service: "--hostname",
-    run: "--hostname",
+    run: "-h, --hostname",
     stack: "hostname",
     title: "Hostname",
     text: "hostname of the containers",

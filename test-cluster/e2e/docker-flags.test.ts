@@ -61,6 +61,8 @@ describe("flags of Docker", function () {
     const rows = new Map(list(cluster, "node1", "ps", "--no-trunc", "--size").map((row) => [row.Names, row]));
     expect(rows.get("near")!.Command).to.equal('"/bin/sleep 2147483647"');
     expect(rows.get("far")!.Size).to.match(/^3\.\d+MB \(virtual \d+(\.\d+)?MB\)$/);
+    const sizes = at("inspect", "--size", "-f", "{{.SizeRw}} {{.SizeRootFs}}", "far").split(" ").map(Number);
+    expect(sizes[0]).to.be.within(3 << 20, sizes[1]! - 1);
     expect(rows.get("near")!.Size).to.match(/^\d.* \(virtual \d+(\.\d+)?MB\)$/);
   });
 

@@ -5,13 +5,25 @@ import type { Cli } from "#tsctl/cli.ts";
 import { writeLine } from "#tsctl/output/control-characters.ts";
 import { humanSize } from "#tsctl/output/human.ts";
 
+/** The bytes that a container has written, and these with the files of its image. Docker has the same names. */
+export type FileSizes = { readonly sizeRw: number; readonly sizeRootFs: number };
+
+/** Such as "12kB (virtual 5.3MB)". */
+export const fileSizesText = (sizes: FileSizes | undefined): string =>
+  sizes === undefined ? "" : `${humanSize(sizes.sizeRw)} (virtual ${humanSize(sizes.sizeRootFs)})`;
+
 /**
- * Asks all nodes for the disk space of their containers. Returns a function for the text of each one: what it has written, and
- * with the files of its image, such as "12kB (virtual 5.3MB)". Empty for containers of nodes that don't answer, which stderr names.
+ * Asks the nodes for the disk space of their containers. The returned function has no sizes for containers of nodes that don't
+ * answer, which stderr names.
+ * @param refs the containers; empty: all
  */
-export const readFileSizes = async (cli: Cli, nodes: readonly NodeView[]): Promise<(task: Task) => string> => {
+export const readFileSizes = async (
+  cli: Cli,
+  nodes: readonly NodeView[],
+  refs: string[] = [],
+): Promise<(task: Task) => FileSizes | undefined> => {
   const written = new Map<string, number>();
-  const request = { refs: [], nodes: [], hosts: false, all: true, watch: false, files: true };
+  const request = { refs, nodes: [], hosts: false, all: true, watch: false, files: true };
   for await (const { containers, error } of (await cli.control()).stats(request)) {
     if (error !== "") writeLine(cli.err, `warning: ${error}`);
     for (const { taskId, filesBytes } of containers) if (filesBytes !== undefined) written.set(taskId, filesBytes);
@@ -19,8 +31,8 @@ export const readFileSizes = async (cli: Cli, nodes: readonly NodeView[]): Promi
   const images = new Map(nodes.map(({ node }) => [node?.id ?? "", imageSizes(node?.description?.images ?? [])]));
   return ({ id, nodeId, spec }) => {
     const own = written.get(id);
-    if (own === undefined) return "";
+    if (own === undefined) return undefined;
     const inherited = images.get(nodeId)?.get(spec?.container?.imageDigest ?? "") ?? 0;
-    return `${humanSize(own)} (virtual ${humanSize(own + inherited)})`;
+    return { sizeRw: own, sizeRootFs: own + inherited };
   };
 };

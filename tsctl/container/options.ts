@@ -1,13 +1,13 @@
 // The flags of `tsctl run` that are not settings of the container. They have the names that Docker uses.
+
 import type { Command } from "commander";
 import { fieldError } from "#base/errors.ts";
 import { detachKeysOption } from "#tsctl/container/detach-keys.ts";
-import { settingOptions, unsupportedOption } from "#tsctl/flags/setting-options.ts";
+import { RUN_REFUSALS } from "#tsctl/container/refusals.ts";
+import { refusedOptions } from "#tsctl/flags/refused-options.ts";
+import { settingOptions } from "#tsctl/flags/setting-options.ts";
 import { windowsOptions } from "#tsctl/flags/windows-options.ts";
 import { collect } from "#tsctl/output/list.ts";
-
-/** Flags of Docker that this version does not support. */
-const UNSUPPORTED = ["--link <container>", "--userns <mode>", "--domainname <name>"];
 
 const STREAMS = ["stdin", "stdout", "stderr"];
 
@@ -25,6 +25,11 @@ export const sigProxyOption = (command: Command): Command =>
     true,
   );
 
+export const cpuQuotaOptions = (command: Command): Command =>
+  command
+    .option("--cpu-quota <us>", "microseconds of CPU time in each period, instead of --cpus; -1 means unlimited")
+    .option("--cpu-period <us>", "microseconds to which --cpu-quota refers (default: 100000)");
+
 /** @param isStarted whether the command also starts the container */
 export const runOptions = (command: Command, { isStarted }: { readonly isStarted: boolean }): Command => {
   if (isStarted) {
@@ -32,7 +37,12 @@ export const runOptions = (command: Command, { isStarted }: { readonly isStarted
       .option("-d, --detach", "print the container's id and return instead of following its output")
       .option("-a, --attach <stream>", "connect only stdin, stdout or stderr (repeatable)", collectStream);
     sigProxyOption(command);
-  } else unsupportedOption(command, "-a, --attach <stream>", "Start the container with `tsctl start --attach`");
+  } else
+    refusedOptions(command, {
+      flags: ["-a, --attach <stream>"],
+      reason: "the container is not started",
+      remedy: "Start it with `tsctl start --attach`",
+    });
   command
     .option("--name <name>", "name of the container, also in DNS")
     .option("--node <node>", "run on this node: name, hostname or id (default: the connected node)")
@@ -43,6 +53,9 @@ export const runOptions = (command: Command, { isStarted }: { readonly isStarted
     .option("--ip6 <address>", "IPv6 address on the network")
     .option("--mac-address <mac>", "MAC address on the network")
     .option("--network-alias <name>", "add a DNS name on the network (repeatable)", collect)
+    .option("--link <container>", "reach another container under an alias: NAME:ALIAS (repeatable)", collect)
+    .option("--domainname <name>", "domain name of the container")
+    .option("-q, --quiet", "hide the progress of a pull")
     .option("--env-file <file>", "add environment variables from a file (repeatable)", collect)
     .option("--label-file <file>", "add container labels from a file (repeatable)", collect)
     .option("--cidfile <file>", "write the container's id to a new file")
@@ -54,7 +67,7 @@ export const runOptions = (command: Command, { isStarted }: { readonly isStarted
       collect,
     );
   settingOptions(command, "run");
+  cpuQuotaOptions(command);
   windowsOptions(command);
-  for (const flags of UNSUPPORTED) unsupportedOption(command, flags);
-  return command;
+  return refusedOptions(command, ...RUN_REFUSALS);
 };

@@ -11,7 +11,7 @@ import { flagReader } from "#specs/flags/amounts.ts";
 import { containerState, isOnlyCreated } from "#specs/standalone-container.ts";
 import { statusTime } from "#specs/status-time.ts";
 import type { Verb } from "#tsctl/cli.ts";
-import { readFileSizes } from "#tsctl/container/file-sizes.ts";
+import { type FileSizes, fileSizesText, readFileSizes } from "#tsctl/container/file-sizes.ts";
 import { downSince, nodeNameOf } from "#tsctl/node/ls.ts";
 import { healthText } from "#tsctl/output/health.ts";
 import { ago, capitalize } from "#tsctl/output/human.ts";
@@ -81,7 +81,7 @@ const containerRows = (
   networks: ReadonlyMap<string, string>,
   now: number,
   options: { trunc: boolean },
-  sizeOf: ((task: Task) => string) | undefined,
+  sizeOf: ((task: Task) => FileSizes | undefined) | undefined,
 ): Row[] => {
   const names = new Map(nodes.map((view) => [view.node?.id ?? "", nodeNameOf(view)]));
   const down = downSince(nodes);
@@ -103,7 +103,7 @@ const containerRows = (
       Labels: Object.entries(task.spec?.container?.labels ?? {})
         .map(([key, value]) => `${key}=${value}`)
         .join(","),
-      ...(sizeOf && { Size: sizeOf(task) }),
+      ...(sizeOf && { Size: fileSizesText(sizeOf(task)) }),
     }));
 };
 

@@ -1,7 +1,7 @@
 import { expect } from "chai";
 import { fieldError } from "#base/errors.ts";
 import type { RunContainerRequest } from "#proto/gen/control.ts";
-import { Task } from "#proto/gen/types.ts";
+import { Task, TaskState } from "#proto/gen/types.ts";
 import { portKey } from "#specs/exposed-ports.ts";
 import type { Control, NodeLocal } from "#tsctl/cli.ts";
 import { FakeCluster, type FakeOptions, tsctl } from "#tsctl/testing/fake-cluster.ts";
@@ -118,6 +118,38 @@ describe("flags of tsctl run and create that refer to something", () => {
       expect((await create(`${flag} container:web.1 image`, { control })).request!.node).to.equal("of-web.1");
     const { err } = await create("--network container:a --pid container:b image", { control });
     expect(err).to.contain("--pid: a and b are on different nodes");
+  });
+
+  it("--link on the default network passes variables on, and is only an alias on others", async () => {
+    const { local } = nodeWithImage();
+    const task = Task.fromPartial({
+      name: "db",
+      nodeId: "n7",
+      spec: { container: {} },
+      attachments: [{ ipv4: "172.17.0.5/16" }],
+      status: { state: TaskState.TASK_RUNNING },
+    });
+    const control = { getTask: async () => ({ task }) } as unknown as Partial<Control>;
+    const linked = async (flags: string) => {
+      const { node, spec } = (await create(`${flags} image`, { local, control })).request!;
+      return [node, spec!.networks[0]!.links, spec!.container!.env.SQL_PORT];
+    };
+    expect(await linked("--link db:sql")).to.deep.equal(["n7", { sql: "db" }, "tcp://172.17.0.5:80"]);
+    expect(await linked("--link db:sql --network a --network b")).to.deep.equal(["n1", { sql: "db" }, undefined]);
+  });
+
+  it("--cpu-quota, --domainname, -c and -h become settings", async () => {
+    const { request } = await create("-q --cpu-quota 25000 --cpu-period 50000 --domainname lan -c 512 -h box image");
+    const { limits, container } = request!.spec!;
+    expect(limits!.nanoCpus).to.equal(0.5e9);
+    expect(container).to.deep.include({ sysctls: { "kernel.domainname": "lan" }, cpuShares: 512, hostname: "box" });
+    expect((await create("--cpu-quota 1000 --cpus 1 image")).err).to.contain("--cpu-quota: it contradicts --cpus");
+  });
+
+  it("flags without an effect are refused, unless they ask for the usual", async () => {
+    expect((await create("--runtime runc --userns host image")).code).to.equal(0);
+    const { err } = await create("--runtime kata image");
+    expect(err).to.equal("tsctl: --runtime: all containers run with crun. Leave it out.\n");
   });
 
   it("--attach is refused with an unknown stream, and with --detach", async () => {

@@ -9,7 +9,7 @@ import type { Cli } from "#tsctl/cli.ts";
 import { useOtherContainers } from "#tsctl/container/other-containers.ts";
 import { readEnvFiles, readPairFiles } from "#tsctl/flags/env-file.ts";
 import { withIdFile } from "#tsctl/flags/id-file.ts";
-import type { ImageConfiguration } from "#tsctl/image/configuration.ts";
+import { type ImagePorts, readImagePorts } from "#tsctl/image/image-ports.ts";
 import { pullImage } from "#tsctl/image/pull-image.ts";
 import { connectedNode } from "#tsctl/node/self.ts";
 
@@ -25,16 +25,13 @@ export const readRequest = async (
   return runRequest(image, args, { ...given, env, label }, { env: cli.env, node: given.node ?? "" });
 };
 
-type Image = { readonly digest: string; readonly exposedPorts: readonly string[] };
-
 /** Describes the image for this platform on the connected node, which pulls it if necessary, as Docker does. */
-const readImage = async (cli: Cli, { image, pullPolicy }: ContainerSpec, platform: string): Promise<Image> => {
-  const local = await cli.local();
-  const inspect = async (): Promise<Image> => {
-    const { digest, config } = await local.inspectImage({ ref: image, platform });
-    const settings = (JSON.parse(config) as ImageConfiguration).config as { ExposedPorts?: object | null } | undefined;
-    return { digest, exposedPorts: Object.keys(settings?.ExposedPorts ?? {}) };
-  };
+const readImage = async (
+  cli: Cli,
+  { image, pullPolicy }: ContainerSpec,
+  { platform = "", quiet = false }: RunFlags,
+): Promise<ImagePorts> => {
+  const inspect = () => readImagePorts(cli, image, platform);
   if (pullPolicy !== PullPolicy.PULL_ALWAYS)
     try {
       return await inspect();
@@ -42,7 +39,7 @@ const readImage = async (cli: Cli, { image, pullPolicy }: ContainerSpec, platfor
       const isMissing = error instanceof TswarmError && error.code === "not_found";
       if (!isMissing || pullPolicy === PullPolicy.PULL_NEVER) throw error;
     }
-  await pullImage(cli, image, platform, false);
+  await pullImage(cli, image, platform, quiet);
   return inspect();
 };
 
@@ -59,7 +56,7 @@ export const completeRequest = async (
   const container = request.spec!.container!;
   const node = (await useOtherContainers(cli, request, flags)) || (await connectedNode(cli));
   if (platform === "" && !publishAll) return { ...request, node };
-  const image = await readImage(cli, container, platform);
+  const image = await readImage(cli, container, flags);
   // The name may mean the image of another platform on the node of the container.
   if (platform !== "") container.imageDigest = image.digest;
   const exposed = publishAll ? [...image.exposedPorts, ...container.exposedPorts] : [];

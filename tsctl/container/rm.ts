@@ -2,6 +2,7 @@ import { TswarmError } from "#base/errors.ts";
 import { anonymousVolumes } from "#specs/container-volumes.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
 import { waitUntilRemoved } from "#tsctl/connection/wait-until-removed.ts";
+import { refusedOptions } from "#tsctl/flags/refused-options.ts";
 import { connectedNode } from "#tsctl/node/self.ts";
 import { forEachName } from "#tsctl/output/each.ts";
 import { type TimeoutOption, timeoutOption } from "#tsctl/waiting.ts";
@@ -19,8 +20,14 @@ const removeVolume = async (cli: Cli, volume: Volume): Promise<void> => {
   }
 };
 
+const LINK = {
+  flags: ["-l, --link"],
+  reason: "the links of a container can't be changed",
+  remedy: "Create the container again without the link",
+};
+
 export const containerRm: Verb = (program, cli) =>
-  timeoutOption(program.command("rm"))
+  timeoutOption(refusedOptions(program.command("rm"), LINK))
     .description("Remove standalone containers")
     .argument("<container...>", "name, id or unique prefix of an id")
     .option("-f, --force", "remove running containers too; ignore missing ones")

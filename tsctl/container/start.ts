@@ -4,12 +4,15 @@ import { detachKeysOption } from "#tsctl/container/detach-keys.ts";
 import { followContainer, waitUntilStarted } from "#tsctl/container/follow.ts";
 import { sigProxyOption } from "#tsctl/container/options.ts";
 import { disableOptimizer } from "#tsctl/disable-optimizer.ts";
+import { refusedOptions } from "#tsctl/flags/refused-options.ts";
 import { forEachName } from "#tsctl/output/each.ts";
 
 type Options = { attach?: true; interactive?: boolean; detachKeys: string; sigProxy: boolean };
 
+const CHECKPOINTS = { flags: ["--checkpoint <name>", "--checkpoint-dir <dir>"], reason: "tswarm has no checkpoints" };
+
 export const containerStart: Verb = (program, cli) =>
-  sigProxyOption(detachKeysOption(program.command("start")))
+  sigProxyOption(detachKeysOption(refusedOptions(program.command("start"), CHECKPOINTS)))
     .description("Start containers that were created or have ended")
     .argument("<container...>", "name, id or unique prefix of an id")
     .option("-a, --attach", "show the output, and exit with the container's exit code")

@@ -2,19 +2,19 @@ import type { Verb } from "#tsctl/cli.ts";
 import { hasEnded, watchTask } from "#tsctl/container/follow.ts";
 import { type StopOptions, stopOptions, stopRequest } from "#tsctl/container/stop-options.ts";
 import { forEachName } from "#tsctl/output/each.ts";
-import { startWaiting, type TimeoutOption, timeoutOption } from "#tsctl/waiting.ts";
+import { startWaiting } from "#tsctl/waiting.ts";
 
 export const containerStop: Verb = (program, cli) =>
-  timeoutOption(stopOptions(program.command("stop")))
+  stopOptions(program.command("stop"))
     .description("Stop standalone containers and wait until they have ended")
     .argument("<container...>", "name, id or unique prefix of an id")
-    .action(async (refs: string[], options: TimeoutOption & StopOptions) => {
+    .action(async (refs: string[], options: StopOptions) => {
       const control = await cli.control();
       const stopped: { ref: string; id: string }[] = [];
       await forEachName(cli, refs, async (ref) => {
         stopped.push({ ref, id: (await control.stopContainer({ ref, ...stopRequest(options) })).task!.id });
       });
-      const waiting = startWaiting(cli, options);
+      const waiting = startWaiting(cli, {});
       for (const { ref, id } of stopped) {
         await watchTask(cli, id, hasEnded, waiting.signal);
         if (waiting.reportEarlyEnd(`container ${ref} to stop`, "tsctl ps")) return;

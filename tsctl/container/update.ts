@@ -1,15 +1,19 @@
 import { throwIfInvalid } from "#base/errors.ts";
 import { UpdateContainerRequest } from "#proto/gen/control.ts";
 import { flagReader } from "#specs/flags/amounts.ts";
+import { type CpuQuotaFlags, readCpuQuota } from "#specs/flags/cpu-quota.ts";
 import { readRestart } from "#specs/flags/restart.ts";
 import type { Verb } from "#tsctl/cli.ts";
+import { cpuQuotaOptions } from "#tsctl/container/options.ts";
+import { UPDATE_REFUSALS } from "#tsctl/container/refusals.ts";
+import { refusedOptions } from "#tsctl/flags/refused-options.ts";
 import { forEachName } from "#tsctl/output/each.ts";
 
-type Options = {
+type Options = CpuQuotaFlags & {
   readonly [K in
     | "memory"
+    | "memoryReservation"
     | "memorySwap"
-    | "cpus"
     | "cpuShares"
     | "cpusetCpus"
     | "cpusetMems"
@@ -23,7 +27,8 @@ const changesOf = (options: Options): Omit<UpdateContainerRequest, "ref" | "name
   const changes = {
     memoryBytes: read.size("--memory", options.memory),
     memorySwapBytes: options.memorySwap === "-1" ? -1 : read.size("--memory-swap", options.memorySwap),
-    nanoCpus: read.cpus("--cpus", options.cpus),
+    memoryReservationBytes: read.size("--memory-reservation", options.memoryReservation),
+    nanoCpus: readCpuQuota(options, read) ?? read.cpus("--cpus", options.cpus),
     cpuShares: read.count("--cpu-shares", options.cpuShares),
     cpusetCpus: options.cpusetCpus,
     cpusetMems: options.cpusetMems,
@@ -35,14 +40,14 @@ const changesOf = (options: Options): Omit<UpdateContainerRequest, "ref" | "name
 };
 
 export const containerUpdate: Verb = (program, cli) =>
-  program
-    .command("update")
+  cpuQuotaOptions(refusedOptions(program.command("update"), ...UPDATE_REFUSALS))
     .description("Change limits and the restart policy of standalone containers")
     .argument("<container...>", "name, id or unique prefix of an id")
     .option("-m, --memory <size>", "maximum memory; 0 means unlimited")
+    .option("--memory-reservation <size>", "memory to reserve on the node")
     .option("--memory-swap <size>", "maximum memory and swap together; -1 means unlimited swap")
     .option("--cpus <cpus>", "maximum CPUs; 0 means unlimited")
-    .option("--cpu-shares <n>", "weight of the container when the CPUs are busy; 1024 is usual")
+    .option("-c, --cpu-shares <n>", "weight of the container when the CPUs are busy; 1024 is usual")
     .option("--cpuset-cpus <cpus>", "CPUs that the container may use, for example 0-2")
     .option("--cpuset-mems <nodes>", "NUMA nodes whose memory the container may use, for example 0")
     .option("--pids-limit <n>", "maximum number of processes; -1 means unlimited")

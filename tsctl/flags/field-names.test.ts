@@ -33,7 +33,9 @@ const VALUES: Readonly<Record<string, string>> = {
   "--aux-address": "r=10.9.0.7",
   "--availability": "pause",
   "--config-from": "template",
+  "--cpu-quota": "50000",
   "--deadline": "10m",
+  "--domainname": "example.org",
   "--driver": "bridge",
   "--driver-opt": "com.docker.network.endpoint.sysctls=net.ipv4.conf.IFNAME.log_martians=1",
   "--gateway": "10.9.0.1",
@@ -43,6 +45,7 @@ const VALUES: Readonly<Record<string, string>> = {
   "--ip-range": "10.9.0.128/25",
   "--ip6": "fd00::5",
   "--ipam-opt": "a=b",
+  "--link": "db:sql",
   "--mac-address": "02:42:00:00:00:01",
   "--name": "other",
   "--network-alias": "db",
@@ -66,6 +69,8 @@ const SAME: Readonly<Record<string, string>> = {
   "--shm-size": "--mount",
   "--gpus": "--device",
   "--rm": "--label",
+  "--cpu-quota": "--cpus",
+  "--domainname": "--sysctl",
   "--no-healthcheck": "--health-cmd",
 };
 
@@ -73,6 +78,7 @@ const SAME: Readonly<Record<string, string>> = {
 const LOCAL = new Set([
   ...["--detach", "--detach-keys", "--quiet", "--help", "--env-file", "--timeout", "--wait", "--with-registry-auth"],
   ...["--attach", "--sig-proxy", "--cidfile", "--label-file", "--platform", "--publish-all", "--volumes-from"],
+  "--cpu-period",
   // These flags support only their default value.
   ...["--mode", "--scope", "--ipam-driver", "--ipv4"],
 ]);

@@ -44,6 +44,7 @@ const CONTAINER: Names = {
   "task.networks.ipv6": "--ip6",
   "task.networks.mac": "--mac-address",
   "task.networks.aliases": "--network-alias",
+  "task.networks.links": "--link",
   "task.restart": "--restart",
 };
 
@@ -63,6 +64,7 @@ const COMMANDS: Readonly<Record<string, Names>> = {
     ipv4: "--ip",
     ipv6: "--ip6",
     aliases: "--alias",
+    links: "--link",
     mac: "--mac-address",
     interfaceName: "--interface",
     gatewayPriority: "--gw-priority",

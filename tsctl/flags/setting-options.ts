@@ -1,6 +1,5 @@
-// Adds the flags of settings (specs/settings/table.ts) to commands, and flags of Docker that are not supported.
+// Adds the flags of settings (specs/settings/table.ts) to commands.
 import { type Command, Option } from "commander";
-import { fieldError } from "#base/errors.ts";
 import { flagsOf, type SettingCommand, type SettingFlag } from "#specs/settings/flags.ts";
 import { collect } from "#tsctl/output/list.ts";
 
@@ -28,12 +27,4 @@ export const settingOptions = (command: Command, name: SettingCommand): void => 
     if (placeholder === "" && isUpdate && !flag.long.startsWith("--no-"))
       command.option(`--no-${flag.long.slice(2)}`, `disable ${flag.long}`);
   }
-};
-
-/** Adds a hidden flag that is refused with an explanation when it is used. */
-export const unsupportedOption = (command: Command, flags: string, remedy = "Leave it out"): void => {
-  const option = new Option(flags).hideHelp();
-  command.addOption(option).on(`option:${option.name()}`, () => {
-    throw fieldError("unsupported", option.long!, "this version of tswarm does not support it", remedy);
-  });
 };

@@ -1,14 +1,18 @@
 import { type Issue, throwIfInvalid } from "#base/errors.ts";
 import { NetworkAttachmentConfig } from "#proto/gen/types.ts";
 import { OPTION_REMEDY, setEndpointOption } from "#specs/attachment-text.ts";
+import { parseLinks } from "#specs/links.ts";
 import { splitPair } from "#specs/quantities.ts";
 import type { Verb } from "#tsctl/cli.ts";
+import { LINK_LOCAL_IP } from "#tsctl/container/refusals.ts";
+import { refusedOptions } from "#tsctl/flags/refused-options.ts";
 import { collect } from "#tsctl/output/list.ts";
 
 type Flags = {
   readonly ip?: string;
   readonly ip6?: string;
   readonly alias: readonly string[];
+  readonly link: readonly string[];
   readonly macAddress?: string;
   readonly interface?: string;
   readonly gwPriority?: string;
@@ -21,6 +25,7 @@ const attachment = (flags: Flags): NetworkAttachmentConfig => {
     ipv4: flags.ip === undefined ? [] : [flags.ip],
     ipv6: flags.ip6 === undefined ? [] : [flags.ip6],
     aliases: [...flags.alias],
+    links: parseLinks(flags.link),
     mac: flags.macAddress ?? "",
     interfaceName: flags.interface ?? "",
   });
@@ -42,14 +47,14 @@ const attachment = (flags: Flags): NetworkAttachmentConfig => {
 };
 
 export const networkConnect: Verb = (noun, cli) =>
-  noun
-    .command("connect")
+  refusedOptions(noun.command("connect"), LINK_LOCAL_IP)
     .description("Connect a running container or task to a network")
     .argument("<network>", "name, id or unique prefix of an id")
     .argument("<container>", 'name such as "web.1", id or unique prefix of an id')
     .option("--ip <address>", "IPv4 address")
     .option("--ip6 <address>", "IPv6 address")
     .option("--alias <name>", "add a DNS name on this network (repeatable)", collect, [])
+    .option("--link <container>", "reach another container under an alias: NAME:ALIAS (repeatable)", collect, [])
     .option("--mac-address <mac>", "MAC address of the interface")
     .option("--interface <name>", "name of the interface (default: the first free name of eth0, eth1, …)")
     .option("--gw-priority <n>", "priority for the default route; the network with the highest wins (default: 0)")

@@ -1,0 +1,59 @@
+// The flags of `docker run` and `docker update` that tswarm refuses. docs/reference/docker.md lists them.
+import type { Refusal } from "#tsctl/flags/refused-options.ts";
+import { ONLY_WINDOWS } from "#tsctl/flags/windows-options.ts";
+
+const NO_DISK_LIMITS = "the disks of a node are shared without limits";
+
+export const LINK_LOCAL_IP: Refusal = {
+  flags: ["--link-local-ip <address>"],
+  reason: "containers have one address of each family on a network",
+  remedy: "Connect the container to another network",
+};
+
+export const UPDATE_REFUSALS: readonly Refusal[] = [
+  { flags: ["--blkio-weight <weight>"], reason: NO_DISK_LIMITS, usual: ["0"] },
+  {
+    flags: ["--cpu-rt-period <us>", "--cpu-rt-runtime <us>"],
+    reason: "containers get no real-time CPU time",
+    remedy: "Use --cpus or --cpu-shares",
+  },
+];
+
+export const RUN_REFUSALS: readonly Refusal[] = [
+  ...UPDATE_REFUSALS,
+  LINK_LOCAL_IP,
+  {
+    flags: [
+      "--blkio-weight-device <limit>",
+      "--device-read-bps <limit>",
+      "--device-read-iops <limit>",
+      "--device-write-bps <limit>",
+      "--device-write-iops <limit>",
+      "--storage-opt <option>",
+    ],
+    reason: NO_DISK_LIMITS,
+  },
+  {
+    flags: ["--cpu-count <n>", "--cpu-percent <n>", "--io-maxbandwidth <size>", "--io-maxiops <n>"],
+    reason: ONLY_WINDOWS,
+  },
+  { flags: ["--annotation <key=value>"], reason: "the runtime gets no annotations", remedy: "Use --label" },
+  {
+    flags: ["--cgroup-parent <path>"],
+    reason: "all containers of a node have the same parent",
+    remedy: "Set --cgroup-parent of tswarm-agent",
+  },
+  {
+    flags: ["--oom-kill-disable"],
+    reason: "the OOM killer can't be turned off",
+    remedy: "Use --oom-score-adj, or a higher --memory",
+  },
+  { flags: ["--runtime <name>"], reason: "all containers run with crun", usual: ["crun", "runc"] },
+  {
+    flags: ["--use-api-socket"],
+    reason: "tswarm does not pass credentials on to containers",
+    remedy: "Mount the socket: -v /run/tswarm/docker.sock:/var/run/docker.sock",
+  },
+  { flags: ["--userns <mode>"], reason: "containers have the users of their node", usual: ["host"] },
+  { flags: ["--volume-driver <name>"], reason: 'there is only the driver "local"', usual: ["local"] },
+];

@@ -1,0 +1,22 @@
+// Flags of Docker that would have no effect here. They are hidden, and refused with an explanation.
+import { type Command, Option } from "commander";
+import { fieldError } from "#base/errors.ts";
+
+export type Refusal = {
+  /** As commander writes them, such as "--runtime <name>". */
+  readonly flags: readonly string[];
+  readonly reason: string;
+  /** Default: "Leave it out". */
+  readonly remedy?: string;
+  /** Values that are accepted, because they only name what tswarm always does. */
+  readonly usual?: readonly string[];
+};
+
+export const refusedOptions = (command: Command, ...refusals: readonly Refusal[]): Command => {
+  for (const { flags, reason, remedy = "Leave it out", usual = [] } of refusals)
+    for (const option of flags.map((names) => new Option(names).hideHelp()))
+      command.addOption(option).on(`option:${option.name()}`, (value: string) => {
+        if (!usual.includes(value)) throw fieldError("unsupported", option.long!, reason, remedy);
+      });
+  return command;
+};
