@@ -11,6 +11,9 @@ export const splitName = (name: string): { readonly repository: string; readonly
   return { repository: match?.[1] ?? name, tag: match?.[2] ?? "" };
 };
 
+/** Whether a name has neither a tag nor a digest. */
+export const isRepository = (name: string): boolean => splitName(name).tag === "" && !name.includes("@");
+
 /** A pattern as Go's path.Match reads it: "*" and "?" don't match slashes. */
 const globOf = (pattern: string): RegExp => {
   const parts = pattern

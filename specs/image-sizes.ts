@@ -1,4 +1,5 @@
 import type { Image } from "#proto/gen/node.ts";
+import type { Task } from "#proto/gen/types.ts";
 
 /** The disk space of the files of these images. They share layers. */
 export const imageBytes = (images: readonly Pick<Image, "layerSizes">[]): number => {
@@ -17,3 +18,19 @@ export const imageSizes = (
       [digest, ...indexDigests].map((key) => [key, sizeBytes] as const),
     ),
   );
+
+/** For each image: the size of the layers that it shares with others, and the number of its containers. */
+export const imageSharing = (images: readonly Image[], tasks: readonly Task[]) => {
+  const users = new Map<string, number>();
+  for (const { digest } of images.flatMap(({ layerSizes }) => layerSizes))
+    users.set(digest, (users.get(digest) ?? 0) + 1);
+  return images.map((image) => {
+    const shared = image.layerSizes.filter(({ digest }) => users.get(digest)! > 1);
+    const digests = [image.digest, ...image.indexDigests];
+    return {
+      image,
+      sharedBytes: shared.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0),
+      containers: tasks.filter(({ spec }) => digests.includes(spec?.container?.imageDigest ?? "")).length,
+    };
+  });
+};

@@ -1,4 +1,5 @@
 // Defines all commands of tsctl and their groups in the help.
+
 import { Command, CommanderError, Help } from "commander";
 import { build } from "#tsctl/build/build.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
@@ -105,6 +106,7 @@ import { stackPs } from "#tsctl/stack/ps.ts";
 import { stackRm } from "#tsctl/stack/rm.ts";
 import { stackServices } from "#tsctl/stack/services.ts";
 import { status } from "#tsctl/status.ts";
+import { builderPrune } from "#tsctl/system/builder-prune.ts";
 import { systemDf } from "#tsctl/system/df.ts";
 import { systemPrune } from "#tsctl/system/prune.ts";
 import { version } from "#tsctl/version.ts";
@@ -281,8 +283,9 @@ export const NOUNS: readonly Noun[] = [
     name: "system",
     text: "Show and free disk space of nodes",
     group: "Other:",
-    verbs: [systemDf, systemPrune],
+    verbs: [systemDf, systemPrune, events, info],
   },
+  { name: "builder", text: "Manage the build cache", group: "Other:", verbs: [builderPrune] },
   {
     name: "context",
     text: "Manage contexts: saved connections to clusters",

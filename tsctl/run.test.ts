@@ -721,6 +721,17 @@ node3-012345     node-3     Down      Active                          0.1.0
     expect(pruned).to.deep.equal([{ images: true, named: false, filters, buildCache: false }]);
   });
 
+  it("image pull and push with --all-tags transfer the tags of the registry, and those of the node", async () => {
+    const local = {
+      listTags: async ({ onNode }: { onNode: boolean }) => ({ tags: onNode ? ["3"] : ["1", "2"] }),
+      async *pullImage() {},
+      pushImage: async () => ({ digest: "sha256:1" }),
+    } as unknown as Partial<NodeLocal>;
+    const run = async (...args: string[]) => (await tsctl(new FakeCluster(), ["image", ...args], { local })).out;
+    expect(await run("pull", "-aq", "web")).to.equal("web:1\nweb:2\n");
+    expect(await run("push", "-a", "web")).to.equal("Digest: sha256:1 (web:3)\n");
+  });
+
   it("login sends the password from standard input", async () => {
     const sent: unknown[] = [];
     const local = { login: async (request: unknown) => void sent.push(request) } as unknown as Partial<NodeLocal>;

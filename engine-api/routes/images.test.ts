@@ -13,6 +13,7 @@ const local = {
   async *pullImage() {
     yield { digest: image.digest, receivedBytes: 0, image, isNew: true };
   },
+  listTags: async () => ({ tags: ["3", "4"] }),
   pushImage: async () => ({ digest: image.digest }),
   tagImage: async () => ({}),
   removeImage: async () => ({ untagged: ["alpine:3"], deleted: [image.digest] }),
@@ -35,6 +36,7 @@ describe("events of images", () => {
   const { digest } = image;
   const table: readonly [string, string, string, string[]][] = [
     ["POST", "/images/create", "fromImage=alpine&tag=3", ["pull alpine:3 alpine"]],
+    ["POST", "/images/create", "fromImage=alpine", ["pull alpine:3 alpine", "pull alpine:4 alpine"]],
     ["POST", "/images/{name}/push", "", ["push alpine:3 alpine"]],
     ["POST", "/images/{name}/tag", "repo=mine&tag=1", [`tag ${digest} mine:1`]],
     ["POST", "/images/load", "", [`load ${digest} ${digest}`]],

@@ -9,7 +9,7 @@ import { type ImageConfiguration, imageDetails, imageHistory, imageSummary } fro
 import { registryAuth } from "#engine-api/translate/registry-auth.ts";
 import type { Image, ImportImageRequest, LoadImageRequest, RemoveImageResponse } from "#proto/gen/node.ts";
 import { isTrue } from "#specs/filters.ts";
-import { filterImages, LIST_FILTERS, splitName } from "#specs/image-filters.ts";
+import { filterImages, isRepository, LIST_FILTERS, splitName } from "#specs/image-filters.ts";
 
 /** Messages of gRPC should be small, because both sides hold them in memory. */
 const PIECE = 256 << 10;
@@ -55,11 +55,24 @@ const listImages = async ({ query }: Call, api: Api): Promise<Image[]> => {
   return limitFilter(() => filterImages(images, filters, Date.now(), (ref) => created.get(ref)!));
 };
 
-async function* pullImage({ query, request, signal }: Call, { local, events }: Api): AsyncGenerator<object> {
+/** As in Docker, a request without a tag means all tags. */
+async function* pullImages(call: Call, api: Api): AsyncGenerator<object> {
+  const [name, given] = [call.query.get("fromImage")!, call.query.get("tag") ?? ""];
+  const auth = registryAuth(call.request.headers["x-registry-auth"], name);
+  const isAll = given === "" && isRepository(name);
+  const { tags } = isAll ? await api.local.listTags({ repository: name, auth, onNode: false }) : { tags: [given] };
+  for (const tag of tags) yield* pullImage(call, api, tag, auth);
+}
+
+async function* pullImage(
+  { query, signal }: Call,
+  { local, events }: Api,
+  tag: string,
+  auth: Buffer,
+): AsyncGenerator<object> {
   const name = query.get("fromImage")!;
-  const image = withTag(name, query.get("tag"));
-  const auth = registryAuth(request.headers["x-registry-auth"], name);
-  const id = query.get("tag") || "latest";
+  const image = withTag(name, tag);
+  const id = tag || splitName(name).tag;
   const progress = local.pullImage({ image, platform: query.get("platform") ?? "", auth }, { signal });
   let isFirst = true;
   for await (const { digest, receivedBytes, image: pulled, isNew } of progress) {
@@ -132,10 +145,21 @@ async function* loadImages({ request }: Call, { local, events }: Api): AsyncGene
   }
 }
 
-async function* pushImage({ params, query, request, signal }: Call, api: Api): AsyncGenerator<object> {
-  const name = params.name!;
-  const tag = query.get("tag") || splitName(name).tag || "latest";
-  const { repository } = splitName(name);
+/** As in Docker, a request without a tag means all tags. */
+async function* pushImages(call: Call, api: Api): AsyncGenerator<object> {
+  const { repository, tag: ofName } = splitName(call.params.name!);
+  const given = call.query.get("tag") || ofName;
+  const request = { repository, auth: Buffer.alloc(0), onNode: true };
+  const { tags } = given === "" ? await api.local.listTags(request) : { tags: [given] };
+  for (const tag of tags) yield* pushImage(call, api, repository, tag);
+}
+
+async function* pushImage(
+  { request, signal }: Call,
+  api: Api,
+  repository: string,
+  tag: string,
+): AsyncGenerator<object> {
   const image = `${repository}:${tag}`;
   const auth = registryAuth(request.headers["x-registry-auth"], repository);
   const { image: found } = await findImage(api, image);
@@ -228,7 +252,7 @@ export const imageRoutes: readonly Route[] = [
       const { query } = call;
       if (!query.get("fromImage") && !query.get("fromSrc"))
         throw fieldError("invalid", "fromImage", "it is missing", "Name an image to pull");
-      const lines = query.get("fromImage") ? pullImage(call, api) : importImage(call, api);
+      const lines = query.get("fromImage") ? pullImages(call, api) : importImage(call, api);
       return { headers: JSON_LINES, stream: await jsonLines(lines) };
     },
   },
@@ -279,7 +303,7 @@ export const imageRoutes: readonly Route[] = [
   {
     method: "POST",
     path: "/images/{name}/push",
-    handle: async (call, api) => ({ headers: JSON_LINES, stream: await jsonLines(pushImage(call, api)) }),
+    handle: async (call, api) => ({ headers: JSON_LINES, stream: await jsonLines(pushImages(call, api)) }),
   },
   {
     method: "POST",

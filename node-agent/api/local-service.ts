@@ -151,6 +151,9 @@ export const createLocalService = ({
     for await (const chunk of await images.save(refs))
       for (let at = 0; at < chunk.length; at += PIECE) yield { data: Buffer.from(chunk.subarray(at, at + PIECE)) };
   },
+  listTags: async ({ repository, auth, onNode }) => ({
+    tags: onNode ? registry.ownTags(repository) : await registry.tags(repository, auth),
+  }),
   pullImage: (request, { signal }) => pullImage(request, registry, signal),
   async getManifest({ image, auth }) {
     const manifest = await registry.manifest(image, auth.length > 0 ? auth : undefined);

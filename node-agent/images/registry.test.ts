@@ -50,6 +50,16 @@ describe("registry", () => {
   });
   beforeEach(async () => openStore(`node-${process.hrtime.bigint()}`));
 
+  it("lists the tags of a repository in the registry and on the node", async () => {
+    const name = `${server.host}/lib/tags`;
+    for (const tag of ["b", "a"]) await publish(server.host, "lib/tags", tag, [await layer(tag)]);
+    expect(await registry.tags(name)).to.deep.equal(["a", "b"]);
+    expect(await failure(async () => registry.ownTags(name))).to.match(/^not_found .*this node has no tags/);
+    await registry.pull(`${name}:b`, "");
+    expect(registry.ownTags(name)).to.deep.equal(["b"]);
+    expect(await failure(() => registry.tags(`${name}:a`))).to.match(/^invalid .*Leave out the tag/);
+  });
+
   it("pulls an image with its digest, and only the layers that the node does not have", async () => {
     const base = await layer("base");
     const first = await publish(server.host, "lib/web", "1", [base, await layer("one")]);

@@ -1,6 +1,7 @@
 // Pulls images from registries and pushes them. The program skopeo does the transfers. It reads the usual files:
 // containers-registries.conf(5) for mirrors and insecure registries, /etc/docker/certs.d for certificates, and the
 // credentials of `docker login` besides those of `tsctl login`.
+
 import { createHash } from "node:crypto";
 import { existsSync, readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -8,10 +9,11 @@ import { fieldError } from "#base/errors.ts";
 import { createFairLimiter } from "#base/fair-limiter.ts";
 import { realClock } from "#base/node/system.ts";
 import type { NodeImage, RegistryAuth } from "#proto/gen/types.ts";
+import { isRepository, splitName } from "#specs/image-filters.ts";
 import { indexText } from "./layout.ts";
 import { type RemoteReference, remoteReference } from "./reference.ts";
 import { createSharedWork } from "./shared-work.ts";
-import { type Call, createSkopeo, type SkopeoOptions } from "./skopeo.ts";
+import { type Call, createSkopeo, type Skopeo, type SkopeoOptions } from "./skopeo.ts";
 import type { ImageStore } from "./store.ts";
 
 /** How long a registry may take for a small request. Transfers of images have no limit. */
@@ -49,6 +51,10 @@ export type Registry = {
     digest: string,
     options?: PullOptions,
   ): Promise<{ readonly image: NodeImage; readonly isNew: boolean }>;
+  /** The tags that the registry has for a repository. Throws `invalid` for a name with a tag, and `not_found`. */
+  tags(repository: string, auth?: Uint8Array): Promise<string[]>;
+  /** Like `tags`, but returns those that this node has. */
+  ownTags(repository: string): string[];
   /** Copies an image to the registry in its name, and returns its digest there. */
   push(image: string, options?: Pick<PullOptions, "auth" | "signal">): Promise<string>;
   /** Stores credentials, after the registry has accepted them. */
@@ -77,6 +83,32 @@ const requireReference = (image: string): RemoteReference => {
     reason,
     "Load it: tsctl image load. For a registry on this host, add the port",
   );
+};
+
+const requireRepository = (name: string): RemoteReference => {
+  if (isRepository(name)) return requireReference(name);
+  throw fieldError("invalid", "image", `${name} names one image, not all tags`, "Leave out the tag or digest");
+};
+
+/** @param place such as "this node" */
+const requireTags = (tags: readonly string[], repository: string, place: string): string[] => {
+  if (tags.length > 0) return tags.toSorted();
+  throw fieldError("not_found", "image", `${place} has no tags of ${repository}`, "Check the name");
+};
+
+const listTags = async (skopeo: Skopeo, name: string, auth: Uint8Array | undefined): Promise<string[]> => {
+  const { registry, repository } = requireRepository(name);
+  const command = ["--command-timeout", ANSWER_LIMIT, "list-tags"];
+  const args = (connection: readonly string[]) => [...command, ...connection, `docker://${repository}`];
+  const { Tags } = JSON.parse((await skopeo(registry, repository, { auth }, args)).toString());
+  return requireTags(Tags ?? [], repository, registry);
+};
+
+const listOwnTags = (images: ImageStore, name: string): string[] => {
+  const { repository } = requireRepository(name);
+  const names = images.describe().flatMap((image) => image.names.map(splitName));
+  const tags = names.filter((own) => own.repository === repository).map(({ tag }) => tag);
+  return requireTags(tags, repository, "this node");
 };
 
 const sourceOf = ({ repository, tag }: RemoteReference, digest: string): string =>
@@ -157,6 +189,8 @@ export const createRegistry = ({ images, ...options }: RegistryOptions): Registr
   return {
     resolve: async (image, auth) => digestOf(await findManifest(image, auth)),
     manifest: findManifest,
+    tags: (repository, auth) => listTags(skopeo, repository, auth),
+    ownTags: (repository) => listOwnTags(images, repository),
 
     async pull(image, wanted, { architecture, keepsLoaded = false, auth, signal, onProgress } = {}) {
       const reference = requireReference(image);

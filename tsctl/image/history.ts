@@ -1,4 +1,5 @@
 import type { Verb } from "#tsctl/cli.ts";
+import { type PlatformOption, platformOption } from "#tsctl/image/options.ts";
 import { ago } from "#tsctl/output/human.ts";
 import { type ListOptions, listOptions, printList, type Row } from "#tsctl/output/list.ts";
 import type { HistoryEntry, ImageConfiguration } from "./configuration.ts";
@@ -12,19 +13,24 @@ const LAYOUT = {
 const MAX_LENGTH = 60;
 
 /** One row for each step of the build, the last one first. */
-export const historyRows = (history: readonly HistoryEntry[], now: number, { trunc }: { trunc: boolean }): Row[] =>
+export const historyRows = (
+  history: readonly HistoryEntry[],
+  now: number,
+  { trunc, human }: { trunc: boolean; human: boolean },
+): Row[] =>
   history.toReversed().map(({ created, created_by: by = "", comment = "", empty_layer: isEmpty = false }) => ({
-    CreatedSince: created === undefined ? "N/A" : ago(Date.parse(created), now),
+    CreatedSince: human && created !== undefined ? ago(Date.parse(created), now) : (created ?? "N/A"),
     CreatedBy: trunc && by.length > MAX_LENGTH ? `${by.slice(0, MAX_LENGTH - 1)}…` : by,
     Layer: !isEmpty,
     Comment: comment,
   }));
 
 export const imageHistory: Verb = (noun, cli) =>
-  listOptions(LAYOUT, noun.command("history").description("Show how an image was built"))
+  listOptions(LAYOUT, platformOption(noun.command("history")).description("Show how an image was built"))
     .argument("<image>", "name, digest or unique prefix of a digest")
-    .action(async (ref: string, options: ListOptions) => {
-      const { config } = await (await cli.local()).inspectImage({ ref });
+    .option("-H, --human", "show how long ago steps were run; --human=false shows the times", true)
+    .action(async (ref: string, options: ListOptions & PlatformOption & { human: boolean }) => {
+      const { config } = await (await cli.local()).inspectImage({ ref, platform: options.platform });
       const { history = [] } = JSON.parse(config) as ImageConfiguration;
       printList(cli, LAYOUT, historyRows(history, cli.now(), options), options);
     });

@@ -1,16 +1,20 @@
 import type { Verb } from "#tsctl/cli.ts";
+import { type PlatformOption, platformOption } from "#tsctl/image/options.ts";
 import { findEach } from "#tsctl/output/each.ts";
 import { type InspectOptions, inspectOptions, printInspect } from "#tsctl/output/inspect.ts";
 import type { ImageConfiguration } from "./configuration.ts";
 
 export const imageInspect: Verb = (noun, cli) =>
-  inspectOptions("{{.ID}}", noun.command("inspect").description("Show details of images on the connected node"))
+  inspectOptions(
+    "{{.ID}}",
+    platformOption(noun.command("inspect")).description("Show details of images on the connected node"),
+  )
     .argument("<image...>", "name, digest or unique prefix of a digest")
-    .action(async (refs: string[], options: InspectOptions) => {
+    .action(async (refs: string[], options: InspectOptions & PlatformOption) => {
       const local = await cli.local();
       const { images } = await local.listImages({});
       const found = await findEach(cli, refs, async (ref) => {
-        const { digest, config } = await local.inspectImage({ ref });
+        const { digest, config } = await local.inspectImage({ ref, platform: options.platform });
         const image = images.find((other) => other.digest === digest);
         const { architecture, os, created, config: defaults, rootfs } = JSON.parse(config) as ImageConfiguration;
         return {

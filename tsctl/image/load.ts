@@ -2,6 +2,7 @@ import { TswarmError } from "#base/errors.ts";
 import type { LoadImageRequest } from "#proto/gen/node.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
 import { disableOptimizer } from "#tsctl/disable-optimizer.ts";
+import { refusedOptions } from "#tsctl/flags/refused-options.ts";
 
 /** Archives are sent in pieces of this many bytes, because both sides hold whole gRPC messages in memory. */
 const PIECE = 256 << 10;
@@ -11,9 +12,13 @@ async function* requests(cli: Cli, path: string): AsyncGenerator<LoadImageReques
     for (let at = 0; at < chunk.length; at += PIECE) yield { data: Buffer.from(chunk.subarray(at, at + PIECE)) };
 }
 
+const PLATFORM = {
+  flags: ["--platform <platform>"],
+  reason: "of an archive with several platforms, a node always loads its own",
+};
+
 export const imageLoad: Verb = (noun, cli) =>
-  noun
-    .command("load")
+  refusedOptions(noun.command("load"), PLATFORM)
     .description("Load images from a tar archive (Docker or OCI layout) into the connected node")
     .option("-i, --input <file>", 'archive, optionally compressed with gzip or zstd; "-" for standard input', "-")
     .option("-q, --quiet", "hide the names of the loaded images")

@@ -2,6 +2,7 @@ import { naturalOrder } from "#base/natural-order.ts";
 import type { Image } from "#proto/gen/node.ts";
 import { filterImages, splitName } from "#specs/image-filters.ts";
 import type { Verb } from "#tsctl/cli.ts";
+import { refusedOptions } from "#tsctl/flags/refused-options.ts";
 import { ago, humanSize } from "#tsctl/output/human.ts";
 import { type ListOptions, listOptions, printList, type Row, toFilters } from "#tsctl/output/list.ts";
 
@@ -44,9 +45,16 @@ export const imageRows = (images: readonly Image[], now: number, options: { trun
 
 type Options = ListOptions & { readonly filter: string[]; readonly digests?: true };
 
+const TREE = { flags: ["--tree"], reason: "on a node, a name has the image of only one platform" };
+
 export const imageLs: Verb = (noun, cli) =>
-  listOptions(LAYOUT, noun.command("ls").alias("list").description("List images on the connected node"), FILTERS)
+  listOptions(
+    LAYOUT,
+    refusedOptions(noun.command("ls"), TREE).alias("list").description("List images on the connected node"),
+    FILTERS,
+  )
     .argument("[repository]", "show only this repository, or repository:tag; * stands for any text without a slash")
+    .option("-a, --all", "show images without a name too; they are always shown")
     .option("--digests", "show digests")
     .action(async (reference: string | undefined, options: Options) => {
       const given = reference === undefined ? options.filter : [...options.filter, `reference=${reference}`];

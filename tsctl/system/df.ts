@@ -1,7 +1,9 @@
+import { Option } from "commander";
 import type { DiskShare } from "#proto/gen/control.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { humanSize } from "#tsctl/output/human.ts";
 import { type ListOptions, listOptions, printList, type Row } from "#tsctl/output/list.ts";
+import { printDiskDetails } from "#tsctl/system/df-details.ts";
 import { askForDisk, isConnectedNode, type NodeOptions, nodeOptions } from "#tsctl/system/nodes.ts";
 
 const LAYOUT = {
@@ -30,8 +32,16 @@ const row = (Node: string, shares: readonly DiskShare[]): Row => {
 };
 
 export const systemDf: Verb = (noun, cli) =>
-  nodeOptions(listOptions(LAYOUT, noun.command("df").description("Show the disk usage of nodes"))).action(
-    async (options: ListOptions & NodeOptions) => {
+  nodeOptions(listOptions(LAYOUT, noun.command("df").description("Show the disk usage of nodes")))
+    .addOption(
+      new Option("-v, --verbose", "show each image, container and volume of the connected node").conflicts([
+        "node",
+        "allNodes",
+        "quiet",
+      ]),
+    )
+    .action(async (options: ListOptions & NodeOptions & { verbose?: true }) => {
+      if (options.verbose) return printDiskDetails(cli, options);
       const answers = await askForDisk(cli, options);
       const rows = answers.flatMap(({ hostname, shares }) => shares.map((share) => row(hostname, [share])));
       if (answers.length > 1) {
@@ -40,5 +50,4 @@ export const systemDf: Verb = (noun, cli) =>
       }
       const columns = isConnectedNode(options) ? LAYOUT.columns : ["Node", ...LAYOUT.columns];
       printList(cli, { ...LAYOUT, columns }, rows, options);
-    },
-  );
+    });

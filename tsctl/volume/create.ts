@@ -2,8 +2,10 @@ import { TswarmError, throwIfInvalid } from "#base/errors.ts";
 import { labelPairs } from "#specs/flags/pairs.ts";
 import { driverProblem } from "#specs/volume-options.ts";
 import type { Verb } from "#tsctl/cli.ts";
+import { refusedOptions } from "#tsctl/flags/refused-options.ts";
 import { connectedNode } from "#tsctl/node/self.ts";
 import { collect } from "#tsctl/output/list.ts";
+import { clusterVolumeRefusal } from "#tsctl/volume/cluster-volumes.ts";
 
 type Flags = { driver: string; opt: string[]; label: string[]; node?: string };
 
@@ -14,9 +16,14 @@ Examples:
 
 Volumes are usually created by the tasks that use them. See docs/reference/volumes.md.`;
 
+const CLUSTER_VOLUMES = clusterVolumeRefusal(
+  ..."availability group limit-bytes required-bytes scope secret sharing topology-preferred topology-required type"
+    .split(" ")
+    .map((name) => `--${name} <value>`),
+);
+
 export const volumeCreate: Verb = (noun, cli) =>
-  noun
-    .command("create")
+  refusedOptions(noun.command("create"), CLUSTER_VOLUMES)
     .description("Create a volume on one node")
     .argument("[name]", "name of the volume (default: a random one)")
     .option("-d, --driver <driver>", 'only "local" is supported', "local")

@@ -1,9 +1,11 @@
 import { naturalOrder } from "#base/natural-order.ts";
 import type { Volume } from "#proto/gen/control.ts";
 import type { Verb } from "#tsctl/cli.ts";
+import { refusedOptions } from "#tsctl/flags/refused-options.ts";
 import { writeLine } from "#tsctl/output/control-characters.ts";
 import { humanSize } from "#tsctl/output/human.ts";
 import { type ListOptions, listOptions, printList, type Row, toFilters } from "#tsctl/output/list.ts";
+import { clusterVolumeRefusal } from "#tsctl/volume/cluster-volumes.ts";
 
 const LAYOUT = {
   headers: {
@@ -36,13 +38,13 @@ const toRow = ({ name, hostname, tasks, sizeBytes, labels, mountpoint }: Volume)
 });
 
 export const volumeLs: Verb = (noun, cli) =>
-  listOptions(LAYOUT, noun.command("ls").alias("list").description("List the volumes of all nodes"), [
-    "name",
-    "node",
-    "label",
-    "driver",
-    "dangling",
-  ])
+  listOptions(
+    LAYOUT,
+    refusedOptions(noun.command("ls"), clusterVolumeRefusal("--cluster"))
+      .alias("list")
+      .description("List the volumes of all nodes"),
+    ["name", "node", "label", "driver", "dangling"],
+  )
     .option("-s, --size", "show the disk space that each volume takes")
     .action(async (options: ListOptions & { size?: true }) => {
       const size = options.size ?? false;
