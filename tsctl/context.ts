@@ -4,7 +4,13 @@
 import { fieldError } from "#base/errors.ts";
 import { ownValue } from "#base/own-value.ts";
 
-export type Context = { readonly host: string; readonly ca?: string; readonly cert?: string; readonly key?: string };
+export type Context = {
+  readonly description?: string;
+  readonly host: string;
+  readonly ca?: string;
+  readonly cert?: string;
+  readonly key?: string;
+};
 export type Configuration = { readonly current?: string; readonly contexts: Readonly<Record<string, Context>> };
 
 /** The files in which contexts are stored. The paths are only used in messages. */

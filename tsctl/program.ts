@@ -40,9 +40,12 @@ import { containerTop } from "#tsctl/container/top.ts";
 import { containerRename, containerUpdate } from "#tsctl/container/update.ts";
 import { containerWait } from "#tsctl/container/wait.ts";
 import { contextCreate } from "#tsctl/context/create.ts";
+import { contextExport, contextImport } from "#tsctl/context/export-import.ts";
+import { contextInspect } from "#tsctl/context/inspect.ts";
 import { contextLs } from "#tsctl/context/ls.ts";
 import { contextRm } from "#tsctl/context/rm.ts";
 import { contextShow } from "#tsctl/context/show.ts";
+import { contextUpdate } from "#tsctl/context/update.ts";
 import { contextUse } from "#tsctl/context/use.ts";
 import { dashboard } from "#tsctl/dashboard.ts";
 import { DESCRIBE_VERBS } from "#tsctl/describe/verbs.ts";
@@ -290,7 +293,17 @@ export const NOUNS: readonly Noun[] = [
     name: "context",
     text: "Manage contexts: saved connections to clusters",
     group: "Other:",
-    verbs: [contextShow, contextLs, contextUse, contextCreate, contextRm],
+    verbs: [
+      contextShow,
+      contextLs,
+      contextInspect,
+      contextUse,
+      contextCreate,
+      contextUpdate,
+      contextExport,
+      contextImport,
+      contextRm,
+    ],
   },
 ];
 

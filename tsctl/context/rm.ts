@@ -1,5 +1,6 @@
 import { fieldError } from "#base/errors.ts";
 import type { Verb } from "#tsctl/cli.ts";
+import { requireContext } from "#tsctl/context/saved.ts";
 import { forEachName } from "#tsctl/output/each.ts";
 
 export const contextRm: Verb = (noun, cli) =>
@@ -8,12 +9,12 @@ export const contextRm: Verb = (noun, cli) =>
     .alias("remove")
     .description("Remove contexts")
     .argument("<name...>", "names of contexts")
-    .action((names: string[]) =>
+    .option("-f, --force", "remove the current context too; ignore missing ones")
+    .action((names: string[], { force }: { force?: true }) =>
       forEachName(cli, names, async (name) => {
         const { current, contexts } = cli.contexts.config();
-        if (!Object.hasOwn(contexts, name))
-          throw fieldError("not_found", "name", `there is no context "${name}"`, "See `tsctl context ls`");
-        if (name === current)
+        if (!force) requireContext(cli, name);
+        if (name === current && !force)
           throw fieldError(
             "conflict",
             "name",
@@ -21,7 +22,7 @@ export const contextRm: Verb = (noun, cli) =>
             "Run `tsctl context use default` first",
           );
         const { [name]: _, ...others } = contexts;
-        cli.contexts.saveConfig({ ...(current && { current }), contexts: others });
+        cli.contexts.saveConfig(current && current !== name ? { current, contexts: others } : { contexts: others });
         cli.out.write(`${name}\n`);
       }),
     );

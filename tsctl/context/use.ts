@@ -1,5 +1,5 @@
-import { fieldError } from "#base/errors.ts";
 import type { Verb } from "#tsctl/cli.ts";
+import { requireContext } from "#tsctl/context/saved.ts";
 import { writeLine } from "#tsctl/output/control-characters.ts";
 
 export const contextUse: Verb = (noun, cli) =>
@@ -9,8 +9,7 @@ export const contextUse: Verb = (noun, cli) =>
     .argument("<name>", 'name of a context, or "default" to use none')
     .action((name: string) => {
       const { contexts } = cli.contexts.config();
-      if (name !== "default" && !Object.hasOwn(contexts, name))
-        throw fieldError("not_found", "name", `there is no context "${name}"`, "See `tsctl context ls`");
+      if (name !== "default") requireContext(cli, name);
       cli.contexts.saveConfig(name === "default" ? { contexts } : { current: name, contexts });
       cli.out.write(`${name}\n`);
       for (const variable of ["TSWARM_HOST", "TSWARM_CONTEXT"])

@@ -1,0 +1,62 @@
+// Copies a context to another machine, as JSON with its certificates and its private key.
+import { fieldError } from "#base/errors.ts";
+import type { Cli, Verb } from "#tsctl/cli.ts";
+import { newNameIssues, requireContext, saveContext } from "#tsctl/context/saved.ts";
+import type { Context } from "#tsctl/context.ts";
+
+const FIELDS = ["description", "host", "ca", "cert", "key"];
+
+const isContext = (value: unknown): value is Context =>
+  typeof value === "object" &&
+  value !== null &&
+  "host" in value &&
+  Object.entries(value).every(([field, text]) => FIELDS.includes(field) && typeof text === "string");
+
+/** The errors of JSON.parse are dropped, because they quote the text, which may be a key. */
+const parseContext = (text: string): Context | undefined => {
+  try {
+    const value: unknown = JSON.parse(text);
+    return isContext(value) ? value : undefined;
+  } catch {
+    return undefined;
+  }
+};
+
+const readContext = async (cli: Cli, file: string): Promise<Context> => {
+  const remedy = "Name a file from `tsctl context export`";
+  const bytes = await cli.read(file).catch((error) => {
+    throw fieldError("invalid", "file", `can't read ${file}: ${error.message}`, remedy);
+  });
+  const context = parseContext(Buffer.from(bytes).toString("utf8"));
+  if (context === undefined) throw fieldError("invalid", "file", `${file} is not a context of tsctl`, remedy);
+  return context;
+};
+
+async function* whole(bytes: Uint8Array): AsyncGenerator<Uint8Array> {
+  yield bytes;
+}
+
+export const contextExport: Verb = (noun, cli) =>
+  noun
+    .command("export")
+    .description("Write a context to a file, with its private key")
+    .argument("<name>", "name of a context")
+    .argument("[file]", '"-" for standard output (default: NAME.tswarmcontext)')
+    .action(async (name: string, given: string | undefined) => {
+      const bytes = Buffer.from(`${JSON.stringify(requireContext(cli, name), null, 2)}\n`);
+      const file = given ?? `${name}.tswarmcontext`;
+      if (file === "-") return cli.out.write(bytes);
+      await cli.save(file, whole(bytes));
+      cli.out.write(`${file}\n`);
+    });
+
+export const contextImport: Verb = (noun, cli) =>
+  noun
+    .command("import")
+    .description("Create a context from an exported file")
+    .argument("<name>", "name of the new context")
+    .argument("<file>", '"-" for standard input')
+    .action(async (name: string, file: string) => {
+      saveContext(cli, name, await readContext(cli, file), newNameIssues(cli, name));
+      cli.out.write(`${name}\n`);
+    });
