@@ -8,13 +8,13 @@ import { parseSignal } from "#base/signal.ts";
 import { allocatePorts } from "#control-plane/allocator/ports.ts";
 import { endTask } from "#control-plane/orchestrator/write-task.ts";
 import { reservedBy } from "#control-plane/scheduler/candidate.ts";
+import { memoryText } from "#control-plane/scheduler/filters.ts";
 import { homeOf } from "#control-plane/state/keys.ts";
 import { hasEnded, isAssigned, isLost, isWanted } from "#control-plane/state/task-life.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import type { RestartContainerRequest, StopContainerRequest, UpdateContainerRequest } from "#proto/gen/control.ts";
 import { Resources, ServiceSpec, type StopConfig, type Task, TaskState } from "#proto/gen/types.ts";
 import { containerRestart } from "#specs/policies.ts";
-import { formatSize } from "#specs/quantities.ts";
 import { checkServiceSpec } from "#specs/service.ts";
 import { isOnlyCreated } from "#specs/standalone-container.ts";
 import { checkFree, checkNode, nextRun, nodeName, place } from "./begin-run.ts";
@@ -167,7 +167,7 @@ const reserveMemory = (tx: ReadTx, task: Task, memoryBytes: number): Resources =
     const others = reservedBy(tx.tasksOfNode(node.id).filter(({ id }) => id !== task.id));
     const free = Math.max(0, (node.description?.resources?.memoryBytes ?? 0) - others.memoryBytes);
     if (memoryBytes > free) {
-      const reason = `node ${nodeName(node, node.id)} has only ${formatSize(free)} that others have not reserved`;
+      const reason = `node ${nodeName(node, node.id)} has only ${memoryText(free)} that others have not reserved`;
       throw fieldError("exhausted", "task.reservations.memoryBytes", reason, "Reserve less");
     }
   }

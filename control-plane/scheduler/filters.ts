@@ -149,7 +149,8 @@ export const lacksNetwork = (node: Node, network: Network): boolean =>
 /** Rounds down to one decimal, because every change of the text is written to the state for every waiting task. */
 const tenths = (value: number): number => Math.floor(Math.max(value, 0) * 10) / 10;
 const cpusText = (nanoCpus: number): string => `${tenths(nanoCpus / 1e9)} CPUs`;
-const memoryText = (bytes: number): string =>
+/** Such as "512 MiB of memory". */
+export const memoryText = (bytes: number): string =>
   bytes < 2 ** 30
     ? `${Math.floor(Math.max(bytes, 0) / 2 ** 20)} MiB of memory`
     : `${tenths(bytes / 2 ** 30)} GiB of memory`;
