@@ -101,6 +101,9 @@ describe("files, images and builds", () => {
     expect(docker("rmi", name)).to.equal(`Untagged: ${name}\n`);
     expect(docker("pull", name)).to.contain(`Status: Downloaded newer image for ${name}`);
     expect(docker("pull", name)).to.contain(`Status: Image is up to date for ${name}`);
+    const repository = `${registry.host}/team/busybox`;
+    expect(docker("push", "--all-tags", repository)).to.match(/1: digest: sha256:/);
+    expect(docker("pull", "--all-tags", repository)).to.contain(`Status: Image is up to date for ${name}`);
     expect(docker("images", "--digests", "--format", "{{.Repository}} {{.Digest}}", `${registry.host}/*/*`)).to.match(
       /team\/busybox sha256:/,
     );
