@@ -15,7 +15,7 @@ const NOISE =
 const ERROR = /^Error: (.*)$/;
 /** A program can write as much as it wants after a line that looks like an error of buildah. */
 const MAX_PROBLEM_LENGTH = 64 << 10;
-const FAILED_RUN = /building at STEP "(?:RUN )?(.*)": .*exit status (\d+)$/s;
+const FAILED_RUN = /building at STEP "(?:RUN (?:--\S+ +)*)?(.*)": .*exit status (\d+)$/s;
 /** buildah drops the error of the disk here, and reports only what follows from it. */
 const FAILED_WRITE = /storing layer "\w+" to file: io: read\/write on closed pipe$/;
 

@@ -1,7 +1,7 @@
 // The files and control groups of running builds. buildah can't remove what it has created when it is killed, which happens when
 // a build is cancelled or the agent ends. So all of that has known places.
 import { existsSync, mkdirSync, readdirSync } from "node:fs";
-import { mkdtemp, rm } from "node:fs/promises";
+import { chmod, mkdtemp, rm } from "node:fs/promises";
 import { basename, join } from "node:path";
 import type { Logger } from "#base/log.ts";
 import { detectCgroups, endCgroup, removeStrayFiles } from "#node-agent/runtime/cgroup.ts";
@@ -95,6 +95,8 @@ export const openWorkspaces = (
         await cleaning;
         for (const folder of [dir, store.tmp, runDir]) mkdirSync(folder, { recursive: true, mode: 0o700 });
         const context = await mkdtemp(join(dir, CONTEXT));
+        // Steps of other users than root mount it too. On the node, its parent keeps them out.
+        await chmod(context, 0o755);
         const work = await mkdtemp(join(runDir, WORK));
         const close = (isInterrupted: boolean): Promise<void> =>
           removeWork(work)
