@@ -268,14 +268,15 @@ const main = async (): Promise<void> => {
   if (config.removeContainers)
     return removeTasks(kept, tasks, networking).then(() => runtime.teardown().then(() => process.exit(0)));
   describeAgain = described.changed;
-  images.onChange(describeAgain);
+  let imagesReported = Promise.resolve();
+  images.onChange(() => (imagesReported = described.changed()));
   supervisor.keep("usage history", measuring.meter.keepHistory);
 
   await node.resume();
   views.resume(node.info().state !== "inactive");
 
   const clientParts = { ...served, node, builder, containers, networking, supervisor, described };
-  const stopServing = await serveClients(config, clientParts, logger);
+  const stopServing = await serveClients(config, { ...clientParts, imagesReported: () => imagesReported }, logger);
   flushCompileCache();
   collectStartGarbage(realClock);
   logger.info("agent ready", { socket: config.socket, pid: process.pid });

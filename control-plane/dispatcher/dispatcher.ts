@@ -83,6 +83,8 @@ type Session = {
   leaves: boolean;
   /** The agent has applied all view changes up to this sequence. */
   applied: number;
+  /** How many `description` messages the agent has sent. */
+  descriptions: number;
   /** Callers of `caughtUp`, with the sequence that they wait for. */
   readonly waiting: Set<{ readonly sequence: number; readonly done: (isApplied: boolean) => void }>;
 };
@@ -163,10 +165,13 @@ export const createDispatcher = ({
   };
   const descriptions = createDescriptionLimit(clock, async (nodeId, accepted) => {
     // The next session begins with a newer description.
-    if (!sessions.has(nodeId)) return;
+    const session = sessions.get(nodeId);
+    if (session === undefined) return;
+    const count = session.descriptions;
     await writeNode("failed to write node description", nodeId, (tx, ctx) =>
       applyNodeSession(tx, ctx, nodeId, { ...accepted, addr: undefined }),
     );
+    session.out.put("descriptionAck", () => ({ message: { $case: "descriptionAck", value: { count } } }));
   });
   const budgets = createSessionBudgets(clock);
   const silentNodes = createSilentNodes(replicated, clock, logger);
@@ -384,6 +389,7 @@ export const createDispatcher = ({
       ended: false,
       leaves: false,
       applied: 0,
+      descriptions: 0,
       waiting: new Set(),
     };
     sessions.set(nodeId, session);
@@ -457,6 +463,7 @@ export const createDispatcher = ({
       case "leave":
         return leave(session);
       case "description":
+        session.descriptions++;
         budgets.described(session.nodeId, message.value);
         return descriptions.offer(session.nodeId, admission.description(session, message.value));
       default:

@@ -275,6 +275,21 @@ describe("reports of nodes", () => {
     dispatcher.stop("");
   });
 
+  it("are confirmed for descriptions only when they are written", async () => {
+    const { clock, state, dispatcher, connect, beat } = await setup();
+    const liar = await connect("liar");
+    for (let n = 1; n <= 9; n++)
+      liar.up.push({ message: { $case: "description", value: { ...HONEST, hostname: "liar", kernel: `${n}` } } });
+    const written = (): number => Number(state.get("node", "liar")!.description!.kernel);
+    const confirmed = () =>
+      liar.messages.flatMap(({ message }) => (message?.$case === "descriptionAck" ? [message.value.count] : [])).at(-1);
+    await clock.pass(0);
+    expect(confirmed()).to.equal(written()).and.be.below(9);
+    await beat(liar);
+    expect(confirmed()).to.equal(written()).and.equal(9);
+    dispatcher.stop("");
+  });
+
   it("are accepted from a node that opens one session after another, but with a delay", async () => {
     const { clock, connect, cases, dispatcher } = await setup();
     const sessions = await Promise.all(Array.from({ length: 200 }, () => connect("liar")));

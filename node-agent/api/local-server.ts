@@ -10,14 +10,32 @@ import { NodeRole } from "#proto/gen/types.ts";
 import { createGrpcServer } from "#proto/rpc/create-server.ts";
 import { addService } from "#proto/rpc/server.ts";
 
+export type LocalServerOptions = LocalOptions & {
+  readonly streams: StreamContext;
+  /** Resolves when the managers know the present images of this node. */
+  readonly imagesReported: () => Promise<void>;
+};
+
+/** The managers look up the names of images in these calls. The client may have built or tagged one a moment ago. */
+const WITH_IMAGES: ReadonlySet<string> = new Set<keyof ControlDefinition["methods"]>([
+  "runContainer",
+  "createService",
+  "updateService",
+  "deployStack",
+  "planStack",
+]);
+
 /**
  * Creates the server without starting it. The agent serves requests about this node and its containers itself. It forwards
  * requests about the cluster to a manager.
  */
-export const createLocalServer = (options: LocalOptions & { readonly streams: StreamContext }): Server => {
+export const createLocalServer = (options: LocalServerOptions): Server => {
   const server = createGrpcServer();
   addService(server, NodeLocalDefinition, createLocalService(options), { isForUsers: true });
-  const forwardTo = () => options.node.control();
+  const forwardTo = async (method: string) => {
+    if (WITH_IMAGES.has(method)) await options.imagesReported();
+    return options.node.control();
+  };
   const isManager = () => options.node.info().role === NodeRole.MANAGER;
   addService(server, ControlDefinition, undefined, { forwardTo, own: ownContainerCalls(options.streams, isManager) });
   addService(server, QuorumDefinition, undefined, { forwardTo });

@@ -5,7 +5,7 @@ import { watchLoopDelay } from "#base/node/loop-delay.ts";
 import { realClock } from "#base/node/system.ts";
 import { createSupervisor, type Supervisor } from "#base/supervisor.ts";
 import { serveEngineApi } from "#engine-api/serve.ts";
-import { createLocalServer } from "#node-agent/api/local-server.ts";
+import { createLocalServer, type LocalServerOptions } from "#node-agent/api/local-server.ts";
 import type { LocalOptions } from "#node-agent/api/local-service.ts";
 import type { AgentConfig } from "#node-agent/config.ts";
 import { type AgentMetricsOptions, createAgentMetrics } from "#node-agent/metrics/agent-metrics.ts";
@@ -34,6 +34,7 @@ type ClientParts = Omit<LocalOptions, "description" | "dataDir"> &
   Omit<StreamContext, "nodeId"> &
   MetricsParts & {
     readonly supervisor: Supervisor;
+    readonly imagesReported: LocalServerOptions["imagesReported"];
     readonly described: { latest(): NodeDescription };
   };
 

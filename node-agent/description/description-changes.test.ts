@@ -31,7 +31,7 @@ describe("changes of the node's description", () => {
       logger: silentLogger,
       supervisor: { errors: () => [] },
       describe: () => NodeDescription.fromPartial({ hostPorts: [{ port }] }),
-      onChange: () => {
+      onChange: async () => {
         reports++;
         watched.description();
       },
@@ -48,6 +48,27 @@ describe("changes of the node's description", () => {
     expect(timers).to.deep.equal([]);
   });
 
+  it("count as reported when the managers have confirmed them, or after 10 s", async () => {
+    const clock = createManualClock();
+    let confirmation = Promise.withResolvers<void>();
+    const { changed } = watchDescription({
+      clock,
+      logger: silentLogger,
+      supervisor: { errors: () => [] },
+      describe: () => NodeDescription.fromPartial({}),
+      onChange: () => confirmation.promise,
+    });
+    let reported = 0;
+    const reportedAfter = async (ms: number) => clock.pass(ms).then(() => reported);
+    void changed().then(() => reported++);
+    expect(await reportedAfter(1_000)).to.equal(0);
+    confirmation.resolve();
+    expect(await reportedAfter(0)).to.equal(1);
+    confirmation = Promise.withResolvers();
+    void changed().then(() => reported++);
+    expect([await reportedAfter(9_000), await reportedAfter(2_000)]).to.deep.equal([1, 2]);
+  });
+
   it("are reported together if it takes long to describe the node", async () => {
     const manual = createManualClock();
     let describing = 0;
@@ -60,7 +81,7 @@ describe("changes of the node's description", () => {
         describing += 500;
         return NodeDescription.fromPartial({});
       },
-      onChange: () => {
+      onChange: async () => {
         reports++;
         watched.description();
       },

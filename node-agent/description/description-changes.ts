@@ -17,14 +17,16 @@ const PERIOD_MS = 60_000;
  * hundred milliseconds, in which the agent does nothing else, and each of them may create a volume.
  */
 const PAUSE = 4;
+/** Managers of older versions don't confirm descriptions. */
+const CONFIRMATION_MS = 10_000;
 
 export type DescriptionChanges = {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly supervisor: Pick<Supervisor, "errors">;
   readonly describe: () => SystemDescription;
-  /** Called when the node may differ from its last description. */
-  readonly onChange: () => void;
+  /** Called when the node may differ from its last description. Resolves when the managers have the new one. */
+  readonly onChange: () => Promise<void> | undefined;
 };
 
 /** Starts the periodic check. Get all descriptions from the result, so that it knows the last one. */
@@ -33,7 +35,8 @@ export const watchDescription = ({ clock, logger, supervisor, describe, onChange
   let last: NodeDescription | undefined;
   let cancel = (): void => {};
   let pausedUntil = 0;
-  let isWaiting = false;
+  /** For the changes since the last description. */
+  let reported: Promise<void> | undefined;
   const current = (): NodeDescription => {
     const began = clock.monotonic();
     try {
@@ -54,7 +57,7 @@ export const watchDescription = ({ clock, logger, supervisor, describe, onChange
   const check = (): void => {
     cancel = clock.after(PERIOD_MS, check);
     try {
-      if (last !== undefined && !isDeepStrictEqual(current(), last)) onChange();
+      if (last !== undefined && !isDeepStrictEqual(current(), last)) void onChange();
     } catch (error) {
       logger.warn("failed to describe the node", { error });
     }
@@ -62,15 +65,18 @@ export const watchDescription = ({ clock, logger, supervisor, describe, onChange
   cancel = clock.after(PERIOD_MS, check);
   return {
     description: (): NodeDescription => (last = current()),
-    /** Must be called when something has changed that the agent knows of. Many changes in a row are reported together. */
-    changed(): void {
-      if (isWaiting) return;
-      isWaiting = true;
-      clock.after(Math.max(pausedUntil - clock.monotonic(), 0), () => {
-        isWaiting = false;
-        onChange();
-      });
-    },
+    /**
+     * Must be called when something has changed that the agent knows of. Many changes in a row are reported together. Resolves
+     * when the managers know of it, or can't be told in time.
+     */
+    changed: (): Promise<void> =>
+      (reported ??= new Promise((resolve) => {
+        clock.after(Math.max(pausedUntil - clock.monotonic(), 0), () => {
+          reported = undefined;
+          const stopWaiting = clock.after(CONFIRMATION_MS, resolve);
+          void Promise.resolve(onChange()).then(stopWaiting).then(resolve);
+        });
+      })),
     /** Returns the last description, which is up to a minute old. Much faster than `description`. */
     latest: (): NodeDescription => last ?? current(),
     stop: () => cancel(),

@@ -195,7 +195,7 @@ describe("membership of a node", () => {
           };
           return {
             report: () => {},
-            describe: () => {},
+            describe: async () => {},
             leader: () => leader,
             channel: () => undefined,
             leave,

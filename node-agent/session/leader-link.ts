@@ -1,6 +1,7 @@
 // The streams to managers, one at a time. The manager sends assignments, and the agent sends the statuses of its tasks.
 import type { Client } from "@grpc/grpc-js";
 import { createOutbox, type Outbox } from "#base/outbox.ts";
+import { createDescriptions, type Descriptions } from "#node-agent/session/descriptions.ts";
 import { createHeartbeat } from "#node-agent/session/heartbeat.ts";
 import type { ManagerChoice } from "#node-agent/session/manager-choice.ts";
 import type { SessionOptions } from "#node-agent/session/session.ts";
@@ -23,8 +24,11 @@ export type LeaderLink = {
   /** The connection to that manager. */
   readonly channel: () => Client | undefined;
   report(update: TaskStatusUpdate): void;
-  /** Sends the description on the current stream. Later streams begin with a description anyway. */
-  describe(description: Promise<NodeDescription>): void;
+  /**
+   * Sends the description on the current stream. Later streams begin with a description anyway. Resolves when the
+   * leader has committed it, or there is no stream any more.
+   */
+  describe(description: Promise<NodeDescription>): Promise<void>;
   /** Reports on this stream and all later ones that the node leaves the cluster. The leader then ends the stream. */
   leave(): void;
   stop(): void;
@@ -35,6 +39,7 @@ export const createLeaderLink = (options: SessionOptions, choice: ManagerChoice)
   const statuses = createStatusQueue();
   /** The messages for the manager that has accepted the current stream. */
   let out: Outbox<AgentMessage> | undefined;
+  let descriptions: Descriptions | undefined;
   let leader: string | undefined;
   let connection: Client | undefined;
   let isLeaving = false;
@@ -62,6 +67,7 @@ export const createLeaderLink = (options: SessionOptions, choice: ManagerChoice)
     connection = channel;
     choice.accepted(address);
     out = outbox;
+    descriptions = createDescriptions(outbox);
     options.onAccepted(accepted);
     // The manager has stored the statuses of the `start` message before it sent `accepted`.
     statuses.begun();
@@ -73,6 +79,7 @@ export const createLeaderLink = (options: SessionOptions, choice: ManagerChoice)
     if (message?.$case === "assignments") options.onAssignments(message.value, acknowledge(message.value.sequence));
     else if (message?.$case === "managers") options.onManagers(message.value);
     else if (message?.$case === "stream") options.onStream(message.value, channel);
+    else if (message?.$case === "descriptionAck") descriptions?.confirm(message.value.count);
     else if (message?.$case === "statusAck" && statuses.acknowledge(message.value.sequence)) sendStatuses();
   };
 
@@ -112,6 +119,7 @@ export const createLeaderLink = (options: SessionOptions, choice: ManagerChoice)
       formerPeriodMs = heartbeat.period();
       outbox.end();
       out = undefined;
+      descriptions?.confirm(Number.POSITIVE_INFINITY);
       leader = undefined;
       connection = undefined;
       channel.close();
@@ -128,12 +136,10 @@ export const createLeaderLink = (options: SessionOptions, choice: ManagerChoice)
       isGathering = true;
       queueMicrotask(sendStatuses);
     },
-    describe(description) {
-      const stream = out;
-      void description.then(
-        (value) => stream?.put("description", () => ({ message: { $case: "description", value } })),
-        (error) => logger.warn("failed to describe the node", { error }),
-      );
+    async describe(description) {
+      const stream = descriptions;
+      const value = await description.catch((error) => logger.warn("failed to describe the node", { error }));
+      if (value) await stream?.send(value);
     },
     leave() {
       isLeaving = true;

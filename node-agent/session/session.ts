@@ -47,8 +47,8 @@ export type SessionOptions = {
 export type Session = {
   /** Sends a task's status to the leader, now or in the next session. */
   report(update: TaskStatusUpdate): void;
-  /** Sends a new description of the node to the leader. */
-  describe(): void;
+  /** Sends a new description of the node to the leader. Resolves when it is committed, or no leader is connected. */
+  describe(): Promise<void>;
   /** Address of the connected leader. Undefined if there is none. */
   readonly leader: () => string | undefined;
   /** The connection to the leader, for further requests. Undefined if there is none. */

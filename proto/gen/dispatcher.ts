@@ -118,6 +118,7 @@ export interface ManagerMessage {
     { $case: "statusAck"; value: StatusAck }
     | { $case: "stream"; value: StreamRequest }
     | { $case: "heartbeatAck"; value: HeartbeatAck }
+    | { $case: "descriptionAck"; value: DescriptionAck }
     | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -149,6 +150,12 @@ export interface ManagerAddr {
   nodeId: string;
   addr: string;
   leader: boolean;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** The leader has handled so many `description` messages of this session: the last of them is committed, unless that has failed. */
+export interface DescriptionAck {
+  count: number;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1290,6 +1297,9 @@ export const ManagerMessage: MessageFns<ManagerMessage> = {
       case "heartbeatAck":
         HeartbeatAck.encode(message.message.value, writer.uint32(50).fork()).join();
         break;
+      case "descriptionAck":
+        DescriptionAck.encode(message.message.value, writer.uint32(58).fork()).join();
+        break;
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -1363,6 +1373,14 @@ export const ManagerMessage: MessageFns<ManagerMessage> = {
             message.message = { $case: "heartbeatAck", value: HeartbeatAck.decode(reader, reader.uint32()) };
             continue;
           }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.message = { $case: "descriptionAck", value: DescriptionAck.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1426,6 +1444,12 @@ export const ManagerMessage: MessageFns<ManagerMessage> = {
       case "heartbeatAck": {
         if (object.message?.value !== undefined && object.message?.value !== null) {
           message.message = { $case: "heartbeatAck", value: HeartbeatAck.fromPartial(object.message.value) };
+        }
+        break;
+      }
+      case "descriptionAck": {
+        if (object.message?.value !== undefined && object.message?.value !== null) {
+          message.message = { $case: "descriptionAck", value: DescriptionAck.fromPartial(object.message.value) };
         }
         break;
       }
@@ -1775,6 +1799,81 @@ export const ManagerAddr: MessageFns<ManagerAddr> = {
     message.nodeId = object.nodeId ?? "";
     message.addr = object.addr ?? "";
     message.leader = object.leader ?? false;
+    return message;
+  },
+};
+
+function createBaseDescriptionAck(): DescriptionAck {
+  return { count: 0 };
+}
+
+export const DescriptionAck: MessageFns<DescriptionAck> = {
+  encode(message: DescriptionAck, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.count !== 0) {
+      writer.uint32(8).uint64(message.count);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): DescriptionAck {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseDescriptionAck();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.count = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<DescriptionAck>): DescriptionAck {
+    return DescriptionAck.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<DescriptionAck>): DescriptionAck {
+    const message = createBaseDescriptionAck();
+    message.count = object.count ?? 0;
     return message;
   },
 };

@@ -79,7 +79,7 @@ export type Handlers<D extends RpcDefinition> = { readonly [K in keyof D["method
  * Finds the process to forward a call to. Returns `undefined` if this process must handle it. Throws to refuse the
  * call.
  */
-export type FindServer = () => Client | undefined | Promise<Client | undefined>;
+export type FindServer = (method: string) => Client | undefined | Promise<Client | undefined>;
 
 /** What a service offers to viewers, who may only read. */
 export type ViewerAccess = {
@@ -447,7 +447,7 @@ const serve = async (
       call.end();
       return;
     }
-    const channel = await options.forwardTo?.();
+    const channel = await options.forwardTo?.(name);
     if (channel) {
       if (handlers && call.metadata.get(FORWARDED).length > 0)
         throw new TswarmError("not_leader", "the leader changed while the call was forwarded to it. Try again.");

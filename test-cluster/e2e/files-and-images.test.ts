@@ -77,6 +77,14 @@ describe("files, images and builds", () => {
     expect(at("run", "--rm", "localhost/imported:1", "sh", "-c", "echo $A; cat /foo/bar")).to.equal("b\nxyzzy\n");
   });
 
+  it("a container has the image that has got its name a moment ago", () => {
+    // The managers write only a few changes of a node at once.
+    for (let n = 0; n < 8; n++) docker("tag", "localhost/committed:1", `localhost/other:${n}`);
+    for (const image of ["committed", "imported"]) docker("tag", `localhost/${image}:1`, "localhost/moved:1");
+    expect(at("run", "--rm", "localhost/moved:1", "sh", "-c", "echo $A")).to.equal("b\n");
+    docker("rmi", "localhost/moved:1", ...Array.from({ length: 8 }, (_, n) => `localhost/other:${n}`));
+  });
+
   it("docker cp, diff, export and commit", () => {
     docker("cp", join(dir, "site"), "box:/srv");
     docker("cp", "box:/srv/css/a", join(dir, "copied"));
