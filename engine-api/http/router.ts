@@ -1,7 +1,9 @@
 // Finds the route for a request.
 import type { Method, Route } from "#engine-api/http/route.ts";
 
-export type Match = { readonly route: Route; readonly params: Readonly<Record<string, string>> };
+type Pattern = Pick<Route, "method" | "path">;
+
+export type Match<R = Route> = { readonly route: R; readonly params: Readonly<Record<string, string>> };
 
 const decode = (text: string): string | undefined => {
   try {
@@ -11,7 +13,7 @@ const decode = (text: string): string | undefined => {
   }
 };
 
-const compile = (route: Route) => {
+const compile = <R extends Pattern>(route: R) => {
   const names = [...route.path.matchAll(/\{(\w+)\}/g)].map(([, name]) => name!);
   const fixed = route.path.split("/").filter((part) => !part.startsWith("{")).length;
   const pattern = new RegExp(`^${route.path.replace(/[.]/g, "\\.").replace(/\{\w+\}/g, "(.+)")}$`);
@@ -22,8 +24,10 @@ const compile = (route: Route) => {
  * Returns a function that finds the route for a method and a path without version and query. Parameters may contain slashes,
  * so the route with more fixed parts wins: "/services/web/logs" are logs, and not a service called "web/logs".
  */
-export const createRouter = (routes: readonly Route[]): ((method: string, path: string) => Match | undefined) => {
-  const byMethod = new Map<Method, ReturnType<typeof compile>[]>();
+export const createRouter = <R extends Pattern>(
+  routes: readonly R[],
+): ((method: string, path: string) => Match<R> | undefined) => {
+  const byMethod = new Map<Method, ReturnType<typeof compile<R>>[]>();
   for (const compiled of routes.map(compile).sort((a, b) => b.fixed - a.fixed || a.names.length - b.names.length)) {
     const { method } = compiled.route;
     byMethod.set(method, [...(byMethod.get(method) ?? []), compiled]);

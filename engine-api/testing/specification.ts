@@ -15,7 +15,7 @@ type Schema = {
   readonly pattern?: string;
   readonly "x-nullable"?: boolean;
 };
-type Parameter = { readonly in: string; readonly schema?: Schema };
+type Parameter = { readonly name: string; readonly in: string; readonly schema?: Schema };
 type Operation = {
   readonly parameters?: readonly Parameter[];
   readonly responses: Readonly<Record<string, { readonly schema?: Schema }>>;
@@ -103,14 +103,18 @@ export const requestProblems = (method: string, path: string, body: unknown): st
   return schema === undefined ? ["there should be no body"] : problems(schema, body, "body");
 };
 
+/** The names of the parameters that an operation has in its query. */
+export const queryParameters = (method: string, path: string): string[] =>
+  (operationOf(method, path).parameters ?? []).filter((parameter) => parameter.in === "query").map(({ name }) => name);
+
 /** Such as "GET /containers/{id}/json". */
 export const OPERATIONS: readonly string[] = Object.entries(specification.paths).flatMap(([path, operations]) =>
   Object.keys(operations).map((method) => `${method.toUpperCase()} ${path}`),
 );
 
-/** Returns what is wrong with the JSON body of an answer. */
+/** Returns what is wrong with the status and the JSON body of an answer. `body` is undefined if it has none. */
 export const answerProblems = (method: string, path: string, status: number, body: unknown): string[] => {
   const response = operationOf(method, path).responses[status];
   if (response === undefined) return [`status ${status} is unknown`];
-  return response.schema === undefined ? [] : problems(response.schema, body, "body");
+  return response.schema === undefined || body === undefined ? [] : problems(response.schema, body, "body");
 };

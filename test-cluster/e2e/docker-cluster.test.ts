@@ -6,7 +6,8 @@ import { join } from "node:path";
 import { expect } from "chai";
 import { unpackPackage } from "#base/testing/debian-package.ts";
 import { freePort } from "#base/testing/free-port.ts";
-import { answerProblems } from "#engine-api/testing/specification.ts";
+import { conformanceProblems } from "#engine-api/testing/conformance.ts";
+import { type RecordingProxy, startRecordingProxy } from "#engine-api/testing/recording-proxy.ts";
 import { eventually, startCluster } from "#test-cluster/e2e/fixture.ts";
 import { type TestCluster, tsctl } from "#test-cluster/netns/cluster.ts";
 
@@ -30,21 +31,14 @@ secrets: { key: { file: ./key } }
 configs: { page: { file: ./key } }
 `;
 
-/** Fields that Docker has sent with API 1.44, and that the specification of a later version lacks. */
-const FORMER_FIELDS = [
-  /^\/system\/df: body\.(?:LayersSize|Images|Containers|Volumes|BuildCache|BuilderSize) is unknown/,
-  /^\/networks: body\[\]\.Containers is unknown/,
-  /NetworksAttachments\[\]\.Network\.(?:ID|Version|CreatedAt|UpdatedAt|Spec) is unknown/,
-  /^\/images.*body\.(?:Parent|DockerVersion|Config\.(?:Hostname|Domainname|AttachStd\w+|Tty|OpenStdin|StdinOnce|Image)) is unknown/,
-];
-
 describe("Docker's command line in a cluster", () => {
   let cluster: TestCluster;
   let home: string;
   let program: string;
+  const proxies = new Map<string, RecordingProxy>();
 
   const docker = (node: string, ...args: string[]): string => {
-    const socket = join(cluster.node(node).dir, "run/docker.sock");
+    const { socket } = proxies.get(node)!;
     const env = { ...process.env, HOME: home, DOCKER_HOST: `unix://${socket}` };
     return execFileSync(program, args, { env, encoding: "utf8", stdio: "pipe", cwd: home }).trim();
   };
@@ -67,9 +61,12 @@ describe("Docker's command line in a cluster", () => {
     writeFileSync(join(home, "key"), "secret\n");
     writeFileSync(join(home, "stack.yaml"), STACK);
     cluster = await startCluster("tswdock", 81, 3, 2);
+    for (const { name, dir } of cluster.layout.nodes)
+      proxies.set(name, await startRecordingProxy(join(dir, "run/docker.sock")));
   });
   after(async () => {
     rmSync(home, { recursive: true, force: true });
+    for (const proxy of proxies.values()) await proxy.close();
     await cluster?.down();
   });
 
@@ -109,7 +106,7 @@ describe("Docker's command line in a cluster", () => {
     const nodes = docker("node1", "node", "ls", "--format", "{{.ManagerStatus}} {{.Hostname}}");
     const leader = /Leader (\S+)/.exec(nodes)![1]!;
     const other = leader === "node1" ? "node2" : "node1";
-    const socket = join(cluster.node(other).dir, "run/docker.sock");
+    const { socket } = proxies.get(other)!;
     const env = { ...process.env, HOME: home, DOCKER_HOST: `unix://${socket}` };
     const follower = spawn(program, ["service", "logs", "--raw", "-f", "count"], {
       env,
@@ -194,39 +191,34 @@ describe("Docker's command line in a cluster", () => {
     expect(stateOf("node3")).to.equal("active");
   });
 
-  it("answers as Docker's specification says", () => {
+  it("lists and inspects objects of all kinds", () => {
     docker("node1", "stack", "deploy", "-c", "stack.yaml", "spec");
     const flags = ["-p", "8092:80", "-v", "spec:/data", "-m", "64m", "--health-cmd", "true"];
     docker("node1", "run", "-d", "--name", "spec", ...flags, "localhost/web:1");
     docker("node1", "container", "create", "--name", "created", "localhost/web:1");
-    const socket = join(cluster.node("node1").dir, "run/docker.sock");
-    const problems = new Set<string>();
+    const { socket } = proxies.get("node1")!;
     const get = (path: string, id = "", query = "") => {
       const url = `http://docker/v1.44${path.replace(/\{\w+\}/, id)}?${query}`;
-      const body = JSON.parse(execFileSync("curl", ["-sSf", "--unix-socket", socket, url], { encoding: "utf8" }));
-      for (const problem of answerProblems("GET", path, 200, body))
-        problems.add(`${path}: ${problem.replaceAll(/\[\d+\]/g, "[]")}`);
-      return body;
+      return JSON.parse(execFileSync("curl", ["-sSf", "--unix-socket", socket, url], { encoding: "utf8" }));
     };
     for (const path of ["/info", "/version", "/system/df", "/swarm", "/swarm/unlockkey", "/plugins", "/volumes"])
       get(path);
     for (const kind of ["/networks", "/nodes", "/services", "/tasks", "/secrets", "/configs"])
-      for (const { ID, Id } of get(kind, "", "status=1")) get(`${kind}/{id}`, ID ?? Id);
+      for (const { ID, Id } of get(kind, "", kind === "/services" ? "status=1" : "")) get(`${kind}/{id}`, ID ?? Id);
     get("/volumes/{name}", "spec");
     get("/images/json");
     for (const part of ["json", "history"]) get(`/images/{name}/${part}`, "localhost/web:1");
     get("/containers/json", "", "all=1&size=1");
     get("/containers/{id}/json", "created");
-    for (const part of ["json", "top", "changes", "stats"])
-      get(`/containers/{id}/${part}`, "spec", "stream=0&one-shot=1");
-    expect([...problems].filter((problem) => !FORMER_FIELDS.some((field) => field.test(problem)))).to.deep.equal([]);
+    for (const part of ["json", "top", "changes"]) get(`/containers/{id}/${part}`, "spec");
+    get("/containers/{id}/stats", "spec", "stream=0&one-shot=1");
   });
 
   it("is the source of Prometheus' targets", async () => {
     docker("node1", "network", "create", "--driver", "overlay", "metrics");
     const flags = ["--name", "shown", "--network", "metrics", "--publish", "8091:80"];
     docker("node1", "service", "create", "--detach", ...flags, "localhost/web:1");
-    const host = `unix://${join(cluster.node("node1").dir, "run/docker.sock")}`;
+    const host = `unix://${proxies.get("node1")!.socket}`;
     const roles = ["services", "tasks", "nodes"];
     const jobs = roles.map((role) => ({ job_name: role, dockerswarm_sd_configs: [{ host, role }] }));
     // JSON is YAML too.
@@ -244,5 +236,9 @@ describe("Docker's command line in a cluster", () => {
     } finally {
       server.kill();
     }
+  });
+
+  it("has sent and received only what Docker's specification describes", () => {
+    expect(conformanceProblems([...proxies.values()].flatMap((proxy) => proxy.exchanges()))).to.deep.equal([]);
   });
 });

@@ -8,6 +8,8 @@ import { text } from "node:stream/consumers";
 import { expect } from "chai";
 import Docker from "dockerode";
 import { unpackPackage } from "#base/testing/debian-package.ts";
+import { conformanceProblems } from "#engine-api/testing/conformance.ts";
+import { type RecordingProxy, startRecordingProxy } from "#engine-api/testing/recording-proxy.ts";
 import { eventually, startCluster } from "#test-cluster/e2e/fixture.ts";
 import type { TestCluster } from "#test-cluster/netns/cluster.ts";
 
@@ -68,17 +70,20 @@ describe("Docker's clients and the containers of a node", () => {
   let home: string;
   let program: string;
   let socket: string;
+  let proxy: RecordingProxy;
   let env: NodeJS.ProcessEnv;
 
   before(async () => {
     program = join(unpackPackage("docker.io"), "usr/bin/docker");
     home = mkdtempSync(join(tmpdir(), "tswarm-docker-"));
     cluster = await startCluster("tswdockc", 82, 1, 1);
-    socket = join(cluster.node("node1").dir, "run/docker.sock");
+    proxy = await startRecordingProxy(join(cluster.node("node1").dir, "run/docker.sock"));
+    socket = proxy.socket;
     env = { ...process.env, HOME: home, DOCKER_HOST: `unix://${socket}` };
   });
   after(async () => {
     if (home) rmSync(home, { recursive: true, force: true });
+    await proxy?.close();
     await cluster?.down();
   });
 
@@ -241,5 +246,9 @@ describe("Docker's clients and the containers of a node", () => {
     expect(await shell(`head -c 300000 /dev/zero | ${count.join(" ")}`)).to.include({ out: "300000\n", code: 0 });
     expect(() => onNode("stranger", "--tlsverify", "ps")).to.throw("error during connect");
     expect(() => onNode("client", "ps")).to.throw("error during connect");
+  });
+
+  it("has sent and received only what Docker's specification describes", () => {
+    expect(conformanceProblems(proxy.exchanges())).to.deep.equal([]);
   });
 });

@@ -4,6 +4,8 @@ import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSyn
 import { join } from "node:path";
 import { expect } from "chai";
 import { unpackPackage } from "#base/testing/debian-package.ts";
+import { conformanceProblems } from "#engine-api/testing/conformance.ts";
+import { type RecordingProxy, startRecordingProxy } from "#engine-api/testing/recording-proxy.ts";
 import { type RegistryServer, startRegistry } from "#node-agent/images/testing/registry-server.ts";
 import { buildKitTests } from "#test-cluster/e2e/buildkit-clients.ts";
 import { eventually, refused } from "#test-cluster/e2e/fixture.ts";
@@ -18,6 +20,7 @@ describe("files, images and builds", () => {
   let registry: RegistryServer;
   let env: NodeJS.ProcessEnv;
   let program: string;
+  let proxy: RecordingProxy;
   const at = (...args: string[]) => tsctl(cluster.node("node1"), ...args);
 
   /** Docker's command line. 20.10 has the classic builder, which newer ones have too. */
@@ -38,13 +41,15 @@ describe("files, images and builds", () => {
     loadImages(cluster, [images.find(({ name }) => name === "localhost/busybox:1")!.archive]);
     at("volume", "create", "data");
     const { dir: nodeDir, netns } = cluster.node("node1");
-    env = { ...process.env, DOCKER_HOST: `unix://${nodeDir}/run/docker.sock`, DOCKER_BUILDKIT: "0" };
+    proxy = await startRecordingProxy(join(nodeDir, "run/docker.sock"));
+    env = { ...process.env, DOCKER_HOST: `unix://${proxy.socket}`, DOCKER_BUILDKIT: "0" };
     registry = await startRegistry(join(dir, "registry"), { netns });
     const script = "mkdir /foo; echo xyzzy > /foo/bar; sleep infinity";
     at("run", "-d", "--name", "box", "-v", "data:/data", "localhost/busybox:1", "sh", "-c", script);
   });
   after(async () => {
     registry?.close();
+    await proxy?.close();
     await cluster?.down();
     rmSync(dir, { recursive: true, force: true });
   });
@@ -287,5 +292,9 @@ CMD ["cat", "/x", "/files/one"]
     copies();
     at("rm", "box");
     expect(at("run", "--rm", "-v", "data:/data", "localhost/busybox:1", "cat", "/data/site/css/a")).to.equal("blue");
+  });
+
+  it("has sent and received only what Docker's specification describes", () => {
+    expect(conformanceProblems(proxy.exchanges())).to.deep.equal([]);
   });
 });
