@@ -277,6 +277,7 @@ const main = async (): Promise<void> => {
 
   const clientParts = { ...served, node, builder, containers, networking, supervisor, described };
   const stopServing = await serveClients(config, { ...clientParts, imagesReported: () => imagesReported }, logger);
+  void runtime.remountSockets(config.runDir);
   flushCompileCache();
   collectStartGarbage(realClock);
   logger.info("agent ready", { socket: config.socket, pid: process.pid });

@@ -78,12 +78,20 @@ for (const name of Object.keys(PROCESSES)) {
   const escaped = (character: string): string => `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`;
   writeFileSync(path, readFileSync(path, "utf8").replace(/[\u0080-\uffff]/g, escaped));
 }
-// Linked statically, because it runs in the mount namespaces of containers.
-const ENTER = "node-agent/runtime/enter";
-await promisify(execFile)("cc", ["-Os", "-s", "-static", "-o", join(dist, "node.new/enter"), join(root, `${ENTER}.c`)]);
+// Linked statically, because they run in the mount namespaces of containers.
+const C_PROGRAMS = { enter: "node-agent/runtime/enter", remount: "node-agent/runtime/remount" };
+for (const [name, path] of Object.entries(C_PROGRAMS))
+  await promisify(execFile)("cc", [
+    "-Os",
+    "-s",
+    "-static",
+    "-o",
+    join(dist, "node.new", name),
+    join(root, `${path}.c`),
+  ]);
 const imports = Object.fromEntries([
   ...Object.entries(PROCESSES).map(([name, path]) => [`#${path}`, `./${name}.mjs`]),
-  [`#${ENTER}`, "./enter"],
+  ...Object.entries(C_PROGRAMS).map(([name, path]) => [`#${path}`, `./${name}`]),
 ]);
 writeFileSync(join(dist, "node.new/package.json"), JSON.stringify({ imports }));
 for (const old of ["node", ".agent-cache"]) rmSync(join(dist, old), { recursive: true, force: true });

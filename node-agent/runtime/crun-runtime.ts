@@ -62,6 +62,7 @@ import {
 } from "./pidfd.ts";
 import { createProbe } from "./probe.ts";
 import { runProgram } from "./program.ts";
+import { remountSockets } from "./remount.ts";
 import { readRootfsFile } from "./rootfs-file.ts";
 import type {
   AttachHandle,
@@ -337,6 +338,16 @@ export class CrunRuntime implements Runtime {
   async stats(id: string) {
     this.#entry(id);
     return cgroupStats(this.#cgroups, this.#cgroup(id));
+  }
+
+  /** Gives containers the current sockets of `folder`, if they have mounted former ones. Logs failures. */
+  async remountSockets(folder: string): Promise<void> {
+    for (const entry of [...this.#entries.values()].filter(({ container }) => isAlive(container)))
+      try {
+        await remountSockets(entry.container, readConfig(entry).mounts, folder);
+      } catch (error) {
+        this.#options.logger.warn("failed to give container the new socket", { container: entry.id, error });
+      }
   }
 
   close(): void {

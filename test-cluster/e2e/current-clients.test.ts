@@ -11,7 +11,7 @@ import { dockerEnvironment, installDockerClients } from "#base/testing/docker-cl
 import { conformanceProblems } from "#engine-api/testing/conformance.ts";
 import { type RecordingProxy, startRecordingProxy } from "#engine-api/testing/recording-proxy.ts";
 import { eventually, startCluster } from "#test-cluster/e2e/fixture.ts";
-import type { TestCluster } from "#test-cluster/netns/cluster.ts";
+import { type TestCluster, tsctl } from "#test-cluster/netns/cluster.ts";
 
 const TOOLS = "localhost/tools:1";
 
@@ -202,7 +202,7 @@ describe("current clients of Docker", () => {
     await shell("docker rm -f traefik; docker stack rm site");
   });
 
-  it("serves containers that have mounted the sockets", async () => {
+  it("serves containers that have mounted the sockets, also after a restart of the agent", async () => {
     const mounts = [
       `-v ${installDockerClients()}/docker:/usr/bin/docker:ro -v ${runDir}/docker.sock:/var/run/docker.sock`,
       `-v ${runDir}/docker-ro.sock:/ro.sock:ro`,
@@ -212,6 +212,15 @@ describe("current clients of Docker", () => {
     const reader = "docker exec admin docker -H unix:///ro.sock";
     expect(await shell(`${reader} ps --format '{{.Names}}'`)).to.contain("admin\n");
     expect(await shell(`${reader} rm -f admin 2>&1`, 1)).to.contain("this socket is read-only");
+
+    process.kill(cluster.agentPid("node1"), "SIGKILL");
+    await eventually("the agent to end", 10_000, () => cluster.agentPid("node1") === 0);
+    await cluster.startAgent("node1");
+    const inside = (...command: string[]) => tsctl(cluster.node("node1"), "exec", "admin", ...command);
+    await eventually("the new socket answers", 20_000, () => inside("docker", "volume", "create", "again"));
+    await eventually("the new read-only socket answers", 20_000, () => inside("docker", "-H", "unix:///ro.sock", "ps"));
+    expect(() => inside("docker", "-H", "unix:///ro.sock", "volume", "rm", "again")).to.throw("socket is read-only");
+    expect(() => inside("chmod", "666", "/ro.sock")).to.throw("Read-only file system");
   });
 
   it("has sent and received only what Docker's specification describes", () => {
