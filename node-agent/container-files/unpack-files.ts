@@ -33,6 +33,8 @@ export type UnpackOptions = {
   readonly isRoot?: boolean;
   /** Refuse an archive without the blocks that mark its end. */
   readonly needsEnd?: boolean;
+  /** The entry "." sets the owner and the mode of the folder itself. */
+  readonly ownsFolder?: boolean;
   /** The owner of all files, instead of those in the archive. */
   readonly owner?: { readonly uid: number; readonly gid: number } | undefined;
 };
@@ -97,8 +99,7 @@ class Unpacker {
         else if (header.type === "link") return this.#link(header.linkname!, path);
         else this.#makeNode(path, header);
       }
-      // The folder itself belongs to the container.
-      if (name !== ".") this.#applyOwner(path, header);
+      if (name !== "." || this.#options.ownsFolder) this.#applyOwner(path, header);
       if (isFolder && name !== ".") this.#folders.set(name, ownerOf(header).mtime);
     } finally {
       closeFd(folder);

@@ -2,6 +2,7 @@
 // the loop early closes the source.
 import { pipeline } from "node:stream/promises";
 import { extract, type Header } from "tar-stream";
+import { archiveError } from "./archive-error.ts";
 import { decompress } from "./decompress.ts";
 import { xattrRecords } from "./pax.ts";
 
@@ -48,3 +49,12 @@ export async function* tarEntries(source: AsyncIterable<Uint8Array>, needsEnd = 
   const { _header: last, _buffer: read } = reader as unknown as Internals;
   if (needsEnd && (last !== null || read.shifted === 0)) throw new Error("its end is missing");
 }
+
+/** Reads a tar stream to its end. Throws `invalid` if it is damaged or truncated. */
+export const checkArchive = async (source: AsyncIterable<Uint8Array>): Promise<void> => {
+  try {
+    for await (const { content } of tarEntries(source, true)) content.resume();
+  } catch (error) {
+    throw archiveError(error);
+  }
+};

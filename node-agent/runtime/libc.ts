@@ -24,6 +24,7 @@ const cFcntl = libc.func("int fcntl(int fd, int command, int argument)");
 const cFlock = libc.func("int flock(int fd, int operation)");
 const cMemfdCreate = libc.func("int memfd_create(str name, uint flags)");
 const cPrctl = libc.func("int prctl(int option, ulong a, ulong b, ulong c, ulong d)");
+const cRenameat2 = libc.func("int renameat2(int fromFolder, str from, int toFolder, str to, uint flags)");
 const cWaitid = libc.func("int waitid(int type, uint id, void *info, int options)");
 
 /** Number → name. Reversed, so that the first name wins where two names share a number. */
@@ -101,6 +102,13 @@ export const openInRoot = (dirfd: number, path: string, flags = 0): number => {
   how.writeBigUInt64LE(BigInt(O_CLOEXEC | O_PATH | flags), 0);
   how.writeBigUInt64LE(RESOLVE_IN_ROOT | RESOLVE_NO_MAGICLINKS, 16);
   return check(`open ${path}`, syscallOpenat2(SYS_OPENAT2, dirfd, path, how, how.length));
+};
+
+/** Gives two files or folders each other's name in one step (renameat2(2)). */
+export const exchangePaths = (first: string, second: string): void => {
+  const AT_FDCWD = -100;
+  const RENAME_EXCHANGE = 2;
+  check(`exchange ${first} and ${second}`, cRenameat2(AT_FDCWD, first, AT_FDCWD, second, RENAME_EXCHANGE));
 };
 
 /** pipe2(2). Returns [read end, write end]. */

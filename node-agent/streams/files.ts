@@ -16,6 +16,7 @@ import { closeFd } from "#node-agent/runtime/libc.ts";
 import { resolveUser } from "#node-agent/runtime/oci/user.ts";
 import { readRootfsFile } from "#node-agent/runtime/rootfs-file.ts";
 import { MAX_WAITING_BYTES, type StreamContext } from "#node-agent/streams/stream-context.ts";
+import { verifyChecksum, withChecksum } from "#node-agent/volumes/archive-checksum.ts";
 import { isMounted } from "#node-agent/volumes/filesystem.ts";
 import type { CommitContainer, FilesOutput, FilesStart, WriteFiles } from "#proto/gen/control.ts";
 import type { AgentFilesRequest, AgentFrame, ClientFrame } from "#proto/gen/dispatcher.ts";
@@ -125,13 +126,14 @@ const serveVolume = async (
     );
   if (request.$case === "read")
     return withFolder(mountpoint, (root) =>
-      withPlace(root, request.value, (place) => sendArchive(packFiles(place, "."))),
+      withPlace(root, request.value, (place) => sendArchive(withChecksum(packFiles(place, ".")))),
     );
   if (request.$case !== "write") throw new TswarmError("unsupported", "volumes can only be read and written");
   const { path, keepKinds, onlyEmpty } = request.value;
-  const unpackIn = (folder: string): Promise<void> =>
-    withFolder(folder, (root) => unpackFiles(root, path, archive, { keepsKinds: keepKinds, needsEnd: true }));
-  return onlyEmpty ? volumes.fill({ name, mountpoint }, unpackIn) : unpackIn(mountpoint);
+  const options = { keepsKinds: keepKinds, needsEnd: true, ownsFolder: true };
+  const unpack = (folder: string, source: AsyncIterable<Uint8Array>): Promise<void> =>
+    withFolder(folder, (root) => unpackFiles(root, path, source, options));
+  return volumes.fill({ name, mountpoint }, { archive: verifyChecksum(archive), unpack, force: !onlyEmpty });
 };
 
 /** Resolves when everything was sent. */

@@ -3,9 +3,11 @@ import { once } from "node:events";
 import {
   chmodSync,
   chownSync,
+  closeSync,
   existsSync,
   mkdirSync,
   mkdtempSync,
+  openSync,
   readdirSync,
   readFileSync,
   renameSync,
@@ -19,11 +21,14 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
 import { silentLogger } from "#base/log.ts";
+import { unpackFiles } from "#node-agent/container-files/unpack-files.ts";
+import { inPieces, tar } from "#node-agent/images/testing/testdata-archives.ts";
+import type { Volume } from "#proto/gen/control.ts";
 import { type Mount, Task } from "#proto/gen/types.ts";
 import { isMounted } from "./filesystem.ts";
 import type { PreparedMounts } from "./task-volumes.ts";
 import { copyFromImage, filesPath } from "./volume-folder.ts";
-import { openVolumes, type Volumes } from "./volumes.ts";
+import { type Filling, openVolumes, type Volumes } from "./volumes.ts";
 
 const taskWith = (fields: Partial<Mount>, id = "t1"): Task =>
   Task.fromPartial({
@@ -215,27 +220,67 @@ describe("volumes", () => {
     }
   });
 
-  it("are filled completely or not at all, and keep their owner", async () => {
-    const volume = await volumes.create({ name: "data", driverOpts: {}, labels: {} });
-    chownSync(volume.mountpoint, 70, 70);
-    const write = async (folder: string): Promise<void> => {
-      writeFileSync(join(folder, "a"), "");
-      // The agent may end here.
-      expect(readdirSync(volume.mountpoint)).to.deep.equal([]);
+  describe("that are filled", () => {
+    let volume: Volume;
+    let archive: Buffer;
+    beforeEach(async () => {
+      volume = await volumes.create({ name: "data", driverOpts: {}, labels: {} });
+      archive = await tar([{ name: "d/a", content: "new" }]);
+    });
+    const unpack: Filling["unpack"] = async (folder, source) => {
+      const root = openSync(folder, "r");
+      await unpackFiles(root, "/", source, { keepsKinds: false, needsEnd: true }).finally(() => closeSync(root));
     };
-    const fail = (folder: string) => write(folder).then(() => Promise.reject(new Error("truncated")));
-    expect((await refusal(volumes.fill(volume, fail))).message).to.equal("truncated");
-    await volumes.fill(volume, write);
-    expect(readdirSync(await sourceOf({ source: "data" }))).to.deep.equal(["a"]);
-    expect(statSync(volume.mountpoint)).to.include({ uid: 70, gid: 70, mode: 0o40755 });
-    expect((await refusal(volumes.fill(volume, write))).message).to.contain("data is not empty");
-  });
+    /** @param afterwards is called when the files are unpacked */
+    const fill = (bytes: Buffer, force: boolean, afterwards = async (): Promise<unknown> => undefined) =>
+      volumes.fill(volume, {
+        archive: inPieces(bytes),
+        unpack: async (folder, source) => void (await unpack(folder, source).then(afterwards)),
+        force,
+      });
+    const putOld = (): void => {
+      mkdirSync(join(volume.mountpoint, "d"));
+      for (const name of ["a", "b"]) writeFileSync(join(volume.mountpoint, "d", name), "old");
+    };
+    const contents = (): string[] => ["a", "b"].map((name) => readFileSync(join(volume.mountpoint, "d", name), "utf8"));
+    const truncated = (): Buffer => archive.subarray(0, 1_024);
 
-  it("are filled in place while a task uses them, and not if one begins meanwhile", async () => {
-    const volume = await volumes.create({ name: "data", driverOpts: {}, labels: {} });
-    const use = async (): Promise<void> => void (await sourceOf({ source: "data", noCopy: true }));
-    expect((await refusal(volumes.fill(volume, use))).message).to.contain("data is in use by t1.1");
-    await volumes.fill(volume, async (folder) => void expect(folder).to.equal(volume.mountpoint));
+    it("get all files or none, and keep their owner", async () => {
+      chownSync(volume.mountpoint, 70, 70);
+      expect((await refusal(fill(truncated(), false))).message).to.contain("truncated");
+      // The agent may end here.
+      await fill(archive, false, async () => expect(readdirSync(volume.mountpoint)).to.deep.equal([]));
+      expect(readdirSync(await sourceOf({ source: "data" }))).to.deep.equal(["d"]);
+      expect(statSync(volume.mountpoint)).to.include({ uid: 70, gid: 70, mode: 0o40755 });
+      expect((await refusal(fill(archive, false))).message).to.contain("data is not empty");
+    });
+
+    it("by force keep their old files until all new ones are there", async () => {
+      putOld();
+      expect((await refusal(fill(truncated(), true))).message).to.contain("truncated");
+      await fill(archive, true, async () => expect(contents()).to.deep.equal(["old", "old"]));
+      expect(contents()).to.deep.equal(["new", "old"]);
+    });
+
+    it("while a task uses them keep their folder, and are not changed by a truncated archive", async () => {
+      putOld();
+      const { ino } = statSync(await sourceOf({ source: "data" }));
+      expect((await refusal(fill(truncated(), true))).message).to.contain("truncated");
+      expect(contents()).to.deep.equal(["old", "old"]);
+      await fill(archive, true);
+      expect([contents(), statSync(volume.mountpoint).ino]).to.deep.equal([["new", "old"], ino]);
+    });
+
+    it("stay unchanged if a task uses them meanwhile, and refuse a second archive", async () => {
+      putOld();
+      utimesSync(join(volume.mountpoint, "../volume.json"), 1, 1);
+      const use = () => sourceOf({ source: "data" });
+      const useBriefly = () => use().then(() => release(tasks[0]!));
+      expect((await refusal(fill(archive, true, useBriefly))).message).to.contain("data was used or removed meanwhile");
+      expect((await refusal(fill(archive, true, () => fill(archive, true)))).message).to.contain("is being restored");
+      expect((await refusal(fill(archive, true, use))).message).to.contain("data is in use by t1.1");
+      expect(contents()).to.deep.equal(["old", "old"]);
+    });
   });
 
   it("get a random name and Docker's label if they have no name", async () => {

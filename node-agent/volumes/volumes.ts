@@ -1,12 +1,15 @@
 // The volumes of this node: files that outlive the tasks that use them, each volume in a folder `<dir>/<name>`.
 import { randomBytes } from "node:crypto";
 import { EventEmitter, once } from "node:events";
-import { chmodSync, chownSync, mkdirSync, mkdtempSync, readdirSync, realpathSync, renameSync, statSync } from "node:fs";
+import { chmodSync, createReadStream, mkdirSync, mkdtempSync, readdirSync, realpathSync, renameSync } from "node:fs";
+import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { isDeepStrictEqual } from "node:util";
 import { fieldError, TswarmError } from "#base/errors.ts";
 import type { Logger } from "#base/log.ts";
+import { checkArchive } from "#node-agent/images/tar-entries.ts";
 import { sizesOf } from "#node-agent/runtime/folder-sizes.ts";
+import { exchangePaths } from "#node-agent/runtime/libc.ts";
 import { syncFilesystem } from "#node-agent/runtime/overlay-whiteout.ts";
 import { runProgram } from "#node-agent/runtime/program.ts";
 import { checkFilesystem, isMounted, mountPoints, unmountFilesystem } from "#node-agent/volumes/filesystem.ts";
@@ -32,12 +35,22 @@ import { type CreateVolumeRequest, Volume } from "#proto/gen/control.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { isVolumeName } from "#specs/mount-text.ts";
 
-const DELETE_LIMIT_MS = 3_600_000;
+/** To delete or link all files of a volume. */
+const FOLDER_LIMIT_MS = 3_600_000;
 const RELEASE_LIMIT_MS = 10_000;
 /** Folders of removed volumes, and of files that are not complete yet. The name can't be that of a volume. */
 const REMOVED = ".removed-";
 /** The label with which Docker marks volumes without a name. */
 const ANONYMOUS = "com.docker.volume.anonymous";
+
+export type Filling = {
+  /** A tar archive. */
+  readonly archive: AsyncIterable<Uint8Array>;
+  /** Writes the files of the archive into a folder. It must replace existing files instead of changing them. */
+  readonly unpack: (folder: string, archive: AsyncIterable<Uint8Array>) => Promise<void>;
+  /** The volume may have files. Those that the archive lacks stay. */
+  readonly force: boolean;
+};
 
 export type Volumes = TaskVolumes & {
   /** The names of all volumes, sorted. */
@@ -49,12 +62,12 @@ export type Volumes = TaskVolumes & {
   /** Returns an existing volume, unless other options are requested. */
   create(request: Pick<CreateVolumeRequest, "name" | "driverOpts" | "labels">): Promise<Volume>;
   /**
-   * Gives an empty volume the files that `write` puts into a folder. They appear all at once, or not at all if `write` fails or
-   * the agent ends. That is not possible if a task uses the volume, or if it is another filesystem. Then `write` gets the
-   * folder of the volume itself.
-   * @throws TswarmError `conflict` if the volume is not empty
+   * Gives a volume the files of an archive. They appear all at once, or not at all if something fails or the agent ends. That
+   * is not possible if a task uses the volume, or if it is another filesystem. Then only a damaged or incomplete archive changes
+   * nothing.
+   * @throws TswarmError `conflict` if the volume must be empty and is not, or if somebody else changes it meanwhile
    */
-  fill(volume: Pick<Volume, "name" | "mountpoint">, write: (folder: string) => Promise<void>): Promise<void>;
+  fill(volume: Pick<Volume, "name" | "mountpoint">, filling: Filling): Promise<void>;
   /** Deletes a volume. Throws `conflict` if a task uses it. */
   remove(name: string): Promise<void>;
 };
@@ -64,7 +77,7 @@ const UNUSED: VolumeSpec = { driverOpts: {}, labels: {}, createdAt: 0 };
 
 const deleteFolder = (path: string, logger: Logger): void => {
   const command = ["/bin/rm", "-rf", "--one-file-system", path];
-  runProgram("failed to delete a removed volume", command, DELETE_LIMIT_MS).catch((error) =>
+  runProgram("failed to delete a removed volume", command, FOLDER_LIMIT_MS).catch((error) =>
     logger.error("failed to delete a removed volume", { path, error }),
   );
 };
@@ -75,28 +88,54 @@ const refuseIfUsed = (name: string, by: readonly Task[]): void => {
     throw fieldError("conflict", "volume", `${name} is in use by ${users.join(", ")}`, "Remove the tasks first");
 };
 
-const fillVolume = async (
-  { dir, tasks, logger }: TaskVolumesOptions,
+/** Receives the whole archive in `spare` and checks it, before the first file of the volume is changed. */
+const fillInPlace = async (mountpoint: string, spare: string, { archive, unpack }: Filling): Promise<void> => {
+  const path = join(spare, "archive");
+  await writeFile(path, archive);
+  await checkArchive(createReadStream(path));
+  await unpack(mountpoint, createReadStream(path));
+};
+
+/** Prepares the new files in `spare`, and then puts that folder in the place of the volume's. */
+const fillAtOnce = async (
+  { dir, tasks }: TaskVolumesOptions,
   { name, mountpoint }: Pick<Volume, "name" | "mountpoint">,
-  write: (folder: string) => Promise<void>,
+  spare: string,
+  { archive, unpack, force }: Filling,
 ): Promise<void> => {
+  const usedAt = lastUse(join(dir, name));
+  // Hard links need no space. The old files don't change, because unpacking replaces files and never writes to them.
+  const copy = ["/bin/cp", "--archive", "--link", `${mountpoint}/.`, spare];
+  await runProgram(`failed to copy the files of ${name}`, copy, FOLDER_LIMIT_MS);
+  await unpack(spare, archive);
+  await syncFilesystem(spare);
+  // A task that has begun meanwhile would keep the old folder. The files of one that has ended again would be lost.
+  refuseIfUsed(name, tasks());
+  if (lastUse(join(dir, name)) !== usedAt)
+    throw fieldError("conflict", "volume", `${name} was used or removed meanwhile`, "Try again");
+  if (force) exchangePaths(spare, mountpoint);
+  else renameSync(spare, mountpoint);
+  await syncFilesystem(mountpoint);
+};
+
+const fillVolume = async (
+  options: TaskVolumesOptions,
+  volume: Pick<Volume, "name" | "mountpoint">,
+  filling: Filling,
+): Promise<void> => {
+  const { dir, tasks, logger } = options;
+  const { name, mountpoint } = volume;
   const remedy = "Use --force to add files and overwrite existing ones";
   const notEmpty = fieldError("conflict", "volume", `${name} is not empty`, remedy);
-  if (!(await isEmpty(mountpoint))) throw notEmpty;
-  if (usersOf(name, tasks()).length > 0 || [join(dir, name), mountpoint].some(isMounted)) return write(mountpoint);
-  const unfinished = mkdtempSync(join(dir, REMOVED));
+  if (!filling.force && !(await isEmpty(mountpoint))) throw notEmpty;
+  const isInPlace = usersOf(name, tasks()).length > 0 || [join(dir, name), mountpoint].some(isMounted);
+  const spare = mkdtempSync(join(dir, REMOVED));
   try {
-    await write(unfinished);
-    const { uid, gid, mode } = statSync(mountpoint);
-    chownSync(unfinished, uid, gid);
-    chmodSync(unfinished, mode);
-    await syncFilesystem(unfinished);
-    // A task that has begun meanwhile would keep the empty folder.
-    refuseIfUsed(name, tasks());
-    renameSync(unfinished, mountpoint);
+    await (isInPlace ? fillInPlace(mountpoint, spare, filling) : fillAtOnce(options, volume, spare, filling));
   } catch (error) {
-    deleteFolder(unfinished, logger);
     throw (error as NodeJS.ErrnoException).code === "ENOTEMPTY" ? notEmpty : error;
+  } finally {
+    deleteFolder(spare, logger);
   }
 };
 
@@ -111,6 +150,8 @@ export const openVolumes = (options: TaskVolumesOptions): Volumes => {
   const ofTasks = createTaskVolumes({ ...options, dir });
   /** Emits "release" when a task has released its volumes. */
   const releases = new EventEmitter();
+  /** The names of the volumes that are being filled. */
+  const filling = new Set<string>();
 
   const describe = async (name: string): Promise<Volume> => {
     const folder = join(dir, name);
@@ -185,7 +226,13 @@ export const openVolumes = (options: TaskVolumesOptions): Volumes => {
         throw fieldError("name_conflict", "volume", `${name} exists with other options`, "Choose another name");
       return describe(name);
     },
-    fill: (volume, write) => fillVolume({ ...options, dir }, volume, write),
+    async fill(volume, request) {
+      // Each would begin with the old files, so those of the first archive would be lost.
+      if (filling.has(volume.name))
+        throw fieldError("conflict", "volume", `${volume.name} is being restored`, "Wait until that has ended");
+      filling.add(volume.name);
+      await fillVolume({ ...options, dir }, volume, request).finally(() => filling.delete(volume.name));
+    },
     async remove(name) {
       checkVolumeName(name);
       const folder = join(dir, name);

@@ -258,11 +258,21 @@ CMD ["cat", "/x", "/files/one"]
 
   it("volumes are saved, restored and copied", () => {
     const archive = join(dir, "volume.tar");
+    const inVolume = (volume: string, script: string) =>
+      at("run", "--rm", "-v", `${volume}:/v`, "localhost/busybox:1", "sh", "-c", script);
+    inVolume("data", "chown 70:71 /v && chmod 700 /v");
     at("volume", "backup", "-o", archive, "data");
     at("volume", "restore", "-i", archive, "restored");
     at("volume", "clone", "restored", "cloned");
     for (const volume of ["restored", "cloned"])
-      expect(at("run", "--rm", "-v", `${volume}:/v`, "localhost/busybox:1", "cat", "/v/site/css/a")).to.equal("blue");
+      expect(inVolume(volume, "stat -c '%u:%g %a' /v; cat /v/site/css/a")).to.equal("70:71 700\nblue");
+    const changed = join(dir, "changed.tar");
+    writeFileSync(changed, readFileSync(archive, "latin1").replaceAll("blue", "pink"), "latin1");
+    for (const volume of ["new", "cloned"])
+      expect(refused(cluster, "node1", "volume", "restore", "-f", "-i", changed, volume)).to.contain(
+        "checksum is wrong",
+      );
+    expect(inVolume("cloned", "cat /v/site/css/a")).to.equal("blue");
     expect(refused(cluster, "node1", "volume", "restore", "-i", archive, "cloned")).to.contain("cloned is not empty");
     expect(refused(cluster, "node1", "volume", "clone", "nothing", "new")).to.contain("there is no volume nothing");
     expect(at("volume", "ls", "-q").trim().split("\n")).to.have.members(["data", "restored", "cloned"]);
