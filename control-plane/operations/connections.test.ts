@@ -238,6 +238,14 @@ describe("connecting running tasks to networks", () => {
 });
 
 describe("containers that don't run", () => {
+  it("can be disconnected from the networks host and none", () => {
+    const { state } = setup();
+    for (const target of ["host", "none"]) {
+      commit(state, (tx) => ops.runContainer(tx, ctx, { ...running(`on-${target}`, [{ target }]), noStart: true }));
+      expect(disconnect(state, target, `on-${target}`).spec!.networks).to.deep.equal([]);
+    }
+  });
+
   it("are connected and disconnected with their next run", () => {
     const { state } = setup();
     const idOf = (name: string) => state.networkByName(name)!.id;

@@ -230,7 +230,8 @@ export const disconnectNetwork = (
       `${task.name} is not connected to network ${name}`,
       `List its containers with \`tsctl network inspect ${name}\``,
     );
-  refuseExclusive(tx, task, network);
+  // Portainer disconnects a stopped container from all its networks before it replaces it.
+  if (!isAtRest(task)) refuseExclusive(tx, task, network);
   if (network.spec?.ingress)
     throw fieldError(
       "conflict",

@@ -5,7 +5,7 @@ import { isCurrent } from "#control-plane/orchestrator/slot.ts";
 import { hasEnded, kindOfFile } from "#control-plane/state/keys.ts";
 import { createdAt } from "#control-plane/state/task-life.ts";
 import type { FileKind, ReadTx } from "#control-plane/state/types.ts";
-import { DRIVERS, driverProperties } from "#net/model/drivers.ts";
+import { DRIVERS } from "#net/model/drivers.ts";
 import type { Filter } from "#proto/gen/control.ts";
 import {
   HealthState,
@@ -22,6 +22,7 @@ import {
 } from "#proto/gen/types.ts";
 import { parseExposed } from "#specs/exposed-ports.ts";
 import { BOOLEANS, hasLabel, isTrue, select } from "#specs/filters.ts";
+import { scopeOf } from "#specs/network-scope.ts";
 import { SERVICE_MODES } from "#specs/policies.ts";
 import { containerState } from "#specs/standalone-container.ts";
 import { usesImage } from "./images.ts";
@@ -57,7 +58,7 @@ export const selectNetworks = (state: ReadTx, filters: readonly Filter[]): Netwo
     type: { values: ["builtin", "custom"], matches: (n, v) => v === (n.predefined ? "builtin" : "custom") },
     scope: {
       values: ["swarm", "local"],
-      matches: (n, v) => v === (driverProperties(n.spec?.driver).spansNodes ? "swarm" : "local"),
+      matches: (n, v) => v === scopeOf(n),
     },
     label: (n, v) => hasLabel(n.spec?.annotations?.labels, v),
     dangling: { values: BOOLEANS, matches: (n, v) => isTrue(v) === isDangling(state, n) },

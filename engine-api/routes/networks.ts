@@ -12,12 +12,12 @@ import {
   networkDetails,
   networkFromDocker,
   networkToDocker,
-  scopeOf,
 } from "#engine-api/translate/networks.ts";
 import { pickNamed } from "#engine-api/translate/references.ts";
 import { timeFromDocker } from "#engine-api/translate/times.ts";
 import { driverProperties } from "#net/model/drivers.ts";
 import type { Network } from "#proto/gen/types.ts";
+import { scopeOf } from "#specs/network-scope.ts";
 
 const FILTERS = ["dangling", "driver", "id", "label", "name", "scope", "type"];
 

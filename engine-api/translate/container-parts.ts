@@ -116,7 +116,10 @@ const describeEndpoints =
     const { attachments } = task;
     const ids = attachments.length > 0 ? attachments.map((a) => a.networkId) : configs.map((config) => config.target);
     const described: Record<string, T> = {};
-    for (const id of ids)
+    // A standalone container on an overlay publishes its ports through the ingress network. Clients that copy it would try to
+    // connect the copy to that network too.
+    const isShown = (id: string): boolean => task.serviceId !== "" || !networks.get(id)?.spec?.ingress;
+    for (const id of ids.filter(isShown))
       described[networkName(networks, id)] = describe(task, {
         network: networks.get(id),
         config: configs.find(({ target }) => target === id) ?? NetworkAttachmentConfig.fromPartial({ target: id }),

@@ -135,6 +135,16 @@ describe("containers of the Engine API", () => {
     });
   });
 
+  it("show the ingress network only if they belong to a service", () => {
+    const ingress = Network.fromPartial({ id: "n2", spec: { annotations: { name: "ingress" }, ingress: true } });
+    const around = { ...surroundings, networks: new Map([...surroundings.networks, ["n2", ingress]]) };
+    const networksOf = (serviceId: string): string[] => {
+      const task = Task.fromPartial({ ...web, serviceId, attachments: [...web.attachments, { networkId: "n2" }] });
+      return Object.keys(containerInspect(task, around).NetworkSettings.Networks);
+    };
+    expect([networksOf(""), networksOf("s1")]).to.deep.equal([["bridge"], ["bridge", "ingress"]]);
+  });
+
   it("are inspected as Docker does", () => {
     const inspect = containerInspect(web, surroundings);
     expect(answerProblems("GET", "/containers/{id}/json", 200, inspect)).to.deep.equal([]);

@@ -1,9 +1,10 @@
 // Translates what `docker info` shows.
 import { dockerState } from "#engine-api/translate/container-state.ts";
+import { NETWORK_DRIVERS } from "#engine-api/translate/nodes.ts";
 import { clusterToDocker } from "#engine-api/translate/swarm.ts";
-import { DRIVERS } from "#net/model/drivers.ts";
 import type { InfoResponse } from "#proto/gen/node.ts";
 import { type Cluster, NodeRole, type Task } from "#proto/gen/types.ts";
+import { LOG_DRIVERS } from "#specs/logging.ts";
 
 export type InfoInput = {
   readonly info: InfoResponse;
@@ -42,8 +43,6 @@ const swarmInfo = ({ info, swarm }: InfoInput) => {
   };
 };
 
-const LOG_DRIVERS = ["gelf", "journald", "json-file", "none", "syslog"];
-
 export const engineInfo = (input: InfoInput) => {
   const { info, tasks, images, now } = input;
   const states = tasks.map(dockerState);
@@ -58,7 +57,7 @@ export const engineInfo = (input: InfoInput) => {
     Images: images,
     Driver: "overlay2",
     DriverStatus: [["Supports d_type", "true"]],
-    Plugins: { Volume: ["local"], Network: Object.keys(DRIVERS).sort(), Authorization: null, Log: LOG_DRIVERS },
+    Plugins: { Volume: ["local"], Network: NETWORK_DRIVERS, Authorization: null, Log: LOG_DRIVERS },
     MemoryLimit: true,
     SwapLimit: true,
     CpuCfsPeriod: true,

@@ -57,6 +57,26 @@ describe("networks for Docker's clients", () => {
     expect(networkFromDocker(template, "node1")).to.include({ node: "", configFrom: "t", ipv4: false });
   });
 
+  it("have the scope swarm if they were created for the cluster, whatever their driver", () => {
+    const scopeOf = (body: object, more = {}) =>
+      networkToDocker(stored(networkFromDocker({ ...CLI, ...body }, "node1"), more)).Scope;
+    expect([
+      scopeOf({ Scope: "swarm" }),
+      scopeOf({ Driver: "overlay", Ingress: true }, { predefined: true }),
+    ]).to.deep.equal(["swarm", "swarm"]);
+    expect([scopeOf({ ConfigOnly: true }), scopeOf({ Scope: "swarm" }, { predefined: true })]).to.deep.equal([
+      "local",
+      "local",
+    ]);
+  });
+
+  it("that are config-only belong to the cluster, and have no driver", () => {
+    for (const Driver of ["bridge", "macvlan"]) {
+      const body = { Name: "t", Driver, ConfigOnly: true, Options: { parent: "eth0" } };
+      expect(networkFromDocker(body, "node1")).to.include({ node: "", driver: "", configOnly: true });
+    }
+  });
+
   it("keep subnets with ranges and reserved addresses", () => {
     const config = {
       Subnet: "172.28.0.0/16",

@@ -1,5 +1,4 @@
-// Docker's networks: those of this node (scope "local"), and the overlays of the cluster (scope "swarm").
-
+// Docker's networks: those of this node (scope "local"), and those of the cluster (scope "swarm").
 import { fieldError } from "#base/errors.ts";
 import { specName } from "#base/object-names.ts";
 import { containerName } from "#engine-api/translate/container-parts.ts";
@@ -19,12 +18,9 @@ import {
 import { setEndpointOption } from "#specs/attachment-text.ts";
 import { containerId } from "#specs/container-id.ts";
 import { parseLinks } from "#specs/links.ts";
+import { scopeOf } from "#specs/network-scope.ts";
 
 const BRIDGE = "com.docker.network.bridge.";
-
-/** Overlays belong to the cluster. Docker's other networks exist on one host. */
-export const scopeOf = ({ spec }: Network): "swarm" | "local" =>
-  driverProperties(spec?.driver).spansNodes ? "swarm" : "local";
 
 /** Whether Docker's clients on this node see the network: it belongs to this node or to the cluster. */
 export const isVisible = ({ spec, pendingDelete }: Network, nodeId: string): boolean =>
@@ -165,8 +161,11 @@ export const networkFromDocker = (body: Record<string, unknown>, nodeId: string)
   const fields = fieldsOf(body);
   const ipam = fields.object("IPAM");
   const configFrom = fields.object("ConfigFrom").text("Network");
-  const driver = fields.text("Driver") || (configFrom === "" && !fields.flag("ConfigOnly") ? "bridge" : "");
-  const isForCluster = driverProperties(driver).spansNodes || fields.text("Scope") === "swarm";
+  const configOnly = fields.flag("ConfigOnly");
+  // Docker ignores the driver of a config-only network, and its command line sends "bridge" by default.
+  const driver = configOnly ? "" : fields.text("Driver") || (configFrom === "" ? "bridge" : "");
+  // Networks of the cluster can't be created from a config-only network of one node.
+  const isForCluster = configOnly || driverProperties(driver).spansNodes || fields.text("Scope") === "swarm";
   const ipamDriver = ipam.text("Driver");
   return NetworkSpec.fromPartial({
     annotations: { name: fields.text("Name"), labels: fields.map("Labels") },
@@ -184,7 +183,7 @@ export const networkFromDocker = (body: Record<string, unknown>, nodeId: string)
       .filter(({ subnet, range, gateway }) => subnet !== "" || range !== "" || gateway !== ""),
     ipamDriver: ipamDriver === "default" ? "" : ipamDriver,
     ipamOptions: ipam.map("Options"),
-    configOnly: fields.flag("ConfigOnly"),
+    configOnly,
     configFrom,
     node: isForCluster ? "" : nodeId,
   });

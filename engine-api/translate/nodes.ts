@@ -24,9 +24,12 @@ const STATES = {
 /** Docker names architectures as uname(1) does. */
 const ARCHITECTURES: Readonly<Record<string, string>> = { amd64: "x86_64", arm64: "aarch64" };
 
+/** Docker calls the driver of the network none "null". */
+export const NETWORK_DRIVERS: readonly string[] = [...CREATABLE_DRIVERS, "host", "null"].sort();
+
 const PLUGINS = [
   ...LOG_DRIVERS.map((name) => ({ Type: "Log", Name: name })),
-  ...[...CREATABLE_DRIVERS, "host", "null"].sort().map((name) => ({ Type: "Network", Name: name })),
+  ...NETWORK_DRIVERS.map((name) => ({ Type: "Network", Name: name })),
   { Type: "Volume", Name: "local" },
 ];
 

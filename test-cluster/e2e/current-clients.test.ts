@@ -145,7 +145,9 @@ describe("current clients of Docker", () => {
     await shell("docker commit made site:3; docker export made | docker import - site:4; docker container prune -f");
     expect(await shell("docker images")).to.contain("site:4");
     await shell("docker history site; docker inspect site; docker rmi site site:2 site:3 site:4");
-    await shell("docker info; docker version; docker system df -v; docker system prune -f --volumes");
+    // Portainer offers these drivers in its forms, except "host" and "null".
+    expect(await shell("docker info -f '{{.Plugins.Network}} {{.Plugins.Log}}'")).to.match(/ null .* local /);
+    await shell("docker version; docker system df -v; docker system prune -f --volumes");
   });
 
   it("runs a project with Compose", async () => {

@@ -1,6 +1,6 @@
 import { naturalOrder } from "#base/natural-order.ts";
 import { specName } from "#base/object-names.ts";
-import { driverProperties } from "#net/model/drivers.ts";
+import { scopeOf } from "#specs/network-scope.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { type ListOptions, listOptions, printList, shortId, toFilters } from "#tsctl/output/list.ts";
 
@@ -39,7 +39,7 @@ export const networkLs: Verb = (noun, cli) =>
         ID: shortId(network.id, options),
         Name: specName(network.spec),
         Driver: shownDriver(network.spec?.driver ?? ""),
-        Scope: driverProperties(network.spec?.driver).spansNodes ? "swarm" : "local",
+        Scope: scopeOf(network),
         IPv6: network.spec?.ipv6 ?? false,
         Internal: network.spec?.internal ?? false,
         Subnets: network.subnets.map((s) => s.subnet).join(","),
