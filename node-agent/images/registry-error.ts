@@ -59,6 +59,10 @@ const OTHER: Kind = {
   remedy: () => "Check the node's network and DNS, or load the image from a file: tsctl image load",
 };
 
+/** Whether a transfer has failed because its connection broke. Another attempt may succeed at once. */
+export const isConnectionLost = ({ code, message }: TswarmError): boolean =>
+  code === "unavailable" && /unexpected EOF|connection reset by peer|connection timed out|stream error/.test(message);
+
 /** The error for a request to a registry that skopeo has answered with `stderr`. */
 export const registryError = (registry: string, subject: string, stderr: string): TswarmError => {
   const message = fatalMessage(stderr);

@@ -1,17 +1,20 @@
 import { execFileSync } from "node:child_process";
+import { randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { cpSync, existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
-import { createServer } from "node:http";
+import { createServer, get, type ServerResponse } from "node:http";
 import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import { gzipSync } from "node:zlib";
 import { expect } from "chai";
 import { TswarmError } from "#base/errors.ts";
 import { silentLogger } from "#base/log.ts";
 import { createRegistry, type Registry } from "./registry.ts";
 import { type ImageStore, openImageStore } from "./store.ts";
 import { publish, publishIndex, type RegistryServer, startRegistry } from "./testing/registry-server.ts";
-import { dockerArchive, inPieces, tar } from "./testing/testdata-archives.ts";
+import { digestOf, dockerArchive, inPieces, tar } from "./testing/testdata-archives.ts";
 
 const failure = async (act: () => Promise<unknown>): Promise<string> => {
   try {
@@ -226,6 +229,57 @@ describe("registry", () => {
       expect(await registry.resolve(name, auth!.data)).to.match(/^sha256:/);
       expect(readdirSync(root).filter((file) => file.startsWith("registry-auth"))).to.deep.equal([]);
       expect(await failure(() => registry.resolve(name))).to.match(/^forbidden /);
+    });
+  });
+
+  describe("whose connection breaks in the middle of a layer", () => {
+    let small: string;
+    let large: string;
+    before(async () => {
+      const layers = [await layer("small"), await tar([{ name: "large", content: randomBytes(1 << 20) }])];
+      [small, large] = layers.map((bytes) => digestOf(gzipSync(bytes))) as [string, string];
+      await publish(server.host, "breaks", "1", layers);
+    });
+
+    /**
+     * Pulls the image into the store `name`. The first `breaks` answers with the large layer end after a part of it, when the
+     * small one is complete and `beforeBreak` has returned. Returns the error, and how often each layer was requested.
+     */
+    const pull = async (name: string, breaks: number, beforeBreak = (): void => {}) => {
+      const requests: string[] = [];
+      const countOf = (digest: string): number => requests.filter((url) => url.endsWith(digest)).length;
+      const cut = async (response: ServerResponse): Promise<void> => {
+        while (!existsSync(join(root, name, "blobs", small.replace(":", "/")))) await sleep(10);
+        beforeBreak();
+        response.socket!.end();
+      };
+      const proxy = createServer(({ url = "", headers }, response) => {
+        requests.push(url);
+        get(`http://${server.host}${url}`, { headers }, (answer) => {
+          response.writeHead(answer.statusCode!, answer.headers);
+          if (!url.endsWith(large) || countOf(large) > breaks) answer.pipe(response);
+          else answer.once("data", (piece) => response.write(piece, () => void cut(response)));
+        });
+      }).listen(0, "127.0.0.1");
+      await once(proxy, "listening");
+      await openStore(name);
+      const error = await failure(() =>
+        registry.pull(`127.0.0.1:${(proxy.address() as AddressInfo).port}/breaks:1`, ""),
+      );
+      proxy.close();
+      return { error, requests: [countOf(small), countOf(large)] };
+    };
+
+    it("tries again without the layers that are complete, but not for ever", async () => {
+      expect(await pull("twice", 2)).to.deep.equal({ error: "nothing thrown", requests: [1, 3] });
+      const { error, requests } = await pull("always", Number.POSITIVE_INFINITY);
+      expect([error.split(" ")[0], requests[0]]).to.deep.equal(["unavailable", 1]);
+    });
+
+    it("keeps the layers that are complete if the agent ends", async () => {
+      const copyDisk = (): void => void execFileSync("cp", ["-a", join(root, "killed"), join(root, "restarted")]);
+      await pull("killed", 1, copyDisk);
+      expect(await pull("restarted", 0)).to.deep.equal({ error: "nothing thrown", requests: [0, 1] });
     });
   });
 

@@ -5,21 +5,24 @@
 import { createHash } from "node:crypto";
 import { existsSync, readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { fieldError } from "#base/errors.ts";
+import { fieldError, TswarmError } from "#base/errors.ts";
 import { createFairLimiter } from "#base/fair-limiter.ts";
 import { realClock } from "#base/node/system.ts";
 import type { NodeImage, RegistryAuth } from "#proto/gen/types.ts";
 import { isRepository, splitName } from "#specs/image-filters.ts";
 import { indexText } from "./layout.ts";
 import { type RemoteReference, remoteReference } from "./reference.ts";
+import { isConnectionLost } from "./registry-error.ts";
 import { createSharedWork } from "./shared-work.ts";
 import { type Call, createSkopeo, type Skopeo, type SkopeoOptions } from "./skopeo.ts";
-import type { ImageStore } from "./store.ts";
+import type { ImageStore, ReceivingFolders } from "./store.ts";
 
 /** How long a registry may take for a small request. Transfers of images have no limit. */
 const ANSWER_LIMIT = "15s";
 /** Each skopeo takes about 30 MB. A stack may have hundreds of images, and the leader's node resolves all of them. */
 const MAX_REQUESTS = 8;
+/** How often a pull is tried if its connections break. The default of dockerd's --max-download-attempts. */
+const MAX_ATTEMPTS = 5;
 
 export type PullOptions = {
   /** Such as "arm64"; default: that of this node. */
@@ -136,6 +139,26 @@ const watchReceived = (layout: string, report: (bytes: number) => void): (() => 
   return () => clearInterval(timer);
 };
 
+/** Copies the blobs that are missing. Tries again if the connection breaks, which skips the layers that are complete. */
+const download = async (
+  skopeo: Skopeo,
+  reference: RemoteReference,
+  digest: string,
+  call: Call,
+  { layout, blobs }: ReceivingFolders,
+): Promise<void> => {
+  const source = sourceOf(reference, digest);
+  const flags = ["--preserve-digests", "--dest-oci-accept-uncompressed-layers", "--dest-shared-blob-dir", blobs];
+  const args = (connection: readonly string[]) => ["copy", "-q", ...connection, ...flags, source, `oci:${layout}`];
+  for (let attempt = 1; ; attempt++)
+    try {
+      await skopeo(reference.registry, nameOf(source), { ...call, side: "src-" }, args);
+      return;
+    } catch (error) {
+      if (attempt === MAX_ATTEMPTS || !isConnectionLost(TswarmError.from(error))) throw error;
+    }
+};
+
 export const createRegistry = ({ images, ...options }: RegistryOptions): Registry => {
   const { credentials } = options;
   const skopeo = createSkopeo(options);
@@ -166,12 +189,8 @@ export const createRegistry = ({ images, ...options }: RegistryOptions): Registr
     images.receive(
       { digest, names, isPulled: true },
       async ({ layout, blobs }) => {
-        const source = sourceOf(reference, digest);
-        const flags = ["--preserve-digests", "--dest-oci-accept-uncompressed-layers", "--dest-shared-blob-dir", blobs];
         const stop = onProgress && watchReceived(layout, (bytes) => onProgress(digest, bytes));
-        await skopeo(reference.registry, nameOf(source), { ...call, side: "src-" }, (connection) => [
-          ...["copy", "-q", ...connection, ...flags, source, `oci:${layout}`],
-        ]).finally(stop);
+        await download(skopeo, reference, digest, call, { layout, blobs }).finally(stop);
         // Refer to the index, which skopeo leaves out. Its digest is the one that services are pinned to.
         writeFileSync(join(blobs, "sha256", digest.slice("sha256:".length)), manifest);
         const { mediaType = "", manifests } = JSON.parse(manifest.toString());

@@ -202,12 +202,21 @@ const openImages = async (dir: string, logger: Logger): Promise<Images> => {
   };
 };
 
-/** Removes the files of interrupted changes, and creates missing links. */
+/** The prefix of the temporary folders of pulls from a registry. */
+const PULL = "pull-";
+
+/**
+ * Removes the files of interrupted changes, and creates missing links. The blobs of interrupted pulls stay until the next start
+ * or the next removal of an image, so that the pulls continue.
+ */
 const tidy = async (paths: StorePaths, index: ImageIndex | undefined, logger: Logger): Promise<void> => {
   for (const [diffId, layer] of Object.entries(index?.layers ?? {})) linkLayer(paths, diffId, layer.link);
-  for (const name of readdirSync(paths.tmp)) await rm(join(paths.tmp, name), { recursive: true, force: true });
+  const interrupted = readdirSync(paths.tmp);
+  // skopeo checks and flushes a blob before it gets its name. Those of other changes may be damaged after a power loss.
+  const keepsBlobs = interrupted.length > 0 && interrupted.every((name) => name.startsWith(PULL));
+  for (const name of interrupted) await rm(join(paths.tmp, name), { recursive: true, force: true });
   if (index === undefined) return;
-  const removed = await removeUnreferenced(paths, index);
+  const removed = await removeUnreferenced(paths, index, keepsBlobs);
   if (removed > 0) logger.info("removed files of an interrupted image change", { files: removed });
 };
 
@@ -419,7 +428,7 @@ export const openImageStore = async ({ dir, logger }: { dir: string; logger: Log
     store.keepBlobs(async () => {
       // A removal that began before may still remove blobs.
       await serialize(async () => {});
-      const layout = await mkdtemp(join(paths.tmp, "pull-"));
+      const layout = await mkdtemp(join(paths.tmp, wanted.isPulled ? PULL : "receive-"));
       try {
         await copy({ layout, blobs: dirname(paths.blobs) });
         const images = await readArchive(layoutFiles(join(layout, "index.json"), paths.blobs), architecture);
@@ -654,7 +663,7 @@ const listedLayers = (paths: StorePaths, { layers }: ImageIndex): ReadonlySet<st
  * Removes the blobs, layers and links that neither the index refers to nor a container uses. Returns their number. A layer
  * may have 100,000 files, so the removal runs on the layer thread.
  */
-const removeUnreferenced = async (paths: StorePaths, index: ImageIndex, keepBlobs = false): Promise<number> => {
+const removeUnreferenced = async (paths: StorePaths, index: ImageIndex, keepBlobs: boolean): Promise<number> => {
   const kept = new Set([
     ...layersInUse(paths.links),
     ...index.images.flatMap((image) => blobsOf(image).map((digest) => blobPath(paths, digest))),
