@@ -1,6 +1,16 @@
 import { closeSync, fchmodSync, fsyncSync, openSync, renameSync, writeSync } from "node:fs";
 import { dirname } from "node:path";
 
+/** Makes the names in a folder survive a power loss. */
+export const syncFolder = (path: string): void => {
+  const folder = openSync(path, "r");
+  try {
+    fsyncSync(folder);
+  } finally {
+    closeSync(folder);
+  }
+};
+
 /** Replaces a file atomically, and so that it survives a power loss. */
 export const writeFileDurably = (path: string, data: string | Uint8Array, mode = 0o600): void => {
   const temporary = `${path}.new`;
@@ -15,10 +25,5 @@ export const writeFileDurably = (path: string, data: string | Uint8Array, mode =
     closeSync(file);
   }
   renameSync(temporary, path);
-  const folder = openSync(dirname(path), "r");
-  try {
-    fsyncSync(folder);
-  } finally {
-    closeSync(folder);
-  }
+  syncFolder(dirname(path));
 };

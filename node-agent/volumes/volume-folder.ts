@@ -7,10 +7,12 @@
 // block the agent. So call `checkFilesystem` before the functions that read a folder.
 import { createHash } from "node:crypto";
 import {
+  chmodSync,
   closeSync,
   existsSync,
   fstatSync,
   mkdirSync,
+  mkdtempSync,
   openSync,
   readdirSync,
   readFileSync,
@@ -20,9 +22,9 @@ import {
   statSync,
   utimesSync,
 } from "node:fs";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import { decodeOrThrow, fieldError } from "#base/errors.ts";
-import { writeFileDurably } from "#base/node/files.ts";
+import { syncFolder, writeFileDurably } from "#base/node/files.ts";
 import { closeFd, openInRoot, SyscallError } from "#node-agent/runtime/libc.ts";
 import { programOutput, runProgram } from "#node-agent/runtime/program.ts";
 import { mountPoints } from "#node-agent/volumes/filesystem.ts";
@@ -42,6 +44,8 @@ export type VolumeSpec = {
 /** A folder of an image, whose files a new volume gets. */
 export type ImageFolder = { readonly rootfs: string; readonly target: string };
 
+/** The prefix of the folders of removed volumes, and of files that are not complete yet. It can't be that of a volume. */
+export const REMOVED = ".removed-";
 const DATA = "_data";
 const NEW = "_new";
 const SPEC = "volume.json";
@@ -102,7 +106,7 @@ export const readSpec = (folder: string): VolumeSpec | undefined => {
       const { driverOpts, labels, createdAt } = Volume.fromPartial(JSON.parse(readFileSync(path, "utf8")));
       return { driverOpts, labels, createdAt };
     });
-  // The agent ended while it created the volume, or somebody has copied the folder from Docker.
+  // The agent ended while it created the volume for a task, or somebody has copied the folder from Docker.
   if (!entries.includes(DATA)) return undefined;
   return { driverOpts: {}, labels: {}, createdAt: Math.floor(statSync(folder).mtimeMs) };
 };
@@ -137,20 +141,31 @@ export const lastUse = (folder: string): number => {
   }
 };
 
+const writeVolume = (folder: string, spec: VolumeSpec): void => {
+  if (!hasOptions(spec.driverOpts))
+    for (const name of [NEW, DATA]) mkdirSync(join(folder, name), { recursive: true, mode: 0o755 });
+  writeSpec(folder, spec);
+};
+
 /**
- * Creates a volume. It is empty until a task uses it, as in Docker. If that fails, for example on a full disk, no volume without
- * its labels and options is left.
+ * Creates a volume. It is empty until a task uses it, as in Docker. If the disk is full or the agent ends meanwhile, no volume
+ * without its labels and options is left.
  */
 export const createVolume = (folder: string, spec: VolumeSpec): void => {
-  const isNew = !existsSync(folder);
+  if (existsSync(folder)) {
+    writeVolume(folder, spec);
+    return;
+  }
+  const unfinished = mkdtempSync(join(dirname(folder), REMOVED));
   try {
-    if (!hasOptions(spec.driverOpts))
-      for (const name of [NEW, DATA]) mkdirSync(join(folder, name), { recursive: true, mode: 0o755 });
-    writeSpec(folder, spec);
+    chmodSync(unfinished, 0o755);
+    writeVolume(unfinished, spec);
+    renameSync(unfinished, folder);
   } catch (error) {
-    if (isNew) rmSync(folder, { recursive: true, force: true });
+    rmSync(unfinished, { recursive: true, force: true });
     throw error;
   }
+  syncFolder(dirname(folder));
 };
 
 /** Reads a folder in which a filesystem may be mounted. */

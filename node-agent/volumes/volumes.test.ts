@@ -27,7 +27,7 @@ import type { Volume } from "#proto/gen/control.ts";
 import { type Mount, Task } from "#proto/gen/types.ts";
 import { isMounted } from "./filesystem.ts";
 import type { PreparedMounts } from "./task-volumes.ts";
-import { copyFromImage, filesPath } from "./volume-folder.ts";
+import { copyFromImage, createVolume, filesPath, readSpec } from "./volume-folder.ts";
 import { type Filling, openVolumes, type Volumes } from "./volumes.ts";
 
 const taskWith = (fields: Partial<Mount>, id = "t1"): Task =>
@@ -218,6 +218,18 @@ describe("volumes", () => {
     } finally {
       execFileSync("umount", [disk]);
     }
+  });
+
+  it("are not created in part if the agent ends", () => {
+    const folder = join(dir, "volumes/data");
+    // The labels are read when the folders exist already, and the file with the labels does not.
+    const labels = {
+      get seen() {
+        return String(existsSync(folder));
+      },
+    };
+    createVolume(folder, { driverOpts: {}, labels, createdAt: 1 });
+    expect(readSpec(folder)!.labels).to.deep.equal({ seen: "false" });
   });
 
   describe("that are filled", () => {

@@ -28,6 +28,7 @@ import {
   isVolume,
   lastUse,
   mountedFilesystems,
+  REMOVED,
   readSpec,
   type VolumeSpec,
 } from "#node-agent/volumes/volume-folder.ts";
@@ -38,8 +39,6 @@ import { isVolumeName } from "#specs/mount-text.ts";
 /** To delete or link all files of a volume. */
 const FOLDER_LIMIT_MS = 3_600_000;
 const RELEASE_LIMIT_MS = 10_000;
-/** Folders of removed volumes, and of files that are not complete yet. The name can't be that of a volume. */
-const REMOVED = ".removed-";
 /** The label with which Docker marks volumes without a name. */
 const ANONYMOUS = "com.docker.volume.anonymous";
 
