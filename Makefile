@@ -148,6 +148,7 @@ part = $(shell expr \( $(1) \* $(PERCENT) + 99 \) / 100)
 CORES = $(shell nproc)
 
 verify: root build ## Run simulations, fuzzing and fault injection for about an hour, or for PERCENT of that time
+	@$(call apt_install,strace)
 	@THOROUGH=1 $(MAKE) unit
 	@$(NODEJS) test-cluster/sim/main.ts --first 1 --seeds $(call part,3000)
 	@$(NODEJS) test-cluster/sim/main.ts --mutants
@@ -156,7 +157,7 @@ verify: root build ## Run simulations, fuzzing and fault injection for about an 
 		$(NODEJS) test-cluster/control-sim/main.ts --first {} --step $(CORES) --seeds $(call part,1000 / $(CORES))
 	@FUZZ_SECONDS=$(call part,300) FUZZ_SEED=$$(date +%s) $(NODEJS) node_modules/mocha/bin/mocha.js --timeout 0 test-cluster/fuzz/decoders.test.ts
 	@ROUNDS=$(call part,100) STRIDE=1 $(NODEJS) node_modules/mocha/bin/mocha.js --timeout 0 net/exec/random-damage.test.ts net/exec/backend-sets.test.ts
-	@$(NODEJS) test-cluster/interruptions/main.ts --kills $(call part,12) --containers $(call part,500)
+	@$(NODEJS) test-cluster/interruptions/main.ts --steps $(PERCENT) --kills $(call part,12) --containers $(call part,500)
 	@$(MAKE) nemesis nemesis-agents MINUTES=$(call part,8)
 
 clean: down ## Stop the cluster, and remove the build and node_modules

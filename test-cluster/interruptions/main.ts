@@ -1,8 +1,11 @@
-// Interrupts requests to a node: kills its agent at many moments of each request, and fills its disk so that more and more of
-// the request succeeds. The result must then be complete or absent, the request must succeed when it is repeated, and nothing
+// Interrupts requests to a node: kills its agent after each step of a request (steps.ts) and at moments in between, and fills
+// its disk so that more and more of the request succeeds.
+// The result must then be complete or absent, the request must succeed when it is repeated, and nothing
 // must be left after its result was removed. At last, many short containers must leave nothing either. Needs root.
 //
-//   node test-cluster/interruptions/main.ts [--kills 12] [--containers 500] [create|start|pull|build|restore]…
+//   node test-cluster/interruptions/main.ts [--steps 100] [--kills 12] [--containers 500] [create|start|pull|build|restore|overwrite]…
+//
+// --steps is the percentage of the steps, and --kills the number of moments.
 import { execFile } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -14,6 +17,7 @@ import { eventually } from "#test-cluster/e2e/fixture.ts";
 import { ensureImages } from "#test-cluster/images/images.ts";
 import { inventory } from "#test-cluster/interruptions/inventory.ts";
 import { createRequests, IMAGE, type Request } from "#test-cluster/interruptions/requests.ts";
+import { followSteps } from "#test-cluster/interruptions/steps.ts";
 import { emptyDisk, fillDisk, smallDisk } from "#test-cluster/nemesis/inflict.ts";
 import { createCluster, findCluster, ROOT } from "#test-cluster/netns/cluster.ts";
 import { formCluster, loadImages } from "#test-cluster/netns/form.ts";
@@ -23,11 +27,17 @@ const NAME = "tswint";
 const NUMBER = 86;
 const NODE = "node1";
 const COMMAND_LIMIT_MS = 60_000;
-const FREE_KIB = [0, 4, 8, 16, 32, 64, 256, 1_024, 2_048, 4_096, 8_192, 12_000, 16_000, 20_000, 24_000];
+/** The agent may have further steps after it has answered. */
+const AFTER_ANSWER_MS = 500;
+const FREE_KIB = [0, 4, 8, 16, 32, 64, 256, 1_024, 2_048, 4_096, 8_192, 12_000, 16_000, 20_000, 24_000, 26_000];
 
 const { values, positionals } = parseArgs({
   allowPositionals: true,
-  options: { kills: { type: "string", default: "12" }, containers: { type: "string", default: "500" } },
+  options: {
+    steps: { type: "string", default: "100" },
+    kills: { type: "string", default: "12" },
+    containers: { type: "string", default: "500" },
+  },
 });
 
 await findCluster(NAME)?.down();
@@ -71,13 +81,37 @@ const requireNothingLeft = async (): Promise<void> => {
 /** Waits until the node serves requests again. */
 const untilReady = (): Promise<void> => mustSucceed(`until docker run --rm ${IMAGE} true; do sleep 0.5; done`);
 
+const replaceAgent = async (killed: number): Promise<void> => {
+  while (isAlive(killed)) await sleep(10);
+  await cluster.startAgent(NODE);
+};
+
 const killAgentAfter = async (delayMs: number, command: string): Promise<Result> => {
   const result = shell(command);
   await sleep(delayMs);
   const agent = cluster.agentPid(NODE);
   process.kill(agent, "SIGKILL");
-  while (isAlive(agent)) await sleep(10);
-  await cluster.startAgent(NODE);
+  await replaceAgent(agent);
+  return result;
+};
+
+/** Kills the agent after its step with this number, and calls `onKill` with that step. Does neither if there are fewer steps. */
+const killAgentAtStep = async (number: number, command: string, onKill: (step: string) => void): Promise<Result> => {
+  // The steps of the preparation must not count.
+  await sleep(AFTER_ANSWER_MS);
+  const agent = cluster.agentPid(NODE);
+  const killed = Promise.withResolvers<void>();
+  let steps = 0;
+  const stopFollowing = await followSteps(agent, (step) => {
+    if (++steps !== number) return;
+    process.kill(agent, "SIGKILL");
+    onKill(step);
+    killed.resolve();
+  });
+  const result = shell(command);
+  await Promise.race([result.then(() => sleep(AFTER_ANSWER_MS)), killed.promise]);
+  await stopFollowing();
+  if (steps >= number) await replaceAgent(agent);
   return result;
 };
 
@@ -130,12 +164,28 @@ const measure = async ({ prepare, command, isComplete, remove }: Request): Promi
   return durationMs;
 };
 
+const interruptEachStep = async (request: Request): Promise<void> => {
+  const stride = Math.round(100 / Number(values.steps));
+  for (let number = 1, isKilled = true; isKilled && Number.isFinite(stride); number += stride) {
+    isKilled = false;
+    const onKill = (step: string): void => {
+      isKilled = true;
+      console.log(step.replaceAll(node.dir, "").slice(0, 160));
+    };
+    await report(`${request.name}, agent killed after step ${number}`, async () => {
+      const seen = await interrupt(request, (command) => killAgentAtStep(number, command, onKill));
+      return isKilled ? seen : "there are no more steps";
+    });
+  }
+};
+
 const interruptEverywhere = async (request: Request): Promise<void> => {
   await measure(request);
   const durationMs = await measure(request);
   // The first request of its kind creates folders that stay.
   await sleep(1_000);
   acceptPresent();
+  await interruptEachStep(request);
   const kills = Number(values.kills);
   for (let step = 1; step <= kills; step++) {
     const delayMs = Math.round((durationMs * step) / kills);
@@ -152,6 +202,8 @@ const interruptEverywhere = async (request: Request): Promise<void> => {
       return seen;
     });
   }
+  if (!hasSucceeded)
+    await report(request.name, () => Promise.reject(new Error("its last steps never had a full disk")));
 };
 
 const runShortContainers = async (count: number): Promise<string> => {

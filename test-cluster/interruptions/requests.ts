@@ -39,6 +39,8 @@ export const createRequests = async (dir: string, registry: string): Promise<rea
   const isRunning = "docker exec box sh -c 'ip address show eth0 | grep inet'";
   const hasFiles = (mount: string, count: number): string =>
     `test $(docker run --rm ${mount} ${IMAGE} find /files -type f -size 30000c | wc -l) = ${count}`;
+  const inVolume = (script: string): string =>
+    `docker run --rm -v restored:/files -w /files ${IMAGE} sh -c '${script}'`;
   const build: Request = {
     name: "build",
     prepare: "docker builder prune -f",
@@ -54,7 +56,8 @@ export const createRequests = async (dir: string, registry: string): Promise<rea
       command: create,
       isAbsent: "! docker container inspect box",
       isComplete: `docker start box && ${isRunning}`,
-      remove: "docker rm -fv box",
+      // As in Docker, the volume is created before the container, and stays if that fails.
+      remove: "docker rm -fv box && docker volume prune -f --filter label=com.docker.volume.anonymous",
     },
     {
       name: "start",
@@ -81,6 +84,14 @@ export const createRequests = async (dir: string, registry: string): Promise<rea
       command: `tsctl volume restore -i ${dir}/volume.tar restored`,
       isAbsent: `! docker volume inspect restored || test -z "$(docker run --rm -v restored:/files ${IMAGE} ls /files)"`,
       isComplete: hasFiles("-v restored:/files", FILES),
+      remove: "docker volume rm restored",
+    },
+    {
+      name: "overwrite",
+      prepare: inVolume("mkdir a && echo old | tee a/0 kept"),
+      command: `tsctl volume restore --force -i ${dir}/volume.tar restored`,
+      isAbsent: inVolume('test "$(cat a/* kept | xargs)" = "old old"'),
+      isComplete: `${hasFiles("-v restored:/files", FILES)} && ${inVolume("grep old kept")}`,
       remove: "docker volume rm restored",
     },
   ];
