@@ -195,7 +195,7 @@ describe("current clients of Docker", () => {
     await answers("single.test", /^404 /);
 
     await shell("VERSION=2 docker stack deploy --detach=false -c stack.yaml site");
-    await shell("until docker service inspect --pretty site_web | grep -q 'State:.completed'; do sleep 0.2; done");
+    await shell("until docker service inspect --pretty site_web | grep -q 'State:.*completed'; do sleep 0.2; done");
     const images = await shell("docker stack ps --filter desired-state=running --format '{{.Image}}' site");
     expect(images).to.equal("localhost/web:2\n".repeat(2));
     await answers("service.test", /^\S+ 2 /);
