@@ -124,6 +124,12 @@ describe("services for Docker's clients", () => {
     expect(stored(spec)).to.deep.equal(spec);
   });
 
+  it("accept a time in nanoseconds that forces an update", () => {
+    const forced = (ForceUpdate: number) =>
+      stored({ Name: "a", TaskTemplate: { ContainerSpec: { Image: "a" }, ForceUpdate } });
+    expect(forced(1_798_236_991e9)).to.not.deep.equal(forced(1_798_236_992e9));
+  });
+
   it("have one of four modes, whose names ignore the case", () => {
     const modeOf = (mode: object) => {
       const { serviceMode, replicas, maxConcurrent } = serviceFromDocker({ ...CLI, Mode: mode });

@@ -267,7 +267,8 @@ export const taskSpecFromDocker = (fields: Fields, networks: readonly Fields[]):
     restart: fields.has("RestartPolicy") ? restartFromDocker(fields.object("RestartPolicy")) : undefined,
     placement: placementFromDocker(fields.object("Placement")),
     networks: (own.length > 0 ? own : networks).map((network) => attachmentFromDocker(network.text("Target"), network)),
-    forceUpdate: fields.integer("ForceUpdate"),
+    // Only its changes count. Some tools send the time in nanoseconds, which is too large for a number.
+    forceUpdate: Math.trunc(fields.number("ForceUpdate")) % Number.MAX_SAFE_INTEGER,
   });
 };
 
