@@ -11,13 +11,13 @@ import { addVolumesFrom, nameVolumes, removeVolumes } from "#engine-api/routes/c
 import { findContainer, readImage, removeTask, untilGone } from "#engine-api/routes/find-container.ts";
 import { untilTask } from "#engine-api/routes/follow-task.ts";
 import { commandOf } from "#engine-api/translate/container-command.ts";
-import { createRequest, nanoCpusOf, restartPolicy } from "#engine-api/translate/container-create.ts";
+import { createRequest, createWarnings, nanoCpusOf, restartPolicy } from "#engine-api/translate/container-create.ts";
 import { dockerState } from "#engine-api/translate/container-state.ts";
 import { containerEvent } from "#engine-api/translate/events.ts";
 import { fieldsOf } from "#engine-api/translate/fields.ts";
-import { timeFromDocker } from "#engine-api/translate/times.ts";
+import { graceMsOf, timeFromDocker } from "#engine-api/translate/times.ts";
 import { checkSupported } from "#engine-api/translate/unsupported-settings.ts";
-import { type Task, type TaskSpec, TaskState, type TaskStatus } from "#proto/gen/types.ts";
+import { RestartCondition, type Task, type TaskSpec, TaskState, type TaskStatus } from "#proto/gen/types.ts";
 import { containerId } from "#specs/container-id.ts";
 import { anonymousVolumes } from "#specs/container-volumes.ts";
 import { hasLabel } from "#specs/filters.ts";
@@ -108,7 +108,7 @@ const createContainer = async (call: Call, api: Api): Promise<Answer> => {
     await removeVolumes(api, volumes);
     throw new TswarmError("invalid", prepared.status.error);
   }
-  return { status: 201, body: { Id: containerId(task!.id), Warnings: warnings } };
+  return { status: 201, body: { Id: containerId(task!.id), Warnings: [...createWarnings(body), ...warnings] } };
 };
 
 const NOT_MODIFIED: Answer = { status: 304 };
@@ -159,12 +159,9 @@ const startContainer = async (call: Call, api: Api): Promise<Answer> => {
 /** The seconds until SIGKILL, and the signal before it. -1: no SIGKILL. */
 const stopOptions = ({ query }: Call): { readonly graceMs: number | undefined; readonly signal: string } => {
   const seconds = integerOf(query, "t");
-  const graceMs = seconds === undefined ? undefined : seconds < 0 ? FOREVER_MS : seconds * 1_000;
+  const graceMs = seconds === undefined ? undefined : graceMsOf(seconds);
   return { graceMs, signal: query.get("signal") ?? "" };
 };
-
-/** A century. */
-const FOREVER_MS = 100 * 365 * 86_400_000;
 
 const stopContainer = async (call: Call, api: Api): Promise<Answer> => {
   const { task } = await findContainer(api, call.params.id!);
@@ -243,6 +240,12 @@ const updateContainer = async (call: Call, api: Api): Promise<Answer> => {
   const body = fieldsOf(await call.body());
   checkSupported(body);
   const { task } = await findContainer(api, call.params.id!);
+  const restart = body.object("RestartPolicy").text("Name") === "" ? undefined : restartPolicy(body);
+  if (isAutoRemoved(task) && restart !== undefined && restart.condition !== RestartCondition.RESTART_NONE)
+    throw new TswarmError(
+      "conflict",
+      "Restart policy cannot be updated because AutoRemove is enabled for the container",
+    );
   const given = (field: string): number | undefined => body.integer(field) || undefined;
   const { task: updated, warnings } = await api.control.updateContainer({
     ref: task.id,
@@ -251,11 +254,12 @@ const updateContainer = async (call: Call, api: Api): Promise<Answer> => {
     memoryBytes: given("Memory"),
     memoryReservationBytes: given("MemoryReservation"),
     memorySwapBytes: given("MemorySwap"),
-    pids: given("PidsLimit"),
+    // Both 0 and -1 remove the limit.
+    pids: body.has("PidsLimit") ? Math.max(0, body.integer("PidsLimit")) : undefined,
     cpuShares: given("CpuShares"),
     cpusetCpus: body.text("CpusetCpus") || undefined,
     cpusetMems: body.text("CpusetMems") || undefined,
-    restart: body.object("RestartPolicy").text("Name") === "" ? undefined : restartPolicy(body),
+    restart,
   });
   // The next request may read the settings, and goes to the agent.
   const wanted = updatableSettings(updated!);

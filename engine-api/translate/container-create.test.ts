@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import { createRequest } from "#engine-api/translate/container-create.ts";
+import { createRequest, createWarnings } from "#engine-api/translate/container-create.ts";
 import { keptSettings } from "#engine-api/translate/docker-settings.ts";
 import { fieldsOf } from "#engine-api/translate/fields.ts";
 import { Mount } from "#proto/gen/types.ts";
@@ -27,6 +27,51 @@ describe("the body of a request to create a container", () => {
       { target: "front", aliases: ["www"], mac: "02:42:ac:11:00:09", links: { database: "db" } },
       { target: "back", aliases: [], mac: "", links: {} },
     ]);
+  });
+
+  it("connects a container only to its endpoints if it has any", () => {
+    const NetworkingConfig = { EndpointsConfig: { front: {} } };
+    for (const NetworkMode of ["", "default", "id-of-front"]) {
+      const { spec } = create({ HostConfig: { NetworkMode }, NetworkingConfig });
+      expect(spec?.networks.map(({ target }) => target)).to.deep.equal(["front"]);
+    }
+  });
+
+  it("removes the entrypoint of the image with an empty list, and keeps its command", () => {
+    const image = { Entrypoint: ["init"], Cmd: ["serve"] };
+    const program = (body: object) => createRequest("web", fieldsOf({ ...body }), image).spec?.container;
+    expect(program({ Entrypoint: [] })).to.deep.include({ command: [""], args: ["serve"] });
+    expect(program({ Entrypoint: [], Cmd: ["id"] })).to.deep.include({ command: [""], args: ["id"] });
+    expect(program({ Entrypoint: null })).to.deep.include({ command: [], args: [] });
+  });
+
+  it("mounts no empty volume over a path that is written with a slash at the end", () => {
+    const body = fieldsOf({ HostConfig: { Binds: ["db:/data", "logs:/logs/"] } });
+    const { spec } = createRequest("web", body, { Volumes: { "/data/": {}, "/logs": {} } });
+    expect(spec?.container?.mounts.map(({ source, target }) => `${source}:${target}`)).to.deep.equal([
+      "db:/data",
+      "logs:/logs",
+    ]);
+  });
+
+  it("discards published ports on the network of the host, with a warning", () => {
+    const body = { HostConfig: { NetworkMode: "host", PortBindings: { "80/tcp": [{ HostPort: "8080" }] } } };
+    expect(create(body).ports).to.deep.equal([]);
+    expect(createWarnings(fieldsOf(body))).to.have.length(1);
+  });
+
+  it("may have a negative timeout for stops, and protocols in upper case", () => {
+    const { spec, ports } = create({ StopTimeout: -1, HostConfig: { PortBindings: { "80/TCP": [{}] } } });
+    expect(spec?.container?.stopGraceMs).to.be.above(365 * 86_400_000);
+    expect(ports).to.have.length(1);
+  });
+
+  it("is refused with Docker's words if its settings contradict each other or are negative", () => {
+    const refused = (body: object) => expect(() => create(body)).to;
+    refused({ HostConfig: { AutoRemove: true, RestartPolicy: { Name: "always" } } }).throw("'AutoRemove' container");
+    refused({ HostConfig: { Binds: ["a:/x/", "b:/x"] } }).throw("Duplicate mount point: /x");
+    refused({ HostConfig: { ShmSize: -1 } }).throw("SHM size");
+    refused({ Healthcheck: { Retries: -1 } }).throw("Retries in Healthcheck cannot be negative");
   });
 
   it("publishes exposed ports without a binding", () => {

@@ -1,5 +1,5 @@
 // Translates the body of `POST /containers/create` into the spec of a standalone container.
-
+import { posix } from "node:path";
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { settingsToKeep } from "#engine-api/translate/docker-settings.ts";
 import { environment } from "#engine-api/translate/environment.ts";
@@ -7,6 +7,7 @@ import type { Fields } from "#engine-api/translate/fields.ts";
 import type { ImageConfig } from "#engine-api/translate/image-config.ts";
 import { subpathOf, tmpfsMode } from "#engine-api/translate/mounts.ts";
 import { attachmentFromDocker } from "#engine-api/translate/networks.ts";
+import { graceMsOf } from "#engine-api/translate/times.ts";
 import { checkSupported, showsSystemPaths } from "#engine-api/translate/unsupported-settings.ts";
 import { RunContainerRequest } from "#proto/gen/control.ts";
 import {
@@ -42,6 +43,7 @@ const healthCheck = (config: Fields): HealthCheck | undefined => {
     if (ns !== 0 && ns < NS_PER_MS) throw invalid(`${field} in Healthcheck cannot be less than 1ms`);
     return Math.round(ns / NS_PER_MS);
   };
+  if (json.integer("Retries") < 0) throw invalid("Retries in Healthcheck cannot be negative");
   return {
     test: json.texts("Test"),
     intervalMs: ms("Interval"),
@@ -56,14 +58,24 @@ const PORT = /^(\d{1,5})(?:-(\d{1,5}))?(?:\/(\w+))?$/;
 
 /** Parses "80/tcp" or "8000-8010/udp". */
 const parsePorts = (text: string): { readonly first: number; readonly last: number; readonly protocol: string } => {
-  const [, first = "", last = first, protocol = "tcp"] = PORT.exec(text) ?? [];
+  const [, first = "", last = first, protocol = "tcp"] = PORT.exec(text.toLowerCase()) ?? [];
   const [from, to] = [Number(first), Number(last)];
   if (first === "" || !Object.hasOwn(PROTOCOLS, protocol) || from < 1 || to > 65_535 || to < from)
     throw invalid(`invalid port specification: "${text}"`);
   return { first: from, last: to, protocol };
 };
 
+const usesHostNetwork = (host: Fields): boolean => host.text("NetworkMode") === "host";
+
+/** Docker's warnings about settings in the body of a request that have no effect. */
+export const createWarnings = (body: Fields): string[] => {
+  const host = body.object("HostConfig");
+  const hasPorts = Object.keys(host.object("PortBindings").sent).length > 0;
+  return usesHostNetwork(host) && hasPorts ? ["Published ports are discarded when using host network mode"] : [];
+};
+
 const publishedPorts = (config: Fields, host: Fields, image: ImageConfig): PortConfig[] => {
+  if (usesHostNetwork(host)) return [];
   const bindings = host.object("PortBindings");
   const port = (target: number, protocol: string, published: number, hostIp = ""): PortConfig =>
     PortConfig.fromPartial({ target, protocol: PROTOCOLS[protocol]!, published, hostIp, mode: PortMode.HOST });
@@ -122,6 +134,9 @@ const longMount = (json: Fields): Mount => {
   });
 };
 
+/** "/data/" and "/data" are the same mount point. */
+export const cleanTarget = (path: string): string => (path.startsWith("/") ? posix.resolve(path) : path);
+
 /** All mounts, with a volume for each path that the image declares and nothing else is mounted at. */
 const mountsOf = (config: Fields, host: Fields, image: ImageConfig): Mount[] => {
   const given = [
@@ -130,8 +145,9 @@ const mountsOf = (config: Fields, host: Fields, image: ImageConfig): Mount[] => 
     ...Object.entries(host.map("Tmpfs")).map(([target, options]) =>
       parsedMount(parseTmpfs(options === "" ? target : `${target}:${options}`)),
     ),
-  ];
+  ].map((mount) => ({ ...mount, target: cleanTarget(mount.target) }));
   const shmSize = host.integer("ShmSize");
+  if (shmSize < 0) throw invalid("SHM size can not be less than 0");
   if (shmSize > 0 && !given.some(({ target }) => target === SHM))
     given.push(Mount.fromPartial({ type: "tmpfs", target: SHM, tmpfsSizeBytes: shmSize }));
   const targets = new Set<string>();
@@ -139,8 +155,8 @@ const mountsOf = (config: Fields, host: Fields, image: ImageConfig): Mount[] => 
     if (targets.has(target)) throw invalid(`Duplicate mount point: ${target}`);
     targets.add(target);
   }
-  const declared = Object.keys({ ...image.Volumes, ...config.object("Volumes").sent });
-  const anonymous = declared.filter((target) => !targets.has(target));
+  const declared = Object.keys({ ...image.Volumes, ...config.object("Volumes").sent }).map(cleanTarget);
+  const anonymous = [...new Set(declared)].filter((target) => !targets.has(target));
   return [...given, ...anonymous.map((target) => Mount.fromPartial({ type: "volume", target }))];
 };
 
@@ -155,8 +171,12 @@ const networksOf = (body: Fields, host: Fields): NetworkAttachmentConfig[] => {
     .object("NetworkingConfig")
     .entries("EndpointsConfig")
     .map(([name, settings]) => attachmentFromDocker(DEFAULT_NETWORKS.has(name) ? "bridge" : name, settings));
+  // As in Docker, endpoints replace the network of NetworkMode, which may be the default, or the id of one of them.
+  const replacement = /^(host|none|container:.*)$/.test(mode) ? undefined : attachments[0];
   const main =
-    attachments.find(({ target }) => target === first) ?? NetworkAttachmentConfig.fromPartial({ target: first });
+    attachments.find(({ target }) => target === first) ??
+    replacement ??
+    NetworkAttachmentConfig.fromPartial({ target: first });
   main.mac ||= body.text("MacAddress");
   main.links = { ...parseLinks(host.texts("Links")), ...main.links };
   return [main, ...attachments.filter((attachment) => attachment !== main)];
@@ -215,8 +235,18 @@ const deviceOf = (json: Fields): Device => ({
   permissions: json.text("CgroupPermissions") || ALL_PERMISSIONS,
 });
 
-const containerSpec = (body: Fields, host: Fields, image: ImageConfig): ContainerSpec => {
+/**
+ * Clients remove the entrypoint of the image in two ways. Docker's command line sends [""], which also drops the command of the
+ * image. Compose sends [], which keeps it.
+ */
+const programOf = (body: Fields, image: ImageConfig): Pick<ContainerSpec, "command" | "args"> => {
   const entrypoint = body.command("Entrypoint");
+  const args = body.command("Cmd") ?? [];
+  if (entrypoint?.length !== 0) return { command: entrypoint ?? [], args };
+  return { command: [""], args: args.length > 0 ? args : [...(image.Cmd ?? [])] };
+};
+
+const containerSpec = (body: Fields, host: Fields, image: ImageConfig): ContainerSpec => {
   const domain = body.text("Domainname");
   const labels = body.map("Labels");
   const log = host.object("LogConfig");
@@ -225,9 +255,7 @@ const containerSpec = (body: Fields, host: Fields, image: ImageConfig): Containe
   const stopTimeout = body.optionalInteger("StopTimeout");
   return ContainerSpec.fromPartial({
     image: body.text("Image"),
-    // Docker's command line sends [""] for an empty entrypoint.
-    command: entrypoint?.length === 0 ? [] : (entrypoint ?? []),
-    args: body.command("Cmd") ?? [],
+    ...programOf(body, image),
     env: environment(body.texts("Env").filter((line) => line.includes("=") || line === "")),
     dir: body.text("WorkingDir"),
     user: body.text("User"),
@@ -239,7 +267,7 @@ const containerSpec = (body: Fields, host: Fields, image: ImageConfig): Containe
     readOnly: host.flag("ReadonlyRootfs"),
     init: host.flag("Init"),
     stopSignal: body.text("StopSignal"),
-    stopGraceMs: stopTimeout === undefined ? undefined : stopTimeout * 1_000,
+    stopGraceMs: stopTimeout === undefined ? undefined : graceMsOf(stopTimeout),
     capAdd: host.texts("CapAdd"),
     capDrop: host.texts("CapDrop"),
     sysctls: { ...(domain !== "" && { [DOMAIN_SYSCTL]: domain }), ...host.map("Sysctls") },
@@ -282,6 +310,9 @@ const containerSpec = (body: Fields, host: Fields, image: ImageConfig): Containe
 export const createRequest = (name: string, body: Fields, image: ImageConfig): RunContainerRequest => {
   const host = body.object("HostConfig");
   checkSupported(host);
+  const restart = restartPolicy(host);
+  if (host.flag("AutoRemove") && restart.condition !== RestartCondition.RESTART_NONE)
+    throw invalid("can't create 'AutoRemove' container with restart policy");
   return RunContainerRequest.fromPartial({
     name,
     noStart: true,
@@ -293,7 +324,7 @@ export const createRequest = (name: string, body: Fields, image: ImageConfig): R
         pids: Math.max(0, host.integer("PidsLimit")),
       },
       reservations: { memoryBytes: host.integer("MemoryReservation") },
-      restart: restartPolicy(host),
+      restart,
       networks: networksOf(body, host),
     },
     ports: publishedPorts(body, host, image),

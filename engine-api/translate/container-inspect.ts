@@ -1,7 +1,7 @@
 // Translates a container for `GET /containers/{id}/json`.
 
 import { type Command, commandOf } from "#engine-api/translate/container-command.ts";
-import { SHM } from "#engine-api/translate/container-create.ts";
+import { cleanTarget, SHM } from "#engine-api/translate/container-create.ts";
 import {
   containerLabels,
   containerName,
@@ -19,7 +19,7 @@ import type { Surroundings } from "#engine-api/translate/container-summary.ts";
 import { keptSettings } from "#engine-api/translate/docker-settings.ts";
 import type { ImageConfig } from "#engine-api/translate/image-config.ts";
 import { mountToDocker } from "#engine-api/translate/mounts.ts";
-import { NEVER, timeText } from "#engine-api/translate/times.ts";
+import { NEVER, stopTimeoutOf, timeText } from "#engine-api/translate/times.ts";
 import {
   type ContainerSpec,
   type HealthCheck,
@@ -125,7 +125,7 @@ const configOf = (task: Task, container: ContainerSpec, image: ImageConfig, { en
     OnBuild: null,
     Labels: { ...image.Labels, ...containerLabels(task) },
     ...((container.stopSignal || image.StopSignal) && { StopSignal: container.stopSignal || image.StopSignal }),
-    ...(container.stopGraceMs !== undefined && { StopTimeout: Math.ceil(container.stopGraceMs / 1_000) }),
+    ...(container.stopGraceMs !== undefined && { StopTimeout: stopTimeoutOf(container.stopGraceMs) }),
   };
 };
 
@@ -252,13 +252,14 @@ const mountsOf = ({ mounts, dockerSettings }: ContainerSpec, { volumes }: Surrou
   };
   const settings = keptSettings(dockerSettings);
   const { Binds = [], Mounts = [], Tmpfs = {} } = settings.host as Written;
-  const shown = mounts.filter(({ target }) => target !== SHM && !Object.hasOwn(Tmpfs, target));
+  const hidden = new Set([SHM, ...Object.keys(Tmpfs).map(cleanTarget)]);
+  const shown = mounts.filter(({ target }) => !hidden.has(target));
   const binds = Binds.map((text) => text.split(":"));
   const modes = shown.flatMap(({ type, target }): [string, string][] => {
-    const bind = binds.find(([, path]) => path === target);
-    if (bind !== undefined || Mounts.some(({ Target }) => Target === target))
+    const bind = binds.find(([, path = ""]) => cleanTarget(path) === target);
+    if (bind !== undefined || Mounts.some(({ Target = "" }) => cleanTarget(Target) === target))
       return [[target, bind?.[2] || usualMode(type)]];
-    return settings.volumes.includes(target) ? [[target, ""]] : [];
+    return settings.volumes.map(cleanTarget).includes(target) ? [[target, ""]] : [];
   });
   return dockerMounts(shown, volumes, new Map(modes));
 };

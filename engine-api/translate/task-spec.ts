@@ -268,7 +268,7 @@ export const taskSpecFromDocker = (fields: Fields, networks: readonly Fields[]):
     placement: placementFromDocker(fields.object("Placement")),
     networks: (own.length > 0 ? own : networks).map((network) => attachmentFromDocker(network.text("Target"), network)),
     // Only its changes count. Some tools send the time in nanoseconds, which is too large for a number.
-    forceUpdate: Math.trunc(fields.number("ForceUpdate")) % Number.MAX_SAFE_INTEGER,
+    forceUpdate: Math.trunc(fields.number("ForceUpdate")) % 1e15,
   });
 };
 

@@ -59,6 +59,8 @@ def reads_back_what_was_written():
     check([written[key] for key in ("CpuShares", "MemorySwappiness", "Init")], [512, 40, True])
     check(written["LogConfig"], {"Type": "json-file", "Config": {"max-file": "100"}})
     check(inspected["Config"]["StopTimeout"], 25)
+    check(api.inspect_container(create("true", stop_timeout=-1))["Config"]["StopTimeout"], -1)
+    refused(lambda: api.update_container(container, restart_policy={"Name": "always"}), "AutoRemove is enabled")
     assert {"UNSET", "BLANK="} <= set(inspected["Config"]["Env"])
     refused(lambda: create("true", host={"device_cgroup_rules": ["c 7:128 rwm"]}), "allow-privileged")
 
@@ -150,6 +152,9 @@ def changes_limits():
     api.update_container(container, cpu_shares=256, cpuset_cpus="0", mem_limit=32 << 20)
     host = api.inspect_container(container)["HostConfig"]
     check((host["CpuShares"], host["CpusetCpus"], host["Memory"]), (256, "0", 32 << 20))
+    for given, expected in ((30, 30), (-1, None), (30, 30), (0, None)):
+        api.post(f"{api.base_url}/containers/{container}/update", json={"PidsLimit": given}).raise_for_status()
+        check(api.inspect_container(container)["HostConfig"]["PidsLimit"], expected)
     api.kill(container)
 
 
