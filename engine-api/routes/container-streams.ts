@@ -39,7 +39,9 @@ const containerLogs = async (call: Call, api: Api): Promise<Answer> => {
   const driver = task.spec?.container?.logging?.driver;
   if (driver === "none") throw new TswarmError("unsupported", "configured logging driver does not support reading");
   const headers = { "Content-Type": streamType(call, isTty(task)) };
-  return { headers, stream: containerLog(call, api, task, selection) };
+  // Docker does not wait for a start.
+  const follow = selection.follow && dockerState(task) !== "created";
+  return { headers, stream: containerLog(call, api, task, { ...selection, follow }) };
 };
 
 const attach = async (call: Call, api: Api): Promise<Answer> => {

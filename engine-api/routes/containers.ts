@@ -2,9 +2,11 @@
 import { limitFilter } from "#engine-api/http/limit-filter.ts";
 import { filtersOf, flagOf, integerOf } from "#engine-api/http/query.ts";
 import type { Api, Call, Route } from "#engine-api/http/route.ts";
+import { execIdsOf } from "#engine-api/routes/exec.ts";
 import { findContainer, readImage, readSurroundings } from "#engine-api/routes/find-container.ts";
 import { CONTAINER_FILTERS, filterContainers, isListed, newestFirst } from "#engine-api/translate/container-filters.ts";
 import { containerInspect } from "#engine-api/translate/container-inspect.ts";
+import { orNull } from "#engine-api/translate/container-parts.ts";
 import { containerSummary } from "#engine-api/translate/container-summary.ts";
 import { containerSizes } from "#engine-api/translate/disk-usage.ts";
 
@@ -45,7 +47,8 @@ const listContainers = async ({ query }: Call, api: Api) => {
 const inspectContainer = async ({ params, query }: Call, api: Api) => {
   const { task, networks } = await findContainer(api, params.id!);
   const sizeOf = flagOf(query, "size") ? await readSizes(api) : () => ({});
-  return { body: { ...containerInspect(task, await readSurroundings(api, [task], networks)), ...sizeOf(task) } };
+  const details = containerInspect(task, await readSurroundings(api, [task], networks));
+  return { body: { ...details, ExecIDs: orNull(execIdsOf(task.id)), ...sizeOf(task) } };
 };
 
 export const containerRoutes: readonly Route[] = [

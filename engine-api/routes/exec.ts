@@ -45,13 +45,22 @@ const findExec = (id: string): Exec => {
   return exec;
 };
 
-const createExec = async (call: Call, api: Api): Promise<Answer> => {
-  const config = fieldsOf(await call.body());
-  const { task } = await findContainer(api, call.params.id!);
+/** The ids of the commands in a container that have not ended. */
+export const execIdsOf = (taskId: string): string[] =>
+  [...execs.values()].filter(({ task, state }) => task.id === taskId && state !== "ended").map(({ id }) => id);
+
+/** Throws `conflict` unless the container can run a command. */
+const checkRunning = (task: Task): void => {
   const state = dockerState(task);
   if (state === "paused")
     throw new TswarmError("conflict", `Container ${task.name} is paused, unpause the container before exec`);
   if (state !== "running") throw new TswarmError("conflict", `Container ${containerId(task.id)} is not running`);
+};
+
+const createExec = async (call: Call, api: Api): Promise<Answer> => {
+  const config = fieldsOf(await call.body());
+  const { task } = await findContainer(api, call.params.id!);
+  checkRunning(task);
   if ((config.command("Cmd") ?? []).length === 0) throw new TswarmError("invalid", "No exec command specified");
   if (config.flag("Privileged")) checkPrivilegedExec(task, "Privileged");
   environment(config.texts("Env"));
@@ -72,6 +81,7 @@ const sizeOf = (config: Fields): TerminalSize | undefined => {
 const startExec = async (call: Call, api: Api): Promise<Answer> => {
   const options = fieldsOf(await call.body());
   const exec = findExec(call.params.id!);
+  checkRunning((await findContainer(api, exec.task.id)).task);
   if (exec.state !== "created")
     throw new TswarmError(
       "conflict",
@@ -83,6 +93,7 @@ const startExec = async (call: Call, api: Api): Promise<Answer> => {
   // Clients can ask for frames even if the program has a terminal.
   const isRaw = options.flag("Tty");
   const stdin = config.flag("AttachStdin") && !isDetached;
+  const dropped = (["stdout", "stderr"] as const).filter((name) => !config.flag(`Attach${name}`));
   exec.state = "running";
   const add = (action: string, more = {}): void => {
     const command = action === "exec_die" ? "" : `: ${config.command("Cmd")!.join(" ")}`;
@@ -108,6 +119,10 @@ const startExec = async (call: Call, api: Api): Promise<Answer> => {
     stdin,
     isRaw,
     detachKeys: tty ? detachKeysOf(config.text("DetachKeys")) : undefined,
+    // A terminal has only one output.
+    dropped: tty && dropped.length === 1 ? [] : dropped,
+    // Nothing else would end the shell of a closed terminal.
+    outlivesClient: !tty,
     onExit(code) {
       exec.exitCode = code;
     },
@@ -141,6 +156,10 @@ const startExec = async (call: Call, api: Api): Promise<Answer> => {
   if (isDetached) {
     finish();
     return { status: 200 };
+  }
+  if (!stdin && dropped.length === 2) {
+    finish();
+    return { contentType, serve: async () => {} };
   }
   return {
     contentType,

@@ -14,8 +14,8 @@ export type Terminal = {
   /** Resolves when the program runs, or the client is attached. Rejects if that fails. */
   readonly started: Promise<void>;
   /**
-   * Connects the client. Resolves when the program has ended, or the client has gone or typed the keys to detach. After the
-   * latter, the caller must either `leave`, or `drain` the output.
+   * Connects the client. Resolves when the program has ended, or the client has gone or typed the keys to detach. After
+   * "detached", the caller must either `leave`, or `drain` the output.
    */
   serve(connection: Duplex): Promise<"ended" | "detached">;
   /** Reads and drops the output until the program has ended. */
@@ -34,6 +34,10 @@ export type TerminalOptions = {
   readonly isRaw: boolean;
   /** Undefined: nothing that the client types has a meaning here. */
   readonly detachKeys: Buffer | undefined;
+  /** Outputs that the client has not asked for. */
+  readonly dropped?: readonly ("stdout" | "stderr")[];
+  /** A client that disconnects has detached: the input of the program ends, but the call does not. */
+  readonly outlivesClient?: boolean;
   readonly onExit: (code: number) => void;
 };
 
@@ -47,7 +51,8 @@ const untilDrained = (connection: Duplex): Promise<void> =>
     connection.on("drain", done).on("close", done);
   });
 
-export const openTerminal = ({ first, open, stdin, isRaw, detachKeys, onExit }: TerminalOptions): Terminal => {
+export const openTerminal = (options: TerminalOptions): Terminal => {
+  const { first, open, stdin, isRaw, detachKeys, dropped = [], outlivesClient = false, onExit } = options;
   const inputs = createQueue<ExecInput>(messageBytes);
   const gone = new AbortController();
   const leave = (): void => gone.abort();
@@ -68,7 +73,7 @@ export const openTerminal = ({ first, open, stdin, isRaw, detachKeys, onExit }: 
       if (output.$case === "exitCode") onExit(output.value);
       else if (output.$case === "started") return Buffer.alloc(0);
       // The request that has started the container gets the error.
-      else if (output.$case === "error") continue;
+      else if (output.$case === "error" || dropped.includes(output.$case)) continue;
       else return isRaw ? Buffer.from(output.value) : frame(output.value, output.$case === "stderr");
     }
   };
@@ -103,7 +108,11 @@ export const openTerminal = ({ first, open, stdin, isRaw, detachKeys, onExit }: 
     async serve(connection) {
       const detached = createLatch();
       const onClose = (): void => {
-        if (!isOver) leave();
+        if (isOver) return;
+        if (outlivesClient) {
+          inputs.push({ input: { $case: "stdinClosed", value: true } });
+          detached.open();
+        } else leave();
       };
       connection.once("close", onClose);
       if (stdin) sendInput(connection, detached.open).catch(onClose);

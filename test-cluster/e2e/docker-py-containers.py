@@ -1,6 +1,7 @@
 """Uses containers through docker-py as its users do. Each function is a case. Prints "passed" at the end."""
 import signal
 import time
+from socket import SHUT_RDWR
 
 import docker
 import requests
@@ -95,6 +96,7 @@ def selects_logs():
     api.wait(container)
     logs = [api.logs(container, **options) for options in ({}, {"tail": 1}, {"tail": 0}, {"until": 1})]
     check(logs, [b"a\nb\n", b"b\n", b"", b""])
+    check(api.logs(create("true"), follow=True), b"")
 
 
 def kills_with_signals():
@@ -145,6 +147,25 @@ def executes_commands():
     check(execute("pwd", workdir="/var"), (b"/var\n", 0))
     check(execute(["sh", "-c", "echo $X"], environment=["X=Y"]), (b"Y\n", 0))
     check(execute("nosuch")[1], 127)
+    check([execute(both, stderr=False), execute(both, stdout=False)], [(b"out\n", 3), (b"err\n", 3)])
+    check(execute("sleep 99", stdout=False, stderr=False), (b"", None))
+    late = api.exec_create(container, "true")
+    assert late["Id"] in api.inspect_container(container)["ExecIDs"]
+    api.pause(container)
+    refused(lambda: api.exec_start(late), "is paused")
+    api.unpause(container)
+
+
+def commands_outlive_their_clients():
+    container = run("cat", stdin_open=True)
+    # It writes until after its client has gone.
+    script = "until [ -e /go ]; do echo waits; sleep 0.05; done; seq 100000; exit 7"
+    command = api.exec_create(container, ["sh", "-c", script])
+    api.exec_start(command, socket=True)._sock.shutdown(SHUT_RDWR)
+    api.exec_start(api.exec_create(container, "touch /go"))
+    while api.exec_inspect(command)["Running"]:
+        time.sleep(0.05)
+    check(api.exec_inspect(command)["ExitCode"], 7)
 
 
 def changes_limits():
