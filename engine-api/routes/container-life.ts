@@ -7,7 +7,7 @@ import { ensureCluster } from "#engine-api/http/own-cluster.ts";
 import { filtersOf, flagOf, integerOf } from "#engine-api/http/query.ts";
 import type { Answer, Api, Call, Route } from "#engine-api/http/route.ts";
 import { addLinks } from "#engine-api/routes/container-links.ts";
-import { addVolumesFrom, nameVolumes, removeVolumes } from "#engine-api/routes/container-volumes.ts";
+import { addVolumesFrom, nameVolumes, readVolumeUsers, removeVolumes } from "#engine-api/routes/container-volumes.ts";
 import { findContainer, readImage, removeTask, untilGone } from "#engine-api/routes/find-container.ts";
 import { untilTask } from "#engine-api/routes/follow-task.ts";
 import { commandOf } from "#engine-api/translate/container-command.ts";
@@ -288,7 +288,12 @@ const removeContainer = async (call: Call, api: Api): Promise<Answer> => {
   // `--rm` of tsctl removes the volume with the container, and others may be used by several.
   const volumes = flagOf(call.query, "v") ? anonymousVolumes(task) : [];
   await untilGone(api, task.id, call.signal);
-  await removeVolumes(api, volumes);
+  if (volumes.length === 0) return {};
+  const users = await readVolumeUsers(api);
+  await removeVolumes(
+    api,
+    volumes.filter((name) => !users.has(name)),
+  );
   return {};
 };
 

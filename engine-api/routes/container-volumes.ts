@@ -2,9 +2,12 @@
 import { TswarmError } from "#base/errors.ts";
 import type { Api } from "#engine-api/http/route.ts";
 import { findContainer } from "#engine-api/routes/find-container.ts";
+import { dockerState } from "#engine-api/translate/container-state.ts";
 import type { Fields } from "#engine-api/translate/fields.ts";
 import type { ContainerSpec } from "#proto/gen/types.ts";
+import { containerId } from "#specs/container-id.ts";
 import { mountsFrom, parseVolumesFrom } from "#specs/container-volumes.ts";
+import { isAutoRemoved } from "#specs/standalone-container.ts";
 
 /** Adds the mounts of the containers in `VolumesFrom`, such as "db:ro". */
 export const addVolumesFrom = async (api: Api, container: ContainerSpec, body: Fields): Promise<void> => {
@@ -35,7 +38,23 @@ export const nameVolumes = async ({ local }: Api, container: ContainerSpec): Pro
   return names;
 };
 
-/** Removes volumes that no other container uses. */
+/**
+ * The ids of the standalone containers that refer to each volume. The node only protects the volumes of containers that run. In
+ * Docker, those of stopped containers are in use too, so that a prune does not remove their files.
+ */
+export const readVolumeUsers = async ({ local }: Api): Promise<ReadonlyMap<string, readonly string[]>> => {
+  const { tasks } = await local.listContainers({ ref: "" });
+  const users = new Map<string, string[]>();
+  for (const task of tasks) {
+    const isLeaving = isAutoRemoved(task) && dockerState(task) === "exited";
+    if (task.serviceId !== "" || isLeaving) continue;
+    for (const { type, source } of task.spec?.container?.mounts ?? [])
+      if (type === "volume") users.set(source, [...(users.get(source) ?? []), containerId(task.id)]);
+  }
+  return users;
+};
+
+/** Removes volumes that no running container uses. */
 export const removeVolumes = async ({ local }: Api, names: readonly string[]): Promise<void> => {
   for (const name of names)
     try {

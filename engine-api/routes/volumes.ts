@@ -1,9 +1,11 @@
 import { TswarmError } from "#base/errors.ts";
-import { filtersOf, flagOf } from "#engine-api/http/query.ts";
+import { type Filters, filtersOf, flagOf } from "#engine-api/http/query.ts";
 import type { Api, Route } from "#engine-api/http/route.ts";
+import { readVolumeUsers } from "#engine-api/routes/container-volumes.ts";
 import { toFilters } from "#engine-api/translate/filters.ts";
 import { ANONYMOUS, volumeFromDocker, volumeToDocker } from "#engine-api/translate/volumes.ts";
 import type { Volume } from "#proto/gen/control.ts";
+import { isTrue } from "#specs/filters.ts";
 
 /** Before this version, a prune also removes volumes with a name. */
 const ANONYMOUS_ONLY = 42;
@@ -13,6 +15,19 @@ const findVolume = async ({ local }: Api, name: string): Promise<Volume> => {
   const found = volumes.find((volume) => volume.name === name);
   if (found === undefined) throw new TswarmError("not_found", `get ${name}: no such volume`);
   return found;
+};
+
+/** Lists volumes. Those of stopped containers are not dangling. */
+const listVolumes = async (api: Api, filters: Filters, size: boolean) => {
+  const others = new Map([...filters].filter(([name]) => name !== "dangling"));
+  const { volumes, warnings } = await api.local.listVolumes({ filters: toFilters(others), size });
+  const [dangling] = filters.get("dangling") ?? [];
+  if (dangling === undefined) return { volumes, warnings };
+  if (!["true", "false", "1", "0"].includes(dangling))
+    throw new TswarmError("invalid", `invalid filter 'dangling=${dangling}': use true or false`);
+  const users = await readVolumeUsers(api);
+  const isDangling = ({ name, tasks }: Volume): boolean => tasks.length === 0 && !users.has(name);
+  return { volumes: volumes.filter((volume) => isDangling(volume) === isTrue(dangling)), warnings };
 };
 
 /** Removes a volume unless a container has begun to use it. Returns whether it was removed. */
@@ -30,9 +45,12 @@ export const volumeRoutes: readonly Route[] = [
   {
     method: "GET",
     path: "/volumes",
-    async handle({ query }, { local }) {
-      const filters = toFilters(filtersOf(query, ["dangling", "driver", "label", "name"]));
-      const { volumes, warnings } = await local.listVolumes({ filters, size: false });
+    async handle({ query }, api) {
+      const { volumes, warnings } = await listVolumes(
+        api,
+        filtersOf(query, ["dangling", "driver", "label", "name"]),
+        false,
+      );
       return { body: { Volumes: volumes.map(volumeToDocker), Warnings: warnings.length > 0 ? warnings : null } };
     },
   },
@@ -56,8 +74,9 @@ export const volumeRoutes: readonly Route[] = [
       const name = params.name!;
       try {
         const { tasks } = await findVolume(api, name);
-        if (tasks.length > 0)
-          throw new TswarmError("conflict", `remove ${name}: volume is in use - [${tasks.join(", ")}]`);
+        const users = (await readVolumeUsers(api)).get(name) ?? tasks;
+        if (users.length > 0)
+          throw new TswarmError("conflict", `remove ${name}: volume is in use - [${users.join(", ")}]`);
         await api.local.removeVolume({ name, node: "" });
       } catch (error) {
         if (!(flagOf(query, "force") && error instanceof TswarmError && error.code === "not_found")) throw error;
@@ -71,8 +90,7 @@ export const volumeRoutes: readonly Route[] = [
     async handle({ query, version }, api) {
       const { all, ...given } = Object.fromEntries(filtersOf(query, ["all", "label", "label!"]));
       const isForAll = version < ANONYMOUS_ONLY || ["1", "true"].includes(all?.[0] ?? "");
-      const filters = [...toFilters(new Map(Object.entries(given))), { key: "dangling", values: ["true"] }];
-      const { volumes } = await api.local.listVolumes({ filters, size: true });
+      const { volumes } = await listVolumes(api, new Map(Object.entries({ ...given, dangling: ["true"] })), true);
       const chosen = volumes.filter(({ labels }) => isForAll || Object.hasOwn(labels, ANONYMOUS));
       const removed: Volume[] = [];
       for (const volume of chosen) if (await removeUnused(api, volume.name)) removed.push(volume);

@@ -78,6 +78,20 @@ def volumes_are_shared():
     check([mount["Destination"] for mount in api.inspect_container(other)["Mounts"]], ["/shared"])
 
 
+def stopped_containers_keep_their_volumes():
+    owner = run("true", volumes=["/own"], host={"binds": ["kept:/kept"]})
+    api.wait(owner)
+    names = {mount["Name"] for mount in api.inspect_container(owner)["Mounts"]}
+    refused(lambda: api.remove_volume("kept"), f"volume is in use - [{owner}]")
+    check(names & {volume["Name"] for volume in api.volumes({"dangling": True})["Volumes"]}, set())
+    check(names & set(api.prune_volumes()["VolumesDeleted"]), set())
+    heir = create("true", host={"volumes_from": [owner]})
+    api.remove_container(owner, v=True)
+    api.remove_container(heir)
+    for name in names:
+        api.remove_volume(name)
+
+
 def waits_for_conditions():
     try:
         api.wait(create("true"), condition="removed", timeout=1)
