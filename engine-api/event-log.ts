@@ -4,9 +4,9 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { TswarmError } from "#base/errors.ts";
 import type { Logger } from "#base/log.ts";
 import { createQueue, type Queue } from "#base/queue.ts";
-import { changesOf, containerEvent, type DockerEvent } from "#engine-api/translate/events.ts";
+import { changesOf, connectedNetworks, containerEvent, type DockerEvent } from "#engine-api/translate/events.ts";
 import type { NodeLocalDefinition } from "#proto/gen/node.ts";
-import type { Task } from "#proto/gen/types.ts";
+import type { Network, Task } from "#proto/gen/types.ts";
 import type { RpcClient } from "#proto/rpc/client.ts";
 
 const MOST_EVENTS = 256;
@@ -37,10 +37,20 @@ export const createEventLog = (local: RpcClient<NodeLocalDefinition>, logger: Lo
 
   const watch = async (): Promise<void> => {
     const known = new Map<string, Task>();
+    const networks = new Map<string, Network>();
+    /** Keeps the networks that are still in use, because the node forgets one before its last container has ended. */
+    const readNetworks = async (): Promise<void> => {
+      const used = new Set([...known.values()].flatMap(connectedNetworks));
+      for (const id of networks.keys()) if (!used.has(id)) networks.delete(id);
+      for (const network of (await local.listContainers({ ref: "" })).networks) networks.set(network.id, network);
+    };
     for await (const { task, isFirst, removed } of local.watchContainers({ id: "" })) {
       if (task === undefined) continue;
       const at = Date.now();
-      const events = removed ? [containerEvent(task, "destroy", at)] : changesOf(known.get(task.id), task, at);
+      if (connectedNetworks(task).some((id) => !networks.has(id))) await readNetworks();
+      const events = removed
+        ? [containerEvent(task, "destroy", at)]
+        : changesOf(known.get(task.id), task, at, networks);
       if (!isFirst) events.forEach(add);
       if (removed) known.delete(task.id);
       else known.set(task.id, task);

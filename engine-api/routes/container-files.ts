@@ -4,6 +4,7 @@ import { flagOf } from "#engine-api/http/query.ts";
 import type { Api, Call, Headers, Route } from "#engine-api/http/route.ts";
 import { findContainer } from "#engine-api/routes/find-container.ts";
 import { instructionsOf } from "#engine-api/translate/container-config.ts";
+import { containerEvent } from "#engine-api/translate/events.ts";
 import { pathStat } from "#engine-api/translate/file-info.ts";
 import type { FileInfo, FilesInput, FilesOutput, FilesStart } from "#proto/gen/control.ts";
 
@@ -19,11 +20,21 @@ async function* inputs(start: FilesStart, archive?: AsyncIterable<Uint8Array>): 
       yield { input: { $case: "data", value: Buffer.from(chunk.subarray(at, at + PIECE)) } };
 }
 
+/** Docker's events for requests that copy files. */
+const ACTIONS: Partial<Record<Request["$case"], string>> = {
+  commit: "commit",
+  export: "export",
+  read: "archive-path",
+  write: "extract-to-dir",
+};
+
 /** Yields the answers to a request about the files of the container `{id}`. */
 async function* askFiles({ params, signal }: Call, api: Api, request: Request, archive?: AsyncIterable<Uint8Array>) {
   const { task } = await findContainer(api, params.id!);
   const start = { ref: task.id, volume: "", node: "", request };
   for await (const { output } of api.control.files(inputs(start, archive), { signal })) if (output) yield output;
+  const action = ACTIONS[request.$case];
+  if (action !== undefined) api.events.add(containerEvent(task, action, Date.now()));
 }
 
 const pathOf = ({ query }: Call): string => {
@@ -126,7 +137,7 @@ export const containerFileRoutes: readonly Route[] = [
         noPause: !flagOf(query, "pause", true),
       };
       const container = { ...call, params: { id: query.get("container") ?? "" } };
-      for await (const output of askFiles(container, api, { $case: "commit", value }))
+      for (const output of await Array.fromAsync(askFiles(container, api, { $case: "commit", value })))
         if (output.$case === "image") return { status: 201, body: { Id: output.value } };
       throw new TswarmError("unavailable", "the container's node did not answer");
     },

@@ -91,7 +91,7 @@ describe("parameters that would be dangerous to ignore", () => {
 
 describe("a restart", () => {
   it("is an event of its own", async () => {
-    expect((await send("/containers/{id}/restart")).map(({ Action }) => Action)).to.deep.equal(["restart"]);
+    expect((await send("/containers/{id}/restart")).map(({ Action }) => Action)).to.deep.equal(["kill", "restart"]);
   });
 });
 

@@ -163,10 +163,21 @@ const stopOptions = ({ query }: Call): { readonly graceMs: number | undefined; r
   return { graceMs, signal: query.get("signal") ?? "" };
 };
 
+/** Records the signal with which a container is asked to end. Monitors tell a stop from a crash by this event. */
+const recordStopSignal = async (api: Api, task: Task, requested: string): Promise<void> => {
+  if (!isUp(task)) return;
+  const { stopSignal = "", imageDigest = "" } = task.spec?.container ?? {};
+  const name = requested || stopSignal || (await readImage(api, imageDigest))?.config.StopSignal || "TERM";
+  const signal = parseSignal(name);
+  if (signal !== undefined) api.events.add(containerEvent(task, "kill", Date.now(), { signal: String(signal) }));
+};
+
 const stopContainer = async (call: Call, api: Api): Promise<Answer> => {
   const { task } = await findContainer(api, call.params.id!);
   if (!isUp(task)) return NOT_MODIFIED;
-  await api.control.stopContainer({ ref: task.id, ...stopOptions(call) });
+  const request = { ref: task.id, ...stopOptions(call) };
+  await recordStopSignal(api, task, request.signal);
+  await api.control.stopContainer(request);
   await untilTask(api, task.id, call.signal, hasEnded);
   return {};
 };
@@ -174,6 +185,7 @@ const stopContainer = async (call: Call, api: Api): Promise<Answer> => {
 const restartContainer = async (call: Call, api: Api): Promise<Answer> => {
   const { task } = await findContainer(api, call.params.id!);
   const request = { ref: task.id, ...stopOptions(call) };
+  await recordStopSignal(api, task, request.signal);
   const restarted = await api.control.restartContainer(request).catch(explainPort(task));
   await untilStarted(call, api, restarted.task!);
   api.events.add(containerEvent(task, "restart", Date.now()));
@@ -265,6 +277,7 @@ const updateContainer = async (call: Call, api: Api): Promise<Answer> => {
   const wanted = updatableSettings(updated!);
   for await (const change of api.local.watchContainers({ id: task.id }, { signal: call.signal }))
     if (change.task !== undefined && isDeepStrictEqual(updatableSettings(change.task), wanted)) break;
+  api.events.add(containerEvent(task, "update", Date.now()));
   return { body: { Warnings: warnings } };
 };
 
@@ -284,6 +297,7 @@ const removeContainer = async (call: Call, api: Api): Promise<Answer> => {
       `You cannot remove a ${dockerState(task)} container ${containerId(task.id)}. ` +
         "Stop the container before attempting removal or force remove",
     );
+  await recordStopSignal(api, task, "KILL");
   await removeTask(api, task.id);
   // `--rm` of tsctl removes the volume with the container, and others may be used by several.
   const volumes = flagOf(call.query, "v") ? anonymousVolumes(task) : [];

@@ -12,6 +12,7 @@ import { beforeNextManager, isGone } from "#engine-api/routes/next-manager.ts";
 import { readLogs } from "#engine-api/routes/read-logs.ts";
 import { openTerminal } from "#engine-api/routes/terminal.ts";
 import { dockerState } from "#engine-api/translate/container-state.ts";
+import { containerEvent } from "#engine-api/translate/events.ts";
 import { type LogSelection, logSelection, logText } from "#engine-api/translate/logs.ts";
 import { containerStats } from "#engine-api/translate/stats.ts";
 import { createExitWatch, isExitCondition } from "#engine-api/translate/wait.ts";
@@ -77,6 +78,7 @@ const attach = async (call: Call, api: Api): Promise<Answer> => {
       })
     : undefined;
   await terminal?.started;
+  api.events.add(containerEvent(task, "attach", Date.now()));
   return {
     contentType: streamType(call, tty),
     async serve(connection) {
@@ -104,6 +106,9 @@ const resize = async (call: Call, api: Api): Promise<Answer> => {
   } finally {
     leave.abort();
   }
+  api.events.add(
+    containerEvent(task, "resize", Date.now(), { height: String(size.rows), width: String(size.columns) }),
+  );
   return { status: 200 };
 };
 

@@ -6,7 +6,7 @@ import type { Answer, Api, Call, Route } from "#engine-api/http/route.ts";
 import { beforeNextManager } from "#engine-api/routes/next-manager.ts";
 import {
   CLUSTER_TYPES,
-  clusterEvent,
+  clusterEvents,
   type DockerEvent,
   EVENT_FILTERS,
   matchesEvent,
@@ -30,7 +30,7 @@ const readPast = async (
   const events: DockerEvent[] = [];
   try {
     for await (const response of control.events({ filters: CLUSTER_FILTERS, since, until, follow: false }, { signal }))
-      events.push(...response.events.map(clusterEvent));
+      events.push(...clusterEvents(response.events));
   } catch (error) {
     if (!isOnWorker(error)) throw error;
   }
@@ -41,6 +41,11 @@ const events = async ({ query, signal: gone }: Call, api: Api): Promise<Answer> 
   const filters = filtersOf(query, EVENT_FILTERS);
   const now = Date.now();
   const [since, until] = [timeOf(query, "since", now), timeOf(query, "until", now)];
+  if (until !== 0 && since > until)
+    throw new TswarmError(
+      "invalid",
+      `\`since\` time (${query.get("since")}) cannot be after \`until\` time (${query.get("until")})`,
+    );
   const signal = until === 0 ? gone : AbortSignal.any([gone, AbortSignal.timeout(Math.max(0, until - now))]);
   const own = api.events.follow(signal);
   const isIn = ({ timeNano }: DockerEvent): boolean =>
@@ -83,7 +88,7 @@ async function* followCluster({ control }: Api, since: number, signal: AbortSign
     try {
       for await (const response of control.events(request, { signal })) {
         after = response.version;
-        yield* response.events.map(clusterEvent);
+        yield* clusterEvents(response.events);
       }
       throw new TswarmError("unavailable", "the managers ended the stream of events");
     } catch (error) {

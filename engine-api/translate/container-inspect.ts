@@ -14,7 +14,7 @@ import {
   orNull,
   usualMode,
 } from "#engine-api/translate/container-parts.ts";
-import { dockerHealth, dockerState } from "#engine-api/translate/container-state.ts";
+import { dockerHealth, dockerState, isOomKilled } from "#engine-api/translate/container-state.ts";
 import type { Surroundings } from "#engine-api/translate/container-summary.ts";
 import { keptSettings } from "#engine-api/translate/docker-settings.ts";
 import type { ImageConfig } from "#engine-api/translate/image-config.ts";
@@ -69,7 +69,7 @@ const stateOf = (task: Task) => {
     Running: isUp || state === "restarting" || isBetweenRuns(task),
     Paused: state === "paused",
     Restarting: state === "restarting",
-    OOMKilled: /out of memory/i.test(error),
+    OOMKilled: isOomKilled(task),
     Dead: state === "dead",
     Pid: isUp ? pid : 0,
     ExitCode: isUp ? 0 : exitCode,

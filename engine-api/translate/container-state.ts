@@ -21,6 +21,9 @@ export const dockerState = (task: Task): DockerState => {
   return state === TASK_ORPHANED ? "dead" : "exited";
 };
 
+/** Whether the kernel has killed a process of the container for lack of memory. */
+export const isOomKilled = ({ status }: Task): boolean => /out of memory/i.test(status?.error ?? "");
+
 const HEALTH: Readonly<Record<number, string>> = {
   [HealthState.HEALTH_STARTING]: "starting",
   [HealthState.HEALTH_HEALTHY]: "healthy",

@@ -1,7 +1,7 @@
 // What happens on the node, in the words of `docker events`.
 
-import { containerLabels, containerName } from "#engine-api/translate/container-parts.ts";
-import { dockerHealth, dockerState } from "#engine-api/translate/container-state.ts";
+import { containerLabels, containerName, type Networks, networkName } from "#engine-api/translate/container-parts.ts";
+import { dockerHealth, dockerState, isOomKilled } from "#engine-api/translate/container-state.ts";
 import type { Event } from "#proto/gen/control.ts";
 import { type Task, TaskState } from "#proto/gen/types.ts";
 import { containerId } from "#specs/container-id.ts";
@@ -62,20 +62,43 @@ export const imageEvent = (action: string, id: string, at: number, name = id): D
 const hasEnded = ({ status }: Task): boolean => (status?.state ?? 0) >= TaskState.TASK_COMPLETE;
 const hasProcess = (task: Task): boolean => ["running", "paused"].includes(dockerState(task));
 
-/** The events between two states of a container, in order. @param before undefined for a new container */
-export const changesOf = (before: Task | undefined, task: Task, at: number): DockerEvent[] => {
+/** The ids of the networks on which a container has a process. */
+export const connectedNetworks = (task: Task | undefined): string[] =>
+  task !== undefined && hasProcess(task) ? task.attachments.map(({ networkId }) => networkId) : [];
+
+/**
+ * The events between two states of a container, in order.
+ * @param before undefined for a new container
+ * @param networks those of both states
+ */
+export const changesOf = (before: Task | undefined, task: Task, at: number, networks: Networks): DockerEvent[] => {
+  const [former, present] = [connectedNetworks(before), connectedNetworks(task)];
+  const networkEvent = (action: string, id: string): DockerEvent => {
+    const type = networks.get(id)?.spec?.driver ?? "";
+    return dockerEvent(
+      "network",
+      action,
+      id,
+      { container: containerId(task.id), name: networkName(networks, id), type },
+      at,
+    );
+  };
+  const connects = present.filter((id) => !former.includes(id)).map((id) => networkEvent("connect", id));
+  const disconnects = former.filter((id) => !present.includes(id)).map((id) => networkEvent("disconnect", id));
   const event = (action: string, more?: Readonly<Record<string, string>>): DockerEvent =>
     containerEvent(task, action, at, more);
-  if (before === undefined) return [event("create"), ...(hasProcess(task) ? [event("start")] : [])];
+  if (before === undefined) return [event("create"), ...connects, ...(hasProcess(task) ? [event("start")] : [])];
   const events: DockerEvent[] = [];
   if (before.name !== task.name) events.push(event("rename", { oldName: `/${containerName(before)}` }));
   const [formerPid = 0, pid = 0] = [before.status?.pid, task.status?.pid];
   // The agent may have restarted the container between two reports.
   const isRestarted = formerPid > 0 && pid > 0 && formerPid !== pid;
   if (hasProcess(before) && (!hasProcess(task) || isRestarted)) {
+    if (isOomKilled(task)) events.push(event("oom"));
     events.push(event("die", { exitCode: String(task.status?.exitCode ?? 0) }));
-    if (hasEnded(task) && task.desiredState >= TaskState.TASK_SHUTDOWN) events.push(event("stop"));
   }
+  events.push(...disconnects, ...connects);
+  if (hasProcess(before) && hasEnded(task) && task.desiredState >= TaskState.TASK_SHUTDOWN) events.push(event("stop"));
   if (hasProcess(task) && (!hasProcess(before) || isRestarted)) events.push(event("start"));
   const [was, is] = [before, task].map((each) => dockerState(each) === "paused");
   if (!isRestarted && hasProcess(task) && was !== is) events.push(event(is ? "pause" : "unpause"));
@@ -88,8 +111,15 @@ export const changesOf = (before: Task | undefined, task: Task, at: number): Doc
 /** Types that the managers report. The node itself knows its containers better. */
 export const CLUSTER_TYPES: readonly string[] = ["config", "network", "node", "secret", "service", "volume"];
 
-export const clusterEvent = ({ type, action, id, name, at }: Event): DockerEvent =>
-  dockerEvent(type, action, id, { name }, at, type === "network" || type === "volume" ? "local" : "swarm");
+/** Translates events of the managers. Connections to networks are left out, because `changesOf` has those of this node. */
+export const clusterEvents = (events: readonly Event[]): DockerEvent[] =>
+  events
+    .filter(({ type, action }) => type !== "network" || !["connect", "disconnect"].includes(action))
+    .map(({ type, action, id, name, at }) => {
+      const isLocal = type === "network" || type === "volume";
+      const dockerAction = isLocal && action === "remove" ? "destroy" : action;
+      return dockerEvent(type, dockerAction, id, { name }, at, isLocal ? "local" : "swarm");
+    });
 
 const hasLabel = (attributes: Readonly<Record<string, string>>, text: string): boolean => {
   const at = text.indexOf("=");

@@ -193,6 +193,19 @@ def changes_limits():
     api.kill(container)
 
 
+def reports_requests_as_events():
+    since = time.time()
+    container = run("sleep 99", stop_signal="SIGUSR1")
+    api.update_container(container, cpu_shares=256)
+    list(api.get_archive(container, "/etc/hosts")[0])
+    api.stop(container, timeout=0)
+    wanted = {"container": container, "event": ["update", "archive-path", "kill"]}
+    events = list(api.events(since=since, until=time.time(), filters=wanted, decode=True))
+    check([event["Action"] for event in events], wanted["event"])
+    check(events[-1]["Actor"]["Attributes"]["signal"], "10")
+    refused(lambda: api.events(since=200, until=100), "cannot be after")
+
+
 def prunes_ended_containers():
     ended, running = run(["sh", "-c", "echo hello > /file"]), run("sleep 99")
     api.wait(ended)

@@ -1,0 +1,37 @@
+import { expect } from "chai";
+import { changesOf, clusterEvents } from "#engine-api/translate/events.ts";
+import { Event } from "#proto/gen/control.ts";
+import { Network, Task, TaskState } from "#proto/gen/types.ts";
+import { containerId } from "#specs/container-id.ts";
+
+const networks = new Map([["n1", Network.fromPartial({ spec: { annotations: { name: "front" }, driver: "bridge" } })]]);
+const created = Task.fromPartial({ id: "t1", name: "web", status: { state: TaskState.TASK_READY } });
+const running = Task.fromPartial({
+  ...created,
+  attachments: [{ networkId: "n1" }],
+  status: { state: TaskState.TASK_RUNNING, pid: 7, startedAt: 1 },
+});
+const actions = (before: Task, after: Task) => changesOf(before, after, 0, networks).map(({ Action }) => Action);
+
+describe("the events of a container", () => {
+  it("name the container that is connected to a network", () => {
+    expect(actions(created, running)).to.deep.equal(["connect", "start"]);
+    expect(changesOf(created, running, 0, networks)[0]?.Actor).to.deep.equal({
+      ID: "n1",
+      Attributes: { container: containerId("t1"), name: "front", type: "bridge" },
+    });
+    expect(actions(running, { ...running, attachments: [] })).to.deep.equal(["disconnect"]);
+  });
+
+  it("say that it ran out of memory", () => {
+    const status = { state: TaskState.TASK_FAILED, startedAt: 1, exitCode: 137, error: "out of memory" };
+    expect(actions(running, Task.fromPartial({ ...running, status }))).to.deep.equal(["oom", "die", "disconnect"]);
+  });
+});
+
+describe("the events of the managers", () => {
+  it("have Docker's word for a removed network, and no connections of other nodes", () => {
+    const events = ["connect", "remove"].map((action) => Event.fromPartial({ type: "network", action }));
+    expect(clusterEvents(events).map(({ Action }) => Action)).to.deep.equal(["destroy"]);
+  });
+});
