@@ -34,7 +34,7 @@ const valuesOf = (values: unknown): readonly string[] | undefined => {
  */
 export const filtersOf = (query: URLSearchParams, known: readonly string[]): Filters => {
   const text = query.get("filters") ?? "";
-  if (text === "") return new Map();
+  if (text === "" || text === "null") return new Map();
   let parsed: unknown;
   try {
     parsed = JSON.parse(text);

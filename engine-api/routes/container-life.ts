@@ -8,10 +8,17 @@ import { filtersOf, flagOf, integerOf } from "#engine-api/http/query.ts";
 import type { Answer, Api, Call, Route } from "#engine-api/http/route.ts";
 import { addLinks } from "#engine-api/routes/container-links.ts";
 import { addVolumesFrom, nameVolumes, readVolumeUsers, removeVolumes } from "#engine-api/routes/container-volumes.ts";
-import { findContainer, readImage, removeTask, untilGone } from "#engine-api/routes/find-container.ts";
+import {
+  findContainer,
+  readImage,
+  readSurroundings,
+  removeTask,
+  untilGone,
+} from "#engine-api/routes/find-container.ts";
 import { untilTask } from "#engine-api/routes/follow-task.ts";
 import { commandOf } from "#engine-api/translate/container-command.ts";
 import { createRequest, createWarnings, nanoCpusOf, restartPolicy } from "#engine-api/translate/container-create.ts";
+import { filteredLabels } from "#engine-api/translate/container-filters.ts";
 import { dockerState } from "#engine-api/translate/container-state.ts";
 import { containerEvent } from "#engine-api/translate/events.ts";
 import { fieldsOf } from "#engine-api/translate/fields.ts";
@@ -317,17 +324,18 @@ const pruneContainers = async ({ query }: Call, api: Api): Promise<Answer> => {
   const filters = filtersOf(query, PRUNE_FILTERS);
   const now = Date.now();
   const until = Math.min(now, ...(filters.get("until") ?? []).map((text) => timeFromDocker("until", text, now)));
-  const [{ tasks }, { containers: sizes }] = await Promise.all([
+  const [{ tasks, networks }, { containers: sizes }] = await Promise.all([
     api.local.listContainers({ ref: "" }),
     api.local.diskUsage({}),
   ]);
+  const { images } = await readSurroundings(api, tasks, networks);
   const removed = tasks.filter(
     (task) =>
       task.serviceId === "" &&
       !isUp(task) &&
       (task.meta?.createdAt ?? 0) <= until &&
-      (filters.get("label") ?? []).every((label) => hasLabel(task.spec?.container?.labels, label)) &&
-      !(filters.get("label!") ?? []).some((label) => hasLabel(task.spec?.container?.labels, label)),
+      (filters.get("label") ?? []).every((label) => hasLabel(filteredLabels(task, images), label)) &&
+      !(filters.get("label!") ?? []).some((label) => hasLabel(filteredLabels(task, images), label)),
   );
   const gone = removed.map(async ({ id }) => {
     await removeTask(api, id);

@@ -33,6 +33,7 @@ const listContainers = async ({ query }: Call, api: Api) => {
   const isAll = flagOf(query, "all") || limit > 0;
   const context = {
     networks: surroundings.networks,
+    images: surroundings.images,
     digestOf: (image: string) => ancestors.get(image),
     find: (ref: string) => byRef.get(ref)!,
   };

@@ -1,14 +1,18 @@
 // The filters of `docker ps`.
 import { TswarmError } from "#base/errors.ts";
-import { containerLabels, containerName, type Networks } from "#engine-api/translate/container-parts.ts";
+import { containerLabels, containerName, exposedPorts, type Networks } from "#engine-api/translate/container-parts.ts";
 import { dockerHealth, dockerState } from "#engine-api/translate/container-state.ts";
+import type { ImageConfig } from "#engine-api/translate/image-config.ts";
 import type { PortConfig, Task } from "#proto/gen/types.ts";
 import { containerId } from "#specs/container-id.ts";
+import { parseExposed } from "#specs/exposed-ports.ts";
 import { hasLabel, isTrue } from "#specs/filters.ts";
 import { protocolName } from "#specs/ports.ts";
 
 export type FilterContext = {
   readonly networks: Networks;
+  /** By digest. Containers have the labels and ports of their images too. */
+  readonly images: ReadonlyMap<string, ImageConfig>;
   /** The digest of the image that a name, or the beginning of a digest, means. Undefined if there is none. */
   readonly digestOf: (image: string) => string | undefined;
   /** The container that a name or id means. Throws `not_found`. */
@@ -28,14 +32,23 @@ const matchesName = (name: string, pattern: string): boolean => {
   return expression.test(name) || expression.test(`/${name}`);
 };
 
+const imageOf = ({ spec }: Task, images: FilterContext["images"]): ImageConfig =>
+  images.get(spec?.container?.imageDigest ?? "") ?? {};
+
+/** The labels by which filters select a container. */
+export const filteredLabels = (task: Task, images: FilterContext["images"]): Record<string, string> => ({
+  ...imageOf(task, images).Labels,
+  ...containerLabels(task),
+});
+
 const PORTS = /^(\d{1,5})(?:-(\d{1,5}))?(?:\/(tcp|udp|sctp))?$/;
 
 /** @param value "80", "8000-8080" or "80/udp" */
-const hasPort = (ports: readonly PortConfig[], side: "target" | "published", value: string): boolean => {
+const hasPort = (ports: readonly Pick<PortConfig, "target" | "protocol">[], value: string): boolean => {
   const [, first, last = first, protocol = "tcp"] = PORTS.exec(value) ?? [];
   if (first === undefined) throw new TswarmError("invalid", `Invalid port filter "${value}": write it like 80/tcp`);
   return ports.some(
-    (port) => port[side] >= Number(first) && port[side] <= Number(last) && protocolName(port.protocol) === protocol,
+    (port) => port.target >= Number(first) && port.target <= Number(last) && protocolName(port.protocol) === protocol,
   );
 };
 
@@ -56,8 +69,15 @@ const TESTS: Readonly<Record<string, Test>> = {
   },
   before: (task, ref, { find }) => createdAt(task) < createdAt(find(ref)),
   since: (task, ref, { find }) => createdAt(task) > createdAt(find(ref)),
-  expose: ({ ports }, value) => hasPort(ports, "target", value),
-  publish: ({ ports }, value) => hasPort(ports, "published", value),
+  expose: (task, value, { images }) => {
+    const declared = exposedPorts(task.spec!.container!, imageOf(task, images));
+    return hasPort([...task.ports, ...declared.flatMap((text) => parseExposed(text) ?? [])], value);
+  },
+  publish: ({ ports }, value) =>
+    hasPort(
+      ports.map(({ published, protocol }) => ({ target: published, protocol })),
+      value,
+    ),
   exited: (task, code) => {
     if (!/^\d+$/.test(code)) throw new TswarmError("invalid", `invalid filter 'exited=${code}': use an exit code`);
     return dockerState(task) === "exited" && (task.status?.exitCode ?? 0) === Number(code);
@@ -71,12 +91,12 @@ const TESTS: Readonly<Record<string, Test>> = {
     checkValue("is-task", value, ["true", "false", "1", "0"]);
     return isTrue(value) === (serviceId !== "");
   },
-  label: (task, value) => hasLabel(containerLabels(task), value),
+  label: (task, value, { images }) => hasLabel(filteredLabels(task, images), value),
   name: (task, pattern) => matchesName(containerName(task), pattern),
   network: ({ attachments, spec }, value, { networks }) => {
     const ids =
       attachments.length > 0 ? attachments.map((a) => a.networkId) : (spec?.networks ?? []).map((n) => n.target);
-    return ids.some((id) => id === value || networks.get(id)?.spec?.annotations?.name === value);
+    return ids.some((id) => id.startsWith(value) || networks.get(id)?.spec?.annotations?.name === value);
   },
   status: (task, value) => {
     checkValue("status", value, STATES);

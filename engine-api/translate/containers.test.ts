@@ -273,6 +273,9 @@ describe("containers of the Engine API", () => {
     const select = (name: string, ...values: string[]): string =>
       filterContainers([web, older, { ...ended, name: "ended" }], new Map([[name, values]]), {
         networks: surroundings.networks,
+        images: new Map([
+          [web.spec!.container!.imageDigest, { Labels: { vendor: "x" }, ExposedPorts: { "90/tcp": {} } }],
+        ]),
         digestOf,
         find: () => web,
       })
@@ -287,6 +290,9 @@ describe("containers of the Engine API", () => {
       ["exited", ["3"], "ended"],
       ["expose", ["80"], "aa ended"],
       ["expose", ["80/udp"], ""],
+      ["expose", ["90"], "aa older ended"],
+      ["label", ["vendor=x"], "aa older ended"],
+      ["network", ["n"], "aa older ended"],
       ["publish", ["8000-8090/tcp"], "aa ended"],
       ["health", ["none"], "aa older ended"],
       ["id", [containerId(older.id).slice(0, 12)], "older"],
