@@ -137,8 +137,10 @@ export const containerFileRoutes: readonly Route[] = [
         noPause: !flagOf(query, "pause", true),
       };
       const container = { ...call, params: { id: query.get("container") ?? "" } };
-      for (const output of await Array.fromAsync(askFiles(container, api, { $case: "commit", value })))
-        if (output.$case === "image") return { status: 201, body: { Id: output.value } };
+      let Id = "";
+      for await (const output of askFiles(container, api, { $case: "commit", value }))
+        if (output.$case === "image") Id = output.value;
+      if (Id !== "") return { status: 201, body: { Id } };
       throw new TswarmError("unavailable", "the container's node did not answer");
     },
   },

@@ -8,7 +8,12 @@ import { serviceLogRoutes } from "#engine-api/routes/service-logs.ts";
 import type { LogsRequest } from "#proto/gen/control.ts";
 import { Task, TaskState } from "#proto/gen/types.ts";
 
-const task = Task.fromPartial({ id: "t1", name: "web", spec: { container: { tty: true } } });
+const task = Task.fromPartial({
+  id: "t1",
+  name: "web",
+  status: { state: TaskState.TASK_RUNNING },
+  spec: { container: { tty: true } },
+});
 const local = { listContainers: async () => ({ tasks: [task], networks: [] }) };
 
 describe("logs of a container", () => {
