@@ -4,7 +4,7 @@
 //   <dir>/work    internal to overlayfs
 //   <dir>/merged  the mounted root filesystem
 //   <dir>/images  images that are mounted in the container: a folder like <dir> for each
-import { chmodSync, constants, existsSync, mkdirSync, readdirSync, rmSync, statSync } from "node:fs";
+import { chmodSync, constants, existsSync, mkdirSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { open, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { fieldError } from "#base/errors.ts";
@@ -105,3 +105,15 @@ export const removeRootfs = async ({ dir }: { dir: string }): Promise<void> => {
 
 /** Escapes a path for overlayfs, which splits its options at commas and colons. */
 const escapePath = (path: string): string => path.replace(/[\\,:]/g, "\\$&");
+
+/** Programs such as testcontainers learn from this empty file that they run in a container. */
+export const MARKER = "/.dockerenv";
+
+/** Creates the marker in the mounted root filesystem in `dir`. Whatever has its name stays, and a link is not followed. */
+export const markRootfs = ({ dir }: { dir: string }): void => {
+  try {
+    writeFileSync(join(mergedPath(dir), MARKER), "", { flag: "wx" });
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code !== "EEXIST") throw error;
+  }
+};

@@ -30,6 +30,7 @@ describe("files of a container that does not run", () => {
       entries: new Map([[task.id, newEntry(task, realClock)]]),
       tasksDir: dir,
       rootfs: {
+        mark: () => {},
         isMounted: () => false,
         mount: () => mount(merged, merged, "", MS_BIND, ""),
         unmount: async () => umount(merged, MNT_DETACH),

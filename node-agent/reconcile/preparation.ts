@@ -8,6 +8,7 @@ import { hostnameProblem } from "#base/hostname.ts";
 import {
   type createRootfs,
   type isRootfsMounted,
+  type markRootfs,
   mergedPath,
   type mountRootfs,
   type removeRootfs,
@@ -36,6 +37,7 @@ import { mountedImages, type UsedImage } from "#specs/used-images.ts";
 export type Rootfs = {
   readonly create: typeof createRootfs;
   readonly mount: typeof mountRootfs;
+  readonly mark: typeof markRootfs;
   readonly unmount: typeof unmountRootfs;
   readonly remove: typeof removeRootfs;
   readonly isMounted: typeof isRootfsMounted;
@@ -144,6 +146,7 @@ export const createPreparation = ({
       // Somebody may be copying files of the container.
       if (!rootfs.isMounted({ dir: paths.rootfs }))
         rootfs.mount({ image, dir: paths.rootfs, isDurable: isDurable(task) });
+      rootfs.mark({ dir: paths.rootfs });
       const merged = mergedPath(paths.rootfs);
       const { netns, hostname } = await connectContainer({ tasksDir, networking, owners }, entry);
       entry.netns = netns;

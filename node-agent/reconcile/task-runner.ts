@@ -4,7 +4,14 @@ import type { Clock } from "#base/clock.ts";
 import { createFairLimiter } from "#base/fair-limiter.ts";
 import type { Logger } from "#base/log.ts";
 import type { Supervisor } from "#base/supervisor.ts";
-import { createRootfs, isRootfsMounted, mountRootfs, removeRootfs, unmountRootfs } from "#node-agent/images/rootfs.ts";
+import {
+  createRootfs,
+  isRootfsMounted,
+  markRootfs,
+  mountRootfs,
+  removeRootfs,
+  unmountRootfs,
+} from "#node-agent/images/rootfs.ts";
 import type { ImageStore } from "#node-agent/images/store.ts";
 import type { ImageSupply } from "#node-agent/images/supply.ts";
 import type { LogForwarder } from "#node-agent/logs/forward-log.ts";
@@ -104,6 +111,7 @@ export type TaskRunnerOptions = {
 const realRootfs: Rootfs = {
   create: createRootfs,
   mount: mountRootfs,
+  mark: markRootfs,
   unmount: unmountRootfs,
   remove: removeRootfs,
   isMounted: isRootfsMounted,

@@ -200,6 +200,7 @@ export class SimHost {
         mount: ({ dir }) => ({ merged: join(dir, "merged"), upper: join(dir, "upper") }),
         unmount: async () => {},
         remove: async () => {},
+        mark: () => {},
         isMounted: () => false,
       },
       sockets: {

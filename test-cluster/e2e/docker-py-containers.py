@@ -214,6 +214,14 @@ def prunes_ended_containers():
     assert result["SpaceReclaimed"] > 0
 
 
+def commits_ports_but_not_the_marker():
+    container = run("test -f /.dockerenv", ports=[80])
+    check([api.wait(container)["StatusCode"], "/.dockerenv" in str(api.diff(container))], [0, False])
+    image = api.commit(container)["Id"]
+    assert "80/tcp" in api.inspect_image(image)["Config"]["ExposedPorts"]
+    api.remove_image(image)
+
+
 def has_models():
     check(client.containers.run(TOOLS, "echo hello", remove=True), b"hello\n")
     container = client.containers.run(TOOLS, "sleep 99", detach=True)

@@ -142,6 +142,7 @@ const fakeRootfs = (mounts: Set<string>, point: () => void): Rootfs => ({
   },
   unmount: async ({ dir }) => unmountAll(mounts, dir),
   remove: async ({ dir }) => unmountAll(mounts, dir),
+  mark: () => {},
   isMounted: ({ dir }) => mounts.has(dir),
 });
 
