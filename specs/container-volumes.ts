@@ -1,6 +1,7 @@
 // Volumes of containers that others use too, or that go with them.
 import { fieldError } from "#base/errors.ts";
 import type { Mount, Task } from "#proto/gen/types.ts";
+import { containerState, isAutoRemoved } from "#specs/standalone-container.ts";
 
 const mountsOf = ({ expanded, spec }: Task): readonly Mount[] => (expanded ?? spec?.container)?.mounts ?? [];
 
@@ -56,3 +57,15 @@ export const mountsFrom = (source: Task, readOnly: boolean, own: readonly Mount[
 /** The volumes that Docker's clients have created without a name for this container. They outlive it, and others can use them. */
 export const anonymousVolumes = (task: Task): string[] =>
   mountsOf(task).flatMap(({ type, source }) => (type === "volume" && /^[0-9a-f]{64}$/.test(source) ? [source] : []));
+
+/**
+ * The standalone containers that keep a volume of their node, also while they are stopped. The node itself only knows the volumes
+ * that are mounted. A container with `--rm` that has ended keeps none.
+ */
+export const keepersOf = (volume: string, tasks: readonly Task[]): Task[] =>
+  tasks.filter(
+    (task) =>
+      task.serviceId === "" &&
+      !(isAutoRemoved(task) && containerState(task) === "exited") &&
+      mountsOf(task).some(({ type, source }) => type === "volume" && source === volume),
+  );

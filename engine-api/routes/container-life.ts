@@ -310,10 +310,10 @@ const removeContainer = async (call: Call, api: Api): Promise<Answer> => {
   const volumes = flagOf(call.query, "v") ? anonymousVolumes(task) : [];
   await untilGone(api, task.id, call.signal);
   if (volumes.length === 0) return {};
-  const users = await readVolumeUsers(api);
+  const usersOf = await readVolumeUsers(api);
   await removeVolumes(
     api,
-    volumes.filter((name) => !users.has(name)),
+    volumes.filter((name) => usersOf(name).length === 0),
   );
   return {};
 };

@@ -2,12 +2,10 @@
 import { TswarmError } from "#base/errors.ts";
 import type { Api } from "#engine-api/http/route.ts";
 import { findContainer } from "#engine-api/routes/find-container.ts";
-import { dockerState } from "#engine-api/translate/container-state.ts";
 import type { Fields } from "#engine-api/translate/fields.ts";
 import type { ContainerSpec } from "#proto/gen/types.ts";
 import { containerId } from "#specs/container-id.ts";
-import { mountsFrom, parseVolumesFrom } from "#specs/container-volumes.ts";
-import { isAutoRemoved } from "#specs/standalone-container.ts";
+import { keepersOf, mountsFrom, parseVolumesFrom } from "#specs/container-volumes.ts";
 
 /** Adds the mounts of the containers in `VolumesFrom`, such as "db:ro". */
 export const addVolumesFrom = async (api: Api, container: ContainerSpec, body: Fields): Promise<void> => {
@@ -38,20 +36,10 @@ export const nameVolumes = async ({ local }: Api, container: ContainerSpec): Pro
   return names;
 };
 
-/**
- * The ids of the standalone containers that refer to each volume. The node only protects the volumes of containers that run. In
- * Docker, those of stopped containers are in use too, so that a prune does not remove their files.
- */
-export const readVolumeUsers = async ({ local }: Api): Promise<ReadonlyMap<string, readonly string[]>> => {
+/** Returns a function that finds the ids of the containers that keep a volume. As in Docker, stopped ones do. */
+export const readVolumeUsers = async ({ local }: Api): Promise<(volume: string) => string[]> => {
   const { tasks } = await local.listContainers({ ref: "" });
-  const users = new Map<string, string[]>();
-  for (const task of tasks) {
-    const isLeaving = isAutoRemoved(task) && dockerState(task) === "exited";
-    if (task.serviceId !== "" || isLeaving) continue;
-    for (const { type, source } of task.spec?.container?.mounts ?? [])
-      if (type === "volume") users.set(source, [...(users.get(source) ?? []), containerId(task.id)]);
-  }
-  return users;
+  return (volume) => keepersOf(volume, tasks).map(({ id }) => containerId(id));
 };
 
 /** Removes volumes that no running container uses. */

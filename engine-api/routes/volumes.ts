@@ -25,8 +25,8 @@ const listVolumes = async (api: Api, filters: Filters, size: boolean) => {
   if (dangling === undefined) return { volumes, warnings };
   if (!["true", "false", "1", "0"].includes(dangling))
     throw new TswarmError("invalid", `invalid filter 'dangling=${dangling}': use true or false`);
-  const users = await readVolumeUsers(api);
-  const isDangling = ({ name, tasks }: Volume): boolean => tasks.length === 0 && !users.has(name);
+  const usersOf = await readVolumeUsers(api);
+  const isDangling = ({ name, tasks }: Volume): boolean => tasks.length === 0 && usersOf(name).length === 0;
   return { volumes: volumes.filter((volume) => isDangling(volume) === isTrue(dangling)), warnings };
 };
 
@@ -74,7 +74,8 @@ export const volumeRoutes: readonly Route[] = [
       const name = params.name!;
       try {
         const { tasks } = await findVolume(api, name);
-        const users = (await readVolumeUsers(api)).get(name) ?? tasks;
+        const usersOf = await readVolumeUsers(api);
+        const users = tasks.length > 0 ? tasks : usersOf(name);
         if (users.length > 0)
           throw new TswarmError("conflict", `remove ${name}: volume is in use - [${users.join(", ")}]`);
         await api.local.removeVolume({ name, node: "" });
