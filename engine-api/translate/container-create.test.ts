@@ -62,7 +62,7 @@ describe("the body of a request to create a container", () => {
 
   it("may have a negative timeout for stops, and protocols in upper case", () => {
     const { spec, ports } = create({ StopTimeout: -1, HostConfig: { PortBindings: { "80/TCP": [{}] } } });
-    expect(spec?.container?.stopGraceMs).to.be.above(365 * 86_400_000);
+    expect(spec?.container?.stopGraceMs).to.be.within(86_000_000, 86_400_000);
     expect(ports).to.have.length(1);
   });
 

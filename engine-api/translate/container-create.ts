@@ -1,5 +1,4 @@
 // Translates the body of `POST /containers/create` into the spec of a standalone container.
-import { posix } from "node:path";
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { settingsToKeep } from "#engine-api/translate/docker-settings.ts";
 import { environment } from "#engine-api/translate/environment.ts";
@@ -135,7 +134,7 @@ const longMount = (json: Fields): Mount => {
 };
 
 /** "/data/" and "/data" are the same mount point. */
-export const cleanTarget = (path: string): string => (path.startsWith("/") ? posix.resolve(path) : path);
+export const cleanTarget = (path: string): string => path.replace(/\/+/g, "/").replace(/(?<=.)\/$/, "");
 
 /** All mounts, with a volume for each path that the image declares and nothing else is mounted at. */
 const mountsOf = (config: Fields, host: Fields, image: ImageConfig): Mount[] => {

@@ -39,11 +39,11 @@ export const timeOf = (query: URLSearchParams, name: string, now: number): numbe
   return text === "" ? 0 : Math.floor(timeFromDocker(name, text, now));
 };
 
-/** A century. */
-const FOREVER_MS = 100 * 365 * 86_400_000;
+/** Specs allow at most a day. No timeout in whole seconds has this value. */
+const FOREVER_MS = 86_400_000 - 1;
 
-/** Converts Docker's timeout for a stop. A negative one means that the container is never killed. */
+/** Converts Docker's timeout for a stop. A negative one means the longest possible one. */
 export const graceMsOf = (seconds: number): number => (seconds < 0 ? FOREVER_MS : seconds * 1_000);
 
 /** The inverse of `graceMsOf`. */
-export const stopTimeoutOf = (graceMs: number): number => (graceMs >= FOREVER_MS ? -1 : Math.ceil(graceMs / 1_000));
+export const stopTimeoutOf = (graceMs: number): number => (graceMs === FOREVER_MS ? -1 : Math.ceil(graceMs / 1_000));
