@@ -40,8 +40,9 @@ const portVariables = (prefix: string, task: Task, imagePorts: readonly string[]
 };
 
 /**
- * Adds a link to the first network of a new container, and the variables that describe the linked one. Throws `conflict` if
- * that does not run.
+ * Adds a link to the first network of a new container. On the default network, also adds the variables that describe the linked
+ * one, and throws `conflict` if that does not run. On others, a link is only a name: Compose creates all containers before it starts
+ * the first one.
  * @param imagePorts the ports that the image of the linked container exposes, such as "80/tcp"
  */
 export const addLink = (
@@ -50,9 +51,10 @@ export const addLink = (
   linked: Task,
   imagePorts: readonly string[],
 ): void => {
+  networks[0]!.links[alias] = linked.name;
+  if (networks[0]!.target !== "bridge") return;
   if (containerState(linked) !== "running")
     throw new TswarmError("conflict", `Cannot link to a non running container: /${linked.name} AS ${alias}`);
-  networks[0]!.links[alias] = linked.name;
   const { env } = container!;
   const prefix = alias.toUpperCase().replace(/[^A-Z0-9]/g, "_");
   Object.assign(env, portVariables(prefix, linked, imagePorts));

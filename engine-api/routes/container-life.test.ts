@@ -64,7 +64,11 @@ describe("requests to create a container", () => {
   // Clients pull the image if the status is 404.
   const table: readonly [object, string, string][] = [
     [{ Image: "nosuch" }, "not_found", "No such image: nosuch"],
-    [{ Image: "web", HostConfig: { Links: ["db"] } }, "invalid", "No such container: db"],
+    [
+      { Image: "web", HostConfig: { Links: ["db"] } },
+      "invalid",
+      "could not get container for db: No such container: db",
+    ],
     [{ Image: "web", HostConfig: { VolumesFrom: ["db"] } }, "invalid", "No such container: db"],
     [{ Image: "web", HostConfig: { NetworkMode: "back" } }, "invalid", "network back not found"],
     [{ Image: "empty" }, "invalid", "no command specified"],

@@ -43,3 +43,12 @@ describe("the variables of a linked container", () => {
     expect((await variables({ "443/tcp": {}, "80/tcp": {} })).MY_DB_PORT).to.equal("tcp://172.17.0.5:80");
   });
 });
+
+describe("a link on another network than the default one", () => {
+  it("is only a name, also for a container that does not run yet", async () => {
+    const local = { listContainers: async () => ({ tasks: [{ ...task, status: undefined }], networks: [] }) };
+    const spec = TaskSpec.fromPartial({ container: {}, networks: [{ target: "shop_default" }] });
+    await addLinks({ local } as unknown as Api, spec, fieldsOf({ HostConfig: { Links: ["cache:db"] } }));
+    expect([spec.networks[0]!.links, spec.container!.env]).to.deep.equal([{ db: "cache" }, {}]);
+  });
+});

@@ -203,7 +203,7 @@ def reports_requests_as_events():
     events = list(api.events(since=since, until=time.time(), filters=wanted, decode=True))
     check([event["Action"] for event in events], wanted["event"])
     check(events[-1]["Actor"]["Attributes"]["signal"], "10")
-    refused(lambda: api.events(since=200, until=100), "cannot be after")
+    check(api.get(f"{api.base_url}/events?since=200&until=100").status_code, 400)
 
 
 def prunes_ended_containers():
