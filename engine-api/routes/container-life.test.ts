@@ -99,6 +99,13 @@ describe("a restart", () => {
   });
 });
 
+describe("a kill", () => {
+  it("fails with Docker's words for an unknown signal", async () => {
+    const error = await send("/containers/{id}/kill", {}, { query: "signal=0" }).catch((thrown) => thrown);
+    expect(error.message).to.match(/^invalid signal: 0/);
+  });
+});
+
 describe("a start", () => {
   it("fails with Docker's words if a port is in use", async () => {
     const error = await send("/containers/{id}/start", {}, { id: "ended" }).catch((thrown) => thrown);

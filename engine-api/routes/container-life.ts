@@ -204,13 +204,16 @@ const KILL_SIGNALS = new Set(["", "KILL", "SIGKILL", "9"]);
 const killContainer = async (call: Call, api: Api): Promise<Answer> => {
   const { task } = await findContainer(api, call.params.id!);
   const signal = call.query.get("signal") ?? "";
+  const number = parseSignal(signal || "KILL");
+  if (number === undefined)
+    throw new TswarmError("invalid", `invalid signal: ${signal}. Use a name such as SIGHUP, or a number.`);
   if (!isUp(task))
     throw new TswarmError(
       "conflict",
       `Cannot kill container: ${call.params.id}: Container ${containerId(task.id)} is not running`,
     );
   await api.control.killContainer({ ref: task.id, signal });
-  api.events.add(containerEvent(task, "kill", Date.now(), { signal: String(parseSignal(signal || "KILL") ?? signal) }));
+  api.events.add(containerEvent(task, "kill", Date.now(), { signal: String(number) }));
   if (KILL_SIGNALS.has(signal.toUpperCase()))
     await untilTask(api, task.id, call.signal, (now) => hasEnded(now) || now.status?.pid !== task.status?.pid);
   return {};

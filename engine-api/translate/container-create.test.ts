@@ -70,6 +70,8 @@ describe("the body of a request to create a container", () => {
     const refused = (body: object) => expect(() => create(body)).to;
     refused({ HostConfig: { AutoRemove: true, RestartPolicy: { Name: "always" } } }).throw("'AutoRemove' container");
     refused({ HostConfig: { Binds: ["a:/x/", "b:/x"] } }).throw("Duplicate mount point: /x");
+    refused({ HostConfig: { Tmpfs: { "//": "" } } }).throw("destination can't be '/'");
+    refused({ HostConfig: { Tmpfs: { run: "" } } }).throw("mount path must be absolute");
     refused({ HostConfig: { ShmSize: -1 } }).throw("SHM size");
     refused({ Healthcheck: { Retries: -1 } }).throw("Retries in Healthcheck cannot be negative");
   });

@@ -105,6 +105,11 @@ const parsedMount = (mount: ReturnType<typeof parseVolumeFlag>): Mount => {
   return mount;
 };
 
+const tmpfsMount = (target: string, options: string): Mount => {
+  if (!target.startsWith("/")) throw invalid(`invalid mount path: '${target}' mount path must be absolute`);
+  return parsedMount(parseTmpfs(options === "" ? target : `${target}:${options}`));
+};
+
 const longMount = (json: Fields): Mount => {
   const type = json.text("Type");
   if (!MOUNT_TYPES.includes(type))
@@ -141,9 +146,7 @@ const mountsOf = (config: Fields, host: Fields, image: ImageConfig): Mount[] => 
   const given = [
     ...host.texts("Binds").map((text) => parsedMount(parseVolumeFlag(text))),
     ...host.objects("Mounts").map(longMount),
-    ...Object.entries(host.map("Tmpfs")).map(([target, options]) =>
-      parsedMount(parseTmpfs(options === "" ? target : `${target}:${options}`)),
-    ),
+    ...Object.entries(host.map("Tmpfs")).map(([target, options]) => tmpfsMount(target, options)),
   ].map((mount) => ({ ...mount, target: cleanTarget(mount.target) }));
   const shmSize = host.integer("ShmSize");
   if (shmSize < 0) throw invalid("SHM size can not be less than 0");
@@ -151,6 +154,7 @@ const mountsOf = (config: Fields, host: Fields, image: ImageConfig): Mount[] => 
     given.push(Mount.fromPartial({ type: "tmpfs", target: SHM, tmpfsSizeBytes: shmSize }));
   const targets = new Set<string>();
   for (const { target } of given) {
+    if (target === "/") throw invalid("invalid specification: destination can't be '/'");
     if (targets.has(target)) throw invalid(`Duplicate mount point: ${target}`);
     targets.add(target);
   }
