@@ -17,13 +17,14 @@ import { renderUlimit } from "#specs/ulimits.ts";
 import { buildArguments } from "./build-arguments.ts";
 import { type BuildClient, followClient } from "./build-client.ts";
 import { readBuildOutput } from "./build-output.ts";
-import { installBuildRuntime } from "./build-runtime.ts";
+import { BUILD_RUNTIME } from "./build-runtime.ts";
 import { secretFlags } from "./build-secrets.ts";
 import { type BaseImage, openBuildStore } from "./build-store.ts";
 import { contextDigests } from "./context-digest.ts";
 import { readContextFile } from "./context-file.ts";
 import { type ParsedDockerfile, parseDockerfile } from "./dockerfile.ts";
 import { INLINE_FILES, type InlineFile } from "./heredocs.ts";
+import { INSIDE, inSandbox } from "./sandbox.ts";
 import { openWorkspaces, type Workspace, type WorkspaceOptions } from "./workspaces.ts";
 
 export type Builder = {
@@ -46,12 +47,6 @@ async function* filesOf(requests: AsyncIterator<BuildImageRequest>): AsyncGenera
     if (next.value.input?.$case === "data") yield next.value.input.value;
   }
 }
-
-/** When buildah is killed or the agent ends, the kernel ends all programs of the build. */
-const IN_OWN_NAMESPACE = [
-  ...["setpriv", "--pdeathsig", "KILL"],
-  ...["unshare", "--pid", "--fork", "--kill-child", "--mount-proc"],
-];
 
 /** Output that the client has not received. Above it, the build waits. */
 const MAX_WAITING_BYTES = 1 << 20;
@@ -85,6 +80,13 @@ const asWritten =
   ({ original }: ParsedDockerfile, bases: ReadonlyMap<string, BaseImage>) =>
   (instruction: string): string =>
     [...bases].reduce((text, [image, { name }]) => text.replaceAll(name, image), original(instruction));
+
+/** buildah must not look for these files itself: it follows links, and prints the lines that it can't use. */
+const readIgnored = (context: string, dockerfile: string): string =>
+  readContextFile(context, `${dockerfile}.dockerignore`) ??
+  readContextFile(context, ".containerignore") ??
+  readContextFile(context, ".dockerignore") ??
+  "";
 
 const flagsOf = (start: BuildStart): string[] => {
   const each = (flag: string, values: readonly string[]): string[] => values.flatMap((value) => [flag, value]);
@@ -132,11 +134,12 @@ export const createBuilder = (options: BuilderOptions): Builder => {
 
   const build = async (
     start: BuildStart,
-    { context, work, cgroup }: Workspace,
+    workspace: Workspace,
     client: BuildClient,
     responses: Queue<BuildImageResponse>,
     signal: AbortSignal,
   ): Promise<string> => {
+    const { context, work, cgroup } = workspace;
     const path = start.dockerfile || "Dockerfile";
     const dockerfile = parseDockerfile(start.dockerfileText || readDockerfile(context, path), start.args, start.target);
     const flags = flagsOf(start);
@@ -151,13 +154,12 @@ export const createBuilder = (options: BuilderOptions): Builder => {
     writeFileSync(file, dockerfile.rewrite(nameOf, digests));
     const inlineFiles = dockerfile.inlineFiles((image) => bases.get(image)?.env ?? []);
     const contexts = writeInlineFiles(inlineFiles, join(work, "heredocs"));
-    const ignored = start.isFiltered ? "" : readContextFile(context, `${path}.dockerignore`);
     const ignoreFile = join(work, "dockerignore");
-    if (ignored !== undefined) writeFileSync(ignoreFile, ignored);
+    writeFileSync(ignoreFile, start.isFiltered ? "" : readIgnored(context, path));
     const idFile = join(work, "id");
     const output = readBuildOutput(dockerfile.steps, asWritten(dockerfile, bases), responses.push);
     const isolation = [
-      ...["--isolation", "oci", "--runtime", installBuildRuntime(dir), "--cap-add", CAPABILITIES],
+      ...["--isolation", "oci", "--runtime", INSIDE.runtime, "--cap-add", CAPABILITIES],
       ...["--cgroup-manager", "cgroupfs", "--cgroup-parent", cgroup],
     ];
     const fixed = ["--pull-never", "--force-rm", "--identity-label=false", "--format", "docker"];
@@ -165,14 +167,13 @@ export const createBuilder = (options: BuilderOptions): Builder => {
     const sshFlags = await client.forwardSsh(dockerfile.sshAgents, work);
     const access = [...secretFlags(secrets, dockerfile.secretVariables, work), ...sshFlags];
     const command = [
-      ...IN_OWN_NAMESPACE,
       ...["buildah", ...store.flags, "build", ...fixed, ...isolation, ...flags, ...args.flags, ...access],
-      ...(ignored === undefined ? [] : ["--ignorefile", ignoreFile]),
-      ...[...contexts, "--iidfile", idFile, "--file", file, context],
+      ...[...contexts, "--ignorefile", ignoreFile, "--iidfile", idFile, "--file", file, INSIDE.context],
     ];
     // crun keeps the state of its containers in XDG_RUNTIME_DIR, and the runtime finds the secrets there.
     const env = [...store.env, `XDG_RUNTIME_DIR=${work}`, ...args.env];
-    const code = await followProgram(command, { env, signal }, (line, isStderr) => {
+    const sandboxed = inSandbox(workspace, store, BUILD_RUNTIME, { command, env });
+    const code = await followProgram(sandboxed.command, { env: sandboxed.env, signal }, (line, isStderr) => {
       output.add(line, isStderr);
       return responses.waitForRoom(MAX_WAITING_BYTES);
     });

@@ -29,6 +29,9 @@ export type BaseImage = {
 };
 
 export type BuildStore = {
+  readonly dir: string;
+  /** The folder for its locks and mounts. */
+  readonly runDir: string;
   /** The options with which buildah uses the store. */
   readonly flags: readonly string[];
   /** The environment of buildah. */
@@ -100,6 +103,8 @@ export const openBuildStore = (dir: string, runDir: string, tmp: string, images:
   };
 
   return {
+    dir,
+    runDir,
     flags,
     env,
     tmp,

@@ -12,9 +12,11 @@ export type Workspace = {
   readonly context: string;
   /** A folder in memory, for secrets and the state of crun. */
   readonly work: string;
+  /** The root folder of buildah, with its temporary files. See sandbox.ts. */
+  readonly sandbox: string;
   /** The control group of RUN instructions. */
   readonly cgroup: string;
-  /** Call this when buildah has ended. `isInterrupted`: it may have left its containers and temporary files. */
+  /** Call this when buildah has ended. `isInterrupted`: it may have left its containers. */
   close(isInterrupted: boolean): Promise<void>;
 };
 
@@ -36,8 +38,8 @@ export type WorkspaceOptions = {
 
 const CONTEXT = "context-";
 const WORK = "build-";
-/** The prefix of the folders in which buildah keeps the files of `RUN --mount=type=cache`, among its temporary files. */
-const CACHE_MOUNTS = "buildah-cache";
+/** Where older and newer versions of buildah keep the files of `RUN --mount=type=cache`, among their temporary files. */
+export const CACHE_FOLDERS = ["buildah-cache", "buildah-cache-0"];
 
 const entriesOf = (folder: string, isWanted: (name: string) => boolean): string[] =>
   (existsSync(folder) ? readdirSync(folder) : []).filter(isWanted).map((name) => join(folder, name));
@@ -70,7 +72,7 @@ export const openWorkspaces = (
     hasRemains = false;
     const clean = async (): Promise<void> => {
       for (const work of entriesOf(runDir, (name) => name.startsWith(WORK))) await removeWork(work);
-      await remove(entriesOf(store.tmp, (name) => !name.startsWith(CACHE_MOUNTS)));
+      await remove(entriesOf(store.tmp, (name) => !CACHE_FOLDERS.includes(name)));
       await remove(entriesOf(dir, (name) => name.startsWith(CONTEXT)));
       await store.removeContainers();
     };
@@ -98,11 +100,12 @@ export const openWorkspaces = (
         // Steps of other users than root mount it too. On the node, its parent keeps them out.
         await chmod(context, 0o755);
         const work = await mkdtemp(join(runDir, WORK));
+        const sandbox = await mkdtemp(join(store.tmp, "sandbox-"));
         const close = (isInterrupted: boolean): Promise<void> =>
           removeWork(work)
-            .then(() => remove([context]))
+            .then(() => remove([sandbox, context]))
             .finally(() => leave(isInterrupted));
-        return { context, work, cgroup: cgroupOf(work), close };
+        return { context, work, sandbox, cgroup: cgroupOf(work), close };
       } catch (error) {
         await leave(true);
         throw error;

@@ -1,6 +1,6 @@
 // Files of containers, images and builds on a cluster of one node: with tsctl, and with Docker's own clients.
 import { execFileSync, spawn, spawnSync } from "node:child_process";
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "chai";
 import { unpackPackage } from "#base/testing/debian-package.ts";
@@ -200,7 +200,29 @@ CMD ["cat", "/x", "/files/one"]
       join(context, "Dockerfile"),
       "FROM localhost/busybox:1\nRUN --mount=type=bind,source=host,target=/host cat /host/etc/hostname\n",
     );
-    expect(() => at("build", context)).to.throw("a source leads to / on the node");
+    expect(() => at("build", context)).to.throw(/a source leads to \S+ on the node/);
+  });
+
+  it("a build can't make buildah read or create files of the node", () => {
+    const [context, outside] = [join(dir, "hostile"), join(dir, "outside")];
+    for (const folder of [context, outside]) mkdirSync(folder);
+    // As a pattern, this would be an error that quotes it.
+    writeFileSync(join(outside, "key"), "private[\n");
+    execFileSync("tar", ["cf", "keys.tar", "key"], { cwd: outside });
+    symlinkSync(join(outside, "key"), join(context, ".containerignore"));
+    const build = (...lines: readonly string[]): string => {
+      writeFileSync(join(context, "Dockerfile"), ["FROM localhost/busybox:1 AS first", ...lines].join("\n"));
+      return execFileSync(program, ["build", context], { env, encoding: "utf8", stdio: "pipe" });
+    };
+    build("COPY . /all");
+    expect(() => build(`ONBUILD COPY --from=tarball:${outside}/keys.tar key /`, "FROM first")).to.throw(
+      "no stage or image",
+    );
+    expect(() => build(`VOLUME /a,lowerdir=${outside}`, "RUN true")).to.throw("non-zero code");
+    expect(() => build(`RUN --mount=type=cache,id=${"../".repeat(20)}${outside}/new,target=/c true`)).to.throw(
+      "non-zero code",
+    );
+    expect(readdirSync(outside)).to.have.members(["key", "keys.tar"]);
   });
 
   it("a build leaves nothing behind when it is cancelled, or when the agent is killed", async () => {
