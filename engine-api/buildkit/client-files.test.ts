@@ -39,6 +39,17 @@ describe("fetchDockerfile", () => {
       expect(await read(linkTo(target))).to.contain("Cannot locate");
   });
 
+  it("gives up when links make a path too long", async () => {
+    const deep = "/x".repeat(1_500);
+    const files = [
+      { path: "Dockerfile", mode: SYMLINK, link: `a${deep}` },
+      { path: "a", mode: SYMLINK, link: `b${deep}` },
+      { path: `b${deep}`, mode: SYMLINK, link: "/c" },
+      { path: `c${deep}`, content: "FROM a" },
+    ];
+    expect(await read(files)).to.contain("Cannot locate");
+  });
+
   it("refuses empty and large files", async () => {
     expect(await read([{ path: "Dockerfile" }])).to.contain("cannot be empty");
     expect(await read([{ path: "Dockerfile", size: 3 << 20 }])).to.contain("more than 2097152 bytes");

@@ -4,7 +4,7 @@ import { posix } from "node:path";
 import { pack } from "tar-stream";
 import { fieldError } from "#base/errors.ts";
 import { createQueue } from "#base/queue.ts";
-import { type Entry, type Piece, receiveFiles } from "#engine-api/buildkit/file-sync.ts";
+import { type Entry, MAX_PATH_LENGTH, type Piece, receiveFiles } from "#engine-api/buildkit/file-sync.ts";
 import type { Selection, Session } from "#engine-api/buildkit/session.ts";
 import { ignorePatterns } from "#engine-api/translate/buildkit.ts";
 
@@ -31,7 +31,8 @@ const fetchTexts = async (session: Session, folder: string, only: readonly strin
       files.set(`/${piece.path}`, { entry: piece, parts });
     }
   const textOf = (path: string, links = 0): string | undefined => {
-    if (links > MAX_LINKS) return undefined;
+    // Each link can make the path longer, and the time grows with the square of its length.
+    if (links > MAX_LINKS || path.length > MAX_PATH_LENGTH) return undefined;
     const names = posix.resolve("/", path).split("/");
     for (let depth = 2; depth <= names.length; depth++) {
       const place = names.slice(0, depth).join("/");

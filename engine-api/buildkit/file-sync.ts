@@ -34,7 +34,7 @@ const MAX_LIST_BYTES = 128 << 20;
 /** The memory of an entry without its paths. */
 const ENTRY_BYTES = 200;
 /** PATH_MAX of Linux. */
-const MAX_PATH_LENGTH = 4096;
+export const MAX_PATH_LENGTH = 4096;
 
 /** Files are requested before their turn, and wait in memory. The client blocks if more than 128 requests are open. */
 const AHEAD = { files: 64, bytes: 4 << 20 };

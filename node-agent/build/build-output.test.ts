@@ -68,4 +68,10 @@ describe("readBuildOutput", () => {
     expect(read(1, '!Error: building at STEP "COPY x /": no such file').message).to.equal(
       'building at STEP "COPY x /": no such file',
     ));
+
+  it("is not blocked by a program that imitates parts of an error", () => {
+    // One regular expression for the whole error would take an hour.
+    const line = `!Error: ${'building at STEP "'.repeat(3_500)}${'": '.repeat(20_000)}`;
+    expect(read(1, line).message).to.match(/^building at STEP/);
+  });
 });

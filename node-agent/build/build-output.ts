@@ -15,9 +15,20 @@ const NOISE =
 const ERROR = /^Error: (.*)$/;
 /** A program can write as much as it wants after a line that looks like an error of buildah. */
 const MAX_PROBLEM_LENGTH = 64 << 10;
-const FAILED_RUN = /building at STEP "(?:RUN (?:--\S+ +)*)?(.*)": .*exit status (\d+)$/s;
+const FAILED_STEP = /building at STEP "(?:RUN (?:--\S+ +)*)?/;
+const EXIT_STATUS = /exit status (\d+)$/;
 /** buildah drops the error of the disk here, and reports only what follows from it. */
 const FAILED_WRITE = /storing layer "\w+" to file: io: read\/write on closed pipe$/;
+
+/** Describes a failed RUN step as Docker does. Not with one pattern, which could take hours: programs can write this text. */
+const failedRun = (problem: string): string | undefined => {
+  const step = FAILED_STEP.exec(problem);
+  const status = EXIT_STATUS.exec(problem)?.[1];
+  const end = problem.lastIndexOf('": ');
+  if (step === null || status === undefined || end < step.index) return undefined;
+  const command = problem.slice(step.index + step[0].length, end);
+  return `The command '${command.startsWith("[") ? command : `/bin/sh -c ${command}`}' returned a non-zero code: ${status}`;
+};
 
 export type BuildOutput = {
   /** Handles one line. */
@@ -57,11 +68,7 @@ export const readBuildOutput = (
         send({ $case: isStderr ? "stderr" : "stdout", value: Buffer.from(`${line}\n`) });
     },
     error(code) {
-      const [, command, status] = FAILED_RUN.exec(original(problem)) ?? [];
-      const message =
-        command === undefined
-          ? problem || `buildah ended with exit code ${code}`
-          : `The command '${command.startsWith("[") ? command : `/bin/sh -c ${command}`}' returned a non-zero code: ${status}`;
+      const message = failedRun(original(problem)) ?? (problem || `buildah ended with exit code ${code}`);
       return new TswarmError(
         "invalid",
         FAILED_WRITE.test(message) ? `${message}. The disk is full, or it has failed.` : message,

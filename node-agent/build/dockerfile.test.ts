@@ -105,4 +105,10 @@ RUN --mount=type=secret,id="one" true`;
     ["RUN a", "no build stage"],
   ] as const)
     it(`refuses ${JSON.stringify(wrong)}`, () => expect(() => parse(wrong)).to.throw(message));
+
+  it("gives up on a text that would block the agent", () => {
+    // The time grows with the square of the length. This one would take minutes.
+    const text = `FROM ${`\${a:-`.repeat(200_000)}`;
+    expect(() => parseDockerfile(text, {}, "", 20)).to.throw("dockerfile: reading it takes too long");
+  });
 });

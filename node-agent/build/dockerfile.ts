@@ -11,6 +11,7 @@ import {
   type ModifiableInstruction,
 } from "dockerfile-ast";
 import { fieldError } from "#base/errors.ts";
+import { limitTime } from "#base/node/limit-time.ts";
 import { expandVariables } from "#node-agent/images/image-settings.ts";
 import { splitPair } from "#specs/quantities.ts";
 import { INLINE_FILES, type InlineFile, replaceHeredocs } from "./heredocs.ts";
@@ -154,15 +155,7 @@ const flagReferences = (instruction: Instruction): Reference[] =>
     return [{ image: found[1]!, range: { start, end: { line: start.line, character: end } } }];
   });
 
-/**
- * Reads a Dockerfile. Throws `invalid` if it has no instructions, unknown ones, or no stage `target`.
- * @param args values of ARG instructions
- */
-export const parseDockerfile = (
-  written: string,
-  args: Readonly<Record<string, string>>,
-  target: string,
-): ParsedDockerfile => {
+const parse = (written: string, args: Readonly<Record<string, string>>, target: string): ParsedDockerfile => {
   const { text, files, originals } = replaceHeredocs(written);
   const dockerfile = DockerfileParser.parse(text);
   const stages = stagesUpTo(check(dockerfile, text), target);
@@ -232,5 +225,30 @@ export const parseDockerfile = (
         (shown, [ours, theirs]) => shown.replace(ours, () => theirs),
         instruction.replace(ADDED_OPTIONS, ""),
       ),
+  };
+};
+
+/** Ordinary Dockerfiles take some milliseconds. One with a very long line can take hours. */
+const LIMIT_MS = 2_000;
+
+const tooSlow = (cause: unknown): Error =>
+  fieldError("invalid", "dockerfile", "reading it takes too long", "Write fewer and shorter instructions", cause);
+
+/**
+ * Reads a Dockerfile. Throws `invalid` if it has no instructions, unknown ones, or no stage `target`, or if it takes too long.
+ * @param args values of ARG instructions
+ */
+export const parseDockerfile = (
+  text: string,
+  args: Readonly<Record<string, string>>,
+  target: string,
+  limitMs = LIMIT_MS,
+): ParsedDockerfile => {
+  const limited = <T>(work: () => T): T => limitTime(work, limitMs, tooSlow);
+  const parsed = limited(() => parse(text, args, target));
+  return {
+    ...parsed,
+    rewrite: (nameOf, digests) => limited(() => parsed.rewrite(nameOf, digests)),
+    inlineFiles: (envOf) => limited(() => parsed.inlineFiles(envOf)),
   };
 };
