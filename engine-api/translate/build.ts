@@ -1,9 +1,8 @@
 // Builds in Docker's JSON: parameters of `POST /build`, and the lines of the classic builder.
 import { fieldError } from "#base/errors.ts";
 import { fieldsOf } from "#engine-api/translate/fields.ts";
-import { authFile } from "#engine-api/translate/registry-auth.ts";
+import { registryAuths } from "#engine-api/translate/registry-auth.ts";
 import type { BuildImageResponse, BuildStart } from "#proto/gen/node.ts";
-import { registryOf } from "#specs/image-name.ts";
 
 type Output = NonNullable<BuildImageResponse["output"]>;
 
@@ -47,21 +46,7 @@ const ulimitsOf = (query: URLSearchParams): BuildStart["ulimits"] =>
     .objects("ulimits")
     .map((limit) => ({ name: limit.text("Name"), soft: limit.integer("Soft"), hard: limit.integer("Hard") }));
 
-/** @param credentials the header X-Registry-Config: {"registry": {"username": …, "password": …}}, in base64 */
-const authOf = (credentials: string | undefined): BuildStart["registryAuth"] => {
-  if (!credentials) return [];
-  type Given = Readonly<Record<string, { readonly username?: string; readonly password?: string }>>;
-  const given = JSON.parse(Buffer.from(credentials, "base64url").toString() || "{}") as Given;
-  return Object.entries(given ?? {})
-    .filter(([, { username }]) => username)
-    .map(([server, { username = "", password = "" }]) => {
-      const host = server.replace(/^https?:\/\//, "").split("/", 1)[0]!;
-      const registry = host === "index.docker.io" ? "docker.io" : registryOf(`${host}/x`);
-      return { registry, data: authFile(registry, username, password) };
-    });
-};
-
-/** Translates the parameters of a build. */
+/** Translates the parameters of a build. @param credentials the header X-Registry-Config */
 export const buildStart = (query: URLSearchParams, credentials: string | undefined): Omit<BuildStart, "noCache"> => {
   const network = query.get("networkmode") ?? "";
   return {
@@ -83,7 +68,7 @@ export const buildStart = (query: URLSearchParams, credentials: string | undefin
     answersQuestions: false,
     isFiltered: false,
     ulimits: ulimitsOf(query),
-    registryAuth: authOf(credentials),
+    registryAuth: registryAuths(credentials),
   };
 };
 

@@ -1,6 +1,9 @@
 // Credentials that Docker's clients send with each request that needs a registry.
 import { fieldError } from "#base/errors.ts";
+import type { BuildStart } from "#proto/gen/node.ts";
 import { registryOf } from "#specs/image-name.ts";
+
+const DOCKER_HUB = ["index.docker.io", "registry-1.docker.io"];
 
 const REMEDY = "Encode it as base64 of a JSON object with username and password";
 
@@ -10,19 +13,39 @@ export const authFile = (registry: string, username: string, password: string, i
   return Buffer.from(JSON.stringify({ auths: { [registry]: { auth, identitytoken } } }));
 };
 
+/** Reads a header with JSON in base64. The error does not quote it, because errors are logged. */
+const decode = (name: string, header: string): unknown => {
+  try {
+    return header === "" ? {} : JSON.parse(Buffer.from(header, "base64url").toString());
+  } catch {
+    throw fieldError("invalid", name, "it is not JSON in base64", REMEDY);
+  }
+};
+
+type Credentials = { readonly username?: string; readonly password?: string; readonly identitytoken?: string };
+
+/** Empty if there are no credentials. */
+const authFileOf = (registry: string, given: unknown): Buffer => {
+  const { username = "", password = "", identitytoken } = (given ?? {}) as Credentials;
+  if (username === "" && identitytoken === undefined) return Buffer.alloc(0);
+  return authFile(registry, username, password, identitytoken);
+};
+
 /**
  * Returns the header X-Registry-Auth as containers-auth.json(5). Empty if it has no credentials. Throws `invalid` if it can't be read.
  * @param image the name of the image whose registry gets them
  */
-export const registryAuth = (header: string | readonly string[] | undefined, image: string): Buffer => {
-  if (header === undefined || header === "") return Buffer.alloc(0);
-  let given: { username?: string; password?: string; identitytoken?: string; auth?: string };
-  try {
-    given = JSON.parse(Buffer.from(String(header), "base64url").toString()) ?? {};
-  } catch (cause) {
-    throw fieldError("invalid", "X-Registry-Auth", "it is not JSON in base64", REMEDY, cause);
-  }
-  const { username = "", password = "", identitytoken } = given;
-  if (username === "" && identitytoken === undefined) return Buffer.alloc(0);
-  return authFile(registryOf(image), username, password, identitytoken);
-};
+export const registryAuth = (header: string | readonly string[] | undefined, image: string): Buffer =>
+  authFileOf(registryOf(image), decode("X-Registry-Auth", String(header ?? "")));
+
+/**
+ * Returns the credentials for each registry of a build. Throws `invalid` if they can't be read.
+ * @param header X-Registry-Config. Clients put all their credentials there, by the addresses that they have logged in to
+ */
+export const registryAuths = (header = ""): BuildStart["registryAuth"] =>
+  Object.entries(decode("X-Registry-Config", header) ?? {}).flatMap(([server, given]) => {
+    const host = server.replace(/^https?:\/\//, "").split("/", 1)[0]!;
+    const registry = DOCKER_HUB.includes(host) ? "docker.io" : host;
+    const data = authFileOf(registry, given);
+    return data.length === 0 ? [] : [{ registry, data }];
+  });
