@@ -64,6 +64,16 @@ describe("tsctl cluster backup", () => {
     expect((await backUp("--verify", "/first")).err).to.contain("/key does not exist");
   });
 
+  it("refuses a backup without encryption if there is a key file", async () => {
+    const saved = new Map<string, Uint8Array>();
+    const results = [await run(["--key-file", "/key", "/b"], PIECES, { saved })];
+    expect([...saved.keys()]).to.deep.equal(["/key"]);
+    const files = { "/key": saved.get("/key")!, "/b": FILE };
+    for (const verb of [["backup", "--verify"], ["restore"]])
+      results.push(await tsctl(new FakeCluster(), ["cluster", ...verb, "--key-file", "/key", "/b"], { files }));
+    for (const { err } of results) expect(err).to.contain("the backup is not encrypted");
+  });
+
   it("leaves no file if the backup is incomplete", async () => {
     const saved = new Map<string, Uint8Array>();
     const { err, code } = await run(["/b"], PIECES.slice(0, -1), { saved });

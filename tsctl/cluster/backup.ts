@@ -15,16 +15,25 @@ export const describeBackup = (c: BackupContents): string =>
 /**
  * Checks a backup by decoding all of it, as a restore does. Throws when it is incomplete or damaged.
  * @param unlockKey is called if the backup is encrypted
+ * @param keyFile if the user has named one, the backup must be encrypted. Anybody can write one that is not
  */
 export const checkBackup = async (
   pieces: AsyncIterable<Uint8Array>,
   unlockKey: () => Promise<string>,
+  keyFile: string | undefined,
 ): Promise<BackupContents> => {
   const [{ decodeBackup, openBackup }, { contentsOf }] = await Promise.all([
     import("#control-plane/backup/format.ts"),
     import("#control-plane/backup/contents.ts"),
   ]);
   const backup = await decodeBackup(pieces);
+  if (keyFile !== undefined && !backup.sealed)
+    throw fieldError(
+      "invalid",
+      "--key-file",
+      `the backup is not encrypted, so it was not created with ${keyFile}`,
+      "Find out whether somebody has replaced it. If you trust it, leave out the flag",
+    );
   return contentsOf(backup.sealed ? openBackup(backup, await unlockKey()) : backup);
 };
 
@@ -90,9 +99,8 @@ export const clusterBackup: Verb = (noun, cli) =>
     .option("--verify", "check an existing backup instead; needs no cluster")
     .action(async (path: string, { verify, keyFile }: { verify?: true; keyFile?: string }) => {
       if (verify) {
-        cli.out.write(
-          `${path} is complete: ${describeBackup(await checkBackup(cli.pieces(path), () => keyOfBackup(cli, keyFile)))}\n`,
-        );
+        const contents = await checkBackup(cli.pieces(path), () => keyOfBackup(cli, keyFile), keyFile);
+        cli.out.write(`${path} is complete: ${describeBackup(contents)}\n`);
         return;
       }
       if (keyFile !== undefined && resolve(keyFile) === resolve(path))
@@ -108,13 +116,13 @@ export const clusterBackup: Verb = (noun, cli) =>
             "a backup can't be written to a terminal",
             "Specify a file, or redirect the output",
           );
-        const contents = await checkBackup(copyToOutput(cli, ownKey), key);
+        const contents = await checkBackup(copyToOutput(cli, ownKey), key, keyFile);
         cli.err.write(`Backed up ${describeBackup(contents)}\n${advice}`);
         return;
       }
       let contents: BackupContents | undefined;
       const replaced = await cli.save(path, receiveBackup(cli, ownKey), async (written) => {
-        contents = await checkBackup(written, key);
+        contents = await checkBackup(written, key, keyFile);
       });
       cli.out.write(
         `${path}: ${describeBackup(contents!)}\n${replaced ? "The existing file was replaced.\n" : ""}${advice}`,

@@ -25,6 +25,7 @@ export const clusterRestore: Verb = (noun, cli) =>
       const contents = await checkBackup(
         cli.pieces(path),
         async () => (unlockKey = await keyOfBackup(cli, flags.keyFile)),
+        flags.keyFile,
       );
       const start = { advertiseAddr: flags.advertiseAddr ?? "", listenAddr: flags.listenAddr ?? "", unlockKey };
       const pieces = async function* (): AsyncGenerator<RestorePiece> {
