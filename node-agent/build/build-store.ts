@@ -2,13 +2,13 @@
 // copied back. Only layers that the other store lacks are transferred.
 import { createHash } from "node:crypto";
 import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
-import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { TswarmError } from "#base/errors.ts";
 import { indexText } from "#node-agent/images/layout.ts";
 import type { ImageStore } from "#node-agent/images/store.ts";
 import { sizesOf } from "#node-agent/runtime/folder-sizes.ts";
 import { captureProgram } from "#node-agent/runtime/program.ts";
+import { removeFolders } from "#node-agent/runtime/remove-folders.ts";
 import { PROGRAM_ENV } from "#node-agent/runtime/spawn.ts";
 
 type Blob = { readonly digest: string; readonly size: number; readonly mediaType: string };
@@ -122,7 +122,7 @@ export const openBuildStore = (dir: string, runDir: string, tmp: string, images:
       // It is moved first, so that no part of it is used again if the agent ends meanwhile.
       const removed = join(tmp, "removed");
       renameSync(dir, removed);
-      for (const folder of [runDir, removed]) await rm(folder, { recursive: true, force: true });
+      await removeFolders(runDir, removed);
     },
 
     async removeImages(force) {

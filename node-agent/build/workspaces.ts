@@ -1,10 +1,11 @@
 // The files and control groups of running builds. buildah can't remove what it has created when it is killed, which happens when
 // a build is cancelled or the agent ends. So all of that has known places.
 import { existsSync, mkdirSync, readdirSync } from "node:fs";
-import { chmod, mkdtemp, rm } from "node:fs/promises";
+import { chmod, mkdtemp } from "node:fs/promises";
 import { basename, join } from "node:path";
 import type { Logger } from "#base/log.ts";
 import { detectCgroups, endCgroup, removeStrayFiles } from "#node-agent/runtime/cgroup.ts";
+import { removeFolders } from "#node-agent/runtime/remove-folders.ts";
 import type { BuildStore } from "./build-store.ts";
 
 export type Workspace = {
@@ -44,10 +45,6 @@ export const CACHE_FOLDERS = ["buildah-cache", "buildah-cache-0"];
 const entriesOf = (folder: string, isWanted: (name: string) => boolean): string[] =>
   (existsSync(folder) ? readdirSync(folder) : []).filter(isWanted).map((name) => join(folder, name));
 
-const remove = async (paths: readonly string[]): Promise<void> => {
-  for (const path of paths) await rm(path, { recursive: true, force: true });
-};
-
 export const openWorkspaces = (
   { dir, runDir, cgroupParent, logger }: WorkspaceOptions,
   store: Pick<BuildStore, "tmp" | "removeContainers" | "removeImages">,
@@ -61,7 +58,7 @@ export const openWorkspaces = (
   const removeWork = async (work: string): Promise<void> => {
     removeStrayFiles(cgroups, cgroupOf(work));
     await endCgroup(cgroups, cgroupOf(work));
-    await remove([work]);
+    await removeFolders(work);
   };
 
   /** New builds wait for this. */
@@ -72,8 +69,8 @@ export const openWorkspaces = (
     hasRemains = false;
     const clean = async (): Promise<void> => {
       for (const work of entriesOf(runDir, (name) => name.startsWith(WORK))) await removeWork(work);
-      await remove(entriesOf(store.tmp, (name) => !CACHE_FOLDERS.includes(name)));
-      await remove(entriesOf(dir, (name) => name.startsWith(CONTEXT)));
+      await removeFolders(...entriesOf(store.tmp, (name) => !CACHE_FOLDERS.includes(name)));
+      await removeFolders(...entriesOf(dir, (name) => name.startsWith(CONTEXT)));
       await store.removeContainers();
     };
     cleaning = cleaning.then(clean).catch((error) => {
@@ -103,7 +100,7 @@ export const openWorkspaces = (
         const sandbox = await mkdtemp(join(store.tmp, "sandbox-"));
         const close = (isInterrupted: boolean): Promise<void> =>
           removeWork(work)
-            .then(() => remove([sandbox, context]))
+            .then(() => removeFolders(sandbox, context))
             .finally(() => leave(isInterrupted));
         return { context, work, sandbox, cgroup: cgroupOf(work), close };
       } catch (error) {
@@ -114,7 +111,9 @@ export const openWorkspaces = (
 
     async prune() {
       if (running > 0) return store.removeImages(false);
-      const pruned = cleaning.then(() => remove(entriesOf(store.tmp, () => true))).then(() => store.removeImages(true));
+      const pruned = cleaning
+        .then(() => removeFolders(...entriesOf(store.tmp, () => true)))
+        .then(() => store.removeImages(true));
       cleaning = pruned.catch(() => {});
       return pruned;
     },

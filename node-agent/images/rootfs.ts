@@ -5,10 +5,11 @@
 //   <dir>/merged  the mounted root filesystem
 //   <dir>/images  images that are mounted in the container: a folder like <dir> for each
 import { chmodSync, constants, existsSync, mkdirSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
-import { open, rm } from "node:fs/promises";
+import { open } from "node:fs/promises";
 import { join } from "node:path";
 import { fieldError } from "#base/errors.ts";
 import { MNT_DETACH, MOUNT_DATA_MAX, mount, UMOUNT_NOFOLLOW, umount } from "#node-agent/runtime/mount.ts";
+import { removeFolders } from "#node-agent/runtime/remove-folders.ts";
 import type { ResolvedImage } from "./store.ts";
 
 export type Rootfs = { readonly merged: string; readonly upper: string };
@@ -100,7 +101,7 @@ export const unmountRootfs = async ({ dir }: { dir: string }): Promise<void> => 
 /** Unmounts the root filesystem in `dir`, and deletes what the container has written. */
 export const removeRootfs = async ({ dir }: { dir: string }): Promise<void> => {
   await unmountRootfs({ dir });
-  await rm(dir, { recursive: true, force: true });
+  await removeFolders(dir);
 };
 
 /** Escapes a path for overlayfs, which splits its options at commas and colons. */

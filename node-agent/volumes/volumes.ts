@@ -12,6 +12,7 @@ import { sizesOf } from "#node-agent/runtime/folder-sizes.ts";
 import { exchangePaths } from "#node-agent/runtime/libc.ts";
 import { syncFilesystem } from "#node-agent/runtime/overlay-whiteout.ts";
 import { runProgram } from "#node-agent/runtime/program.ts";
+import { removeFolders } from "#node-agent/runtime/remove-folders.ts";
 import { checkFilesystem, isMounted, mountPoints, unmountFilesystem } from "#node-agent/volumes/filesystem.ts";
 import {
   createTaskVolumes,
@@ -36,7 +37,7 @@ import { type CreateVolumeRequest, Volume } from "#proto/gen/control.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { isVolumeName } from "#specs/mount-text.ts";
 
-/** To delete or link all files of a volume. */
+/** To link all files of a volume. */
 const FOLDER_LIMIT_MS = 3_600_000;
 const RELEASE_LIMIT_MS = 10_000;
 /** The label with which Docker marks volumes without a name. */
@@ -75,10 +76,7 @@ export type Volumes = TaskVolumes & {
 const UNUSED: VolumeSpec = { driverOpts: {}, labels: {}, createdAt: 0 };
 
 const deleteFolder = (path: string, logger: Logger): void => {
-  const command = ["/bin/rm", "-rf", "--one-file-system", path];
-  runProgram("failed to delete a removed volume", command, FOLDER_LIMIT_MS).catch((error) =>
-    logger.error("failed to delete a removed volume", { path, error }),
-  );
+  removeFolders(path).catch((error) => logger.error("failed to delete a removed volume", { path, error }));
 };
 
 const refuseIfUsed = (name: string, by: readonly Task[]): void => {
