@@ -101,4 +101,9 @@ describe("fetchContext", () => {
     const archive = fetchContext(sessionWith([{ path: "a", size: 3, content: "12" }]), "");
     expect(await unpacked(archive).catch((error: Error) => error.message)).to.contain("a: the client can't read it");
   });
+
+  it("refuses too many patterns", async () => {
+    const archive = fetchContext(sessionWith([]), "a\n".repeat(10_001));
+    expect(await unpacked(archive).catch((error: Error) => error.message)).to.contain("it has 10001 patterns");
+  });
 });

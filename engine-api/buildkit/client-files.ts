@@ -14,6 +14,8 @@ const MAX_CONTEXT_BYTES = 64 * 2 ** 30;
 /** The part of the archive that the builder has not received yet. */
 const MAX_WAITING_BYTES = 1 << 20;
 const JOINED_BYTES = 192 << 10;
+/** Each pattern of .dockerignore becomes a header. A million would take 200 MB. */
+const MAX_PATTERNS = 10_000;
 /** As in Linux. */
 const MAX_LINKS = 40;
 
@@ -123,6 +125,9 @@ async function* joined(pieces: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
  */
 export async function* fetchContext(session: Session, ignored: string | undefined): AsyncGenerator<Buffer> {
   const rules = ignored ?? (await fetchTexts(session, "context", [".dockerignore"]))(".dockerignore") ?? "";
-  const files = filesOf(session, { folder: "context", without: ignorePatterns(rules) }, MAX_CONTEXT_BYTES);
+  const without = ignorePatterns(rules);
+  if (without.length > MAX_PATTERNS)
+    throw fieldError("invalid", ".dockerignore", `it has ${without.length} patterns`, `Write at most ${MAX_PATTERNS}`);
+  const files = filesOf(session, { folder: "context", without }, MAX_CONTEXT_BYTES);
   yield* joined(archiveOf(files));
 }

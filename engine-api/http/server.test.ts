@@ -58,6 +58,11 @@ const routes: readonly Route[] = [
     },
   },
   { method: "GET", path: "/never", handle: () => new Promise(() => {}) },
+  {
+    method: "POST",
+    path: "/late",
+    handle: () => ({ contentType: "text/plain", serve: () => Promise.reject(new TswarmError("conflict", "in use")) }),
+  },
   { method: "POST", path: "/shout", handle: shout },
   {
     method: "POST",
@@ -271,5 +276,11 @@ describe("server of the Engine API", () => {
     const socket = connect(portOf(full), "127.0.0.1");
     socket.write("POST /none HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n");
     expect(await text(socket)).to.match(/^HTTP\/1\.1 404 Not Found\r\n[\s\S]*page not found/);
+  });
+
+  it("closes the connection if a route fails after the upgrade", async () => {
+    const socket = connect(portOf(full), "127.0.0.1").on("error", () => {});
+    socket.write("POST /late HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n");
+    await new Promise((resolve) => socket.resume().once("close", resolve));
   });
 });

@@ -78,7 +78,13 @@ const hijackSocket = async (request: IncomingMessage, socket: Socket, answer: Hi
   };
   const lines = Object.entries(headers).map(([name, value]) => `${name}: ${value}\r\n`);
   socket.write(`HTTP/1.1 101 UPGRADED\r\n${lines.join("")}\r\n`);
-  await answer.serve(socket);
+  try {
+    await answer.serve(socket);
+  } catch (error) {
+    // It is too late for an answer with the error.
+    socket.destroy();
+    throw error;
+  }
   socket.end();
   // Closing a connection with unread input resets it, and the client would report an error. So read and drop the input until
   // the client closes its half. One that only writes must notice that nobody is interested.

@@ -33,4 +33,19 @@ describe("SSH agents in builds", () => {
       rmSync(dir, { recursive: true });
     }
   });
+
+  it("lose their connection if they send much more than is read", async () => {
+    const dir = mkdtempSync("/tmp/tswarm-ssh-");
+    const ended = Promise.withResolvers<void>();
+    const ssh = await forwardSsh(["default"], dir, ({ connection, end }) => {
+      if (end) ended.resolve();
+      else ssh.receive(SshData.fromPartial({ connection, data: Buffer.alloc(16 << 20) }));
+    });
+    const socket = connect(`${dir}/ssh-0`).on("error", () => {});
+    socket.write("keys?");
+    await ended.promise;
+    socket.destroy();
+    ssh.close();
+    rmSync(dir, { recursive: true });
+  });
 });

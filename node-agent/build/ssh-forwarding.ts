@@ -12,6 +12,9 @@ export type SshForwarding = {
   close(): void;
 };
 
+/** An agent only answers requests, with at most 256 KiB. A client that sends more than buildah reads must not fill the memory. */
+const MAX_UNREAD_BYTES = 1 << 20;
+
 /**
  * Listens in `folder`.
  * @param agents the ids of the agents
@@ -47,6 +50,8 @@ export const forwardSsh = async (
       const socket = connections.get(connection);
       if (data.length > 0) socket?.write(data);
       if (end) socket?.end();
+      if (socket !== undefined && socket.writableLength > MAX_UNREAD_BYTES)
+        socket.destroy(new Error("too many answers"));
     },
     close() {
       for (const server of servers) server.close();
