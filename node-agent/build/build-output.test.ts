@@ -74,4 +74,14 @@ describe("readBuildOutput", () => {
     const line = `!Error: ${'building at STEP "'.repeat(3_500)}${'": '.repeat(20_000)}`;
     expect(read(1, line).message).to.match(/^building at STEP/);
   });
+
+  it("shows the errors of programs, although they look like those of buildah", () => {
+    const lines = ["!Error: Cannot find module", "!  at a.js", '!Error: building at STEP "RUN node a": exit status 1'];
+    const { found, message } = read(1, ...lines);
+    expect(found).to.deep.equal([
+      ["stderr", "Error: Cannot find module\n"],
+      ["stderr", "  at a.js\n"],
+    ]);
+    expect(message).to.contain("node a' returned a non-zero code: 1");
+  });
 });

@@ -15,6 +15,7 @@ const NOISE =
 const ERROR = /^Error: (.*)$/;
 /** A program can write as much as it wants after a line that looks like an error of buildah. */
 const MAX_PROBLEM_LENGTH = 64 << 10;
+const STEP_REPORT = /^(?:error )?building at STEP "/;
 const FAILED_STEP = /building at STEP "(?:RUN (?:--\S+ +)*)?/;
 const EXIT_STATUS = /exit status (\d+)$/;
 /** buildah drops the error of the disk here, and reports only what follows from it. */
@@ -50,6 +51,12 @@ export const readBuildOutput = (
   let problem = "";
   let cached = "";
   const send = (output: Output): void => emit(BuildImageResponse.fromPartial({ output }));
+  /** Programs write lines like buildah's errors too, so only the report of a failed step is left out of the output. */
+  const addError = (line: string): void => {
+    if (ERROR.test(line)) problem = line.replace(ERROR, "$1");
+    else if (problem !== "") problem = `${problem}\n${line}`.slice(0, MAX_PROBLEM_LENGTH);
+    if (!NOISE.test(line) && !STEP_REPORT.test(problem)) send({ $case: "stderr", value: Buffer.from(`${line}\n`) });
+  };
   return {
     add(line, isStderr) {
       const text = isStderr ? undefined : STEP.exec(line)?.[1];
@@ -62,10 +69,8 @@ export const readBuildOutput = (
         send({ $case: "cachedLayer", value: cached });
       } else if (layer !== undefined) {
         if (!cached.startsWith(layer)) send({ $case: "layer", value: layer });
-      } else if (isStderr && ERROR.test(line)) problem = line.replace(ERROR, "$1");
-      else if (problem !== "" && isStderr) problem = `${problem}\n${line}`.slice(0, MAX_PROBLEM_LENGTH);
-      else if (!NOISE.test(line) && (isStderr || !END.test(line)))
-        send({ $case: isStderr ? "stderr" : "stdout", value: Buffer.from(`${line}\n`) });
+      } else if (isStderr) addError(line);
+      else if (!NOISE.test(line) && !END.test(line)) send({ $case: "stdout", value: Buffer.from(`${line}\n`) });
     },
     error(code) {
       const message = failedRun(original(problem)) ?? (problem || `buildah ended with exit code ${code}`);
