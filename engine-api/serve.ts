@@ -9,7 +9,7 @@ import type { Logger } from "#base/log.ts";
 import { type Component, type Supervisor, untilAborted } from "#base/supervisor.ts";
 import { createEventLog } from "#engine-api/event-log.ts";
 import type { Api } from "#engine-api/http/route.ts";
-import { createEngineServer } from "#engine-api/http/server.ts";
+import { createEngineServer, type ServerOptions } from "#engine-api/http/server.ts";
 import { ROUTES } from "#engine-api/routes/routes.ts";
 import { ControlDefinition } from "#proto/gen/control.ts";
 import { NodeLocalDefinition } from "#proto/gen/node.ts";
@@ -106,7 +106,7 @@ export const networkListener =
     }
   };
 
-export type ServeOptions = {
+export type ServeOptions = Required<Pick<ServerOptions, "untilRead">> & {
   /** Lists the containers in this process. To encode and decode 1,000 of them takes longer than everything else. */
   readonly listContainers: Api["local"]["listContainers"];
   /** The socket of the agent's gRPC server. */
@@ -120,14 +120,14 @@ export type ServeOptions = {
 
 /** Starts to serve the API: on `docker.sock` in `runDir`, and only for reading on `docker-ro.sock`. */
 export const serveEngineApi = async (
-  { listContainers, socket, runDir, replacesDocker, dockerAddress }: ServeOptions,
+  { listContainers, socket, runDir, replacesDocker, dockerAddress, untilRead }: ServeOptions,
   supervisor: Supervisor,
   logger: Logger,
 ): Promise<void> => {
   const channel = openChannel(`unix:${socket}`);
   const local = { ...createClient(NodeLocalDefinition, channel), listContainers };
   const api: Api = { control: createClient(ControlDefinition, channel), local, events: createEventLog(local, logger) };
-  const server = createEngineServer({ api, routes: ROUTES, isReadOnly: false, logger });
+  const server = createEngineServer({ api, routes: ROUTES, isReadOnly: false, logger, untilRead });
   const reader = createEngineServer({ api, routes: ROUTES, isReadOnly: true, logger });
   const dockerSocket = join(runDir, "docker.sock");
   await listenLocally(httpListen(server), dockerSocket);

@@ -21,6 +21,11 @@ export type ServerOptions = {
   /** Refuse all requests that change something. */
   readonly isReadOnly: boolean;
   readonly logger: Logger;
+  /**
+   * Resolves when the client has read what was written. docker-py and other clients lose the output of a program that they read
+   * together with the headers.
+   */
+  readonly untilRead?: (socket: Socket) => Promise<void>;
 };
 
 const COMMON_HEADERS = {
@@ -69,7 +74,12 @@ const hijackResponse = async (request: IncomingMessage, response: ServerResponse
 const LINGER_MS = 2_000;
 
 /** Serves a request for an upgrade: after the headers, the connection belongs to the route. */
-const hijackSocket = async (request: IncomingMessage, socket: Socket, answer: HijackAnswer): Promise<void> => {
+const hijackSocket = async (
+  request: IncomingMessage,
+  socket: Socket,
+  answer: HijackAnswer,
+  untilRead: ServerOptions["untilRead"],
+): Promise<void> => {
   const headers = {
     ...COMMON_HEADERS,
     "Content-Type": answer.contentType,
@@ -78,8 +88,10 @@ const hijackSocket = async (request: IncomingMessage, socket: Socket, answer: Hi
   };
   const lines = Object.entries(headers).map(([name, value]) => `${name}: ${value}\r\n`);
   socket.write(`HTTP/1.1 101 UPGRADED\r\n${lines.join("")}\r\n`);
+  socket.cork();
+  const uncorked = Promise.resolve(untilRead?.(socket)).then(() => socket.uncork());
   try {
-    await answer.serve(socket);
+    await Promise.all([answer.serve(socket), uncorked]);
   } catch (error) {
     // It is too late for an answer with the error.
     socket.destroy();
@@ -106,7 +118,7 @@ const LIMITS = {
 };
 
 /** Creates the server without listening. */
-export const createEngineServer = ({ api, routes, isReadOnly, logger }: ServerOptions): Server => {
+export const createEngineServer = ({ api, routes, isReadOnly, logger, untilRead }: ServerOptions): Server => {
   const findRoute = createRouter(routes);
   const polled = polledAnswers(api);
 
@@ -195,7 +207,7 @@ export const createEngineServer = ({ api, routes, isReadOnly, logger }: ServerOp
       async (answer) => {
         await body;
         response.detachSocket(socket as Socket);
-        await hijackSocket(request, socket as Socket, answer);
+        await hijackSocket(request, socket as Socket, answer, untilRead);
       },
     );
   });

@@ -10,6 +10,7 @@ import type { LocalOptions } from "#node-agent/api/local-service.ts";
 import type { AgentConfig } from "#node-agent/config.ts";
 import { type AgentMetricsOptions, createAgentMetrics } from "#node-agent/metrics/agent-metrics.ts";
 import { type CollectMetrics, metricsServer } from "#node-agent/metrics/server.ts";
+import { untilRead } from "#node-agent/runtime/until-read.ts";
 import type { StreamContext } from "#node-agent/streams/stream-context.ts";
 import type { NodeDescription } from "#proto/gen/types.ts";
 import { grpcListen, listenLocally } from "#proto/rpc/local-socket.ts";
@@ -48,7 +49,11 @@ export const serveClients = async (config: AgentConfig, parts: ClientParts, logg
     streams: { ...parts, nodeId: node.info().nodeId },
   });
   await listenLocally(grpcListen(server), config.socket);
-  await serveEngineApi({ ...config, listContainers: async ({ ref }) => containers.list(ref) }, supervisor, logger);
+  await serveEngineApi(
+    { ...config, untilRead, listContainers: async ({ ref }) => containers.list(ref) },
+    supervisor,
+    logger,
+  );
   serveMetrics(config, parts, logger);
   return () => server.forceShutdown();
 };

@@ -294,6 +294,13 @@ export const readableBytes = (fd: number): number => {
   return count.readInt32LE(0);
 };
 
+/** Returns the memory of what was sent on a Unix socket and not read yet, in bytes: SIOCOUTQ (linux/sockios.h). */
+export const unreadBytes = (fd: number): number => {
+  const count = Buffer.alloc(4);
+  check("ioctl SIOCOUTQ", cIoctl(fd, 0x5411, count));
+  return count.readInt32LE(0);
+};
+
 /**
  * Reaps a child that has ended (waitid(2)). Returns its exit code or 128 + signal number. Undefined when the process
  * has not ended or is not a child of this process.

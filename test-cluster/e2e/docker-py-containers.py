@@ -1,4 +1,6 @@
 """Uses containers through docker-py as its users do. Each function is a case. Prints "passed" at the end."""
+import http.client
+import io
 import signal
 import time
 from socket import SHUT_RDWR
@@ -7,6 +9,16 @@ import docker
 import requests
 from docker.utils.socket import next_frame_header, read_exactly
 
+
+class ExactResponse(http.client.HTTPResponse):
+    """docker-py loses output that arrives with the headers. The agent waits for it, but the proxy of the tests does not."""
+
+    def __init__(self, sock, *args, **options):
+        super().__init__(sock, *args, **options)
+        self.fp = io.BufferedReader(self.fp.detach(), 1)
+
+
+docker.transport.unixconn.UnixHTTPConnection.response_class = ExactResponse
 client = docker.from_env(timeout=60)
 api = client.api
 TOOLS = "localhost/tools:1"

@@ -52,8 +52,8 @@ describe("tsctl stats", () => {
     ]);
     expect(err).to.equal("warning: node node-3 is not connected: see tsctl node ls\n");
     expect(code).to.equal(0);
-    const choice = { refs: ["web"], nodes: ["node-1"], hosts: false, all: true, watch: false, files: undefined };
-    expect(requests).to.deep.equal([choice]);
+    const choice = { refs: ["web"], nodes: ["node-1"], hosts: false, all: true, watch: false };
+    expect(requests).to.deep.equal([{ ...choice, files: undefined, history: undefined }]);
   });
 
   it("has the fields of docker stats", async () => {
