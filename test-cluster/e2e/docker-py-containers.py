@@ -244,7 +244,7 @@ def has_models():
 
 
 for case in [value for value in list(globals().values()) if callable(value) and getattr(value, "__module__", "") == __name__]:
-    if case not in (create, run, finish, check, refused):
+    if case not in (ExactResponse, create, run, finish, check, refused):
         print(case.__name__, flush=True)
         case()
 for left in client.containers.list(all=True):
