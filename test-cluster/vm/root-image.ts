@@ -2,7 +2,7 @@
 // with mmdebstrap and cached in build/vm/<hash of the build's sources>/. Packages are unpacked but not configured, so
 // no maintainer scripts run.
 import { createHash } from "node:crypto";
-import { cpSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { cpSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { run } from "#test-cluster/netns/system.ts";
 import { buildOnce } from "#test-cluster/vm/build-once.ts";
@@ -15,7 +15,7 @@ const makefile = readFileSync(join(projectRoot, "Makefile"), "utf8");
 /** The packages that `make install` installs on a host, packages that every Debian system has, SSH and the kernel. */
 const PACKAGES = [
   .../^PACKAGES := (.+)$/m.exec(makefile)![1]!.split(" "),
-  ...["dash", "coreutils", "perl-base", "findutils", "grep", "sed", "mount", "libstdc++6", "kmod"],
+  ...["dash", "coreutils", "perl-base", "findutils", "grep", "sed", "mawk", "mount", "libstdc++6", "kmod"],
   ...["openssh-server", "linux-image-cloud-amd64"],
 ];
 /** The modules needed to mount the root disk. They are loaded in this order, after their dependencies. */
@@ -61,6 +61,8 @@ const build = ({ kernel, initrd, root: disk }: BootFiles, dir: string): void => 
   for (const name of EMPTY_FOLDERS) mkdirSync(join(root, name), { recursive: true });
   for (const name of ["usr/share/doc", "usr/share/man", "usr/share/locale"])
     rmSync(join(root, name), { recursive: true, force: true });
+  // The scripts of packages have not run.
+  symlinkSync("mawk", join(root, "usr/bin/awk"));
   cpSync(guest, join(root, "guest"), { recursive: true });
   writeFileSync(join(root, "etc/passwd"), PASSWD);
   writeFileSync(join(root, "etc/shadow"), "root::20000::::::\n");
