@@ -182,6 +182,15 @@ describe("streams of several nodes", () => {
       return settled;
     };
 
+    it("keep those of stopped containers, but only on their nodes", async () => {
+      const { state, broker } = setup({ n1: [volumes({ name: "db" })], n2: [volumes({ name: "db" })] });
+      const spec = { container: { mounts: [{ type: "volume", source: "db" }] } };
+      commit(state, (tx) => tx.put("task", Task.fromPartial({ id: "box", name: "box", nodeId: "n1", spec })));
+      const refusal = await removeVolume(state, broker, { name: "db", node: "" }).catch(({ message }) => message);
+      expect(refusal).to.contain("db is in use by box");
+      expect(await removeVolume(state, broker, { name: "db", node: "n2" })).to.deep.equal({});
+    });
+
     it("contain the names of those on a node that does not answer, and nothing is removed", async () => {
       const [listed, removed] = await results({ n1: [volumes({ name: "db", hostname: "forged" })], n2: [] });
       expect(listed).to.containSubset({

@@ -15,6 +15,7 @@ import {
 } from "#proto/gen/control.ts";
 import type { AgentVolumesRequest } from "#proto/gen/dispatcher.ts";
 import type { Node } from "#proto/gen/types.ts";
+import { keepersOf } from "#specs/container-volumes.ts";
 import { selectVolumes } from "#specs/filters.ts";
 import { checkVolume } from "#specs/volume-options.ts";
 
@@ -112,7 +113,9 @@ export const removeVolume = async (
   const lost = found.find(({ error }) => error !== undefined)?.error;
   if (lost !== undefined) throw lost;
   if (found.length === 0) throw noVolume(name);
-  const users = found.flatMap(({ volume }) => volume.tasks);
+  const usersOf = ({ tasks, nodeId }: Volume): readonly string[] =>
+    tasks.length > 0 ? tasks : keepersOf(name, state.tasksOfNode(nodeId)).map((task) => task.name);
+  const users = found.flatMap(({ volume }) => usersOf(volume));
   if (users.length > 0)
     throw fieldError("conflict", "volume", `${name} is in use by ${users.join(", ")}`, "Remove the tasks first");
   const request: AgentVolumesRequest["request"] = { $case: "remove", value: { name, node: "" } };

@@ -188,7 +188,10 @@ describe("flags of Docker", function () {
     const before = volumes();
     execFileSync(docker, ["run", "-d", "--name", "kept", "-v", "/data", IMAGE], { env });
     expect(volumes()).to.have.length(before.length + 1);
+    at("create", "--name", "heir", "--volumes-from", "kept", IMAGE);
     at("rm", "-f", "-v", "kept");
+    expect(volumes()).to.have.length(before.length + 1);
+    at("rm", "-v", "heir");
     expect(volumes()).to.deep.equal(before);
   });
 

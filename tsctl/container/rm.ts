@@ -1,5 +1,5 @@
 import { TswarmError } from "#base/errors.ts";
-import { anonymousVolumes } from "#specs/container-volumes.ts";
+import { anonymousVolumes, keepersOf } from "#specs/container-volumes.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
 import { waitUntilRemoved } from "#tsctl/connection/wait-until-removed.ts";
 import { refusedOptions } from "#tsctl/flags/refused-options.ts";
@@ -9,10 +9,12 @@ import { type TimeoutOption, timeoutOption } from "#tsctl/waiting.ts";
 
 type Volume = { readonly name: string; readonly node: string };
 
-/** Removes a volume unless another container uses it. */
-const removeVolume = async (cli: Cli, volume: Volume): Promise<void> => {
+/** Removes a volume unless another container has it. @param removed ids of containers, which their node may still list */
+const removeVolume = async (cli: Cli, volume: Volume, removed: readonly string[]): Promise<void> => {
   // A worker can only remove the volumes of its own node, and does so without a manager.
   const isLocal = volume.node === (await connectedNode(cli));
+  const { tasks = [] } = isLocal ? await (await cli.local()).listContainers({ ref: "" }) : {};
+  if (keepersOf(volume.name, tasks).some(({ id }) => !removed.includes(id))) return;
   try {
     await (isLocal ? await cli.local() : await cli.control()).removeVolume(volume);
   } catch (error) {
@@ -47,5 +49,5 @@ export const containerRm: Verb = (program, cli) =>
         }
       });
       await waitUntilRemoved(cli, "task", removed, options);
-      for (const volume of volumes) await removeVolume(cli, volume);
+      for (const volume of volumes) await removeVolume(cli, volume, removed);
     });

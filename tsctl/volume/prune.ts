@@ -1,6 +1,5 @@
 import { TswarmError } from "#base/errors.ts";
 import type { Filter, Volume } from "#proto/gen/control.ts";
-import { keepersOf } from "#specs/container-volumes.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
 import { confirm } from "#tsctl/output/confirm.ts";
 import { writeLine } from "#tsctl/output/control-characters.ts";
@@ -13,21 +12,18 @@ export const UNUSED: Filter = { key: "dangling", values: ["true"] };
 
 type Options = { filter: string[]; all?: true; force?: true };
 
-/** Deletes volumes that match the filters, except those of stopped containers. Prints their names, and returns their size. */
+/** Deletes volumes that match the filters, prints their names, and returns their size. */
 export const pruneVolumes = async (cli: Cli, filters: Filter[], all: boolean): Promise<number> => {
   const control = await cli.control();
   const { volumes, warnings } = await control.listVolumes({ filters, size: true });
   for (const warning of warnings) writeLine(cli.err, `warning: ${warning}`);
-  const { tasks } = await control.listTasks({ filters: [{ key: "is-task", values: ["false"] }] });
-  const isKept = ({ name, nodeId }: Volume): boolean => keepersOf(name, tasks).some((task) => task.nodeId === nodeId);
-  const chosen = volumes.filter(({ labels }) => all || Object.hasOwn(labels, ANONYMOUS));
   const removed: Volume[] = [];
-  for (const volume of chosen.filter((volume) => !isKept(volume)))
+  for (const volume of volumes.filter(({ labels }) => all || Object.hasOwn(labels, ANONYMOUS)))
     try {
       await control.removeVolume({ name: volume.name, node: volume.nodeId });
       removed.push(volume);
     } catch (error) {
-      // A task has begun to use it.
+      // A stopped container has it, or a task has begun to use it.
       if (!(error instanceof TswarmError && error.code === "conflict")) throw error;
     }
   if (removed.length > 0)

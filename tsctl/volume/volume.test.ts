@@ -6,7 +6,6 @@ import {
   type RemoveVolumeRequest,
   Volume,
 } from "#proto/gen/control.ts";
-import { Task } from "#proto/gen/types.ts";
 import type { Control } from "#tsctl/cli.ts";
 import { FakeCluster, type FakeOptions, tsctl } from "#tsctl/testing/fake-cluster.ts";
 
@@ -22,9 +21,7 @@ describe("tsctl volume", () => {
   let created: CreateVolumeRequest[];
   let removed: RemoveVolumeRequest[];
   let filesError: TswarmError;
-  let containers: Task[];
   beforeEach(() => {
-    containers = [];
     filesError = fieldError("invalid", "archive", "it is damaged", "Copy it again");
     created = [];
     removed = [];
@@ -35,7 +32,6 @@ describe("tsctl volume", () => {
         volumes: filters.some(({ key }) => key === "dangling") ? volumes.filter((v) => v.tasks.length === 0) : volumes,
         warnings: ["node node-3 is not connected"],
       }),
-      listTasks: async () => ({ tasks: containers }),
       createVolume: async (request: CreateVolumeRequest) => {
         created.push(request);
         return { volume: { name: request.name || "generated", nodeId: request.node } };
@@ -109,14 +105,6 @@ describe("tsctl volume", () => {
       { name: "db", node: "" },
       { name: "db", node: "n2" },
     ]);
-  });
-
-  it("prune keeps the volumes of stopped containers, but only on their nodes", async () => {
-    const stopped = (nodeId: string, source: string) =>
-      Task.fromPartial({ nodeId, spec: { container: { mounts: [{ type: "volume", source }] } } });
-    containers = [stopped("n1", "0f"), stopped("n2", "db")];
-    await run("prune --all --force");
-    expect(removed).to.deep.equal([{ name: "db", node: "n1" }]);
   });
 
   it("prune deletes unused anonymous volumes, and those with a name only with --all", async () => {
