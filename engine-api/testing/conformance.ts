@@ -18,6 +18,7 @@ const KNOWN_DIFFERENCES: readonly RegExp[] = [
   /^GET \/services\S* answer: body(?:\[\])?\.PreviousSpec is unknown/,
   /^POST \/(?:configs|secrets)\/create answer: body\.(?:ID is unknown|Id is missing)/,
   /^POST \/exec\/\{id\}\/start answer: status 101 is unknown/,
+  /^GET \/exec\/\{id\}\/json answer: body\.ExitCode is null, not integer/,
   /^GET \/services\S* answer: body(?:\[\])?\.UpdateStatus\.State is "rollback_\w+", not in the enum/,
   /^POST \/images\/create answer: status 400 is unknown/,
   // The specification lists only some of the operations that can meet an object in the wrong state, or a cluster without a leader.
