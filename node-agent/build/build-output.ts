@@ -73,7 +73,7 @@ export const readBuildOutput = (
       else if (!NOISE.test(line) && !END.test(line)) send({ $case: "stdout", value: Buffer.from(`${line}\n`) });
     },
     error(code) {
-      const message = failedRun(original(problem)) ?? (problem || `buildah ended with exit code ${code}`);
+      const message = failedRun(original(problem)) ?? (original(problem) || `buildah ended with exit code ${code}`);
       return new TswarmError(
         "invalid",
         FAILED_WRITE.test(message) ? `${message}. The disk is full, or it has failed.` : message,

@@ -2,6 +2,7 @@
 // follow symbolic links of the context, or of an image (CVE-2024-1753), and accept caches whose ids lead elsewhere
 // (CVE-2024-9675). Their sandbox still has /proc, /sys and buildah's store, which are enough to become root on the node.
 import { MOUNT_SECRETS } from "./build-secrets.ts";
+import { TARGET_FUNCTIONS } from "./mount-targets.ts";
 import { INSIDE, UNLOCK_KERNEL_FILES } from "./sandbox.ts";
 import { CACHE_FOLDERS } from "./workspaces.ts";
 
@@ -60,6 +61,8 @@ const PROTECT_CGROUP = String.raw`s/("type":"cgroup2?",[^]]*)"rw"/\1"ro"/`;
 
 /** A shell script. buildah calls it with `create --bundle FOLDER …`. */
 export const BUILD_RUNTIME = `#!/bin/sh
+${TARGET_FUNCTIONS}
+[ "$1" != delete ] || remove_mount_points "$@"
 # buildah asks for the state ten times per second.
 case $1 in start | state | kill | delete) exec crun "$@" ;; esac
 wrong=$(awk -v storage="$(readlink -f ${INSIDE.storage})" '${CHECK_MOUNTS}' /proc/self/mountinfo) || exit 1
@@ -78,5 +81,6 @@ fi
 LC_ALL=C sed -Ei '${PROTECT_CGROUP}' "$config" || exit 1
 ${MOUNT_SECRETS}
 ${UNLOCK_KERNEL_FILES}
+restore_targets "$@" || exit 1
 exec crun "$@"
 `;

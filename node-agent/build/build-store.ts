@@ -162,7 +162,8 @@ export const openBuildStore = (dir: string, runDir: string, tmp: string, images:
         await copy("--dest-oci-accept-uncompressed-layers", `${place}@${id}`, `oci:${built}`);
         const [entry] = readJson<{ readonly manifests: readonly Blob[] }>(join(built, "index.json")).manifests;
         const manifest = readJson<Manifest>(blobIn(copied, entry!.digest));
-        for (const { digest } of manifest.layers)
+        // Steps with the same result have the same layer.
+        for (const digest of new Set(manifest.layers.map((layer) => layer.digest)))
           if (!known.has(digest)) renameSync(blobIn(copied, digest), blobIn(blobs, digest));
         const changed = {
           ...manifest,

@@ -1,6 +1,5 @@
 // Finds the images, secrets and SSH agents that a Dockerfile needs, and rewrites it for buildah.
 import { createHash, hash } from "node:crypto";
-import { posix } from "node:path";
 import {
   DefaultVariables,
   type Dockerfile,
@@ -13,8 +12,9 @@ import {
 import { fieldError } from "#base/errors.ts";
 import { limitTime } from "#base/node/limit-time.ts";
 import { expandVariables } from "#node-agent/images/image-settings.ts";
-import { splitPair } from "#specs/quantities.ts";
 import { INLINE_FILES, type InlineFile, replaceHeredocs } from "./heredocs.ts";
+import { type MountOptions, mountForBuildah, optionsOf, secretId } from "./mount-options.ts";
+import { withRealTargets } from "./mount-targets.ts";
 import { type LookUp, visitVariables } from "./stage-variables.ts";
 
 type Range = NonNullable<ReturnType<From["getImageRange"]>>;
@@ -80,23 +80,11 @@ const stagesUpTo = (instructions: readonly Instruction[], target: string): (read
 
 const flagsOf = (instruction: Instruction) => (instruction as Partial<ModifiableInstruction>).getFlags?.() ?? [];
 
-const optionsOf = (mount: string): ReadonlyMap<string, string> =>
-  new Map(
-    mount
-      .replaceAll(/["']/g, "")
-      .split(",")
-      .map((option) => splitPair(option)),
-  );
-
 /** The options of each `RUN --mount`. */
-const mountsOf = (instruction: Instruction, expand: (value: string) => string): ReadonlyMap<string, string>[] =>
+const mountsOf = (instruction: Instruction, expand: (value: string) => string): MountOptions[] =>
   flagsOf(instruction)
     .filter((flag) => flag.getName() === "mount")
     .map((flag) => optionsOf(expand(flag.getValue() ?? "")));
-
-/** Without an id, a secret has the name of its file. */
-const secretId = (mount: ReadonlyMap<string, string>): string =>
-  mount.get("id") ?? posix.basename(mount.get("target") ?? mount.get("dst") ?? mount.get("destination") ?? "");
 
 /** The buildah of Debian 12 refuses these. `COPY --link` only helps BuildKit's cache, and builds have the node's network anyway. */
 const needlessFlags = (instruction: Instruction): Change[] =>
@@ -139,6 +127,15 @@ const changed = (text: string, changes: readonly Change[]): string => {
     lines[range.start.line] = line.slice(0, range.start.character) + written + line.slice(range.end.character);
   }
   return lines.join("\n");
+};
+
+const withMountsForBuildah = (text: string): string => {
+  const flags = DockerfileParser.parse(text).getInstructions().flatMap(flagsOf);
+  const mounts = flags.filter((flag) => flag.getName() === "mount" && flag.getValue());
+  return changed(
+    text,
+    mounts.map((flag) => ({ range: flag.getValueRange()!, written: mountForBuildah(flag.getValue()!) })),
+  );
 };
 
 /** The images in `COPY --from` and `RUN --mount=from=`. */
@@ -204,11 +201,12 @@ const parse = (written: string, args: Readonly<Record<string, string>>, target: 
         const digest = hash("sha256", `${path === undefined ? "" : digests.get(path)} ${earlier} ${earlier && inputs}`);
         return { range: { start: end, end }, written: BIND_OPTIONS + digest };
       };
-      return changed(text, [
+      const renamed = changed(text, [
         ...references.map(({ image, range }) => ({ range, written: nameOf(image) })),
         ...dockerfile.getInstructions().flatMap(needlessFlags),
         ...binds.map(marked),
       ]);
+      return withMountsForBuildah(renamed);
     },
     inlineFiles(envOf) {
       if (files.length === 0) return [];
@@ -223,7 +221,7 @@ const parse = (written: string, args: Readonly<Record<string, string>>, target: 
     original: (instruction) =>
       [...originals].reduce(
         (shown, [ours, theirs]) => shown.replace(ours, () => theirs),
-        instruction.replace(ADDED_OPTIONS, ""),
+        withRealTargets(instruction).replace(ADDED_OPTIONS, ""),
       ),
   };
 };

@@ -64,7 +64,8 @@ export const mountRootfs = ({
   for (const path of [work, merged]) mkdirSync(path, { recursive: true, mode: 0o755 });
   // overlayfs needs at least one lower directory, but an image may have no layers.
   if (image.layers.length === 0) mkdirSync(empty, { recursive: true });
-  const lower = image.layers.length === 0 ? [empty] : image.layers.toReversed();
+  // overlayfs refuses a directory that occurs twice. The upper occurrence hides everything of the lower one.
+  const lower = image.layers.length === 0 ? [empty] : [...new Set(image.layers.toReversed())];
   const folders = `lowerdir=${lower.map(escapePath).join(":")},upperdir=${escapePath(upper)},workdir=${escapePath(work)}`;
   // "volatile" ignores fsync, and avoids a sync of the whole filesystem at unmount.
   const options = isDurable ? folders : `${folders},volatile`;

@@ -190,6 +190,23 @@ CMD ["cat", "/x", "/files/one"]
     expect(at("run", "--rm", "localhost/secret:1", "find", "/run", "-type", "f", "-size", "+0")).to.equal("");
   });
 
+  it("mounts of RUN steps can have relative targets, and leave the image as it was", () => {
+    const context = join(dir, "targets");
+    mkdirSync(context);
+    const lines = [
+      "FROM localhost/busybox:1",
+      "WORKDIR /app",
+      "RUN mkdir dist && echo built > dist/main",
+      "RUN --mount=source=Dockerfile,target=list --mount=type=cache,target=dist --mount=type=tmpfs,target=/tmp test -s list",
+      // These have the same layer.
+      "COPY Dockerfile /",
+      "COPY Dockerfile /",
+    ];
+    writeFileSync(join(context, "Dockerfile"), lines.join("\n"));
+    at("build", "-t", "localhost/targets:1", context);
+    expect(at("run", "--rm", "localhost/targets:1", "find", ".", "/tmp")).to.equal(".\n./dist\n./dist/main\n/tmp\n");
+  });
+
   buildKitTests(() => ({ cluster, dir, registry }));
 
   it("a build can't mount files of the node", () => {
