@@ -26,3 +26,13 @@ export const buildArguments = (
     env: pairs.flatMap(({ name, text }) => (isHidden(name) ? [text] : [])),
   };
 };
+
+/** The variables that describe the platforms of the image and of the node. */
+export const platformVariables = (target: string, node: string): Record<string, string> => ({
+  TARGETPLATFORM: `linux/${target}`,
+  TARGETOS: "linux",
+  TARGETARCH: target,
+  BUILDPLATFORM: `linux/${node}`,
+  BUILDOS: "linux",
+  BUILDARCH: node,
+});

@@ -5,7 +5,7 @@ import { fieldError, TswarmError } from "#base/errors.ts";
 import { messageBytes } from "#base/message-bytes.ts";
 import { createQueue, type Queue } from "#base/queue.ts";
 import { unpackFiles } from "#node-agent/container-files/unpack-files.ts";
-import { architectureOf } from "#node-agent/images/platform.ts";
+import { architectureOf, nodeArchitecture } from "#node-agent/images/platform.ts";
 import { requireName } from "#node-agent/images/reference.ts";
 import type { Registry } from "#node-agent/images/registry.ts";
 import type { ImageStore } from "#node-agent/images/store.ts";
@@ -14,7 +14,7 @@ import { isInstalled } from "#node-agent/runtime/spawn.ts";
 import { type BuildImageRequest, BuildImageResponse, type BuildStart } from "#proto/gen/node.ts";
 import { registryOf } from "#specs/image-name.ts";
 import { renderUlimit } from "#specs/ulimits.ts";
-import { buildArguments } from "./build-arguments.ts";
+import { buildArguments, platformVariables } from "./build-arguments.ts";
 import { type BuildClient, followClient } from "./build-client.ts";
 import { readBuildOutput } from "./build-output.ts";
 import { BUILD_RUNTIME } from "./build-runtime.ts";
@@ -100,7 +100,7 @@ const flagsOf = (start: BuildStart): string[] => {
     ...each("--label", pairs(start.labels).sort()),
     ...each("--add-host", start.hosts),
     ...each("--ulimit", start.ulimits.map(renderUlimit)),
-    ...(start.target === "" ? [] : ["--target", start.target]),
+    ...(start.target === "" ? [] : ["--target", start.target.toLowerCase()]),
     ...(start.platform === "" ? [] : ["--platform", `linux/${architectureOf(start.platform)}`]),
     // Without --layers, buildah makes a single layer, and has no use for a cache.
     ...(start.noCache || start.squash ? ["--no-cache"] : []),
@@ -141,7 +141,9 @@ export const createBuilder = (options: BuilderOptions): Builder => {
   ): Promise<string> => {
     const { context, work, cgroup } = workspace;
     const path = start.dockerfile || "Dockerfile";
-    const dockerfile = parseDockerfile(start.dockerfileText || readDockerfile(context, path), start.args, start.target);
+    const text = start.dockerfileText || readDockerfile(context, path);
+    const predefined = platformVariables(architectureOf(start.platform), nodeArchitecture);
+    const dockerfile = parseDockerfile(text, start.args, start.target, { predefined });
     const flags = flagsOf(start);
     const args = buildArguments(start.args);
     const names = start.names.map((name) => requireName("names", name));

@@ -1,4 +1,5 @@
 import { expect } from "chai";
+import { platformVariables } from "./build-arguments.ts";
 import { parseDockerfile } from "./dockerfile.ts";
 
 const parse = (text: string, args = {}, target = "") => parseDockerfile(text, args, target);
@@ -38,6 +39,29 @@ FROM scratch AS last
     ]);
   });
 
+  it("names stages without variables and capital letters", () => {
+    const text = "FROM a AS Base-arm64\nFROM base-$TARGETARCH AS Next\nFROM a\nCOPY --from=NEXT a b";
+    const { images, rewrite } = parseDockerfile(text, {}, "", { predefined: platformVariables("arm64", "amd64") });
+    expect(images).to.deep.equal(["a"]);
+    expect(rewrite((image) => image, new Map())).to.equal(
+      "FROM a AS base-arm64\nFROM base-arm64 AS next\nFROM a\nCOPY --from=next a b",
+    );
+  });
+
+  it("passes arguments on to the stages that are based on theirs", () => {
+    const { steps, rewrite } = parse("FROM a AS one\nARG A=1\nFROM one AS two\nARG B\nFROM two\nFROM a");
+    expect(rewrite((image) => image, new Map())).to.equal(
+      "FROM a AS one\nARG A=1\nFROM one AS two\nARG A=1\nARG B\nFROM two\nARG A=1\nARG B\nFROM a",
+    );
+    expect(steps).to.equal(9);
+    expect(() => parse(`FROM a AS one\n${"ARG A\n".repeat(201)}FROM one`)).to.throw("inherits more than 200");
+  });
+
+  it("drops the start interval of a health check", () => {
+    const { rewrite } = parse("FROM a\nHEALTHCHECK --retries=2 --start-interval=1s CMD true");
+    expect(rewrite((image) => image, new Map())).to.equal("FROM a\nHEALTHCHECK --retries=2  CMD true");
+  });
+
   it("drops --link", () => {
     const renamed = parse("FROM a\nCOPY --link --from=b x --link\nADD --link=true x y").rewrite(
       (image) => `<${image}>`,
@@ -74,7 +98,7 @@ FROM scratch AS last
     const copy = "COPY <<EOF /f\n$G $A $E $L $BASE\nEOF";
     const text = `ARG G=global\nFROM a AS s\nARG G\nARG A=default\nENV E=$A L='$A'\n${copy}\nFROM s\n${copy}\nENV E=late`;
     const files = parseDockerfile(text, { A: "given" }, "").inlineFiles((image) => [`BASE=${image}`]);
-    expect(files.map((file) => file.text)).to.deep.equal(["global given given $A a\n", "  given $A a\n"]);
+    expect(files.map((file) => file.text)).to.deep.equal(["global given given $A a\n", "global given given $A a\n"]);
   });
 
   it("finds the secrets and SSH agents that RUN instructions mount", () => {
@@ -109,6 +133,6 @@ RUN --mount=type=secret,id="one" true`;
   it("gives up on a text that would block the agent", () => {
     // The time grows with the square of the length. This one would take minutes.
     const text = `FROM ${`\${a:-`.repeat(200_000)}`;
-    expect(() => parseDockerfile(text, {}, "", 20)).to.throw("dockerfile: reading it takes too long");
+    expect(() => parseDockerfile(text, {}, "", { limitMs: 20 })).to.throw("dockerfile: reading it takes too long");
   });
 });

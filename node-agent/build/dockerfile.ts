@@ -20,6 +20,7 @@ import { type LookUp, visitVariables } from "./stage-variables.ts";
 type Range = NonNullable<ReturnType<From["getImageRange"]>>;
 /** A place where the text names an image. */
 type Reference = { readonly image: string; readonly range: Range };
+type Variables = Readonly<Record<string, string>>;
 type Change = { readonly written: string; readonly range: Range };
 
 export type ParsedDockerfile = {
@@ -45,6 +46,9 @@ export type ParsedDockerfile = {
   /** Returns an instruction of this text without the digests, and with its here-documents as the user began them. */
   original(instruction: string): string;
 };
+
+/** They are repeated in each stage, so a small Dockerfile could become huge. */
+const MAX_INHERITED_ARGS = 200;
 
 const KEYWORDS: ReadonlySet<string> = new Set(Object.values(Keyword));
 
@@ -86,10 +90,15 @@ const mountsOf = (instruction: Instruction, expand: (value: string) => string): 
     .filter((flag) => flag.getName() === "mount")
     .map((flag) => optionsOf(expand(flag.getValue() ?? "")));
 
-/** The buildah of Debian 12 refuses these. `COPY --link` only helps BuildKit's cache, and builds have the node's network anyway. */
+/**
+ * The buildah of Debian 12 refuses these. `COPY --link` only helps BuildKit's cache, builds have the node's network anyway, and
+ * `HEALTHCHECK --start-interval` only changes how soon a container is found healthy.
+ */
 const needlessFlags = (instruction: Instruction): Change[] =>
   flagsOf(instruction)
-    .filter((flag) => /^(?:link=|network=(?:default|host)$)/.test(`${flag.getName()}=${flag.getValue()}`))
+    .filter((flag) =>
+      /^(?:link=|start-interval=|network=(?:default|host)$)/.test(`${flag.getName()}=${flag.getValue()}`),
+    )
     .map((flag) => ({ range: flag.getRange(), written: "" }));
 
 /** `path`: the files in the context on which it depends. `earlier`: the instructions on which it depends. */
@@ -138,6 +147,28 @@ const withMountsForBuildah = (text: string): string => {
   );
 };
 
+/** Docker ignores the case of the names of stages, and buildah doesn't. */
+const lowerCaseName = (from: From): Change[] => {
+  const range = from.getBuildStageRange();
+  return range === null ? [] : [{ range, written: from.getBuildStage()!.toLowerCase() }];
+};
+
+/** For each stage, the ARG instructions of the stages on which it is based. Docker passes them on, and buildah doesn't. */
+const inheritedArgs = (stages: readonly (readonly Instruction[])[], expand: (value: string) => string): string[][] => {
+  const ofStage = new Map<string, readonly string[]>();
+  return stages.map((stage) => {
+    const from = stage[0] as From;
+    const inherited = [...(ofStage.get(expand(from.getImage() ?? "").toLowerCase()) ?? [])];
+    const own = stage.filter((instruction) => instruction.getKeyword() === Keyword.ARG);
+    if (inherited.length > MAX_INHERITED_ARGS) {
+      const reason = `a stage inherits more than ${MAX_INHERITED_ARGS} ARG instructions`;
+      throw fieldError("invalid", "dockerfile", reason, "Declare arguments in the stages that use them");
+    }
+    ofStage.set(from.getBuildStage()?.toLowerCase() ?? "", [...inherited, ...own.map((arg) => arg.getTextContent())]);
+    return inherited;
+  });
+};
+
 /** The images in `COPY --from` and `RUN --mount=from=`. */
 const flagReferences = (instruction: Instruction): Reference[] =>
   flagsOf(instruction).flatMap((flag) => {
@@ -152,11 +183,12 @@ const flagReferences = (instruction: Instruction): Reference[] =>
     return [{ image: found[1]!, range: { start, end: { line: start.line, character: end } } }];
   });
 
-const parse = (written: string, args: Readonly<Record<string, string>>, target: string): ParsedDockerfile => {
+const parse = (written: string, args: Variables, target: string, predefined: Variables): ParsedDockerfile => {
   const { text, files, originals } = replaceHeredocs(written);
   const dockerfile = DockerfileParser.parse(text);
   const stages = stagesUpTo(check(dockerfile, text), target);
   const defaults = new Map<string, string>(DefaultVariables.map((name) => [name, ""]));
+  for (const [name, value] of Object.entries(predefined)) defaults.set(name, value);
   for (const arg of dockerfile.getInitialARGs()) {
     const property = arg.getProperty();
     const value = property?.getValue();
@@ -170,6 +202,7 @@ const parse = (written: string, args: Readonly<Record<string, string>>, target: 
   const expand = (value: string): string => expandVariables(value, global);
   const made = new Set(["scratch", INLINE_FILES]);
   const references: Reference[] = [];
+  const stageNames: Change[] = [];
   for (const [i, stage] of stages.entries()) {
     const from = stage[0] as From;
     const candidates = [
@@ -178,13 +211,22 @@ const parse = (written: string, args: Readonly<Record<string, string>>, target: 
     ];
     for (const reference of candidates) {
       const name = reference.image.toLowerCase();
-      if (name !== "" && !made.has(name) && !/^\d+$/.test(name)) references.push(reference);
+      if (name === "" || /^\d+$/.test(name)) continue;
+      // With a variable in the name, buildah would skip the stage as unused.
+      if (made.has(name)) stageNames.push({ range: reference.range, written: name });
+      else references.push(reference);
     }
+    stageNames.push(...lowerCaseName(from));
     made.add(String(i)).add(from.getBuildStage()?.toLowerCase() ?? "");
   }
   const mounts = stages.flat().flatMap((instruction) => mountsOf(instruction, expand));
   const images = new Set(references.map(({ image }) => image));
   const binds = bindMountsOf(stages, (name) => images.has(name));
+  const inherited = inheritedArgs(stages, expand);
+  const addedArgs = stages.map(([from], i): Change => {
+    const { end } = from!.getRange();
+    return { range: { start: end, end }, written: inherited[i]!.map((arg) => `\n${arg}`).join("") };
+  });
   const ofType = (type: string) => mounts.filter((mount) => mount.get("type") === type);
   return {
     secrets: [...new Set(ofType("secret").map(secretId))],
@@ -192,7 +234,7 @@ const parse = (written: string, args: Readonly<Record<string, string>>, target: 
       .filter((mount) => mount.has("env"))
       .map(secretId),
     sshAgents: [...new Set(ofType("ssh").map((mount) => mount.get("id") ?? "default"))],
-    steps: stages.flat().length,
+    steps: stages.flat().length + inherited.flat().length,
     images: [...images],
     mountedPaths: [...new Set(binds.flatMap(({ path }) => path ?? []))],
     rewrite(nameOf, digests) {
@@ -205,6 +247,8 @@ const parse = (written: string, args: Readonly<Record<string, string>>, target: 
         ...references.map(({ image, range }) => ({ range, written: nameOf(image) })),
         ...dockerfile.getInstructions().flatMap(needlessFlags),
         ...binds.map(marked),
+        ...stageNames,
+        ...addedArgs,
       ]);
       return withMountsForBuildah(renamed);
     },
@@ -232,18 +276,24 @@ const LIMIT_MS = 2_000;
 const tooSlow = (cause: unknown): Error =>
   fieldError("invalid", "dockerfile", "reading it takes too long", "Write fewer and shorter instructions", cause);
 
+type ParseOptions = {
+  /** Variables that need no ARG before the first stage, such as TARGETARCH. */
+  readonly predefined?: Variables;
+  readonly limitMs?: number;
+};
+
 /**
  * Reads a Dockerfile. Throws `invalid` if it has no instructions, unknown ones, or no stage `target`, or if it takes too long.
  * @param args values of ARG instructions
  */
 export const parseDockerfile = (
   text: string,
-  args: Readonly<Record<string, string>>,
+  args: Variables,
   target: string,
-  limitMs = LIMIT_MS,
+  { predefined = {}, limitMs = LIMIT_MS }: ParseOptions = {},
 ): ParsedDockerfile => {
   const limited = <T>(work: () => T): T => limitTime(work, limitMs, tooSlow);
-  const parsed = limited(() => parse(text, args, target));
+  const parsed = limited(() => parse(text, args, target, predefined));
   return {
     ...parsed,
     rewrite: (nameOf, digests) => limited(() => parsed.rewrite(nameOf, digests)),

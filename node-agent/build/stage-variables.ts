@@ -21,11 +21,12 @@ export const visitVariables = (
   visit: (instruction: Instruction, lookUp: LookUp) => void,
 ): void => {
   const envOfStage = new Map<string, ReadonlyMap<string, string>>();
+  const argsOfStage = new Map<string, ReadonlyMap<string, string>>();
   for (const stage of stages) {
     const from = stage[0] as From;
     const image = expandVariables(from.getImage() ?? "", global);
     const env = new Map(envOfStage.get(image.toLowerCase()) ?? envOf(image).map((line) => splitPair(line)));
-    const declared = new Map<string, string>();
+    const declared = new Map(argsOfStage.get(image.toLowerCase()));
     const lookUp: LookUp = (name) => env.get(name) ?? declared.get(name);
     for (const instruction of stage) {
       visit(instruction, lookUp);
@@ -40,6 +41,8 @@ export const visitVariables = (
       });
       for (const [name, value] of values) (keyword === Keyword.ENV ? env : declared).set(name, value);
     }
-    envOfStage.set(from.getBuildStage()?.toLowerCase() ?? "", env);
+    const name = from.getBuildStage()?.toLowerCase() ?? "";
+    envOfStage.set(name, env);
+    argsOfStage.set(name, declared);
   }
 };
