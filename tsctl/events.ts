@@ -1,3 +1,4 @@
+import type { Command } from "commander";
 import type { Event } from "#proto/gen/control.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
 import { readEvents } from "#tsctl/connection/events.ts";
@@ -87,6 +88,14 @@ const printerFor = (cli: Cli, { format, trunc }: Options, follow: boolean): Prin
   return { add: (events) => cli.out.write(eventLines(events)), flush: () => {} };
 };
 
+/** In Docker, `-f` is short for `--filter`. */
+const refuseArguments = (command: Command): void => {
+  const [first] = command.args;
+  if (first === undefined) return;
+  const hint = first.includes("=") ? `\n(Did you mean --filter ${first}? Here -f means --follow.)` : "";
+  command.error(`error: unexpected argument '${first}'${hint}`);
+};
+
 export const events: Verb = (noun, cli) =>
   filterOption(noun.command("events"), "--filter", FILTERS)
     .description("Show what happened in the cluster, and why")
@@ -98,7 +107,9 @@ export const events: Verb = (noun, cli) =>
     .option("--until <time>", "show events until a time; wait for it if it is in the future")
     .option("--format <format>", '"json" or a template such as "{{.Type}} {{.Action}} {{.Actor.Attributes.name}}"')
     .option("--no-trunc", "don't combine similar events of a service's tasks")
-    .action(async (options: Options) => {
+    .allowExcessArguments()
+    .action(async (options: Options, command: Command) => {
+      refuseArguments(command);
       const filters = toFilters(options.filter);
       const parsedUntil = options.until === undefined ? undefined : parseTime(options.until, "--until");
       const parsedSince = options.since === undefined ? undefined : parseTime(options.since, "--since");

@@ -127,7 +127,7 @@ type Noun = { readonly name: string; readonly text: string; readonly group: stri
 /** Docker's name for `ps` is `container ls`. */
 const containerLs: Verb = (noun, cli) => {
   containerPs(noun, cli);
-  noun.commands.find((command) => command.name() === "ps")!.alias("ls");
+  noun.commands.find((command) => command.name() === "ps")!.aliases(["ls", "list"]);
 };
 
 /** Commands for containers that exist with and without the word `container`, as in Docker. */
@@ -230,6 +230,7 @@ export const NOUNS: readonly Noun[] = [
     text: "Manage images on the connected node",
     group: "Networks and images:",
     verbs: [
+      build,
       imagePull,
       imagePush,
       imageLoad,

@@ -804,6 +804,10 @@ describe("invalid input is refused without connecting", () => {
     ["cluster join 10.0.0.1:2377", 2, "required option '--token <token>'"],
     ["stack deploy -c missing.yaml demo", 1, "can't read the stack file missing.yaml"],
     ["nonsense", 2, "unknown command 'nonsense'"],
+    ["events -f type=container", 2, "(Did you mean --filter type=container? Here -f means --follow.)"],
+    ["events web", 2, "unexpected argument 'web'"],
+    ["image build", 2, "missing required argument 'folder'"],
+    ["container remove", 2, "missing required argument 'container'"],
     ["swarm init --advertise-addr 10.0.0.1", 2, "unknown command 'swarm'\n(Did you mean cluster?)"],
     ["images --help", 2, "unknown command 'images'\n(Did you mean image ls?)"],
   ];

@@ -30,6 +30,7 @@ const LINK = {
 
 export const containerRm: Verb = (program, cli) =>
   timeoutOption(refusedOptions(program.command("rm"), LINK))
+    .alias("remove")
     .description("Remove standalone containers")
     .argument("<container...>", "name, id or unique prefix of an id")
     .option("-f, --force", "remove running containers too; ignore missing ones")
