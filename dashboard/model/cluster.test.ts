@@ -1,6 +1,6 @@
 import { expect } from "chai";
 import { applyMessage, type Changes, emptyRecords } from "#dashboard/model/changes.ts";
-import { clusterOf, oldData } from "#dashboard/model/cluster.ts";
+import { clusterOf, oldData, sizeText } from "#dashboard/model/cluster.ts";
 import { ageText } from "#dashboard/model/findings.ts";
 import { foldStacks } from "#dashboard/model/fold-stacks.ts";
 import {
@@ -68,6 +68,14 @@ describe("cluster of the dashboard", () => {
       ["change", "new starts", "tsctl service wait new"],
     ]);
     expect(findings[1]!.text).to.equal("exit 137. See the log. 7 times in 24 min, next try in 38 s");
+  });
+
+  it("does not count standalone containers as tasks of services", () => {
+    const box = sampleTask({ name: "box", service: "", slot: 0 });
+    expect(sizeText(read(SMALL))).to.equal("24 tasks of 6 services on 3 nodes");
+    expect(sizeText(read(SMALL, { task: { box } }))).to.equal(
+      "24 tasks of 6 services on 3 nodes, and 1 standalone container",
+    );
   });
 
   it("names standalone containers that their node restarts again and again", () => {

@@ -1,4 +1,5 @@
 // Joins the records to what the views show: objects with their names, tasks and state.
+
 import { naturalOrder } from "#base/natural-order.ts";
 import type { Records } from "./changes.ts";
 import { type FailingFlow, type Finding, findingsOf, managerFindings, OUTSIDE } from "./findings.ts";
@@ -19,6 +20,7 @@ import type {
   UsageRecord,
 } from "./records.ts";
 import { type Look, type Slot, slotsOf } from "./slots.ts";
+import { count } from "./text.ts";
 
 export type Status = "ok" | "change" | "wrong";
 
@@ -68,6 +70,13 @@ export type Cluster = {
   readonly findings: readonly Finding[];
   readonly records: Records;
   readonly sources: ReadonlyMap<string, SourceRecord>;
+};
+
+/** "6 tasks of 2 services on 3 nodes, and 1 standalone container" */
+export const sizeText = ({ tasks, services, nodes }: Cluster): string => {
+  const standalone = tasks.filter(({ service }) => service === "").length;
+  const text = `${count(tasks.length - standalone, "task")} of ${count(services.length, "service")} on ${count(nodes.length, "node")}`;
+  return standalone === 0 ? text : `${text}, and ${count(standalone, "standalone container")}`;
 };
 
 const HUES = 4;

@@ -1,10 +1,9 @@
 // Who talks to whom. The drawing is at the left, and what is picked or wrong at the right.
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
-import type { Cluster } from "../model/cluster.ts";
+import { type Cluster, sizeText } from "../model/cluster.ts";
 import { foldStacks } from "../model/fold-stacks.ts";
 import { callOrder, flowId, MANY_ROWS, mapByNode, mapByService } from "../model/map.ts";
 import { layoutMap, type MapLayout } from "../model/map-layout.ts";
-import { count } from "../model/text.ts";
 import { MapDetails } from "./map-details.tsx";
 import { Drawing } from "./map-drawing.tsx";
 import { Head, Switch } from "./parts.tsx";
@@ -57,17 +56,11 @@ export const MapView = ({ cluster }: { cluster: Cluster }) => {
     by === "node" ? mapByNode(cluster, pick) : foldStacks(mapByService(cluster, order), cluster.services, pick);
   // The row of a stack is gone when it was opened.
   const isShown = pick?.includes(">") || model.rows.some(({ key }) => key === pick);
-  const { tasks, services, nodes, networks } = cluster;
-  const layout = useLayout(model, networks, size, pick);
+  const layout = useLayout(model, cluster.networks, size, pick);
   return (
     <div class="map">
       <div class="left">
-        <Head
-          title="Who talks to whom"
-          text={
-            <span class="wide">{`${count(tasks.length, "task")} of ${count(services.length, "service")} on ${count(nodes.length, "node")}`}</span>
-          }
-        >
+        <Head title="Who talks to whom" text={<span class="wide">{sizeText(cluster)}</span>}>
           <Switch name="by" choices={BY} />
         </Head>
         <div class="canvas" ref={ref}>
