@@ -16,7 +16,7 @@ describe("targets of RUN --mount", () => {
   afterEach(() => rmSync(dir, { recursive: true }));
 
   const call = (...command: readonly string[]): void => {
-    const env = { PATH: process.env.PATH, XDG_RUNTIME_DIR: dir };
+    const env = { PATH: process.env.PATH, XDG_RUNTIME_DIR: dir, config: join(dir, "config.json") };
     execFileSync("sh", ["-c", `${TARGET_FUNCTIONS}\n"$@"`, "sh", ...command], { env });
   };
   const configOf = (destinations: readonly string[]) => ({

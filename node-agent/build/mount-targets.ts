@@ -56,8 +56,8 @@ function restored(mount,  written, target) {
 }`;
 
 /**
- * Functions for the runtime's shell script. Both get its arguments, which end with the name of the container. No program of the
- * container runs meanwhile, so its links can't change.
+ * Functions for the runtime's shell script. Both get its arguments, which end with the name of the container. The variable `config` is
+ * the path of its config.json. No program of the container runs meanwhile, so its links can't change.
  */
 export const TARGET_FUNCTIONS = String.raw`
 # Prints a path without links, and then its parents. Links are followed as in a container with the files of $root.
@@ -75,7 +75,7 @@ with_parents() {
   while [ -n "$path" ]; do printf '%s\n' "$path"; path=${DOLLAR}{path%/*}; done
 }
 restore_targets() {
-  for id; do [ "$previous" != --bundle ] || config=$id/config.json; previous=$id; done
+  for id; do :; done
   grep -qF '"destination":"${BEFORE}' "$config" || return 0
   list=$XDG_RUNTIME_DIR/targets-$id
   awk -v list="$list" '${RESTORE_TARGETS}' "$config" >"$config.new" && mv "$config.new" "$config" || return 1
