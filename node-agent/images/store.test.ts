@@ -544,12 +544,18 @@ describe("image store", () => {
     expect(readFileSync(join(store.resolve("a:1")!.layers[0]!, "a"), "utf8")).to.equal("a");
   });
 
+  it("mounts an image that has the same layer twice", async () => {
+    const [repeated, between] = [await tar([file("v", "repeated")]), await tar([file("v", "between")])];
+    await load(await dockerArchive(["a:1"], [repeated, between, repeated]));
+    expect(readFileSync(join(mounted("a:1"), "v"), "utf8")).to.equal("repeated");
+  });
+
   it("mounts many layers, and reports when their paths exceed a page of mount options", async () => {
     const layers = await Promise.all([...Array(70).keys()].map((i) => tar([file("v", String(i))])));
     await load(await dockerArchive(["a:1"], layers));
     expect(readFileSync(join(mounted("a:1"), "v"), "utf8")).to.equal("69");
     const image = store.resolve("a:1")!;
-    const many = { ...image, layers: [...image.layers, ...image.layers] };
+    const many = { ...image, layers: image.layers.flatMap((path) => [path, `${path}-other`]) };
     expect(await failure(async () => mountRootfs({ image: many, dir: join(root, "box") }))).to.match(
       /^unsupported .*140 layers need/,
     );
