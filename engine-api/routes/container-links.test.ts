@@ -46,7 +46,10 @@ describe("the variables of a linked container", () => {
 
 describe("a link on another network than the default one", () => {
   it("is only a name, also for a container that does not run yet", async () => {
-    const local = { listContainers: async () => ({ tasks: [{ ...task, status: undefined }], networks: [] }) };
+    const local = {
+      listContainers: async () => ({ tasks: [{ ...task, status: undefined }], networks: [] }),
+      inspectImage: async () => ({ digest: "sha256:1", config: "{}" }),
+    };
     const spec = TaskSpec.fromPartial({ container: {}, networks: [{ target: "shop_default" }] });
     await addLinks({ local } as unknown as Api, spec, fieldsOf({ HostConfig: { Links: ["cache:db"] } }));
     expect([spec.networks[0]!.links, spec.container!.env]).to.deep.equal([{ db: "cache" }, {}]);
