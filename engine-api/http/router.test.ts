@@ -15,6 +15,7 @@ const find = createRouter([
 describe("router of the Engine API", () => {
   const cases: readonly [string, string, string | undefined, Record<string, string>?][] = [
     ["GET", "/images/json", "/images/json"],
+    ["GET", "/images/json/", "/images/json"],
     ["GET", "/images/localhost:5000/team/web/json", "/images/{name}/json", { name: "localhost:5000/team/web" }],
     ["DELETE", "/images/team/web:1", "/images/{name}", { name: "team/web:1" }],
     ["GET", "/images/team%2Fweb/json", "/images/{name}/json", { name: "team/web" }],

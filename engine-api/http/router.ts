@@ -16,7 +16,9 @@ const decode = (text: string): string | undefined => {
 const compile = <R extends Pattern>(route: R) => {
   const names = [...route.path.matchAll(/\{(\w+)\}/g)].map(([, name]) => name!);
   const fixed = route.path.split("/").filter((part) => !part.startsWith("{")).length;
-  const pattern = new RegExp(`^${route.path.replace(/[.]/g, "\\.").replace(/\{\w+\}/g, "(.+)")}$`);
+  // Some clients ask for "/networks/".
+  const end = names.length === 0 ? "/?" : "";
+  const pattern = new RegExp(`^${route.path.replace(/[.]/g, "\\.").replace(/\{\w+\}/g, "(.+)")}${end}$`);
   return { route, names, fixed, pattern };
 };
 
