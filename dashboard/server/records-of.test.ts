@@ -17,6 +17,17 @@ import {
 describe("record of a standalone container", () => {
   const { TASK_ACCEPTED, TASK_FAILED, TASK_RUNNING } = TaskState;
   const twice = { condition: RestartCondition.RESTART_ON_FAILURE, maxAttempts: 2 };
+  it("is not counted before its start and after its end", () => {
+    const isWanted = (desiredState: TaskState, state: TaskState) =>
+      taskRecord(Task.fromPartial({ desiredState, status: { state } })).isWanted;
+    expect([TASK_ACCEPTED, TASK_RUNNING, TASK_FAILED].map((state) => isWanted(TASK_RUNNING, state))).to.deep.equal([
+      true,
+      true,
+      false,
+    ]);
+    expect(isWanted(TaskState.TASK_READY, TaskState.TASK_READY)).to.equal(false);
+  });
+
   const restartReason = "task: non-zero exit (3)";
   const CASES: readonly (readonly [what: string, task: DeepPartial<Task>, failures: number, error: string])[] = [
     ["runs", { status: { state: TASK_RUNNING } }, 0, ""],

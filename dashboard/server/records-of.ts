@@ -37,6 +37,7 @@ import {
 import { SERVICE_MODES } from "#specs/policies.ts";
 import { protocolName } from "#specs/ports.ts";
 import { PROGRAM_ENDED } from "#specs/program-ended.ts";
+import { containerState } from "#specs/standalone-container.ts";
 import { statusTime } from "#specs/status-time.ts";
 
 const AVAILABILITIES: Readonly<Partial<Record<NodeAvailability, string>>> = {
@@ -186,6 +187,10 @@ const replacementsOf = (task: Task): Pick<TaskRecord, "failures" | "error"> => (
   error: wasReplacedAfterItsEnd(task) ? PROGRAM_ENDED : "",
 });
 
+/** A standalone container that was not started or has ended. It is only kept for its files and its log. */
+const isAtRest = (task: Task): boolean =>
+  task.serviceId === "" && (task.desiredState === TaskState.TASK_READY || containerState(task) === "exited");
+
 export const taskRecord = (task: Task): TaskRecord => {
   const { failures, error } = task.serviceId === "" ? restartsOf(task) : replacementsOf(task);
   return {
@@ -195,7 +200,7 @@ export const taskRecord = (task: Task): TaskRecord => {
     node: task.nodeId,
     state: shownState(task),
     // The tasks of jobs should end by themselves.
-    isWanted: task.desiredState <= TaskState.TASK_COMPLETE,
+    isWanted: task.desiredState <= TaskState.TASK_COMPLETE && (failures > 0 || !isAtRest(task)),
     error: withoutPrefix(task.status?.error ?? "") || error,
     image: task.spec?.container?.image ?? "",
     version: task.specVersion,
