@@ -39,6 +39,24 @@ describe("readBuildOutput", () => {
     ]);
   });
 
+  it("separates them also from output without a line feed", () => {
+    const lines = [
+      "STEP 1/2: RUN a",
+      "then COMMIT",
+      "one--> 0b48b7af532",
+      "STEP 2/2: RUN echo COMMIT",
+      "twoCOMMIT",
+      "three[2/2] COMMIT",
+      "[2/2] COMMIT",
+    ];
+    expect(read(2, ...lines).found.map((found) => (found as unknown[])[1])).to.deep.equal([
+      { number: 1, count: 2, instruction: "RUN a" },
+      ...["then COMMIT\n", "one\n", "0b48b7af532"],
+      { number: 2, count: 2, instruction: "RUN echo COMMIT" },
+      ...["two\n", "three\n"],
+    ]);
+  });
+
   it("separates the output of programs from messages of buildah", () => {
     const { found, message } = read(
       1,

@@ -12,6 +12,8 @@ const END = /^(?:(?:\[\d+\/\d+\] )?COMMIT(?: .*)?|[0-9a-f]{64}|Successfully tagg
 /** Messages of the runtime and of buildah itself. */
 const NOISE =
   /^(?:time="[^"]*" level=(?:debug|info|warning)|subprocess exited with status \d+$|WARN|error running subprocess)/;
+/** These follow the output of a program in the same line, if that does not end with a line feed. */
+const APPENDED = /(?:--> [0-9a-f]{11,12}|(?:\[\d+\/\d+\] )?COMMIT)$/;
 const ERROR = /^Error: (.*)$/;
 /** A program can write as much as it wants after a line that looks like an error of buildah. */
 const MAX_PROBLEM_LENGTH = 64 << 10;
@@ -57,8 +59,14 @@ export const readBuildOutput = (
     else if (problem !== "") problem = `${problem}\n${line}`.slice(0, MAX_PROBLEM_LENGTH);
     if (!NOISE.test(line) && !STEP_REPORT.test(problem)) send({ $case: "stderr", value: Buffer.from(`${line}\n`) });
   };
-  return {
+  const output: BuildOutput = {
     add(line, isStderr) {
+      const end = isStderr || STEP.test(line) ? null : APPENDED.exec(line);
+      // Before the last step, a bare COMMIT is the program's word.
+      if (end !== null && end.index > 0 && (end[0] !== "COMMIT" || number >= count)) {
+        send({ $case: "stdout", value: Buffer.from(`${line.slice(0, end.index)}\n`) });
+        return LAYER.test(end[0]) ? output.add(end[0], false) : undefined;
+      }
       const text = isStderr ? undefined : STEP.exec(line)?.[1];
       const layer = isStderr ? undefined : LAYER.exec(line)?.[1];
       if (text !== undefined) {
@@ -80,4 +88,5 @@ export const readBuildOutput = (
       );
     },
   };
+  return output;
 };
