@@ -57,6 +57,11 @@ const input: Input = {
   bytes: standardInput,
   raw: () => {
     process.stdin.setRawMode(true);
+    // Node.js lets the terminal add a carriage return to each line feed, and has no way to turn that off. Programs that draw a
+    // screen use a line feed to move down. Leaving the raw mode restores the setting.
+    process
+      .getBuiltinModule("node:child_process")
+      .spawnSync("stty", ["-opost"], { stdio: ["inherit", "ignore", "ignore"] });
     return () => process.stdin.setRawMode(false);
   },
 };

@@ -169,6 +169,20 @@ describe("flags of Docker", function () {
       expect(refused(cluster, "node1", "exec", "--privileged", name, "true")).to.contain("is not privileged");
     });
 
+  it("a terminal shows the bytes of the program unchanged", () => {
+    const tsctl = `${join(ROOT, "bin/tsctl")} --host unix:${cluster.node("node1").socket}`;
+    const command = `${tsctl} run -it --rm ${IMAGE} sh -c 'stty -onlcr; printf "a\\nb"'; printf "\\nc"`;
+    expect(execFileSync("script", ["-qec", command, "/dev/null"], { encoding: "utf8" })).to.match(/a\nb.*\r\nc$/s);
+  });
+
+  it("build - reads a Dockerfile or an archive", () => {
+    const build = `${join(ROOT, "bin/tsctl")} --host unix:${cluster.node("node1").socket} build -`;
+    const input = `FROM ${IMAGE}\nRUN printf built\n`;
+    const pack = `cd ${cluster.layout.dir} && cat >Dockerfile && echo RUN echo packed >>Dockerfile && tar cz Dockerfile`;
+    expect(execFileSync("sh", ["-c", build], { input, encoding: "utf8" })).to.contain("\nbuilt\n");
+    expect(execFileSync("sh", ["-c", `${pack} | ${build}`], { input, encoding: "utf8" })).to.contain("\npacked\n");
+  });
+
   it("logs --until ends in the past and in the future", async () => {
     at("run", "-d", "--name", "talks", IMAGE, "sh", "-c", "echo one; sleep 3; echo two; sleep 3; echo three; sleep 99");
     const [first = ""] = await eventually("two lines", 20_000, () => {

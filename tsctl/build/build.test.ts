@@ -22,9 +22,14 @@ describe("flags of tsctl build", () => {
         if (options.fails) throw new TswarmError("invalid", "step 1 failed");
         yield { output: { $case: "image", value: "sha256:1" } };
       },
+      pushImage: async () => ({ digest: "sha256:1" }),
     } as unknown as Partial<NodeLocal>;
-    const files = { [`${dir}/Dockerfile`]: "FROM scratch\n" };
-    const ran = await tsctl(new FakeCluster(), ["build", ...line, dir], { ...options, files, local });
+    const files = { [`${dir}/Dockerfile`]: "FROM scratch\n", "-": String(options.input) };
+    const ran = await tsctl(new FakeCluster(), ["build", ...line, ...(line.includes("-") ? [] : [dir])], {
+      ...options,
+      files,
+      local,
+    });
     return { ...ran, start };
   };
 
@@ -39,6 +44,23 @@ describe("flags of tsctl build", () => {
     const { start } = await build(["--ulimit", "nofile=70:80", "--squash"]);
     expect(start).to.deep.include({ ulimits: [{ name: "nofile", soft: 70, hard: 80 }], squash: true });
     expect((await build(["--ulimit", "nofile"])).err).to.contain('--ulimit: "nofile" is not a limit');
+  });
+
+  it("- reads a Dockerfile or an archive from standard input", async () => {
+    const { start } = await build(["--progress", "plain", "--network", "default", "-"], { input: "FROM a\n" });
+    expect(start).to.include({ dockerfileText: "FROM a\n", network: "" });
+    const tar = `${"\0".repeat(257)}ustar`;
+    expect((await build(["-f", "Own", "-"], { input: tar })).start).to.include({
+      dockerfileText: "",
+      dockerfile: "Own",
+    });
+  });
+
+  it("--push pushes each name, and needs one", async () => {
+    expect((await build(["--push", "-t", "r.example/a", "-t", "r.example/b"])).out).to.match(
+      /Pushed r.example\/a\nPushed r.example\/b\n$/,
+    );
+    expect((await build(["--push"])).err).to.contain("--push: the image has no name");
   });
 
   it("--iidfile gets the digest, and no older one remains after a failure", async () => {

@@ -10,6 +10,7 @@ import type { Cli, Verb } from "#tsctl/cli.ts";
 import { disableOptimizer } from "#tsctl/disable-optimizer.ts";
 import { withIdFile } from "#tsctl/flags/id-file.ts";
 import { readFileOf } from "#tsctl/flags/read-file.ts";
+import { refusedOptions } from "#tsctl/flags/refused-options.ts";
 import { collect } from "#tsctl/output/list.ts";
 
 type Options = {
@@ -23,6 +24,7 @@ type Options = {
   network?: string;
   platform?: string;
   pull?: true;
+  push?: true;
   quiet?: true;
   secret: string[];
   shmSize?: string;
@@ -59,7 +61,7 @@ const secretOf = async (cli: Cli, text: string): Promise<[string, Buffer]> => {
 /** @param ssh what the SSH agents of the user answer, until the end of the build */
 async function* requests(
   start: BuildStart,
-  files: AsyncIterable<Uint8Array>,
+  files: ReturnType<Sources["files"]>,
   ssh: AsyncIterable<SshData>,
 ): AsyncGenerator<BuildImageRequest> {
   yield { input: { $case: "start", value: start } };
@@ -87,11 +89,50 @@ const show = (cli: Cli, output: Output, { quiet, tag }: Options): void => {
   else if (output.$case === "stderr") cli.err.write(output.value);
 };
 
+const PROGRESS = { flags: ["--progress <type>"], reason: "the output is always plain text", usual: ["auto", "plain"] };
+
+type Sources = Pick<BuildStart, "dockerfile" | "dockerfileText"> & {
+  readonly files: () => AsyncIterable<Uint8Array> | Uint8Array[];
+};
+
+/** Whether it begins like tar, gzip or zstd. */
+const isArchive = (bytes: Buffer): boolean =>
+  bytes.toString("latin1", 257, 262) === "ustar" || /^(?:1f8b|28b52ffd)/.test(bytes.toString("hex", 0, 4));
+
+const EMPTY_ARCHIVE = Buffer.alloc(1_024);
+
+/** As in Docker, the folder "-" means that standard input has an archive, or a Dockerfile that needs no files. */
+const readSources = async (cli: Cli, folder: string, file: string | undefined): Promise<Sources> => {
+  if (folder === "-") {
+    const input = Buffer.from(await readFileOf(cli, "folder", "-"));
+    if (isArchive(input)) return { dockerfile: file ?? "", dockerfileText: "", files: () => [input] };
+    if (file !== undefined)
+      throw fieldError("invalid", "--file", "standard input has a Dockerfile too", "Leave it out");
+    return { dockerfile: "", dockerfileText: input.toString(), files: () => [EMPTY_ARCHIVE] };
+  }
+  if (cli.archives.kindOf(folder) !== "folder")
+    throw fieldError(
+      "not_found",
+      "folder",
+      `there is no folder ${folder}`,
+      "Name the folder with the files of the build",
+    );
+  const dockerfileText = Buffer.from(await readFileOf(cli, "--file", file ?? `${folder}/Dockerfile`)).toString();
+  const { contextFiles } = await import("#tsctl/build/context-files.ts");
+  return {
+    dockerfile: "",
+    dockerfileText,
+    files: () => cli.archives.packFiles(folder, contextFiles(folder, "Dockerfile")),
+  };
+};
+
 export const build: Verb = (program, cli) =>
-  program
-    .command("build")
+  refusedOptions(program.command("build"), PROGRESS)
     .description("Build an image from a Dockerfile, on the connected node")
-    .argument("<folder>", "folder with the files of the build. Those in its .dockerignore are left out")
+    .argument(
+      "<folder>",
+      'folder with the files of the build, without those in its .dockerignore; "-" for an archive or a Dockerfile on standard input',
+    )
     .option("-t, --tag <name>", "name of the image (repeatable)", collect, [])
     .option("-f, --file <file>", 'Dockerfile; "-" for standard input (default: "Dockerfile" in the folder)')
     .option("--build-arg <name=value>", "value of an ARG instruction (repeatable)", collect, [])
@@ -107,6 +148,7 @@ export const build: Verb = (program, cli) =>
     .option("--ulimit <name=soft:hard>", "resource limit of RUN instructions (repeatable)", collect, [])
     .option("--squash", "make one layer of all steps, without using the cache")
     .option("--pull", "ask the registries for newer versions of the base images")
+    .option("--push", "push the image to the registries in its names")
     .option("--no-cache", "run all steps again")
     .option("--iidfile <file>", "write the digest of the image to a file")
     .option("-q, --quiet", "only print the digest of the image")
@@ -115,13 +157,8 @@ export const build: Verb = (program, cli) =>
       "\nExamples:\n  tsctl build -t team/web:3 .\n  tsctl build -t team/web:3 --build-arg VERSION=3 --target production .",
     )
     .action(async (folder: string, options: Options) => {
-      if (cli.archives.kindOf(folder) !== "folder")
-        throw fieldError(
-          "not_found",
-          "folder",
-          `there is no folder ${folder}`,
-          "Name the folder with the files of the build",
-        );
+      if (options.push && options.tag.length === 0)
+        throw fieldError("invalid", "--push", "the image has no name", "Add one with --tag");
       const read = flagReader();
       const labels = readPairs("--label", options.label, read.issues);
       const memoryBytes = read.size("--memory", options.memory) ?? 0;
@@ -129,17 +166,16 @@ export const build: Verb = (program, cli) =>
       const ulimits = options.ulimit.flatMap((written) => readUlimit("--ulimit", written, read.issues));
       throwIfInvalid("The command", read.issues);
       const sockets = sshSockets(cli, options.ssh);
-      const file = options.file ?? `${folder}/Dockerfile`;
-      const dockerfile = Buffer.from(await readFileOf(cli, "--file", file)).toString();
+      const { files, ...dockerfile } = await readSources(cli, folder, options.file);
       await disableOptimizer();
       const start = BuildStart.fromPartial({
-        dockerfileText: dockerfile,
+        ...dockerfile,
         names: options.tag,
         args: pairsOf(cli, options.buildArg),
         labels,
         target: options.target ?? "",
         platform: options.platform ?? "",
-        network: options.network ?? "",
+        network: options.network === "default" ? "" : (options.network ?? ""),
         hosts: options.addHost,
         pull: options.pull ?? false,
         noCache: !options.cache,
@@ -150,17 +186,19 @@ export const build: Verb = (program, cli) =>
         sshAgents: [...sockets.keys()],
         secrets: Object.fromEntries(await Promise.all(options.secret.map((secret) => secretOf(cli, secret)))),
       });
-      const { contextFiles } = await import("#tsctl/build/context-files.ts");
-      const files = cli.archives.packFiles(folder, contextFiles(folder, "Dockerfile"));
       const answersOfAgents = createQueue<SshData>();
       const askAgent = connectAgents(sockets, answersOfAgents.push);
       const local = await cli.local();
       await withIdFile(cli, options.iidfile, async (saveId) => {
-        const inputs = requests(start, files, answersOfAgents);
+        const inputs = requests(start, files(), answersOfAgents);
         for await (const { output } of local.buildImage(inputs, { signal: cli.interrupt() })) {
           if (output?.$case === "image") await saveId(output.value);
           if (output?.$case === "ssh") askAgent(output.value);
           else if (output !== undefined) show(cli, output, options);
         }
       }).finally(answersOfAgents.end);
+      for (const image of options.push ? options.tag : []) {
+        await local.pushImage({ image, auth: Buffer.alloc(0) }, { signal: cli.interrupt() });
+        if (!options.quiet) cli.out.write(`Pushed ${image}\n`);
+      }
     });

@@ -243,6 +243,10 @@ describe("gRPC over node:http2", () => {
       }
     });
 
+  it("refuses the socket for Docker's clients", async () => {
+    expect((await failure(connect({ host: "unix:///run/tswarm/docker.sock" }))).message).to.contain("tswarm.sock");
+  });
+
   it("requires certificates for TCP", async () => {
     expect((await failure(connect({ host: "127.0.0.1:1" }))).message).to.contain("need certificates");
     expect((await failure(connect({ host: "nonsense" }))).message).to.contain("is not an address");

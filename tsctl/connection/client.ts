@@ -43,6 +43,11 @@ const hostAndPort = (address: string): { host: string; port: number } => {
 };
 
 const openSocket = (endpoint: Endpoint): Socket => {
+  if (/^unix:.*\/docker(-ro)?\.sock$/.test(endpoint.host))
+    throw new TswarmError(
+      "invalid",
+      `${endpoint.host} is the socket for Docker's clients. Use the agent's tswarm.sock.`,
+    );
   if (endpoint.host.startsWith("unix:")) return connectSocket(endpoint.host.slice("unix:".length).replace(/^\/\//, ""));
   const { host, port } = hostAndPort(endpoint.host.replace(/^tcp:\/\//, ""));
   if (endpoint.ca === undefined)
