@@ -97,6 +97,8 @@ const crashLoop = async (bench: Bench): Promise<Delays> => {
     },
   );
   at(bench, "service", "rm", "loop");
+  // Its update is still on the page.
+  await bench.page.locator(".score .row", { hasText: "loop" }).waitFor({ state: "detached" });
   return delays;
 };
 
