@@ -48,7 +48,7 @@ describe("simulated control plane", function () {
         / (\d+) commits, (\d+) acknowledged, (\d+) refused, (\d+) containers, (\d+) views compared, (\d+) managers/.exec(
           text,
         );
-      expect(text).not.to.contain("VIOLATED");
+      expect(text, text).not.to.contain("VIOLATED");
       const [commits = 0, acknowledged = 0, refused = 0, containers = 0, views = 0, roles = 0] = counted!
         .slice(1)
         .map(Number);
