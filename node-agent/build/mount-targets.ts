@@ -17,7 +17,7 @@ export const withRealTargets = (text: string): string => text.replaceAll(BEFORE,
  * it. The file `list` gets the root folder, and then these targets. Quotes in the strings of JSON are escaped, so a string can't
  * look like a key.
  */
-export const RESTORE_TARGETS = String.raw`
+const RESTORE_TARGETS = String.raw`
 function text_of(json, key) {
   match(json, "\"" key "\":\"([^\"\\\\]|\\\\.)*\"")
   return substr(json, RSTART + length(key) + 4, RLENGTH - length(key) - 5)

@@ -50,7 +50,7 @@ export type PreparationOptions = {
   readonly tasksDir: string;
   readonly runtime: Runtime;
   readonly clock: Clock;
-  readonly images: ImageStore;
+  readonly images: Pick<ImageStore, "resolve">;
   readonly supplyImage: ImageSupply;
   readonly statuses: Pick<Statuses, "set">;
   readonly networking: Networking;

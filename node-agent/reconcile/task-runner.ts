@@ -88,7 +88,7 @@ export type TaskRunner = {
 export type TaskRunnerOptions = {
   readonly tasksDir: string;
   readonly runtime: Runtime;
-  readonly images: ImageStore;
+  readonly images: Pick<ImageStore, "resolve" | "removeOrphanedLayers">;
   readonly supplyImage: ImageSupply;
   readonly networking: Networking;
   readonly volumes: Pick<Volumes, "prepare" | "stopping" | "release">;

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { TswarmError } from "#base/errors.ts";
 import type { Random } from "#base/random.ts";
 import { createSupervisor } from "#base/supervisor.ts";
-import type { ImageStore } from "#node-agent/images/store.ts";
+import type { ResolvedImage } from "#node-agent/images/store.ts";
 import type { Networking } from "#node-agent/networking/networking.ts";
 import { startTaskRunner, type TaskRunner } from "#node-agent/reconcile/task-runner.ts";
 import type { ContainerState, ExitStatus, Runtime } from "#node-agent/runtime/runtime.ts";
@@ -22,9 +22,10 @@ import type { Actor } from "#test-cluster/sim-kit/virtual-time.ts";
 
 export const IMAGE = "localhost/web:1";
 const DIGEST = "sha256:web";
-const image = {
+const image: ResolvedImage = {
   digest: DIGEST,
   names: [IMAGE],
+  pulled: [],
   config: {
     env: [],
     entrypoint: [],
@@ -33,6 +34,7 @@ const image = {
     user: "",
     stopSignal: "",
     exposedPorts: [],
+    labels: {},
     healthCheck: undefined,
   },
   layers: ["/layer"],
@@ -176,7 +178,8 @@ export class SimHost {
       runtime: this.#runtime(actor, random),
       images: {
         resolve: (ref: string) => (ref === IMAGE || ref === DIGEST ? image : undefined),
-      } as unknown as ImageStore,
+        removeOrphanedLayers: async () => {},
+      },
       supplyImage: async ({ image }) => {
         throw new TswarmError("not_found", `no node has the image ${image}`);
       },

@@ -13,7 +13,7 @@ const LAYOUT = {
 const MAX_LENGTH = 60;
 
 /** One row for each step of the build, the last one first. */
-export const historyRows = (
+const historyRows = (
   history: readonly HistoryEntry[],
   now: number,
   { trunc, human }: { trunc: boolean; human: boolean },
