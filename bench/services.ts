@@ -1,12 +1,22 @@
 // Measures how long it takes to create, scale and remove services, as a client sees it on the watch stream, and the CPU
 // time per replica. The cluster has three nodes, which are all managers. The containers run busybox `sleep` on one
-// overlay network. Docker Swarm's figures were measured in the same way.
+// overlay network. Docker Swarm's figures were measured in the same way. The largest size is also deployed as a stack.
 // Usage, as root: node bench/services.ts [maximum replicas = 300]
-import type { TestCluster } from "#test-cluster/netns/cluster.ts";
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { type TestCluster, tsctl } from "#test-cluster/netns/cluster.ts";
 import { type Control, cpuSeconds, withCluster } from "./measure/cluster.ts";
 import { startWithCrun } from "./measure/crun.ts";
 import { printFigures } from "./measure/figures.ts";
-import { createOverlay, hasEnded, idleService, isRunning, type TaskWatch, watchTasks } from "./measure/tasks.ts";
+import {
+  createOverlay,
+  hasEnded,
+  idleService,
+  idleStack,
+  isRunning,
+  type TaskWatch,
+  watchTasks,
+} from "./measure/tasks.ts";
 
 const NODES = 3;
 /** `create` and `remove` are Docker Swarm's times in seconds. */
@@ -18,6 +28,7 @@ const SIZES: readonly { replicas: number; runs: number; create?: number; remove?
   { replicas: 300, runs: 2 },
 ];
 const SCALE_RUNS = 3;
+const STACK = { tasks: 300, services: [1, 10], runs: 3 };
 const SWARM_CPU = 0.42;
 
 type Bench = {
@@ -57,6 +68,31 @@ const scale = async (
   );
   const removed = await watch.until("records removed", (t) => t.length === replicas, id);
   return { s: (settled - at) / 1000, removed: (removed - at) / 1000 };
+};
+
+/** The seconds from the start of `tsctl stack deploy` until all tasks run. Removes the stack afterwards. */
+const deployStack = async ({ cluster, watch }: Bench, services: number): Promise<number> => {
+  const node = cluster.layout.nodes[0]!;
+  const file = join(node.dir, "stack.json");
+  writeFileSync(file, JSON.stringify(idleStack(services, STACK.tasks / services)));
+  const at = performance.now();
+  tsctl(node, "stack", "deploy", "--detach", "-c", file, "bench");
+  const all = await watch.until("the stack runs", (t) => t.filter(isRunning).length === STACK.tasks);
+  tsctl(node, "stack", "rm", "bench");
+  await watch.until("removed", (t) => t.length === 0);
+  return (all - at) / 1000;
+};
+
+const benchStack = async (bench: Bench, services: number): Promise<void> => {
+  const times: number[] = [];
+  const ratios: number[] = [];
+  for (let run = 0; run < STACK.runs; run++) {
+    const floor = await startWithCrun(STACK.tasks);
+    times.push(await deployStack(bench, services));
+    ratios.push(times.at(-1)! / floor.s);
+  }
+  printFigures(`stack deploy → all running, ${services} × ${STACK.tasks / services} tasks`, times, "s", 2);
+  printFigures("  time, as a multiple of that of `crun run`", ratios, "×", 2);
 };
 
 const maxReplicas = Number(process.argv[2] ?? 300);
@@ -107,5 +143,6 @@ await withCluster(NODES, async (cluster, control) => {
     await remove(bench, id);
   }
   await control.removeNetwork({ ref: bench.network });
+  if (maxReplicas >= STACK.tasks) for (const services of STACK.services) await benchStack(bench, services);
   watch.close();
 });

@@ -8,9 +8,14 @@ const LIMIT_MS = 180_000;
 /** Large enough for 300 tasks and those that they replace. */
 const SUBNET = "10.77.0.0/20";
 
+const IMAGE = "localhost/busybox:1";
+const COMMAND = ["sleep", "infinity"];
+/** `sleep` ignores SIGTERM, because it is the first process of its PID namespace. */
+const STOP_SIGNAL = "SIGKILL";
+
 export type TaskWatch = {
-  /** Waits until the condition holds for the service's tasks, and returns the time (performance.now). */
-  until(what: string, holds: (tasks: readonly Task[]) => boolean, serviceId: string): Promise<number>;
+  /** Waits until the condition holds for the service's tasks (default: all), and returns the time (performance.now). */
+  until(what: string, holds: (tasks: readonly Task[]) => boolean, serviceId?: string): Promise<number>;
   close(): void;
 };
 
@@ -44,7 +49,7 @@ export const watchTasks = async (control: Control): Promise<TaskWatch> => {
     until: (what, holds, serviceId) =>
       new Promise((resolve, reject) => {
         fail = reject;
-        const mine = () => [...tasks.values()].filter((t) => t.serviceId === serviceId);
+        const mine = () => [...tasks.values()].filter((t) => serviceId === undefined || t.serviceId === serviceId);
         const limit = setTimeout(() => {
           check = () => {};
           const states = Map.groupBy(mine(), (t) => `${t.desiredState}/${t.status?.state} ${t.status?.error}`);
@@ -76,8 +81,16 @@ export const idleService = (name: string, networkId: string, replicas: number): 
     replicas,
     endpointMode: EndpointMode.VIP,
     task: {
-      // `sleep` ignores SIGTERM here, because it is the first process of its PID namespace.
-      container: { image: "localhost/busybox:1", args: ["sleep", "infinity"], stopSignal: "SIGKILL" },
+      container: { image: IMAGE, args: COMMAND, stopSignal: STOP_SIGNAL },
       networks: [{ target: networkId }],
     },
   });
+
+/** The content of a stack file with such services on one overlay network. */
+export const idleStack = (services: number, replicas: number): object => {
+  const service = { image: IMAGE, command: COMMAND, stop_signal: STOP_SIGNAL, deploy: { replicas } };
+  return {
+    services: Object.fromEntries(Array.from({ length: services }, (_, i) => [`s${i}`, service])),
+    networks: { default: { ipam: { config: [{ subnet: SUBNET }] } } },
+  };
+};
