@@ -11,6 +11,8 @@ export type FairLimiter = {
   run<T>(group: string, work: () => Promise<T>): Promise<T>;
   /** Like `run`, but before all operations that wait there. */
   runFirst<T>(work: () => Promise<T>): Promise<T>;
+  /** The number of operations that wait. */
+  readonly waiting: () => number;
 };
 
 /**
@@ -19,6 +21,7 @@ export type FairLimiter = {
  */
 export const createFairLimiter = (limit: number, clock: Pick<Clock, "after">, lateMs = LATE_MS): FairLimiter => {
   let free = limit;
+  let waitingCount = 0;
   const urgent: (() => void)[] = [];
   /** The waiting operations of each group. The next group comes first. */
   const groups = new Map<string, { readonly starts: (() => void)[]; begun: number }>();
@@ -45,8 +48,11 @@ export const createFairLimiter = (limit: number, clock: Pick<Clock, "after">, la
   };
 
   const runWhenFree = async <T>(wait: (start: () => void) => void, work: () => Promise<T>): Promise<T> => {
-    if (free === 0) await new Promise<void>(wait);
-    else free--;
+    if (free === 0) {
+      waitingCount++;
+      await new Promise<void>(wait);
+      waitingCount--;
+    } else free--;
     let counts = true;
     const end = () => {
       if (!counts) return;
@@ -67,5 +73,6 @@ export const createFairLimiter = (limit: number, clock: Pick<Clock, "after">, la
   return {
     run: (group, work) => runWhenFree((start) => enqueue(group, start), work),
     runFirst: (work) => runWhenFree((start) => urgent.push(start), work),
+    waiting: () => waitingCount,
   };
 };

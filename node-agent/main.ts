@@ -217,8 +217,8 @@ const main = async (): Promise<void> => {
     clock: realClock,
     logger,
     supervisor,
-    report(update) {
-      node.session()?.report(update);
+    report(update, withinMs) {
+      node.session()?.report(update, withinMs);
       containers.reported(update);
     },
     onRemoved: (task) => containers.removed(task),

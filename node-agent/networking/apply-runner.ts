@@ -6,7 +6,7 @@ import type { Logger } from "#base/log.ts";
 import type { ApplyReport } from "#net/exec/host-networking.ts";
 import type { Acknowledgements } from "#node-agent/networking/acknowledgements.ts";
 import type { ConflictRetries } from "#node-agent/networking/conflict-retries.ts";
-import { backendDelayMs, withoutNewBackends } from "#node-agent/networking/delayed-backends.ts";
+import { backendDelayMs, hasOnlyNewBackends, withoutNewBackends } from "#node-agent/networking/delayed-backends.ts";
 import type { View } from "#node-agent/session/view.ts";
 
 type Services = View["services"];
@@ -14,6 +14,11 @@ type Services = View["services"];
 export type ApplyRunner = {
   /** Resolves after an apply that includes all changes until now, except for delayed backends. */
   apply(): Promise<ApplyReport>;
+  /**
+   * If the wanted services differ from the applied ones only by backends that are delayed, schedules an apply for them
+   * and returns true.
+   */
+  delayBackends(): boolean;
   /** Returns the services of the last apply. They lack delayed backends. */
   readonly services: () => Services;
   /**
@@ -54,6 +59,8 @@ export const createApplyRunner = (options: ApplyRunnerOptions): ApplyRunner => {
   let services = wantedServices();
   /** New backends are delayed until this time (monotonic). */
   let backendsAt = 0;
+  /** They are also delayed while an apply with others is in progress. */
+  let isApplyingBackends = false;
   let cancelBackends: (() => void) | undefined;
 
   const apply = (): Promise<ApplyReport> => {
@@ -66,16 +73,26 @@ export const createApplyRunner = (options: ApplyRunnerOptions): ApplyRunner => {
     void apply().catch((error) => logger.warn("failed to apply new backends", { error }));
   };
 
+  const isDue = (): boolean => !isApplyingBackends && clock.monotonic() >= backendsAt;
+
+  const scheduleBackends = (): void => {
+    // The delay is known when that apply has ended.
+    if (isApplyingBackends || services === wantedServices()) return;
+    cancelBackends ??= clock.after(Math.max(backendsAt - clock.monotonic(), 0), applyDelayedBackends);
+  };
+
   const applyServices = async (): Promise<ApplyReport> => {
-    const isDue = clock.monotonic() >= backendsAt;
-    const wanted = isDue ? wantedServices() : withoutNewBackends(wantedServices(), services);
-    const hasGained = isDue && wanted !== services;
-    services = wanted;
-    const report = await options.apply(services);
-    if (hasGained) backendsAt = clock.monotonic() + backendDelayMs(report.durationUs);
-    if (services !== wantedServices())
-      cancelBackends ??= clock.after(Math.max(backendsAt - clock.monotonic(), 0), applyDelayedBackends);
-    return report;
+    const hasGained = isDue() && wantedServices() !== services;
+    services = hasGained ? wantedServices() : withoutNewBackends(wantedServices(), services);
+    if (hasGained) isApplyingBackends = true;
+    try {
+      const report = await options.apply(services);
+      if (hasGained) backendsAt = clock.monotonic() + backendDelayMs(report.durationUs);
+      return report;
+    } finally {
+      if (hasGained) isApplyingBackends = false;
+      scheduleBackends();
+    }
   };
 
   const run = async (): Promise<ApplyReport> => {
@@ -110,6 +127,11 @@ export const createApplyRunner = (options: ApplyRunnerOptions): ApplyRunner => {
 
   return {
     apply,
+    delayBackends() {
+      if (isDue() || !hasOnlyNewBackends(wantedServices(), services)) return false;
+      scheduleBackends();
+      return true;
+    },
     services: () => services,
     isStale: () => isStale,
     markStale() {

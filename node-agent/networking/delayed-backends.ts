@@ -22,6 +22,11 @@ export const withoutNewBackends = (wanted: Services, applied: Services): Service
   return isDelayed ? services : wanted;
 };
 
+/** Whether `withoutNewBackends` would leave nothing to change. */
+export const hasOnlyNewBackends = (wanted: Services, applied: Services): boolean =>
+  wanted.size === applied.size &&
+  [...withoutNewBackends(wanted, applied)].every(([key, service]) => service === applied.get(key));
+
 const onlyGained = (service: ServiceEndpoint, before: ServiceEndpoint): boolean => {
   if (before.backends.length === 0 || service.vip4 !== before.vip4 || service.vip6 !== before.vip6) return false;
   if (service.backends.length === before.backends.length) return false;

@@ -25,6 +25,7 @@ import { type HostReconciler, startHostReconciler } from "#node-agent/networking
 import { createLanAddresses } from "#node-agent/networking/lan-addresses.ts";
 import { type PathProbes, startPathProbes } from "#node-agent/networking/path-probes.ts";
 import { portInUseError } from "#node-agent/networking/published-ports.ts";
+import { isSameBesidesServices } from "#node-agent/networking/view-changes.ts";
 import type { ContainerSpec } from "#node-agent/runtime/runtime.ts";
 import type { View } from "#node-agent/session/view.ts";
 import type { LanAddress } from "#proto/gen/dispatcher.ts";
@@ -96,22 +97,6 @@ export type Networking = {
 /** Returns the names of bridges that users have chosen in the options of a network. */
 const namedBridges = ({ networks }: View): ReadonlySet<string> =>
   new Set([...networks.values()].flatMap(({ spec }) => bridgeOptions(spec?.options ?? {}).name || []));
-
-/** Compares the fields that affect the host networking. A task is also a new object if only its status has changed. */
-const hasSameNetworking = (a: Task | undefined, b: Task | undefined): boolean =>
-  a === b ||
-  (a?.desiredState === b?.desiredState &&
-    isDeepStrictEqual(a?.attachments, b?.attachments) &&
-    isDeepStrictEqual(a?.formerEncryptedSubnets, b?.formerEncryptedSubnets) &&
-    isDeepStrictEqual(a?.ports, b?.ports));
-
-/** The parts of the node view that affect the host networking, besides the tasks. */
-const VIEW_PARTS = ["networks", "endpoints", "services", "published", "encryption", "peers"] as const;
-
-/** Whether two views need the same networking on this host, which has these tasks. */
-const isSameForHost = (a: View, b: View, taskIds: Iterable<string>): boolean =>
-  VIEW_PARTS.every((part) => a[part] === b[part]) &&
-  [...taskIds].every((id) => hasSameNetworking(a.tasks.get(id), b.tasks.get(id)));
 
 export type NetworkingOptions = {
   readonly runDir: string;
@@ -215,6 +200,12 @@ const removeInterfaces = async ({ inputs, isMember, apply }: HostReconciler, tas
   await apply();
 };
 
+/** Whether the kernel has to be changed now, after the view `before` was replaced. */
+const needsApply = ({ inputs: { view, tasks }, applyRunner }: HostReconciler, before: View): boolean =>
+  applyRunner.isStale() ||
+  !isSameBesidesServices(view, before, tasks.keys()) ||
+  (view.services !== before.services && !applyRunner.delayBackends());
+
 /** Forwards queries to the resolvers of the host. */
 const hostForwarder = (): Forwarder =>
   new Forwarder({
@@ -309,10 +300,9 @@ export const startNetworking = (options: NetworkingOptions): Networking => {
       dnsServers.update(view);
       lan.update(view);
       for (const epochs of view.encryption.values()) host.encryption.follow(epochs);
-      const same = isSameForHost(view, before, inputs.tasks.keys());
       acknowledgements.add(whenApplied);
       const isForHost = host.needsNetworking() || before.published.size > 0;
-      if (host.isMember() && isForHost && (!same || applyRunner.isStale())) host.applyView();
+      if (host.isMember() && isForHost && needsApply(host, before)) host.applyView();
       else acknowledgements.nothingToDo();
     },
     doctor: withPaths(host.doctor, paths),

@@ -9,7 +9,14 @@ import type { Entry } from "#node-agent/reconcile/entry.ts";
 import { checkRecordsWritable, type saveTask } from "#node-agent/reconcile/task-files.ts";
 import { isEnded } from "#node-agent/task/step.ts";
 import type { TaskStatusUpdate } from "#proto/gen/dispatcher.ts";
-import type { CommandResult, Health, Task, TaskState, TaskStatus } from "#proto/gen/types.ts";
+import {
+  type CommandResult,
+  type Health,
+  HealthState,
+  type Task,
+  type TaskState,
+  type TaskStatus,
+} from "#proto/gen/types.ts";
 
 export type StatusesOptions = {
   readonly tasksDir: string;
@@ -18,7 +25,10 @@ export type StatusesOptions = {
   readonly logger: Logger;
   readonly supervisor: Supervisor;
   readonly networking: Pick<Networking, "lanAddresses">;
-  readonly report: (update: TaskStatusUpdate) => void;
+  /** @param withinMs the status may be kept this long, to be sent with others */
+  readonly report: (update: TaskStatusUpdate, withinMs: number) => void;
+  /** The number of containers that wait for their turn to be created or started. */
+  readonly waitingStarts: () => number;
   /** Called when the status of a task has changed. */
   readonly onChange: () => void;
   /** Called when a task has ended, with its final status. */
@@ -47,8 +57,21 @@ export type Statuses = {
   close(): void;
 };
 
+/** Less than a start takes, so the delay has ended before the last one. */
+const DELAY_PER_START_MS = 10;
+const MAX_DELAY_MS = 500;
+
+/**
+ * Each message with statuses is an entry in the replicated log, and leads to a new view for many nodes. So the progress
+ * of services is reported in larger steps while many containers wait to start. Nothing is delayed that needs a reaction.
+ */
+const reportDelayMs = ({ task, status }: Entry, waitingStarts: number): number =>
+  task.serviceId === "" || isEnded(status.state) || status.health?.state === HealthState.HEALTH_UNHEALTHY
+    ? 0
+    : Math.min(waitingStarts * DELAY_PER_START_MS, MAX_DELAY_MS);
+
 export const createStatuses = (options: StatusesOptions): Statuses => {
-  const { tasksDir, save, clock, logger, supervisor, networking, report, onChange, onEnded } = options;
+  const { tasksDir, save, clock, logger, supervisor, networking, report, waitingStarts, onChange, onEnded } = options;
   let onFailure = (_: unknown): void => {};
   /**
    * A component that fails when a record can't be written. The supervisor restarts it, which succeeds once the disk is
@@ -93,7 +116,7 @@ export const createStatuses = (options: StatusesOptions): Statuses => {
 
   const publish = (entry: Entry): void => {
     tryToRecord(entry);
-    if (entry.assigned) report(updateOf(entry));
+    if (entry.assigned) report(updateOf(entry), reportDelayMs(entry, waitingStarts()));
     onChange();
   };
 

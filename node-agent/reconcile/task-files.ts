@@ -19,11 +19,11 @@ export const taskPaths = (tasksDir: string, id: string): TaskPaths => {
   const dir = join(tasksDir, id);
   return {
     dir,
-    rootfs: join(dir, "rootfs"),
-    log: join(dir, "log"),
-    hosts: join(dir, "hosts"),
-    hostname: join(dir, "hostname"),
-    resolvConf: join(dir, "resolv.conf"),
+    rootfs: `${dir}/rootfs`,
+    log: `${dir}/log`,
+    hosts: `${dir}/hosts`,
+    hostname: `${dir}/hostname`,
+    resolvConf: `${dir}/resolv.conf`,
   };
 };
 
@@ -35,7 +35,7 @@ export const saveTask = (tasksDir: string, task: Task): void => {
     // With `recursive`, Node.js reports ENOENT if the disk is read-only. This call throws the true error.
     mkdirSync(dir, { mode: 0o700 });
   }
-  appendRecord(join(dir, "task.bin"), Task.encode(task).finish());
+  appendRecord(`${dir}/task.bin`, Task.encode(task).finish());
 };
 
 const TRIAL = "trial";

@@ -104,6 +104,18 @@ describe("task runner", () => {
     expect(created.indexOf("create small")).to.be.lessThan(10);
   });
 
+  it("lets the progress of a service be reported later while other containers wait, but nothing else", async () => {
+    const { runner } = await host.agent();
+    const large = Array.from({ length: 80 }, (_, i) => ({ ...fakeTask(`t${i}`), serviceId: "large" }));
+    host.runtime.fail("create", "t10");
+    runner.assign(view(...large, { ...fakeTask("alone"), serviceId: "" }));
+    await settle();
+    const delayOf = (id: string) => host.reports.findLast((report) => report.taskId === id)!.withinMs;
+    expect(delayOf("t9")).to.equal(500);
+    expect(last("t10").state).to.equal(TASK_REJECTED);
+    expect([delayOf("t10"), delayOf("alone"), host.reports.at(-1)!.withinMs]).to.deep.equal([0, 0, 0]);
+  });
+
   it("updates /etc/hosts when the networks of a running container change, also after a restart of the agent", async () => {
     const { runner } = await host.agent();
     const on = (...addresses: string[]): Task => ({

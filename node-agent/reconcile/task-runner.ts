@@ -1,7 +1,7 @@
 // Runs the tasks of this node. Each task has its own reconcile loop (task-loop.ts), so tasks don't wait for each other.
 
 import type { Clock } from "#base/clock.ts";
-import { createFairLimiter } from "#base/fair-limiter.ts";
+import { createFairLimiter, type FairLimiter } from "#base/fair-limiter.ts";
 import type { Logger } from "#base/log.ts";
 import type { Supervisor } from "#base/supervisor.ts";
 import {
@@ -97,7 +97,8 @@ export type TaskRunnerOptions = {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly supervisor: Supervisor;
-  readonly report: (update: TaskStatusUpdate) => void;
+  /** @param withinMs the status may be kept this long, to be sent with others. Default: 0 */
+  readonly report: (update: TaskStatusUpdate, withinMs?: number) => void;
   /** Called when nothing of a task is left on this node. */
   readonly onRemoved: (task: Task) => void;
   /** Mounts root filesystems. Tests replace it, so that they don't need overlayfs. */
@@ -124,6 +125,13 @@ const runnerTask = (entry: Entry, tasksDir: string): RunnerTask => {
   return { task, pid: pidOf(entry), logPath, ended: ended.signal, used, hookError: failed };
 };
 
+/** Creates containers when it is their turn. */
+const createInTurn = (limiter: FairLimiter, runtime: Runtime) => (entry: Entry, spec: ContainerSpec) =>
+  limiter.run(entry.task.serviceId || entry.task.id, async () =>
+    // The service may have been removed while the task was waiting.
+    isWanted(entry) ? runtime.create(spec) : undefined,
+  );
+
 /** Adopts the tasks of an earlier agent process. Their loops start with the first call of `assign`. */
 export const startTaskRunner = async (given: TaskRunnerOptions): Promise<TaskRunner> => {
   const options = { rootfs: realRootfs, sockets: containerSockets, save: saveTask, ...given };
@@ -133,15 +141,16 @@ export const startTaskRunner = async (given: TaskRunnerOptions): Promise<TaskRun
   let whenIdle = (): void => {};
 
   const limiter = createFairLimiter(MAX_CONCURRENT_STARTS, clock);
-  const create = (entry: Entry, spec: ContainerSpec) =>
-    limiter.run(entry.task.serviceId || entry.task.id, async () =>
-      // The service may have been removed while the task was waiting.
-      isWanted(entry) ? runtime.create(spec) : undefined,
-    );
+  const create = createInTurn(limiter, runtime);
   const forwardLog = (entry: Entry): void => options.logForwarder.forward(runnerTask(entry, tasksDir));
   const attachments = createAttachments(runtime, clock, (taskId) => entries.get(taskId)?.changes.notify());
   const owners = createNamespaceOwners(entries);
-  const statuses = createStatuses({ ...options, onChange: owners.statusChanged, onEnded: attachments.ended });
+  const statuses = createStatuses({
+    ...options,
+    waitingStarts: limiter.waiting,
+    onChange: owners.statusChanged,
+    onEnded: attachments.ended,
+  });
   const preparation = createPreparation({ ...options, owners, files: () => view.files, create, statuses });
   const clients = createClients({ ...options, statuses, imageOf: preparation.imageOf, view: () => view });
   const openFiles = createOpenFiles({ ...options, ...preparation, entries, pidOf });

@@ -2,6 +2,7 @@
 import type { Client } from "@grpc/grpc-js";
 import { createOutbox, type Outbox } from "#base/outbox.ts";
 import { createDescriptions, type Descriptions } from "#node-agent/session/descriptions.ts";
+import { createGathering } from "#node-agent/session/gathering.ts";
 import { createHeartbeat } from "#node-agent/session/heartbeat.ts";
 import type { ManagerChoice } from "#node-agent/session/manager-choice.ts";
 import type { SessionOptions } from "#node-agent/session/session.ts";
@@ -23,7 +24,7 @@ export type LeaderLink = {
   readonly leader: () => string | undefined;
   /** The connection to that manager. */
   readonly channel: () => Client | undefined;
-  report(update: TaskStatusUpdate): void;
+  report(update: TaskStatusUpdate, withinMs?: number): void;
   /**
    * Sends the description on the current stream. Later streams begin with a description anyway. Resolves when the
    * leader has committed it, or there is no stream any more.
@@ -43,14 +44,11 @@ export const createLeaderLink = (options: SessionOptions, choice: ManagerChoice)
   let leader: string | undefined;
   let connection: Client | undefined;
   let isLeaving = false;
-  let isGathering = false;
   let formerPeriodMs = 0;
   let ending = new AbortController();
 
-  const sendStatuses = (): void => {
-    isGathering = false;
-    out?.put("statuses", statuses.next);
-  };
+  const sendStatuses = (): void => out?.put("statuses", statuses.next);
+  const gathering = createGathering(clock, sendStatuses);
   const sendLeave = (): void => out?.put("leave", () => ({ message: { $case: "leave", value: {} } }));
 
   /** Returns the callback for applied assignments. Their sequence numbers are only valid within the same stream. */
@@ -130,11 +128,9 @@ export const createLeaderLink = (options: SessionOptions, choice: ManagerChoice)
     run,
     leader: () => leader,
     channel: () => connection,
-    report(update) {
+    report(update, withinMs = 0) {
       statuses.add(update);
-      if (isGathering) return;
-      isGathering = true;
-      queueMicrotask(sendStatuses);
+      gathering.within(withinMs);
     },
     async describe(description) {
       const stream = descriptions;
@@ -146,6 +142,7 @@ export const createLeaderLink = (options: SessionOptions, choice: ManagerChoice)
       sendLeave();
     },
     stop() {
+      gathering.cancel();
       ending.abort();
       out?.end();
     },

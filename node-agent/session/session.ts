@@ -45,8 +45,11 @@ export type SessionOptions = {
 };
 
 export type Session = {
-  /** Sends a task's status to the leader, now or in the next session. */
-  report(update: TaskStatusUpdate): void;
+  /**
+   * Sends a task's status to the leader, in this session or the next.
+   * @param withinMs the status may be kept this long, to be sent with others. Default: 0
+   */
+  report(update: TaskStatusUpdate, withinMs?: number): void;
   /** Sends a new description of the node to the leader. Resolves when it is committed, or no leader is connected. */
   describe(): Promise<void>;
   /** Address of the connected leader. Undefined if there is none. */

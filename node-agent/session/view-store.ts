@@ -8,7 +8,7 @@ import { applyAssignments, emptyView, loadView, saveView, type View } from "#nod
 import type { Assignments } from "#proto/gen/dispatcher.ts";
 
 /** The delay for changes other than those of the set of tasks. It combines a burst of assignments into one write. */
-const SAVE_VIEW_MS = 200;
+const SAVE_VIEW_MS = 1_000;
 /** The delay after a failed write, such as on a full disk. */
 const RETRY_MS = 5_000;
 

@@ -187,9 +187,9 @@ export class SimHost {
       clock,
       logger,
       supervisor: createSupervisor({ clock, logger, onChange: () => {} }),
-      report: (update) => {
+      report: (update, withinMs) => {
         this.#watch.reported(this, update.taskId, update.status!);
-        instance.session?.report(update);
+        instance.session?.report(update, withinMs);
       },
       logForwarder: { forward: () => {}, close: () => {} },
       sharedFiles: { write: () => [], remove: () => {} },

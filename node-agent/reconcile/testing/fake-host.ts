@@ -152,7 +152,7 @@ export const createFakeHost = () => {
   const mounts = new Set<string>();
   const lanAddresses = new Map<string, LanAddress[]>();
   let wired: ReadonlySet<string> = new Set();
-  const reports: TaskStatusUpdate[] = [];
+  const reports: (TaskStatusUpdate & { readonly withinMs?: number })[] = [];
   let steps = 0;
   let crashAt = Number.POSITIVE_INFINITY;
   const time = createFakeTime();
@@ -218,9 +218,9 @@ export const createFakeHost = () => {
         saveTask(tasksDir, task);
       },
       sockets: { connections: async () => tcp.connections, listens: async () => tcp.listening },
-      report(update) {
+      report(update, withinMs = 0) {
         point();
-        reports.push(update);
+        reports.push({ ...update, withinMs });
       },
       ...idle,
       rootfs: fakeRootfs(mounts, point),
