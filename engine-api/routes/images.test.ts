@@ -14,23 +14,30 @@ const local = {
     yield { digest: image.digest, receivedBytes: 0, image, isNew: true };
   },
   listTags: async () => ({ tags: ["3", "4"] }),
-  pushImage: async () => ({ digest: image.digest }),
+  pushImage: async () => ({ digest: image.digest, manifestBytes: 528 }),
   tagImage: async () => ({}),
   removeImage: async () => ({ untagged: ["alpine:3"], deleted: [image.digest] }),
   disk: async () => ({ deletedImages: [image.digest], reclaimedBytes: 1 }),
   loadImage: async () => ({ loaded: [{ names: ["alpine:3"], digest: image.digest }] }),
 };
 
-/** Sends a request, and returns the events as "action id name". */
-const eventsOf = async (method: string, path: string, query = ""): Promise<string[]> => {
+/** Sends a request. Returns the streamed answer, and the events as "action id name". */
+const send = async (method: string, path: string, query = "") => {
   const events: DockerEvent[] = [];
   const api = { local, events: { add: (event: DockerEvent) => events.push(event) } } as unknown as Api;
   const call = { params: { name: "alpine:3" }, query: new URLSearchParams(query), request: { headers: {} } };
   const route = imageRoutes.find((one) => one.method === method && one.path === path)!;
   const answer = await route.handle(call as unknown as Call, api);
-  if ("stream" in answer) await text(answer.stream);
-  return events.map(({ status, id, Actor }) => `${status} ${id} ${Actor.Attributes.name}`);
+  const body = "stream" in answer ? await text(answer.stream) : "";
+  return { body, events: events.map(({ status, id, Actor }) => `${status} ${id} ${Actor.Attributes.name}`) };
 };
+
+describe("POST /images/{name}/push", () => {
+  it("reports the size of the manifest", async () => {
+    const { body } = await send("POST", "/images/{name}/push");
+    expect(body).to.contain(`3: digest: ${image.digest} size: 528`).and.contain('"Size":528');
+  });
+});
 
 describe("events of images", () => {
   const { digest } = image;
@@ -45,6 +52,6 @@ describe("events of images", () => {
   ];
   for (const [method, path, query, expected] of table)
     it(`${path}: ${expected.map((event) => event.split(" ", 1)[0]).join(", ")}`, async () => {
-      expect(await eventsOf(method, path, query)).to.deep.equal(expected);
+      expect((await send(method, path, query)).events).to.deep.equal(expected);
     });
 });

@@ -168,11 +168,11 @@ async function* pushImage(
   const id = found.digest.slice(7, 19);
   yield { status: "Preparing", progressDetail: {}, id };
   yield* whileWaiting(pushed, { status: "Pushing", progressDetail: {}, id });
-  const { digest } = await pushed;
+  const { digest, manifestBytes } = await pushed;
   api.events.add(imageEvent("push", image, Date.now(), repository));
   yield { status: "Pushed", progressDetail: {}, id };
-  yield { status: `${tag}: digest: ${digest} size: ${found.sizeBytes}` };
-  yield { progressDetail: {}, aux: { Tag: tag, Digest: digest, Size: found.sizeBytes } };
+  yield { status: `${tag}: digest: ${digest} size: ${manifestBytes}` };
+  yield { progressDetail: {}, aux: { Tag: tag, Digest: digest, Size: manifestBytes } };
 }
 
 async function* savedImages({ local }: Api, images: string[]): AsyncGenerator<Uint8Array> {

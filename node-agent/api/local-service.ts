@@ -159,7 +159,7 @@ export const createLocalService = ({
     const manifest = await registry.manifest(image, auth.length > 0 ? auth : undefined);
     return { manifest, digest: `sha256:${createHash("sha256").update(manifest).digest("hex")}` };
   },
-  pushImage: async ({ image, auth }, { signal }) => ({ digest: await registry.push(image, { auth, signal }) }),
+  pushImage: ({ image, auth }, { signal }) => registry.push(image, { auth, signal }),
   async login({ registry: host, username, password }) {
     await registry.login(host, username, password);
     return {};

@@ -1,5 +1,5 @@
 // Turns the messages of skopeo into errors with a remedy.
-import { type ErrorCode, fieldError, type TswarmError } from "#base/errors.ts";
+import { type ErrorCode, fieldError, TswarmError } from "#base/errors.ts";
 
 /** The registry chooses most of the text, and managers keep only the beginning of it. */
 const MOST_CHARACTERS = 1_000;
@@ -22,13 +22,20 @@ const fatalMessage = (stderr: string): string => {
     .replace(/\s*\n\s*/g, "; ");
 };
 
+export const FREE_SPACE = "Free space on the node, for example with `tsctl system prune`";
+
 type Kind = { readonly pattern: RegExp; readonly code: ErrorCode; readonly remedy: (registry: string) => string };
 
 const KINDS: readonly Kind[] = [
   {
     pattern: /write .*: (?:no space left on device|disk quota exceeded)$/,
     code: "exhausted",
-    remedy: () => "Free space on the node, for example with `tsctl system prune`",
+    remedy: () => FREE_SPACE,
+  },
+  {
+    pattern: /digest did not match|does not match expected|exceeded maximum allowed size/i,
+    code: "invalid",
+    remedy: () => "The registry has sent wrong data. Push the image again, or use another registry",
   },
   {
     pattern: /manifest unknown|name unknown|not found/i,
@@ -69,4 +76,18 @@ export const registryError = (registry: string, subject: string, stderr: string)
   const { code, remedy } = KINDS.find(({ pattern }) => pattern.test(message)) ?? OTHER;
   const reason = /deadline exceeded/.test(message) ? "the registry did not answer in time" : message;
   return fieldError(code, "image", `${subject}: ${reason || "skopeo failed without a message"}`, remedy(registry));
+};
+
+/** Converts the error of a login. Its remedies must not be those for images, such as another login. */
+export const loginError = (thrown: unknown, registry: string, username: string): TswarmError => {
+  const error = TswarmError.from(thrown);
+  const [issue] = error.issues;
+  if (issue === undefined) return error;
+  if (error.code === "forbidden") {
+    const reason = `unauthorized: ${registry} does not accept it for the user ${username}`;
+    return fieldError("unauthenticated", "password", reason, "Check the user name and the password", error);
+  }
+  const isGeneral = error.code === "not_found" || issue.remedy === OTHER.remedy(registry);
+  const remedy = isGeneral ? "Check the address, and the node's network and DNS" : issue.remedy;
+  return fieldError(error.code, "registry", issue.reason, remedy, error);
 };

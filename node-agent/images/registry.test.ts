@@ -14,7 +14,7 @@ import { silentLogger } from "#base/log.ts";
 import { createRegistry, type Registry } from "./registry.ts";
 import { type ImageStore, openImageStore } from "./store.ts";
 import { publish, publishIndex, type RegistryServer, startRegistry } from "./testing/registry-server.ts";
-import { digestOf, dockerArchive, inPieces, tar } from "./testing/testdata-archives.ts";
+import { configOf, digestOf, dockerArchive, inPieces, tar } from "./testing/testdata-archives.ts";
 
 const failure = async (act: () => Promise<unknown>): Promise<string> => {
   try {
@@ -142,7 +142,8 @@ describe("registry", () => {
     await images.load(inPieces(await dockerArchive(["a:1"], [await layer("pushed")])));
     const name = `${server.host}/team/a:1`;
     await images.tag("a:1", name);
-    const digest = await registry.push(name);
+    const { digest, manifestBytes } = await registry.push(name);
+    expect(manifestBytes).to.equal((await registry.manifest(name)).length);
     await openStore("puller");
     expect((await registry.pull(name, "")).image.digest).to.equal(digest);
     expect(fileOf(name, "pushed")).to.equal("pushed");
@@ -159,6 +160,55 @@ describe("registry", () => {
     expect(await failure(() => registry.resolve(`${name}@${digest}`))).to.match(refusal);
     expect(await failure(() => registry.pull(`${name}:1`, digest))).to.match(refusal);
     hostile.close();
+  });
+
+  describe("that misbehaves when a layer is requested", () => {
+    /** Returns the error of a pull, after which no files may be left. */
+    const pull = async (
+      size: number,
+      answer: (response: ServerResponse) => void,
+      maxSilenceMs?: number,
+    ): Promise<string> => {
+      const config = configOf([Buffer.of()]);
+      const mediaType = "application/vnd.oci.image.manifest.v1+json";
+      const manifest = JSON.stringify({
+        schemaVersion: 2,
+        config: {
+          mediaType: "application/vnd.oci.image.config.v1+json",
+          digest: digestOf(config),
+          size: config.length,
+        },
+        layers: [{ mediaType: "application/vnd.oci.image.layer.v1.tar", digest: digestOf(Buffer.of()), size }],
+      });
+      const hostile = createServer(({ url = "" }, response) => {
+        if (url.endsWith(digestOf(Buffer.of()))) answer(response);
+        else response.setHeader("content-type", mediaType).end(url.includes("/blobs/") ? config : manifest);
+      }).listen(0, "127.0.0.1");
+      await once(hostile, "listening");
+      const dir = mkdtempSync(join(root, "misled-"));
+      const store = await openImageStore({ dir, logger: silentLogger });
+      const impatient = createRegistry({ images: store, credentials: join(root, "none"), runDir: root, maxSilenceMs });
+      const error = await failure(() => impatient.pull(`127.0.0.1:${(hostile.address() as AddressInfo).port}/web`, ""));
+      hostile.close();
+      for (const folder of ["blobs/sha256", "tmp"]) expect(readdirSync(join(dir, folder))).to.deep.equal([]);
+      return error;
+    };
+
+    it("can't fill the disk", async () => {
+      const tooMuch = await pull(10, (response) => response.write(Buffer.alloc(1 << 20)));
+      expect(tooMuch).to.match(/^invalid .*sends more than the \d+ bytes that the manifest lists/);
+      expect(await pull(2 ** 52, (response) => response.end())).to.match(/^exhausted .*needs \d+ bytes/);
+    });
+
+    it("can't keep a pull waiting", async () => {
+      expect(await pull(10, (response) => response.write("x"), 1_000)).to.match(
+        /^unavailable .*has sent nothing for 1 s/,
+      );
+    });
+
+    it("is named as the cause of a wrong digest", async () => {
+      expect(await pull(10, (response) => response.end("x"))).to.match(/^invalid .*has sent wrong data/);
+    });
   });
 
   it("does not start a program for each of many images at once", async () => {
@@ -218,7 +268,10 @@ describe("registry", () => {
       cpSync(guarded.caFile, join(certificates, "ca.crt"));
       expect(await failure(() => registry.pull(name, ""))).to.match(/^forbidden .*tsctl login -u USER 198\./);
       expect(await failure(() => registry.login(guarded.host, "joe", "wrong"))).to.match(
-        /^forbidden .*invalid username/,
+        /^unauthenticated password: .* for the user joe\. Check the user name and the password\.$/,
+      );
+      expect(await failure(() => registry.login("127.0.0.1:1", "joe", "secret"))).to.match(
+        /^unavailable registry: .*Check the address/,
       );
       await registry.login(guarded.host, "joe", "secret");
       await registry.pull(name, "");

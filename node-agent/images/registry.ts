@@ -3,26 +3,28 @@
 // credentials of `docker login` besides those of `tsctl login`.
 
 import { createHash } from "node:crypto";
-import { existsSync, readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
+import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { fieldError, TswarmError } from "#base/errors.ts";
+import { fieldError } from "#base/errors.ts";
 import { createFairLimiter } from "#base/fair-limiter.ts";
 import { realClock } from "#base/node/system.ts";
+import type { PushImageResponse } from "#proto/gen/node.ts";
 import type { NodeImage, RegistryAuth } from "#proto/gen/types.ts";
 import { isRepository, splitName } from "#specs/image-filters.ts";
-import { indexText } from "./layout.ts";
+import { type Download, download } from "./download.ts";
+import { descriptorOf, indexText } from "./layout.ts";
+import { digestFor, listedBlobs } from "./manifest.ts";
+import { nodeArchitecture } from "./platform.ts";
 import { type RemoteReference, remoteReference } from "./reference.ts";
-import { isConnectionLost } from "./registry-error.ts";
+import { loginError } from "./registry-error.ts";
 import { createSharedWork } from "./shared-work.ts";
 import { type Call, createSkopeo, type Skopeo, type SkopeoOptions } from "./skopeo.ts";
 import type { ImageStore, ReceivingFolders } from "./store.ts";
 
-/** How long a registry may take for a small request. Transfers of images have no limit. */
+/** How long a registry may take for a small request. For transfers of images, see download.ts. */
 const ANSWER_LIMIT = "15s";
 /** Each skopeo takes about 30 MB. A stack may have hundreds of images, and the leader's node resolves all of them. */
 const MAX_REQUESTS = 8;
-/** How often a pull is tried if its connections break. The default of dockerd's --max-download-attempts. */
-const MAX_ATTEMPTS = 5;
 
 export type PullOptions = {
   /** Such as "arm64"; default: that of this node. */
@@ -58,8 +60,8 @@ export type Registry = {
   tags(repository: string, auth?: Uint8Array): Promise<string[]>;
   /** Like `tags`, but returns those that this node has. */
   ownTags(repository: string): string[];
-  /** Copies an image to the registry in its name, and returns its digest there. */
-  push(image: string, options?: Pick<PullOptions, "auth" | "signal">): Promise<string>;
+  /** Copies an image to the registry in its name, and describes its manifest there. */
+  push(image: string, options?: Pick<PullOptions, "auth" | "signal">): Promise<PushImageResponse>;
   /** Stores credentials, after the registry has accepted them. */
   login(registry: string, username: string, password: string): Promise<void>;
   logout(registry: string): Promise<void>;
@@ -67,7 +69,7 @@ export type Registry = {
   credentialsFor(registries: readonly string[]): RegistryAuth[];
 };
 
-export type RegistryOptions = SkopeoOptions & { readonly images: ImageStore };
+export type RegistryOptions = SkopeoOptions & Pick<Download, "maxSilenceMs"> & { readonly images: ImageStore };
 
 const requireReference = (image: string): RemoteReference => {
   const reference = remoteReference(image);
@@ -117,49 +119,14 @@ const listOwnTags = (images: ImageStore, name: string): string[] => {
 const sourceOf = ({ repository, tag }: RemoteReference, digest: string): string =>
   `docker://${repository}${digest === "" ? `:${tag}` : `@${digest}`}`;
 
-const PROGRESS_MS = 1_000;
-
-/**
- * Reports how much skopeo has received. It has no output for programs, so look at the files that it is writing. Returns a
- * function that stops this.
- */
-const watchReceived = (layout: string, report: (bytes: number) => void): (() => void) => {
-  let finished = 0;
-  let writing = new Map<string, number>();
-  const timer = setInterval(() => {
-    const now = new Map<string, number>();
-    for (const name of readdirSync(layout)) {
-      const size = statSync(join(layout, name), { throwIfNoEntry: false })?.size;
-      if (name.startsWith("oci-put-blob") && size !== undefined) now.set(name, size);
-    }
-    for (const [name, size] of writing) if (!now.has(name)) finished += size;
-    writing = now;
-    report(finished + [...now.values()].reduce((sum, size) => sum + size, 0));
-  }, PROGRESS_MS);
-  return () => clearInterval(timer);
+const storedCredentials = (file: string, registries: readonly string[]): RegistryAuth[] => {
+  const { auths = {} } = existsSync(file) ? JSON.parse(readFileSync(file, "utf8")) : {};
+  return registries
+    .filter((registry) => Object.hasOwn(auths, registry))
+    .map((registry) => ({ registry, data: Buffer.from(JSON.stringify({ auths: { [registry]: auths[registry] } })) }));
 };
 
-/** Copies the blobs that are missing. Tries again if the connection breaks, which skips the layers that are complete. */
-const download = async (
-  skopeo: Skopeo,
-  reference: RemoteReference,
-  digest: string,
-  call: Call,
-  { layout, blobs }: ReceivingFolders,
-): Promise<void> => {
-  const source = sourceOf(reference, digest);
-  const flags = ["--preserve-digests", "--dest-oci-accept-uncompressed-layers", "--dest-shared-blob-dir", blobs];
-  const args = (connection: readonly string[]) => ["copy", "-q", ...connection, ...flags, source, `oci:${layout}`];
-  for (let attempt = 1; ; attempt++)
-    try {
-      await skopeo(reference.registry, nameOf(source), { ...call, side: "src-" }, args);
-      return;
-    } catch (error) {
-      if (attempt === MAX_ATTEMPTS || !isConnectionLost(TswarmError.from(error))) throw error;
-    }
-};
-
-export const createRegistry = ({ images, ...options }: RegistryOptions): Registry => {
+export const createRegistry = ({ images, maxSilenceMs, ...options }: RegistryOptions): Registry => {
   const { credentials } = options;
   const skopeo = createSkopeo(options);
   const shareTransfer = createSharedWork<NodeImage>();
@@ -178,27 +145,33 @@ export const createRegistry = ({ images, ...options }: RegistryOptions): Registr
     throw fieldError("invalid", "image", reason, "Don't trust this registry, or the connection to it");
   };
 
-  /** Transfers the image or, of an index, the one for this node. `manifest` has the digest `digest`. */
-  const transfer = (
+  /** Transfers the image or, of an index, the one for the architecture. */
+  const transfer = async (
     reference: RemoteReference,
     names: readonly string[],
-    { digest, manifest, architecture }: { digest: string; manifest: Buffer; architecture: string | undefined },
+    { manifest, architecture = nodeArchitecture }: { manifest: Buffer; architecture: string | undefined },
     call: Call,
     onProgress: PullOptions["onProgress"],
-  ): Promise<NodeImage> =>
-    images.receive(
-      { digest, names, isPulled: true },
-      async ({ layout, blobs }) => {
-        const stop = onProgress && watchReceived(layout, (bytes) => onProgress(digest, bytes));
-        await download(skopeo, reference, digest, call, { layout, blobs }).finally(stop);
-        // Refer to the index, which skopeo leaves out. Its digest is the one that services are pinned to.
-        writeFileSync(join(blobs, "sha256", digest.slice("sha256:".length)), manifest);
-        const { mediaType = "", manifests } = JSON.parse(manifest.toString());
-        const type = mediaType || `application/vnd.oci.image.${manifests === undefined ? "manifest" : "index"}.v1+json`;
-        writeFileSync(join(layout, "index.json"), indexText([{ digest, mediaType: type, size: manifest.length }]));
-      },
-      architecture,
-    );
+  ): Promise<NodeImage> => {
+    const digest = digestOf(manifest);
+    const chosen = digestFor(reference.repository, manifest, architecture);
+    const image = `${reference.repository}@${chosen ?? digest}`;
+    const wanted: Download = {
+      registry: reference.registry,
+      image,
+      listed: listedBlobs(image, chosen === undefined ? manifest : await manifestOf(reference, chosen, call)),
+      onProgress: (bytes) => onProgress?.(digest, bytes),
+      maxSilenceMs,
+    };
+    const copy = async ({ layout, blobs }: ReceivingFolders): Promise<void> => {
+      await download(skopeo, wanted, call, { layout, blobs });
+      // Refer to the index, which skopeo leaves out. Its digest is the one that services are pinned to.
+      const path = join(blobs, "sha256", digest.slice("sha256:".length));
+      writeFileSync(path, manifest);
+      writeFileSync(join(layout, "index.json"), indexText([await descriptorOf(path)]));
+    };
+    return images.receive({ digest, names, isPulled: true }, copy, architecture);
+  };
 
   const findManifest: Registry["manifest"] = async (image, auth) => {
     const reference = requireReference(image);
@@ -226,7 +199,7 @@ export const createRegistry = ({ images, ...options }: RegistryOptions): Registr
       const isNew = images.resolve(digest) === undefined;
       if (isNew)
         await shareTransfer(`${reference.repository}@${digest}`, signal, (ending) =>
-          transfer(reference, names, { digest, manifest, architecture }, { auth, signal: ending }, onProgress),
+          transfer(reference, names, { manifest, architecture }, { auth, signal: ending }, onProgress),
         );
       // The image was there before, or another caller has pulled it under another name.
       if (names.some((other) => !images.resolve(digest)!.pulled.includes(other)))
@@ -235,9 +208,9 @@ export const createRegistry = ({ images, ...options }: RegistryOptions): Registr
       return { image: images.describe().find((found) => found.digest === own)!, isNew };
     },
 
-    push: (image, { auth, signal } = {}) => {
+    async push(image, { auth, signal } = {}) {
       const reference = requireReference(image);
-      return images.withLayout(image, async ({ layout, blobs }) => {
+      const digest = await images.withLayout(image, async ({ layout, blobs }) => {
         const digestFile = join(layout, "digest");
         const flags = ["--src-shared-blob-dir", blobs, "--digestfile", digestFile];
         await skopeo(reference.registry, image, { side: "dest-", auth, signal }, (connection) => [
@@ -245,6 +218,9 @@ export const createRegistry = ({ images, ...options }: RegistryOptions): Registr
         ]);
         return readFileSync(digestFile, "utf8");
       });
+      // skopeo writes another manifest if it compresses layers. The push has succeeded even if the user may not read that.
+      const manifest = await manifestOf(reference, digest, { auth, signal }).catch(() => undefined);
+      return { digest, manifestBytes: manifest?.length ?? 0 };
     },
 
     async login(registry, username, password) {
@@ -252,38 +228,17 @@ export const createRegistry = ({ images, ...options }: RegistryOptions): Registr
       const user = ["--username", username, "--password-stdin"];
       await skopeo(registry, registry, { input: password }, (connection) => [
         ...["--command-timeout", ANSWER_LIMIT, "login", ...connection, ...user, registry],
-      ]);
+      ]).catch((error) => {
+        throw loginError(error, registry, username);
+      });
     },
 
     async logout(registry) {
       await skopeo(registry, registry, {}, () => ["logout", "--authfile", credentials, registry]);
     },
 
-    credentialsFor(registries) {
-      const { auths = {} } = existsSync(credentials) ? JSON.parse(readFileSync(credentials, "utf8")) : {};
-      return registries
-        .filter((registry) => Object.hasOwn(auths, registry))
-        .map((registry) => ({
-          registry,
-          data: Buffer.from(JSON.stringify({ auths: { [registry]: auths[registry] } })),
-        }));
-    },
+    credentialsFor: (registries) => storedCredentials(credentials, registries),
   };
-};
-
-/** The digest that an index has for an architecture. Undefined if `manifest` is not an index. */
-const digestFor = (image: string, manifest: Buffer, architecture: string): string | undefined => {
-  type Entry = {
-    readonly digest: string;
-    readonly platform?: { readonly os?: string; readonly architecture?: string };
-  };
-  const { manifests } = JSON.parse(manifest.toString()) as { manifests?: readonly Entry[] };
-  if (manifests === undefined) return undefined;
-  const linux = manifests.filter(({ platform }) => platform?.os === "linux");
-  const found = linux.find(({ platform }) => platform?.architecture === architecture);
-  if (found !== undefined) return found.digest;
-  const others = linux.map(({ platform }) => platform?.architecture).join(", ");
-  throw fieldError("not_found", "platform", `${image} has no image for ${architecture}`, `Choose one of ${others}`);
 };
 
 /** The name of an image in an error, without the transport. */

@@ -460,8 +460,10 @@ export interface PushImageRequest {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
+/** Of the manifest in the registry. The size is 0 if the registry does not show it. */
 export interface PushImageResponse {
   digest: string;
+  manifestBytes: number;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -5703,13 +5705,16 @@ export const PushImageRequest: MessageFns<PushImageRequest> = {
 };
 
 function createBasePushImageResponse(): PushImageResponse {
-  return { digest: "" };
+  return { digest: "", manifestBytes: 0 };
 }
 
 export const PushImageResponse: MessageFns<PushImageResponse> = {
   encode(message: PushImageResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.digest !== "") {
       writer.uint32(10).string(message.digest);
+    }
+    if (message.manifestBytes !== 0) {
+      writer.uint32(16).uint64(message.manifestBytes);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -5743,6 +5748,14 @@ export const PushImageResponse: MessageFns<PushImageResponse> = {
             message.digest = reader.string();
             continue;
           }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.manifestBytes = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5773,6 +5786,7 @@ export const PushImageResponse: MessageFns<PushImageResponse> = {
   fromPartial(object: DeepPartial<PushImageResponse>): PushImageResponse {
     const message = createBasePushImageResponse();
     message.digest = object.digest ?? "";
+    message.manifestBytes = object.manifestBytes ?? 0;
     return message;
   },
 };
