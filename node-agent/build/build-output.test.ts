@@ -39,6 +39,25 @@ describe("readBuildOutput", () => {
     ]);
   });
 
+  it("shows a step that waits for another stage together with its output", () => {
+    const lines = [
+      "[2/3] STEP 1/2: FROM b",
+      "[2/3] STEP 2/2: RUN --network=none --mount=type=bind,from=one two",
+      "[3/3] STEP 1/2: FROM c",
+      "[3/3] STEP 2/2: COPY --from=1 a b",
+      "[1/3] STEP 1/2: FROM a",
+      "[1/3] STEP 2/2: RUN one",
+      ...["of one", "--> 11111111111", "of two", "--> 22222222222", "[3/3] COMMIT", "--> 33333333333"],
+    ];
+    const values = read(6, ...lines).found.map((found) => (found as [string, string | { instruction: string }])[1]);
+    expect(values.map((value) => (typeof value === "string" ? value : value.instruction))).to.deep.equal([
+      ...["FROM b", "FROM c", "FROM a"],
+      ...["RUN one", "of one\n", "11111111111"],
+      ...["RUN --network=none --mount=type=bind,from=one two", "of two\n", "22222222222"],
+      ...["COPY --from=1 a b", "33333333333"],
+    ]);
+  });
+
   it("separates them also from output without a line feed", () => {
     const lines = [
       "STEP 1/2: RUN a",

@@ -1,10 +1,11 @@
 // Reads the output of `buildah build`. It mixes its own lines with those of the programs that it runs.
 import { TswarmError } from "#base/errors.ts";
 import { BuildImageResponse } from "#proto/gen/node.ts";
+import { createWaitingSteps } from "./waiting-steps.ts";
 
 type Output = NonNullable<BuildImageResponse["output"]>;
 
-const STEP = /^(?:\[\d+\/\d+\] )?STEP \d+\/\d+: (.*)$/;
+const STEP = /^(?:\[(\d+)\/\d+\] )?STEP \d+\/\d+: (.*)$/;
 const CACHED = /^--> Using cache ([0-9a-f]{64})$/;
 const LAYER = /^--> ([0-9a-f]{11,64})$/;
 /** What buildah says about the image that it has made, which gets another id in the store. */
@@ -52,7 +53,15 @@ export const readBuildOutput = (
   let number = 0;
   let problem = "";
   let cached = "";
-  const send = (output: Output): void => emit(BuildImageResponse.fromPartial({ output }));
+  const steps = createWaitingSteps((text) => {
+    number++;
+    const value = { number, count: Math.max(number, count), instruction: original(text) };
+    emit(BuildImageResponse.fromPartial({ output: { $case: "step", value } }));
+  });
+  const send = (output: Output): void => {
+    steps.resume();
+    emit(BuildImageResponse.fromPartial({ output }));
+  };
   /** Programs write lines like buildah's errors too, so only the report of a failed step is left out of the output. */
   const addError = (line: string): void => {
     if (ERROR.test(line)) problem = line.replace(ERROR, "$1");
@@ -67,20 +76,20 @@ export const readBuildOutput = (
         send({ $case: "stdout", value: Buffer.from(`${line.slice(0, end.index)}\n`) });
         return LAYER.test(end[0]) ? output.add(end[0], false) : undefined;
       }
-      const text = isStderr ? undefined : STEP.exec(line)?.[1];
+      const [, stage, text] = (isStderr ? null : STEP.exec(line)) ?? [];
       const layer = isStderr ? undefined : LAYER.exec(line)?.[1];
-      if (text !== undefined) {
-        number++;
-        send({ $case: "step", value: { number, count: Math.max(number, count), instruction: original(text) } });
-      } else if (!isStderr && CACHED.test(line)) {
+      if (text !== undefined) steps.begin(stage === undefined ? undefined : Number(stage), text);
+      else if (!isStderr && CACHED.test(line)) {
         cached = CACHED.exec(line)![1]!;
         send({ $case: "cachedLayer", value: cached });
       } else if (layer !== undefined) {
         if (!cached.startsWith(layer)) send({ $case: "layer", value: layer });
+        steps.end();
       } else if (isStderr) addError(line);
       else if (!NOISE.test(line) && !END.test(line)) send({ $case: "stdout", value: Buffer.from(`${line}\n`) });
     },
     error(code) {
+      steps.resume();
       const message = failedRun(original(problem)) ?? (original(problem) || `buildah ended with exit code ${code}`);
       return new TswarmError(
         "invalid",

@@ -1,0 +1,44 @@
+// buildah runs one stage at a time, but not in their order. It prints a step, and if that needs files of an unfinished stage, it
+// runs other stages first. Then the output of the step follows the lines of another one. So such a step is only announced when it
+// continues. Pure.
+
+/** `COPY --from` and `RUN --mount=from=`. */
+const MAY_WAIT = /^\w+\s+(?:--\S+\s+)*?--(?:from|mount=(?:\S*,)?from)=/;
+
+export type WaitingSteps = {
+  /** buildah has printed a step. @param stage its number, or undefined if the build has only one */
+  begin(stage: number | undefined, instruction: string): void;
+  /** Must be called before other output is passed on. Announces the step to which it belongs. */
+  resume(): void;
+  /** The current step has made its layer. */
+  end(): void;
+};
+
+export const createWaitingSteps = (announce: (instruction: string) => void): WaitingSteps => {
+  /** By stage. */
+  const waiting = new Map<number, string>();
+  let isRunning = false;
+  const release = (stage: number): void => {
+    const instruction = waiting.get(stage);
+    if (instruction === undefined) return;
+    waiting.delete(stage);
+    announce(instruction);
+    isRunning = true;
+  };
+  return {
+    begin(stage, instruction) {
+      // Without --layers, a step can end without any output.
+      if (stage !== undefined) release(stage);
+      isRunning = stage === undefined || !MAY_WAIT.test(instruction);
+      if (isRunning) announce(instruction);
+      else waiting.set(stage!, instruction);
+    },
+    resume() {
+      // Stages only wait for earlier ones, so the first one is the most likely to continue.
+      if (!isRunning) release(Math.min(...waiting.keys()));
+    },
+    end() {
+      isRunning = false;
+    },
+  };
+};
