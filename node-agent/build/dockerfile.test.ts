@@ -101,6 +101,11 @@ FROM scratch AS last
     expect(files.map((file) => file.text)).to.deep.equal(["global given given $A a\n", "global given given $A a\n"]);
   });
 
+  it("refuses here-documents that variables make huge", () => {
+    const text = `FROM a\nENV A=${"x".repeat(1_000)}\nENV B=${"$A".repeat(1_000)}\n${"COPY <<E /x\n$B\nE\n".repeat(20)}`;
+    expect(() => parseDockerfile(text, {}, "").inlineFiles(() => [])).to.throw("its here-documents have more than");
+  });
+
   it("finds the secrets and SSH agents that RUN instructions mount", () => {
     const mounts = `ARG ID=none
 FROM a

@@ -15,7 +15,7 @@ import { expandVariables } from "#node-agent/images/image-settings.ts";
 import { INLINE_FILES, type InlineFile, replaceHeredocs } from "./heredocs.ts";
 import { type MountOptions, mountForBuildah, optionsOf, secretId } from "./mount-options.ts";
 import { withRealTargets } from "./mount-targets.ts";
-import { type LookUp, visitVariables } from "./stage-variables.ts";
+import { type LookUp, type VariableSources, visitVariables } from "./stage-variables.ts";
 
 type Range = NonNullable<ReturnType<From["getImageRange"]>>;
 /** A place where the text names an image. */
@@ -183,6 +183,31 @@ const flagReferences = (instruction: Instruction): Reference[] =>
     return [{ image: found[1]!, range: { start, end: { line: start.line, character: end } } }];
   });
 
+/** The files are kept in memory, and a few variables can make each of them huge. */
+const MAX_INLINE_LENGTH = 16 << 20;
+
+const expandFiles = (
+  files: readonly InlineFile[],
+  stages: readonly (readonly Instruction[])[],
+  sources: VariableSources,
+): InlineFile[] => {
+  const ofLine = Map.groupBy(files, ({ line }) => line);
+  const found: InlineFile[] = [];
+  let length = 0;
+  visitVariables(stages, sources, (instruction, lookUp) => {
+    for (const file of ofLine.get(instruction.getRange().start.line) ?? []) {
+      const text = file.isExpanded ? expandVariables(file.text, lookUp) : file.text;
+      length += text.length;
+      if (length > MAX_INLINE_LENGTH) {
+        const reason = `its here-documents have more than ${MAX_INLINE_LENGTH} characters`;
+        throw fieldError("invalid", "dockerfile", reason, "Copy large files from the context");
+      }
+      found.push({ ...file, text });
+    }
+  });
+  return found;
+};
+
 const parse = (written: string, args: Variables, target: string, predefined: Variables): ParsedDockerfile => {
   const { text, files, originals } = replaceHeredocs(written);
   const dockerfile = DockerfileParser.parse(text);
@@ -252,16 +277,7 @@ const parse = (written: string, args: Variables, target: string, predefined: Var
       ]);
       return withMountsForBuildah(renamed);
     },
-    inlineFiles(envOf) {
-      if (files.length === 0) return [];
-      const ofLine = Map.groupBy(files, ({ line }) => line);
-      const found: InlineFile[] = [];
-      visitVariables(stages, { args, global, envOf }, (instruction, lookUp) => {
-        for (const file of ofLine.get(instruction.getRange().start.line) ?? [])
-          found.push(file.isExpanded ? { ...file, text: expandVariables(file.text, lookUp) } : file);
-      });
-      return found;
-    },
+    inlineFiles: (envOf) => (files.length === 0 ? [] : expandFiles(files, stages, { args, global, envOf })),
     original: (instruction) =>
       [...originals].reduce(
         (shown, [ours, theirs]) => shown.replace(ours, () => theirs),

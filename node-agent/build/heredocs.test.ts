@@ -49,6 +49,7 @@ describe("here-documents in Dockerfiles", () => {
     "COPY a <<EOF\nEOF": /can't be the destination/,
     "COPY <<EOF a /b/\nEOF": /need separate instructions/,
     "COPY <<.. /b\n..": /not a name for a file/,
+    "ONBUILD RUN <<EOF\necho\nEOF": /ONBUILD can't have a here-document/,
   };
   for (const [text, error] of Object.entries(WRONG))
     it(`are refused in ${JSON.stringify(text)}`, () => expect(() => replaceHeredocs(text)).to.throw(error));

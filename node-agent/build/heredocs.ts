@@ -39,6 +39,8 @@ const INSTRUCTION = /^\s*(RUN|COPY|ADD)((?:\s+--\S+)*)\s+(?![\s[]|--)(.*)$/is;
 /** Quotes and escapes match too, so that their contents are skipped. `1 << 2` is arithmetic. */
 const MARKER = /\\.|'[^']*'|"(?:[^"\\]|\\.)*"|(?<=^|\s)\d*<<(-?)(?: +(?=["']?[A-Z_]))?(["']?)([\w.-]+)\2(?=\s|$)/g;
 const MAX_HEREDOCS = 1_000;
+/** linux/limits.h */
+const NAME_MAX = 255;
 
 const wrong = (line: number, reason: string): Error =>
   fieldError(
@@ -87,7 +89,8 @@ const replaceCopy = (args: string, heredocs: readonly Heredoc[], line: number): 
   if (between.some((text) => text.trim() !== "") || /^\S+\s+\S/.test(target.replace(/^(["']).*\1$/, "")))
     throw wrong(line, "here-documents and files need separate instructions");
   const files = heredocs.map((heredoc, i) => {
-    if (/^\.+$/.test(heredoc.name)) throw wrong(line, `"${heredoc.name}" is not a name for a file`);
+    if (/^\.+$/.test(heredoc.name) || heredoc.name.length > NAME_MAX)
+      throw wrong(line, `"${heredoc.name}" is not a name for a file`);
     const path = `${line}/${i}/${heredoc.name}`;
     return { path, text: contentOf(heredoc), isExpanded: !heredoc.isQuoted, line };
   });
@@ -117,6 +120,9 @@ export const replaceHeredocs = (dockerfile: string): WithoutHeredocs => {
   for (let line = 0, next = 0, count = 0; line < lines.length; line = next) {
     const instruction = readInstruction(lines, line, continuation);
     next = instruction.next;
+    const trigger = /^\s*ONBUILD\s(.*)$/is.exec(instruction.text)?.[1] ?? "";
+    if (markersOf(INSTRUCTION.exec(trigger)?.[3] ?? "").length > 0)
+      throw wrong(line, "ONBUILD can't have a here-document");
     const [, keyword = "", flags = "", args = ""] = INSTRUCTION.exec(instruction.text) ?? [];
     const heredocs = markersOf(args).map((marker): Heredoc => {
       if (++count > MAX_HEREDOCS) throw wrong(line, `there are more than ${MAX_HEREDOCS} here-documents`);

@@ -27,7 +27,11 @@ describe("targets of RUN --mount", () => {
   });
   const create = (...targets: readonly string[]): unknown => {
     const file = join(dir, "config.json");
-    writeFileSync(file, JSON.stringify(configOf(["/etc/hosts", ...targets.map(disguisedTarget)])));
+    // As Go writes it.
+    writeFileSync(
+      file,
+      JSON.stringify(configOf(["/etc/hosts", ...targets.map(disguisedTarget)])).replaceAll("&", "\\u0026"),
+    );
     call("restore_targets", "create", "--bundle", dir, "--pid-file", "pid", "name");
     return JSON.parse(readFileSync(file, "utf8"));
   };
@@ -47,6 +51,13 @@ describe("targets of RUN --mount", () => {
     for (const folder of ["go/pkg/mod", "used/cache"]) mkdirSync(join(root, folder), { recursive: true });
     for (const file of ["app/go.sum", "used/file"]) writeFileSync(join(root, file), "");
     expect(filesAfterDelete()).to.deep.equal(["app", "app/kept", "used", "used/file"]);
+  });
+
+  it("are removed also if JSON escapes their names", () => {
+    const name = 'a&"\\u0026';
+    create(name);
+    mkdirSync(join(root, "app", name));
+    expect(filesAfterDelete()).to.deep.equal(["app", "app/kept"]);
   });
 
   it("follow links only within the container", () => {

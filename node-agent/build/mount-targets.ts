@@ -29,14 +29,23 @@ function normalized(path,  parts, count, i, result) {
     else if (parts[i] != "" && parts[i] != ".") result = result "/" parts[i]
   return result == "" ? "/" : result
 }
+function unescaped(text,  result, code) {
+  while (match(text, /\\(u0026|u003c|u003e|["\\])/)) {
+    code = substr(text, RSTART + 1, RLENGTH - 1)
+    result = result substr(text, 1, RSTART - 1) (code in CHARACTERS ? CHARACTERS[code] : code)
+    text = substr(text, RSTART + RLENGTH)
+  }
+  return result text
+}
 function restored(mount,  written, target) {
   written = text_of(mount, "destination")
   if (index(written, "${BEFORE}") != 1 || written !~ /${AFTER}$/) return mount
   target = substr(written, ${BEFORE.length + 1}, length(written) - ${BEFORE.length + AFTER.length})
   target = normalized(target ~ /^\// ? target : cwd "/" target)
-  print target > list
+  print unescaped(target) > list
   return "{\"destination\":\"" target substr(mount, length("{\"destination\":\"" written) + 1)
 }
+BEGIN { CHARACTERS["u0026"] = "&"; CHARACTERS["u003c"] = "<"; CHARACTERS["u003e"] = ">" }
 {
   cwd = text_of($0, "cwd")
   print text_of(substr($0, index($0, "\"root\":{")), "path") > list
