@@ -24,7 +24,7 @@ import { containerCp } from "#tsctl/container/cp.ts";
 import { CREATE_TEXT, containerCreate } from "#tsctl/container/create.ts";
 import { containerDiff } from "#tsctl/container/diff.ts";
 import { containerExport } from "#tsctl/container/export.ts";
-import { containerInspect } from "#tsctl/container/inspect.ts";
+import { containerInspect, inspect } from "#tsctl/container/inspect.ts";
 import { containerKill } from "#tsctl/container/kill.ts";
 import { containerPause, containerUnpause } from "#tsctl/container/pause.ts";
 import { containerPort } from "#tsctl/container/port.ts";
@@ -134,7 +134,6 @@ const containerLs: Verb = (noun, cli) => {
 const CONTAINER_VERBS: readonly Verb[] = [
   containerStart,
   containerStats,
-  containerInspect,
   containerAttach,
   exec,
   serviceLogs,
@@ -201,7 +200,7 @@ export const NOUNS: readonly Noun[] = [
     name: "container",
     text: "Manage containers (these commands also work without the word container)",
     group: "Workloads:",
-    verbs: [containerRun, containerCreate, containerLs, ...CONTAINER_VERBS, containerPrune],
+    verbs: [containerRun, containerCreate, containerLs, containerInspect, ...CONTAINER_VERBS, containerPrune],
   },
   {
     name: "network",
@@ -384,6 +383,7 @@ export const makeProgram = (cli: Cli, args: readonly string[]): Command => {
   if (first === "create") containerCreate(program, cli);
   else program.command("create").description(CREATE_TEXT);
   containerPs(program, cli);
+  inspect(program, cli);
   for (const verb of CONTAINER_VERBS) verb(program, cli);
   build(program, cli);
   events(program, cli);

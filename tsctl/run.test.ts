@@ -714,6 +714,13 @@ node3-012345     node-3     Down      Active                          0.1.0
       "CMD b false\nADD a true\n",
     );
     expect(await run("inspect", "--format", "{{.Os}} {{.RepoTags}}", "web:1")).to.match(/^linux .*web:1/);
+    const control = { getTask: () => Promise.reject(new TswarmError("not_found", "no task web:1")) };
+    const inspect = (...args: string[]) =>
+      tsctl(new FakeCluster(), [...args, "-f", "{{.Os}}", "web:1"], { local, control });
+    expect((await inspect("inspect")).out).to.equal("linux\n");
+    expect((await inspect("inspect", "--type", "image")).out).to.equal("linux\n");
+    expect((await inspect("inspect", "--type", "container")).err).to.contain("no task");
+    expect((await inspect("container", "inspect")).err).to.contain("no task");
     expect(await run("prune", "-f", "--filter", "until=1h")).to.equal(
       "Deleted: sha256:3\nTotal reclaimed space: 1kB\n",
     );
