@@ -4,7 +4,7 @@ NODES ?= 3
 # Two managers would be worse than one: both must be up.
 MANAGERS ?= $(if $(filter 1 2,$(NODES)),1,3)
 NODEJS := node_modules/node/bin/node
-PACKAGES := crun conmon nftables libnftables1 iproute2 iputils-ping tcpdump dnsutils dnsmasq-base curl iperf3 busybox-static conntrack jq protobuf-compiler procps util-linux tini openssh-client dropbear-bin man-db skopeo buildah python3-docker ca-certificates openssl
+PACKAGES := crun conmon nftables libnftables1 iproute2 iputils-ping tcpdump dnsutils dnsmasq-base curl iperf3 busybox-static conntrack jq protobuf-compiler procps util-linux tini openssh-client dropbear-bin man-db skopeo xz-utils bzip2 buildah python3-docker ca-certificates openssl
 # To compile the C programs in node-agent/runtime
 BUILD_PACKAGES := gcc libc6-dev
 VM_PACKAGES := qemu-system-x86 nbdkit socat openssh-client erofs-utils e2fsprogs mmdebstrap

@@ -17,9 +17,10 @@ const run = (program: string, args: readonly string[], env: NodeJS.ProcessEnv = 
 
 /**
  * Programs and libraries that the agent runs or loads. tini is the init process of `--init`, and skopeo transfers images.
+ * xz and bzip2 decompress archives.
  */
 const DEPENDS =
-  "crun, conmon, mount, nftables, libnftables1, tini, skopeo, ca-certificates, libc6 (>= 2.28), libstdc++6";
+  "crun, conmon, mount, nftables, libnftables1, tini, skopeo, xz-utils, bzip2, ca-certificates, libc6 (>= 2.28), libstdc++6";
 /** The packages that the bundles import at run time, see build.ts. */
 const NOT_BUNDLED = ["koffi", "@peculiar/x509", "reflect-metadata"];
 /** Files of npm packages that are not needed at run time. */

@@ -12,12 +12,14 @@ export type ImageConfiguration = {
   readonly comment?: string;
   readonly config?: Readonly<Record<string, unknown>> | null;
   readonly rootfs?: { readonly diff_ids?: readonly string[] };
-  readonly history?: readonly {
-    readonly created?: string;
-    readonly created_by?: string;
-    readonly comment?: string;
-    readonly empty_layer?: boolean;
-  }[];
+  readonly history?:
+    | readonly {
+        readonly created?: string;
+        readonly created_by?: string;
+        readonly comment?: string;
+        readonly empty_layer?: boolean;
+      }[]
+    | null;
 };
 
 /** Docker's clients read these fields without checking whether they are there. */
@@ -93,9 +95,9 @@ export const imageDetails = (image: Image, configuration: ImageConfiguration) =>
 };
 
 /** The answer of `GET /images/{name}/history`, last step first. */
-export const imageHistory = (image: Image, { history = [] }: ImageConfiguration) => {
+export const imageHistory = (image: Image, { history }: ImageConfiguration) => {
   const sizes = image.layerSizes.map(({ sizeBytes }) => sizeBytes);
-  const steps = history.map((step) => ({
+  const steps = (history ?? []).map((step) => ({
     Id: "<missing>",
     Created: secondsOf(Date.parse(step.created ?? "") || 0),
     CreatedBy: step.created_by ?? "",

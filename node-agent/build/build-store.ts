@@ -16,7 +16,7 @@ type Manifest = { readonly mediaType?: string; readonly config: Blob; readonly l
 type Configuration = {
   readonly config?: { readonly Env?: readonly string[] | null };
   readonly rootfs: { readonly diff_ids: readonly string[] };
-  readonly history?: readonly { readonly created?: string; readonly empty_layer?: boolean }[];
+  readonly history?: readonly { readonly created?: string; readonly empty_layer?: boolean }[] | null;
 };
 
 export type BaseImage = {
@@ -66,7 +66,8 @@ const writeBlob = (folder: string, value: object): { readonly digest: string; re
 
 /** buildah refuses images whose history does not have one step for each layer. */
 const withHistory = (configuration: Configuration): Configuration => {
-  const { history = [], rootfs } = configuration;
+  const { rootfs } = configuration;
+  const history = configuration.history ?? [];
   if (history.filter((step) => !step.empty_layer).length === rootfs.diff_ids.length) return configuration;
   return { ...configuration, history: rootfs.diff_ids.map(() => ({ created: "1970-01-01T00:00:00Z" })) };
 };

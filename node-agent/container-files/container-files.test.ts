@@ -132,6 +132,24 @@ describe("files of a container", () => {
       expect(getXattr(join(copy, "app/a"), "security.capability")).to.deep.equal(capability);
     });
 
+    it("keeps large ids, all times, and names that are not UTF-8", async () => {
+      const script = `mkdir app && cd app && odd=$(printf '\\377') && long=$(printf '%0150d\\376' 0) && mkdir "$odd" &&
+        touch -d 1960-01-01 "$odd/é" && touch -d 2100-01-01 "$long" && ln "$long" hard && ln -s "$long" soft &&
+        mkfifo "fifo$odd" && chown 1000660000:300000 "$odd/é"`;
+      execFileSync("sh", ["-c", script], { cwd: rootPath });
+      const describeFiles = (folder: string): string[] =>
+        execFileSync("find", ["app", "-printf", "%p %y %n %U:%G %Ts %l\\n"], { cwd: folder, encoding: "latin1" })
+          .split("\n")
+          .sort();
+      const archive = await archiveOf("app", "app");
+      execFileSync("tar", ["-xf", "-", "-C", join(dir, "host")], { input: archive, stdio: "pipe" });
+      await unpack("/etc", archive);
+      for (const copy of [join(dir, "host"), join(rootPath, "etc")])
+        expect(describeFiles(copy)).to.deep.equal(describeFiles(rootPath));
+      const changes = await listChanges({ upper: join(rootPath, "app"), layers: [], mountPoints: new Set() });
+      expect(changes).to.have.lengthOf(6);
+    });
+
     it("writes deleted files as an image layer has them", async () => {
       put("etc/new");
       mkdirSync(join(rootPath, "var"));
@@ -207,6 +225,31 @@ describe("files of a container", () => {
       expect(readFileSync(join(rootPath, "etc/passwd"), "utf8")).to.equal("root");
       await unpack("/", await tarOf([{ name: "app", text: "a file" }]));
       expect(readFileSync(join(rootPath, "app"), "utf8")).to.equal("a file");
+    });
+
+    it("deletes nothing for an entry that names the folder itself, or a link to itself", async () => {
+      put("etc/kept");
+      for (const name of [".", "a/.."])
+        expect(await unpack("/etc", await tarOf([{ name }])).catch(String)).to.contain(
+          "would replace the folder itself",
+        );
+      await unpack("/etc", await tarOf([{ name: "kept", type: "link", linkname: "./kept" }]));
+      expect(readdirSync(join(rootPath, "etc"))).to.deep.equal(["kept"]);
+    });
+
+    it("accepts an archive that replaces its own folders, and explains wrong paths", async () => {
+      await unpack(
+        "/",
+        await tarOf([
+          { name: "a/b", type: "directory" },
+          { name: "a", text: "file" },
+        ]),
+      );
+      expect(readFileSync(join(rootPath, "a"), "utf8")).to.equal("file");
+      link("broken", "nowhere");
+      const errorOf = async (name: string) => unpack("/", await tarOf([{ name }])).catch(String);
+      expect(await errorOf("broken/a")).to.contain("/broken: it is a link that leads to no folder");
+      expect(await errorOf("a".repeat(300))).to.contain("it has a file whose name is too long");
     });
 
     it("refuses to replace a folder by a file if asked to", async () => {

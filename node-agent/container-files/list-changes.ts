@@ -1,8 +1,9 @@
 // Compares the files of a container with its image, as `docker diff` does. The writable layer has a copy of each file that was
 // changed, and of all folders above it.
-import { closeSync, constants, lstatSync, openSync, readdirSync, type Stats } from "node:fs";
+import { closeSync, constants, lstatSync, openSync, type Stats } from "node:fs";
 import { join } from "node:path";
 import { setImmediate } from "node:timers/promises";
+import { namesIn, type RawPath, rawPath } from "#base/node/file-names.ts";
 import { FileChange, FileChangeKind } from "#proto/gen/control.ts";
 import { checkLength, pathIn, unlessGone } from "./places.ts";
 
@@ -36,7 +37,7 @@ const findInImage = (parents: readonly string[], name: string): InImage => {
   let before: Stats | undefined;
   for (const parent of parents) {
     const path = join(parent, name);
-    const stat = lstatSync(path, { throwIfNoEntry: false });
+    const stat = lstatSync(rawPath(path), { throwIfNoEntry: false });
     if (stat === undefined) continue;
     before ??= stat;
     if (!stat.isDirectory()) break;
@@ -54,7 +55,7 @@ export const listChanges = ({ upper, layers, mountPoints }: ChangesInput): Promi
   /** @param folder the open folder at `above` */
   const compare = async (folder: number, above: string, parents: readonly string[]): Promise<FileChange[]> => {
     const changes: FileChange[] = [];
-    for (const name of readdirSync(pathIn(folder, ".")).sort()) {
+    for (const name of namesIn(pathIn(folder, "."))) {
       const path = `${above}/${name}`;
       if (mountPoints.has(path)) continue;
       checkLength(path);
@@ -80,7 +81,7 @@ export const listChanges = ({ upper, layers, mountPoints }: ChangesInput): Promi
     return changes;
   };
   /** The container may replace folders by links meanwhile, so each is opened in the one above it. */
-  const visit = async (place: string, path: string, parents: readonly string[]): Promise<FileChange[]> => {
+  const visit = async (place: RawPath, path: string, parents: readonly string[]): Promise<FileChange[]> => {
     const { O_RDONLY, O_DIRECTORY, O_NOFOLLOW } = constants;
     const folder = unlessGone(() => openSync(place, O_RDONLY | O_DIRECTORY | O_NOFOLLOW));
     if (folder === undefined) return [];

@@ -4,10 +4,11 @@
 import { constants, mkdirSync } from "node:fs";
 import { posix } from "node:path";
 import { fieldError } from "#base/errors.ts";
+import { type RawPath, rawPath } from "#base/node/file-names.ts";
 import { closeFd, openInRoot, SyscallError } from "#node-agent/runtime/libc.ts";
 
 /** A path with which this process reaches what `name` is in an open folder. */
-export const pathIn = (folder: number, name: string): string => `/proc/self/fd/${folder}/${name}`;
+export const pathIn = (folder: number, name: string): RawPath => rawPath(`/proc/self/fd/${folder}/${name}`);
 
 /** Returns undefined if the container has deleted or replaced the file meanwhile. */
 export const unlessGone = <T>(look: () => T): T | undefined => {
@@ -49,6 +50,9 @@ export const makeFolder = (root: number, path: string): number => {
     const above = makeFolder(root, posix.dirname(whole));
     try {
       mkdirSync(pathIn(above, posix.basename(whole)), 0o755);
+    } catch (cause) {
+      if ((cause as NodeJS.ErrnoException).code !== "EEXIST") throw cause;
+      throw fieldError("invalid", whole, "it is a link that leads to no folder", "Remove it first", cause);
     } finally {
       closeFd(above);
     }
@@ -60,7 +64,7 @@ export const makeFolder = (root: number, path: string): number => {
  * Calls `use` with a path to the file, folder or link at `path`. As in Docker, a slash at the end follows a link, and requires
  * that there is a folder.
  */
-export const withPlace = async <T>(root: number, path: string, use: (path: string) => Promise<T> | T): Promise<T> => {
+export const withPlace = async <T>(root: number, path: string, use: (path: RawPath) => Promise<T> | T): Promise<T> => {
   const whole = posix.join("/", path);
   const isFolder = whole === "/" || /\/\.?$/.test(path);
   const folder = openFolder(root, isFolder ? whole : posix.dirname(whole));

@@ -10,7 +10,6 @@ import {
   lutimesSync,
   mkdirSync,
   openSync,
-  readdirSync,
   rmdirSync,
   symlinkSync,
   unlinkSync,
@@ -18,13 +17,14 @@ import {
 import { open } from "node:fs/promises";
 import { posix } from "node:path";
 import { fieldError } from "#base/errors.ts";
+import { namesIn, type RawPath, rawPath } from "#base/node/file-names.ts";
+import { type TarContent, type TarHeader, xattrsOf } from "#base/node/tar/read-entries.ts";
 import { archiveError } from "#node-agent/images/archive-error.ts";
-import { XATTR } from "#node-agent/images/pax.ts";
-import { type TarContent, type TarHeader, tarEntries } from "#node-agent/images/tar-entries.ts";
+import { tarEntries } from "#node-agent/images/tar-entries.ts";
 import { ownerOf } from "#node-agent/images/unpack-layer.ts";
 import { closeFd, O_PATH } from "#node-agent/runtime/libc.ts";
 import { makeNode, setXattr } from "#node-agent/runtime/overlay-whiteout.ts";
-import { makeFolder, pathIn } from "./places.ts";
+import { makeFolder, openFolder, pathIn, unlessGone } from "./places.ts";
 
 export type UnpackOptions = {
   /** Refuse to replace a folder by something else, and something else by a folder. */
@@ -49,14 +49,14 @@ const NODE_KINDS: Readonly<Record<string, number>> = {
 };
 
 /** Removes a file, or a folder with its contents. Never follows links, even if the container replaces folders by links. */
-const removeTree = (path: string): void => {
+const removeTree = (path: RawPath): void => {
   if (!lstatSync(path).isDirectory()) {
     unlinkSync(path);
     return;
   }
   const folder = openSync(path, constants.O_RDONLY | constants.O_DIRECTORY | constants.O_NOFOLLOW);
   try {
-    for (const name of readdirSync(pathIn(folder, "."))) removeTree(pathIn(folder, name));
+    for (const name of namesIn(pathIn(folder, "."))) removeTree(pathIn(folder, name));
   } finally {
     closeSync(folder);
   }
@@ -88,14 +88,21 @@ class Unpacker {
 
   async add(header: TarHeader, content: TarContent): Promise<void> {
     const name = relativeName(header.name, this.#options.isRoot);
+    const isFolder = header.type === "directory";
+    if (name === "." && !isFolder)
+      throw fieldError("invalid", "archive", `its entry "${header.name}" would replace the folder itself`, REMEDY);
+    // GNU tar writes a link to itself for a file that it gets twice.
+    if (header.type === "link" && relativeName(header.linkname!, this.#options.isRoot) === name) {
+      content.resume();
+      return;
+    }
     const folder = this.#openParent(name);
     try {
-      const path = name === "." ? pathIn(folder, ".") : pathIn(folder, posix.basename(name));
-      const isFolder = header.type === "directory";
+      const path = pathIn(folder, posix.basename(name));
       if (!this.#makeRoom(path, name, isFolder)) {
         if (isFolder) mkdirSync(path);
         else if (header.type === "file" || header.type === "contiguous-file") await this.#writeFile(path, content);
-        else if (header.type === "symlink") symlinkSync(header.linkname!, path);
+        else if (header.type === "symlink") symlinkSync(rawPath(header.linkname!), path);
         else if (header.type === "link") return this.#link(header.linkname!, path);
         else this.#makeNode(path, header);
       }
@@ -109,19 +116,24 @@ class Unpacker {
 
   finish(): void {
     for (const [name, time] of [...this.#folders].reverse()) {
-      const folder = this.#openParent(name);
-      lutimesSync(pathIn(folder, posix.basename(name)), time, time);
-      closeFd(folder);
+      // A later entry or the container may have removed it.
+      const folder = unlessGone(() => openFolder(this.#root, posix.join(this.#target, posix.dirname(name))));
+      if (folder === undefined) continue;
+      try {
+        unlessGone(() => lutimesSync(pathIn(folder, posix.basename(name)), time, time));
+      } finally {
+        closeFd(folder);
+      }
     }
   }
 
   /** Opens the folder of an entry. Creates it if the archive does not have it. */
   #openParent(name: string): number {
-    return makeFolder(this.#root, posix.join(this.#target, name === "." ? "." : posix.dirname(name)));
+    return makeFolder(this.#root, posix.join(this.#target, posix.dirname(name)));
   }
 
   /** Removes what has the entry's name already. Returns true if it is a folder that the entry describes too. */
-  #makeRoom(path: string, name: string, isFolder: boolean): boolean {
+  #makeRoom(path: RawPath, name: string, isFolder: boolean): boolean {
     const present = lstatSync(path, { throwIfNoEntry: false });
     if (present === undefined) return false;
     if (present.isDirectory() && isFolder) return true;
@@ -133,7 +145,7 @@ class Unpacker {
     return false;
   }
 
-  async #writeFile(path: string, content: TarContent): Promise<void> {
+  async #writeFile(path: RawPath, content: TarContent): Promise<void> {
     const { O_WRONLY, O_CREAT, O_EXCL, O_NOFOLLOW } = constants;
     const file = await open(path, O_WRONLY | O_CREAT | O_EXCL | O_NOFOLLOW, 0o600);
     try {
@@ -143,13 +155,13 @@ class Unpacker {
     }
   }
 
-  #makeNode(path: string, { name, type, devmajor, devminor }: TarHeader): void {
+  #makeNode(path: RawPath, { name, type, devmajor, devminor }: TarHeader): void {
     const kind = NODE_KINDS[type ?? ""];
     if (kind === undefined) throw fieldError("unsupported", name, `entries of type ${type} are unknown`, REMEDY);
     makeNode(path, kind | 0o600, devmajor ?? 0, devminor ?? 0);
   }
 
-  #link(target: string, path: string): void {
+  #link(target: string, path: RawPath): void {
     const name = relativeName(target, this.#options.isRoot);
     const folder = this.#openParent(name);
     try {
@@ -159,25 +171,28 @@ class Unpacker {
     }
   }
 
-  #applyOwner(path: string, header: TarHeader): void {
+  #applyOwner(path: RawPath, header: TarHeader): void {
     const { mode, mtime, ...recorded } = ownerOf(header);
     const { uid, gid } = this.#options.owner ?? recorded;
     // First, because it clears set-user-ID bits and capabilities.
     lchownSync(path, uid, gid);
     if (header.type !== "symlink") {
-      const capability = header.pax?.[`${XATTR}${CAPABILITY}`];
-      if (capability !== undefined) setXattr(path, CAPABILITY, Buffer.from(capability, "latin1"));
+      const capability = xattrsOf(header)[CAPABILITY];
+      if (capability !== undefined) setXattr(path, CAPABILITY, capability);
       // chmod(2) follows links, and the container may just have put one here.
       const file = openSync(path, O_PATH | constants.O_NOFOLLOW);
-      chmodSync(`/proc/self/fd/${file}`, mode);
-      closeSync(file);
+      try {
+        chmodSync(`/proc/self/fd/${file}`, mode);
+      } finally {
+        closeSync(file);
+      }
     }
     lutimesSync(path, mtime, mtime);
   }
 }
 
 /**
- * Unpacks an archive (tar, optionally gzip or zstd) into an existing folder of the container. Entries replace files with the same
+ * Unpacks an archive (tar, optionally compressed) into an existing folder of the container. Entries replace files with the same
  * name, and folders keep their other files.
  * @param root the container's root folder
  * @throws TswarmError `invalid` if the archive is damaged or unsafe, and errors of the filesystem
@@ -192,7 +207,8 @@ export const unpackFiles = async (
   try {
     for await (const { header, content } of tarEntries(source, options.needsEnd)) await unpacker.add(header, content);
   } catch (error) {
-    throw (error as NodeJS.ErrnoException).syscall === undefined ? archiveError(error) : error;
+    const { syscall, code } = error as NodeJS.ErrnoException;
+    throw syscall === undefined || code === "ENAMETOOLONG" ? archiveError(error) : error;
   }
   unpacker.finish();
 };

@@ -4,8 +4,9 @@
 import { createHash } from "node:crypto";
 import { open, readFile } from "node:fs/promises";
 import { posix } from "node:path";
+import { compressionOf, MAGIC_BYTES } from "#base/compression.ts";
 import { fieldError } from "#base/errors.ts";
-import { compressionOf } from "./decompress.ts";
+import { checkImageConfig } from "./check-config.ts";
 import {
   asArray,
   asObject,
@@ -71,8 +72,7 @@ const readDockerArchive = async (archive: Files, file: SpooledFile, architecture
   for (const item of asArray(parseJson(await archive.read(file, "manifest.json"), "manifest.json")).map(asObject)) {
     const configFile = requireEntry(archive, asString(item.Config));
     const configBytes = await archive.read(configFile, "config");
-    const config = parseImageConfig(configBytes, "config");
-    requireArchitecture(config, architecture);
+    const config = readConfig(configBytes, "config", architecture);
     const layers = asArray(item.Layers).map((name) => requireEntry(archive, asString(name)));
     const types = await Promise.all(layers.map(layerType));
     // A docker archive has no OCI manifest, so create one. It depends only on the archive's content, which gives the
@@ -111,9 +111,9 @@ const readDockerArchive = async (archive: Files, file: SpooledFile, architecture
 const layerType = async ({ path }: SpooledFile): Promise<string> => {
   const handle = await open(path);
   try {
-    const { buffer, bytesRead } = await handle.read(Buffer.alloc(4), 0, 4, 0);
+    const { buffer, bytesRead } = await handle.read(Buffer.alloc(MAGIC_BYTES), 0, MAGIC_BYTES, 0);
     const compression = compressionOf(buffer.subarray(0, bytesRead));
-    return `application/vnd.oci.image.layer.v1.tar${compression && `+${compression}`}`;
+    return `application/vnd.oci.image.layer.v1.tar${compression === undefined ? "" : `+${compression}`}`;
   } finally {
     await handle.close();
   }
@@ -169,8 +169,7 @@ const readManifest = async (
   const parsed = parseJsonObject(manifest, digest);
   const configDigest = asString(asObject(parsed.config).digest);
   const configBytes = await archive.read(requireBlob(archive, configDigest), configDigest);
-  const config = parseImageConfig(configBytes, configDigest);
-  requireArchitecture(config, architecture);
+  const config = readConfig(configBytes, configDigest, architecture);
   const layers = asArray(parsed.layers).map((layer) => requireBlob(archive, asString(asObject(layer).digest)));
   return { digest, manifest, configDigest, configBytes, config, names, layers: pairLayers(config, layers) };
 };
@@ -203,8 +202,10 @@ const requireBlob = (archive: Files, digest: string): SpooledFile => {
   );
 };
 
-const requireArchitecture = (config: ImageConfigFile, architecture: string): void => {
-  if (config.architecture === "" || config.architecture === architecture) return;
+const readConfig = (bytes: Uint8Array, where: string, architecture: string): ImageConfigFile => {
+  checkImageConfig(bytes, where);
+  const config = parseImageConfig(bytes, where);
+  if (config.architecture === "" || config.architecture === architecture) return config;
   const reason = `the image is for ${config.architecture}, not for ${architecture}`;
   throw fieldError("unsupported", "architecture", reason, `Load the image's ${architecture} variant`);
 };

@@ -1,33 +1,24 @@
-// Decompresses gzip and zstd, which it recognizes by their magic numbers (RFC 1952 §2.3.1, RFC 8878 §3.1.1).
-
+// Decompresses gzip and zstd with Node's zlib, and xz and bzip2 with their programs.
+import { Socket } from "node:net";
 import type { Transform } from "node:stream";
 import { pipeline } from "node:stream/promises";
 import { createGunzip, createZstdDecompress } from "node:zlib";
+import { type Compression, compressionOf, MAGIC_BYTES } from "#base/compression.ts";
+import { fieldError } from "#base/errors.ts";
+import { peek } from "#base/node/peek.ts";
+import { closeFd, openPairs, pipe } from "#node-agent/runtime/libc.ts";
+import { cleanMessage, readPipe } from "#node-agent/runtime/program.ts";
+import { type Child, isInstalled, PROGRAM_ENV, spawn } from "#node-agent/runtime/spawn.ts";
 
-const GZIP = Buffer.from([0x1f, 0x8b]);
-const ZSTD = Buffer.from([0x28, 0xb5, 0x2f, 0xfd]);
+type Bytes = AsyncIterable<Uint8Array>;
+
 /** Each piece of output is a task for the thread pool. With the default of 16 KiB, handing them over costs more than the work. */
 const PIECE_BYTES = 256 << 10;
+/** `xz -9` needs 65 MiB. An archive could ask for 4 GiB. */
+const XZ_MEMORY = "--memlimit-decompress=256MiB";
 
-/**
- * Yields the bytes of `source`, decompressed when they are gzip or zstd. Throws at the end when the data is truncated.
- */
-export async function* decompress(source: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
-  const iterator = source[Symbol.asyncIterator]();
-  let head = Buffer.alloc(0);
-  let ended = false;
-  while (head.length < 4 && !ended) {
-    const next = await iterator.next();
-    if (next.done) ended = true;
-    else head = Buffer.concat([head, next.value]);
-  }
-  const whole = prepend(head, iterator);
-  const unpacker = unpackerFor(head);
-  if (unpacker === undefined) {
-    yield* whole;
-    return;
-  }
-  const fed = pipeline(whole, unpacker);
+async function* throughZlib(source: Bytes, unpacker: Transform): AsyncGenerator<Uint8Array> {
+  const fed = pipeline(source, unpacker);
   // A failure also reaches the reader below. Without this handler, Node would report an unhandled rejection before
   // `await fed`.
   fed.catch(() => {});
@@ -35,25 +26,65 @@ export async function* decompress(source: AsyncIterable<Uint8Array>): AsyncGener
   await fed;
 }
 
-const startsWith = (bytes: Buffer, magic: Buffer): boolean => bytes.subarray(0, magic.length).equals(magic);
-
-/** The compression of data that begins with `head`, which has at least 4 bytes. Empty if it is not compressed. */
-export const compressionOf = (head: Buffer): "gzip" | "zstd" | "" => {
-  if (startsWith(head, GZIP)) return "gzip";
-  return startsWith(head, ZSTD) ? "zstd" : "";
-};
-
-const unpackerFor = (head: Buffer): Transform | undefined => {
-  const compression = compressionOf(head);
-  if (compression === "gzip") return createGunzip({ chunkSize: PIECE_BYTES });
-  return compression === "zstd" ? createZstdDecompress({ chunkSize: PIECE_BYTES }) : undefined;
-};
-
-async function* prepend(head: Uint8Array, rest: AsyncIterator<Uint8Array>): AsyncGenerator<Uint8Array> {
+/** If the reader leaves early, the program ends because its pipes are closed. */
+async function* throughProgram(
+  source: Bytes,
+  argv: readonly string[],
+  debianPackage: string,
+): AsyncGenerator<Uint8Array> {
+  const name = argv[0]!;
+  if (!isInstalled(name))
+    throw fieldError(
+      "unsupported",
+      "archive",
+      `${name} is not installed on this node`,
+      `Install the package ${debianPackage}`,
+    );
+  const [stdin, stdout, stderr] = openPairs(pipe, pipe, pipe);
+  const input = new Socket({ fd: stdin[1], readable: false, writable: true });
+  const output = new Socket({ fd: stdout[0], readable: true, writable: false });
+  const message = readPipe(stderr[0]);
   try {
-    if (head.length > 0) yield head;
-    for (let next = await rest.next(); !next.done; next = await rest.next()) yield next.value;
+    let child: Child;
+    try {
+      child = spawn(argv, [stdin[0], stdout[1], stderr[1]], PROGRAM_ENV);
+    } finally {
+      for (const fd of [stdin[0], stdout[1], stderr[1]]) closeFd(fd);
+    }
+    // If the program has stopped reading, its exit code says why.
+    pipeline(source, input).catch((error) => error?.syscall === "write" || output.destroy(error));
+    yield* output;
+    if ((await child.exit) !== 0) throw new Error(cleanMessage((await message).trim().split("\n", 1)[0]!));
   } finally {
-    await rest.return?.();
+    input.destroy();
+    output.destroy();
   }
+}
+
+const UNPACKERS: Readonly<Record<Compression, (source: Bytes) => Bytes>> = {
+  gzip: (source) => throughZlib(source, createGunzip({ chunkSize: PIECE_BYTES })),
+  zstd: (source) => throughZlib(source, createZstdDecompress({ chunkSize: PIECE_BYTES })),
+  xz: (source) => throughProgram(source, ["xz", "--decompress", XZ_MEMORY], "xz-utils"),
+  bzip2: (source) => throughProgram(source, ["bzip2", "--decompress"], "bzip2"),
+};
+
+/** Yields the bytes of `source`, decompressed if they are compressed. Throws at the end when the data is truncated. */
+export async function* decompress(source: Bytes): AsyncGenerator<Uint8Array> {
+  const { head, whole } = await peek(source, MAGIC_BYTES);
+  const compression = compressionOf(head);
+  yield* compression === undefined ? whole : UNPACKERS[compression](whole);
+}
+
+/** Like `decompress`. Throws `invalid` for xz and bzip2: layers are sent on as they are, and these have no media types. */
+export async function* decompressLayer(source: Bytes): AsyncGenerator<Uint8Array> {
+  const { head, whole } = await peek(source, MAGIC_BYTES);
+  const compression = compressionOf(head);
+  if (compression === "xz" || compression === "bzip2")
+    throw fieldError(
+      "invalid",
+      "layer",
+      `it is compressed with ${compression}`,
+      "Use gzip or zstd for the layers of an image",
+    );
+  yield* decompress(whole);
 }

@@ -22,8 +22,10 @@ export type ImageConfigFile = {
   /** Digests of the uncompressed layer archives, lowest layer first. */
   readonly diffIds: readonly string[];
   readonly architecture: string;
-  /** Unix time in ms. 0 when the configuration does not have it. */
+  /** Unix time in ms, which may be negative. 0 when the configuration does not have it. */
   readonly createdAt: number;
+  /** The digest of the image from which it was made, or empty. */
+  readonly parent: string;
 };
 
 type Json = Readonly<Record<string, unknown>>;
@@ -46,8 +48,8 @@ export const parseImageConfig = (bytes: Uint8Array, where: string): ImageConfigF
   const config = asObject(file.config);
   return {
     config: {
-      entrypoint: asStrings(config.Entrypoint),
-      cmd: asStrings(config.Cmd),
+      entrypoint: asCommand(config.Entrypoint),
+      cmd: asCommand(config.Cmd),
       env: asStrings(config.Env),
       user: asString(config.User),
       workdir: asString(config.WorkingDir),
@@ -59,6 +61,7 @@ export const parseImageConfig = (bytes: Uint8Array, where: string): ImageConfigF
     diffIds,
     architecture: asString(file.architecture),
     createdAt: Date.parse(asString(file.created)) || 0,
+    parent: asString(file.parent),
   };
 };
 
@@ -82,6 +85,7 @@ export const asObject = (value: unknown): Json =>
 export const asArray = (value: unknown): readonly unknown[] => (Array.isArray(value) ? value : []);
 export const asString = (value: unknown): string => (typeof value === "string" ? value : "");
 const asStrings = (value: unknown): readonly string[] => asArray(value).filter((item) => typeof item === "string");
+const asCommand = (value: unknown): readonly string[] => (typeof value === "string" ? [value] : asStrings(value));
 
 const asCount = (value: unknown): number => (typeof value === "number" && value > 0 ? Math.floor(value) : 0);
 /** Docker writes durations in nanoseconds. */

@@ -10,6 +10,8 @@ export type LayerThread = {
    * @throws TswarmError `invalid` when the archive is damaged or unsafe, `internal` when the disk or the thread fails
    */
   unpack(archive: string, dir: string): Promise<UnpackedLayer>;
+  /** Returns the digest of what such an archive has without its compression. Throws like `unpack`. */
+  diffId(archive: string): Promise<string>;
   /** Removes files and whole directories. Ignores missing ones. */
   remove(paths: readonly string[]): Promise<void>;
 };
@@ -21,7 +23,7 @@ export const withLayerThread = async <T>(use: (thread: LayerThread) => Promise<T
     "image layers",
   );
   try {
-    return await use({ unpack: bind("unpack"), remove: bind("remove") });
+    return await use({ unpack: bind("unpack"), diffId: bind("diffId"), remove: bind("remove") });
   } finally {
     await end();
   }

@@ -4,10 +4,13 @@ import { createReadStream, rmSync } from "node:fs";
 import { serveCalls } from "#base/node/thread.ts";
 import { archiveError } from "./archive-error.ts";
 import type { LayerThread } from "./layer-thread.ts";
-import { unpackLayer } from "./unpack-layer.ts";
+import { diffIdOf, unpackLayer } from "./unpack-layer.ts";
+
+const read = (path: string) => createReadStream(path, { highWaterMark: 1 << 18 });
 
 const functions: LayerThread = {
-  unpack: (archive, dir) => unpackLayer(createReadStream(archive, { highWaterMark: 1 << 18 }), dir),
+  unpack: (archive, dir) => unpackLayer(read(archive), dir),
+  diffId: (archive) => diffIdOf(read(archive)),
   async remove(paths) {
     for (const path of paths) rmSync(path, { recursive: true, force: true });
   },

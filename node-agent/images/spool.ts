@@ -15,7 +15,7 @@ export type SpooledFile = { readonly path: string; readonly digest: string; read
 export type SpooledArchive = ReadonlyMap<string, SpooledFile>;
 
 /**
- * Reads a tar archive (optionally gzip or zstd) and writes its files into the existing directory `dir`.
+ * Reads a tar archive (optionally compressed) and writes its files into the existing directory `dir`.
  * @param expected limits the other files
  */
 export const spoolArchive = async (

@@ -18,7 +18,9 @@ import { gzipSync, zstdCompressSync } from "node:zlib";
 import { expect } from "chai";
 import { TswarmError } from "#base/errors.ts";
 import { silentLogger } from "#base/log.ts";
+import { tarHeader } from "#base/node/tar/write-header.ts";
 import { getXattr, setXattr } from "#node-agent/runtime/overlay-whiteout.ts";
+import { Image } from "#proto/gen/node.ts";
 import { HealthCheck } from "#proto/gen/types.ts";
 import { mountRootfs, unmountRootfs } from "./rootfs.ts";
 import { type ImageStore, openImageStore } from "./store.ts";
@@ -309,6 +311,73 @@ describe("image store", () => {
     });
     await load(archive);
     expect(links.map((link) => statSync(link).mtimeMs)).to.deep.equal([1_000, 1_000, 1_000]);
+  });
+
+  const withFields = (fields: object): Promise<Buffer> =>
+    dockerArchive(["odd:1"], [], Buffer.from(JSON.stringify({ rootfs: { diff_ids: [] }, ...fields })));
+
+  it("refuses configurations that its readers could not use", async () => {
+    const table: readonly [object, string][] = [
+      [{ config: { Labels: { a: { toString: 1 } } } }, "a value of config.Labels is not a text"],
+      [{ parent: {} }, "parent is not a text"],
+      [{ history: [{}, null] }, "history[1] is not an object"],
+      [{ config: { Env: "A=1" } }, "config.Env is not a list"],
+      [{ config: { Healthcheck: { Retries: 1e30 } } }, "config.Healthcheck.Retries is not an integer"],
+      [{ rootfs: { diff_ids: new Array(501).fill(digestOf(Buffer.of())) } }, "501 layers, the limit is 500"],
+    ];
+    for (const [fields, reason] of table)
+      expect(await failure(async () => load(await withFields(fields))))
+        .to.match(/^invalid /)
+        .and.contain(reason);
+    expect(store.list()).to.deep.equal([]);
+  });
+
+  it("lists an image with the empty values of Go", async () => {
+    await load(
+      await withFields({ created: "0001-01-01T00:00:00Z", history: null, config: { Cmd: "a", Labels: { b: null } } }),
+    );
+    const [listed] = store.list().map((image) => Image.decode(Image.encode(image).finish()));
+    expect(listed).to.deep.include({ createdAt: 0, labels: { b: "" } });
+    expect(store.resolve("odd:1")!.config.cmd).to.deep.equal(["a"]);
+  });
+
+  it("checks the archive of a layer that it has already", async () => {
+    const [real, forged] = [await tar([file("a", "real")]), await tar([file("a", "forged")])];
+    await load(await dockerArchive(["a:1"], [real]));
+    await load(await dockerArchive(["a:2"], [gzipSync(real)], configOf([real])));
+    const archive = await dockerArchive(["a:3"], [forged], configOf([real]));
+    expect(await failure(() => load(archive))).to.contain(`the layer's content has the digest ${digestOf(forged)}`);
+  });
+
+  it("does not decompress a layer twice, which would multiply the ratio of a bomb", async () => {
+    const inner = gzipSync(await tar([file("a", "a")]));
+    const archive = await dockerArchive(["a:1"], [gzipSync(inner)], configOf([inner]));
+    expect(await failure(() => load(archive))).to.match(/^invalid archive: it is damaged/);
+  });
+
+  it("loads archives with xz and bzip2, but no such layers", async () => {
+    const layer = await tar([file("a", "a")]);
+    for (const program of ["xz", "bzip2"]) {
+      const compressed = (input: Buffer): Buffer => execFileSync(program, { input });
+      const archive = await dockerArchive(["b:1"], [compressed(layer)], configOf([layer]));
+      expect(await failure(() => load(archive))).to.contain(`invalid layer: it is compressed with ${program}`);
+      await load(compressed(await dockerArchive([`${program}:1`], [layer])));
+      expect(store.resolve(`${program}:1`)).to.not.equal(undefined);
+    }
+  });
+
+  it("keeps names that are not UTF-8, and refuses those that are too long", async () => {
+    const entry = { mode: 0o755, uid: 0, gid: 0, mtime: new Date(0) };
+    const layer = Buffer.concat([
+      tarHeader({ ...entry, type: "directory", name: "\udcfe/" }),
+      tarHeader({ ...entry, type: "file", name: "\udcfe/a" }),
+      tarHeader({ ...entry, type: "link", name: "\udcff", linkname: "\udcfe/a" }),
+      tarHeader({ ...entry, type: "fifo", name: "\udcfd" }),
+    ]);
+    await load(await dockerArchive(["a:1"], [layer]));
+    expect(readdirSync(store.resolve("a:1")!.layers[0]!, "hex").sort()).to.deep.equal(["fd", "fe", "ff"]);
+    const long = await dockerArchive(["a:2"], [await tar([file("a".repeat(300), "")])]);
+    expect(await failure(() => load(long))).to.match(/^invalid archive: it has a file whose name is too long/);
   });
 
   it("refuses an index that lists a large image again and again", async () => {

@@ -85,7 +85,7 @@ export type ReceivingFolders = { readonly layout: string; readonly blobs: string
 /** `ref` is a name[:tag], a digest, or a unique prefix of a digest. */
 export type ImageStore = {
   /**
-   * Adds the images of a docker archive or OCI layout (tar, optionally gzip or zstd). Either all of them become visible
+   * Adds the images of a docker archive or OCI layout (tar, optionally compressed). Either all of them become visible
    * at once, or none. If another image has the same name, the name moves to the new image.
    * @throws TswarmError `invalid` when the archive is damaged, truncated or not an image archive
    * @param wanted adds only this image. The archive may lack blobs that the store has
@@ -497,7 +497,8 @@ export const openImageStore = async ({ dir, logger }: { dir: string; logger: Log
           digest: image.digest,
           names: [...image.names],
           sizeBytes: sizeOf(index(), image),
-          createdAt: image.createdAt,
+          // Programs in Go write the year 1 for an unknown time.
+          createdAt: Math.max(0, image.createdAt),
           layers: image.layers.length,
           inUse: isUsed(image, inUse),
           indexDigests: [...image.indexes],
@@ -550,8 +551,8 @@ const saveImages = async (
 /** The labels of an image, and from which one it was made. Empty if its configuration was lost. */
 const describeConfig = (paths: StorePaths, { configDigest }: IndexedImage): Pick<Image, "labels" | "parent"> => {
   try {
-    const { parent = "", config } = JSON.parse(readFileSync(blobPath(paths, configDigest), "utf8"));
-    return { parent, labels: config?.Labels ?? {} };
+    const { parent, config } = parseImageConfig(readFileSync(blobPath(paths, configDigest)), configDigest);
+    return { parent, labels: config.labels };
   } catch {
     return { parent: "", labels: {} };
   }
@@ -606,23 +607,35 @@ const requireComplete = (paths: StorePaths, index: ImageIndex, ref: string): Ind
   throw fieldError("not_found", ref, reason, "Load or pull it again");
 };
 
+const requireDiffId = ({ diffId }: ArchivedImage["layers"][number], found: string): void => {
+  if (found === diffId) return;
+  const remedy = "The archive is damaged: copy or save it again";
+  throw fieldError("invalid", diffId, `the layer's content has the digest ${found}`, remedy);
+};
+
 /** Unpacks the layers that the store does not have into directories below `tmp`. */
 const unpackMissing = async (paths: StorePaths, images: readonly ArchivedImage[], index: ImageIndex, tmp: string) => {
   const fresh = new Map<string, { path: string; sizeBytes: number }>();
   const created: string[] = [];
+  /** The diff ID of each archive that has been checked. */
+  const checked = new Map(index.images.flatMap(({ blobs, layers }) => blobs.map((blob, i) => [blob, layers[i]!])));
   await withLayerThread(async (thread) => {
     try {
       for (const layer of images.flatMap((image) => image.layers)) {
         const isPresent = index.layers[layer.diffId] !== undefined && existsSync(layerPath(paths, layer.diffId));
-        if (isPresent || fresh.has(layer.diffId)) continue;
+        if (isPresent || fresh.has(layer.diffId)) {
+          // The archive is kept all the same, for builds and for other nodes.
+          const isChecked = layer.digest === layer.diffId || checked.get(layer.digest) === layer.diffId;
+          if (!isChecked) requireDiffId(layer, await thread.diffId(layer.path));
+          checked.set(layer.digest, layer.diffId);
+          continue;
+        }
         const path = join(tmp, `layer-${fresh.size}`);
         mkdirSync(path);
         created.push(path);
         const unpacked = await thread.unpack(layer.path, path);
-        if (unpacked.digest !== layer.diffId) {
-          const remedy = "The archive is damaged: copy or save it again";
-          throw fieldError("invalid", layer.diffId, `the layer's content has the digest ${unpacked.digest}`, remedy);
-        }
+        requireDiffId(layer, unpacked.digest);
+        checked.set(layer.digest, layer.diffId);
         fresh.set(layer.diffId, { path, sizeBytes: unpacked.sizeBytes });
       }
     } catch (thrown) {

@@ -24,10 +24,10 @@ import {
 } from "node:fs";
 import { join, posix } from "node:path";
 import { fieldError } from "#base/errors.ts";
+import { type RawPath, rawPath } from "#base/node/file-names.ts";
+import { plainTarEntries, type TarHeader, xattrsOf } from "#base/node/tar/read-entries.ts";
 import { makeNode, makeWhiteout, markOpaque, setXattr } from "#node-agent/runtime/overlay-whiteout.ts";
-import { decompress } from "./decompress.ts";
-import { XATTR } from "./pax.ts";
-import { type TarHeader, tarEntries } from "./tar-entries.ts";
+import { decompressLayer } from "./decompress.ts";
 
 export type UnpackedLayer = {
   /** The sha256 digest of the uncompressed archive, which is the layer's diff ID. */
@@ -50,13 +50,13 @@ const OPAQUE = ".wh..wh..opq";
 export const unpackLayer = async (source: AsyncIterable<Uint8Array>, dir: string): Promise<UnpackedLayer> => {
   const hash = createHash("sha256");
   const hashed = async function* () {
-    for await (const chunk of decompress(source)) {
+    for await (const chunk of decompressLayer(source)) {
       hash.update(chunk);
       yield chunk;
     }
   };
   const layer = new LayerDirectory(dir);
-  for await (const { header, content } of tarEntries(hashed())) {
+  for await (const { header, content } of plainTarEntries(hashed())) {
     const name = requireInside(header.name);
     if (header.type === "file" || header.type === "contiguous-file") await layer.addFile(name, header, content);
     else {
@@ -66,6 +66,13 @@ export const unpackLayer = async (source: AsyncIterable<Uint8Array>, dir: string
   }
   layer.finish();
   return { digest: `sha256:${hash.digest("hex")}`, sizeBytes: layer.sizeBytes };
+};
+
+/** The digest that `unpackLayer` would return. */
+export const diffIdOf = async (source: AsyncIterable<Uint8Array>): Promise<string> => {
+  const hash = createHash("sha256");
+  for await (const chunk of decompressLayer(source)) hash.update(chunk);
+  return `sha256:${hash.digest("hex")}`;
 };
 
 class LayerDirectory {
@@ -114,18 +121,22 @@ class LayerDirectory {
    * time.
    */
   finish(): void {
-    for (const [name, mtime] of this.#directoryTimes) utimesSync(join(this.#dir, name), mtime, mtime);
+    for (const [name, mtime] of this.#directoryTimes) utimesSync(this.#pathOf(name), mtime, mtime);
+  }
+
+  #pathOf(name: string): RawPath {
+    return rawPath(join(this.#dir, name));
   }
 
   #addDirectory(name: string, header: TarHeader): void {
-    const path = this.#made.get(name) === "directory" ? join(this.#dir, name) : this.#makeDirectory(name);
+    const path = this.#made.get(name) === "directory" ? this.#pathOf(name) : this.#makeDirectory(name);
     applyOwner(path, header);
     this.#directoryTimes.set(name, ownerOf(header).mtime);
   }
 
   #addSymlink(name: string, header: TarHeader): void {
     const path = this.#replace(name, "other");
-    symlinkSync(header.linkname, path);
+    symlinkSync(rawPath(header.linkname), path);
     const owner = ownerOf(header);
     lchownSync(path, owner.uid, owner.gid);
     lutimesSync(path, owner.mtime, owner.mtime);
@@ -145,7 +156,7 @@ class LayerDirectory {
       throw fieldError("invalid", name, `it is a hard link to "${linkname}", which is not in this layer`, REMEDY);
     }
     if (target === name) return;
-    linkSync(join(this.#dir, target), this.#replace(name, "other"));
+    linkSync(this.#pathOf(target), this.#replace(name, "other"));
   }
 
   #whiteOut(name: string): void {
@@ -153,7 +164,7 @@ class LayerDirectory {
     const base = posix.basename(name);
     if (base === OPAQUE) {
       this.#requireDirectory(parent, name);
-      markOpaque(join(this.#dir, parent));
+      markOpaque(this.#pathOf(parent));
       return;
     }
     // Files with a doubled prefix are metadata of the old aufs storage driver.
@@ -163,17 +174,17 @@ class LayerDirectory {
       throw fieldError("invalid", name, "the whiteout does not name a file", REMEDY);
     const target = posix.join(parent, deleted);
     const present = this.#made.get(target);
-    if (present === "directory") markOpaque(join(this.#dir, target));
+    if (present === "directory") markOpaque(this.#pathOf(target));
     if (present === undefined) makeWhiteout(this.#replace(target, "whiteout"));
   }
 
   /**
    * Prepares the creation of `name`: creates its parents and removes an earlier entry of that name. Returns its path.
    */
-  #replace(name: string, made: Made): string {
+  #replace(name: string, made: Made): RawPath {
     if (name === "") throw fieldError("invalid", "layer", "its root is not a directory", REMEDY);
     this.#requireDirectory(dirnameOf(name), name);
-    const path = join(this.#dir, name);
+    const path = this.#pathOf(name);
     const present = this.#made.get(name);
     if (present !== undefined) rmSync(path, { recursive: true });
     if (present === "directory") {
@@ -187,7 +198,7 @@ class LayerDirectory {
     return path;
   }
 
-  #makeDirectory(name: string): string {
+  #makeDirectory(name: string): RawPath {
     const hidden = this.#made.get(name) === "whiteout";
     const path = this.#replace(name, "directory");
     mkdirSync(path);
@@ -227,16 +238,11 @@ const dirnameOf = (name: string): string => {
   return dir === "." ? "" : dir;
 };
 
-/** Pax records take precedence over the header's fields, which are limited to seven octal digits. */
-export const ownerOf = (header: TarHeader): Owner => ({
-  mode: header.mode & 0o7777,
-  uid: Number(header.pax?.uid ?? header.uid),
-  gid: Number(header.pax?.gid ?? header.gid),
-  mtime: header.pax?.mtime === undefined ? header.mtime : new Date(Number(header.pax.mtime) * 1000),
-});
+/** What a header says about the rights and the time of its file. */
+export const ownerOf = ({ mode, uid, gid, mtime }: TarHeader): Owner => ({ mode: mode & 0o7777, uid, gid, mtime });
 
 /** Sets the owner first, because chown clears set-user-ID bits and file capabilities. */
-const applyOwner = (path: string, header: TarHeader): void => {
+const applyOwner = (path: RawPath, header: TarHeader): void => {
   const { uid, gid, mode, mtime } = ownerOf(header);
   chownSync(path, uid, gid);
   setXattrs(path, header);
@@ -248,10 +254,7 @@ const applyOwner = (path: string, header: TarHeader): void => {
  * Sets the user.* attributes and file capabilities. Others are skipped: with trusted.*, an image could write the
  * attributes of overlayfs.
  */
-const setXattrs = (path: string, header: TarHeader): void => {
-  for (const [key, value] of Object.entries(header.pax ?? {})) {
-    const name = key.startsWith(XATTR) ? key.slice(XATTR.length) : "";
-    if (!/^(?:user\.|security\.capability$)/.test(name)) continue;
-    setXattr(path, name, Buffer.from(value, "latin1"));
-  }
+const setXattrs = (path: RawPath, header: TarHeader): void => {
+  for (const [name, value] of Object.entries(xattrsOf(header)))
+    if (/^(?:user\.|security\.capability$)/.test(name)) setXattr(path, name, value);
 };

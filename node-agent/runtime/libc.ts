@@ -2,6 +2,7 @@
 // descriptors are close-on-exec, and the caller must close them.
 import { openSync } from "node:fs";
 import koffi from "koffi";
+import { cPath, rawPath } from "#base/node/file-names.ts";
 
 const libc = koffi.load("libc.so.6");
 const syscall4 = libc.func("long syscall(long number, long a, long b, long c, long d)");
@@ -101,7 +102,7 @@ export const openInRoot = (dirfd: number, path: string, flags = 0): number => {
   const how = Buffer.alloc(24);
   how.writeBigUInt64LE(BigInt(O_CLOEXEC | O_PATH | flags), 0);
   how.writeBigUInt64LE(RESOLVE_IN_ROOT | RESOLVE_NO_MAGICLINKS, 16);
-  return check(`open ${path}`, syscallOpenat2(SYS_OPENAT2, dirfd, path, how, how.length));
+  return check(`open ${path}`, syscallOpenat2(SYS_OPENAT2, dirfd, cPath(rawPath(path)), how, how.length));
 };
 
 /** Gives two files or folders each other's name in one step (renameat2(2)). */

@@ -4,6 +4,7 @@ import { closeSync, constants, openSync } from "node:fs";
 import { getSystemErrorMap } from "node:util";
 import koffi from "koffi";
 import { type ErrorCode, TswarmError } from "#base/errors.ts";
+import { cPath, type RawPath } from "#base/node/file-names.ts";
 
 const libc = koffi.load("libc.so.6");
 const mknodCall = libc.func("int mknod(const char *path, unsigned int mode, unsigned long dev)");
@@ -16,20 +17,20 @@ const lgetxattrCall = libc.func(
 const syncfsCall = libc.func("int syncfs(int fd)");
 
 /** Marks a path as deleted, although a lower layer has it. A whiteout is a character device 0/0. */
-export const makeWhiteout = (path: string): void => makeNode(path, constants.S_IFCHR, 0, 0);
+export const makeWhiteout = (path: RawPath): void => makeNode(path, constants.S_IFCHR, 0, 0);
 
 /** Hides what lower layers have in this directory. */
-export const markOpaque = (directory: string): void => setXattr(directory, "trusted.overlay.opaque", Buffer.from("y"));
+export const markOpaque = (directory: RawPath): void => setXattr(directory, "trusted.overlay.opaque", Buffer.from("y"));
 
 /** mknod(2). `mode` is S_IFCHR, S_IFBLK or S_IFIFO with the permissions, to which the umask applies. */
-export const makeNode = (path: string, mode: number, major: number, minor: number): void => {
-  if ((mknodCall(path, mode, deviceNumber(major, minor)) as number) !== 0)
+export const makeNode = (path: RawPath, mode: number, major: number, minor: number): void => {
+  if ((mknodCall(cPath(path), mode, deviceNumber(major, minor)) as number) !== 0)
     throw callError("mknod", path, koffi.errno());
 };
 
 /** lsetxattr(2), which does not follow symbolic links. */
-export const setXattr = (path: string, name: string, value: Uint8Array): void => {
-  if ((lsetxattrCall(path, name, value, value.byteLength, 0) as number) !== 0) {
+export const setXattr = (path: RawPath, name: string, value: Uint8Array): void => {
+  if ((lsetxattrCall(cPath(path), name, value, value.byteLength, 0) as number) !== 0) {
     throw callError(`setxattr ${name}`, path, koffi.errno());
   }
 };
@@ -38,9 +39,9 @@ export const setXattr = (path: string, name: string, value: Uint8Array): void =>
 const MAX_XATTR_BYTES = 256;
 
 /** lgetxattr(2), for short values. Undefined if the file does not have the attribute. */
-export const getXattr = (path: string, name: string): Buffer | undefined => {
+export const getXattr = (path: RawPath, name: string): Buffer | undefined => {
   const value = Buffer.alloc(MAX_XATTR_BYTES);
-  const length = Number(lgetxattrCall(path, name, value, value.length));
+  const length = Number(lgetxattrCall(cPath(path), name, value, value.length));
   return length < 0 ? undefined : value.subarray(0, length);
 };
 
@@ -71,7 +72,7 @@ const CODES: Readonly<Record<string, ErrorCode>> = {
   EOPNOTSUPP: "unsupported",
 };
 
-const callError = (what: string, path: string, errno: number): TswarmError => {
+const callError = (what: string, path: RawPath, errno: number): TswarmError => {
   const [name, text] = getSystemErrorMap().get(-errno) ?? [`errno ${errno}`, "unknown error"];
   return new TswarmError(CODES[name] ?? "internal", `${what} ${path}: ${text} (${name}).`);
 };

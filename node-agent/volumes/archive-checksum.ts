@@ -7,9 +7,9 @@
 // Other programs ignore comments, and stop at the first end.
 import { createHash } from "node:crypto";
 import { fieldError } from "#base/errors.ts";
+import { paxRecord } from "#base/node/tar/pax.ts";
 import { archiveError } from "#node-agent/images/archive-error.ts";
 import { decompress } from "#node-agent/images/decompress.ts";
-import { paxRecord } from "#node-agent/images/pax.ts";
 
 const BLOCK = 512;
 const NAME = "pax_global_header";
@@ -58,7 +58,7 @@ export async function* withChecksum(archive: AsyncIterable<Uint8Array>): AsyncGe
 }
 
 /**
- * Yields a tar archive (optionally gzip or zstd) without compression. Archives of other programs have no checksum, and pass.
+ * Yields a tar archive (optionally compressed) without compression. Archives of other programs have no checksum, and pass.
  * @throws TswarmError `invalid` after the last piece, if the checksum is missing or wrong
  */
 export async function* verifyChecksum(archive: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {

@@ -11,6 +11,7 @@ export type Suite = (typeof SUITES)[number];
 const PACKAGES = [
   ...["linux-image-cloud-amd64", "systemd-sysv", "dbus", "udev", "openssh-server", "iproute2", "procps", "sudo"],
   ...["crun", "conmon", "nftables", "libnftables1", "tini", "skopeo", "ca-certificates", "libstdc++6"],
+  ...["xz-utils", "bzip2"],
 ];
 /** The first network interface gets its address by DHCP. */
 const NETWORK = "[Match]\nName=eth0\n[Network]\nDHCP=yes\n";

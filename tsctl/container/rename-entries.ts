@@ -1,5 +1,6 @@
-import { pipeline } from "node:stream/promises";
-import { extract, pack } from "tar-stream";
+import { TswarmError } from "#base/errors.ts";
+import { plainTarEntries, xattrsOf } from "#base/node/tar/read-entries.ts";
+import { isEntryType, paddingFor, tarEnd, tarHeader } from "#base/node/tar/write-header.ts";
 
 /** The permissions, and the bit with which only owners may delete what is in a folder. */
 const WITHOUT_SET_ID = 0o1777;
@@ -20,26 +21,24 @@ export async function* renameEntries(
     const rest = oldName === "/" ? `/${clean.replace(/^\//, "")}` : clean.slice(oldName.length);
     return `${newName}${rest}`;
   };
-  const reader = extract();
-  const writer = pack();
-  const copy = async (): Promise<void> => {
-    for await (const entry of reader) {
-      const { header } = entry;
-      // Paths that are too long for the header are repeated in these records.
-      const {
-        path: _,
-        linkpath: __,
-        size: ___,
-        ...pax
-      } = (header as { pax?: Record<string, string> | null }).pax ?? {};
-      const links = header.type === "link" ? { linkname: rename(header.linkname!) } : {};
-      const records = Object.keys(pax).length > 0 ? { pax } : { pax: undefined };
-      const mode = keepsOwners ? header.mode! : header.mode! & WITHOUT_SET_ID;
-      await pipeline(entry, writer.entry({ ...header, mode, ...links, ...records, name: rename(header.name) }));
+  for await (const { header, content } of plainTarEntries(archive)) {
+    const { type, name, linkname, mode } = header;
+    if (!isEntryType(type)) throw new TswarmError("unsupported", `${name} can't be copied: its type is ${type}.`);
+    const size = type === "file" ? header.size : 0;
+    yield tarHeader({
+      ...header,
+      type,
+      size,
+      name: rename(name),
+      linkname: type === "link" ? rename(linkname) : linkname,
+      mode: keepsOwners ? mode : mode & WITHOUT_SET_ID,
+      xattrs: xattrsOf(header),
+    });
+    if (size === 0) content.resume();
+    else {
+      yield* content;
+      yield paddingFor(size);
     }
-    writer.finalize();
-  };
-  pipeline(archive, reader).catch((error) => writer.destroy(error));
-  copy().catch((error) => writer.destroy(error));
-  yield* writer as AsyncIterable<Uint8Array>;
+  }
+  yield tarEnd();
 }

@@ -5,7 +5,7 @@ export type ImageConfiguration = {
   readonly created?: string;
   readonly config?: unknown;
   readonly rootfs?: { readonly diff_ids?: readonly string[] };
-  readonly history?: readonly HistoryEntry[];
+  readonly history?: readonly HistoryEntry[] | null;
 };
 
 export type HistoryEntry = {

@@ -31,6 +31,6 @@ export const imageHistory: Verb = (noun, cli) =>
     .option("-H, --human", "show how long ago steps were run; --human=false shows the times", true)
     .action(async (ref: string, options: ListOptions & PlatformOption & { human: boolean }) => {
       const { config } = await (await cli.local()).inspectImage({ ref, platform: options.platform });
-      const { history = [] } = JSON.parse(config) as ImageConfiguration;
-      printList(cli, LAYOUT, historyRows(history, cli.now(), options), options);
+      const { history } = JSON.parse(config) as ImageConfiguration;
+      printList(cli, LAYOUT, historyRows(history ?? [], cli.now(), options), options);
     });

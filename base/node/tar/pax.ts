@@ -1,5 +1,5 @@
-// Extended attributes in pax headers (POSIX.1-2017, pax, "pax Extended Header"). tar-stream reads and writes the records as
-// UTF-8, which destroys binary values, such as the capabilities of a program.
+// The records of pax headers (POSIX.1-2017, pax, "pax Extended Header"). tar-stream reads and writes them as
+// UTF-8, which destroys binary values, such as the capabilities of a program, and names in other encodings.
 
 /** The prefix of records with extended attributes. */
 export const XATTR = "SCHILY.xattr.";
@@ -12,8 +12,8 @@ export const paxRecord = (name: string, value: Uint8Array): Buffer => {
   return Buffer.concat([Buffer.from(String(length)), rest]);
 };
 
-/** Returns the records with extended attributes, with values as latin1 text. Ends at a damaged record. */
-export const xattrRecords = (header: Buffer): Record<string, string> => {
+/** Returns the records with names and extended attributes, with values as latin1 text. Ends at a damaged record. */
+export const binaryRecords = (header: Buffer): Record<string, string> => {
   const found: Record<string, string> = {};
   for (let at = 0; at < header.length; ) {
     const space = header.indexOf(0x20, at);
@@ -21,7 +21,8 @@ export const xattrRecords = (header: Buffer): Record<string, string> => {
     if (space < 0 || !(length > space - at)) break;
     const separator = header.indexOf(0x3d, space);
     const name = header.toString("utf8", space + 1, separator);
-    if (name.startsWith(XATTR)) found[name] = header.toString("latin1", separator + 1, at + length - 1);
+    if (name === "path" || name === "linkpath" || name.startsWith(XATTR))
+      found[name] = header.toString("latin1", separator + 1, at + length - 1);
     at += length;
   }
   return found;
