@@ -8,7 +8,9 @@ import { FakeCluster, type FakeOptions, tsctl } from "#tsctl/testing/fake-cluste
 
 describe("flags of tsctl build", () => {
   let dir: string;
+  let receivedBytes: number;
   beforeEach(() => {
+    receivedBytes = 0;
     dir = mkdtempSync("/tmp/tswarm-build-");
     writeFileSync(join(dir, "Dockerfile"), "FROM scratch\n");
   });
@@ -18,13 +20,16 @@ describe("flags of tsctl build", () => {
     let start: BuildStart | undefined;
     const local = {
       buildImage: async function* (requests: AsyncIterable<BuildImageRequest>): AsyncGenerator<BuildImageResponse> {
-        for await (const { input } of requests) if (input?.$case === "start") start = input.value;
+        for await (const { input } of requests) {
+          if (input?.$case === "start") start = input.value;
+          if (input?.$case === "data") receivedBytes += input.value.length;
+        }
         if (options.fails) throw new TswarmError("invalid", "step 1 failed");
         yield { output: { $case: "image", value: "sha256:1" } };
       },
       pushImage: async () => ({ digest: "sha256:1" }),
     } as unknown as Partial<NodeLocal>;
-    const files = { [`${dir}/Dockerfile`]: "FROM scratch\n", "-": String(options.input) };
+    const files = { [`${dir}/Dockerfile`]: "FROM scratch\n" };
     const ran = await tsctl(new FakeCluster(), ["build", ...line, ...(line.includes("-") ? [] : [dir])], {
       ...options,
       files,
@@ -54,6 +59,18 @@ describe("flags of tsctl build", () => {
       dockerfileText: "",
       dockerfile: "Own",
     });
+  });
+
+  it("- sends an archive while it reads it, also with xz", async () => {
+    const seen: number[] = [];
+    async function* input() {
+      for (let i = 0; i < 3; i++) {
+        seen.push(receivedBytes);
+        yield Buffer.concat([Buffer.from("fd377a585a00", "hex")], 1_000);
+      }
+    }
+    await build(["-"], { input: input() });
+    expect(seen).to.deep.equal([0, 1_000, 2_000]);
   });
 
   it("--push pushes each name, and needs one", async () => {

@@ -1,4 +1,6 @@
+import { compressionOf } from "#base/compression.ts";
 import { fieldError, throwIfInvalid } from "#base/errors.ts";
+import { peek } from "#base/node/peek.ts";
 import { createQueue } from "#base/queue.ts";
 import { type BuildImageRequest, type BuildImageResponse, BuildStart, type SshData } from "#proto/gen/node.ts";
 import { flagReader } from "#specs/flags/amounts.ts";
@@ -95,20 +97,24 @@ type Sources = Pick<BuildStart, "dockerfile" | "dockerfileText"> & {
   readonly files: () => AsyncIterable<Uint8Array> | Uint8Array[];
 };
 
-/** Whether it begins like tar, gzip or zstd. */
-const isArchive = (bytes: Buffer): boolean =>
-  bytes.toString("latin1", 257, 262) === "ustar" || /^(?:1f8b|28b52ffd)/.test(bytes.toString("hex", 0, 4));
+const TAR_HEADER_BYTES = 512;
+
+/** Whether it begins like tar, or is compressed. */
+const isArchive = (head: Buffer): boolean =>
+  head.toString("latin1", 257, 262) === "ustar" || compressionOf(head) !== undefined;
 
 const EMPTY_ARCHIVE = Buffer.alloc(1_024);
 
 /** As in Docker, the folder "-" means that standard input has an archive, or a Dockerfile that needs no files. */
 const readSources = async (cli: Cli, folder: string, file: string | undefined): Promise<Sources> => {
   if (folder === "-") {
-    const input = Buffer.from(await readFileOf(cli, "folder", "-"));
-    if (isArchive(input)) return { dockerfile: file ?? "", dockerfileText: "", files: () => [input] };
+    const { head, whole } = await peek(cli.in.bytes(), TAR_HEADER_BYTES);
+    if (isArchive(head)) return { dockerfile: file ?? "", dockerfileText: "", files: () => whole };
     if (file !== undefined)
       throw fieldError("invalid", "--file", "standard input has a Dockerfile too", "Leave it out");
-    return { dockerfile: "", dockerfileText: input.toString(), files: () => [EMPTY_ARCHIVE] };
+    const pieces: Uint8Array[] = [];
+    for await (const piece of whole) pieces.push(piece);
+    return { dockerfile: "", dockerfileText: Buffer.concat(pieces).toString(), files: () => [EMPTY_ARCHIVE] };
   }
   if (cli.archives.kindOf(folder) !== "folder")
     throw fieldError(
