@@ -17,7 +17,7 @@ const canonicalName = (image: string): string => {
   const [name = "", digest] = image.split("@");
   if (digest !== undefined) return digest;
   const tagged = /:[^/]+$/.test(name) ? name : `${name}:latest`;
-  return tagged.replace(/^localhost\//, "").replace(/^(docker\.io\/)?(library\/)?/, "");
+  return tagged.replace(/^localhost\//, "").replace(/^((index\.)?docker\.io\/)?(library\/)?/, "");
 };
 
 /** Whether the container uses this image: a name, or an image ID as `tsctl image ls` prints it. */

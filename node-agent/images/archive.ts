@@ -16,7 +16,7 @@ import {
   parseJson,
   parseJsonObject,
 } from "./image-config.ts";
-import { canonicalName, isDigest } from "./reference.ts";
+import { assignableName, isDigest } from "./reference.ts";
 import type { SpooledArchive, SpooledFile } from "./spool.ts";
 
 export type ArchivedImage = {
@@ -221,7 +221,7 @@ const annotatedNames = (annotations: Readonly<Record<string, unknown>>): readonl
 };
 
 const namesOf = (texts: readonly unknown[]): readonly string[] => [
-  ...new Set(texts.map((text) => canonicalName(asString(text))).filter((name) => name !== undefined)),
+  ...new Set(texts.map((text) => assignableName(asString(text))).filter((name) => name !== undefined)),
 ];
 
 const createReader = (): Files["read"] => {

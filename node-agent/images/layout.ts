@@ -39,9 +39,12 @@ export const layoutFiles = (index: string, blobs: string): Pick<SpooledArchive, 
   },
 });
 
+/** With a fixed time, the same images always give the same archive. */
+const mtime = new Date(0);
+
 const addBlobs = async (archive: Pack, paths: readonly string[]): Promise<void> => {
   for (const path of paths) {
-    const entry = archive.entry({ name: `blobs/sha256/${basename(path)}`, size: statSync(path).size });
+    const entry = archive.entry({ name: `blobs/sha256/${basename(path)}`, size: statSync(path).size, mtime });
     await pipeline(createReadStream(path, { highWaterMark: 1 << 18 }), entry);
   }
   archive.finalize();
@@ -72,9 +75,9 @@ export async function* layoutArchive(
   images?: readonly DockerEntry[],
 ): AsyncGenerator<Uint8Array> {
   const archive = pack();
-  if (images !== undefined) archive.entry({ name: "manifest.json" }, dockerManifest(images));
-  archive.entry({ name: "oci-layout" }, OCI_LAYOUT);
-  archive.entry({ name: "index.json" }, indexText(entries));
+  if (images !== undefined) archive.entry({ name: "manifest.json", mtime }, dockerManifest(images));
+  archive.entry({ name: "oci-layout", mtime }, OCI_LAYOUT);
+  archive.entry({ name: "index.json", mtime }, indexText(entries));
   addBlobs(archive, paths).catch((error) => archive.destroy(error));
   yield* archive as AsyncIterable<Uint8Array>;
 }

@@ -19,6 +19,14 @@ export const isDigest = (text: string): boolean => DIGEST.test(text);
  */
 export const digestPrefix = (text: string): string | undefined => DIGEST_PREFIX.exec(text)?.[1];
 
+/** Removes what the names of Docker Hub imply. */
+const shortName = (name: string): string => {
+  const path = name.replace(/^(?:index\.)?docker\.io\//, "");
+  // Without the prefix, "docker.io/a.example/web" would be in another registry.
+  if (path !== name && registryOf(path) !== "docker.io") return name;
+  return path.replace(/^library\/(?=[^/]*$)/, "");
+};
+
 /**
  * Returns a name as it is stored: with its tag, and without "docker.io/library/". Undefined when the name is invalid.
  */
@@ -28,7 +36,13 @@ export const canonicalName = (text: string): string | undefined => {
   const name = colon < 0 ? text : text.slice(0, colon);
   const tag = colon < 0 ? "latest" : text.slice(colon + 1);
   if (name.length > 255 || !NAME.test(name) || !TAG.test(tag)) return undefined;
-  return `${name.replace(/^docker\.io\/(?:library\/)?/, "")}:${tag}`;
+  return `${shortName(name)}:${tag}`;
+};
+
+/** Like `canonicalName`, but also undefined for a name that looks like a digest. It would hide the image with that digest. */
+export const assignableName = (text: string): string | undefined => {
+  const name = canonicalName(text);
+  return name === undefined || /^(?:sha256|[0-9a-f]{64}):[^/]*$/.test(name) ? undefined : name;
 };
 
 /** Where a registry has an image: "docker.io/library/web" with the tag "1", or with a digest. */
@@ -53,9 +67,9 @@ export const remoteReference = (text: string): RemoteReference | undefined => {
   return { registry: registryOf(repository), repository, tag: digest === "" ? name.slice(colon + 1) : "", digest };
 };
 
-/** Like `canonicalName`, but throws `invalid` for `field` when the name is invalid. */
+/** Like `assignableName`, but throws `invalid` for `field` when the name is invalid. */
 export const requireName = (field: string, text: string): string => {
-  const name = canonicalName(text);
+  const name = assignableName(text);
   if (name !== undefined) return name;
   throw fieldError(
     "invalid",

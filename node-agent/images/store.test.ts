@@ -14,6 +14,7 @@ import {
 } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { buffer } from "node:stream/consumers";
 import { gzipSync, zstdCompressSync } from "node:zlib";
 import { expect } from "chai";
 import { TswarmError } from "#base/errors.ts";
@@ -21,7 +22,7 @@ import { silentLogger } from "#base/log.ts";
 import { tarHeader } from "#base/node/tar/write-header.ts";
 import { getXattr, setXattr } from "#node-agent/runtime/overlay-whiteout.ts";
 import { Image } from "#proto/gen/node.ts";
-import { HealthCheck } from "#proto/gen/types.ts";
+import { HealthCheck, type NodeImage } from "#proto/gen/types.ts";
 import { mountRootfs, unmountRootfs } from "./rootfs.ts";
 import { type ImageStore, openImageStore } from "./store.ts";
 import {
@@ -339,6 +340,26 @@ describe("image store", () => {
     const [listed] = store.list().map((image) => Image.decode(Image.encode(image).finish()));
     expect(listed).to.deep.include({ createdAt: 0, labels: { b: "" } });
     expect(store.resolve("odd:1")!.config.cmd).to.deep.equal(["a"]);
+  });
+
+  it("does not let a name hide the digest of another image", async () => {
+    const [{ digest }] = (await load(await dockerArchive(["a:1"], [await tar([file("a", "real")])]))) as [NodeImage];
+    const hex = digest.slice("sha256:".length);
+    const [forged] = await load(await dockerArchive([digest, hex], [await tar([file("a", "forged")])]));
+    expect([digest, hex].map((ref) => store.resolve(ref)!.digest)).to.deep.equal([digest, digest]);
+    expect(await failure(() => store.tag(forged!.digest, digest))).to.match(/^invalid target/);
+  });
+
+  it("saves and removes only the names that were asked for", async () => {
+    const [{ digest }] = (await load(await dockerArchive(["a:1", "a:2", "b:1"], []))) as [NodeImage];
+    const saved = async (ref: string) => {
+      const input = await buffer(await store.save([ref]));
+      expect(execFileSync("tar", ["-t", "-v", "--utc"], { input, encoding: "utf8" })).to.not.match(/ 2\d{3}-/);
+      return JSON.parse(execFileSync("tar", ["-xO", "manifest.json"], { input, encoding: "utf8" }))[0].RepoTags;
+    };
+    expect([await saved("a:1"), await saved(digest)]).to.deep.equal([["a:1"], []]);
+    const removed = await store.remove(`a@${digest}`, { force: false, inUse: unused });
+    expect(removed).to.deep.equal({ untagged: ["a:1", "a:2"], deleted: [] });
   });
 
   it("checks the archive of a layer that it has already", async () => {

@@ -54,7 +54,7 @@ import {
   OCI_LAYOUT,
 } from "./layout.ts";
 import { nodeArchitecture } from "./platform.ts";
-import { canonicalName, digestPrefix, requireName } from "./reference.ts";
+import { assignableName, canonicalName, digestPrefix, remoteReference, requireName } from "./reference.ts";
 import { spoolArchive } from "./spool.ts";
 
 export type ResolvedImage = {
@@ -125,8 +125,8 @@ export type ImageStore = {
    */
   resolve(ref: string): ResolvedImage | undefined;
   /**
-   * With a name, removes this name, and deletes the image if it was the last one. With a digest, removes all names and
-   * deletes the image. Throws `not_found` when there is no such image.
+   * With a name, removes this name, and deletes the image if it was the last one. REPOSITORY@DIGEST stands for the names in that
+   * repository. With a digest, removes all names and deletes the image. Throws `not_found` when there is no such image.
    *
    * Throws `conflict` when this would delete an image that a container uses, or when the image is given by digest and
    * has several names. `force` then removes the names anyway, but an image in use stays on disk until it is removed by
@@ -358,6 +358,13 @@ const resolveImage = ({ paths, logger, index }: Images, ref: string): ResolvedIm
 const isUsed = ({ digest, indexes }: IndexedImage, inUse: (digest: string) => boolean): boolean =>
   [digest, ...indexes].some(inUse);
 
+/** The names of an image that `ref` stands for: itself, or those of its repository if it is REPOSITORY@DIGEST. None for a digest. */
+const namesMeant = ({ names }: IndexedImage, ref: string): readonly string[] => {
+  const { repository, tag } = remoteReference(ref) ?? {};
+  if (tag !== "") return names.filter((name) => name === canonicalName(ref));
+  return names.filter((name) => remoteReference(name)?.repository === repository);
+};
+
 const removeImage = async (
   store: Images,
   ref: string,
@@ -365,10 +372,10 @@ const removeImage = async (
 ): Promise<RemovedImage> => {
   const { paths, logger, index, commit, isReceiving } = store;
   const image = requireImage(index(), ref);
-  const name = canonicalName(ref);
-  const untagged = name !== undefined && image.names.includes(name) ? [name] : image.names;
+  const meant = namesMeant(image, ref);
+  const untagged = meant.length > 0 ? meant : image.names;
   const names = image.names.filter((other) => !untagged.includes(other));
-  if (untagged.length > 1 && !force) {
+  if (meant.length === 0 && untagged.length > 1 && !force) {
     throw fieldError(
       "conflict",
       ref,
@@ -539,8 +546,7 @@ const saveImages = async (
   for (const ref of refs) {
     const image = requireComplete(paths, index, ref);
     const descriptor = await descriptorOf(blobPath(paths, image.indexes.at(-1) ?? image.digest));
-    const name = canonicalName(ref);
-    const names = name !== undefined && image.names.includes(name) ? [name] : image.names;
+    const names = namesMeant(image, ref);
     entries.push(...layoutEntries(descriptor, names));
     archived.push({ config: image.configDigest, names, layers: image.blobs });
     for (const digest of blobsOf(image)) if (!omitted?.includes(digest)) blobs.add(blobPath(paths, digest));
@@ -567,7 +573,7 @@ const blobsOf = ({ digest, configDigest, blobs, indexes }: IndexedImage): readon
 
 /** If `ref` is both a name and a digest prefix, the name wins. */
 const findImage = (index: ImageIndex, ref: string): IndexedImage | undefined => {
-  const name = canonicalName(ref);
+  const name = assignableName(ref);
   const named = name === undefined ? undefined : index.images.find((image) => image.names.includes(name));
   const prefix = digestPrefix(ref);
   if (named !== undefined || prefix === undefined) return named;
@@ -586,7 +592,7 @@ const findImage = (index: ImageIndex, ref: string): IndexedImage | undefined => 
 const requireImage = (index: ImageIndex, ref: string): IndexedImage => {
   const image = findImage(index, ref);
   if (image !== undefined) return image;
-  if (digestPrefix(ref) === undefined) requireName("image", ref);
+  if (digestPrefix(ref) === undefined && canonicalName(ref) === undefined) requireName("image", ref);
   throw fieldError(
     "not_found",
     ref,
