@@ -58,6 +58,12 @@ describe("readBuildOutput", () => {
     ]);
   });
 
+  it("knows that a cached step has ended, also without a line for its layer", () => {
+    const cached = `--> Using cache ${"a".repeat(64)}`;
+    const { found } = read(2, "[2/2] STEP 2/2: COPY --from=0 a b", "[1/2] STEP 2/2: RUN a", cached, cached);
+    expect(found.map((item) => (item as unknown[])[0])).to.deep.equal(["step", "cachedLayer", "step", "cachedLayer"]);
+  });
+
   it("separates them also from output without a line feed", () => {
     const lines = [
       "STEP 1/2: RUN a",

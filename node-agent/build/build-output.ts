@@ -82,6 +82,7 @@ export const readBuildOutput = (
       else if (!isStderr && CACHED.test(line)) {
         cached = CACHED.exec(line)![1]!;
         send({ $case: "cachedLayer", value: cached });
+        steps.end();
       } else if (layer !== undefined) {
         if (!cached.startsWith(layer)) send({ $case: "layer", value: layer });
         steps.end();

@@ -10,7 +10,7 @@ export type WaitingSteps = {
   begin(stage: number | undefined, instruction: string): void;
   /** Must be called before other output is passed on. Announces the step to which it belongs. */
   resume(): void;
-  /** The current step has made its layer. */
+  /** The current step has made its layer, or found it in the cache. */
   end(): void;
 };
 
