@@ -128,7 +128,8 @@ try {
     const copy = join(directory, basename(file));
     copyFileSync(file, copy);
     const found = await compare(daemon, copy);
-    console.log(`${found.length === 0 ? "same" : "different"}  ${basename(file)}`);
+    const verdict = found[0]?.startsWith("refused") ? "refused" : "different";
+    console.log(`${found.length === 0 ? "same" : verdict}  ${basename(file)}`);
     for (const line of found) console.log(`  ${line}`);
   }
 } finally {
