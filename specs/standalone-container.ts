@@ -17,6 +17,10 @@ export const containerState = ({ status }: Pick<Task, "status">): ContainerState
   return restarts > 0 ? "restarting" : "created";
 };
 
+/** A standalone container that was only created or has ended. It is only kept for its files and its log. */
+export const isAtRest = (task: Task): boolean =>
+  isOnlyCreated(task) || (task.serviceId === "" && containerState(task) === "exited");
+
 /** Whether a security option turns off the seccomp filter. */
 export const isUnconfined = (option: string): boolean => /^seccomp[:=]unconfined$/.test(option);
 

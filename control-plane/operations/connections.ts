@@ -7,7 +7,7 @@ import { addressPair, fullText, newLookups } from "#control-plane/allocator/addr
 import { attach, nameInterfaces } from "#control-plane/allocator/attach.ts";
 import { checkPins, holderText, pinHolder } from "#control-plane/allocator/pins.ts";
 import { needsSubnet } from "#control-plane/allocator/subnets.ts";
-import { hasEnded, isLost, isRunning } from "#control-plane/state/task-life.ts";
+import { isLost, isRunning } from "#control-plane/state/task-life.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import { parentFor } from "#net/model/driver-options.ts";
 import { driverProperties } from "#net/model/drivers.ts";
@@ -23,15 +23,12 @@ import { checkAllFields } from "#specs/all-fields.ts";
 import { attachmentDefaults, checkAttachments } from "#specs/attachments.ts";
 import { encryptionObstacle, isEncrypted } from "#specs/encrypted-network.ts";
 import { Issues } from "#specs/issues.ts";
-import { isOnlyCreated } from "#specs/standalone-container.ts";
+import { isAtRest } from "#specs/standalone-container.ts";
 import { refuseUnattachable } from "./containers.ts";
 import { resolveNetwork, resolveTask } from "./references.ts";
 import { checkPinned, checkTarget } from "./services.ts";
 
 const hostOf = (node: Node | undefined, id: string): string => node?.description?.hostname || id;
-
-/** A container that was only created or has ended. Its networks change with its next run. */
-const isAtRest = (task: Task): boolean => task.serviceId === "" && (hasEnded(task) || isOnlyCreated(task));
 
 const connectableTask = (tx: ReadTx, ref: string): Task => {
   const task = resolveTask(tx, ref);
@@ -197,6 +194,7 @@ export const connectNetwork = (
   checkConfig(config);
   checkPinned("config", config, network);
   const networks = [...(task.spec?.networks ?? []), config];
+  // Its networks change with its next run.
   if (isAtRest(task)) return put(tx, task, given.attachments, networks);
   checkInterface(task, config);
   if (needsSubnet(network.spec!) && network.subnets.length === 0)

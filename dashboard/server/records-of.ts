@@ -37,7 +37,7 @@ import {
 import { SERVICE_MODES } from "#specs/policies.ts";
 import { protocolName } from "#specs/ports.ts";
 import { PROGRAM_ENDED } from "#specs/program-ended.ts";
-import { containerState } from "#specs/standalone-container.ts";
+import { isAtRest } from "#specs/standalone-container.ts";
 import { statusTime } from "#specs/status-time.ts";
 
 const AVAILABILITIES: Readonly<Partial<Record<NodeAvailability, string>>> = {
@@ -186,10 +186,6 @@ const replacementsOf = (task: Task): Pick<TaskRecord, "failures" | "error"> => (
   failures: task.attempts,
   error: wasReplacedAfterItsEnd(task) ? PROGRAM_ENDED : "",
 });
-
-/** A standalone container that was not started or has ended. It is only kept for its files and its log. */
-const isAtRest = (task: Task): boolean =>
-  task.serviceId === "" && (task.desiredState === TaskState.TASK_READY || containerState(task) === "exited");
 
 export const taskRecord = (task: Task): TaskRecord => {
   const { failures, error } = task.serviceId === "" ? restartsOf(task) : replacementsOf(task);
