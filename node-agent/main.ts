@@ -172,9 +172,10 @@ const createMeasuring = (
   runtime: Runtime,
   disk: Omit<DiskOptions, "neededByServices">,
   node: () => ClusterNode,
+  logger: Logger,
 ) => ({
   prober: createProber({ tasks, tasksDir: disk.tasksDir, clock: realClock }),
-  meter: createMeter({ tasks, tasksDir: disk.tasksDir, runtime, clock: realClock }),
+  meter: createMeter({ tasks, tasksDir: disk.tasksDir, runtime, clock: realClock, logger }),
   disk: { ...disk, neededByServices: (digests: string[]) => findServiceImages(node(), digests) },
 });
 
@@ -243,7 +244,8 @@ const main = async (): Promise<void> => {
     describe: () => describeNode({ images, volumes, config, containers: containerPids(tasks), networking }),
     onChange: () => node.session()?.describe(),
   });
-  const measuring = createMeasuring(tasks, runtime, { images, builder, volumes, containers, tasksDir }, () => node);
+  const disk = { images, builder, volumes, containers, tasksDir };
+  const measuring = createMeasuring(tasks, runtime, disk, () => node, logger);
   const flowMeter = flowMeterFor(config, kept, networking, () => hostOf(node.info().advertiseAddr));
   const served = { tasks, runtime, volumes, images, registry, doctor: networking.doctor, ...measuring, flowMeter };
   const node: ClusterNode = createClusterNode({

@@ -196,7 +196,7 @@ describe("logs and exec from client to container", () => {
         onRemoved: () => {},
         onStream(request, channel: Client) {
           serving++;
-          const meter = createMeter({ tasks, tasksDir: dir, runtime, clock: realClock });
+          const meter = createMeter({ tasks, tasksDir: dir, runtime, clock: realClock, logger: silentLogger });
           const flowMeter = { serve: async () => {} };
           const parts = { tasks, runtime, doctor, volumes: volumes(), prober, images, registry, meter, flowMeter };
           const context = { nodeId: "w1", ...parts, disk: {} as DiskOptions };

@@ -1,13 +1,14 @@
 import { expect } from "chai";
 import type { Clock } from "#base/clock.ts";
 import { TswarmError } from "#base/errors.ts";
+import { type Fields, silentLogger } from "#base/log.ts";
 import { createQueue } from "#base/queue.ts";
 import { createManualClock } from "#base/testing/manual-clock.ts";
 import type { TaskRunner } from "#node-agent/reconcile/task-runner.ts";
 import { startWithoutFirstThread } from "#node-agent/runtime/testing/without-first-thread.ts";
 import { createMeter } from "#node-agent/usage/meter.ts";
 import type { StatsResponse } from "#proto/gen/control.ts";
-import { type AgentFrame, AgentStatsRequest } from "#proto/gen/dispatcher.ts";
+import { type AgentFrame, AgentStatsRequest, TaskStatusUpdate } from "#proto/gen/dispatcher.ts";
 import { Task } from "#proto/gen/types.ts";
 
 const GIB = 2 ** 30;
@@ -47,7 +48,7 @@ describe("the meter of resource usage", () => {
         return { cpuUsageUs, memoryBytes: 5, memoryLimitBytes: GIB / 4, readBytes: 1, writtenBytes: 2, pids: 3 };
       },
     };
-    const meter = createMeter({ tasks, tasksDir: "", runtime, clock });
+    const meter = createMeter({ tasks, tasksDir: "", runtime, clock, logger: silentLogger });
     const out = createQueue<AgentFrame>();
     const controller = new AbortController();
     let isOver = false;
@@ -114,6 +115,37 @@ describe("the meter of resource usage", () => {
     const measured = measure({}, 1, ({ running }) => void running.set("a", noProcess).set("c", pid));
     const { answers } = await measured.finally(() => process.kill(pid, "SIGKILL"));
     expect(answers[0]!.containers.map(({ taskId }) => taskId)).to.deep.equal(["b", "c"]);
+  });
+
+  it("logs why containers are missing from the history, once in ten minutes", async () => {
+    const controller = new AbortController();
+    const { signal } = controller;
+    let now = 0;
+    const clock: Clock = {
+      now: () => now,
+      monotonic: () => now,
+      after(ms, callback) {
+        now += ms;
+        if (now > 900_000) controller.abort();
+        const timer = setImmediate(callback);
+        return () => clearImmediate(timer);
+      },
+    };
+    const tasks = {
+      statuses: () => ["a", "b"].map((taskId) => TaskStatusUpdate.fromPartial({ taskId })),
+      get: (id: string) => ({
+        task: Task.fromPartial({ id, serviceId: "web" }),
+        pid: process.pid,
+        logPath: "",
+        ended: signal,
+      }),
+    };
+    const error = new Error("too many open files");
+    const warnings: Fields[] = [];
+    const logger = { ...silentLogger, warn: (_: string, fields?: Fields) => void warnings.push({ now, ...fields }) };
+    const runtime = { stats: () => Promise.reject(error) };
+    await createMeter({ tasks, tasksDir: "", runtime, clock, logger }).keepHistory(signal);
+    expect(warnings).to.deep.equal([0, 600_000].map((at) => ({ now: at, containers: 2, task: "a", error })));
   });
 
   it("measures the host", async () => {

@@ -2,6 +2,7 @@
 // client asks, it only takes the samples of the history.
 import { availableParallelism } from "node:os";
 import { setImmediate as nextTurn } from "node:timers/promises";
+import type { Logger } from "#base/log.ts";
 import { untilNextMultiple } from "#base/next-multiple.ts";
 import type { Queue } from "#base/queue.ts";
 import { sleepWith } from "#base/sleep.ts";
@@ -20,6 +21,8 @@ import { SAMPLE_INTERVAL_MS } from "#specs/usage-history.ts";
 const INTERVAL_MS = 1_000;
 /** The agent measures less often if this much data waits for the manager. */
 const MAX_WAITING_BYTES = 64 << 10;
+/** A container that can't be read usually fails in every sample, and so do its neighbours. */
+const WARN_EVERY_MS = 600_000;
 
 export type Meter = {
   /**
@@ -36,14 +39,17 @@ export type Meter = {
 export type MeterOptions = CounterSource & {
   readonly tasks: Pick<TaskRunner, "statuses" | "get">;
   readonly tasksDir: string;
+  readonly logger: Logger;
 };
 
 /** Counters by task id. Those of the host have the id "". */
 type Reading = { readonly at: number; readonly counters: ReadonlyMap<string, Counters> };
 
+type Failure = { readonly task: string; readonly error: unknown };
+
 const ALL_CONTAINERS: AgentStatsRequest = { serviceIds: [], taskIds: [], hosts: false, watch: false };
 
-export const createMeter = ({ tasks, tasksDir, runtime, clock }: MeterOptions): Meter => {
+export const createMeter = ({ tasks, tasksDir, runtime, clock, logger }: MeterOptions): Meter => {
   const selected = ({ serviceIds, taskIds }: AgentStatsRequest): RunnerTask[] => {
     const isAll = serviceIds.length === 0 && taskIds.length === 0;
     return tasks.statuses().flatMap(({ taskId }) => {
@@ -91,16 +97,32 @@ export const createMeter = ({ tasks, tasksDir, runtime, clock }: MeterOptions): 
   const sleep = sleepWith(clock);
   const history = createHistory();
 
+  let warnedAt = Number.NEGATIVE_INFINITY;
+
+  /** Logs the first failure of a sample, with the number of all. */
+  const warnOf = (failures: readonly Failure[]): void => {
+    if (failures.length === 0 || clock.monotonic() - warnedAt < WARN_EVERY_MS) return;
+    warnedAt = clock.monotonic();
+    logger.warn("failed to read the usage of containers", { containers: failures.length, ...failures[0] });
+  };
+
   const sample = async (): Promise<void> => {
+    const failures: Failure[] = [];
     const measured: Measured[] = [{ taskId: "", serviceId: "", counters: { ...readHost(), at: clock.monotonic() } }];
     for (const running of selected(ALL_CONTAINERS)) {
       const { id: taskId, serviceId } = running.task;
-      // Standalone containers have no history. A container that can't be read leaves a gap, and `tsctl stats` says why.
-      const counters = serviceId === "" ? undefined : await readContainer(running).catch(() => undefined);
-      if (counters !== undefined) measured.push({ taskId, serviceId, counters });
+      // Standalone containers have no history.
+      if (serviceId === "") continue;
+      try {
+        const counters = await readContainer(running);
+        if (counters !== undefined) measured.push({ taskId, serviceId, counters });
+      } catch (error) {
+        failures.push({ task: taskId, error });
+      }
       await nextTurn();
     }
     history.add(measured);
+    warnOf(failures);
   };
 
   return {
