@@ -1,7 +1,7 @@
 // Measures how long the dashboard's map takes to show a blocked flow, a crash loop and an update, and to show their end. The
 // goal is 2 s for each. It uses a real cluster and Chromium. All times are those of this machine's clock.
 //
-// Usage, as root: node bench/map.ts [rounds = 5]
+// Usage, as root: node bench/map.ts [rounds = 5] [part of the name of a case]
 import type { Page } from "playwright-core";
 import { type Task, TaskState } from "#proto/gen/types.ts";
 import { openDashboard } from "#test-cluster/e2e/browser.ts";
@@ -11,6 +11,7 @@ import { type Control, withCluster } from "./measure/cluster.ts";
 import { printFigures } from "./measure/figures.ts";
 
 const ROUNDS = Number(process.argv[2] ?? 5);
+const ONLY = process.argv[3] ?? "";
 const IMAGE = "localhost/tools:1";
 const IDLE = ["--stop-signal", "SIGKILL", IMAGE];
 
@@ -132,6 +133,7 @@ await withCluster(3, async (cluster, control) => {
     create("api", ...IDLE, "sh", "-c", ask);
     create("idle", "--replicas", "2", ...IDLE, "sleep", "infinity");
     for (const [name, round] of Object.entries(CASES)) {
+      if (!name.includes(ONLY)) continue;
       const all: Delays[] = [];
       while (all.length < ROUNDS) all.push(await round(bench));
       for (const when of ["shown", "gone"] as const)

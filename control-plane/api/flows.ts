@@ -115,8 +115,9 @@ export async function* streamFlows(
       const counted = frame.value.flows.slice(0, MAX_FLOWS);
       budgets.spend(nodeId, (ANSWER_MS * counted.length) / MAX_FLOWS);
       const flows = flowsOfNode(state, nodeId, counted).filter(isSelected);
+      const { early } = frame.value;
       // The first answer has no flows: the node has begun to count.
-      return counted.length > 0 && flows.length === 0 ? undefined : FlowsResponse.fromPartial({ flows });
+      return counted.length > 0 && flows.length === 0 ? undefined : FlowsResponse.fromPartial({ flows, early });
     },
     toFailure: (error) => FlowsResponse.fromPartial({ error }),
   };

@@ -1,10 +1,9 @@
 // Collects the data while at least one browser is connected, and sends it to all of them.
 import { untilNextMultiple } from "#base/next-multiple.ts";
+import { CHECK_MS, createPacer, watchSeconds } from "#base/pacer.ts";
 import type { Feed, IdentifiedMessage } from "#dashboard/server/feed.ts";
 import { type Cluster, runSource, type Source } from "#dashboard/server/sources.ts";
 
-/** Changes are collected for this long, so that a browser redraws at most once a second. */
-const INTERVAL_MS = 1_000;
 /** The nodes count connections by full seconds. Their answers are here after this time, and are sent on at once. */
 const ANSWERS_MS = 150;
 /** A reload of the page should not begin with an empty feed. */
@@ -31,11 +30,18 @@ export const createBrowsers = (cluster: Cluster, feed: Feed, makeSources: () => 
   const browsers = new Set<Browser>();
   let running: AbortController | undefined;
 
+  /** Collects changes, so that a browser redraws only once a second. */
   const sendChanges = async (signal: AbortSignal): Promise<void> => {
+    const countedAt = (): number => cluster.now() - ANSWERS_MS;
+    const hasSecondBegun = watchSeconds(countedAt());
+    const pacer = createPacer();
+    let isDue = true;
     while (!signal.aborted) {
-      const next = feed.next(cluster.now());
+      const next = isDue ? feed.next(cluster.now()) : undefined;
       if (next !== undefined) for (const browser of browsers) browser.send(next);
-      await cluster.sleep(untilNextMultiple(cluster.now() - ANSWERS_MS, INTERVAL_MS), signal);
+      await cluster.sleep(untilNextMultiple(countedAt(), CHECK_MS), signal);
+      if (feed.isUrgent()) pacer.hurry();
+      isDue = pacer.isDue(hasSecondBegun(countedAt()));
     }
   };
   const start = (): void => {

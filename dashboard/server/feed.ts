@@ -20,6 +20,10 @@ export type Feed = {
    * @param update gets the time of the message in ms
    */
   beforeNext(update: (now: number) => void): () => void;
+  /** Asks for the next message to be sent early. */
+  hurry(): void;
+  /** Whether `hurry` was called since the last message. */
+  isUrgent(): boolean;
   /** Ends a message with all changes since the last one. Undefined if there are none. */
   next(now: number): IdentifiedMessage | undefined;
   /**
@@ -39,6 +43,7 @@ export const createFeed = (name: string): Feed => {
   const kept: { readonly number: number; readonly changes: Changes }[] = [];
   const updates = new Set<(now: number) => void>();
   let pending: Changes = {};
+  let isUrgent = false;
   let number = 0;
   const idOf = (of: number): string => `${name}.${of}`;
 
@@ -79,7 +84,12 @@ export const createFeed = (name: string): Feed => {
       updates.add(update);
       return () => updates.delete(update);
     },
+    hurry() {
+      isUrgent = true;
+    },
+    isUrgent: () => isUrgent,
     next(now) {
+      isUrgent = false;
       for (const update of updates) update(now);
       if (Object.keys(pending).length === 0) return undefined;
       const changes = pending;

@@ -139,6 +139,22 @@ describe("flows of the dashboard", () => {
       expect(shown).to.deep.equal(seconds);
     });
 
+  it("are urgent when they begin to fail, but not for attempts from before a repair", () => {
+    const rates = createFlowRates();
+    const add = (more: Partial<Flow>, now: number, isEarly = false): boolean => {
+      const isUrgent = rates.add("n1", [flow("web", "db", more)], now, isEarly);
+      rates.all(now + 100);
+      return isUrgent;
+    };
+    expect(add({ connections: 1 }, 10_040)).to.equal(false);
+    // The attempt was made in the same second as that connection.
+    expect(add({ unanswered: 1 }, 10_290, true)).to.equal(true);
+    expect(add({ unanswered: 9 }, 12_040)).to.equal(false);
+    expect(add({ unanswered: 5 }, 13_040)).to.equal(false);
+    expect(add({ connections: 9, unanswered: 5 }, 14_040)).to.equal(false);
+    expect(add({ connections: 5, unanswered: 2 }, 15_040)).to.equal(false);
+  });
+
   it("end with their services", async () => {
     const feed = createFeed("");
     for (const id of ["web", "db", "idle"]) feed.put("service", id, sampleService({ desired: id === "idle" ? 0 : 1 }));

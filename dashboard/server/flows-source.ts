@@ -12,11 +12,15 @@ const RECOVERED_S = 2;
 /** Without packets for this time, a flow is removed. */
 const IDLE_MS = 60_000;
 
-/** What one node has counted since its previous answer. */
-type Count = { readonly at: number; readonly node: string; readonly flow: Flow };
+/** What one node has counted since its previous answer. `second`: that of the clock, at whose beginning it was due. */
+type Count = { readonly at: number; readonly second: number; readonly node: string; readonly flow: Flow };
 
 export type FlowRates = {
-  add(node: string, flows: readonly Flow[], now: number): void;
+  /**
+   * Returns whether a flow fails that has worked so far.
+   * @param isEarly the node has not waited for the end of the second
+   */
+  add(node: string, flows: readonly Flow[], now: number, isEarly?: boolean): boolean;
   /** The current records by key. */
   all(now: number): Map<string, FlowRecord>;
 };
@@ -40,8 +44,8 @@ const rateOf = (counts: readonly Count[], value: (flow: Flow) => number): number
 
 const failures = ({ refused, unanswered }: Flow): number => refused + unanswered;
 
-/** The second of a count. Nodes count by full seconds, and their answers arrive soon after. */
-const secondOf = ({ at }: Pick<Count, "at">): number => Math.floor((at + 250) / 1_000);
+/** Nodes count by full seconds, and their answers arrive soon after. */
+const secondOf = (at: number): number => Math.floor((at + 250) / 1_000);
 
 type Second = { readonly second: number; connections: number; failures: number };
 
@@ -51,9 +55,9 @@ const bySecond = (counts: readonly Count[]): Second[] => {
   const of = (second: number): Second =>
     seconds.get(second) ?? seconds.set(second, { second, connections: 0, failures: 0 }).get(second)!;
   for (const count of counts) {
-    of(secondOf(count)).connections += count.flow.connections;
-    of(secondOf(count)).failures += count.flow.refused;
-    of(secondOf(count) - 1).failures += count.flow.unanswered;
+    of(count.second).connections += count.flow.connections;
+    of(count.second).failures += count.flow.refused;
+    of(count.second - 1).failures += count.flow.unanswered;
   }
   return [...seconds.values()].sort((a, b) => a.second - b.second);
 };
@@ -75,7 +79,7 @@ const worksAgain = (counts: readonly Count[], now: number): boolean => {
   );
   if (!hasWorked) return worksSince || last.connections > last.failures;
   const lastSeen = counts.findLast(({ flow }) => failures(flow) > 0)!;
-  return worksSince && secondOf({ at: now }) - secondOf(lastSeen) >= RECOVERED_S;
+  return worksSince && secondOf(now) - lastSeen.second >= RECOVERED_S;
 };
 
 export const createFlowRates = (): FlowRates => {
@@ -109,15 +113,19 @@ export const createFlowRates = (): FlowRates => {
   };
 
   return {
-    add(node, flows, now) {
+    add(node, flows, now, isEarly = false) {
+      const second = isEarly ? Math.floor(now / 1_000) + 1 : secondOf(now);
+      let hasNewFailure = false;
       for (const flow of flows) {
         const [from, to] = [endId(flow.from), endId(flow.to)];
         if (from === to || flow.to?.kind === "name") continue;
         const key = [from, to, networkOf(flow), flow.protocol, flow.port].join("/");
         const known = counts.get(key) ?? [];
-        known.push({ at: now, node, flow });
+        known.push({ at: now, second, node, flow });
         counts.set(key, known);
+        hasNewFailure ||= failures(flow) > 0 && !failingSince.has(key) && !worksAgain(known, now);
       }
+      return hasNewFailure;
     },
     all(now) {
       const records = new Map<string, FlowRecord>();
@@ -155,9 +163,9 @@ export const flowsSource: Source = {
     });
     try {
       feed.retain("uncounted", new Set());
-      for await (const { nodeId, flows, error } of control.flows(FlowsRequest.fromPartial({}), { signal })) {
+      for await (const { nodeId, flows, error, early } of control.flows(FlowsRequest.fromPartial({}), { signal })) {
         feed.put("uncounted", nodeId, error === "" ? null : { reason: error });
-        rates.add(nodeId, flows, cluster.now());
+        if (rates.add(nodeId, flows, cluster.now(), early)) feed.hurry();
         names.add(flows, cluster.now());
       }
     } finally {

@@ -88,8 +88,11 @@ describe("the counter of flows", () => {
       netns.ip("neighbour", "add", "192.0.2.2", "lladdr", "02:00:00:00:00:02", "dev", "eth0");
       const attempt = "net.connect(81, '192.0.2.2'); setTimeout(process.exit, 1500)";
       netns.exec(process.execPath, "-e", attempt);
+      const unanswered = counter.takeUnanswered().filter(({ port }) => port === 81);
+      expect(unanswered).to.have.length(1);
+      expect(unanswered[0]).to.include({ unanswered: 1, serves: false, remote: addressKey("192.0.2.2") });
       const { client } = countsOf(81);
-      expect(client).to.include({ connections: 0, refused: 0, unanswered: 1, remote: addressKey("192.0.2.2") });
+      expect(client).to.include({ connections: 0, refused: 0, unanswered: 0 });
       expect(client.out.packets).to.be.above(1);
     } finally {
       netns.remove();

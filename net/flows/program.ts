@@ -186,12 +186,12 @@ const findServer = (localPort: number): Line[] => [
   label("complete"),
 ];
 
-/** r7 = the address of the key's value in the map. */
-const findValue = (map: number): Line[] => {
+/** r7 = the address of the key's value in the map. `found` is a new label. */
+const findValue = (map: number, found: string): Line[] => {
   const lookUp = [loadMap("r1", map), ...stack("r2", FLOW), call(LOOK_UP)];
   return [
     ...lookUp,
-    jumpIf("r0", "!=", 0, "found"),
+    jumpIf("r0", "!=", 0, found),
     ...Array.from({ length: VALUE.bytes / 8 }, (_, i) => store("u64", "r10", NEW_VALUE + i * 8, 0)),
     loadMap("r1", map),
     ...stack("r2", FLOW),
@@ -200,7 +200,7 @@ const findValue = (map: number): Line[] => {
     call(UPDATE),
     ...lookUp,
     jumpIf("r0", "==", 0, "done"),
-    label("found"),
+    label(found),
     move("r7", "r0"),
   ];
 };
@@ -226,11 +226,14 @@ const readSocket: readonly Line[] = [
   load("u32", "r9", "r8", SOCKET_STATE),
 ];
 
+/** File descriptors. Unanswered attempts have a map of their own, which is small enough to be read often. */
+export type FlowMaps = { readonly all: number; readonly unanswered: number };
+
 /**
  * A client's connection is open when the server's SYN arrives, and the server's when the client has acknowledged that.
  * The second packet with a SYN of the client is an attempt without an answer: the kernel sends it after a second.
  */
-const countConnections: Readonly<Record<Direction, readonly Line[]>> = {
+const countConnections = (maps: FlowMaps): Readonly<Record<Direction, readonly Line[]>> => ({
   in: [
     load("u8", "r1", "r10", FLAGS),
     compute("r1", "&", SYN | RST | ACK),
@@ -260,12 +263,13 @@ const countConnections: Readonly<Record<Direction, readonly Line[]>> = {
     label("connecting"),
     load("u32", "r1", "r0", TCP.retransmitted),
     jumpIf("r1", "!=", 1, "done"),
+    ...findValue(maps.unanswered, "repeated"),
     ...increment(VALUE.unanswered),
   ],
-};
+});
 
-/** The program for packets in this direction. `map`: the file descriptor of the map that it counts in. */
-export const flowProgram = (direction: Direction, map: number): Uint8Array => {
+/** The program for packets in this direction. */
+export const flowProgram = (direction: Direction, maps: FlowMaps): Uint8Array => {
   const isIn = direction === "in";
   const [source, destination] = isIn ? [KEY.remote, KEY.local] : [KEY.local, KEY.remote];
   const [local, remote] = isIn ? [PORTS + 2, PORTS] : [PORTS, PORTS + 2];
@@ -274,10 +278,10 @@ export const flowProgram = (direction: Direction, map: number): Uint8Array => {
     ...readAddresses(source, destination),
     ...readPorts(local, remote),
     ...findServer(local),
-    ...findValue(map),
+    ...findValue(maps.all, "found"),
     ...countPacket(VALUE[direction]),
     ...readSocket,
-    ...countConnections[direction],
+    ...countConnections(maps)[direction],
     // 1: the packet may pass.
     label("done"),
     move("r0", 1),

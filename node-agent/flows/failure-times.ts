@@ -1,6 +1,6 @@
 // Remembers when failures were first seen. Those who ask for flows often look for only two seconds.
 
-/** A failure that returns within this time is the same one. For its metrics, the leader looks about once a minute. */
+/** For its metrics, the leader looks about once a minute. */
 const SAME_FAILURE_MS = 180_000;
 /** Containers choose the names and ports, so their number needs a limit. */
 const MAX_FAILURES = 2_000;
@@ -8,13 +8,14 @@ const MAX_FAILURES = 2_000;
 /** Records a failure, and returns how long ago it was first seen, in ms. */
 export type FailureTimes = (key: string) => number;
 
-export const createFailureTimes = (monotonic: () => number): FailureTimes => {
+/** @param sameMs a failure that returns within this time is the same one */
+export const createFailureTimes = (monotonic: () => number, sameMs = SAME_FAILURE_MS): FailureTimes => {
   /** In the order in which they were last seen. */
   const known = new Map<string, { readonly firstAt: number; readonly lastAt: number }>();
   return (key) => {
     const now = monotonic();
     const before = known.get(key);
-    const firstAt = before !== undefined && now - before.lastAt < SAME_FAILURE_MS ? before.firstAt : now;
+    const firstAt = before !== undefined && now - before.lastAt < sameMs ? before.firstAt : now;
     known.delete(key);
     known.set(key, { firstAt, lastAt: now });
     if (known.size > MAX_FAILURES) known.delete(known.keys().next().value!);

@@ -68,27 +68,37 @@ describe("the meter of flows", () => {
   const setup = (readings: (readonly FlowCount[])[], failedLookups: () => FailedLookup[] = () => []) => {
     const clock = createManualClock();
     const log: string[] = [];
+    const unanswered: FlowCount[] = [];
     const open = () => {
       log.push("open");
-      return { take: () => [...(readings.shift() ?? [])], close: () => void log.push("close") };
+      return {
+        take: () => [...(readings.shift() ?? [])],
+        takeUnanswered: () => unanswered.splice(0),
+        close: () => void log.push("close"),
+      };
     };
     const meter = createFlowMeter({ open, failedLookups, view: () => view, nodeAddress: () => "192.0.2.1", clock });
     const follow = () => {
       const controller = new AbortController();
       const out = createQueue<AgentFrame>();
       const answers: string[][] = [];
+      const times: string[] = [];
       const serving = meter.serve(out, controller.signal).finally(out.end);
       const reading = (async () => {
-        for await (const { frame } of out) if (frame?.$case === "flows") answers.push(frame.value.flows.map(text));
+        for await (const { frame } of out) {
+          if (frame?.$case !== "flows") continue;
+          answers.push(frame.value.flows.map(text));
+          times.push(`${clock.now() % 10_000}${frame.value.early ? " early" : ""}`);
+        }
       })();
       const end = async () => {
         controller.abort();
         await serving;
         await reading;
       };
-      return { answers, end };
+      return { answers, times, end };
     };
-    return { clock, log, follow };
+    return { clock, log, unanswered, follow };
   };
   const flowsOf = async (...counts: FlowCount[]): Promise<string[] | undefined> => {
     const { clock, follow } = setup([counts]);
@@ -139,6 +149,19 @@ describe("the meter of flows", () => {
       count("10.1.0.10", "10.1.0.20", { ...traffic, unanswered: 1 }),
     ];
     expect(await flowsOf(...failed)).to.deep.equal(["service of-web > service of-db:80 0+2+1 0/0"]);
+  });
+
+  it("sends the first unanswered attempt of a flow early, instead of the answer of that second", async () => {
+    const { clock, unanswered, follow } = setup([]);
+    const { answers, times, end } = follow();
+    for (const pause of [100, 400, 1_000, 1_000, 4_000]) {
+      await clock.pass(pause);
+      unanswered.push(count("10.1.0.10", "10.1.0.20", { unanswered: 1 }));
+    }
+    await clock.pass(1_000);
+    await end();
+    expect(times).to.deep.equal(["0", "250 early", "2000", "3000", "6750 early"]);
+    expect(answers.flat().map((answer) => answer.split(" ")[5])).to.deep.equal(["0+0+1", "0+0+2", "0+0+1", "0+0+1"]);
   });
 
   it("reports everything if the other end is no container", async () => {

@@ -2,6 +2,7 @@
 import type { Clock } from "#base/clock.ts";
 import { TswarmError } from "#base/errors.ts";
 import { untilNextMultiple } from "#base/next-multiple.ts";
+import { CHECK_MS, createPacer, watchSeconds } from "#base/pacer.ts";
 import type { Queue } from "#base/queue.ts";
 import type { FlowCounter } from "#net/flows/counter.ts";
 import { flowOf, flowOfLookup } from "#node-agent/flows/attribution.ts";
@@ -12,14 +13,18 @@ import { ownersOf } from "#node-agent/flows/owners.ts";
 import type { View } from "#node-agent/session/view.ts";
 import { type Flow, FlowsResponse } from "#proto/gen/control.ts";
 import type { AgentFrame } from "#proto/gen/dispatcher.ts";
-import { createFlowSums, flowKey, MAX_FLOWS } from "#specs/flow-sums.ts";
+import { createFlowSums, failedAttempts, flowKey, MAX_FLOWS } from "#specs/flow-sums.ts";
 
-const INTERVAL_MS = 1_000;
+/** A failure is urgent if its flow has had none for this time. The dashboard may show such a flow as working. */
+const URGENT_AFTER_MS = 3_000;
 /** If this much data waits for the manager, later flows are added up until there is room. */
 const MAX_WAITING_BYTES = 256 << 10;
 
 export type FlowMeter = {
-  /** Sends an empty answer at once, and then new flows every second until `signal` is aborted. */
+  /**
+   * Sends an empty answer at once, and then new flows every second until `signal` is aborted. If a flow begins to fail, the
+   * answer of that second is sent early.
+   */
   serve(out: Queue<AgentFrame>, signal: AbortSignal): Promise<void>;
 };
 
@@ -34,7 +39,11 @@ export type FlowMeterOptions = {
   readonly clock: Pick<Clock, "now" | "monotonic" | "after">;
 };
 
-type Follower = { readonly onFlows: (flows: readonly Flow[]) => void; readonly onError: (error: unknown) => void };
+type Follower = {
+  /** Within a second, `flows` has only unanswered attempts. */
+  readonly onFlows: (flows: readonly Flow[], isNewSecond: boolean) => void;
+  readonly onError: (error: unknown) => void;
+};
 
 export const createFlowMeter = ({ open, failedLookups, view, nodeAddress, clock }: FlowMeterOptions): FlowMeter => {
   const followers = new Set<Follower>();
@@ -47,27 +56,31 @@ export const createFlowMeter = ({ open, failedLookups, view, nodeAddress, clock 
     const counter = open();
     // Forget those from before.
     failedLookups();
-    const read = (): void => {
+    const read = (isNewSecond: boolean): Flow[] => {
+      const counts = [...counter.takeUnanswered(), ...(isNewSecond ? counter.take() : [])];
+      if (counts.length === 0 && !isNewSecond) return [];
       const ownerOf = ownersOf(view(), nodeAddress());
       const sums = createFlowSums();
-      for (const count of counter.take()) {
+      for (const count of counts) {
         const flow = flowOf(count, ownerOf);
         if (flow !== undefined) sums.add(flow);
       }
-      for (const lookup of failedLookups()) {
+      for (const lookup of isNewSecond ? failedLookups() : []) {
         const task = view().tasks.get(lookup.taskId);
         if (task !== undefined) sums.add(flowOfLookup(lookup, task));
       }
-      const flows = combineManyPorts(sums.all()).map(withFailureTime);
-      for (const { onFlows } of followers) onFlows(flows);
+      return combineManyPorts(sums.all()).map(withFailureTime);
     };
+    const hasSecondBegun = watchSeconds(clock.now());
     let cancel = (): void => {};
     const schedule = (): void => {
       // All nodes read at the same time. So what both ends of a connection report is about the same second.
-      cancel = clock.after(untilNextMultiple(clock.now(), INTERVAL_MS), () => {
+      cancel = clock.after(untilNextMultiple(clock.now(), CHECK_MS), () => {
         schedule();
         try {
-          read();
+          const isNewSecond = hasSecondBegun(clock.now());
+          const flows = read(isNewSecond);
+          for (const { onFlows } of followers) onFlows(flows, isNewSecond);
         } catch (error) {
           for (const { onError } of followers) onError(error);
         }
@@ -91,17 +104,25 @@ export const createFlowMeter = ({ open, failedLookups, view, nodeAddress, clock 
           throw new TswarmError("unsupported", `the kernel does not allow the agent to count packets: ${message}`);
         }
       let waiting = createFlowSums();
-      const send = (flows: readonly Flow[]): void =>
-        out.push({ frame: { $case: "flows", value: FlowsResponse.fromPartial({ flows: flows.slice(0, MAX_FLOWS) }) } });
-      send([]);
+      const send = (flows: readonly Flow[], early: boolean): void => {
+        const value = FlowsResponse.fromPartial({ flows: flows.slice(0, MAX_FLOWS), early });
+        out.push({ frame: { $case: "flows", value } });
+      };
+      send([], false);
+      const pacer = createPacer();
+      const failingFor = createFailureTimes(() => clock.monotonic(), URGENT_AFTER_MS);
       const ended = Promise.withResolvers<void>();
       const follower: Follower = {
-        onFlows(flows) {
-          for (const flow of flows) waiting.add(flow);
-          if (out.size > MAX_WAITING_BYTES) return;
-          const all = waiting.all();
+        onFlows(flows, isNewSecond) {
+          for (const flow of flows) {
+            waiting.add(flow);
+            if (failedAttempts(flow) > 0 && failingFor(flowKey(flow)) === 0) pacer.hurry();
+          }
+          if (out.size > MAX_WAITING_BYTES || !pacer.isDue(isNewSecond)) return;
+          // The ports of a scan are spread over several readings.
+          const all = combineManyPorts(waiting.all());
           waiting = createFlowSums();
-          if (all.length > 0) send(all);
+          if (all.length > 0) send(all, !isNewSecond);
         },
         onError: ended.reject,
       };

@@ -1436,7 +1436,7 @@ export interface DiskShare {
 
 /**
  * Counts who talks to whom. Nodes count only while a client asks. Each node answers at once, and then whenever it has
- * counted something, at most once a second, until the client ends the call. An answer contains only what is new since the
+ * counted something, once a second on average, until the client ends the call. An answer contains only what is new since the
  * node's previous answer, so clients add them up. No flow is counted by two nodes.
  */
 export interface FlowsRequest {
@@ -1455,6 +1455,8 @@ export interface FlowsResponse {
   /** why the node does not count */
   error: string;
   flows: Flow[];
+  /** sent before the end of its second, because a flow has begun to fail */
+  early: boolean;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -17769,7 +17771,7 @@ export const FlowsRequest: MessageFns<FlowsRequest> = {
 };
 
 function createBaseFlowsResponse(): FlowsResponse {
-  return { nodeId: "", hostname: "", error: "", flows: [] };
+  return { nodeId: "", hostname: "", error: "", flows: [], early: false };
 }
 
 export const FlowsResponse: MessageFns<FlowsResponse> = {
@@ -17785,6 +17787,9 @@ export const FlowsResponse: MessageFns<FlowsResponse> = {
     }
     for (const v of message.flows) {
       Flow.encode(v!, writer.uint32(34).fork()).join();
+    }
+    if (message.early !== false) {
+      writer.uint32(40).bool(message.early);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -17842,6 +17847,14 @@ export const FlowsResponse: MessageFns<FlowsResponse> = {
             message.flows.push(Flow.decode(reader, reader.uint32()));
             continue;
           }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.early = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -17875,6 +17888,7 @@ export const FlowsResponse: MessageFns<FlowsResponse> = {
     message.hostname = object.hostname ?? "";
     message.error = object.error ?? "";
     message.flows = object.flows?.map((e) => Flow.fromPartial(e)) || [];
+    message.early = object.early ?? false;
     return message;
   },
 };
