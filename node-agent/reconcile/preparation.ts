@@ -116,7 +116,7 @@ export const createPreparation = ({
   const lastCounters = async ({ task, netns }: Entry): Promise<Counters | undefined> => {
     if (task.serviceId === "" || netns === undefined) return undefined;
     const path = netns === "host" ? "/proc/self/ns/net" : netns.path;
-    const counters = await readCounters({ runtime, clock }, task.id, path).catch(() => undefined);
+    const counters = await readCounters({ runtime, clock }, task.id, { path }).catch(() => undefined);
     return counters && { ...counters, memoryBytes: 0 };
   };
 

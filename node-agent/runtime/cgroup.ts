@@ -40,7 +40,8 @@ export const joinFiles = (layout: CgroupLayout, path: string): string[] =>
 
 const read = (layout: CgroupLayout, controller: string, path: string, file: string): string | undefined => {
   try {
-    return readFileSync(join(layout.root, layout.version === 2 ? "" : controller, path, file), "latin1");
+    // With other encodings, Node.js allocates 64 kB for each read of a file whose size is unknown.
+    return readFileSync(join(layout.root, layout.version === 2 ? "" : controller, path, file), "utf8");
   } catch {
     return undefined;
   }

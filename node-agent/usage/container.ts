@@ -2,9 +2,10 @@
 import { statSync } from "node:fs";
 import { totalmem } from "node:os";
 import type { Clock } from "#base/clock.ts";
+import type { Traffic } from "#net/codec/link.ts";
 import type { Runtime } from "#node-agent/runtime/runtime.ts";
 import type { Counters } from "#node-agent/usage/counters.ts";
-import { containerTraffic } from "#node-agent/usage/traffic.ts";
+import { containerTraffic, threadTraffic } from "#node-agent/usage/traffic.ts";
 
 export type CounterSource = { readonly runtime: Pick<Runtime, "stats">; readonly clock: Clock };
 
@@ -12,13 +13,17 @@ const NO_TRAFFIC = { receivedBytes: 0, sentBytes: 0 };
 
 const isHostNetwork = (netnsPath: string): boolean => statSync(netnsPath).ino === statSync("/proc/self/ns/net").ino;
 
-/** Works until the container is removed, also after it has ended. `netnsPath`: its network namespace. */
-export const readCounters = async (
-  { runtime, clock }: CounterSource,
-  id: string,
-  netnsPath: string,
-): Promise<Counters> => {
-  const transferred = isHostNetwork(netnsPath) ? NO_TRAFFIC : containerTraffic(netnsPath);
+/** A container's network namespace: the path of its file, or a thread that runs in it. The thread is cheaper to read. */
+export type Netns = { readonly path: string } | { readonly thread: number };
+
+const trafficIn = (netns: Netns): Traffic => {
+  if ("path" in netns) return isHostNetwork(netns.path) ? NO_TRAFFIC : containerTraffic(netns.path);
+  return isHostNetwork(`/proc/${netns.thread}/ns/net`) ? NO_TRAFFIC : threadTraffic(netns.thread);
+};
+
+/** With the path of its namespace, this works until the container is removed, also after it has ended. */
+export const readCounters = async ({ runtime, clock }: CounterSource, id: string, netns: Netns): Promise<Counters> => {
+  const transferred = trafficIn(netns);
   const stats = await runtime.stats(id);
   const memoryLimitBytes = Math.min(stats.memoryLimitBytes || Number.POSITIVE_INFINITY, totalmem());
   return { ...stats, ...transferred, memoryLimitBytes, at: clock.monotonic() };

@@ -64,7 +64,7 @@ export const createMeter = ({ tasks, tasksDir, runtime, clock, logger }: MeterOp
     const thread = runningThread(pid);
     if (thread === undefined) return undefined;
     try {
-      return await readCounters({ runtime, clock }, task.id, `/proc/${thread}/ns/net`);
+      return await readCounters({ runtime, clock }, task.id, { thread });
     } catch (error) {
       if (tasks.get(task.id)?.pid !== pid || runningThread(pid) !== thread) return undefined;
       throw error;

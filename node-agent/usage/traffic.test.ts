@@ -1,8 +1,9 @@
 import { expect } from "chai";
+import { withNetns } from "#net/kernel/netns.ts";
 import { Rtnl } from "#net/kernel/rtnl.ts";
 import { type ScratchNetns, scratchNetns } from "#net/kernel/testing/scratch-netns.ts";
 import { LINK_GROUP } from "#net/model/ifname.ts";
-import { containerTraffic, hostTraffic } from "./traffic.ts";
+import { containerTraffic, hostTraffic, threadTraffic } from "./traffic.ts";
 
 describe("network traffic", () => {
   let host: ScratchNetns;
@@ -44,13 +45,15 @@ describe("network traffic", () => {
     join("eth0", 0);
     join("task", LINK_GROUP);
     rtnl.linkAdd({ name: "br0", up: true, spec: { kind: "bridge" } });
-    const { uplink, outside, inside, both } = await settled(() => ({
+    const { uplink, outside, inside, ofThread, both } = await settled(() => ({
       uplink: bytesOf(host, "eth0"),
       outside: hostTraffic(host.path),
       inside: containerTraffic(inner.path),
+      ofThread: withNetns(inner.path, () => threadTraffic(process.pid)),
       both: [bytesOf(inner, "eth0-in"), bytesOf(inner, "task-in")] as const,
     }));
     expect(outside).to.deep.equal(uplink);
+    expect(ofThread).to.deep.equal(inside);
     expect(inside.receivedBytes).to.equal(both[0].receivedBytes + both[1].receivedBytes);
     expect(inside.sentBytes).to.equal(both[0].sentBytes + both[1].sentBytes);
   });

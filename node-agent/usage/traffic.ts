@@ -1,4 +1,5 @@
 // Network traffic, from the counters of the links in a network namespace.
+import { readFileSync } from "node:fs";
 import type { Link, Traffic } from "#net/codec/link.ts";
 import { Rtnl } from "#net/kernel/rtnl.ts";
 import { LINK_GROUP, MARK } from "#net/model/ifname.ts";
@@ -19,6 +20,19 @@ const trafficOf = (netnsPath: string | null, isCounted: (link: Link) => boolean)
 
 /** What a container has received and sent on all its networks. `netnsPath`: its network namespace. */
 export const containerTraffic = (netnsPath: string): Traffic => trafficOf(netnsPath, () => true);
+
+/** The same for the namespace of a running thread. It takes a quarter of the time, because it opens no netlink socket. */
+export const threadTraffic = (thread: number): Traffic => {
+  const traffic = { receivedBytes: 0, sentBytes: 0 };
+  // After two lines of headings, each link has 8 counters for receiving and 8 for sending. Both begin with the bytes.
+  for (const line of readFileSync(`/proc/${thread}/net/dev`, "utf8").trim().split("\n").slice(2)) {
+    const [name, ...counters] = line.trim().split(/[: ]+/);
+    if (name === "lo") continue;
+    traffic.receivedBytes += Number(counters[0]);
+    traffic.sentBytes += Number(counters[8]);
+  }
+  return traffic;
+};
 
 /**
  * Whether a link connects the host with others. Packets of containers pass through several links of the host, so only
