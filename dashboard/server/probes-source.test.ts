@@ -1,7 +1,7 @@
 import { expect } from "chai";
 import type { TaskRecord } from "#dashboard/model/records.ts";
 import { createFeed } from "#dashboard/server/feed.ts";
-import { createProbes } from "#dashboard/server/probes-source.ts";
+import { createProbes, probesSource } from "#dashboard/server/probes-source.ts";
 import type { Cluster } from "#dashboard/server/sources.ts";
 import { NOW, sampleNetwork, sampleNode, sampleTask } from "#dashboard/testing/sample-cluster.ts";
 import { type ProbeRequest, ProbeResult } from "#proto/gen/control.ts";
@@ -37,7 +37,7 @@ describe("probes of the dashboard", () => {
     const change = (id: string, more: Partial<TaskRecord>) =>
       feed.put("task", id, sampleTask({ service: "db", ...more }));
     const passHalfAMinute = (): void => void (now += 30_000);
-    return { probes, since, asked, change, passHalfAMinute };
+    return { cluster, feed, probes, since, asked, change, passHalfAMinute };
   };
   const RIGHT = { "web>db": 0, "db>web": 0 };
 
@@ -68,6 +68,19 @@ describe("probes of the dashboard", () => {
     expect(new Set(asked.filter((ping) => ping.startsWith("web"))).size).to.equal(1);
     await probes.measureWrong();
     expect(since()).to.deep.equal(RIGHT);
+  });
+
+  it("wait for the current state when the page is opened again", async () => {
+    const { cluster, feed, asked } = setup(["answered", "answered"]);
+    feed.put("source", "state", { at: 1, error: "reading the cluster again" });
+    const controller = new AbortController();
+    const sleep = async (): Promise<void> => {
+      for (const service of ["web", "db"]) feed.put("task", `${service}-n1`, null);
+      feed.put("source", "state", { at: NOW, error: "" });
+    };
+    const context = { cluster: { ...cluster, sleep }, feed, signal: controller.signal };
+    await probesSource.read({ ...context, isCurrent: () => controller.abort() });
+    expect(asked).to.deep.equal(["web-n2>db-n2", "db-n2>web-n2"]);
   });
 
   it("say nothing about a task that ends meanwhile", async () => {

@@ -105,8 +105,8 @@ export const probesSource: Source = {
     const { cluster, feed, signal, isCurrent } = context;
     const probes = createProbes(context);
     const sleep = (ms: number): Promise<void> => cluster.sleep(ms, signal);
-    // The state is read at the same time.
-    while (feed.all("task").size === 0 && !signal.aborted) await sleep(FIRST_MS);
+    // The state is read at the same time. Until then, the feed has the tasks from when the page was last open.
+    while (feed.get("source", "state")?.error !== "" && !signal.aborted) await sleep(FIRST_MS);
     while (!signal.aborted) {
       await probes.measure();
       isCurrent();
