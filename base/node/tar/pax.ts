@@ -4,6 +4,9 @@
 /** The prefix of records with extended attributes. */
 export const XATTR = "SCHILY.xattr.";
 
+/** The name of a file with holes. Its header has another one, for programs that can't read it. */
+export const SPARSE_NAME = "GNU.sparse.name";
+
 /** Encodes a record: "LENGTH NAME=VALUE\n". The length counts its own digits. */
 export const paxRecord = (name: string, value: Uint8Array): Buffer => {
   const rest = Buffer.concat([Buffer.from(` ${name}=`), value, Buffer.from("\n")]);
@@ -21,7 +24,7 @@ export const binaryRecords = (header: Buffer): Record<string, string> => {
     if (space < 0 || !(length > space - at)) break;
     const separator = header.indexOf(0x3d, space);
     const name = header.toString("utf8", space + 1, separator);
-    if (name === "path" || name === "linkpath" || name.startsWith(XATTR))
+    if (["path", "linkpath", SPARSE_NAME].includes(name) || name.startsWith(XATTR))
       found[name] = header.toString("latin1", separator + 1, at + length - 1);
     at += length;
   }

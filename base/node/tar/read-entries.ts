@@ -2,8 +2,10 @@
 // the loop early closes the source.
 import { pipeline } from "node:stream/promises";
 import { extract, type Header } from "tar-stream";
+import { fieldError } from "#base/errors.ts";
 import { decodeName } from "#base/node/file-names.ts";
-import { binaryRecords, XATTR } from "./pax.ts";
+import { binaryRecords, SPARSE_NAME, XATTR } from "./pax.ts";
+import { fillHoles } from "./sparse.ts";
 
 /** Names are as in file-names.ts. */
 export type TarHeader = Header & { readonly pax?: Readonly<Record<string, string>> | null };
@@ -25,6 +27,7 @@ type Internals = {
   readonly _buffer: { readonly shifted: number };
   readonly _pax: Record<string, string>;
   _filenameEncoding: string;
+  _allowUnknownFormat: boolean;
   _decodeLongHeader(bytes: Buffer): void;
 };
 
@@ -33,6 +36,8 @@ const createExtractor = () => {
   const extractor = extract();
   const internals = extractor as unknown as Internals;
   internals._filenameEncoding = "latin1";
+  // The headers of the format v7 have no magic number. Their checksum is still checked.
+  internals._allowUnknownFormat = true;
   const decode = internals._decodeLongHeader;
   internals._decodeLongHeader = (bytes) => {
     decode.call(extractor, bytes);
@@ -47,11 +52,32 @@ const decoded = (header: TarHeader): TarHeader => {
   if ((type === "link" || type === "symlink") && !linkname) throw new Error("a link has no target");
   return {
     ...header,
-    name: decodeName(name),
+    name: decodeName(pax?.[SPARSE_NAME] ?? name),
     linkname: linkname && decodeName(linkname),
     uid: Number(pax?.uid ?? uid),
     gid: Number(pax?.gid ?? gid),
     mtime: pax?.mtime === undefined ? mtime : new Date(Number(pax.mtime) * 1_000),
+  };
+};
+
+const unknownEntry = (name: string): Error =>
+  fieldError(
+    "invalid",
+    name,
+    "its entry in the archive has an unknown format",
+    "Create the archive with tar --format=posix, and without --sparse",
+  );
+
+const entryOf = (stored: TarHeader, content: TarContent): TarEntry => {
+  const header = decoded(stored);
+  const pax = header.pax ?? {};
+  if (!header.type) throw unknownEntry(header.name);
+  if (!Object.keys(pax).some((key) => key.startsWith("GNU.sparse."))) return { header, content };
+  const size = pax["GNU.sparse.realsize"] ?? "";
+  if (pax["GNU.sparse.major"] !== "1" || !/^\d{1,15}$/.test(size)) throw unknownEntry(header.name);
+  return {
+    header: { ...header, size: Number(size) },
+    content: Object.assign(fillHoles(content, Number(size)), { resume: () => content.resume() }),
   };
 };
 
@@ -66,8 +92,7 @@ export async function* plainTarEntries(source: AsyncIterable<Uint8Array>, needsE
   const reader = createExtractor();
   const fed = pipeline(source, reader);
   fed.catch(() => {});
-  for await (const content of reader)
-    yield { header: decoded(content.header as TarHeader), content: content as TarContent };
+  for await (const content of reader) yield entryOf(content.header as TarHeader, content as TarContent);
   await fed;
   const { _header: last, _buffer: read } = reader as unknown as Internals;
   if (needsEnd && (last !== null || read.shifted === 0)) throw new Error("its end is missing");
