@@ -24,6 +24,7 @@ import {
   PullImageResponse,
 } from "#proto/gen/node.ts";
 import type { NodeDescription } from "#proto/gen/types.ts";
+import { TaskState } from "#proto/gen/types.ts";
 import type { Handlers } from "#proto/rpc/server.ts";
 import { selectVolumes } from "#specs/filters.ts";
 import { checkVolume } from "#specs/volume-options.ts";
@@ -131,9 +132,12 @@ export const createLocalService = ({
   disk: (request) => manageDisk(disk, request),
   listImages: async () => ({ images: images.list(imageUse(containers.list(""))) }),
   async removeImage({ ref, force }) {
+    const { tasks } = containers.list("");
+    const running = tasks.filter(({ status }) => status?.state === TaskState.TASK_RUNNING);
     const { untagged, deleted } = await images.remove(ref, {
       force,
-      inUse: imageUse(containers.list("")),
+      inUse: imageUse({ tasks }),
+      isProtected: imageUse({ tasks: running }),
     });
     return { untagged: [...untagged], deleted: [...deleted] };
   },

@@ -430,7 +430,9 @@ describe("image store", () => {
     expect(await failure(() => store.remove("localhost/b", { force: false, inUse: () => true }))).to.match(
       /^conflict .*uses the image/,
     );
-    expect(await store.remove("localhost/b", { force: true, inUse: () => true })).to.deep.equal({
+    const running = { force: true, inUse: () => true, isProtected: () => true };
+    expect(await failure(() => store.remove(digest, running))).to.match(/^conflict .*uses the image/);
+    expect(await store.remove("localhost/b", running)).to.deep.equal({
       untagged: ["localhost/b:latest"],
       deleted: [],
     });
@@ -438,6 +440,13 @@ describe("image store", () => {
     stop();
     expect((await store.remove(digest, { force: false, inUse: unused })).deleted).to.deep.equal([digest]);
     expect([changes, store.list(), layersOnDisk()]).to.deep.equal([3, [], 0]);
+  });
+
+  it("reports only the names in the archive", async () => {
+    await load(await dockerArchive(["a:1", "b:1"], [await tar([file("v", "1")])]));
+    const namesOf = async (ref: string) => (await store.load(await store.save([ref])))[0]!.names;
+    expect([await namesOf("b:1"), await namesOf(store.resolve("a:1")!.digest)]).to.deep.equal([["b:1"], []]);
+    expect(store.resolve("a:1")!.names).to.have.members(["a:1", "b:1"]);
   });
 
   it("adds only the wanted image of another node, under the wanted name", async () => {

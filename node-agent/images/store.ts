@@ -70,6 +70,13 @@ export type ResolvedImage = {
 
 export type RemovedImage = { readonly untagged: readonly string[]; readonly deleted: readonly string[] };
 
+export type RemoveOptions = {
+  readonly force: boolean;
+  readonly inUse: (digest: string) => boolean;
+  /** Images in use that keep their names if they are given by digest, even with `force`. */
+  readonly isProtected?: (digest: string) => boolean;
+};
+
 /** An image that another host sends. */
 export type WantedImage = {
   /** Of the image, or of an index that lists it. Empty: unknown, because the image is made while it is received. */
@@ -86,7 +93,8 @@ export type ReceivingFolders = { readonly layout: string; readonly blobs: string
 export type ImageStore = {
   /**
    * Adds the images of a docker archive or OCI layout (tar, optionally compressed). Either all of them become visible
-   * at once, or none. If another image has the same name, the name moves to the new image.
+   * at once, or none. If another image has the same name, the name moves to the new image. Without `wanted`, the result only
+   * has the names in the archive.
    * @throws TswarmError `invalid` when the archive is damaged, truncated or not an image archive
    * @param wanted adds only this image. The archive may lack blobs that the store has
    * @throws the errors of `source`
@@ -132,7 +140,7 @@ export type ImageStore = {
    * has several names. `force` then removes the names anyway, but an image in use stays on disk until it is removed by
    * its digest later.
    */
-  remove(ref: string, options: { force: boolean; inUse: (digest: string) => boolean }): Promise<RemovedImage>;
+  remove(ref: string, options: RemoveOptions): Promise<RemovedImage>;
   /** Removes the layers of removed images that were still mounted then. Call it when a container was removed. */
   removeOrphanedLayers(): Promise<void>;
   tag(source: string, target: string, options?: { readonly isPulled: boolean }): Promise<void>;
@@ -304,6 +312,12 @@ const addImages = async (
   return next.images.filter((image) => loaded.has(image.digest)).map((image) => describeImage(next, image));
 };
 
+/** Leaves out the names that the images only had before. */
+const withArchivedNames = (added: readonly NodeImage[], archived: readonly ArchivedImage[]): NodeImage[] => {
+  const names = new Set(archived.flatMap((image) => image.names));
+  return added.map((image) => ({ ...image, names: image.names.filter((name) => names.has(name)) }));
+};
+
 /**
  * Spools the archive, reads its images and passes them to `add`, with a directory for temporary files.
  * @param wanted the digest of the only image in the archive, which may lack blobs that the store has
@@ -368,7 +382,7 @@ const namesMeant = ({ names }: IndexedImage, ref: string): readonly string[] => 
 const removeImage = async (
   store: Images,
   ref: string,
-  { force, inUse }: Parameters<ImageStore["remove"]>[1],
+  { force, inUse, isProtected = () => false }: RemoveOptions,
 ): Promise<RemovedImage> => {
   const { paths, logger, index, commit, isReceiving } = store;
   const image = requireImage(index(), ref);
@@ -385,7 +399,8 @@ const removeImage = async (
   }
   const used = names.length === 0 && isUsed(image, inUse);
   // `force` only removes names, so it can't do anything for an image in use without names.
-  if (used && (!force || untagged.length === 0)) {
+  const canForce = meant.length > 0 || (untagged.length > 0 && !isUsed(image, isProtected));
+  if (used && !(force && canForce)) {
     throw fieldError(
       "conflict",
       ref,
@@ -456,8 +471,10 @@ export const openImageStore = async ({ dir, logger }: { dir: string; logger: Log
 
     load(source, wanted) {
       const add = (images: readonly ArchivedImage[], tmp: string) =>
-        serialize(() =>
-          addImages(store, wanted === undefined ? images : only(images, wanted), tmp, wanted?.isPulled ?? false),
+        serialize(async () =>
+          wanted === undefined
+            ? withArchivedNames(await addImages(store, images, tmp, false), images)
+            : addImages(store, only(images, wanted), tmp, wanted.isPulled),
         );
       if (wanted === undefined) return loadArchive(store, source, add);
       return store.keepBlobs(() => loadArchive(store, source, add, wanted.digest));

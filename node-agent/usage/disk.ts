@@ -23,7 +23,7 @@ export type DiskOptions = {
 };
 
 /** Returns a function that tells whether a container uses an image. */
-export const imageUse = ({ tasks }: ListContainersResponse): ((digest: string) => boolean) => {
+export const imageUse = ({ tasks }: Pick<ListContainersResponse, "tasks">): ((digest: string) => boolean) => {
   const images = tasks.flatMap(({ spec }) => (spec?.container === undefined ? [] : usedImages(spec.container)));
   const used = new Set(images.map(({ imageDigest }) => imageDigest));
   return (digest) => used.has(digest);
@@ -79,7 +79,9 @@ const pruneImages = async ({ images, containers, neededByServices }: DiskOptions
   for (const image of unused) {
     if (digestsOf(image).some((digest) => kept.has(digest))) continue;
     try {
-      deletedImages.push(...(await images.remove(image.digest, { force: true, inUse: inUse() })).deleted);
+      const isUsed = inUse();
+      const { deleted } = await images.remove(image.digest, { force: true, inUse: isUsed, isProtected: isUsed });
+      deletedImages.push(...deleted);
     } catch (error) {
       // A container has begun to use it, or somebody else has removed it.
       if (!(error instanceof TswarmError && ["conflict", "not_found"].includes(error.code))) throw error;
