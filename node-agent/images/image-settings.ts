@@ -3,6 +3,7 @@ import { posix } from "node:path";
 import { DockerfileParser, type Healthcheck, type PropertyInstruction } from "dockerfile-ast";
 import { fieldError } from "#base/errors.ts";
 import { parseDuration } from "#specs/quantities.ts";
+import { exposedPorts } from "./exposed-ports.ts";
 
 /** The field "config" of an image's configuration (config.md of the image-spec), with Docker's additions. */
 export type ImageSettings = {
@@ -67,16 +68,6 @@ const commandOf = (text: string): readonly string[] => {
 
 /** The words of "a b", or of a JSON array. */
 const wordsOf = (text: string): readonly string[] => (text.startsWith("[") ? commandOf(text) : text.split(/\s+/));
-
-/** "80", "80/udp" and "8000-8002" as Docker writes them: "80/tcp". */
-const portsOf = (text: string): readonly string[] =>
-  wordsOf(text).flatMap((word) => {
-    const [, first, last, protocol = "tcp"] = /^(\d+)(?:-(\d+))?(?:\/(tcp|udp|sctp))?$/i.exec(word) ?? [];
-    if (first === undefined)
-      throw fieldError("invalid", "EXPOSE", `"${word}" is not a port`, "Write it as 80 or 80/udp");
-    const count = Number(last ?? first) - Number(first) + 1;
-    return Array.from({ length: Math.max(0, count) }, (_, i) => `${Number(first) + i}/${protocol.toLowerCase()}`);
-  });
 
 const HEALTH_FIELDS: ReadonlyMap<string, string> = new Map([
   ["interval", "Interval"],
@@ -146,7 +137,7 @@ export const changeSettings = (before: ImageSettings, instructions: readonly str
     else if (keyword === "HEALTHCHECK")
       settings = { ...settings, Healthcheck: healthCheckOf(instruction as Healthcheck) };
     else if (keyword === "EXPOSE")
-      settings = { ...settings, ExposedPorts: { ...settings.ExposedPorts, ...keysOf(portsOf(value)) } };
+      settings = { ...settings, ExposedPorts: { ...settings.ExposedPorts, ...exposedPorts(wordsOf(value)) } };
     else if (keyword === "VOLUME")
       settings = { ...settings, Volumes: { ...settings.Volumes, ...keysOf(wordsOf(value)) } };
     else
