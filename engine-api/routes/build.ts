@@ -6,7 +6,7 @@ import { buildRequests, remoteFiles } from "#engine-api/build-input.ts";
 import { errorLine, jsonLines } from "#engine-api/http/json-lines.ts";
 import { flagOf } from "#engine-api/http/query.ts";
 import type { Api, Call, Route } from "#engine-api/http/route.ts";
-import { buildLines, buildStart, cacheImages, exitCodeOf } from "#engine-api/translate/build.ts";
+import { buildEvents, buildLines, buildStart, cacheImages, exitCodeOf } from "#engine-api/translate/build.ts";
 import { DiskRequest } from "#proto/gen/control.ts";
 import type { BuildStart } from "#proto/gen/node.ts";
 
@@ -36,17 +36,21 @@ async function* build(call: Call, api: Api): AsyncGenerator<object> {
   const { query, request, signal } = call;
   const header = request.headers["x-registry-config"];
   const noCache = flagOf(query, "nocache") || (await lacksCache(call, api));
-  const start: BuildStart = { ...buildStart(query, header === undefined ? undefined : String(header)), noCache };
+  const credentials = header === undefined ? undefined : String(header);
+  const start: BuildStart = { ...buildStart(query, credentials), noCache, allStages: true };
   const isQuiet = flagOf(query, "q");
   const remote = query.get("remote");
   const files = remote ? await remoteFiles(remote, signal) : request;
   let hasBegun = false;
   try {
-    for await (const { output } of api.local.buildImage(buildRequests(start, files), { signal }))
+    for await (const { output } of api.local.buildImage(buildRequests(start, files), { signal })) {
+      if (output?.$case === "image")
+        for (const event of buildEvents(output.value, start.names, Date.now())) api.events.add(event);
       for (const line of output === undefined ? [] : buildLines(output, start.names, isQuiet)) {
         hasBegun = true;
         yield line;
       }
+    }
   } catch (error) {
     const { message } = TswarmError.from(error);
     const code = exitCodeOf(message);

@@ -1,5 +1,6 @@
 // Builds in Docker's JSON: parameters of `POST /build`, and the lines of the classic builder.
 import { fieldError } from "#base/errors.ts";
+import { type DockerEvent, imageEvent } from "#engine-api/translate/events.ts";
 import { fieldsOf } from "#engine-api/translate/fields.ts";
 import { registryAuths } from "#engine-api/translate/registry-auth.ts";
 import type { BuildImageResponse, BuildStart } from "#proto/gen/node.ts";
@@ -67,6 +68,7 @@ export const buildStart = (query: URLSearchParams, credentials: string | undefin
     sshAgents: [],
     answersQuestions: false,
     isFiltered: false,
+    allStages: false,
     ulimits: ulimitsOf(query),
     registryAuth: registryAuths(credentials),
   };
@@ -83,6 +85,12 @@ export const cacheImages = (query: URLSearchParams): readonly string[] | undefin
   const images = jsonOf(query, "cachefrom");
   return Array.isArray(images) && images.length > 0 ? images : undefined;
 };
+
+const withLatest = (name: string): string => (/:[^/]+$/.test(name) ? name : `${name}:latest`);
+
+/** The events for the names of an image that was built. */
+export const buildEvents = (digest: string, names: readonly string[], at: number): DockerEvent[] =>
+  names.map((name) => imageEvent("tag", digest, at, withLatest(name)));
 
 const shortId = (id: string): string => id.replace("sha256:", "").slice(0, ID_LENGTH);
 
@@ -110,11 +118,13 @@ export const buildLines = (output: Output, names: readonly string[], isQuiet: bo
     case "ssh":
     case "question":
       return [];
+    case "stage":
+      return [{ aux: { ID: `sha256:${output.value}` } }];
     case "image":
       return [
         { aux: { ID: output.value } },
         ...streams(`Successfully built ${shortId(output.value)}\n`),
-        ...streams(...names.map((name) => `Successfully tagged ${/:[^/]+$/.test(name) ? name : `${name}:latest`}\n`)),
+        ...streams(...names.map((name) => `Successfully tagged ${withLatest(name)}\n`)),
       ];
   }
 };

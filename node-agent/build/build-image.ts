@@ -1,5 +1,5 @@
 // Builds images from Dockerfiles with buildah, which runs the steps with crun.
-import { chmodSync, closeSync, constants, mkdirSync, openSync, readFileSync, writeFileSync } from "node:fs";
+import { chmodSync, closeSync, constants, mkdirSync, openSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { messageBytes } from "#base/message-bytes.ts";
@@ -101,6 +101,7 @@ const flagsOf = (start: BuildStart): string[] => {
     ...each("--add-host", start.hosts),
     ...each("--ulimit", start.ulimits.map(renderUlimit)),
     ...(start.target === "" ? [] : ["--target", start.target.toLowerCase()]),
+    ...(start.allStages ? ["--skip-unused-stages=false"] : []),
     ...(start.platform === "" ? [] : ["--platform", `linux/${architectureOf(start.platform)}`]),
     // Without --layers, buildah makes a single layer, and has no use for a cache.
     ...(start.noCache || start.squash ? ["--no-cache"] : []),
@@ -112,25 +113,26 @@ const flagsOf = (start: BuildStart): string[] => {
   ];
 };
 
+/** Returns the digest of a base image. Pulls it if it is not on this node, or if the user wants the newest version. */
+const findBase = async (
+  { images, registry }: BuilderOptions,
+  image: string,
+  start: BuildStart,
+  client: BuildClient,
+  signal: AbortSignal,
+): Promise<string> => {
+  const present = images.resolve(image);
+  const isLocal = image.startsWith("localhost/");
+  if (present !== undefined && (!start.pull || isLocal)) return present.digest;
+  const auth = await client.registryAuth(registryOf(image));
+  const architecture = start.platform === "" ? {} : { architecture: architectureOf(start.platform) };
+  return (await registry.pull(image, "", { ...architecture, auth, signal })).image.digest;
+};
+
 export const createBuilder = (options: BuilderOptions): Builder => {
-  const { dir, runDir, images, registry } = options;
+  const { dir, runDir, images } = options;
   const store = openBuildStore(join(dir, "storage"), join(runDir, "storage"), join(dir, "tmp"), images);
   const workspaces = openWorkspaces(options, store);
-
-  /** Returns the digest of a base image. Pulls it if it is not on this node, or if the user wants the newest version. */
-  const findBase = async (
-    image: string,
-    start: BuildStart,
-    client: BuildClient,
-    signal: AbortSignal,
-  ): Promise<string> => {
-    const present = images.resolve(image);
-    const isLocal = image.startsWith("localhost/");
-    if (present !== undefined && (!start.pull || isLocal)) return present.digest;
-    const auth = await client.registryAuth(registryOf(image));
-    const architecture = start.platform === "" ? {} : { architecture: architectureOf(start.platform) };
-    return (await registry.pull(image, "", { ...architecture, auth, signal })).image.digest;
-  };
 
   const build = async (
     start: BuildStart,
@@ -149,7 +151,7 @@ export const createBuilder = (options: BuilderOptions): Builder => {
     const names = start.names.map((name) => requireName("names", name));
     const bases = new Map<string, BaseImage>();
     for (const image of dockerfile.images)
-      bases.set(image, await store.addBase(await findBase(image, start, client, signal)));
+      bases.set(image, await store.addBase(await findBase(options, image, start, client, signal)));
     const file = join(work, "Dockerfile");
     const digests = await contextDigests(context, dockerfile.mountedPaths, signal);
     const nameOf = (image: string): string => bases.get(image)!.name;
@@ -158,8 +160,7 @@ export const createBuilder = (options: BuilderOptions): Builder => {
     const contexts = writeInlineFiles(inlineFiles, join(work, "heredocs"));
     const ignoreFile = join(work, "dockerignore");
     writeFileSync(ignoreFile, start.isFiltered ? "" : readIgnored(context, path));
-    const idFile = join(work, "id");
-    const output = readBuildOutput(dockerfile.steps, asWritten(dockerfile, bases), responses.push);
+    const output = readBuildOutput(dockerfile, asWritten(dockerfile, bases), responses.push);
     const isolation = [
       ...["--isolation", "oci", "--runtime", INSIDE.runtime, "--cap-add", CAPABILITIES],
       ...["--cgroup-manager", "cgroupfs", "--cgroup-parent", cgroup],
@@ -168,9 +169,10 @@ export const createBuilder = (options: BuilderOptions): Builder => {
     const secrets = await client.secrets(dockerfile.secrets);
     const sshFlags = await client.forwardSsh(dockerfile.sshAgents, work);
     const access = [...secretFlags(secrets, dockerfile.secretVariables, work), ...sshFlags];
+    // Not with --iidfile: buildah would not print the line that ends each step.
     const command = [
       ...["buildah", ...store.flags, "build", ...fixed, ...isolation, ...flags, ...args.flags, ...access],
-      ...[...contexts, "--ignorefile", ignoreFile, "--iidfile", idFile, "--file", file, INSIDE.context],
+      ...[...contexts, "--ignorefile", ignoreFile, "--file", file, INSIDE.context],
     ];
     // crun keeps the state of its containers in XDG_RUNTIME_DIR, and the runtime finds the secrets there.
     const env = [...store.env, `XDG_RUNTIME_DIR=${work}`, ...args.env];
@@ -181,7 +183,10 @@ export const createBuilder = (options: BuilderOptions): Builder => {
     });
     if (signal.aborted) throw new TswarmError("cancelled", "the build was cancelled");
     if (code !== 0) throw output.error(code);
-    return store.takeImage(readFileSync(idFile, "utf8").replace("sha256:", ""), names, [...bases.values()]);
+    for (const value of store.completeIds(output.stageIds()))
+      responses.push(BuildImageResponse.fromPartial({ output: { $case: "stage", value } }));
+    const shells = dockerfile.commandShells((image) => bases.get(image)?.shell);
+    return store.takeImage(output.imageId(), names, [...bases.values()], shells);
   };
 
   const buildImage: Builder["build"] = async function* (requests, signal) {

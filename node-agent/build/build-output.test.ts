@@ -9,9 +9,10 @@ const read = (count: number, ...lines: string[]) => {
     const value = output!.value;
     found.push([output!.$case, Buffer.isBuffer(value) ? value.toString() : value]);
   };
-  const output = readBuildOutput(count, (text) => text.replace("localhost/tswarm-base:1", "busybox"), emit);
+  const dockerfile = { steps: count, stageBases: ["busybox", "$FIRST", "scratch"] };
+  const output = readBuildOutput(dockerfile, (text) => text.replace("localhost/tswarm-base:1", "busybox"), emit);
   for (const line of lines) output.add(line.replace(/^!/, ""), line.startsWith("!"));
-  return { found, message: output.error(1).message };
+  return { found, output, message: output.error(1).message };
 };
 
 describe("readBuildOutput", () => {
@@ -56,6 +57,19 @@ describe("readBuildOutput", () => {
       ...["RUN --network=none --mount=type=bind,from=one two", "of two\n", "22222222222"],
       ...["COPY --from=1 a b", "33333333333"],
     ]);
+  });
+
+  it("shows the names of stages, and finds their results", () => {
+    const [first, image] = ["1".repeat(64), "3".repeat(64)];
+    const { found, output } = read(
+      5,
+      ...["[1/3] STEP 1/3: FROM a", "[1/3] STEP 2/3: ENV a=b", "--> 00000000000"],
+      ...["[1/3] STEP 3/3: RUN a", "f".repeat(64), "--> 11111111111"],
+      ...[`[2/3] STEP 1/1: FROM ${first} AS two`, "--> 22222222222"],
+      ...["[3/3] STEP 1/1: FROM scratch", "[3/3] COMMIT", "--> 33333333333", image, "!WARN late"],
+    );
+    expect(found).to.deep.include(["step", { number: 4, count: 5, instruction: "FROM $FIRST AS two" }]);
+    expect([output.stageIds(), output.imageId()]).to.deep.equal([["11111111111", "22222222222"], image]);
   });
 
   it("knows that a cached step has ended, also without a line for its layer", () => {

@@ -1,6 +1,7 @@
 // Reads the output of `buildah build`. It mixes its own lines with those of the programs that it runs.
 import { TswarmError } from "#base/errors.ts";
 import { BuildImageResponse } from "#proto/gen/node.ts";
+import type { ParsedDockerfile } from "./dockerfile.ts";
 import { createWaitingSteps } from "./waiting-steps.ts";
 
 type Output = NonNullable<BuildImageResponse["output"]>;
@@ -10,6 +11,9 @@ const CACHED = /^--> Using cache ([0-9a-f]{64})$/;
 const LAYER = /^--> ([0-9a-f]{11,64})$/;
 /** What buildah says about the image that it has made, which gets another id in the store. */
 const END = /^(?:(?:\[\d+\/\d+\] )?COMMIT(?: .*)?|[0-9a-f]{64}|Successfully tagged .*)$/;
+const IMAGE_ID = /^[0-9a-f]{64}$/;
+/** buildah shows an earlier stage with the id of its result. */
+const FROM_STAGE = /^FROM [0-9a-f]{64}(?= |$)/;
 /** Messages of the runtime and of buildah itself. */
 const NOISE =
   /^(?:time="[^"]*" level=(?:debug|info|warning)|subprocess exited with status \d+$|WARN|error running subprocess)/;
@@ -37,30 +41,45 @@ const failedRun = (problem: string): string | undefined => {
 export type BuildOutput = {
   /** Handles one line. */
   add(line: string, isStderr: boolean): void;
+  /** The id of the image, when buildah has succeeded. */
+  imageId(): string;
+  /** The beginnings of the ids of the earlier stages' results, in the order of the Dockerfile. */
+  stageIds(): string[];
   /** The error to throw when buildah has failed. */
   error(code: number): TswarmError;
 };
 
 /**
- * @param count the number of instructions. Base images can add others with ONBUILD
+ * @param dockerfile base images can add other steps with ONBUILD
  * @param original returns an instruction with the names of images that the user wrote. buildah gets others
  */
 export const readBuildOutput = (
-  count: number,
+  { steps: count, stageBases }: Pick<ParsedDockerfile, "steps" | "stageBases">,
   original: (instruction: string) => string,
   emit: (response: BuildImageResponse) => void,
 ): BuildOutput => {
   let number = 0;
   let problem = "";
   let cached = "";
-  const steps = createWaitingSteps((text) => {
+  let lastLine = "";
+  /** The index of the stage that is running. */
+  let current = 0;
+  /** The last layer of each stage but the last one. */
+  const results = stageBases.slice(0, -1).map(() => "");
+  const steps = createWaitingSteps((text, stage = 1) => {
     number++;
-    const value = { number, count: Math.max(number, count), instruction: original(text) };
+    current = stage - 1;
+    const instruction = original(text).replace(FROM_STAGE, () => `FROM ${stageBases[current]}`);
+    const value = { number, count: Math.max(number, count), instruction };
     emit(BuildImageResponse.fromPartial({ output: { $case: "step", value } }));
   });
   const send = (output: Output): void => {
     steps.resume();
     emit(BuildImageResponse.fromPartial({ output }));
+  };
+  const endStep = (layer: string): void => {
+    if (current in results) results[current] = layer;
+    steps.end();
   };
   /** Programs write lines like buildah's errors too, so only the report of a failed step is left out of the output. */
   const addError = (line: string): void => {
@@ -70,6 +89,7 @@ export const readBuildOutput = (
   };
   const output: BuildOutput = {
     add(line, isStderr) {
+      if (!isStderr) lastLine = line;
       const end = isStderr || STEP.test(line) ? null : APPENDED.exec(line);
       // Before the last step, a bare COMMIT is the program's word.
       if (end !== null && end.index > 0 && (end[0] !== "COMMIT" || number >= count)) {
@@ -82,13 +102,18 @@ export const readBuildOutput = (
       else if (!isStderr && CACHED.test(line)) {
         cached = CACHED.exec(line)![1]!;
         send({ $case: "cachedLayer", value: cached });
-        steps.end();
+        endStep(cached);
       } else if (layer !== undefined) {
         if (!cached.startsWith(layer)) send({ $case: "layer", value: layer });
-        steps.end();
+        endStep(layer);
       } else if (isStderr) addError(line);
       else if (!NOISE.test(line) && !END.test(line)) send({ $case: "stdout", value: Buffer.from(`${line}\n`) });
     },
+    imageId() {
+      if (IMAGE_ID.test(lastLine)) return lastLine;
+      throw new TswarmError("internal", "buildah has not reported the id of the image");
+    },
+    stageIds: () => results.filter((id) => id !== ""),
     error(code) {
       steps.resume();
       const message = failedRun(original(problem)) ?? (original(problem) || `buildah ended with exit code ${code}`);

@@ -4,20 +4,28 @@ import { createHash } from "node:crypto";
 import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { TswarmError } from "#base/errors.ts";
+import { exposedPorts } from "#node-agent/images/exposed-ports.ts";
 import { indexText } from "#node-agent/images/layout.ts";
 import type { ImageStore } from "#node-agent/images/store.ts";
 import { sizesOf } from "#node-agent/runtime/folder-sizes.ts";
 import { captureProgram } from "#node-agent/runtime/program.ts";
 import { removeFolders } from "#node-agent/runtime/remove-folders.ts";
 import { PROGRAM_ENV } from "#node-agent/runtime/spawn.ts";
+import { type CommandShells, type Commands, withShells } from "./shell-commands.ts";
 
 type Blob = { readonly digest: string; readonly size: number; readonly mediaType: string };
 type Manifest = { readonly mediaType?: string; readonly config: Blob; readonly layers: readonly Blob[] };
+type Settings = Commands & {
+  readonly Env?: readonly string[] | null;
+  readonly Shell?: readonly string[] | string | null;
+  readonly ExposedPorts?: object | null;
+};
 type Configuration = {
-  readonly config?: { readonly Env?: readonly string[] | null };
+  readonly config?: Settings;
   readonly rootfs: { readonly diff_ids: readonly string[] };
   readonly history?: readonly { readonly created?: string; readonly empty_layer?: boolean }[] | null;
 };
+type ListedImage = { readonly id: string; readonly names?: readonly string[] };
 
 export type BaseImage = {
   /** Its name for buildah. */
@@ -26,6 +34,8 @@ export type BaseImage = {
   readonly layers: ReadonlyMap<string, Blob>;
   /** Its variables, as NAME=VALUE. */
   readonly env: readonly string[];
+  /** What SHELL has set. */
+  readonly shell: readonly string[] | undefined;
 };
 
 export type BuildStore = {
@@ -41,7 +51,9 @@ export type BuildStore = {
   /** Makes an image of the image store available to buildah. */
   addBase(digest: string): Promise<BaseImage>;
   /** Adds an image that buildah has made to the image store, and returns its digest. */
-  takeImage(id: string, names: readonly string[], bases: readonly BaseImage[]): Promise<string>;
+  takeImage(id: string, names: readonly string[], bases: readonly BaseImage[], shells: CommandShells): Promise<string>;
+  /** The whole ids of those of these images that buildah still has. */
+  completeIds(prefixes: readonly string[]): string[];
   bytes(): Promise<number>;
   /** Removes the containers in which buildah runs the steps. No build may be running. */
   removeContainers(): Promise<void>;
@@ -72,6 +84,12 @@ const withHistory = (configuration: Configuration): Configuration => {
   return { ...configuration, history: rootfs.diff_ids.map(() => ({ created: "1970-01-01T00:00:00Z" })) };
 };
 
+/** Corrects the settings that buildah writes differently from Docker. It keeps the words of EXPOSE as they were written. */
+const asInDocker = (settings: Settings, shells: CommandShells): Settings => {
+  const ports = settings.ExposedPorts && { ExposedPorts: exposedPorts(Object.keys(settings.ExposedPorts)) };
+  return { ...withShells(settings, shells), ...ports };
+};
+
 /** @param runDir a folder that is empty after a reboot */
 export const openBuildStore = (dir: string, runDir: string, tmp: string, images: ImageStore): BuildStore => {
   const driver = "overlay";
@@ -79,11 +97,11 @@ export const openBuildStore = (dir: string, runDir: string, tmp: string, images:
   const option = "overlay.skip_mount_home=true";
   const place = `containers-storage:[${driver}@${dir}+${runDir}:${option}]`;
 
-  const isPresent = (name: string): boolean => {
+  const listImages = (): readonly ListedImage[] => {
     const list = join(dir, `${driver}-images/images.json`);
-    if (!existsSync(list)) return false;
-    return readJson<readonly { readonly names?: readonly string[] }[]>(list).some(({ names }) => names?.includes(name));
+    return existsSync(list) ? readJson(list) : [];
   };
+  const isPresent = (name: string): boolean => listImages().some(({ names }) => names?.includes(name));
 
   const flags = ["--root", dir, "--runroot", runDir, "--storage-driver", driver, "--storage-opt", option];
   const env = [...PROGRAM_ENV, "HOME=/root", `TMPDIR=${tmp}`];
@@ -94,13 +112,14 @@ export const openBuildStore = (dir: string, runDir: string, tmp: string, images:
   };
 
   /** skopeo leaves out what only Docker has, such as the health check. */
-  const configurationOf = async (id: string): Promise<object> => {
+  const configurationOf = async (id: string, shells: CommandShells): Promise<object> => {
     const command = ["buildah", ...flags, "inspect", "--type", "image", "--format", "{{.Config}}", id];
     const { code, stdout, stderr } = await captureProgram(command, { env });
     if (code !== 0) throw new TswarmError("internal", `failed to read the settings of an image: ${stderr.trim()}`);
     const configuration = JSON.parse(stdout.toString()) as Configuration;
+    const config = asInDocker(configuration.config ?? {}, shells);
     // An image without files has null here.
-    return { ...configuration, rootfs: { type: "layers", diff_ids: configuration.rootfs?.diff_ids ?? [] } };
+    return { ...configuration, config, rootfs: { type: "layers", diff_ids: configuration.rootfs?.diff_ids ?? [] } };
   };
 
   return {
@@ -109,6 +128,11 @@ export const openBuildStore = (dir: string, runDir: string, tmp: string, images:
     flags,
     env,
     tmp,
+    completeIds(prefixes) {
+      const listed = listImages();
+      return prefixes.flatMap((prefix) => listed.find(({ id }) => id.startsWith(prefix))?.id ?? []);
+    },
+
     async bytes() {
       const sizes = await sizesOf([dir, tmp].filter((folder) => existsSync(folder)));
       return (sizes.get(dir) ?? 0) + (sizes.get(tmp) ?? 0);
@@ -138,7 +162,9 @@ export const openBuildStore = (dir: string, runDir: string, tmp: string, images:
         const name = `localhost/tswarm-base:${digest.slice("sha256:".length)}`;
         const layers = new Map(configuration.rootfs.diff_ids.map((id, i) => [id, manifest.layers[i]!]));
         const env = configuration.config?.Env ?? [];
-        if (isPresent(name)) return { name, layers, env };
+        const words = [configuration.config?.Shell ?? []].flat();
+        const base = { name, layers, env, shell: words.length > 0 ? words : undefined };
+        if (isPresent(name)) return base;
         const config = { ...manifest.config, ...writeBlob(blobs, withHistory(configuration)) };
         const changed = {
           schemaVersion: 2,
@@ -149,10 +175,10 @@ export const openBuildStore = (dir: string, runDir: string, tmp: string, images:
         const entry = { mediaType: changed.mediaType, ...writeBlob(blobs, changed) };
         writeFileSync(join(layout, "index.json"), indexText([entry]));
         await copy("--src-shared-blob-dir", blobs, `oci:${layout}`, `${place}${name}`);
-        return { name, layers, env };
+        return base;
       }),
 
-    async takeImage(id, names, bases) {
+    async takeImage(id, names, bases, shells) {
       const known = new Map(bases.flatMap(({ layers }) => [...layers]));
       const { digest } = await images.receive({ digest: "", names, isPulled: false }, async ({ layout, blobs }) => {
         const built = join(layout, "built");
@@ -168,7 +194,7 @@ export const openBuildStore = (dir: string, runDir: string, tmp: string, images:
           if (!known.has(digest)) renameSync(blobIn(copied, digest), blobIn(blobs, digest));
         const changed = {
           ...manifest,
-          config: { ...manifest.config, ...writeBlob(blobs, await configurationOf(id)) },
+          config: { ...manifest.config, ...writeBlob(blobs, await configurationOf(id, shells)) },
           layers: manifest.layers.map((layer) => known.get(layer.digest) ?? layer),
         };
         const { mediaType } = entry!;

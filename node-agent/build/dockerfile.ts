@@ -15,6 +15,7 @@ import { expandVariables } from "#node-agent/images/image-settings.ts";
 import { INLINE_FILES, type InlineFile, replaceHeredocs } from "./heredocs.ts";
 import { type MountOptions, mountForBuildah, optionsOf, secretId } from "./mount-options.ts";
 import { withRealTargets } from "./mount-targets.ts";
+import { type CommandShells, commandShells } from "./shell-commands.ts";
 import { type LookUp, type VariableSources, visitVariables } from "./stage-variables.ts";
 
 type Range = NonNullable<ReturnType<From["getImageRange"]>>;
@@ -26,6 +27,8 @@ type Change = { readonly written: string; readonly range: Range };
 export type ParsedDockerfile = {
   /** The number of instructions that are executed. */
   readonly steps: number;
+  /** What the FROM instruction of each stage names, as the user wrote it. */
+  readonly stageBases: readonly string[];
   /** The images that the build needs, without those that it makes. */
   readonly images: readonly string[];
   /** The ids in `RUN --mount=type=secret`. */
@@ -43,6 +46,8 @@ export type ParsedDockerfile = {
   rewrite(nameOf: (image: string) => string, digests: ReadonlyMap<string, string>): string;
   /** The files that this text needs, see heredocs.ts. @param envOf returns the lines NAME=VALUE of a base image */
   inlineFiles(envOf: (image: string) => readonly string[]): InlineFile[];
+  /** See shell-commands.ts. */
+  commandShells(shellOf: (image: string) => readonly string[] | undefined): CommandShells;
   /** Returns an instruction of this text without the digests, and with its here-documents as the user began them. */
   original(instruction: string): string;
 };
@@ -260,6 +265,7 @@ const parse = (written: string, args: Variables, target: string, predefined: Var
       .map(secretId),
     sshAgents: [...new Set(ofType("ssh").map((mount) => mount.get("id") ?? "default"))],
     steps: stages.flat().length + inherited.flat().length,
+    stageBases: stages.map(([from]) => (from as From).getImage() ?? ""),
     images: [...images],
     mountedPaths: [...new Set(binds.flatMap(({ path }) => path ?? []))],
     rewrite(nameOf, digests) {
@@ -278,6 +284,7 @@ const parse = (written: string, args: Variables, target: string, predefined: Var
       return withMountsForBuildah(renamed);
     },
     inlineFiles: (envOf) => (files.length === 0 ? [] : expandFiles(files, stages, { args, global, envOf })),
+    commandShells: (shellOf) => commandShells(stages, expand, shellOf),
     original: (instruction) =>
       [...originals].reduce(
         (shown, [ours, theirs]) => shown.replace(ours, () => theirs),
@@ -313,6 +320,7 @@ export const parseDockerfile = (
   return {
     ...parsed,
     rewrite: (nameOf, digests) => limited(() => parsed.rewrite(nameOf, digests)),
+    commandShells: (shellOf) => limited(() => parsed.commandShells(shellOf)),
     inlineFiles: (envOf) => limited(() => parsed.inlineFiles(envOf)),
   };
 };

@@ -14,7 +14,9 @@ export type WaitingSteps = {
   end(): void;
 };
 
-export const createWaitingSteps = (announce: (instruction: string) => void): WaitingSteps => {
+export const createWaitingSteps = (
+  announce: (instruction: string, stage: number | undefined) => void,
+): WaitingSteps => {
   /** By stage. */
   const waiting = new Map<number, string>();
   let isRunning = false;
@@ -22,7 +24,7 @@ export const createWaitingSteps = (announce: (instruction: string) => void): Wai
     const instruction = waiting.get(stage);
     if (instruction === undefined) return;
     waiting.delete(stage);
-    announce(instruction);
+    announce(instruction, stage);
     isRunning = true;
   };
   return {
@@ -30,7 +32,7 @@ export const createWaitingSteps = (announce: (instruction: string) => void): Wai
       // Without --layers, a step can end without any output.
       if (stage !== undefined) release(stage);
       isRunning = stage === undefined || !MAY_WAIT.test(instruction);
-      if (isRunning) announce(instruction);
+      if (isRunning) announce(instruction, stage);
       else waiting.set(stage!, instruction);
     },
     resume() {

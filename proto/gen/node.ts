@@ -299,6 +299,8 @@ export interface BuildStart {
   isFiltered: boolean;
   /** of RUN steps */
   ulimits: Ulimit[];
+  /** also build the stages that the last one does not need, as Docker's classic builder does */
+  allStages: boolean;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -338,6 +340,9 @@ export interface BuildImageResponse {
     { $case: "image"; value: string }
     | { $case: "ssh"; value: SshData }
     | { $case: "question"; value: BuildQuestion }
+    | //
+    /** the id of the result of an earlier stage in the build cache; sent before `image` */
+    { $case: "stage"; value: string }
     | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -3381,6 +3386,7 @@ function createBaseBuildStart(): BuildStart {
     answersQuestions: false,
     isFiltered: false,
     ulimits: [],
+    allStages: false,
   };
 }
 
@@ -3445,6 +3451,9 @@ export const BuildStart: MessageFns<BuildStart> = {
     }
     for (const v of message.ulimits) {
       Ulimit.encode(v!, writer.uint32(162).fork()).join();
+    }
+    if (message.allStages !== false) {
+      writer.uint32(168).bool(message.allStages);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -3639,6 +3648,14 @@ export const BuildStart: MessageFns<BuildStart> = {
             message.ulimits.push(Ulimit.decode(reader, reader.uint32()));
             continue;
           }
+          case 21: {
+            if (tag !== 168) {
+              break;
+            }
+
+            message.allStages = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3712,6 +3729,7 @@ export const BuildStart: MessageFns<BuildStart> = {
     message.answersQuestions = object.answersQuestions ?? false;
     message.isFiltered = object.isFiltered ?? false;
     message.ulimits = object.ulimits?.map((e) => Ulimit.fromPartial(e)) || [];
+    message.allStages = object.allStages ?? false;
     return message;
   },
 };
@@ -4008,6 +4026,9 @@ export const BuildImageResponse: MessageFns<BuildImageResponse> = {
       case "question":
         BuildQuestion.encode(message.output.value, writer.uint32(66).fork()).join();
         break;
+      case "stage":
+        writer.uint32(74).string(message.output.value);
+        break;
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -4097,6 +4118,14 @@ export const BuildImageResponse: MessageFns<BuildImageResponse> = {
             message.output = { $case: "question", value: BuildQuestion.decode(reader, reader.uint32()) };
             continue;
           }
+          case 9: {
+            if (tag !== 74) {
+              break;
+            }
+
+            message.output = { $case: "stage", value: reader.string() };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4172,6 +4201,12 @@ export const BuildImageResponse: MessageFns<BuildImageResponse> = {
       case "question": {
         if (object.output?.value !== undefined && object.output?.value !== null) {
           message.output = { $case: "question", value: BuildQuestion.fromPartial(object.output.value) };
+        }
+        break;
+      }
+      case "stage": {
+        if (object.output?.value !== undefined && object.output?.value !== null) {
+          message.output = { $case: "stage", value: object.output.value };
         }
         break;
       }

@@ -2,6 +2,7 @@
 import io
 import json
 import sys
+import time
 
 import docker
 
@@ -38,6 +39,13 @@ results["failed"] = build(BASE + "RUN ping -c1 192.0.2.1\n", network_mode="none"
 hosts = build(BASE + "RUN cat /etc/hosts\n", extra_hosts={"a.test": "127.0.0.1"}, nocache=True)
 results["hosts"] = any("127.0.0.1\ta.test" in line.get("stream", "") for line in hosts)
 results["built"] = client.images.build(fileobj=io.BytesIO((BASE + "CMD echo Successfully built abcd\n").encode()))[0].id
+stages = BASE.replace("\n", " AS one\n") + 'SHELL ["sh", "-ec"]\nFROM one\nENV unused=1\nFROM one\nEXPOSE 80-81\nCMD top\n'
+lines = build(stages, tag="stages")
+ids = [line["aux"]["ID"] for line in lines if "aux" in line]
+config = api.inspect_image(ids[-1])["Config"]
+results["stages"] = [len(ids), config["Cmd"], list(config["ExposedPorts"])]
+events = api.events(since=1, until=int(time.time()) + 1, filters={"type": "image"}, decode=True)
+results["events"] = [[event["Action"], event["Actor"]["Attributes"]["name"]] for event in events if event["id"] == ids[-1]]
 data = b"".join(api.get_image("localhost/busybox:1"))
 results["loaded"] = [line["stream"] for line in api.load_image(data)]
 removed = api.remove_image("user", force=True)

@@ -128,6 +128,8 @@ describe("files, images and builds", () => {
     expect(docker("rmi", "committed")).to.match(/^Untagged: committed:latest\nDeleted: sha256:/);
     expect(docker("load", "-i", join(dir, "saved.tar"))).to.equal("Loaded image: committed:latest\n");
     expect(docker("history", "--format", "{{.Comment}}", "committed").split("\n")[0]).to.equal("a comment");
+    const used = docker("image", "inspect", "-f", "{{.Id}}", "localhost/busybox:1").trim();
+    expect(refusedByDocker("rmi", "-f", used)).to.contain("a container on this node uses the image");
     expect(refusedByDocker("rmi", "nothing")).to.contain("No such image: nothing");
     expect(docker("image", "prune", "-af", "--filter", "label=none")).to.contain("Total reclaimed space: 0B");
   });
@@ -289,6 +291,8 @@ CMD ["cat", "/x", "/files/one"]
       stderr: ["\u001b[91moops\n\u001b[0m"],
       failed: 1,
       hosts: true,
+      stages: [3, ["sh", "-ec", "top"], ["80/tcp", "81/tcp"]],
+      events: [["tag", "stages:latest"]],
       loaded: ["Loaded image: localhost/busybox:1\n"],
       removed: ["Untagged", "Deleted"],
       pruned: true,
