@@ -233,6 +233,7 @@ const main = async (): Promise<void> => {
     containers.viewChanged();
   });
   const containers = createContainerFeed(kept.current, {
+    pathsOf: (id) => taskPaths(tasksDir, id),
     statuses: tasks.statuses,
     has: (id) => tasks.get(id) !== undefined,
   });

@@ -1,8 +1,10 @@
 // Docker's ids of containers. Clients expect 64 hexadecimal digits, and the ids of tasks are 25 digits to the base 36. So a
 // container's id is the ASCII code of its task's id, with zeros at the end. No table is needed to find the task again, and the
 // beginning of one id is the beginning of the other.
+import type { Task } from "#proto/gen/types.ts";
 
 const DIGITS = 64;
+const SHORT = 12;
 
 /** Returns the id that Docker's clients see. */
 export const containerId = (taskId: string): string =>
@@ -18,3 +20,10 @@ export const taskIdOf = (id: string): string | undefined => {
 /** Whether `text` is the beginning of a task's id, or of the id that Docker's clients see. */
 export const isIdPrefix = (text: string, taskId: string): boolean =>
   text !== "" && (taskId.startsWith(text) || (/^[0-9a-f]+$/.test(text) && containerId(taskId).startsWith(text)));
+
+/** The id that `docker ps` shows. */
+export const shortContainerId = (taskId: string): string => containerId(taskId).slice(0, SHORT);
+
+/** The hostname of a container that has chosen none: its short id, as the client that has created it shows that. */
+export const defaultHostname = ({ id, spec }: Pick<Task, "id" | "spec">): string =>
+  spec?.container?.dockerSettings ? shortContainerId(id) : id.slice(0, SHORT);

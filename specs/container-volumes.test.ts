@@ -1,6 +1,7 @@
 import { expect } from "chai";
 import { Mount, Task } from "#proto/gen/types.ts";
-import { anonymousVolumes, mountsFrom, parseVolumesFrom } from "./container-volumes.ts";
+import { AUTO_REMOVE_LABEL } from "#specs/standalone-container.ts";
+import { anonymousVolumes, mountsFrom, parseVolumesFrom, volumesRemovedWith } from "./container-volumes.ts";
 
 const ANONYMOUS = "f".repeat(64);
 const containerWith = (...mounts: Partial<Mount>[]): Task =>
@@ -11,7 +12,7 @@ describe("volumes of other containers", () => {
     { type: "volume", source: "data", target: "/data" },
     { type: "bind", source: "/srv", target: "/srv", readOnly: true },
     { type: "tmpfs", target: "/run" },
-    { type: "volume", source: ANONYMOUS, target: "/log" },
+    { type: "volume", source: ANONYMOUS, target: "/log", anonymous: true },
   );
   const mounted = (readOnly: boolean, own: readonly Mount[] = []) =>
     mountsFrom(db, readOnly, own, "--volumes-from").map((mount) => [mount.source, mount.readOnly]);
@@ -44,4 +45,12 @@ describe("volumes of other containers", () => {
 
   it("can be told from those with a name, which nobody removes with a container", () =>
     expect(anonymousVolumes(db)).to.deep.equal([ANONYMOUS]));
+
+  it("stay with --rm if the user has named them, or another container has them", () => {
+    const box = containerWith(...db.spec!.container!.mounts, { type: "volume", source: "e".repeat(64), target: "/e" });
+    expect(volumesRemovedWith(box, () => [])).to.deep.equal([]);
+    box.spec!.container!.labels[AUTO_REMOVE_LABEL] = "true";
+    expect(volumesRemovedWith(box, () => [])).to.deep.equal([ANONYMOUS]);
+    expect(volumesRemovedWith(box, () => [db])).to.deep.equal([]);
+  });
 });

@@ -56,7 +56,11 @@ export const mountsFrom = (source: Task, readOnly: boolean, own: readonly Mount[
 
 /** The volumes that Docker's clients have created without a name for this container. They outlive it, and others can use them. */
 export const anonymousVolumes = (task: Task): string[] =>
-  mountsOf(task).flatMap(({ type, source }) => (type === "volume" && /^[0-9a-f]{64}$/.test(source) ? [source] : []));
+  mountsOf(task).flatMap(({ anonymous, source }) => (anonymous ? [source] : []));
+
+/** The volumes that are removed with a container: with `--rm` its anonymous ones, unless one of the `others` keeps them. */
+export const volumesRemovedWith = (task: Task, others: () => readonly Task[]): string[] =>
+  isAutoRemoved(task) ? anonymousVolumes(task).filter((name) => keepersOf(name, others()).length === 0) : [];
 
 /**
  * The standalone containers that keep a volume of their node, also while they are stopped. The node itself only knows the volumes

@@ -40,24 +40,28 @@ const portVariables = (prefix: string, task: Task, imagePorts: readonly string[]
 };
 
 /**
- * Adds a link to the first network of a new container. On the default network, also adds the variables that describe the linked
- * one, and throws `conflict` if that does not run. On others, a link is only a name: Compose creates all containers before it starts
- * the first one.
- * @param imagePorts the ports that the image of the linked container exposes, such as "80/tcp"
+ * The variables that describe a linked container on the default network. Those of its ports are missing while it has no address.
+ * @param imagePorts the ports that its image exposes, such as "80/tcp"
  */
-export const addLink = (
-  { container, networks }: TaskSpec,
-  alias: string,
-  linked: Task,
-  imagePorts: readonly string[],
-): void => {
-  networks[0]!.links[alias] = linked.name;
-  if (networks[0]!.target !== "bridge") return;
+export const linkVariables = (alias: string, linked: Task, imagePorts: readonly string[]): Record<string, string> => {
+  const prefix = alias.toUpperCase().replace(/[^A-Z0-9]/g, "_");
+  const variables = portVariables(prefix, linked, imagePorts);
+  variables[`${prefix}_NAME`] = `/${linked.name}/${alias}`;
+  for (const [key, value] of Object.entries(linked.spec!.container!.env)) variables[`${prefix}_ENV_${key}`] = value;
+  return variables;
+};
+
+/** Throws `conflict` unless a linked container runs. On the default network it must, when the other one starts. */
+export const checkLinkedRuns = (alias: string, linked: Task): void => {
   if (containerState(linked) !== "running")
     throw new TswarmError("conflict", `Cannot link to a non running container: /${linked.name} AS ${alias}`);
-  const { env } = container!;
-  const prefix = alias.toUpperCase().replace(/[^A-Z0-9]/g, "_");
-  Object.assign(env, portVariables(prefix, linked, imagePorts));
-  env[`${prefix}_NAME`] = `/${linked.name}/${alias}`;
-  for (const [key, value] of Object.entries(linked.spec!.container!.env)) env[`${prefix}_ENV_${key}`] = value;
+};
+
+/** Whether the links of a new container have variables. On other networks than the default one, a link is only a name. */
+export const hasLinkVariables = ({ networks }: TaskSpec): boolean => networks[0]?.target === "bridge";
+
+/** Adds a link to the first network of a new container, with its variables. @param imagePorts see `linkVariables` */
+export const addLink = (spec: TaskSpec, alias: string, linked: Task, imagePorts: readonly string[]): void => {
+  spec.networks[0]!.links[alias] = linked.name;
+  if (hasLinkVariables(spec)) Object.assign(spec.container!.env, linkVariables(alias, linked, imagePorts));
 };

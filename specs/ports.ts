@@ -52,7 +52,9 @@ export const samePort = (a: PortConfig, b: PortConfig): boolean =>
   a.target === b.target &&
   a.published === b.published &&
   a.mode === b.mode &&
-  a.hostIp === b.hostIp;
+  a.hostIp === b.hostIp &&
+  a.range?.first === b.range?.first &&
+  a.range?.last === b.range?.last;
 
 export const ingressPorts = (ports: readonly PortConfig[]): PortConfig[] =>
   ports.filter((port) => port.mode === PortMode.INGRESS);
@@ -95,6 +97,15 @@ const checkPort = (issues: Issues, at: string, port: PortConfig): void => {
     `${published} is not a valid port`,
     `Use 1 to ${MAX_PORT}, or leave it out to get a free one`,
   );
+  if (port.range !== undefined) {
+    const { first, last } = port.range;
+    issues.check(
+      first >= 1 && first <= last && last <= MAX_PORT && published === 0 && port.mode === PortMode.HOST,
+      `${at}.range`,
+      `a port can't be chosen from ${first}-${last}`,
+      `Use ascending numbers from 1 to ${MAX_PORT}, in mode host and without a published port`,
+    );
+  }
   issues.check(
     Object.values(PROTOCOLS).includes(port.protocol),
     `${at}.protocol`,

@@ -14,6 +14,7 @@ import {
   UpdateOrder,
 } from "#proto/gen/types.ts";
 import { plainConstraint } from "#specs/constraint.ts";
+import { checkProtectedPaths } from "#specs/system-paths.ts";
 import { checkAllFields } from "./all-fields.ts";
 import { attachmentDefaults } from "./attachments.ts";
 import { Issues } from "./issues.ts";
@@ -131,6 +132,7 @@ export const checkServiceSpec = (
     const value = valueAt(filledIn, field);
     if (value !== undefined) check?.(issues, field, value, filledIn);
   }
+  checkProtectedPaths(issues, "task.container", container);
   checkReservations(issues, spec.task!.limits, spec.task!.reservations);
   if (issues.list.length === 0) checkSizeOfTasks(issues, spec, container);
   // The text of an invalid template is not the value that these checks expect.

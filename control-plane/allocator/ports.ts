@@ -48,6 +48,16 @@ const ownerInCluster = (tx: ReadTx, { protocol, published }: PortConfig): Owner 
   return undefined;
 };
 
+/** Throws `conflict` if the range from which the scheduler chooses has a port that the cluster needs. */
+const checkRange = (tx: ReadTx, port: PortConfig, field: string): void => {
+  if (port.range === undefined) return;
+  const { first, last } = port.range;
+  for (const published of [MANAGER_PORT, ...overlayPorts(tx.cluster()?.spec?.dataPathPort ?? 0)]) {
+    const owner = first <= published && published <= last ? ownerInCluster(tx, { ...port, published }) : undefined;
+    if (owner !== undefined) throw fieldError("conflict", field, owner.reason, "Use a range without it");
+  }
+};
+
 type Listening = { readonly node: Node; readonly text: string };
 
 /** The standalone containers of a node that may publish ports. Each of them concerns only its own node. */
@@ -236,6 +246,7 @@ export const allocatePorts = (
   const [ownerInServices, ownerOnNodes] = [ownersInServices(tx, serviceId), ownersOnNodes(tx, serviceId)];
   return ports.map((port, i) => {
     if (port.published === 0) {
+      checkRange(tx, port, `ports[${i}].range`);
       if (port.mode === PortMode.HOST) return port;
       const { used, free } = numbers.get(port.protocol)!;
       const published = keptNumber(current, port, used) || free.next().value;

@@ -143,7 +143,7 @@ describe("runs of standalone containers", () => {
     const { id } = start(state, running("box"));
     start(state, running("other"));
     const update = (input: object) =>
-      commit(state, (tx) => ops.updateContainer(tx, ctx, { ref: id, name: "", restart: undefined, ...input }));
+      commit(state, (tx) => ops.updateContainer(tx, ctx, { ref: id, name: "", restart: undefined, env: {}, ...input }));
     expect(refused(() => update({ name: "other" })).code).to.equal("name_conflict");
     expect(refused(() => update({ name: "a b" })).code).to.equal("invalid");
     update({ name: "Box" });
@@ -161,7 +161,7 @@ describe("runs of standalone containers", () => {
     commit(state, (tx) => tx.put("node", { ...node, description: { ...node.description!, resources } }));
     const reserve = (ref: string, memoryReservationBytes: number) =>
       commit(state, (tx) =>
-        ops.updateContainer(tx, ctx, { ref, name: "", restart: undefined, memoryReservationBytes }),
+        ops.updateContainer(tx, ctx, { ref, name: "", restart: undefined, env: {}, memoryReservationBytes }),
       );
     const before = start(state, running("box"));
     start(state, running("other"));

@@ -20,7 +20,7 @@ import { isOnlyCreated } from "#specs/standalone-container.ts";
 import { checkFree, checkNode, nextRun, nodeName, place } from "./begin-run.ts";
 import { refuseTakenName } from "./containers.ts";
 import { resolveTask } from "./references.ts";
-import { checkAddressShare } from "./worker-limits.ts";
+import { checkAddressShare, checkWorkerUpdate } from "./worker-limits.ts";
 
 /** Finds a standalone container by name, id or unique id prefix. */
 const resolveContainer = (tx: ReadTx, ref: string): Task => {
@@ -175,7 +175,7 @@ const reserveMemory = (tx: ReadTx, task: Task, memoryBytes: number): Resources =
 };
 
 /**
- * Changes the name, limits, reserved memory and restart policy of a container. Its agent applies the limits while it runs. Throws
+ * Changes the name, limits, reserved memory, variables and restart policy of a container. Its agent applies the limits while it runs. Throws
  * TswarmError: not_found, invalid, name_conflict, exhausted.
  */
 export const updateContainer = (tx: Tx, _ctx: WriteContext, input: UpdateContainerRequest): Task => {
@@ -200,10 +200,13 @@ export const updateContainer = (tx: Tx, _ctx: WriteContext, input: UpdateContain
       cpuShares: input.cpuShares ?? container!.cpuShares,
       cpusetCpus: input.cpusetCpus ?? container!.cpusetCpus,
       cpusetMems: input.cpusetMems ?? container!.cpusetMems,
+      dockerSettings: input.dockerSettings ?? container!.dockerSettings,
+      env: { ...container!.env, ...input.env },
     },
   };
   checkServiceSpec(ServiceSpec.fromPartial({ annotations: { name }, replicas: 1, task: spec }), "container");
   const next = { ...task, name, spec };
+  if (task.byWorker) checkWorkerUpdate(next);
   if (!sameData(next, task)) tx.put("task", next);
   return next;
 };

@@ -3,6 +3,7 @@ import { finish } from "#base/steps.ts";
 import type { State } from "#control-plane/state/types.ts";
 import { RunContainerRequest } from "#proto/gen/control.ts";
 import { type DeepPartial, type ServiceSpec, type TaskSpec, TaskState } from "#proto/gen/types.ts";
+import { DEFAULT_PATHS } from "#specs/system-paths.ts";
 import * as ops from "./index.ts";
 import { refused, report, start } from "./testing/container-fixture.ts";
 import { cluster, commit, ctx, service } from "./testing/network-fixture.ts";
@@ -44,6 +45,8 @@ describe("privileged containers and devices", () => {
     for (const container of [
       { deviceRules: ["c 189:* rwm"] },
       { securityOpts: ["systempaths=unconfined"] },
+      { maskedPaths: { paths: ["/proc/kcore"] } },
+      { readonlyPaths: { paths: [] } },
       { postStart: [hook] },
       { preStop: [hook] },
     ])
@@ -53,6 +56,13 @@ describe("privileged containers and devices", () => {
     expect(refused(() => finish(ops.deployStack(state.begin(), ctx, stack)))).to.include({ code: "forbidden", field });
     create(state, plain);
     expect(refused(() => update(state, privileged))).to.include({ code: "forbidden" });
+  });
+
+  it("are not needed to protect more paths than usual", () => {
+    const maskedPaths = { paths: [...DEFAULT_PATHS.masked, "/proc/cpuinfo"] };
+    start(cluster(), run({ maskedPaths }));
+    const relative = run({ readonlyPaths: { paths: [...DEFAULT_PATHS.readOnly, "etc"] } });
+    expect(refused(() => start(cluster(), relative))).to.include({ field: "task.container.readonlyPaths" });
   });
 
   it("are accepted if the cluster allows them", () => {

@@ -1,11 +1,13 @@
 // Privileged containers, and those with devices of their node, have power over the node. So the cluster must allow them.
 // While it does not, neither services and containers have these settings, nor the specs that a rollback restores.
+
 import { fieldError } from "#base/errors.ts";
 import { specName } from "#base/object-names.ts";
 import { hasEnded } from "#control-plane/state/keys.ts";
 import type { ReadTx, Tx } from "#control-plane/state/types.ts";
 import type { ContainerSpec, TaskSpec } from "#proto/gen/types.ts";
 import { isUnconfined, showsSystemPaths } from "#specs/standalone-container.ts";
+import { DEFAULT_PATHS, lacksDefault } from "#specs/system-paths.ts";
 
 /** The settings that need the permission, with what containers would do. */
 const NEEDED: readonly (readonly [field: string, what: string, has: (spec: ContainerSpec) => boolean])[] = [
@@ -18,6 +20,8 @@ const NEEDED: readonly (readonly [field: string, what: string, has: (spec: Conta
   ["ipcMode", "share memory with the node", (spec) => spec.ipcMode === "host"],
   ["securityOpts", "run without a seccomp filter", ({ securityOpts }) => securityOpts.some(isUnconfined)],
   ["securityOpts", "change the node's settings", ({ securityOpts }) => securityOpts.some(showsSystemPaths)],
+  ["maskedPaths", "see hidden parts of /proc and /sys", (spec) => lacksDefault(spec.maskedPaths, DEFAULT_PATHS.masked)],
+  ["readonlyPaths", "change the node's settings", (spec) => lacksDefault(spec.readonlyPaths, DEFAULT_PATHS.readOnly)],
 ];
 
 const neededBy = (task: TaskSpec | undefined) => NEEDED.find(([, , has]) => task?.container && has(task.container));

@@ -45,6 +45,10 @@ export const checkWorkerNetwork = (tx: ReadTx, spec: NetworkSpec): void => {
   refuseCount("network", count, WORKER_LIMITS.networks);
 };
 
+/** Checks a container that a worker has changed. Throws TswarmError `invalid`. */
+export const checkWorkerUpdate = (changed: Task): void =>
+  refuseSize(Task.encode({ ...changed, status: undefined }).finish());
+
 /** Checks a container that a worker wants to create for itself. Throws TswarmError: invalid, exhausted. */
 export const checkWorkerContainer = (tx: ReadTx, created: Task): void => {
   refuseSize(Task.encode(created).finish());

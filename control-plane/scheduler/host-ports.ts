@@ -1,12 +1,11 @@
 // The ports that are in use on one node, by tasks with host ports and by other programs. Ports with the same number
 // don't conflict if the protocol or the address differs.
 
-import type { Node, PortConfig, PortProtocol, Task } from "#proto/gen/types.ts";
+import type { Node, PortConfig, PortProtocol, PortRange, Task } from "#proto/gen/types.ts";
 import { hostPorts, portText } from "#specs/ports.ts";
 
 /** Linux's default ip_local_port_range. Docker allocates published ports from it too. */
-const FIRST_DYNAMIC = 32_768;
-const LAST_DYNAMIC = 60_999;
+const DYNAMIC: PortRange = { first: 32_768, last: 60_999 };
 
 type UsedPort = Pick<PortConfig, "protocol" | "published" | "hostIp">;
 /** Checks whether the routing mesh publishes this port on all nodes. */
@@ -69,17 +68,22 @@ export class HostPorts {
    */
   choose(ports: readonly PortConfig[], start: number): PortConfig[] | undefined {
     if (!ports.every((port) => this.isFree(port))) return undefined;
-    const fixed = new PortSet(ports);
-    const count = LAST_DYNAMIC - FIRST_DYNAMIC + 1;
-    /** How many numbers of each protocol were looked at. The search for the next port continues there. */
-    const searched = new Map<PortProtocol, number>();
-    const withNumber = (port: PortConfig): PortConfig | undefined => {
+    const own = new PortSet(ports);
+    /** How many numbers of each protocol and range were looked at. The search for the next port continues there. */
+    const searched = new Map<string, number>();
+    const withNumber = ({ range, ...port }: PortConfig): PortConfig | undefined => {
       const { protocol, hostIp } = port;
-      for (let i = searched.get(protocol) ?? 0; i < count; i++) {
-        const published = FIRST_DYNAMIC + ((start + i) % count);
+      const { first, last } = range ?? DYNAMIC;
+      const count = last - first + 1;
+      const key = `${protocol} ${first}-${last} ${range === undefined ? "" : hostIp}`;
+      // As in Docker, the user's own range is used from its beginning.
+      const offset = range === undefined ? start : 0;
+      for (let i = searched.get(key) ?? 0; i < count; i++) {
+        const published = first + ((offset + i) % count);
         const candidate = { protocol, published, hostIp };
-        if (!this.isFree(candidate) || fixed.conflictsWith(candidate) || this.#inMesh(protocol, published)) continue;
-        searched.set(protocol, i + 1);
+        if (!this.isFree(candidate) || own.conflictsWith(candidate) || this.#inMesh(protocol, published)) continue;
+        searched.set(key, i + 1);
+        own.add(candidate);
         return { ...port, published };
       }
       return undefined;

@@ -6,7 +6,7 @@ import { parseSignal } from "#base/signal.ts";
 import { ensureCluster } from "#engine-api/http/own-cluster.ts";
 import { filtersOf, flagOf, integerOf } from "#engine-api/http/query.ts";
 import type { Answer, Api, Call, Route } from "#engine-api/http/route.ts";
-import { addLinks } from "#engine-api/routes/container-links.ts";
+import { addLinks, refreshLinks } from "#engine-api/routes/container-links.ts";
 import { addVolumesFrom, nameVolumes, readVolumeUsers, removeVolumes } from "#engine-api/routes/container-volumes.ts";
 import {
   findContainer,
@@ -17,9 +17,10 @@ import {
 } from "#engine-api/routes/find-container.ts";
 import { untilTask } from "#engine-api/routes/follow-task.ts";
 import { commandOf } from "#engine-api/translate/container-command.ts";
-import { createRequest, createWarnings, nanoCpusOf, restartPolicy } from "#engine-api/translate/container-create.ts";
+import { createRequest, createWarnings, restartPolicy } from "#engine-api/translate/container-create.ts";
 import { filteredLabels } from "#engine-api/translate/container-filters.ts";
 import { dockerState } from "#engine-api/translate/container-state.ts";
+import { cpuUpdate } from "#engine-api/translate/docker-settings.ts";
 import { containerEvent } from "#engine-api/translate/events.ts";
 import { fieldsOf } from "#engine-api/translate/fields.ts";
 import { graceMsOf, timeFromDocker } from "#engine-api/translate/times.ts";
@@ -98,7 +99,7 @@ const createContainer = async (call: Call, api: Api): Promise<Answer> => {
   request.node = (await api.local.info({})).nodeId;
   await addLinks(api, request.spec, body).catch(isNotTheImage);
   await addVolumesFrom(api, container, body).catch(isNotTheImage);
-  const volumes = isAutoRemoved(request) ? [] : await nameVolumes(api, container);
+  const volumes = await nameVolumes(api, container);
   const { task, warnings } = await api.control.runContainer(request).catch(async (error) => {
     await removeVolumes(api, volumes);
     if (hasCode(error, "name_conflict")) return nameConflict(api, name);
@@ -157,6 +158,7 @@ const startContainer = async (call: Call, api: Api): Promise<Answer> => {
   if (dockerState(task) === "paused")
     throw new TswarmError("conflict", "cannot start a paused container, try unpause instead");
   if (isUp(task)) return NOT_MODIFIED;
+  await refreshLinks(api, task);
   const request = { ref: task.id, awaitAttach: false };
   const started = await api.control.startContainer(request).catch(explainPort(task));
   await untilStarted(call, api, started.task!);
@@ -192,6 +194,7 @@ const stopContainer = async (call: Call, api: Api): Promise<Answer> => {
 const restartContainer = async (call: Call, api: Api): Promise<Answer> => {
   const { task } = await findContainer(api, call.params.id!);
   const request = { ref: task.id, ...stopOptions(call) };
+  await refreshLinks(api, task);
   await recordStopSignal(api, task, request.signal);
   const restarted = await api.control.restartContainer(request).catch(explainPort(task));
   await untilStarted(call, api, restarted.task!);
@@ -241,7 +244,7 @@ const renameContainer = async (call: Call, api: Api): Promise<Answer> => {
   const { task } = await findContainer(api, call.params.id!);
   if (name === task.name)
     throw new TswarmError("invalid", "Renaming a container with the same name as its current name");
-  await api.control.updateContainer({ ref: task.id, name, restart: undefined }).catch((error) => {
+  await api.control.updateContainer({ ref: task.id, name, restart: undefined, env: {} }).catch((error) => {
     if (hasCode(error, "name_conflict")) return nameConflict(api, name);
     throw error;
   });
@@ -253,9 +256,9 @@ const renameContainer = async (call: Call, api: Api): Promise<Answer> => {
 
 /** What `POST /containers/{id}/update` can change. */
 const updatableSettings = ({ spec }: Task) => {
-  const { memorySwapBytes, cpuShares, cpusetCpus, cpusetMems } = spec!.container!;
+  const { memorySwapBytes, cpuShares, cpusetCpus, cpusetMems, dockerSettings } = spec!.container!;
   const { limits, reservations, restart } = spec!;
-  return { limits, reservations, restart, memorySwapBytes, cpuShares, cpusetCpus, cpusetMems };
+  return { limits, reservations, restart, memorySwapBytes, cpuShares, cpusetCpus, cpusetMems, dockerSettings };
 };
 
 const updateContainer = async (call: Call, api: Api): Promise<Answer> => {
@@ -272,7 +275,8 @@ const updateContainer = async (call: Call, api: Api): Promise<Answer> => {
   const { task: updated, warnings } = await api.control.updateContainer({
     ref: task.id,
     name: "",
-    nanoCpus: nanoCpusOf(body) || undefined,
+    ...cpuUpdate(task, body),
+    env: {},
     memoryBytes: given("Memory"),
     memoryReservationBytes: given("MemoryReservation"),
     memorySwapBytes: given("MemorySwap"),
@@ -309,7 +313,6 @@ const removeContainer = async (call: Call, api: Api): Promise<Answer> => {
     );
   await recordStopSignal(api, task, "KILL");
   await removeTask(api, task.id);
-  // `--rm` of tsctl removes the volume with the container, and others may be used by several.
   const volumes = flagOf(call.query, "v") ? anonymousVolumes(task) : [];
   await untilGone(api, task.id, call.signal);
   if (volumes.length === 0) return {};

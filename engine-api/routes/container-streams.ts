@@ -1,4 +1,5 @@
 // The output and input of containers: logs, attached clients, and the end.
+
 import { uptime } from "node:os";
 import { TswarmError } from "#base/errors.ts";
 import { detachKeysOf } from "#engine-api/http/detach-keys.ts";
@@ -13,11 +14,12 @@ import { readLogs } from "#engine-api/routes/read-logs.ts";
 import { openTerminal } from "#engine-api/routes/terminal.ts";
 import { dockerState } from "#engine-api/translate/container-state.ts";
 import { containerEvent } from "#engine-api/translate/events.ts";
-import { type LogSelection, logSelection, logText } from "#engine-api/translate/logs.ts";
+import { detailsText, type LogSelection, logSelection, logText } from "#engine-api/translate/logs.ts";
 import { containerStats } from "#engine-api/translate/stats.ts";
 import { createExitWatch, isExitCondition } from "#engine-api/translate/wait.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { containerId } from "#specs/container-id.ts";
+import { logAttributes } from "#specs/logging.ts";
 import { isAutoRemoved } from "#specs/standalone-container.ts";
 
 /** Clients up to version 1.41 know from the container whether its output is framed. */
@@ -28,8 +30,9 @@ const isTty = ({ spec }: Task): boolean => spec?.container?.tty ?? false;
 async function* containerLog(call: Call, api: Api, task: Task, selection: LogSelection): AsyncGenerator<Uint8Array> {
   const { timestamps, ...request } = selection;
   const tty = isTty(task);
+  const details = flagOf(call.query, "details") ? detailsText(logAttributes(task.spec!.container!)) : "";
   for await (const line of readLogs(api, { ...request, ref: task.id }, call.signal)) {
-    const text = logText(line, timestamps);
+    const text = logText(line, timestamps, details);
     yield tty ? text : frame(text, line.stderr);
   }
 }

@@ -31,6 +31,7 @@ export const nameVolumes = async ({ local }: Api, container: ContainerSpec): Pro
       labels: mount.labels,
     });
     mount.source = volume!.name;
+    mount.anonymous = true;
     names.push(volume!.name);
   }
   return names;

@@ -46,9 +46,9 @@ const listContainers = async ({ query }: Call, api: Api) => {
 };
 
 const inspectContainer = async ({ params, query }: Call, api: Api) => {
-  const { task, networks } = await findContainer(api, params.id!);
+  const { task, networks, paths } = await findContainer(api, params.id!);
   const sizeOf = flagOf(query, "size") ? await readSizes(api) : () => ({});
-  const details = containerInspect(task, await readSurroundings(api, [task], networks));
+  const details = containerInspect(task, await readSurroundings(api, [task], networks), paths);
   return { body: { ...details, ExecIDs: orNull(execIdsOf(task.id)), ...sizeOf(task) } };
 };
 

@@ -1,6 +1,9 @@
 // Commands in running containers. Docker's clients create a command first, then start it, and ask for its exit code later.
+
 import { randomBytes } from "node:crypto";
+import { setTimeout as sleep } from "node:timers/promises";
 import { TswarmError } from "#base/errors.ts";
+import { createLatch, type Latch } from "#base/latch.ts";
 import { detachKeysOf } from "#engine-api/http/detach-keys.ts";
 import { frame, MULTIPLEXED_STREAM, RAW_STREAM } from "#engine-api/http/framing.ts";
 import { integerOf } from "#engine-api/http/query.ts";
@@ -22,6 +25,9 @@ type Exec = {
   readonly config: Fields;
   state: "created" | "running" | "ended";
   exitCode: number | null;
+  pid: number;
+  /** Opens when `pid` is known, or the command has ended. */
+  readonly hasPid: Latch;
   terminal?: Terminal;
 };
 
@@ -68,7 +74,7 @@ const createExec = async (call: Call, api: Api): Promise<Answer> => {
   const id = randomBytes(32).toString("hex");
   const action = `exec_create: ${config.command("Cmd")!.join(" ")}`;
   api.events.add(containerEvent(task, action, Date.now(), { execID: id }));
-  remember({ id, task, config, state: "created", exitCode: null });
+  remember({ id, task, config, state: "created", exitCode: null, pid: 0, hasPid: createLatch() });
   return { status: 201, body: { Id: id } };
 };
 
@@ -123,6 +129,10 @@ const startExec = async (call: Call, api: Api): Promise<Answer> => {
     dropped: tty && dropped.length === 1 ? [] : dropped,
     // Nothing else would end the shell of a closed terminal.
     outlivesClient: !tty,
+    onPid(pid) {
+      exec.pid = pid;
+      exec.hasPid.open();
+    },
     onExit(code) {
       exec.exitCode = code;
     },
@@ -131,6 +141,7 @@ const startExec = async (call: Call, api: Api): Promise<Answer> => {
   add("exec_start");
   const end = (): void => {
     exec.state = "ended";
+    exec.hasPid.open();
     delete exec.terminal;
     add("exec_die", { exitCode: String(exec.exitCode ?? 0) });
   };
@@ -171,8 +182,13 @@ const startExec = async (call: Call, api: Api): Promise<Answer> => {
   };
 };
 
-const inspectExec = ({ params }: Call): Answer => {
-  const { id, task, config, state, exitCode } = findExec(params.id!);
+/** The pid arrives with the output of a command, so it is late if the client does not read that. */
+const PID_LIMIT_MS = 1_000;
+
+const inspectExec = async ({ params }: Call): Promise<Answer> => {
+  const exec = findExec(params.id!);
+  if (exec.state === "running" && exec.pid === 0) await exec.hasPid.untilOpen(sleep(PID_LIMIT_MS));
+  const { id, task, config, state, exitCode, pid } = exec;
   const [entrypoint, ...args] = config.command("Cmd")!;
   return {
     body: {
@@ -192,7 +208,7 @@ const inspectExec = ({ params }: Call): Answer => {
       CanRemove: false,
       ContainerID: containerId(task.id),
       DetachKeys: config.text("DetachKeys"),
-      Pid: 0,
+      Pid: pid,
     },
   };
 };

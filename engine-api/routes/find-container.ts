@@ -1,8 +1,10 @@
 // Finds containers of this node, and what their descriptions refer to.
+
 import { TswarmError } from "#base/errors.ts";
 import type { Api } from "#engine-api/http/route.ts";
 import type { Surroundings } from "#engine-api/translate/container-summary.ts";
 import { type ImageConfig, parseImageConfig } from "#engine-api/translate/image-config.ts";
+import type { ListContainersResponse } from "#proto/gen/node.ts";
 import type { Network, Task } from "#proto/gen/types.ts";
 
 /** The error that clients of Docker expect for a container that is not on this node. */
@@ -15,10 +17,10 @@ const taskRef = (ref: string): string => ref.replace(/^\//, "").replace(/^.+\.([
 export const findContainer = async (
   { local }: Pick<Api, "local">,
   ref: string,
-): Promise<{ readonly task: Task; readonly networks: readonly Network[] }> => {
+): Promise<{ readonly task: Task } & Pick<ListContainersResponse, "networks" | "paths">> => {
   try {
-    const { tasks, networks } = await local.listContainers({ ref: taskRef(ref) });
-    return { task: tasks[0]!, networks };
+    const { tasks, networks, paths } = await local.listContainers({ ref: taskRef(ref) });
+    return { task: tasks[0]!, networks, paths };
   } catch (error) {
     throw error instanceof TswarmError && error.code === "not_found" ? noSuchContainer(ref) : error;
   }

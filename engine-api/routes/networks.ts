@@ -1,11 +1,13 @@
 import { TswarmError } from "#base/errors.ts";
 import { specName } from "#base/object-names.ts";
+import { limitFilter } from "#engine-api/http/limit-filter.ts";
 import { requireSwarm } from "#engine-api/http/own-cluster.ts";
 import { filtersOf, flagOf } from "#engine-api/http/query.ts";
 import type { Api, Route } from "#engine-api/http/route.ts";
 import { findContainer } from "#engine-api/routes/find-container.ts";
 import { fieldsOf } from "#engine-api/translate/fields.ts";
 import { toFilters } from "#engine-api/translate/filters.ts";
+import { filterByName } from "#engine-api/translate/name-filter.ts";
 import {
   attachmentFromDocker,
   isVisible,
@@ -47,8 +49,10 @@ export const networkRoutes: readonly Route[] = [
     method: "GET",
     path: "/networks",
     async handle({ query }, api) {
-      const filters = toFilters(filtersOf(query, FILTERS));
-      return { body: (await visibleNetworks(api, await nodeIdOf(api), filters)).map(networkToDocker) };
+      const { name, ...others } = Object.fromEntries(filtersOf(query, FILTERS));
+      const networks = await visibleNetworks(api, await nodeIdOf(api), toFilters(new Map(Object.entries(others))));
+      const named = limitFilter(() => filterByName(networks, name, ({ spec }) => specName(spec)));
+      return { body: named.map(networkToDocker) };
     },
   },
   {

@@ -38,6 +38,8 @@ export type TerminalOptions = {
   readonly dropped?: readonly ("stdout" | "stderr")[];
   /** A client that disconnects has detached: the input of the program ends, but the call does not. */
   readonly outlivesClient?: boolean;
+  /** Called with the id of a command's process on the node. */
+  readonly onPid?: (pid: number) => void;
   readonly onExit: (code: number) => void;
 };
 
@@ -71,6 +73,7 @@ export const openTerminal = (options: TerminalOptions): Terminal => {
         return undefined;
       }
       if (output.$case === "exitCode") onExit(output.value);
+      else if (output.$case === "pid") options.onPid?.(output.value);
       else if (output.$case === "started") return Buffer.alloc(0);
       // The request that has started the container gets the error.
       else if (output.$case === "error" || dropped.includes(output.$case)) continue;

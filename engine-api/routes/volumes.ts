@@ -1,8 +1,10 @@
 import { TswarmError } from "#base/errors.ts";
+import { limitFilter } from "#engine-api/http/limit-filter.ts";
 import { type Filters, filtersOf, flagOf } from "#engine-api/http/query.ts";
 import type { Api, Route } from "#engine-api/http/route.ts";
 import { readVolumeUsers } from "#engine-api/routes/container-volumes.ts";
 import { toFilters } from "#engine-api/translate/filters.ts";
+import { filterByName } from "#engine-api/translate/name-filter.ts";
 import { ANONYMOUS, volumeFromDocker, volumeToDocker } from "#engine-api/translate/volumes.ts";
 import type { Volume } from "#proto/gen/control.ts";
 import { isTrue } from "#specs/filters.ts";
@@ -19,8 +21,9 @@ const findVolume = async ({ local }: Api, name: string): Promise<Volume> => {
 
 /** Lists volumes. Those of stopped containers are not dangling. */
 const listVolumes = async (api: Api, filters: Filters, size: boolean) => {
-  const others = new Map([...filters].filter(([name]) => name !== "dangling"));
-  const { volumes, warnings } = await api.local.listVolumes({ filters: toFilters(others), size });
+  const others = new Map([...filters].filter(([name]) => !["dangling", "name"].includes(name)));
+  const { volumes: all, warnings } = await api.local.listVolumes({ filters: toFilters(others), size });
+  const volumes = limitFilter(() => filterByName(all, filters.get("name"), ({ name }) => name));
   const [dangling] = filters.get("dangling") ?? [];
   if (dangling === undefined) return { volumes, warnings };
   if (!["true", "false", "1", "0"].includes(dangling))

@@ -32,6 +32,7 @@ const KNOWN_DIFFERENCES: readonly RegExp[] = [
   /^POST \/containers\/\{id\}\/exec request: body\.Detach is unknown/,
   /^POST \/build\S* request: query\.(?:cgroupparent|cpusetmems|ulimits|keep-storage) is unknown/,
   /^GET \/containers\/json request: query\.trunc_cmd is unknown/,
+  /^GET \/containers\/\{id\}\/logs request: query\.details is unknown/,
   // dockerode sends its options both in the query and in the body.
   /^POST \/containers\/create request: query\.[A-Z]\w+ is unknown/,
   /^POST \/containers\/\{id\}\/(?:attach|restart|stop) request: (?:there should be no body|query\.hijack is unknown)/,

@@ -169,8 +169,6 @@ describe("the body of a request to create a container", () => {
     ["UsernsMode", "private", "Use host"],
     ["BlkioWeight", 300, "without limits"],
     ["CgroupParent", "/batch", "--cgroup-parent of tswarm-agent"],
-    ["ReadonlyPaths", [], "empty lists for both"],
-    ["MaskedPaths", ["/proc/kcore"], "empty lists for both"],
   ];
   for (const [name, value, remedy] of unsupported)
     it(`is refused with ${name}, which has no effect`, () => {
@@ -180,12 +178,17 @@ describe("the body of a request to create a container", () => {
         .that.contains(remedy);
     });
 
-  it("may show all of /proc and /sys, and have rules for devices", () => {
-    const systempaths = { MaskedPaths: [], ReadonlyPaths: [], SecurityOpt: ["no-new-privileges"] };
+  it("may have its own protected paths, and rules for devices", () => {
+    const systempaths = { MaskedPaths: ["/proc/kcore"], ReadonlyPaths: [] };
     const { container } = create({ HostConfig: { ...systempaths, DeviceCgroupRules: ["c 189:* rwm"] } }).spec!;
-    expect(container!.securityOpts).to.deep.equal(["no-new-privileges", "systempaths=unconfined"]);
+    expect(container).to.deep.include({ maskedPaths: { paths: ["/proc/kcore"] }, readonlyPaths: { paths: [] } });
     expect(container!.deviceRules).to.deep.equal(["c 189:* rwm"]);
   });
+
+  for (const [field, name] of Object.entries({ IpcMode: "IPC", PidMode: "PID", UTSMode: "UTS" }))
+    it(`is refused in Docker's words with a wrong ${field}`, () => {
+      expect(() => create({ HostConfig: { [field]: "container" } })).to.throw(`invalid ${name} mode: container`);
+    });
 
   it("is refused with addresses that containers can't have", () => {
     const EndpointsConfig = { back: { IPAMConfig: { LinkLocalIPs: ["169.254.1.1"] } } };

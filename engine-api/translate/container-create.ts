@@ -7,7 +7,7 @@ import type { ImageConfig } from "#engine-api/translate/image-config.ts";
 import { subpathOf, tmpfsMode } from "#engine-api/translate/mounts.ts";
 import { attachmentFromDocker } from "#engine-api/translate/networks.ts";
 import { graceMsOf } from "#engine-api/translate/times.ts";
-import { checkSupported, showsSystemPaths } from "#engine-api/translate/unsupported-settings.ts";
+import { checkSupported } from "#engine-api/translate/unsupported-settings.ts";
 import { RunContainerRequest } from "#proto/gen/control.ts";
 import {
   ContainerSpec,
@@ -15,6 +15,7 @@ import {
   type HealthCheck,
   Mount,
   NetworkAttachmentConfig,
+  type PathList,
   PortConfig,
   PortMode,
   RestartCondition,
@@ -82,9 +83,10 @@ const publishedPorts = (config: Fields, host: Fields, image: ImageConfig): PortC
     const { first, protocol } = parsePorts(key);
     return bindings.objects(key).map((binding) => {
       const hostPort = binding.text("HostPort");
-      // Of a range, any free port may be used. tswarm chooses one too, but from its own range.
       const { first: from, last: to } = ["", "0"].includes(hostPort) ? { first: 0, last: 0 } : parsePorts(hostPort);
-      return port(first, protocol, from === to ? from : 0, binding.text("HostIp"));
+      const hostIp = binding.text("HostIp");
+      if (from === to) return port(first, protocol, from, hostIp);
+      return { ...port(first, protocol, 0, hostIp), range: { first: from, last: to } };
     });
   });
   if (!host.flag("PublishAllPorts")) return bound;
@@ -209,8 +211,8 @@ export const restartPolicy = (host: Fields): RestartPolicy => {
   return RestartPolicy.fromPartial({ condition, maxAttempts });
 };
 
-/** CPUs are a number, or a quota of microseconds in each period. @param host also the body of an update */
-export const nanoCpusOf = (host: Fields): number =>
+/** CPUs are a number, or a quota of microseconds in each period. */
+const nanoCpusOf = (host: Fields): number =>
   host.integer("NanoCpus") || quotaToNanoCpus(host.integer("CpuQuota"), host.integer("CpuPeriod"));
 
 /** Clients look for these words. */
@@ -247,6 +249,23 @@ const programOf = (body: Fields, image: ImageConfig): Pick<ContainerSpec, "comma
   const args = body.command("Cmd") ?? [];
   if (entrypoint?.length !== 0) return { command: entrypoint ?? [], args };
   return { command: [""], args: args.length > 0 ? args : [...(image.Cmd ?? [])] };
+};
+
+/** An empty list removes the defaults. Docker's command line sends two for the option systempaths=unconfined. */
+const pathList = (host: Fields, name: string): PathList | undefined =>
+  host.has(name) ? { paths: host.texts(name) } : undefined;
+
+/** Docker's name of each mode, and its values. Clients look for the words of the error. */
+const MODES: Readonly<Record<string, readonly [name: string, values: RegExp]>> = {
+  IpcMode: ["IPC", /^(|host|none|private|shareable|container:.*)$/],
+  PidMode: ["PID", /^(|host|container:.+)$/],
+  UTSMode: ["UTS", /^(|host)$/],
+  CgroupnsMode: ["cgroup namespace", /^(|host|private)$/],
+};
+
+const checkModes = (host: Fields): void => {
+  for (const [field, [name, values]] of Object.entries(MODES))
+    if (!values.test(host.text(field))) throw invalid(`invalid ${name} mode: ${host.text(field)}`);
 };
 
 const containerSpec = (body: Fields, host: Fields, image: ImageConfig): ContainerSpec => {
@@ -295,7 +314,9 @@ const containerSpec = (body: Fields, host: Fields, image: ImageConfig): Containe
     ipcMode: host.text("IpcMode"),
     utsMode: host.text("UTSMode"),
     cgroupMode: host.text("CgroupnsMode"),
-    securityOpts: [...host.texts("SecurityOpt"), ...(showsSystemPaths(host) ? ["systempaths=unconfined"] : [])],
+    securityOpts: host.texts("SecurityOpt"),
+    maskedPaths: pathList(host, "MaskedPaths"),
+    readonlyPaths: pathList(host, "ReadonlyPaths"),
     deviceRules: host.texts("DeviceCgroupRules"),
     exposedPorts: exposedBy(body),
     cpuShares: host.integer("CpuShares"),
@@ -313,6 +334,7 @@ const containerSpec = (body: Fields, host: Fields, image: ImageConfig): Containe
 export const createRequest = (name: string, body: Fields, image: ImageConfig): RunContainerRequest => {
   const host = body.object("HostConfig");
   checkSupported(host);
+  checkModes(host);
   const restart = restartPolicy(host);
   if (host.flag("AutoRemove") && restart.condition !== RestartCondition.RESTART_NONE)
     throw invalid("can't create 'AutoRemove' container with restart policy");

@@ -1,8 +1,10 @@
 // The filters of `docker ps`.
+
 import { TswarmError } from "#base/errors.ts";
 import { containerLabels, containerName, exposedPorts, type Networks } from "#engine-api/translate/container-parts.ts";
 import { dockerHealth, dockerState } from "#engine-api/translate/container-state.ts";
 import type { ImageConfig } from "#engine-api/translate/image-config.ts";
+import { matchesPattern } from "#engine-api/translate/name-filter.ts";
 import type { PortConfig, Task } from "#proto/gen/types.ts";
 import { containerId } from "#specs/container-id.ts";
 import { parseExposed } from "#specs/exposed-ports.ts";
@@ -22,15 +24,8 @@ export type FilterContext = {
 type Test = (task: Task, value: string, context: FilterContext) => boolean;
 
 /** A regular expression. It may match the name with or without Docker's leading slash. */
-const matchesName = (name: string, pattern: string): boolean => {
-  let expression: RegExp;
-  try {
-    expression = new RegExp(pattern);
-  } catch {
-    return name === pattern.replace(/^\//, "");
-  }
-  return expression.test(name) || expression.test(`/${name}`);
-};
+const matchesName = (name: string, pattern: string): boolean =>
+  matchesPattern(name, pattern) || matchesPattern(`/${name}`, pattern);
 
 const imageOf = ({ spec }: Task, images: FilterContext["images"]): ImageConfig =>
   images.get(spec?.container?.imageDigest ?? "") ?? {};

@@ -16,10 +16,11 @@ import {
 } from "#engine-api/translate/container-parts.ts";
 import { dockerHealth, dockerState, isOomKilled } from "#engine-api/translate/container-state.ts";
 import type { Surroundings } from "#engine-api/translate/container-summary.ts";
-import { keptSettings } from "#engine-api/translate/docker-settings.ts";
+import { cpuLimit, keptSettings } from "#engine-api/translate/docker-settings.ts";
 import type { ImageConfig } from "#engine-api/translate/image-config.ts";
 import { mountToDocker } from "#engine-api/translate/mounts.ts";
 import { NEVER, stopTimeoutOf, timeText } from "#engine-api/translate/times.ts";
+import type { ContainerPaths } from "#proto/gen/node.ts";
 import {
   type ContainerSpec,
   type HealthCheck,
@@ -29,10 +30,11 @@ import {
   TaskState,
 } from "#proto/gen/types.ts";
 import { DOMAIN_SYSCTL } from "#specs/container.ts";
-import { containerId } from "#specs/container-id.ts";
+import { containerId, defaultHostname } from "#specs/container-id.ts";
 import { portKey } from "#specs/exposed-ports.ts";
 import { parseLinks } from "#specs/links.ts";
-import { isAutoRemoved, showsSystemPaths } from "#specs/standalone-container.ts";
+import { isAutoRemoved } from "#specs/standalone-container.ts";
+import { protectedPaths } from "#specs/system-paths.ts";
 
 const MS = 1e6;
 
@@ -104,7 +106,7 @@ const configOf = (task: Task, container: ContainerSpec, image: ImageConfig, { en
   const volumes = { ...image.Volumes, ...Object.fromEntries(settings.volumes.map((path) => [path, {}])) };
   const mac = task.spec!.networks[0]?.mac ?? "";
   return {
-    Hostname: container.hostname || task.id.slice(0, 12),
+    Hostname: container.hostname || defaultHostname(task),
     Domainname: container.sysctls[DOMAIN_SYSCTL] ?? "",
     User: container.user || (image.User ?? ""),
     AttachStdin: container.stdinOnce,
@@ -140,6 +142,15 @@ const bindText = ({ source, target, readOnly }: Mount): string => `${source}:${t
 
 /** Docker's default size of /dev/shm. */
 const SHM_SIZE = 64 << 20;
+
+/** Docker shows no lists for a privileged container, unless the client has sent them. */
+const systemPaths = (container: ContainerSpec) => {
+  const { masked, readOnly } = protectedPaths(container);
+  return {
+    MaskedPaths: container.privileged && container.maskedPaths === undefined ? null : masked,
+    ReadonlyPaths: container.privileged && container.readonlyPaths === undefined ? null : readOnly,
+  };
+};
 
 const hostConfigOf = (task: Task, container: ContainerSpec, surroundings: Surroundings) => {
   const { limits, reservations, restart } = task.spec!;
@@ -202,7 +213,6 @@ const hostConfigOf = (task: Task, container: ContainerSpec, surroundings: Surrou
     Isolation: "",
     CpuShares: container.cpuShares,
     Memory: memory,
-    NanoCpus: limits?.nanoCpus ?? 0,
     CgroupParent: "",
     BlkioWeight: 0,
     BlkioWeightDevice: [],
@@ -210,8 +220,6 @@ const hostConfigOf = (task: Task, container: ContainerSpec, surroundings: Surrou
     BlkioDeviceWriteBps: [],
     BlkioDeviceReadIOps: [],
     BlkioDeviceWriteIOps: [],
-    CpuPeriod: 0,
-    CpuQuota: 0,
     CpuRealtimePeriod: 0,
     CpuRealtimeRuntime: 0,
     CpusetCpus: container.cpusetCpus,
@@ -238,7 +246,8 @@ const hostConfigOf = (task: Task, container: ContainerSpec, surroundings: Surrou
     ...(task.networkOwner !== "" && { NetworkMode: networkMode(task, surroundings.networks) }),
     IpcMode: namespaceMode(container.ipcMode) || "private",
     PidMode: namespaceMode(container.pidMode),
-    ...(container.securityOpts.some(showsSystemPaths) && { MaskedPaths: [], ReadonlyPaths: [] }),
+    ...systemPaths(container),
+    ...cpuLimit(task),
     Links: orNull(links.map(([alias, name]) => `/${name}:/${containerName(task)}/${alias}`)),
   };
 };
@@ -320,7 +329,10 @@ const NO_ENDPOINT = {
   MacAddress: "",
 };
 
-export const containerInspect = (task: Task, surroundings: Surroundings) => {
+/** @param paths the files of the container on the node */
+export const containerInspect = (task: Task, surroundings: Surroundings, paths?: ContainerPaths) => {
+  // They are written at the first start.
+  const files = dockerState(task) === "created" ? undefined : paths;
   const container = task.spec!.container!;
   const image = surroundings.images.get(container.imageDigest) ?? {};
   const command = commandOf(container, image);
@@ -332,10 +344,10 @@ export const containerInspect = (task: Task, surroundings: Surroundings) => {
     Args: args,
     State: stateOf(task),
     Image: container.imageDigest,
-    ResolvConfPath: "",
-    HostnamePath: "",
-    HostsPath: "",
-    LogPath: "",
+    ResolvConfPath: files?.resolvConf ?? "",
+    HostnamePath: files?.hostname ?? "",
+    HostsPath: files?.hosts ?? "",
+    LogPath: container.logging?.driver === "none" ? "" : (files?.log ?? ""),
     Name: `/${containerName(task)}`,
     RestartCount: task.status?.restarts ?? 0,
     Driver: "overlay2",

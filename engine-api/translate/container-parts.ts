@@ -11,7 +11,7 @@ import {
   type PortConfig,
   type Task,
 } from "#proto/gen/types.ts";
-import { containerId } from "#specs/container-id.ts";
+import { containerId, shortContainerId } from "#specs/container-id.ts";
 import { parseExposed, portKey } from "#specs/exposed-ports.ts";
 import { namespaceOwner, sharingMode } from "#specs/shared-namespaces.ts";
 import { AUTO_REMOVE_LABEL } from "#specs/standalone-container.ts";
@@ -100,8 +100,7 @@ const endpointSettings = (task: Task, endpoint: Endpoint) => {
     Links: orNull(Object.entries(config.links).map(([alias, name]) => `${name}:${alias}`)),
     Aliases: orNull(aliases),
     DriverOpts: Object.keys(config.driverOpts).length > 0 ? config.driverOpts : null,
-    DNSNames:
-      attachment === undefined ? null : [...new Set([task.name, ...aliases, containerId(task.id).slice(0, 12)])],
+    DNSNames: attachment === undefined ? null : [...new Set([task.name, ...aliases, shortContainerId(task.id)])],
   };
 };
 

@@ -1,7 +1,9 @@
 // Docker's clients expect to read back what they wrote, in the same form. What a container's spec can't say is kept with it.
 
-import type { Fields } from "#engine-api/translate/fields.ts";
+import { type Fields, fieldsOf } from "#engine-api/translate/fields.ts";
 import { isEmpty } from "#engine-api/translate/unsupported-settings.ts";
+import type { Task } from "#proto/gen/types.ts";
+import { quotaToNanoCpus } from "#specs/quantities.ts";
 
 export type DockerSettings = {
   /** HostConfig without empty values. */
@@ -16,7 +18,7 @@ const NONE: DockerSettings = { host: {}, unsetEnv: [], volumes: [] };
 
 /** These fields of HostConfig follow from the spec, which can change. */
 const LIVE = new Set(
-  "AutoRemove CpuShares CpusetCpus CpusetMems LogConfig Memory MemorySwap MemoryReservation NanoCpus PidsLimit RestartPolicy ContainerIDFile ConsoleSize".split(
+  "AutoRemove CpuShares CpusetCpus CpusetMems LogConfig MaskedPaths ReadonlyPaths Memory MemorySwap MemoryReservation NanoCpus PidsLimit RestartPolicy ContainerIDFile ConsoleSize".split(
     " ",
   ),
 );
@@ -33,3 +35,35 @@ export const settingsToKeep = (body: Fields): string => {
 
 /** @param text from `settingsToKeep`, or empty for containers of other clients */
 export const keptSettings = (text: string): DockerSettings => (text === "" ? NONE : { ...NONE, ...JSON.parse(text) });
+
+/** The limit of CPUs in the form in which the client has written it: as a number, or as a quota in each period. */
+export const cpuLimit = ({ spec }: Task) => {
+  const host = fieldsOf(keptSettings(spec!.container!.dockerSettings).host);
+  const [CpuQuota, CpuPeriod] = [host.integer("CpuQuota"), host.integer("CpuPeriod")];
+  const nanoCpus = spec!.limits?.nanoCpus ?? 0;
+  // `tsctl update` only changes the number.
+  const isQuota = quotaToNanoCpus(CpuQuota, CpuPeriod) === nanoCpus;
+  return isQuota ? { NanoCpus: 0, CpuQuota, CpuPeriod } : { NanoCpus: nanoCpus, CpuQuota: 0, CpuPeriod: 0 };
+};
+
+/**
+ * The fields of an update of a container that change its limit of CPUs. A quota and its period can be changed separately, and the
+ * quota -1 removes the limit.
+ * @param body of `POST /containers/{id}/update`
+ */
+export const cpuUpdate = (
+  task: Task,
+  body: Fields,
+): { readonly nanoCpus?: number; readonly dockerSettings?: string } => {
+  if (body.integer("NanoCpus") !== 0) return { nanoCpus: body.integer("NanoCpus") };
+  if (body.integer("CpuQuota") === 0 && body.integer("CpuPeriod") === 0) return {};
+  const before = cpuLimit(task);
+  const CpuQuota = body.integer("CpuQuota") || before.CpuQuota;
+  const CpuPeriod = body.integer("CpuPeriod") || before.CpuPeriod;
+  const nanoCpus = CpuQuota === 0 ? before.NanoCpus : quotaToNanoCpus(CpuQuota, CpuPeriod);
+  const text = task.spec!.container!.dockerSettings;
+  // Containers of other clients are described from their specs alone.
+  if (text === "") return { nanoCpus };
+  const kept = keptSettings(text);
+  return { nanoCpus, dockerSettings: JSON.stringify({ ...kept, host: { ...kept.host, CpuQuota, CpuPeriod } }) };
+};

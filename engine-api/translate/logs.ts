@@ -30,6 +30,19 @@ const timestamp = (atUs: number): string => {
   return `${seconds}.${String(atUs % 1e6).padStart(6, "0")}000Z`;
 };
 
-/** Returns the line as the container has written it, with its line feed. */
-export const logText = ({ atUs, data, partial }: LogLine, timestamps: boolean): Buffer =>
-  Buffer.concat([Buffer.from(timestamps ? `${timestamp(atUs)} ` : ""), data, Buffer.from(partial ? "" : "\n")]);
+/** Go's escaping of values in queries, which Docker's clients undo. */
+const escaped = (text: string): string => new URLSearchParams({ "": text }).toString().slice(1);
+
+/** What the parameter `details` puts before each line, such as "owner=ann,tier=web ". */
+export const detailsText = (attributes: Readonly<Record<string, string>>): string => {
+  const names = Object.keys(attributes).sort();
+  return `${names.map((name) => `${escaped(name)}=${escaped(attributes[name]!)}`).join(",")} `;
+};
+
+/** Returns the line as the container has written it, with its line feed. @param details from `detailsText` */
+export const logText = ({ atUs, data, partial }: LogLine, timestamps: boolean, details = ""): Buffer =>
+  Buffer.concat([
+    Buffer.from(timestamps ? `${timestamp(atUs)} ${details}` : details),
+    data,
+    Buffer.from(partial ? "" : "\n"),
+  ]);

@@ -50,16 +50,6 @@ const REMEDIES: Readonly<Record<string, string>> = {
   VolumeDriver: "Use local",
 };
 
-/**
- * Paths of /proc and /sys that are hidden or read-only. Docker's command line sends two empty lists for the security option
- * systempaths=unconfined.
- */
-const PROTECTED_PATHS = ["MaskedPaths", "ReadonlyPaths"];
-
-/** Whether HostConfig removes the protection of all these paths. */
-export const showsSystemPaths = (host: Fields): boolean =>
-  PROTECTED_PATHS.every((name) => host.has(name) && isEmpty(host.value(name)));
-
 const refuse = (fields: Fields, name: string, value: unknown, remedy: string): never => {
   throw fieldError("invalid", fields.path(name), `${JSON.stringify(value).slice(0, 100)} is not supported`, remedy);
 };
@@ -70,7 +60,4 @@ export const checkSupported = (host: Fields): void => {
     const value = host.value(name);
     if (!isEmpty(value) && !USUAL[name]?.includes(value as string)) refuse(host, name, value, remedy);
   }
-  for (const name of PROTECTED_PATHS)
-    if (host.has(name) && !showsSystemPaths(host))
-      refuse(host, name, host.value(name), "Leave it out, or send empty lists for both MaskedPaths and ReadonlyPaths");
 };

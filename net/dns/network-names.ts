@@ -7,6 +7,7 @@
 //   tasks.S                               every backend
 //   <slot>.S, S.<slot>                    one backend
 //   <container name>, <task id>, <first 12 characters of it>   one backend; the last is the container's default hostname
+//   <short id in Docker's form>           one backend; the default hostname if a client of Docker has created it
 import { nameKey } from "#base/same-name.ts";
 import type { DnsBackend, DnsService } from "#net/model/dns.ts";
 
@@ -126,8 +127,8 @@ function* namesOf(service: DnsService): Generator<[name: string, holder: Holder]
   for (const [base, kind] of kinds) yield [base, { kind, service, backends: own }];
   for (const backend of backends) {
     const holder = { kind: KIND.DERIVED, service, backends: [backend] } as const;
-    const { taskId } = backend;
-    for (const extra of new Set([nameKey(backend.name), taskId, taskId.slice(0, HOSTNAME_LENGTH)])) {
+    const { taskId, containerId = "" } = backend;
+    for (const extra of new Set([nameKey(backend.name), taskId, taskId.slice(0, HOSTNAME_LENGTH), containerId])) {
       // Names like "web.3" are not indexed: `#derived` recognises them.
       if (extra !== "" && !kinds.has(extra) && extra !== `${nameKey(name)}.${backend.slot}`) yield [extra, holder];
     }

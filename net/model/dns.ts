@@ -34,4 +34,6 @@ export type DnsBackend = {
   readonly ipv4: string;
   readonly ipv6: string;
   readonly taskId: string;
+  /** The id that `docker ps` shows. */
+  readonly containerId?: string;
 };

@@ -1,4 +1,5 @@
 import { expect } from "chai";
+import { ContainerPaths } from "#proto/gen/node.ts";
 import { Task } from "#proto/gen/types.ts";
 import { createContainerFeed } from "./container-feed.ts";
 
@@ -7,7 +8,11 @@ describe("the feed of a node's containers", () => {
     const task = Task.fromPartial({ id: "t1", name: "db" });
     const left = new Set([task.id]);
     let tasks = new Map([[task.id, task]]);
-    const runner = { statuses: () => [], has: (id: string) => left.has(id) };
+    const runner = {
+      statuses: () => [],
+      has: (id: string) => left.has(id),
+      pathsOf: () => ContainerPaths.fromPartial({}),
+    };
     const feed = createContainerFeed(() => ({ tasks, networks: new Map() }), runner);
     const { signal } = new AbortController();
     const before = feed.watch("t1", signal)[Symbol.asyncIterator]();

@@ -6,7 +6,7 @@ import { createQueue, type Queue } from "#base/queue.ts";
 import { withPresentAddresses } from "#node-agent/networking/lan-addresses.ts";
 import type { View } from "#node-agent/session/view.ts";
 import type { TaskStatusUpdate } from "#proto/gen/dispatcher.ts";
-import type { ListContainersResponse, WatchContainersResponse } from "#proto/gen/node.ts";
+import type { ContainerPaths, ListContainersResponse, WatchContainersResponse } from "#proto/gen/node.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { isIdPrefix, taskIdOf } from "#specs/container-id.ts";
 
@@ -48,11 +48,15 @@ const withStatus = (task: Task, update: TaskStatusUpdate | undefined): Task =>
   update === undefined ? task : { ...withPresentAddresses(task, update.addresses), status: update.status };
 
 /** `has`: something of a task is still on this node. */
-type Runner = { statuses(): readonly TaskStatusUpdate[]; has(taskId: string): boolean };
+type Runner = {
+  statuses(): readonly TaskStatusUpdate[];
+  has(taskId: string): boolean;
+  pathsOf(taskId: string): ContainerPaths;
+};
 
 export const createContainerFeed = (
   view: () => Pick<View, "tasks" | "networks">,
-  { statuses, has }: Runner,
+  { statuses, has, pathsOf }: Runner,
 ): ContainerFeed => {
   const watchers = new Set<{ readonly id: string; readonly queue: Queue<WatchContainersResponse> }>();
   let seen: View["tasks"] = new Map();
@@ -71,7 +75,11 @@ export const createContainerFeed = (
     const { tasks, networks } = view();
     const found = ref === "" ? [...tasks.values()] : [findTask(tasks, ref)];
     const known = new Map(statuses().map((update) => [update.taskId, update]));
-    return { tasks: found.map((task) => withStatus(task, known.get(task.id))), networks: [...networks.values()] };
+    return {
+      tasks: found.map((task) => withStatus(task, known.get(task.id))),
+      networks: [...networks.values()],
+      paths: ref === "" ? undefined : pathsOf(found[0]!.id),
+    };
   };
 
   return {

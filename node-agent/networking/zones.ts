@@ -10,6 +10,7 @@ import { driverProperties } from "#net/model/drivers.ts";
 import type { View } from "#node-agent/session/view.ts";
 import type { ServiceEndpoint } from "#proto/gen/dispatcher.ts";
 import { type Network, PortProtocol, type Task } from "#proto/gen/types.ts";
+import { shortContainerId } from "#specs/container-id.ts";
 
 export type ZoneView = Pick<View, "networks" | "services" | "tasks">;
 
@@ -33,6 +34,7 @@ const toService = (endpoint: ServiceEndpoint, backends: ServiceEndpoint["backend
     ipv4: b.ipv4,
     ipv6: b.ipv6,
     taskId: b.taskId,
+    containerId: shortContainerId(b.taskId),
   })),
   ports: endpoint.ports.flatMap(({ name, protocol, target }) => {
     const known = PROTOCOLS[protocol];

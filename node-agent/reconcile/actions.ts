@@ -1,6 +1,7 @@
 // Performs the actions that `task/step.ts` chooses for a task.
 
 import type { Clock } from "#base/clock.ts";
+import { TswarmError } from "#base/errors.ts";
 import type { Logger } from "#base/log.ts";
 import type { ImageStore } from "#node-agent/images/store.ts";
 import type { Attachments } from "#node-agent/reconcile/attachments.ts";
@@ -15,6 +16,7 @@ import { restartDelay } from "#node-agent/task/restart.ts";
 import type { Action } from "#node-agent/task/step.ts";
 import type { Volumes } from "#node-agent/volumes/volumes.ts";
 import type { Task } from "#proto/gen/types.ts";
+import { volumesRemovedWith } from "#specs/container-volumes.ts";
 
 const DEFAULT_GRACE_MS = 10_000;
 /** How long a container waits for the client that has started it and wants all of its output. */
@@ -26,7 +28,8 @@ export type ActionsOptions = {
   readonly preparation: Preparation;
   readonly clients: ReturnType<typeof createClients>;
   readonly statuses: Statuses;
-  readonly volumes: Pick<Volumes, "stopping">;
+  readonly volumes: Pick<Volumes, "stopping" | "remove">;
+  readonly entries: ReadonlyMap<string, Entry>;
   readonly logger: Logger;
   /** Starts the container. May wait for other starts to finish. */
   readonly start: (taskId: string) => Promise<void>;
@@ -70,6 +73,18 @@ export const createActions = (options: ActionsOptions): Actions => {
       postStart: [],
       preStop: [],
     };
+  };
+
+  /** The record of the task still exists, so an agent that ends meanwhile does it again. */
+  const removeVolumes = async (task: Task): Promise<void> => {
+    const others = (): Task[] =>
+      [...options.entries.values()].flatMap((other) =>
+        other.task.id === task.id ? [] : { ...other.task, status: other.status },
+      );
+    for (const name of volumesRemovedWith(task, others))
+      await volumes.remove(name).catch((error) => {
+        if (TswarmError.from(error).code !== "not_found") logger.warn("failed to remove a volume", { name, error });
+      });
   };
 
   const watch = (entry: Entry): void => {
@@ -128,6 +143,7 @@ export const createActions = (options: ActionsOptions): Actions => {
           return preparation.release(entry);
         case "forget":
           await preparation.removeFiles(entry);
+          await removeVolumes(entry.task);
           // The task has left the node view before, so its images may have been removed while they were mounted.
           images.removeOrphanedLayers().catch((error) => logger.warn("failed to remove unused layers", { error }));
           return forget(entry.task);

@@ -8,7 +8,8 @@ import type { ContainerSpec as ContainerConfig, Task } from "#proto/gen/types.ts
 import { resourceVariables } from "#specs/generic-resources.ts";
 import { logLimits } from "#specs/logging.ts";
 import { namespaceOwner } from "#specs/shared-namespaces.ts";
-import { forbidsNewPrivileges, isUnconfined, showsSystemPaths } from "#specs/standalone-container.ts";
+import { forbidsNewPrivileges, isUnconfined } from "#specs/standalone-container.ts";
+import { protectedPaths } from "#specs/system-paths.ts";
 
 /** The variables of the image and the container, as NAME=value. */
 export const environment = (image: OciImageConfig, own: Readonly<Record<string, string>>): string[] => {
@@ -53,7 +54,7 @@ export const limitsOf = ({ spec }: Task): ContainerSpec["limits"] => ({
   cpusetMems: spec?.container?.cpusetMems ?? "",
 });
 
-type Isolation = Pick<ContainerSpec, "shared" | "sharedMemory" | "noNewPrivileges" | "unconfined" | "hasSystemPaths">;
+type Isolation = Pick<ContainerSpec, "shared" | "sharedMemory" | "noNewPrivileges" | "unconfined" | "protectedPaths">;
 
 const isolationOf = (container: ContainerConfig, pidOf: ContainerInput["pidOf"]): Isolation => {
   const { pidMode, ipcMode, utsMode, cgroupMode, securityOpts } = container;
@@ -74,7 +75,7 @@ const isolationOf = (container: ContainerConfig, pidOf: ContainerInput["pidOf"])
     ...(memory !== undefined && { sharedMemory: memory }),
     noNewPrivileges: securityOpts.some(forbidsNewPrivileges),
     unconfined: securityOpts.some(isUnconfined),
-    hasSystemPaths: securityOpts.some(showsSystemPaths),
+    protectedPaths: protectedPaths(container),
   };
 };
 

@@ -1,6 +1,7 @@
 // Writes /etc/hosts, /etc/hostname and /etc/resolv.conf of a container, with the contents that Docker gives them. They
 // are written before the container is created, and bind-mounted into it. The container may change them. While it runs,
 // only the lines with its own addresses are updated.
+
 import { linkSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { hostname as hostsName } from "node:os";
 import { TswarmError } from "#base/errors.ts";
@@ -9,6 +10,7 @@ import type { TaskPaths } from "#node-agent/reconcile/task-files.ts";
 import type { ContainerSpec } from "#node-agent/runtime/runtime.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { DOMAIN_SYSCTL } from "#specs/container.ts";
+import { defaultHostname } from "#specs/container-id.ts";
 
 const HOSTS = "/etc/hosts";
 const RESOLV_CONF = "/etc/resolv.conf";
@@ -26,7 +28,7 @@ const LOOPBACK = [
  * id.
  */
 export const hostnameOf = (task: Task, netns: ContainerSpec["netns"]): string =>
-  task.spec?.container?.hostname || (netns === "host" ? hostsName() : task.id.slice(0, 12));
+  task.spec?.container?.hostname || (netns === "host" ? hostsName() : defaultHostname(task));
 
 /** The hostname with the domain name, such as "mail.example.org". Docker has them in two settings. */
 const fullNameOf = (task: Task, netns: ContainerSpec["netns"]): string => {

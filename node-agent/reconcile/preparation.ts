@@ -55,7 +55,7 @@ export type PreparationOptions = {
   readonly statuses: Pick<Statuses, "set">;
   readonly networking: Networking;
   readonly rootfs: Rootfs;
-  readonly volumes: Pick<Volumes, "prepare" | "release">;
+  readonly volumes: Pick<Volumes, "check" | "prepare" | "release">;
   readonly sharedFiles: SharedFiles;
   readonly owners: NamespaceOwners;
   /** The secrets and configs that the managers have sent. */
@@ -140,7 +140,10 @@ export const createPreparation = ({
       entry.status = { ...entry.status, imageCommand: imageCommand(container, image.config) };
       const paths = taskPaths(tasksDir, task.id);
       mkdirSync(paths.dir, { recursive: true, mode: 0o700 });
-      if (isOnlyCreated(task)) return rootfs.create({ dir: paths.rootfs });
+      if (isOnlyCreated(task)) {
+        await volumes.check(task);
+        return rootfs.create({ dir: paths.rootfs });
+      }
       if (task.serviceId === "" && !(await owners.waitForStarts(entry))) return;
       entry.holdsResources = true;
       // Somebody may be copying files of the container.

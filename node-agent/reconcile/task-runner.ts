@@ -91,7 +91,7 @@ export type TaskRunnerOptions = {
   readonly images: Pick<ImageStore, "resolve" | "removeOrphanedLayers">;
   readonly supplyImage: ImageSupply;
   readonly networking: Networking;
-  readonly volumes: Pick<Volumes, "prepare" | "stopping" | "release">;
+  readonly volumes: Pick<Volumes, "check" | "prepare" | "stopping" | "release" | "remove">;
   readonly sharedFiles: SharedFiles;
   readonly logForwarder: LogForwarder;
   readonly clock: Clock;
@@ -160,6 +160,7 @@ export const startTaskRunner = async (given: TaskRunnerOptions): Promise<TaskRun
     clients,
     statuses,
     attachments,
+    entries,
     // Starts take precedence over creations. Otherwise no task of a large service would run until all containers were
     // created.
     async start(taskId) {
@@ -234,10 +235,7 @@ export const startTaskRunner = async (given: TaskRunnerOptions): Promise<TaskRun
     holders: () => [...entries.values()].filter((e) => e.holdsResources).map((e) => e.task),
     async removeAll() {
       assign(emptyView);
-      if (entries.size === 0) return;
-      await new Promise<void>((resolve) => {
-        whenIdle = resolve;
-      });
+      if (entries.size > 0) await new Promise<void>((resolve) => (whenIdle = resolve));
     },
     close() {
       statuses.close();

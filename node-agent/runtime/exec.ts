@@ -67,8 +67,14 @@ export const startExec = async (target: ExecTarget, spec: ExecSpec): Promise<Exe
     : startWithPipes([...argv, target.id], stdout, stderr);
 
   let hasEnded = false;
+  let knownPid = 0;
+  const readPid = (): number => {
+    knownPid ||= Number(readText(paths.pid));
+    return knownPid;
+  };
   const exit = child.exit.then(async (code) => {
     hasEnded = true;
+    readPid();
     const shown = await outputDone(code);
     const message = cleanMessage(readText(paths.log));
     // crun also writes most of its errors to the stderr of the process, so the client has them already.
@@ -105,11 +111,15 @@ export const startExec = async (target: ExecTarget, spec: ExecSpec): Promise<Exe
     }, PID_FILE_RETRY_MS);
   };
   const kill = (signal = "SIGKILL"): void => signalProcess(signalNumber(signal), PID_FILE_LIMIT_MS);
+  const pid = async (): Promise<number> => {
+    while (!hasEnded && readPid() === 0) await Promise.race([child.exit, sleep(PID_FILE_RETRY_MS)]);
+    return knownPid;
+  };
   const isRunning = async (): Promise<boolean> => {
-    while (!hasEnded && readText(paths.pid) === "") await sleep(PID_FILE_RETRY_MS);
+    await pid();
     return !hasEnded;
   };
-  return { stdin, stdout, stderr, resize, exit, isRunning, kill };
+  return { stdin, stdout, stderr, resize, exit, pid, isRunning, kill };
 };
 
 type Started = {

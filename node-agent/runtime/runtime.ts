@@ -1,8 +1,10 @@
 // The interface between the agent and its container runtime. Containers have an id, and there is one call per state
 // transition. `CrunRuntime` runs real containers, `FakeRuntime` is for tests of the agent. Containers keep running when
 // the agent ends. `list` finds them again.
+
 import type { Device, Mount, Ulimit } from "#proto/gen/types.ts";
 import type { LogLimits } from "#specs/logging.ts";
+import type { ProtectedPaths } from "#specs/system-paths.ts";
 
 export type Limits = {
   /** 0: no limit. */
@@ -88,8 +90,8 @@ export type ContainerSpec = {
   readonly noNewPrivileges?: boolean;
   /** Without a seccomp filter. */
   readonly unconfined?: boolean;
-  /** All of /proc and /sys is visible, and nothing of /proc is read-only. */
-  readonly hasSystemPaths?: boolean;
+  /** Undefined: the defaults, or none in a privileged container. */
+  readonly protectedPaths?: ProtectedPaths;
   readonly labels: Readonly<Record<string, string>>;
   /** The log file of stdout and stderr, in k8s-file format. Its directory must exist. */
   readonly logPath: string;
@@ -145,6 +147,8 @@ export type ExecHandle = {
    * process could not be started for another reason.
    */
   readonly exit: Promise<number>;
+  /** Waits for the start. Resolves to the id of the process on the node, or 0 if it could not be started. */
+  pid(): Promise<number>;
   /** Waits for the start. Resolves to false if the process could not be started, or has ended already. */
   isRunning(): Promise<boolean>;
   /** Sends the signal, by default SIGKILL, to the process group. */

@@ -87,6 +87,9 @@ export const serveExec = async (
   signal.addEventListener("abort", kill, { once: true });
   if (signal.aborted) kill();
   const outputs = Promise.all([
+    handle.pid().then((pid) => {
+      if (pid !== 0) out.push({ frame: { $case: "exec", value: { output: { $case: "pid", value: pid } } } });
+    }),
     forwardOutput(out, handle.stdout, "stdout"),
     forwardOutput(out, handle.stderr, "stderr"),
   ]);

@@ -112,6 +112,7 @@ describe("logs and exec from client to container", () => {
         ...handle,
         exit: handle.exit.promise,
         resize: () => {},
+        pid: async () => 0,
         isRunning: async () => true,
         kill: () => {
           killed++;

@@ -38,6 +38,8 @@ export type PreparedMounts = {
 };
 
 export type TaskVolumes = {
+  /** Throws `invalid` if the node lacks the source of a bind mount. For containers that are not started yet. */
+  check(task: Task): Promise<void>;
   /**
    * Creates and mounts the volumes of a task.
    * @param taskDir the folder for volumes without a name, which is removed with the task
@@ -72,6 +74,15 @@ const mountsOf = (name: string, tasks: readonly Task[]): Mount[] =>
 /** The names of the tasks that use a volume. */
 export const usersOf = (name: string, tasks: readonly Task[]): string[] =>
   tasks.filter((task) => mountsOf(name, [task]).length > 0).map((task) => task.name);
+
+/** Whether the source of a bind mount exists. Throws `invalid`, in Docker's words, if it does not and may not be created. */
+const hasSource = async ({ source, createSource }: Mount): Promise<boolean> => {
+  await checkBindSource(source);
+  const exists = existsSync(source);
+  if (exists || createSource) return exists;
+  const reason = `bind source path does not exist: ${source}`;
+  throw fieldError("invalid", 'invalid mount config for type "bind"', reason, "Create it on the node, or use a volume");
+};
 
 export const createTaskVolumes = ({ dir, tasks, onChange, logger }: TaskVolumesOptions): TaskVolumes => {
   releaseSubpaths(dir);
@@ -121,6 +132,10 @@ export const createTaskVolumes = ({ dir, tasks, onChange, logger }: TaskVolumesO
   };
 
   return {
+    async check({ spec }) {
+      for (const mount of spec!.container!.mounts)
+        if (mount.type === "bind" && !mount.createSource) await hasSource(mount);
+    },
     async prepare(task, taskDir, rootfs) {
       const parts: { unmount(): void }[] = [];
       const close = (): void => {
@@ -141,16 +156,7 @@ export const createTaskVolumes = ({ dir, tasks, onChange, logger }: TaskVolumesO
       const mounts = task.spec!.container!.mounts.map(async (mount, i) => {
         if (mount.type === "volume") return { ...mount, type: "bind", source: await source(mount, i) };
         if (mount.type !== "bind") return mount;
-        await checkBindSource(mount.source);
-        if (existsSync(mount.source)) return mount;
-        if (!mount.createSource)
-          throw fieldError(
-            "invalid",
-            "bind mount",
-            `the node has no ${mount.source}`,
-            "Create it there, or use a volume",
-          );
-        mkdirSync(mount.source, { recursive: true });
+        if (!(await hasSource(mount))) mkdirSync(mount.source, { recursive: true });
         return mount;
       });
       try {

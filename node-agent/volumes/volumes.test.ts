@@ -376,7 +376,7 @@ describe("volumes", () => {
     writeFileSync(file, "x");
     for (const source of [folder, file]) await sourceOf({ type: "bind", source, createSource: true });
     const error = await sourceOf({ type: "bind", source: missing }).catch(({ message }) => message);
-    expect(error).to.equal(`bind mount: the node has no ${missing}. Create it there, or use a volume.`);
+    expect(error).to.contain(`bind source path does not exist: ${missing}. Create it on the node, or use a volume.`);
     expect([statSync(folder).isDirectory(), readFileSync(file, "utf8"), existsSync(missing)]).to.deep.equal([
       true,
       "x",

@@ -167,10 +167,21 @@ export interface ListContainersRequest {
 /**
  * The tasks with the status that the agent knows now, also before the managers do. `networks`: those to which the containers
  * that have not ended are attached.
+ * `paths`: only for a request with `ref`.
  */
 export interface ListContainersResponse {
   tasks: Task[];
   networks: Network[];
+  paths?: ContainerPaths | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** Where the node keeps the log of a container and its files of /etc. */
+export interface ContainerPaths {
+  log: string;
+  hosts: string;
+  hostname: string;
+  resolvConf: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -2222,6 +2233,9 @@ export const ListContainersResponse: MessageFns<ListContainersResponse> = {
     for (const v of message.networks) {
       Network.encode(v!, writer.uint32(18).fork()).join();
     }
+    if (message.paths !== undefined) {
+      ContainerPaths.encode(message.paths, writer.uint32(26).fork()).join();
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -2262,6 +2276,14 @@ export const ListContainersResponse: MessageFns<ListContainersResponse> = {
             message.networks.push(Network.decode(reader, reader.uint32()));
             continue;
           }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.paths = ContainerPaths.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2293,6 +2315,120 @@ export const ListContainersResponse: MessageFns<ListContainersResponse> = {
     const message = createBaseListContainersResponse();
     message.tasks = object.tasks?.map((e) => Task.fromPartial(e)) || [];
     message.networks = object.networks?.map((e) => Network.fromPartial(e)) || [];
+    message.paths = (object.paths !== undefined && object.paths !== null)
+      ? ContainerPaths.fromPartial(object.paths)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseContainerPaths(): ContainerPaths {
+  return { log: "", hosts: "", hostname: "", resolvConf: "" };
+}
+
+export const ContainerPaths: MessageFns<ContainerPaths> = {
+  encode(message: ContainerPaths, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.log !== "") {
+      writer.uint32(10).string(message.log);
+    }
+    if (message.hosts !== "") {
+      writer.uint32(18).string(message.hosts);
+    }
+    if (message.hostname !== "") {
+      writer.uint32(26).string(message.hostname);
+    }
+    if (message.resolvConf !== "") {
+      writer.uint32(34).string(message.resolvConf);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ContainerPaths {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseContainerPaths();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.log = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.hosts = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.hostname = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.resolvConf = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ContainerPaths>): ContainerPaths {
+    return ContainerPaths.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ContainerPaths>): ContainerPaths {
+    const message = createBaseContainerPaths();
+    message.log = object.log ?? "";
+    message.hosts = object.hosts ?? "";
+    message.hostname = object.hostname ?? "";
+    message.resolvConf = object.resolvConf ?? "";
     return message;
   },
 };

@@ -558,6 +558,8 @@ export interface Mount {
   createSource: boolean;
   /** of an image: like that of the container, see ContainerSpec */
   imageDigest: string;
+  /** of a volume: the Engine API has chosen its name. `rm --volumes` and `--rm` remove it with its last container */
+  anonymous?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -644,6 +646,11 @@ export interface Hook_EnvEntry {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
+export interface PathList {
+  paths: string[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
 export interface ContainerSpec {
   /** as the user wrote it */
   image: string;
@@ -727,6 +734,11 @@ export interface ContainerSpec {
   deviceRules: string[];
   /** "80/tcp": ports on which the container listens, besides those of its image */
   exposedPorts: string[];
+  /** Paths in the container that are hidden, and that are read-only. They replace the defaults, see specs/system-paths.ts. */
+  maskedPaths?: PathList | undefined;
+  readonlyPaths?:
+    | PathList
+    | undefined;
   /** the settings of a client of the Engine API as JSON, because Docker's clients expect to read back what they wrote */
   dockerSettings: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
@@ -864,6 +876,14 @@ export interface PortConfig {
   mode: PortMode;
   /** empty: every address of the node */
   hostIp: string;
+  /** in mode host without `published`: the numbers from which a free one is chosen */
+  range?: PortRange | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface PortRange {
+  first: number;
+  last: number;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -4598,6 +4618,9 @@ export const Mount: MessageFns<Mount> = {
     if (message.imageDigest !== "") {
       writer.uint32(106).string(message.imageDigest);
     }
+    if (message.anonymous !== undefined) {
+      writer.uint32(112).bool(message.anonymous);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -4732,6 +4755,14 @@ export const Mount: MessageFns<Mount> = {
             message.imageDigest = reader.string();
             continue;
           }
+          case 14: {
+            if (tag !== 112) {
+              break;
+            }
+
+            message.anonymous = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4790,6 +4821,7 @@ export const Mount: MessageFns<Mount> = {
     message.tmpfsOptions = object.tmpfsOptions ?? "";
     message.createSource = object.createSource ?? false;
     message.imageDigest = object.imageDigest ?? "";
+    message.anonymous = object.anonymous ?? undefined;
     return message;
   },
 };
@@ -5707,6 +5739,81 @@ export const Hook_EnvEntry: MessageFns<Hook_EnvEntry> = {
   },
 };
 
+function createBasePathList(): PathList {
+  return { paths: [] };
+}
+
+export const PathList: MessageFns<PathList> = {
+  encode(message: PathList, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.paths) {
+      writer.uint32(10).string(v!);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PathList {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePathList();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.paths.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<PathList>): PathList {
+    return PathList.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<PathList>): PathList {
+    const message = createBasePathList();
+    message.paths = object.paths?.map((e) => e) || [];
+    return message;
+  },
+};
+
 function createBaseContainerSpec(): ContainerSpec {
   return {
     image: "",
@@ -5907,6 +6014,12 @@ export const ContainerSpec: MessageFns<ContainerSpec> = {
     }
     for (const v of message.exposedPorts) {
       writer.uint32(394).string(v!);
+    }
+    if (message.maskedPaths !== undefined) {
+      PathList.encode(message.maskedPaths, writer.uint32(402).fork()).join();
+    }
+    if (message.readonlyPaths !== undefined) {
+      PathList.encode(message.readonlyPaths, writer.uint32(410).fork()).join();
     }
     if (message.dockerSettings !== "") {
       writer.uint32(482).string(message.dockerSettings);
@@ -6336,6 +6449,22 @@ export const ContainerSpec: MessageFns<ContainerSpec> = {
             message.exposedPorts.push(reader.string());
             continue;
           }
+          case 50: {
+            if (tag !== 402) {
+              break;
+            }
+
+            message.maskedPaths = PathList.decode(reader, reader.uint32());
+            continue;
+          }
+          case 51: {
+            if (tag !== 410) {
+              break;
+            }
+
+            message.readonlyPaths = PathList.decode(reader, reader.uint32());
+            continue;
+          }
           case 60: {
             if (tag !== 482) {
               break;
@@ -6452,6 +6581,12 @@ export const ContainerSpec: MessageFns<ContainerSpec> = {
     message.cpusetMems = object.cpusetMems ?? "";
     message.deviceRules = object.deviceRules?.map((e) => e) || [];
     message.exposedPorts = object.exposedPorts?.map((e) => e) || [];
+    message.maskedPaths = (object.maskedPaths !== undefined && object.maskedPaths !== null)
+      ? PathList.fromPartial(object.maskedPaths)
+      : undefined;
+    message.readonlyPaths = (object.readonlyPaths !== undefined && object.readonlyPaths !== null)
+      ? PathList.fromPartial(object.readonlyPaths)
+      : undefined;
     message.dockerSettings = object.dockerSettings ?? "";
     return message;
   },
@@ -7973,6 +8108,9 @@ export const PortConfig: MessageFns<PortConfig> = {
     if (message.hostIp !== "") {
       writer.uint32(50).string(message.hostIp);
     }
+    if (message.range !== undefined) {
+      PortRange.encode(message.range, writer.uint32(58).fork()).join();
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -8045,6 +8183,14 @@ export const PortConfig: MessageFns<PortConfig> = {
             message.hostIp = reader.string();
             continue;
           }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.range = PortRange.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -8080,6 +8226,96 @@ export const PortConfig: MessageFns<PortConfig> = {
     message.published = object.published ?? 0;
     message.mode = object.mode ?? 0;
     message.hostIp = object.hostIp ?? "";
+    message.range = (object.range !== undefined && object.range !== null)
+      ? PortRange.fromPartial(object.range)
+      : undefined;
+    return message;
+  },
+};
+
+function createBasePortRange(): PortRange {
+  return { first: 0, last: 0 };
+}
+
+export const PortRange: MessageFns<PortRange> = {
+  encode(message: PortRange, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.first !== 0) {
+      writer.uint32(8).uint32(message.first);
+    }
+    if (message.last !== 0) {
+      writer.uint32(16).uint32(message.last);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PortRange {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePortRange();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.first = reader.uint32();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.last = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<PortRange>): PortRange {
+    return PortRange.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<PortRange>): PortRange {
+    const message = createBasePortRange();
+    message.first = object.first ?? 0;
+    message.last = object.last ?? 0;
     return message;
   },
 };

@@ -194,6 +194,8 @@ export class SimHost {
       logForwarder: { forward: () => {}, close: () => {} },
       sharedFiles: { write: () => [], remove: () => {} },
       volumes: {
+        check: async () => {},
+        remove: async () => {},
         prepare: async ({ spec }) => ({ mounts: spec!.container!.mounts, close: () => {} }),
         stopping: () => {},
         release: async () => {},

@@ -3,6 +3,7 @@ import http.client
 import io
 import signal
 import time
+from pathlib import Path
 from socket import SHUT_RDWR
 
 import docker
@@ -84,6 +85,53 @@ def links_pass_variables():
     assert code == 0 and b"OTHER_NAME=" in output and b"OTHER_ENV_FOO=1" in output, output
 
 
+def links_need_a_running_container_at_the_start():
+    linked = create("cat", name="later", stdin_open=True, ports=[80])
+    container = create("env", host={"links": {"later": "db"}})
+    refused(lambda: api.start(container), "Cannot link to a non running container: /later AS /")
+    api.start(linked)
+    api.start(container)
+    api.wait(container)
+    address = api.inspect_container(linked)["NetworkSettings"]["IPAddress"]
+    assert f"DB_PORT=tcp://{address}:80".encode() in api.logs(container)
+
+
+def knows_itself_by_its_short_id():
+    log = docker.types.LogConfig(type="json-file", config={"labels": "b,a"})
+    container = run("hostname", labels={"a": "x y", "b": "1"}, host={"log_config": log})
+    api.wait(container)
+    output = api.get(f"{api.base_url}/containers/{container}/logs?stdout=1&details=1").content
+    check(output[8:].decode(), f"a=x+y,b=1 {container[:12]}\n")
+    inspected = api.inspect_container(container)
+    check(inspected["Config"]["Hostname"], container[:12])
+    for field in ("HostnamePath", "HostsPath", "LogPath"):
+        assert container[:12] in Path(inspected[field]).read_text(), field
+    other = run("sleep 99")
+    check(finish(f"ping -c 1 {other[:12]}")[0], 0)
+    assert "nameserver" in Path(inspected["ResolvConfPath"]).read_text()
+
+
+def hides_more_paths():
+    masked = api.inspect_container(create("true"))["HostConfig"]["MaskedPaths"] + ["/proc/cpuinfo"]
+    container = api.create_container(TOOLS, "cat /proc/cpuinfo", host_config={"MaskedPaths": masked})
+    api.start(container)
+    check([api.wait(container)["StatusCode"], api.logs(container)], [0, b""])
+    check(api.inspect_container(container)["HostConfig"]["MaskedPaths"], masked)
+
+
+def refuses_a_missing_bind_source():
+    mounts = [docker.types.Mount("/a", "/no/such", type="bind")]
+    refused(lambda: create("true", host={"mounts": mounts}), "bind source path does not exist: /no/such")
+
+
+def removes_anonymous_volumes_with_their_container():
+    container = run("sleep 99", volumes=["/own"], host={"auto_remove": True})
+    name = api.inspect_container(container)["Mounts"][0]["Name"]
+    check([volume["Name"] for volume in api.volumes({"name": f"^{name[:8]}.*$"})["Volumes"]], [name])
+    api.remove_container(container, force=True)
+    refused(lambda: api.inspect_volume(name), "no such volume")
+
+
 def volumes_are_shared():
     run("true", name="source", volumes=["/shared"])
     other = create("true", host={"volumes_from": ["source"]})
@@ -134,10 +182,11 @@ def kills_with_signals():
 
 
 def publishes_ports():
-    bindings = {"1111": ("127.0.0.1", "4567"), "2222": None}
+    bindings = {"1111": ("127.0.0.1", "4567"), "2222": None, "3333": "4567-4569"}
     container = run("sleep 99", ports=list(bindings), host={"port_bindings": bindings})
     check(api.port(container, "1111"), [{"HostIp": "127.0.0.1", "HostPort": "4567"}])
     assert int(api.port(container, "2222")[0]["HostPort"]) > 0
+    check(api.port(container, "3333")[0]["HostPort"], "4568")
 
 
 def attaches_before_the_start():
@@ -175,6 +224,9 @@ def executes_commands():
     check(execute("nosuch")[1], 127)
     check([execute(both, stderr=False), execute(both, stdout=False)], [(b"out\n", 3), (b"err\n", 3)])
     check(execute("sleep 99", stdout=False, stderr=False), (b"", None))
+    detached = api.exec_create(container, "sleep 98")
+    api.exec_start(detached, detach=True)
+    assert str(api.exec_inspect(detached)["Pid"]) in [process[1] for process in api.top(container)["Processes"]]
     late = api.exec_create(container, "true")
     assert late["Id"] in api.inspect_container(container)["ExecIDs"]
     api.pause(container)
@@ -199,6 +251,10 @@ def changes_limits():
     api.update_container(container, cpu_shares=256, cpuset_cpus="0", mem_limit=32 << 20)
     host = api.inspect_container(container)["HostConfig"]
     check((host["CpuShares"], host["CpusetCpus"], host["Memory"]), (256, "0", 32 << 20))
+    for given, expected in (({"cpu_period": 50000}, 0), ({"cpu_quota": 20000}, 20000), ({"cpu_quota": -1}, -1)):
+        api.update_container(container, **given)
+        host = api.inspect_container(container)["HostConfig"]
+        check((host["CpuQuota"], host["CpuPeriod"], host["NanoCpus"]), (expected, 50000, 0))
     for given, expected in ((30, 30), (-1, None), (30, 30), (0, None)):
         api.post(f"{api.base_url}/containers/{container}/update", json={"PidsLimit": given}).raise_for_status()
         check(api.inspect_container(container)["HostConfig"]["PidsLimit"], expected)

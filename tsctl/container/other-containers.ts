@@ -6,7 +6,7 @@ import type { RunContainerRequest } from "#proto/gen/control.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { mountsFrom, parseVolumesFrom } from "#specs/container-volumes.ts";
 import type { RunFlags } from "#specs/flags/container.ts";
-import { addLink, parseLinks } from "#specs/links.ts";
+import { addLink, checkLinkedRuns, hasLinkVariables, parseLinks } from "#specs/links.ts";
 import { namespaceOwners } from "#specs/shared-namespaces.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { readImagePorts } from "#tsctl/image/image-ports.ts";
@@ -62,6 +62,7 @@ export const useOtherContainers = async (
   const links = spec!.networks[0]?.target === "bridge" ? parseLinks(link) : {};
   for (const [alias, name] of Object.entries(links)) {
     const task = await find("--link", name);
+    if (hasLinkVariables(spec!)) checkLinkedRuns(alias, task);
     addLink(spec!, alias, task, await imagePortsOf(cli, task));
   }
   for (const { field, ref } of namespaceOwners(spec!)) await find(field, ref);

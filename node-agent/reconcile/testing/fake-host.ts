@@ -119,6 +119,8 @@ const idle: Pick<TaskRunnerOptions, "logForwarder" | "onRemoved" | "sharedFiles"
   logForwarder: { forward: () => {}, close: () => {} },
   sharedFiles: { write: () => [], remove: () => {} },
   volumes: {
+    check: async () => {},
+    remove: async () => {},
     prepare: async ({ spec }) => ({ mounts: spec!.container!.mounts, close: () => {} }),
     stopping() {},
     release: async () => {},

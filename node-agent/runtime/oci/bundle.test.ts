@@ -114,13 +114,17 @@ describe("ociConfig", () => {
     expect(privileged.mounts.filter(({ options }) => options.includes("ro"))).to.deep.equal([]);
   });
 
-  it("allows devices by rules, and shows all of /proc and /sys on request", () => {
-    const { linux } = ociConfig(spec({ deviceRules: ["c 189:* rwm", "b 8:0 r"], hasSystemPaths: true }), root, host);
+  it("allows devices by rules, and protects other paths on request", () => {
+    const { linux } = ociConfig(
+      spec({ deviceRules: ["c 189:* rwm", "b 8:0 r"], protectedPaths: { masked: ["/a"], readOnly: [] } }),
+      root,
+      host,
+    );
     expect(linux.resources.devices.slice(-2)).to.deep.equal([
       { allow: true, type: "c", major: 189, access: "rwm" },
       { allow: true, type: "b", major: 8, minor: 0, access: "r" },
     ]);
-    expect([linux.maskedPaths, linux.readonlyPaths]).to.deep.equal([[], []]);
+    expect([linux.maskedPaths, linux.readonlyPaths]).to.deep.equal([["/a"], []]);
     expect(ociConfig(spec(), root, host).linux.maskedPaths).to.include("/proc/kcore");
   });
 

@@ -1,8 +1,10 @@
 // Converts a ContainerSpec to the config.json of the OCI runtime specification 1.0. Mounts, devices, capabilities and
 // the seccomp filter have Docker's defaults. These functions are pure: the caller passes the facts of the host and the
 // resolved user.
+
 import { fieldError } from "#base/errors.ts";
 import { parseDeviceRule } from "#specs/devices.ts";
+import { DEFAULT_PATHS } from "#specs/system-paths.ts";
 import type { ContainerSpec, Limits } from "../runtime.ts";
 import { containerCapabilities } from "./capabilities.ts";
 import { defaultSeccomp, type Seccomp } from "./seccomp.ts";
@@ -88,10 +90,6 @@ export const CPU_PERIOD_US = 100_000;
 const OPEN_FILES = 1_048_576;
 
 const SHARED_MEMORY = "/dev/shm";
-
-const MASKED = `/proc/asound /proc/acpi /proc/interrupts /proc/kcore /proc/keys /proc/latency_stats /proc/timer_list
-  /proc/timer_stats /proc/sched_debug /proc/scsi /sys/firmware /sys/devices/virtual/powercap`.split(/\s+/);
-const READONLY = "/proc/bus /proc/fs /proc/irq /proc/sys /proc/sysrq-trigger".split(" ");
 
 const SYSTEM_MOUNTS: readonly OciMount[] = [
   { destination: "/proc", type: "proc", source: "proc", options: ["nosuid", "noexec", "nodev"] },
@@ -352,8 +350,8 @@ export const ociConfig = (
           }),
         ...spec.sysctls,
       },
-      maskedPaths: privileged || spec.hasSystemPaths ? [] : MASKED,
-      readonlyPaths: privileged || spec.hasSystemPaths ? [] : READONLY,
+      maskedPaths: [...(spec.protectedPaths?.masked ?? (privileged ? [] : DEFAULT_PATHS.masked))],
+      readonlyPaths: [...(spec.protectedPaths?.readOnly ?? (privileged ? [] : DEFAULT_PATHS.readOnly))],
       rootfsPropagation: rootfsPropagation(spec.mounts),
       ...(!privileged && !spec.unconfined && { seccomp: defaultSeccomp(host.arch, capabilities) }),
     },

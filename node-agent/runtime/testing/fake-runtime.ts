@@ -152,6 +152,7 @@ export class FakeRuntime implements Runtime {
       stderr: new PassThrough().end(),
       resize: () => {},
       exit,
+      pid: async () => 0,
       isRunning: async () => true,
       kill,
     };
