@@ -170,6 +170,10 @@ const hasOwnName = (state: ReadTx, networkId: string, task: Task): boolean => {
   return !networksOfService(service).has(networkId);
 };
 
+/** As in Docker, others can reach a standalone container by the hostname that its user has chosen. */
+const ownHostname = ({ serviceId, spec }: Task): string[] =>
+  serviceId === "" && spec?.container?.hostname ? [spec.container.hostname] : [];
+
 /**
  * The name and aliases of a running task on a network where it is reachable by its own name. It is sent like a service
  * without virtual IPs whose only backend is the task.
@@ -184,7 +188,7 @@ export const taskNameItem = (state: ReadTx, networkId: string, taskId: string): 
     serviceId: taskId,
     name: task.name,
     stack: task.stack,
-    aliases: attachment.aliases,
+    aliases: [...attachment.aliases, ...ownHostname(task)],
     vip4: "",
     vip6: "",
     backends: [],

@@ -23,6 +23,11 @@ export type Zone = {
   readonly links?: ReadonlyMap<string, string>;
   /** The service of the container, and its addresses on these networks. */
   readonly own?: { readonly service: string; readonly addresses: readonly Address[] };
+  /**
+   * The names of a standalone container, in lower case, with its addresses. Programs look them up as soon as they start, and the
+   * networks only learn them when the managers know that the container runs.
+   */
+  readonly ownNames?: ReadonlyMap<string, Address>;
 };
 
 type Address = Pick<DnsBackend, "ipv4" | "ipv6">;
@@ -62,11 +67,18 @@ export const resolve = (zone: Zone, name: string, type: string, random: Random):
     const verdict = addresses(zone, holders, type, random);
     return verdict.kind === "nodata" ? elsewhere(zone, key, holders, type, random) : verdict;
   }
+  const own = zone.ownNames?.get(key);
+  if (own !== undefined) return records(addressRecords(own, type));
   const srv = /^_([^.]+)\._(tcp|udp|sctp)\.(.+)$/.exec(key);
   const offering = srv && holdersOf(zone, srv[3]!);
   if (offering) return services(offering, srv[1]!, srv[2]!, type, random);
   return { kind: holders || isOurForm(zone, key) ? "nxdomain" : "unknown" };
 };
+
+const addressRecords = ({ ipv4, ipv6 }: Address, type: string): ZoneRecord[] =>
+  [{ type: "A", data: ipv4 } as const, { type: "AAAA", data: ipv6 } as const].filter(
+    (record) => record.data !== "" && (type === record.type || type === "ANY"),
+  );
 
 type Found = { readonly holder: Holder; readonly network: ZoneNetwork };
 

@@ -92,6 +92,12 @@ describe("zones of containers", () => {
     expect(own).to.deep.equal({ service: "shop_web", addresses: [{ ipv4: "10.0.0.9", ipv6: "" }] });
   });
 
+  it("contain the names of a standalone container before the managers know that it runs", () => {
+    const attachments = [{ networkId: "n1", ipv4: "10.0.0.9/24", aliases: ["Mail", "web"] }];
+    const zone = new Zones(view).of(Task.fromPartial({ id: "t9", name: "box", attachments }));
+    expect(["box", "mail", "web"].map((name) => ask(zone, name))).to.deep.equal(["10.0.0.9", "10.0.0.9", "10.0.0.2"]);
+  });
+
   it("are updated when services change, and replaced when networks change", () => {
     const zones = new Zones(view);
     const zone = zones.of(task("", "n1"));

@@ -9,7 +9,7 @@ import type { DnsService } from "#net/model/dns.ts";
 import { driverProperties } from "#net/model/drivers.ts";
 import type { View } from "#node-agent/session/view.ts";
 import type { ServiceEndpoint } from "#proto/gen/dispatcher.ts";
-import { type Network, PortProtocol, type Task } from "#proto/gen/types.ts";
+import { type Network, type NetworkAttachment, PortProtocol, type Task } from "#proto/gen/types.ts";
 import { shortContainerId } from "#specs/container-id.ts";
 
 export type ZoneView = Pick<View, "networks" | "services" | "tasks">;
@@ -43,6 +43,19 @@ const toService = (endpoint: ServiceEndpoint, backends: ServiceEndpoint["backend
 });
 
 const withoutLength = (address: string): string => address.split("/")[0]!;
+
+type ZoneTask = Pick<Task, "id" | "name" | "stack" | "attachments" | "serviceName" | "spec">;
+
+const addressOf = ({ ipv4, ipv6 }: NetworkAttachment) => ({ ipv4: withoutLength(ipv4), ipv6: withoutLength(ipv6) });
+
+/** The names of a standalone container, each with its addresses on the first network that has the name. */
+const ownNames = ({ id, name, attachments, spec }: ZoneTask): NonNullable<Zone["ownNames"]> => {
+  const everywhere = [name, shortContainerId(id), spec?.container?.hostname ?? ""].filter((each) => each !== "");
+  const entries = attachments.flatMap((attachment) =>
+    [...everywhere, ...attachment.aliases].map((each) => [nameKey(each), addressOf(attachment)] as const),
+  );
+  return new Map(entries.reverse());
+};
 
 /** Names of a stack's networks begin with the stack's name. Containers of the same stack can omit this prefix. */
 const withoutStack = (name: string, stack: string): string[] =>
@@ -84,16 +97,20 @@ export class Zones {
   }
 
   /** Returns the zone of a task. Containers of the same stack with the same networks share its content. */
-  of({ stack, attachments, serviceName, spec }: Pick<Task, "stack" | "attachments" | "serviceName" | "spec">): Zone {
+  of(task: ZoneTask): Zone {
+    const { stack, attachments, serviceName, spec } = task;
     const ids = attachments.map((a) => a.networkId);
     const key = [stack, ...ids].join(" ");
     let zone = this.#zones.get(key);
     if (!zone) this.#zones.set(key, (zone = { stack, networks: ids.map((id) => this.#network(id, stack)) }));
     const links = new Map((spec?.networks ?? []).flatMap((network) => Object.entries(network.links)));
-    if (links.size > 0)
-      return { ...zone, links: new Map([...links].map(([alias, name]) => [nameKey(alias), name] as const)) };
-    const addresses = attachments.map((a) => ({ ipv4: withoutLength(a.ipv4), ipv6: withoutLength(a.ipv6) }));
-    return serviceName === "" ? zone : { ...zone, own: { service: serviceName, addresses } };
+    if (serviceName !== "" && links.size === 0)
+      return { ...zone, own: { service: serviceName, addresses: attachments.map(addressOf) } };
+    return {
+      ...zone,
+      ...(serviceName === "" && { ownNames: ownNames(task) }),
+      links: new Map([...links].map(([alias, name]) => [nameKey(alias), name] as const)),
+    };
   }
 
   #network(id: string, stack: string): ZoneNetwork {
