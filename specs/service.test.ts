@@ -160,10 +160,7 @@ describe("checkServiceSpec", () => {
     );
     expect(task!.networks[0]).to.deep.include({ ipv6: ["fd00::3"], mac: "02:42:0a:00:00:05" });
     const port = { name: "", protocol: PortProtocol.TCP, mode: PortMode.INGRESS, target: 80, published: 0 };
-    expect(checked).to.deep.equal([
-      { ...port, hostIp: "" },
-      { ...port, hostIp: "::1" },
-    ]);
+    expect(checked).to.deep.equal(["", "::1"].map((hostIp) => ({ ...port, hostIp, range: undefined })));
   });
 
   it("accepts all settings of attachments and resolvers", () => {

@@ -38,6 +38,29 @@ describe("runs of standalone containers", () => {
     expect([ports[0]!.published, attachments.length]).to.deep.equal([8080, 1]);
   });
 
+  it("get the first free ports of their range, which must not have a port of the cluster", () => {
+    const state = cluster();
+    const inRange = (first: number, last: number) => ({ ...port(0), range: { first, last } });
+    start(state, running("other", [], { ports: [port(9100)] }));
+    const box = start(state, running("box", [], { ports: [inRange(9100, 9102), inRange(9101, 9102)] }));
+    expect(box.ports.map(({ published }) => published)).to.deep.equal([9101, 9102]);
+    const refusal = (range: ReturnType<typeof inRange>) =>
+      refused(() => start(state, running("new", [], { ports: [range] })));
+    expect(refusal(inRange(2000, 3000))).to.include({ code: "conflict", field: "ports[0].range" });
+    expect(refusal(inRange(9, 8))).to.include({ code: "invalid", field: "ports[0].range" });
+  });
+
+  it("can't grow beyond the limit for workers by updates", () => {
+    const state = cluster();
+    const box = start(state, running("box"));
+    commit(state, (tx) => tx.put("task", { ...box, byWorker: true }));
+    const half = "x".repeat(33_000);
+    const request = { ref: box.id, name: "", restart: undefined, env: { A: half, B: half } };
+    expect(refused(() => commit(state, (tx) => ops.updateContainer(tx, ctx, request))).reason).to.contain(
+      "workers can write",
+    );
+  });
+
   it("follow each other with the same addresses, unless something else has them now", () => {
     const state = cluster();
     const first = start(state, running("box"));

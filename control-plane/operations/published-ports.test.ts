@@ -95,7 +95,7 @@ const drivers = (state: State, { spec: stored }: Service): string[] =>
 describe("services with published ports", () => {
   it("stores ports with defaults and allocated numbers", () => {
     const state = cluster();
-    const port = { name: "", protocol: PortProtocol.TCP, mode: INGRESS, target: 80, hostIp: "" };
+    const port = { name: "", protocol: PortProtocol.TCP, mode: INGRESS, target: 80, hostIp: "", range: undefined };
     expect(web(state).ports).to.deep.equal([{ ...port, published: 8080 }]);
     const next = update(state, (before) => ({ ...before, ports: [{ ...port, published: 0, hostIp: "0.0.0.0" }] }));
     expect(next.ports).to.deep.equal([{ ...port, published: 30_000 }]);

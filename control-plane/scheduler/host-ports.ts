@@ -84,7 +84,7 @@ export class HostPorts {
         if (!this.isFree(candidate) || own.conflictsWith(candidate) || this.#inMesh(protocol, published)) continue;
         searched.set(key, i + 1);
         own.add(candidate);
-        return { ...port, published };
+        return { ...port, published, range: undefined };
       }
       return undefined;
     };

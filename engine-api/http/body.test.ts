@@ -1,7 +1,7 @@
 import type { IncomingMessage } from "node:http";
 import { PassThrough } from "node:stream";
 import { expect } from "chai";
-import { takeBody } from "#engine-api/http/body.ts";
+import { parseBody, takeBody } from "#engine-api/http/body.ts";
 
 describe("body of a request for an upgrade", () => {
   it("may arrive in any number of pieces", async () => {
@@ -25,5 +25,14 @@ describe("body of a request for an upgrade", () => {
     expect(String(socket.read())).to.equal("next");
     const refusal = takeBody(request, socket, Buffer.from("2\r\n{}\r\n0\r\n\r\n"));
     expect(await refusal.catch(({ message }) => message)).to.contain("with a Content-Length");
+  });
+});
+
+describe("a body that is not JSON", () => {
+  it("is refused in Docker's words", () => {
+    const parse = (text: string) => () => parseBody(Buffer.from(text), "application/json");
+    expect(parse("{x")).to.throw("invalid character 'x' looking for beginning of object key string");
+    expect(parse("{} x")).to.throw("unexpected content after JSON");
+    expect(parse("[1,")).to.throw("invalid JSON");
   });
 });

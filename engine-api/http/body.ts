@@ -48,6 +48,15 @@ export const readBody = async (stream: Readable): Promise<Buffer> => {
   return Buffer.concat(pieces);
 };
 
+/** Go's words for the most common errors of `JSON.parse`, because clients compare them. */
+const syntaxProblem = (text: string, message: string): string => {
+  if (message.includes(" after JSON")) return "unexpected content after JSON";
+  const at = /^Expected property name .* at position (\d+)/.exec(message)?.[1];
+  const character = at === undefined ? undefined : text[Number(at)];
+  if (character === undefined) return `invalid JSON: ${message}`;
+  return `invalid JSON: invalid character '${character}' looking for beginning of object key string`;
+};
+
 /** Parses a body. An empty one is an empty object. Throws `invalid` if it is not a JSON object. */
 export const parseBody = (body: Buffer, contentType = ""): Record<string, unknown> => {
   if (body.length === 0) return {};
@@ -58,7 +67,7 @@ export const parseBody = (body: Buffer, contentType = ""): Record<string, unknow
   try {
     parsed = JSON.parse(body.toString());
   } catch (cause) {
-    throw new TswarmError("invalid", `invalid JSON: ${(cause as Error).message}`, { cause });
+    throw new TswarmError("invalid", syntaxProblem(body.toString(), (cause as Error).message), { cause });
   }
   if (parsed === null) return {};
   if (typeof parsed !== "object" || Array.isArray(parsed))

@@ -1,5 +1,6 @@
 // The HTTP server of Docker's Engine API. Sockets are passed to it with `emit("connection")`, so one server serves several
 // addresses.
+
 import { createServer, type IncomingMessage, type Server, ServerResponse } from "node:http";
 import type { Socket } from "node:net";
 import { Duplex } from "node:stream";
@@ -14,6 +15,7 @@ import { polledAnswers } from "#engine-api/http/polled-answers.ts";
 import type { Answer, Api, HijackAnswer, JsonAnswer, Route, StreamAnswer } from "#engine-api/http/route.ts";
 import { createRouter } from "#engine-api/http/router.ts";
 import { NEWEST_VERSION, splitVersion, versionText } from "#engine-api/http/versions.ts";
+import { inDockerWords } from "#engine-api/translate/docker-words.ts";
 
 export type ServerOptions = {
   readonly api: Api;
@@ -130,6 +132,8 @@ export const createEngineServer = ({ api, routes, isReadOnly, logger, untilRead 
     const [fullPath = "/", search] = (request.url ?? "/").split("?", 2);
     const query = new URLSearchParams(search);
     const { version, path } = splitVersion(fullPath);
+    // Browsers ask this before other requests.
+    if (request.method === "OPTIONS") return { status: 200 };
     const match = findRoute(request.method ?? "", path);
     if (match === undefined) throw new TswarmError("not_found", "page not found");
     if (isReadOnly && !isReading(match.route, query))
@@ -162,7 +166,7 @@ export const createEngineServer = ({ api, routes, isReadOnly, logger, untilRead 
       else if ("stream" in answer) await sendStream(response, answer);
       else sendJson(response, answer);
     } catch (thrown) {
-      const error = TswarmError.from(thrown);
+      const error = inDockerWords(TswarmError.from(thrown));
       // The node may have left its cluster.
       if (error.code === "unavailable") forgetCluster(api);
       // Without the query, which may contain passwords, such as the arguments of a build.

@@ -7,7 +7,13 @@ import { ensureCluster } from "#engine-api/http/own-cluster.ts";
 import { filtersOf, flagOf, integerOf } from "#engine-api/http/query.ts";
 import type { Answer, Api, Call, Route } from "#engine-api/http/route.ts";
 import { addLinks, refreshLinks } from "#engine-api/routes/container-links.ts";
-import { addVolumesFrom, nameVolumes, readVolumeUsers, removeVolumes } from "#engine-api/routes/container-volumes.ts";
+import {
+  addVolumesFrom,
+  createNamedVolumes,
+  nameVolumes,
+  readVolumeUsers,
+  removeVolumes,
+} from "#engine-api/routes/container-volumes.ts";
 import {
   findContainer,
   readImage,
@@ -21,8 +27,10 @@ import { createRequest, createWarnings, restartPolicy } from "#engine-api/transl
 import { filteredLabels } from "#engine-api/translate/container-filters.ts";
 import { dockerState } from "#engine-api/translate/container-state.ts";
 import { cpuUpdate } from "#engine-api/translate/docker-settings.ts";
-import { containerEvent } from "#engine-api/translate/events.ts";
+import { startFailureText } from "#engine-api/translate/docker-words.ts";
+import { containerEvent, pruneEvent } from "#engine-api/translate/events.ts";
 import { fieldsOf } from "#engine-api/translate/fields.ts";
+import { checkConflicts } from "#engine-api/translate/host-config-checks.ts";
 import { graceMsOf, timeFromDocker } from "#engine-api/translate/times.ts";
 import { checkSupported } from "#engine-api/translate/unsupported-settings.ts";
 import { RestartCondition, type Task, type TaskSpec, TaskState, type TaskStatus } from "#proto/gen/types.ts";
@@ -46,8 +54,9 @@ const checkName = (name: string): void => {
 };
 
 /** Throws the error of Docker, which says who has the name. Clients look for its words. */
-const nameConflict = async (api: Api, name: string): Promise<never> => {
-  const { task } = await findContainer(api, name);
+const nameConflict = async (api: Api, name: string, refusal: unknown): Promise<never> => {
+  // The other name may differ in case. Clients would take `not_found` for a missing image.
+  const { task } = await findContainer(api, name).catch(() => Promise.reject(refusal));
   throw new TswarmError(
     "name_conflict",
     `Conflict. The container name "/${name}" is already in use by container "${containerId(task.id)}". ` +
@@ -81,7 +90,7 @@ const createContainer = async (call: Call, api: Api): Promise<Answer> => {
     throw new TswarmError("invalid", "Config cannot be empty in order to create a container");
   await ensureCluster(api);
   const image = body.text("Image");
-  if (image === "") throw new TswarmError("invalid", "no image specified");
+  if (image === "") throw new TswarmError("invalid", "no command specified, and no image: set the field Image");
   const platform = call.query.get("platform") ?? "";
   const found = await readImage(api, image, platform);
   // Exactly this status makes clients pull the image.
@@ -102,7 +111,7 @@ const createContainer = async (call: Call, api: Api): Promise<Answer> => {
   const volumes = await nameVolumes(api, container);
   const { task, warnings } = await api.control.runContainer(request).catch(async (error) => {
     await removeVolumes(api, volumes);
-    if (hasCode(error, "name_conflict")) return nameConflict(api, name);
+    if (hasCode(error, "name_conflict")) return nameConflict(api, name, error);
     return isNotTheImage(error);
   });
   const prepared = await untilTask(
@@ -116,6 +125,7 @@ const createContainer = async (call: Call, api: Api): Promise<Answer> => {
     await removeVolumes(api, volumes);
     throw new TswarmError("invalid", prepared.status.error);
   }
+  await createNamedVolumes(api, container);
   return { status: 201, body: { Id: containerId(task!.id), Warnings: [...createWarnings(body), ...warnings] } };
 };
 
@@ -123,10 +133,7 @@ const NOT_MODIFIED: Answer = { status: 304 };
 
 /** Docker's command line chooses its exit code by these words. */
 const startError = ({ error = "", exitCode = 0 }: Partial<TaskStatus>): TswarmError => {
-  const program = /executable file `(.*)` not found/.exec(error)?.[1];
-  let why = error || "it was stopped";
-  if (program !== undefined) why = `exec: "${program}": executable file not found in $PATH`;
-  else if (exitCode === CANNOT_EXECUTE) why = `${error}: permission denied`;
+  const why = exitCode === CANNOT_EXECUTE ? `${error}: permission denied` : startFailureText(error || "it was stopped");
   return new TswarmError("invalid", `failed to start the container: ${why}`);
 };
 
@@ -245,7 +252,7 @@ const renameContainer = async (call: Call, api: Api): Promise<Answer> => {
   if (name === task.name)
     throw new TswarmError("invalid", "Renaming a container with the same name as its current name");
   await api.control.updateContainer({ ref: task.id, name, restart: undefined, env: {} }).catch((error) => {
-    if (hasCode(error, "name_conflict")) return nameConflict(api, name);
+    if (hasCode(error, "name_conflict")) return nameConflict(api, name, error);
     throw error;
   });
   // The next request may have the new name, and goes to the agent.
@@ -264,6 +271,7 @@ const updatableSettings = ({ spec }: Task) => {
 const updateContainer = async (call: Call, api: Api): Promise<Answer> => {
   const body = fieldsOf(await call.body());
   checkSupported(body);
+  checkConflicts(body);
   const { task } = await findContainer(api, call.params.id!);
   const restart = body.object("RestartPolicy").text("Name") === "" ? undefined : restartPolicy(body);
   if (isAutoRemoved(task) && restart !== undefined && restart.condition !== RestartCondition.RESTART_NONE)
@@ -308,7 +316,8 @@ const removeContainer = async (call: Call, api: Api): Promise<Answer> => {
   if (isUp(task) && !force)
     throw new TswarmError(
       "conflict",
-      `You cannot remove a ${dockerState(task)} container ${containerId(task.id)}. ` +
+      `You cannot remove a ${dockerState(task)} container ${containerId(task.id)}: container is ${dockerState(task)}` +
+        `${dockerState(task) === "paused" ? " and must be unpaused first" : ""}. ` +
         "Stop the container before attempting removal or force remove",
     );
   await recordStopSignal(api, task, "KILL");
@@ -349,6 +358,7 @@ const pruneContainers = async ({ query }: Call, api: Api): Promise<Answer> => {
   });
   await Promise.all(gone);
   const SpaceReclaimed = removed.reduce((sum, { id }) => sum + (sizes[id] ?? 0), 0);
+  api.events.add(pruneEvent("container", SpaceReclaimed, Date.now()));
   return { body: { ContainersDeleted: removed.map(({ id }) => containerId(id)), SpaceReclaimed } };
 };
 

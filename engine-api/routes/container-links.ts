@@ -24,7 +24,7 @@ export const addLinks = async (api: Api, spec: TaskSpec, body: Fields): Promise<
  * containers. Throws `conflict` if one of them does not run. As in Docker, links to removed containers are ignored.
  */
 export const refreshLinks = async (api: Api, task: Task): Promise<void> => {
-  const { target = "", links = {} } = task.spec!.networks[0] ?? {};
+  const { target = "", links = {} } = task.spec?.networks[0] ?? {};
   if (Object.keys(links).length === 0) return;
   const { view } = await api.control.getNetwork({ ref: target });
   if (!view!.network!.predefined) return;

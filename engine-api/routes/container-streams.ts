@@ -15,7 +15,7 @@ import { openTerminal } from "#engine-api/routes/terminal.ts";
 import { dockerState } from "#engine-api/translate/container-state.ts";
 import { containerEvent } from "#engine-api/translate/events.ts";
 import { detailsText, type LogSelection, logSelection, logText } from "#engine-api/translate/logs.ts";
-import { containerStats } from "#engine-api/translate/stats.ts";
+import { containerStats, NO_EARLIER_READING } from "#engine-api/translate/stats.ts";
 import { createExitWatch, isExitCondition } from "#engine-api/translate/wait.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { containerId } from "#specs/container-id.ts";
@@ -152,13 +152,19 @@ const top = async ({ params, query }: Call, api: Api): Promise<Answer> => {
 };
 
 /** Measures once, or every second until the client leaves or the container is removed. */
-async function* readStats({ signal }: Call, { control }: Api, task: Task, watch: boolean): AsyncGenerator<string> {
+async function* readStats(
+  { query, signal }: Call,
+  { control }: Api,
+  task: Task,
+  watch: boolean,
+): AsyncGenerator<string> {
   const request = { refs: [task.id], nodes: [], hosts: false, all: true, watch };
   while (!signal.aborted)
     try {
       for await (const { containers } of control.stats(request, { signal })) {
         const usage = containers.find(({ taskId }) => taskId === task.id)?.usage;
-        yield `${JSON.stringify(containerStats(task, usage, Date.now(), uptime() * 1_000))}\n`;
+        const reading = containerStats(task, usage, Date.now(), uptime() * 1_000);
+        yield `${JSON.stringify(flagOf(query, "one-shot") ? { ...reading, ...NO_EARLIER_READING } : reading)}\n`;
       }
       return;
     } catch (error) {
@@ -171,6 +177,8 @@ async function* readStats({ signal }: Call, { control }: Api, task: Task, watch:
 const stats = async (call: Call, api: Api): Promise<Answer> => {
   const { task } = await findContainer(api, call.params.id!);
   const isStream = flagOf(call.query, "stream", true);
+  if (isStream && flagOf(call.query, "one-shot"))
+    throw new TswarmError("invalid", "cannot have stream=true and one-shot=true");
   return { headers: { "Content-Type": "application/json" }, stream: readStats(call, api, task, isStream) };
 };
 

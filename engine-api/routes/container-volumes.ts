@@ -1,8 +1,11 @@
-// Volumes without a name, and those that a container has from others.
+// Creates and removes volumes, also those without a name, and finds those that a container has from others.
+
 import { TswarmError } from "#base/errors.ts";
 import type { Api } from "#engine-api/http/route.ts";
 import { findContainer } from "#engine-api/routes/find-container.ts";
+import { volumeEvent } from "#engine-api/translate/events.ts";
 import type { Fields } from "#engine-api/translate/fields.ts";
+import type { CreateVolumeRequest, Volume } from "#proto/gen/control.ts";
 import type { ContainerSpec } from "#proto/gen/types.ts";
 import { containerId } from "#specs/container-id.ts";
 import { keepersOf, mountsFrom, parseVolumesFrom } from "#specs/container-volumes.ts";
@@ -16,23 +19,52 @@ export const addVolumesFrom = async (api: Api, container: ContainerSpec, body: F
   }
 };
 
+/** Creates a volume, or returns the existing one. Only a new one has an event. */
+export const createVolume = async ({ local, events }: Api, request: CreateVolumeRequest): Promise<Volume> => {
+  const before = Date.now();
+  const volume = (await local.createVolume(request)).volume!;
+  if (volume.createdAt >= before) events.add(volumeEvent("create", volume.name, volume.createdAt));
+  return volume;
+};
+
+/** Removes a volume. Throws `conflict` if a running container uses it, and `not_found`. */
+export const removeVolume = async ({ local, events }: Api, name: string): Promise<void> => {
+  await local.removeVolume({ name, node: "" });
+  events.add(volumeEvent("destroy", name, Date.now()));
+};
+
+/** Removes a volume unless it is gone, or a container has begun to use it. Returns whether it was removed. */
+export const removeUnused = async (api: Api, name: string): Promise<boolean> => {
+  try {
+    await removeVolume(api, name);
+    return true;
+  } catch (error) {
+    if (error instanceof TswarmError && ["conflict", "not_found"].includes(error.code)) return false;
+    throw error;
+  }
+};
+
+/** Creates the volumes that a new container names. As in Docker, clients can inspect them before its start. */
+export const createNamedVolumes = async (api: Api, { mounts }: ContainerSpec): Promise<void> => {
+  // The start creates the volume too, and reports what is wrong with it.
+  for (const { type, source, anonymous, driverOpts, labels } of mounts)
+    if (type === "volume" && !anonymous)
+      await createVolume(api, { node: "", name: source, driverOpts, labels }).catch(() => {});
+};
+
 /**
  * Creates the volumes without a name, as Docker does: they outlive the container, and others can use them. Returns their new
  * names.
  */
-export const nameVolumes = async ({ local }: Api, container: ContainerSpec): Promise<string[]> => {
+export const nameVolumes = async (api: Api, container: ContainerSpec): Promise<string[]> => {
   const names: string[] = [];
   for (const mount of container.mounts) {
     if (mount.type !== "volume" || mount.source !== "") continue;
-    const { volume } = await local.createVolume({
-      node: "",
-      name: "",
-      driverOpts: mount.driverOpts,
-      labels: mount.labels,
-    });
-    mount.source = volume!.name;
+    mount.source = (
+      await createVolume(api, { node: "", name: "", driverOpts: mount.driverOpts, labels: mount.labels })
+    ).name;
     mount.anonymous = true;
-    names.push(volume!.name);
+    names.push(mount.source);
   }
   return names;
 };
@@ -44,11 +76,6 @@ export const readVolumeUsers = async ({ local }: Api): Promise<(volume: string) 
 };
 
 /** Removes volumes that no running container uses. */
-export const removeVolumes = async ({ local }: Api, names: readonly string[]): Promise<void> => {
-  for (const name of names)
-    try {
-      await local.removeVolume({ name, node: "" });
-    } catch (error) {
-      if (!(error instanceof TswarmError) || !["conflict", "not_found"].includes(error.code)) throw error;
-    }
+export const removeVolumes = async (api: Api, names: readonly string[]): Promise<void> => {
+  for (const name of names) await removeUnused(api, name);
 };

@@ -1,4 +1,5 @@
 // The containers of this node.
+import { hostname } from "node:os";
 import { limitFilter } from "#engine-api/http/limit-filter.ts";
 import { filtersOf, flagOf, integerOf } from "#engine-api/http/query.ts";
 import type { Api, Call, Route } from "#engine-api/http/route.ts";
@@ -9,6 +10,8 @@ import { containerInspect } from "#engine-api/translate/container-inspect.ts";
 import { orNull } from "#engine-api/translate/container-parts.ts";
 import { containerSummary } from "#engine-api/translate/container-summary.ts";
 import { containerSizes } from "#engine-api/translate/disk-usage.ts";
+import type { Task } from "#proto/gen/types.ts";
+import { defaultHostname } from "#specs/container-id.ts";
 
 /** Finds the digests of the images that the filter `ancestor` names. */
 const readAncestors = async (api: Api, images: readonly string[]): Promise<ReadonlyMap<string, string | undefined>> =>
@@ -45,11 +48,28 @@ const listContainers = async ({ query }: Call, api: Api) => {
   return { body: selected.map((task) => ({ ...containerSummary(task, surroundings), ...sizeOf(task) })) };
 };
 
+/** The hostname of a container that has it from its node, or from the container whose network it uses. */
+const sharedHostname = async (
+  api: Api,
+  { spec, networkOwner }: Task,
+  networkMode: string,
+): Promise<string | undefined> => {
+  if (spec!.container!.hostname !== "") return undefined;
+  if (networkMode === "host") return hostname();
+  if (networkOwner === "") return undefined;
+  const owner = await findContainer(api, networkOwner).catch(() => undefined);
+  return owner && (owner.task.spec!.container!.hostname || defaultHostname(owner.task));
+};
+
 const inspectContainer = async ({ params, query }: Call, api: Api) => {
   const { task, networks, paths } = await findContainer(api, params.id!);
   const sizeOf = flagOf(query, "size") ? await readSizes(api) : () => ({});
   const details = containerInspect(task, await readSurroundings(api, [task], networks), paths);
-  return { body: { ...details, ExecIDs: orNull(execIdsOf(task.id)), ...sizeOf(task) } };
+  const Config = {
+    ...details.Config,
+    Hostname: (await sharedHostname(api, task, details.HostConfig.NetworkMode)) ?? details.Config.Hostname,
+  };
+  return { body: { ...details, Config, ExecIDs: orNull(execIdsOf(task.id)), ...sizeOf(task) } };
 };
 
 export const containerRoutes: readonly Route[] = [

@@ -1,3 +1,4 @@
+import { TswarmError } from "#base/errors.ts";
 import type { Route } from "#engine-api/http/route.ts";
 import { readSurroundings } from "#engine-api/routes/find-container.ts";
 import { containerSummary } from "#engine-api/translate/container-summary.ts";
@@ -11,11 +12,28 @@ const buildCache = (Size: number): object[] => {
   return Size > 0 ? [{ ...description, Size, UsageCount: 0 }] : [];
 };
 
+/** The fields of the answer, by the values of the parameter `type`. */
+const PARTS = new Map([
+  ["container", "Containers"],
+  ["image", "Images"],
+  ["volume", "Volumes"],
+  ["build-cache", "BuildCache"],
+]);
+
+/** Null for each field that the client has not asked for. Without types, it gets all. */
+const omittedParts = (types: readonly string[]): Record<string, null> => {
+  const unknown = types.find((type) => !PARTS.has(type));
+  if (unknown !== undefined) throw new TswarmError("invalid", `unknown object type: ${unknown}`);
+  const omitted = [...PARTS].filter(([type]) => types.length > 0 && !types.includes(type));
+  return Object.fromEntries(omitted.map(([, field]) => [field, null]));
+};
+
 export const diskUsageRoutes: readonly Route[] = [
   {
     method: "GET",
     path: "/system/df",
-    async handle(_call, api) {
+    async handle({ query }, api) {
+      const omitted = omittedParts(query.getAll("type"));
       const { tasks, networks } = await api.local.listContainers({ ref: "" });
       const [{ images }, { volumes }, { containers, buildCacheBytes }, surroundings] = await Promise.all([
         api.local.listImages({}),
@@ -35,6 +53,7 @@ export const diskUsageRoutes: readonly Route[] = [
           })),
           BuildCache: buildCache(buildCacheBytes),
           BuilderSize: buildCacheBytes,
+          ...omitted,
         },
       };
     },

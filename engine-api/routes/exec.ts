@@ -6,11 +6,13 @@ import { TswarmError } from "#base/errors.ts";
 import { createLatch, type Latch } from "#base/latch.ts";
 import { detachKeysOf } from "#engine-api/http/detach-keys.ts";
 import { frame, MULTIPLEXED_STREAM, RAW_STREAM } from "#engine-api/http/framing.ts";
-import { integerOf } from "#engine-api/http/query.ts";
 import type { Answer, Api, Call, Route } from "#engine-api/http/route.ts";
 import { findContainer } from "#engine-api/routes/find-container.ts";
+import { isGone } from "#engine-api/routes/next-manager.ts";
 import { openTerminal, type Terminal } from "#engine-api/routes/terminal.ts";
+import { consoleSizeOf } from "#engine-api/translate/console-size.ts";
 import { dockerState } from "#engine-api/translate/container-state.ts";
+import { startFailureText } from "#engine-api/translate/docker-words.ts";
 import { environment } from "#engine-api/translate/environment.ts";
 import { containerEvent } from "#engine-api/translate/events.ts";
 import { type Fields, fieldsOf } from "#engine-api/translate/fields.ts";
@@ -34,6 +36,9 @@ type Exec = {
 /** Docker's exit code for a command that could not be started. */
 const CANNOT_START = 126;
 
+/** The pid arrives with the output of a command, so it is late if the client does not read that. */
+const PID_LIMIT_MS = 1_000;
+
 /** The newest commands. Clients ask for the exit code right after the end. */
 const execs = new Map<string, Exec>();
 const MOST_EXECS = 1_000;
@@ -45,9 +50,11 @@ const remember = (exec: Exec): void => {
   if (ended !== undefined) execs.delete(ended.id);
 };
 
+const noSuchExec = (id: string): TswarmError => new TswarmError("not_found", `No such exec instance: ${id}`);
+
 const findExec = (id: string): Exec => {
   const exec = execs.get(id);
-  if (exec === undefined) throw new TswarmError("not_found", `No such exec instance: ${id}`);
+  if (exec === undefined) throw noSuchExec(id);
   return exec;
 };
 
@@ -76,12 +83,6 @@ const createExec = async (call: Call, api: Api): Promise<Answer> => {
   api.events.add(containerEvent(task, action, Date.now(), { execID: id }));
   remember({ id, task, config, state: "created", exitCode: null, pid: 0, hasPid: createLatch() });
   return { status: 201, body: { Id: id } };
-};
-
-/** Docker writes the size of a terminal as [height, width]. */
-const sizeOf = (config: Fields): TerminalSize | undefined => {
-  const [rows = 0, columns = 0] = config.integers("ConsoleSize");
-  return rows > 0 && columns > 0 ? { rows, columns } : undefined;
 };
 
 const startExec = async (call: Call, api: Api): Promise<Answer> => {
@@ -117,7 +118,7 @@ const startExec = async (call: Call, api: Api): Promise<Answer> => {
           env: environment(config.texts("Env")),
           user: config.text("User"),
           dir: config.text("WorkingDir"),
-          size: sizeOf(options) ?? sizeOf(config),
+          size: consoleSizeOf(options) ?? consoleSizeOf(config),
         },
       },
     },
@@ -151,7 +152,7 @@ const startExec = async (call: Call, api: Api): Promise<Answer> => {
   } catch (error) {
     exec.exitCode = CANNOT_START;
     end();
-    const message = Buffer.from(`${TswarmError.from(error).message}\r\n`);
+    const message = Buffer.from(`${startFailureText(TswarmError.from(error).message)}\r\n`);
     if (isDetached) throw error;
     // Docker's clients show the output, and then ask for the exit code.
     return {
@@ -166,7 +167,10 @@ const startExec = async (call: Call, api: Api): Promise<Answer> => {
       .finally(end);
   if (isDetached) {
     finish();
-    return { status: 200 };
+    await exec.hasPid.untilOpen(sleep(PID_LIMIT_MS));
+    if (exec.pid !== 0 || exec.exitCode === null) return { status: 200 };
+    const [program] = config.command("Cmd")!;
+    throw new TswarmError("invalid", `exec: "${program}": executable file not found, or not executable`);
   }
   if (!stdin && dropped.length === 2) {
     finish();
@@ -182,11 +186,11 @@ const startExec = async (call: Call, api: Api): Promise<Answer> => {
   };
 };
 
-/** The pid arrives with the output of a command, so it is late if the client does not read that. */
-const PID_LIMIT_MS = 1_000;
-
-const inspectExec = async ({ params }: Call): Promise<Answer> => {
+const inspectExec = async ({ params }: Call, api: Api): Promise<Answer> => {
   const exec = findExec(params.id!);
+  await findContainer(api, exec.task.id).catch((error) => {
+    throw isGone(error) ? noSuchExec(exec.id) : error;
+  });
   if (exec.state === "running" && exec.pid === 0) await exec.hasPid.untilOpen(sleep(PID_LIMIT_MS));
   const { id, task, config, state, exitCode, pid } = exec;
   const [entrypoint, ...args] = config.command("Cmd")!;
@@ -213,17 +217,23 @@ const inspectExec = async ({ params }: Call): Promise<Answer> => {
   };
 };
 
-/** Returns the size of a terminal in the parameters `h` and `w`. */
-export const sizeFrom = (query: URLSearchParams): TerminalSize => {
-  const [rows, columns] = [integerOf(query, "h") ?? 0, integerOf(query, "w") ?? 0];
-  if (rows < 0 || columns < 0) throw new TswarmError("invalid", "the size of a terminal can't be negative");
-  return { rows, columns };
+const dimension = (name: string, text: string): number => {
+  const problem = /^-?\d+$/.test(text) ? "value out of range" : "invalid syntax";
+  if (/^\d+$/.test(text) && Number(text) < 2 ** 32) return Number(text);
+  throw new TswarmError("invalid", `invalid resize ${name} "${text}": ${problem}`);
 };
 
+/** Returns the size of a terminal in the parameters `h` and `w`. Throws `invalid` with Docker's words. */
+export const sizeFrom = (query: URLSearchParams): TerminalSize => ({
+  rows: dimension("height", query.get("h") ?? ""),
+  columns: dimension("width", query.get("w") ?? ""),
+});
+
 const resizeExec = ({ params, query }: Call): Answer => {
+  const size = sizeFrom(query);
   const exec = findExec(params.id!);
   if (exec.terminal === undefined) throw new TswarmError("conflict", `Exec command ${exec.id} is not running`);
-  exec.terminal.resize(sizeFrom(query));
+  exec.terminal.resize(size);
   return { status: 200 };
 };
 

@@ -5,6 +5,7 @@ import { requireSwarm } from "#engine-api/http/own-cluster.ts";
 import { filtersOf, flagOf } from "#engine-api/http/query.ts";
 import type { Api, Route } from "#engine-api/http/route.ts";
 import { findContainer } from "#engine-api/routes/find-container.ts";
+import { pruneEvent } from "#engine-api/translate/events.ts";
 import { fieldsOf } from "#engine-api/translate/fields.ts";
 import { toFilters } from "#engine-api/translate/filters.ts";
 import { filterByName } from "#engine-api/translate/name-filter.ts";
@@ -22,6 +23,9 @@ import type { Network } from "#proto/gen/types.ts";
 import { scopeOf } from "#specs/network-scope.ts";
 
 const FILTERS = ["dangling", "driver", "id", "label", "name", "scope", "type"];
+
+/** Values of a container's NetworkMode with a fixed meaning. */
+const PREDEFINED = ["bridge", "default", "host", "none"];
 
 const nodeIdOf = async ({ local }: Api): Promise<string> => (await local.info({})).nodeId;
 
@@ -72,6 +76,8 @@ export const networkRoutes: readonly Route[] = [
     path: "/networks/create",
     async handle(call, api) {
       const spec = networkFromDocker(await call.body(), await nodeIdOf(api));
+      if (PREDEFINED.includes(specName(spec)))
+        throw new TswarmError("forbidden", `operation is not permitted on predefined ${specName(spec)} network`);
       if (driverProperties(spec.driver).spansNodes) await requireSwarm(api);
       try {
         const { network, warnings } = await api.control.createNetwork({ spec });
@@ -111,6 +117,7 @@ export const networkRoutes: readonly Route[] = [
         );
       const filters = toFilters(given);
       const { removed } = await api.control.pruneNetworks({ filters, node: await nodeIdOf(api) });
+      api.events.add(pruneEvent("network", 0, Date.now()));
       return { body: { NetworksDeleted: removed.map(({ spec }) => specName(spec)) } };
     },
   },

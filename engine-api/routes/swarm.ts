@@ -44,6 +44,8 @@ export const swarmRoutes: readonly Route[] = [
     async handle({ body }, api) {
       const request = initFromDocker(await body());
       await refuseMember(api);
+      // Docker's API can't express this setting, and privileged containers must continue to work.
+      request.spec!.allowPrivileged = (await readCluster(api)).spec!.allowPrivileged;
       return { body: (await api.local.init(request)).nodeId };
     },
   },

@@ -84,6 +84,9 @@ export const systemRoutes: readonly Route[] = [
         Version: version,
         ApiVersion: versionText(NEWEST_VERSION),
         MinAPIVersion: versionText(OLDEST_VERSION),
+        // Clients expect these fields. tswarm is not written in Go, and its builds don't record a commit.
+        GoVersion: `node${process.versions.node}`,
+        GitCommit: "",
         Os: "linux",
         Arch: description?.arch ?? "",
         KernelVersion: description?.kernel ?? "",

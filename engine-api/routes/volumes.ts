@@ -2,7 +2,8 @@ import { TswarmError } from "#base/errors.ts";
 import { limitFilter } from "#engine-api/http/limit-filter.ts";
 import { type Filters, filtersOf, flagOf } from "#engine-api/http/query.ts";
 import type { Api, Route } from "#engine-api/http/route.ts";
-import { readVolumeUsers } from "#engine-api/routes/container-volumes.ts";
+import { createVolume, readVolumeUsers, removeUnused, removeVolume } from "#engine-api/routes/container-volumes.ts";
+import { pruneEvent } from "#engine-api/translate/events.ts";
 import { toFilters } from "#engine-api/translate/filters.ts";
 import { filterByName } from "#engine-api/translate/name-filter.ts";
 import { ANONYMOUS, volumeFromDocker, volumeToDocker } from "#engine-api/translate/volumes.ts";
@@ -21,9 +22,10 @@ const findVolume = async ({ local }: Api, name: string): Promise<Volume> => {
 
 /** Lists volumes. Those of stopped containers are not dangling. */
 const listVolumes = async (api: Api, filters: Filters, size: boolean) => {
-  const others = new Map([...filters].filter(([name]) => !["dangling", "name"].includes(name)));
+  const others = new Map([...filters].filter(([name]) => !["dangling", "driver", "name"].includes(name)));
   const { volumes: all, warnings } = await api.local.listVolumes({ filters: toFilters(others), size });
-  const volumes = limitFilter(() => filterByName(all, filters.get("name"), ({ name }) => name));
+  const isLocal = filters.get("driver")?.includes("local") ?? true;
+  const volumes = limitFilter(() => filterByName(isLocal ? all : [], filters.get("name"), ({ name }) => name));
   const [dangling] = filters.get("dangling") ?? [];
   if (dangling === undefined) return { volumes, warnings };
   if (!["true", "false", "1", "0"].includes(dangling))
@@ -31,17 +33,6 @@ const listVolumes = async (api: Api, filters: Filters, size: boolean) => {
   const usersOf = await readVolumeUsers(api);
   const isDangling = ({ name, tasks }: Volume): boolean => tasks.length === 0 && usersOf(name).length === 0;
   return { volumes: volumes.filter((volume) => isDangling(volume) === isTrue(dangling)), warnings };
-};
-
-/** Removes a volume unless a container has begun to use it. Returns whether it was removed. */
-const removeUnused = async ({ local }: Api, name: string): Promise<boolean> => {
-  try {
-    await local.removeVolume({ name, node: "" });
-    return true;
-  } catch (error) {
-    if (error instanceof TswarmError && ["conflict", "not_found"].includes(error.code)) return false;
-    throw error;
-  }
 };
 
 export const volumeRoutes: readonly Route[] = [
@@ -65,9 +56,9 @@ export const volumeRoutes: readonly Route[] = [
   {
     method: "POST",
     path: "/volumes/create",
-    async handle(call, { local }) {
-      const { volume } = await local.createVolume(volumeFromDocker(await call.body()));
-      return { status: 201, body: volumeToDocker(volume!) };
+    async handle(call, api) {
+      const volume = await createVolume(api, volumeFromDocker(await call.body()));
+      return { status: 201, body: volumeToDocker(volume) };
     },
   },
   {
@@ -81,7 +72,7 @@ export const volumeRoutes: readonly Route[] = [
         const users = tasks.length > 0 ? tasks : usersOf(name);
         if (users.length > 0)
           throw new TswarmError("conflict", `remove ${name}: volume is in use - [${users.join(", ")}]`);
-        await api.local.removeVolume({ name, node: "" });
+        await removeVolume(api, name);
       } catch (error) {
         if (!(flagOf(query, "force") && error instanceof TswarmError && error.code === "not_found")) throw error;
       }
@@ -98,12 +89,9 @@ export const volumeRoutes: readonly Route[] = [
       const chosen = volumes.filter(({ labels }) => isForAll || Object.hasOwn(labels, ANONYMOUS));
       const removed: Volume[] = [];
       for (const volume of chosen) if (await removeUnused(api, volume.name)) removed.push(volume);
-      return {
-        body: {
-          VolumesDeleted: removed.map(({ name }) => name),
-          SpaceReclaimed: removed.reduce((sum, { sizeBytes }) => sum + (sizeBytes ?? 0), 0),
-        },
-      };
+      const SpaceReclaimed = removed.reduce((sum, { sizeBytes }) => sum + (sizeBytes ?? 0), 0);
+      api.events.add(pruneEvent("volume", SpaceReclaimed, Date.now()));
+      return { body: { VolumesDeleted: removed.map(({ name }) => name), SpaceReclaimed } };
     },
   },
 ];

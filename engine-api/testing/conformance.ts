@@ -17,7 +17,7 @@ const KNOWN_DIFFERENCES: readonly RegExp[] = [
   /^GET \/tasks\S* answer: .*NetworksAttachments\[\]\.Network\.(?:ID|Version|CreatedAt|UpdatedAt|Spec) is unknown/,
   /^GET \/services\S* answer: body(?:\[\])?\.PreviousSpec is unknown/,
   /^POST \/(?:configs|secrets)\/create answer: body\.(?:ID is unknown|Id is missing)/,
-  /^POST \/exec\/\{id\}\/start answer: status 101 is unknown/,
+  /^POST \/exec\/\{id\}\/start answer: status (?:101|400) is unknown/,
   /^GET \/exec\/\{id\}\/json answer: body\.ExitCode is null, not integer/,
   /^GET \/services\S* answer: body(?:\[\])?\.UpdateStatus\.State is "rollback_\w+", not in the enum/,
   /^POST \/images\/create answer: status 400 is unknown/,
@@ -28,7 +28,7 @@ const KNOWN_DIFFERENCES: readonly RegExp[] = [
   // Clients send settings of former versions, and some that the specification has never had.
   /request: body\.(?:HostConfig\.)?KernelMemory(?:TCP)? is unknown/,
   /^POST \/networks\/create request: body\.CheckDuplicate is unknown/,
-  /^POST \/swarm\/join request: body\.Availability is unknown/,
+  /^POST \/swarm\/(?:init|join) request: body\.(?:Availability|AutoLockManagers) is unknown/,
   /^POST \/containers\/\{id\}\/exec request: body\.Detach is unknown/,
   /^POST \/build\S* request: query\.(?:cgroupparent|cpusetmems|ulimits|keep-storage) is unknown/,
   /^GET \/containers\/json request: query\.trunc_cmd is unknown/,

@@ -190,6 +190,18 @@ describe("the body of a request to create a container", () => {
       expect(() => create({ HostConfig: { [field]: "container" } })).to.throw(`invalid ${name} mode: container`);
     });
 
+  it("publishes a port once for both families, on any port for an empty list, and not without a network", () => {
+    const both = ["0.0.0.0", "::"].map((HostIp) => ({ HostIp, HostPort: "8080" }));
+    const PortBindings = { "80/tcp": both, "81/tcp": [] };
+    expect(create({ HostConfig: { PortBindings } }).ports.map(({ published }) => published)).to.deep.equal([8080, 0]);
+    expect(create({ HostConfig: { PortBindings, NetworkMode: "none" } }).ports).to.deep.equal([]);
+  });
+
+  it("may have options of a tmpfs", () => {
+    const Mounts = [{ Type: "tmpfs", Target: "/a", TmpfsOptions: { Mode: 0o700, Options: [["exec"], ["uid", "5"]] } }];
+    expect(create({ HostConfig: { Mounts } }).spec!.container!.mounts[0]!.tmpfsOptions).to.equal("mode=700,exec,uid=5");
+  });
+
   it("is refused with addresses that containers can't have", () => {
     const EndpointsConfig = { back: { IPAMConfig: { LinkLocalIPs: ["169.254.1.1"] } } };
     expect(() => create({ NetworkingConfig: { EndpointsConfig } })).to.throw(

@@ -1,10 +1,13 @@
 // Translates the body of `POST /containers/create` into the spec of a standalone container.
+
 import { fieldError, TswarmError } from "#base/errors.ts";
+import { consoleSizeOf } from "#engine-api/translate/console-size.ts";
 import { settingsToKeep } from "#engine-api/translate/docker-settings.ts";
 import { environment } from "#engine-api/translate/environment.ts";
-import type { Fields } from "#engine-api/translate/fields.ts";
+import { type Fields, fieldsOf } from "#engine-api/translate/fields.ts";
+import { checkConflicts, checkModes } from "#engine-api/translate/host-config-checks.ts";
 import type { ImageConfig } from "#engine-api/translate/image-config.ts";
-import { subpathOf, tmpfsMode } from "#engine-api/translate/mounts.ts";
+import { subpathOf, tmpfsOptions } from "#engine-api/translate/mounts.ts";
 import { attachmentFromDocker } from "#engine-api/translate/networks.ts";
 import { graceMsOf } from "#engine-api/translate/times.ts";
 import { checkSupported } from "#engine-api/translate/unsupported-settings.ts";
@@ -30,6 +33,7 @@ import { MOUNT_TYPES, parseTmpfs, parseVolumeFlag } from "#specs/mount-text.ts";
 import { PROTOCOLS } from "#specs/ports.ts";
 import { quotaToNanoCpus } from "#specs/quantities.ts";
 import { AUTO_REMOVE_LABEL } from "#specs/standalone-container.ts";
+import { driverProblem } from "#specs/volume-options.ts";
 
 const invalid = (message: string): TswarmError => new TswarmError("invalid", message);
 
@@ -74,14 +78,26 @@ export const createWarnings = (body: Fields): string[] => {
   return usesHostNetwork(host) && hasPorts ? ["Published ports are discarded when using host network mode"] : [];
 };
 
+/**
+ * The bindings of a port. An empty list means any free port. "0.0.0.0" and "::" both mean all addresses here, so only one of them is
+ * kept for each port of the node.
+ */
+const distinctBindings = (bindings: Fields, key: string): Fields[] => {
+  const given = bindings.objects(key);
+  if (given.length === 0) return bindings.has(key) ? [fieldsOf({})] : [];
+  const ofIpv4 = given.filter((binding) => ["", "0.0.0.0"].includes(binding.text("HostIp")));
+  const ports = new Set(ofIpv4.map((binding) => binding.text("HostPort")));
+  return given.filter((binding) => binding.text("HostIp") !== "::" || !ports.has(binding.text("HostPort")));
+};
+
 const publishedPorts = (config: Fields, host: Fields, image: ImageConfig): PortConfig[] => {
-  if (usesHostNetwork(host)) return [];
+  if (usesHostNetwork(host) || host.text("NetworkMode") === "none" || config.flag("NetworkDisabled")) return [];
   const bindings = host.object("PortBindings");
   const port = (target: number, protocol: string, published: number, hostIp = ""): PortConfig =>
     PortConfig.fromPartial({ target, protocol: PROTOCOLS[protocol]!, published, hostIp, mode: PortMode.HOST });
   const bound = Object.keys(bindings.sent).flatMap((key) => {
     const { first, protocol } = parsePorts(key);
-    return bindings.objects(key).map((binding) => {
+    return distinctBindings(bindings, key).map((binding) => {
       const hostPort = binding.text("HostPort");
       const { first: from, last: to } = ["", "0"].includes(hostPort) ? { first: 0, last: 0 } : parsePorts(hostPort);
       const hostIp = binding.text("HostIp");
@@ -112,16 +128,23 @@ const tmpfsMount = (target: string, options: string): Mount => {
   return parsedMount(parseTmpfs(options === "" ? target : `${target}:${options}`));
 };
 
+const MOUNT_OPTIONS = { bind: "BindOptions", volume: "VolumeOptions" };
+
 const longMount = (json: Fields): Mount => {
   const type = json.text("Type");
   if (!MOUNT_TYPES.includes(type))
-    throw invalid(`invalid mount config: type "${type}" is not supported. Use ${MOUNT_TYPES.join(", ")}`);
+    throw invalid(`invalid mount config: mount type unknown: "${type}". Use ${MOUNT_TYPES.join(", ")}`);
   const target = json.text("Target");
   if (target === "") throw invalid("invalid mount config: field Target must not be empty");
   const source = json.text("Source");
   if (["bind", "image"].includes(type) && source === "")
     throw invalid("invalid mount config: field Source must not be empty");
+  for (const [other, options] of Object.entries(MOUNT_OPTIONS))
+    if (other !== type && json.has(options))
+      throw invalid(`invalid mount config for type "${type}": field ${options} must not be specified`);
   const volume = json.object("VolumeOptions");
+  const problem = driverProblem(volume.object("DriverConfig").text("Name"));
+  if (problem !== undefined) throw invalid(`invalid mount config: ${problem.reason}. ${problem.remedy}.`);
   const bind = json.object("BindOptions");
   const tmpfs = json.object("TmpfsOptions");
   return Mount.fromPartial({
@@ -132,7 +155,7 @@ const longMount = (json: Fields): Mount => {
     propagation: bind.text("Propagation"),
     createSource: bind.flag("CreateMountpoint"),
     tmpfsSizeBytes: tmpfs.integer("SizeBytes"),
-    tmpfsOptions: tmpfsMode(tmpfs),
+    tmpfsOptions: tmpfsOptions(tmpfs),
     noCopy: volume.flag("NoCopy"),
     subpath: subpathOf(type, json),
     labels: volume.map("Labels"),
@@ -255,19 +278,6 @@ const programOf = (body: Fields, image: ImageConfig): Pick<ContainerSpec, "comma
 const pathList = (host: Fields, name: string): PathList | undefined =>
   host.has(name) ? { paths: host.texts(name) } : undefined;
 
-/** Docker's name of each mode, and its values. Clients look for the words of the error. */
-const MODES: Readonly<Record<string, readonly [name: string, values: RegExp]>> = {
-  IpcMode: ["IPC", /^(|host|none|private|shareable|container:.*)$/],
-  PidMode: ["PID", /^(|host|container:.+)$/],
-  UTSMode: ["UTS", /^(|host)$/],
-  CgroupnsMode: ["cgroup namespace", /^(|host|private)$/],
-};
-
-const checkModes = (host: Fields): void => {
-  for (const [field, [name, values]] of Object.entries(MODES))
-    if (!values.test(host.text(field))) throw invalid(`invalid ${name} mode: ${host.text(field)}`);
-};
-
 const containerSpec = (body: Fields, host: Fields, image: ImageConfig): ContainerSpec => {
   const domain = body.text("Domainname");
   const labels = body.map("Labels");
@@ -279,19 +289,20 @@ const containerSpec = (body: Fields, host: Fields, image: ImageConfig): Containe
     image: body.text("Image"),
     ...programOf(body, image),
     env: environment(body.texts("Env").filter((line) => line.includes("=") || line === "")),
-    dir: body.text("WorkingDir"),
+    dir: cleanTarget(body.text("WorkingDir")),
     user: body.text("User"),
     hostname: body.text("Hostname"),
     labels: host.flag("AutoRemove") ? { ...labels, [AUTO_REMOVE_LABEL]: "true" } : labels,
     tty: body.flag("Tty"),
+    consoleSize: consoleSizeOf(host),
     openStdin: body.flag("OpenStdin"),
     stdinOnce: body.flag("StdinOnce"),
     readOnly: host.flag("ReadonlyRootfs"),
     init: host.flag("Init"),
     stopSignal: body.text("StopSignal"),
     stopGraceMs: stopTimeout === undefined ? undefined : graceMsOf(stopTimeout),
-    capAdd: host.texts("CapAdd"),
-    capDrop: host.texts("CapDrop"),
+    capAdd: host.command("CapAdd") ?? [],
+    capDrop: host.command("CapDrop") ?? [],
     sysctls: { ...(domain !== "" && { [DOMAIN_SYSCTL]: domain }), ...host.map("Sysctls") },
     hosts: host.texts("ExtraHosts"),
     dns: host.texts("Dns"),
@@ -335,6 +346,7 @@ export const createRequest = (name: string, body: Fields, image: ImageConfig): R
   const host = body.object("HostConfig");
   checkSupported(host);
   checkModes(host);
+  checkConflicts(host);
   const restart = restartPolicy(host);
   if (host.flag("AutoRemove") && restart.condition !== RestartCondition.RESTART_NONE)
     throw invalid("can't create 'AutoRemove' container with restart policy");

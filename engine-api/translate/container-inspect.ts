@@ -19,16 +19,10 @@ import type { Surroundings } from "#engine-api/translate/container-summary.ts";
 import { cpuLimit, keptSettings } from "#engine-api/translate/docker-settings.ts";
 import type { ImageConfig } from "#engine-api/translate/image-config.ts";
 import { mountToDocker } from "#engine-api/translate/mounts.ts";
+import { envToDocker, healthToDocker } from "#engine-api/translate/task-spec.ts";
 import { NEVER, stopTimeoutOf, timeText } from "#engine-api/translate/times.ts";
 import type { ContainerPaths } from "#proto/gen/node.ts";
-import {
-  type ContainerSpec,
-  type HealthCheck,
-  type Mount,
-  RestartCondition,
-  type Task,
-  TaskState,
-} from "#proto/gen/types.ts";
+import { type ContainerSpec, type Mount, RestartCondition, type Task, TaskState } from "#proto/gen/types.ts";
 import { DOMAIN_SYSCTL } from "#specs/container.ts";
 import { containerId, defaultHostname } from "#specs/container-id.ts";
 import { portKey } from "#specs/exposed-ports.ts";
@@ -36,13 +30,12 @@ import { parseLinks } from "#specs/links.ts";
 import { isAutoRemoved } from "#specs/standalone-container.ts";
 import { protectedPaths } from "#specs/system-paths.ts";
 
-const MS = 1e6;
-
 const healthLog = (task: Task) => {
   const results = task.status?.health?.results ?? [];
   const failures = results.length - 1 - results.findLastIndex(({ exitCode }) => exitCode === 0);
   return {
-    Status: dockerHealth(task),
+    // Docker calls every container unhealthy that has ended.
+    Status: dockerState(task) === "exited" ? "unhealthy" : dockerHealth(task),
     FailingStreak: failures,
     Log: results.map(({ at, exitCode, output }) => ({
       Start: timeText(at),
@@ -83,20 +76,10 @@ const stateOf = (task: Task) => {
   };
 };
 
-const healthcheck = (check: HealthCheck | undefined) =>
-  check && {
-    Test: check.test,
-    Interval: check.intervalMs * MS,
-    Timeout: check.timeoutMs * MS,
-    Retries: check.retries,
-    StartPeriod: check.startPeriodMs * MS,
-    StartInterval: check.startIntervalMs * MS,
-  };
-
-/** The variables of the container replace those of the image. */
+/** The variables of the container replace those of the image, and come first. */
 const environment = (env: Readonly<Record<string, string>>, image: ImageConfig): string[] => {
   const inherited = (image.Env ?? []).filter((line) => !Object.hasOwn(env, line.split("=", 1)[0]!));
-  return [...inherited, ...Object.entries(env).map(([name, value]) => `${name}=${value}`)];
+  return [...envToDocker(env), ...inherited];
 };
 
 const configOf = (task: Task, container: ContainerSpec, image: ImageConfig, { entrypoint, args }: Command) => {
@@ -112,13 +95,16 @@ const configOf = (task: Task, container: ContainerSpec, image: ImageConfig, { en
     AttachStdin: container.stdinOnce,
     AttachStdout: true,
     AttachStderr: true,
+    ...settings.flags,
     ...(Object.keys(exposed).length > 0 && { ExposedPorts: exposed }),
     Tty: container.tty,
     OpenStdin: container.openStdin,
     StdinOnce: container.stdinOnce,
     Env: [...environment(container.env, image), ...settings.unsetEnv],
     Cmd: orNull(args),
-    ...((container.health ?? image.Healthcheck) && { Healthcheck: healthcheck(container.health) ?? image.Healthcheck }),
+    ...((container.health ?? image.Healthcheck) && {
+      Healthcheck: healthToDocker(container.health) ?? image.Healthcheck,
+    }),
     Image: container.image,
     Volumes: Object.keys(volumes).length > 0 ? volumes : null,
     WorkingDir: container.dir || (image.WorkingDir ?? ""),
@@ -185,7 +171,7 @@ const hostConfigOf = (task: Task, container: ContainerSpec, surroundings: Surrou
     AutoRemove: isAutoRemoved(task),
     VolumeDriver: "",
     VolumesFrom: null,
-    ConsoleSize: [0, 0],
+    ConsoleSize: [container.consoleSize?.rows ?? 0, container.consoleSize?.columns ?? 0],
     CapAdd: orNull(container.capAdd),
     CapDrop: orNull(container.capDrop),
     CgroupnsMode: "private",
@@ -208,7 +194,7 @@ const hostConfigOf = (task: Task, container: ContainerSpec, surroundings: Surrou
     UTSMode: "",
     UsernsMode: "",
     ShmSize: mounts.find(({ target }) => target === SHM)?.tmpfsSizeBytes || SHM_SIZE,
-    ...(Object.keys(container.sysctls).length > 0 && { Sysctls: container.sysctls }),
+    ...(!isWritten && Object.keys(container.sysctls).length > 0 && { Sysctls: container.sysctls }),
     Runtime: "crun",
     Isolation: "",
     CpuShares: container.cpuShares,
@@ -233,7 +219,7 @@ const hostConfigOf = (task: Task, container: ContainerSpec, surroundings: Surrou
     DeviceRequests: null,
     MemoryReservation: reservations?.memoryBytes ?? 0,
     MemorySwap: container.memorySwapBytes || 2 * memory,
-    MemorySwappiness: -1,
+    ...(container.memorySwappiness !== undefined && { MemorySwappiness: container.memorySwappiness }),
     OomKillDisable: false,
     PidsLimit: limits?.pids || null,
     Ulimits: container.ulimits.map(({ name, soft, hard }) => ({ Name: name, Hard: hard, Soft: soft })),

@@ -91,14 +91,15 @@ const addresses = ({ id }: Task, { network, config, attachment }: Endpoint) => {
 };
 
 const endpointSettings = (task: Task, endpoint: Endpoint) => {
-  const { config, attachment } = endpoint;
+  const { network, config, attachment } = endpoint;
   const pinned = { IPv4Address: config.ipv4[0], IPv6Address: config.ipv6[0] };
   const aliases = attachment?.aliases ?? config.aliases;
   return {
     ...addresses(task, endpoint),
     IPAMConfig: pinned.IPv4Address || pinned.IPv6Address ? pinned : null,
     Links: orNull(Object.entries(config.links).map(([alias, name]) => `${name}:${alias}`)),
-    Aliases: orNull(aliases),
+    // Before API 1.45, Docker adds the short id on networks that users have created.
+    Aliases: orNull(network?.predefined === false ? [...new Set([...aliases, shortContainerId(task.id)])] : aliases),
     DriverOpts: Object.keys(config.driverOpts).length > 0 ? config.driverOpts : null,
     DNSNames: attachment === undefined ? null : [...new Set([task.name, ...aliases, shortContainerId(task.id)])],
   };

@@ -154,7 +154,7 @@ describe("containers of the Engine API", () => {
       Name: "/aa",
     });
     expect(inspect.Config).to.deep.include({
-      Env: ["PATH=/bin", "X=1"],
+      Env: ["X=1", "PATH=/bin"],
       Cmd: ["-e", "stderr", "-g", "daemon off;"],
       Entrypoint: ["/usr/sbin/nginx"],
       ExposedPorts: { "80/tcp": {}, "80/udp": {} },

@@ -12,13 +12,15 @@ export type DockerSettings = {
   readonly unsetEnv: readonly string[];
   /** The paths of volumes without a name. */
   readonly volumes: readonly string[];
+  /** Fields of Config that only clients use. */
+  readonly flags: Readonly<Record<string, boolean>>;
 };
 
-const NONE: DockerSettings = { host: {}, unsetEnv: [], volumes: [] };
+const NONE: DockerSettings = { host: {}, unsetEnv: [], volumes: [], flags: {} };
 
 /** These fields of HostConfig follow from the spec, which can change. */
 const LIVE = new Set(
-  "AutoRemove CpuShares CpusetCpus CpusetMems LogConfig MaskedPaths ReadonlyPaths Memory MemorySwap MemoryReservation NanoCpus PidsLimit RestartPolicy ContainerIDFile ConsoleSize".split(
+  "AutoRemove CapAdd CapDrop MemorySwappiness CpuShares CpusetCpus CpusetMems LogConfig MaskedPaths ReadonlyPaths Memory MemorySwap MemoryReservation NanoCpus PidsLimit RestartPolicy ContainerIDFile ConsoleSize".split(
     " ",
   ),
 );
@@ -30,7 +32,13 @@ export const settingsToKeep = (body: Fields): string => {
   const host = Object.entries(given).filter(([key, value]) => !LIVE.has(key) && !isEmpty(value));
   const unsetEnv = body.texts("Env").filter((line) => !line.includes("="));
   const volumes = Object.keys(body.object("Volumes").sent);
-  return JSON.stringify({ host: Object.fromEntries(host), unsetEnv, volumes });
+  const flags = {
+    AttachStdin: body.flag("AttachStdin"),
+    AttachStdout: body.flag("AttachStdout"),
+    AttachStderr: body.flag("AttachStderr"),
+    ...(body.flag("NetworkDisabled") && { NetworkDisabled: true }),
+  };
+  return JSON.stringify({ host: Object.fromEntries(host), unsetEnv, volumes, flags });
 };
 
 /** @param text from `settingsToKeep`, or empty for containers of other clients */

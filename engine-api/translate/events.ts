@@ -59,6 +59,27 @@ export const containerEvent = (
 export const imageEvent = (action: string, id: string, at: number, name = id): DockerEvent =>
   dockerEvent("image", action, id, { name }, at);
 
+/** An event about a volume. @param more attributes besides the driver */
+export const volumeEvent = (
+  action: string,
+  name: string,
+  at: number,
+  more: Readonly<Record<string, string>> = {},
+): DockerEvent => dockerEvent("volume", action, name, { driver: "local", ...more }, at);
+
+/** The event after unused objects of a type were removed. */
+export const pruneEvent = (type: string, reclaimedBytes: number, at: number): DockerEvent =>
+  dockerEvent(type, "prune", "", { reclaimed: String(reclaimedBytes) }, at);
+
+/** The events of a container's volumes when it starts or ends. */
+const mountEvents = (action: "mount" | "unmount", { id, spec }: Task, at: number): DockerEvent[] =>
+  (spec?.container?.mounts ?? [])
+    .filter(({ type, source }) => type === "volume" && source !== "")
+    .map(({ source, target, readOnly }) => {
+      const how = action === "mount" && { destination: target, propagation: "", "read/write": String(!readOnly) };
+      return volumeEvent(action, source, at, { container: containerId(id), ...how });
+    });
+
 const hasEnded = ({ status }: Task): boolean => (status?.state ?? 0) >= TaskState.TASK_COMPLETE;
 const hasProcess = (task: Task): boolean => ["running", "paused"].includes(dockerState(task));
 
@@ -95,11 +116,12 @@ export const changesOf = (before: Task | undefined, task: Task, at: number, netw
   const isRestarted = formerPid > 0 && pid > 0 && formerPid !== pid;
   if (hasProcess(before) && (!hasProcess(task) || isRestarted)) {
     if (isOomKilled(task)) events.push(event("oom"));
-    events.push(event("die", { exitCode: String(task.status?.exitCode ?? 0) }));
+    events.push(...mountEvents("unmount", task, at), event("die", { exitCode: String(task.status?.exitCode ?? 0) }));
   }
   events.push(...disconnects, ...connects);
   if (hasProcess(before) && hasEnded(task) && task.desiredState >= TaskState.TASK_SHUTDOWN) events.push(event("stop"));
-  if (hasProcess(task) && (!hasProcess(before) || isRestarted)) events.push(event("start"));
+  if (hasProcess(task) && (!hasProcess(before) || isRestarted))
+    events.push(...mountEvents("mount", task, at), event("start"));
   const [was, is] = [before, task].map((each) => dockerState(each) === "paused");
   if (!isRestarted && hasProcess(task) && was !== is) events.push(event(is ? "pause" : "unpause"));
   const health = dockerHealth(task);
@@ -108,15 +130,15 @@ export const changesOf = (before: Task | undefined, task: Task, at: number, netw
   return events;
 };
 
-/** Types that the managers report. The node itself knows its containers better. */
-export const CLUSTER_TYPES: readonly string[] = ["config", "network", "node", "secret", "service", "volume"];
+/** Types that the managers report. The node itself knows its containers and volumes better. */
+export const CLUSTER_TYPES: readonly string[] = ["config", "network", "node", "secret", "service"];
 
 /** Translates events of the managers. Connections to networks are left out, because `changesOf` has those of this node. */
 export const clusterEvents = (events: readonly Event[]): DockerEvent[] =>
   events
     .filter(({ type, action }) => type !== "network" || !["connect", "disconnect"].includes(action))
     .map(({ type, action, id, name, at }) => {
-      const isLocal = type === "network" || type === "volume";
+      const isLocal = type === "network";
       const dockerAction = isLocal && action === "remove" ? "destroy" : action;
       return dockerEvent(type, dockerAction, id, { name }, at, isLocal ? "local" : "swarm");
     });

@@ -3,10 +3,12 @@ import type { Fields } from "#engine-api/translate/fields.ts";
 import { omitEmpty } from "#engine-api/translate/omit-empty.ts";
 import { Mount } from "#proto/gen/types.ts";
 
-/** @param tmpfs the object with the field `Mode`, the permissions of the folder */
-export const tmpfsMode = (tmpfs: Fields): string => {
+/** @param tmpfs the object with `Mode`, the permissions of the folder, and `Options` such as [["exec"], ["uid", "5"]] */
+export const tmpfsOptions = (tmpfs: Fields): string => {
   const mode = tmpfs.integer("Mode");
-  return mode === 0 ? "" : `mode=${mode.toString(8)}`;
+  const given = tmpfs.value("Options");
+  const others = Array.isArray(given) ? given.map((option) => [option].flat().join("=")) : [];
+  return [...(mode === 0 ? [] : [`mode=${mode.toString(8)}`]), ...others].join(",");
 };
 
 /** @param mount the whole mount */
@@ -23,7 +25,7 @@ export const mountFromDocker = (fields: Fields): Mount => {
     target: fields.text("Target"),
     readOnly: fields.flag("ReadOnly"),
     tmpfsSizeBytes: tmpfs.integer("SizeBytes"),
-    tmpfsOptions: tmpfsMode(tmpfs),
+    tmpfsOptions: tmpfsOptions(tmpfs),
     noCopy: volume.flag("NoCopy"),
     subpath: subpathOf(type, fields),
     driverOpts: volume.object("DriverConfig").map("Options"),

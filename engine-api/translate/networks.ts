@@ -175,7 +175,8 @@ export const networkFromDocker = (body: Record<string, unknown>, nodeId: string)
     attachable: fields.flag("Attachable"),
     ingress: fields.flag("Ingress"),
     ipv4: configFrom === "" && (fields.optionalFlag("EnableIPv4") ?? true),
-    ipv6: fields.flag("EnableIPv6"),
+    // Docker accepts an IPv6 subnet without the flag.
+    ipv6: fields.flag("EnableIPv6") || ipam.objects("Config").some((config) => config.text("Subnet").includes(":")),
     ipam: ipam
       .objects("Config")
       .map(subnetFromDocker)

@@ -1,4 +1,5 @@
 // Translates the resource usage of a container. Docker's clients compute percentages from the difference of two readings.
+import { NEVER } from "#engine-api/translate/times.ts";
 import type { Usage } from "#proto/gen/control.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { containerId } from "#specs/container-id.ts";
@@ -7,6 +8,9 @@ const NS_PER_US = 1e3;
 const NS_PER_S = 1e9;
 
 const NO_CPU = { cpu_usage: { total_usage: 0, usage_in_kernelmode: 0, usage_in_usermode: 0 }, throttling_data: {} };
+
+/** Replaces these fields for the parameter `one-shot`. */
+export const NO_EARLIER_READING = { preread: NEVER, precpu_stats: NO_CPU };
 
 /** @param systemNs the time of all CPUs since the start of the node, also that in which they were idle */
 const cpuStats = (containerNs: number, systemNs: number, cpus: number) => ({
@@ -39,8 +43,8 @@ export const containerStats = (task: Task, usage: Usage | undefined, now: number
   if (usage === undefined)
     return {
       ...about,
-      read: "0001-01-01T00:00:00Z",
-      preread: "0001-01-01T00:00:00Z",
+      read: NEVER,
+      preread: NEVER,
       pids_stats: {},
       blkio_stats: {},
       cpu_stats: NO_CPU,

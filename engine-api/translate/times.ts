@@ -42,8 +42,9 @@ export const timeOf = (query: URLSearchParams, name: string, now: number): numbe
 /** Specs allow at most a day. No timeout in whole seconds has this value. */
 const FOREVER_MS = 86_400_000 - 1;
 
-/** Converts Docker's timeout for a stop. A negative one means the longest possible one. */
-export const graceMsOf = (seconds: number): number => (seconds < 0 ? FOREVER_MS : seconds * 1_000);
+/** Converts Docker's timeout for a stop. A negative or very long one means the longest possible one. */
+export const graceMsOf = (seconds: number): number =>
+  seconds < 0 ? FOREVER_MS : Math.min(seconds * 1_000, FOREVER_MS);
 
 /** The inverse of `graceMsOf`. */
 export const stopTimeoutOf = (graceMs: number): number => (graceMs === FOREVER_MS ? -1 : Math.ceil(graceMs / 1_000));

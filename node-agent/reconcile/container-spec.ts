@@ -128,6 +128,7 @@ export const containerSpec = ({
     user: container.user || image.user,
     groups: container.groups,
     tty: container.tty,
+    ...(container.tty && container.consoleSize && { consoleSize: container.consoleSize }),
     openStdin: container.openStdin,
     stdinOnce: container.stdinOnce,
     readOnly: container.readOnly,
@@ -135,9 +136,11 @@ export const containerSpec = ({
     stopSignal: container.stopSignal || image.stopSignal || "SIGTERM",
     mounts,
     files: [
-      { path: "/etc/hosts", hostPath: paths.hosts },
-      { path: "/etc/hostname", hostPath: paths.hostname },
-      { path: "/etc/resolv.conf", hostPath: paths.resolvConf },
+      ...[
+        { path: "/etc/hosts", hostPath: paths.hosts },
+        { path: "/etc/hostname", hostPath: paths.hostname },
+        { path: "/etc/resolv.conf", hostPath: paths.resolvConf },
+      ].map((file) => (container.readOnly ? { ...file, readOnly: true } : file)),
       ...shared,
     ],
     limits: limitsOf(task),

@@ -41,7 +41,8 @@ let counter = 0;
 /** What crun needs to know of a process that should run in the container. Throws `invalid` if the image has no such user. */
 export const processOf = (target: ExecTarget, spec: ExecSpec): OciProcess => {
   const read = (path: string) => readRootfsFile(target.root, path);
-  const user = spec.user === undefined ? undefined : resolveUser(spec.user, read("/etc/passwd"), read("/etc/group"));
+  const user =
+    spec.user === undefined ? undefined : resolveUser(spec.user, read("/etc/passwd"), read("/etc/group"), spec.groups);
   const capabilities = spec.privileged ? target.capabilities : undefined;
   const change = { args: spec.args, env: spec.env ?? [], cwd: spec.cwd, tty: spec.tty ?? false, capabilities };
   return execProcess(target.process, change, user, spec.size);

@@ -90,6 +90,8 @@ export type ContainerSpec = {
   readonly noNewPrivileges?: boolean;
   /** Without a seccomp filter. */
   readonly unconfined?: boolean;
+  /** The size that the terminal has at the start. */
+  readonly consoleSize?: TerminalSize | undefined;
   /** Undefined: the defaults, or none in a privileged container. */
   readonly protectedPaths?: ProtectedPaths;
   readonly labels: Readonly<Record<string, string>>;
@@ -127,6 +129,8 @@ export type ExecSpec = {
   readonly env?: readonly string[];
   readonly cwd?: string;
   readonly user?: string;
+  /** Supplementary groups of `user`, as names or gids. */
+  readonly groups?: readonly string[];
   /** With all capabilities that the agent can give. */
   readonly privileged?: boolean;
   readonly tty?: boolean;

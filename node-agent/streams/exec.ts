@@ -1,5 +1,6 @@
 // Serves `tsctl exec`: runs a command in a container of this node. The stream transports its input, output and signals,
 // and the size of its terminal.
+
 import { fieldError } from "#base/errors.ts";
 import { createLatch, type Latch } from "#base/latch.ts";
 import type { Queue } from "#base/queue.ts";
@@ -7,15 +8,16 @@ import type { ExecHandle, ExecSpec } from "#node-agent/runtime/runtime.ts";
 import { MAX_WAITING_BYTES, type StreamContext } from "#node-agent/streams/stream-context.ts";
 import type { ExecStart } from "#proto/gen/control.ts";
 import type { AgentExecRequest, AgentFrame, ClientFrame } from "#proto/gen/dispatcher.ts";
+import type { ContainerSpec } from "#proto/gen/types.ts";
 
-/** @param containerDir the container's working directory, which is the default */
-const execSpec = (start: ExecStart, containerDir: string): ExecSpec => {
-  const cwd = start.dir || containerDir;
+/** The container's working directory is the default. Another user gets the added groups of the container too. */
+const execSpec = (start: ExecStart, { dir, groups }: ContainerSpec): ExecSpec => {
+  const cwd = start.dir || dir;
   return {
     args: start.command,
     env: Object.entries(start.env).map(([key, value]) => `${key}=${value}`),
     ...(cwd === "" ? {} : { cwd }),
-    ...(start.user === "" ? {} : { user: start.user }),
+    ...(start.user === "" ? {} : { user: start.user, groups }),
     tty: start.tty,
     ...(start.size ? { size: start.size } : {}),
   };
@@ -76,7 +78,7 @@ export const serveExec = async (
       `${taskId} is no longer on this node`,
       "Find current tasks with `tsctl service ps`",
     );
-  const handle = await runtime.exec(taskId, execSpec(start, found.task.spec!.container!.dir));
+  const handle = await runtime.exec(taskId, execSpec(start, found.task.spec!.container!));
   out.push({ frame: { $case: "exec", value: { output: { $case: "started", value: true } } } });
   const ended = createLatch();
   const detached = createLatch();

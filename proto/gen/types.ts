@@ -646,6 +646,12 @@ export interface Hook_EnvEntry {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
+export interface ConsoleSize {
+  rows: number;
+  columns: number;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
 export interface PathList {
   paths: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
@@ -738,6 +744,10 @@ export interface ContainerSpec {
   maskedPaths?: PathList | undefined;
   readonlyPaths?:
     | PathList
+    | undefined;
+  /** of the terminal, until a client changes it */
+  consoleSize?:
+    | ConsoleSize
     | undefined;
   /** the settings of a client of the Engine API as JSON, because Docker's clients expect to read back what they wrote */
   dockerSettings: string;
@@ -5739,6 +5749,93 @@ export const Hook_EnvEntry: MessageFns<Hook_EnvEntry> = {
   },
 };
 
+function createBaseConsoleSize(): ConsoleSize {
+  return { rows: 0, columns: 0 };
+}
+
+export const ConsoleSize: MessageFns<ConsoleSize> = {
+  encode(message: ConsoleSize, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.rows !== 0) {
+      writer.uint32(8).uint32(message.rows);
+    }
+    if (message.columns !== 0) {
+      writer.uint32(16).uint32(message.columns);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ConsoleSize {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseConsoleSize();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.rows = reader.uint32();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.columns = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ConsoleSize>): ConsoleSize {
+    return ConsoleSize.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ConsoleSize>): ConsoleSize {
+    const message = createBaseConsoleSize();
+    message.rows = object.rows ?? 0;
+    message.columns = object.columns ?? 0;
+    return message;
+  },
+};
+
 function createBasePathList(): PathList {
   return { paths: [] };
 }
@@ -6020,6 +6117,9 @@ export const ContainerSpec: MessageFns<ContainerSpec> = {
     }
     if (message.readonlyPaths !== undefined) {
       PathList.encode(message.readonlyPaths, writer.uint32(410).fork()).join();
+    }
+    if (message.consoleSize !== undefined) {
+      ConsoleSize.encode(message.consoleSize, writer.uint32(418).fork()).join();
     }
     if (message.dockerSettings !== "") {
       writer.uint32(482).string(message.dockerSettings);
@@ -6465,6 +6565,14 @@ export const ContainerSpec: MessageFns<ContainerSpec> = {
             message.readonlyPaths = PathList.decode(reader, reader.uint32());
             continue;
           }
+          case 52: {
+            if (tag !== 418) {
+              break;
+            }
+
+            message.consoleSize = ConsoleSize.decode(reader, reader.uint32());
+            continue;
+          }
           case 60: {
             if (tag !== 482) {
               break;
@@ -6586,6 +6694,9 @@ export const ContainerSpec: MessageFns<ContainerSpec> = {
       : undefined;
     message.readonlyPaths = (object.readonlyPaths !== undefined && object.readonlyPaths !== null)
       ? PathList.fromPartial(object.readonlyPaths)
+      : undefined;
+    message.consoleSize = (object.consoleSize !== undefined && object.consoleSize !== null)
+      ? ConsoleSize.fromPartial(object.consoleSize)
       : undefined;
     message.dockerSettings = object.dockerSettings ?? "";
     return message;

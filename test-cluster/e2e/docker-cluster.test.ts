@@ -182,6 +182,9 @@ describe("Docker's command line in a cluster", () => {
     docker("node3", "network", "create", "own");
     expect([stateOf("node3"), stateOf("node1")]).to.deep.equal(["inactive", "active"]);
     expect(refused("node3", "node", "ls")).to.contain("This node is not a swarm manager");
+    docker("node3", "swarm", "init", "--advertise-addr", "127.0.0.1");
+    docker("node3", "rm", docker("node3", "create", "--privileged", "localhost/tools:1", "true"));
+    docker("node3", "swarm", "leave", "--force");
     const token = docker("node1", "swarm", "join-token", "--quiet", "worker");
     docker("node3", "swarm", "join", "--token", token, `${cluster.node("node1").ipv4}:2377`);
     await eventually("node3 is ready again", 30_000, () => {

@@ -135,7 +135,7 @@ describe("Docker's clients and the containers of a node", () => {
     expect((await shell("docker exec web sh -c 'echo $X; exit 4'")).code).to.equal(4);
     expect(
       (await shell(`docker inspect -f '{{.Config.Env}} {{.HostConfig.RestartPolicy.Name}}' ${id.slice(0, 5)}`)).out,
-    ).to.match(/X=1\] unless-stopped/);
+    ).to.match(/\[X=1 .*\] unless-stopped/);
     expect((await shell("docker top web")).out).to.contain("nginx");
     expect((await shell("docker stats --no-stream --format '{{.Name}} {{.MemUsage}}'")).out).to.match(
       /^web .* \/ 64MiB/,

@@ -132,6 +132,49 @@ def removes_anonymous_volumes_with_their_container():
     refused(lambda: api.inspect_volume(name), "no such volume")
 
 
+def has_volumes_before_the_start():
+    since = time.time()
+    container = create("true", host={"binds": ["early:/a"]})
+    check(api.inspect_container(container)["Mounts"][0]["Source"], api.inspect_volume("early")["Mountpoint"])
+    check(api.volumes({"driver": "other"})["Volumes"], [])
+    api.start(container)
+    api.wait(container)
+    api.remove_container(container)
+    api.remove_volume("early")
+    events = api.events(since=since, until=time.time(), filters={"volume": "early"}, decode=True)
+    check([event["Action"] for event in events], ["create", "mount", "unmount", "destroy"])
+
+
+def has_names_on_its_network():
+    refused(lambda: api.create_network("default"), "operation is not permitted on predefined default network")
+    pools = [docker.types.IPAMPool(subnet="fd00:389::/64")]
+    api.create_network("named", ipam=docker.types.IPAMConfig(pool_configs=pools))
+    refused(lambda: api.create_network("same", ipam=docker.types.IPAMConfig(pool_configs=pools)), "Pool overlaps")
+    container = run("sleep 99", hostname="mail", host={"network_mode": "named"})
+    check(api.inspect_container(container)["NetworkSettings"]["Networks"]["named"]["Aliases"], [container[:12]])
+    refused(lambda: api.connect_container_to_network(container, "named"), "already exists in network named")
+    check(finish("ping -c 1 mail", host={"network_mode": "named"})[0], 0)
+    joined = create("true", host={"network_mode": f"container:{container}"})
+    check(api.inspect_container(joined)["Config"]["Hostname"], "mail")
+
+
+def runs_programs_in_a_tmpfs_on_request():
+    script = "sh -c 'cp /bin/true /a && /a/true && ! touch /etc/hosts'"
+    check(finish(script, host={"tmpfs": {"/a": "exec"}, "read_only": True})[0], 0)
+
+
+def has_a_name_whose_case_does_not_matter():
+    create("true", name="Open", stop_timeout=10**6)
+    refused(lambda: create("true", name="open"), "already exists")
+
+
+def has_the_size_of_its_terminal():
+    container = api.create_container(TOOLS, "stty size", tty=True, host_config={"ConsoleSize": [31, 97]})
+    api.start(container)
+    api.wait(container)
+    check(api.logs(container), b"31 97\r\n")
+
+
 def volumes_are_shared():
     run("true", name="source", volumes=["/shared"])
     other = create("true", host={"volumes_from": ["source"]})
@@ -210,7 +253,7 @@ def detaches_with_keys():
 
 
 def executes_commands():
-    container = run("cat", stdin_open=True)
+    container = run("cat", stdin_open=True, host={"group_add": ["777"]})
 
     def execute(command, start=None, **options):
         started = api.exec_create(container, command, **options)
@@ -222,6 +265,8 @@ def executes_commands():
     check(execute("pwd", workdir="/var"), (b"/var\n", 0))
     check(execute(["sh", "-c", "echo $X"], environment=["X=Y"]), (b"Y\n", 0))
     check(execute("nosuch")[1], 127)
+    refused(lambda: execute("nosuch", {"detach": True}), "executable file not found")
+    assert b"777" in execute("id -G", user="1")[0]
     check([execute(both, stderr=False), execute(both, stdout=False)], [(b"out\n", 3), (b"err\n", 3)])
     check(execute("sleep 99", stdout=False, stderr=False), (b"", None))
     detached = api.exec_create(container, "sleep 98")
@@ -232,6 +277,8 @@ def executes_commands():
     api.pause(container)
     refused(lambda: api.exec_start(late), "is paused")
     api.unpause(container)
+    api.remove_container(container, force=True)
+    refused(lambda: api.exec_inspect(late), "No such exec instance")
 
 
 def commands_outlive_their_clients():
@@ -291,6 +338,7 @@ def commits_ports_but_not_the_marker():
 
 
 def has_models():
+    assert "GoVersion" in client.version()
     check(client.containers.run(TOOLS, "echo hello", remove=True), b"hello\n")
     container = client.containers.run(TOOLS, "sleep 99", detach=True)
     check([container.image, container.status], [client.images.get(TOOLS), "created"])

@@ -321,7 +321,12 @@ describe("tsctl ps, stop, rm, network connect", () => {
   it("rm --volumes removes the volumes without a name on their node, unless others use them", async () => {
     const { cluster } = setup([]);
     const volumes = ["a", "b"].map((digit) => digit.repeat(64));
-    const mounts = [...volumes, "data"].map((source) => ({ type: "volume", source, target: `/${source}` }));
+    const mounts = [...volumes, "data"].map((source) => ({
+      type: "volume",
+      source,
+      target: `/${source}`,
+      anonymous: source !== "data",
+    }));
     const task = Task.fromPartial({ id: ID, name: "box", nodeId: "n7", spec: { container: { mounts } } });
     const removed: object[] = [];
     let isThere = true;

@@ -107,7 +107,7 @@ describe("published ports in output", () => {
     await tsctl(cluster, ["service", "create", "-q", "--name", "web", "-p", "8080:80", "-p", "9090:90/udp", "i"]);
     const [service] = cluster.services.values();
     const { ports } = service!.spec!;
-    expect(ports).to.deep.equal([...parse("8080:80"), ...parse("9090:90/udp")]);
+    expect(ports).to.deep.equal([...parse("8080:80"), ...parse("9090:90/udp")].map(PortConfig.fromPartial));
     cluster.putService({ ...service!, ports });
     const [task] = cluster.tasks.values();
     cluster.putTask({ ...task!, ports: [PortConfig.fromPartial(port(32_768, 80, { mode: PortMode.HOST }))] });
@@ -120,9 +120,8 @@ describe("published ports in output", () => {
     const [json] = JSON.parse(await run("inspect", "web"));
     expect(json.ports[1]).to.deep.include({ protocol: "udp", mode: "ingress", published: 9090 });
     await run("update", "-q", "--publish-rm", "80", "--publish-add", "mode=host,target=70", "web");
-    expect([...cluster.services.values()][0]!.spec!.ports).to.deep.equal([
-      ...parse("9090:90/udp"),
-      ...parse("mode=host,target=70"),
-    ]);
+    expect([...cluster.services.values()][0]!.spec!.ports).to.deep.equal(
+      [...parse("9090:90/udp"), ...parse("mode=host,target=70")].map(PortConfig.fromPartial),
+    );
   });
 });

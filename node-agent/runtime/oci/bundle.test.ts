@@ -138,7 +138,6 @@ describe("ociConfig", () => {
     expect(ociConfig(spec({ mounts: [mount] }), root, host).mounts.at(-1)?.options).to.deep.equal([
       "nosuid",
       "nodev",
-      "noexec",
       "mode=1777",
       "size=4096",
       "exec",

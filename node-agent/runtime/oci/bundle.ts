@@ -135,11 +135,12 @@ const userMount = (mount: ContainerSpec["mounts"][number]): OciMount =>
     ? {
         destination: mount.target,
         type: "tmpfs",
-        source: "tmpfs",
+        source: mount.target === SHARED_MEMORY ? "shm" : "tmpfs",
         options: [
-          "nosuid",
-          "nodev",
-          "noexec",
+          // crun applies these even if a later option says the opposite.
+          ...["suid", "dev", "exec"]
+            .filter((flag) => !mount.tmpfsOptions.split(",").includes(flag))
+            .map((flag) => `no${flag}`),
           "mode=1777",
           ...(mount.tmpfsSizeBytes > 0 ? [`size=${mount.tmpfsSizeBytes}`] : []),
           ...(mount.readOnly ? ["ro"] : []),
@@ -317,6 +318,7 @@ export const ociConfig = (
     root: { path: spec.rootfs, readonly: spec.readOnly },
     process: {
       terminal: spec.tty,
+      ...(spec.consoleSize && { consoleSize: { height: spec.consoleSize.rows, width: spec.consoleSize.columns } }),
       user: { uid: user.uid, gid: user.gid, additionalGids: [...user.additionalGids] },
       args: spec.init ? [INIT_TARGET, "--", ...spec.args] : [...spec.args],
       env: environment(spec, user),

@@ -1,0 +1,70 @@
+// Clients recognise some errors by Docker's words. These are put before tswarm's own message, which also says what to do.
+import { type ErrorCode, TswarmError } from "#base/errors.ts";
+
+/** `pattern` matches "FIELD: REASON" of an issue. `words` may have its groups, such as $1. `code` replaces that of the error. */
+type Translation = readonly [pattern: RegExp, words: string, code?: ErrorCode];
+
+const TRANSLATIONS: readonly Translation[] = [
+  [/^task\.limits\.memoryBytes: .* not enough/, "Minimum memory limit allowed is 6MB"],
+  [/\.memorySwapBytes: it is below/, "Minimum memoryswap limit should be larger than memory limit"],
+  [/\.memorySwapBytes: there is no memory/, "You should always set the Memory limit when using Memoryswap limit"],
+  [/\.memorySwappiness: (\S+)/, "invalid value: $1, valid memory swappiness range is 0-100"],
+  [/\.cpusetCpus: "(.*)" is not/, "Invalid value $1 for cpuset cpus"],
+  [/\.cpusetMems: "(.*)" is not/, "Invalid value $1 for cpuset mems"],
+  [/\.oomScoreAdj: (\S+) is out/, "Invalid value $1, range for oom score adj is [-1000, 1000]"],
+  [/\.cap(?:Add|Drop): there is no capability (?:CAP_)?(.*)/, 'unknown capability: "CAP_$1"'],
+  [/\.dir: (.*) is a relative/, "the working directory '$1' is invalid, it needs to be an absolute path"],
+  [/\.stopSignal: "(.*)" is not/, "invalid signal: $1"],
+  [/\.hosts: "[^:]*:(.*)" is not/, 'invalid IP address in add-host: "$1"'],
+  [/\.mac: "(.*)" is not/, "invalid MAC address $1"],
+  [/\.logging\.options\..*: the log driver (\S+) has no option "(.*)"/, "unknown log opt '$2' for $1 log driver"],
+  [/\.hostname: the container uses the network/, "conflicting options: hostname and the network mode"],
+  [/\.dns: the container uses the network/, "conflicting options: dns and the network mode"],
+  [
+    /^ports: the container uses the network/,
+    "conflicting options: port publishing and the container type network mode",
+  ],
+  [/\.source: a tmpfs can't/, 'invalid mount config for type "tmpfs": field Source must not be specified'],
+  [/driverOpts\..*: there is no option "(.*)"/, 'invalid option: "$1"'],
+  [/driverOpts\.(\w+): the option \w+ is missing/, 'missing required option: "$1"'],
+  [/^volume: (".*") is not a name/, "$1 includes invalid characters for a local volume name"],
+  [/^driver: there is no driver (".*")/, "plugin $1 not found", "not_found"],
+  [/^driver: every cluster has exactly one .* (\w+)$/, 'only one instance of "$1" network is allowed', "forbidden"],
+  [/^ipam.*\.subnet: .* overlaps .* of network/, "Pool overlaps with other one on this address space", "forbidden"],
+  [
+    /^network: (\S+) is already connected to network (.*)/,
+    "endpoint with name $1 already exists in network $2",
+    "forbidden",
+  ],
+  [
+    /^network: network host .* combined/,
+    "container cannot be disconnected from host network or connected to host network",
+  ],
+  [/^annotations\.name: a service can't be renamed/, "renaming services is not supported", "unsupported"],
+  [/^serviceMode: it can't be changed/, "service mode change is not allowed", "unsupported"],
+  [/^data: only labels can be changed/, "only updates to Labels are allowed"],
+];
+
+/** Reasons quote what clients send. The patterns would be slow with long texts. */
+const LONGEST_ISSUE = 1_000;
+
+/** Returns the error with Docker's words and kind for its first issue that has some. Others are returned as they are. */
+export const inDockerWords = (error: TswarmError): TswarmError => {
+  for (const { field, reason } of error.issues)
+    for (const [pattern, words, code = error.code] of TRANSLATIONS) {
+      const found = pattern.exec(`${field}: ${reason}`.slice(0, LONGEST_ISSUE));
+      if (found === null) continue;
+      const filledIn = words.replace(/\$(\d)/g, (_, group) => found[Number(group)]!);
+      return new TswarmError(code, `${filledIn}: ${error.message}`, { cause: error });
+    }
+  return error;
+};
+
+/** Adds Docker's words to the reason why a program could not be started. Only its text has arrived from the agent. */
+export const startFailureText = (reason: string): string => {
+  const program = /executable file `(.*)` not found/.exec(reason)?.[1];
+  if (program?.includes("/")) return `exec: "${program}": stat ${program}: no such file or directory`;
+  if (program !== undefined) return `exec: "${program}": executable file not found in $PATH`;
+  const user = /the image has no user "(.*?)"/.exec(reason)?.[1];
+  return user === undefined ? reason : `unable to find user ${user}: ${reason}`;
+};
