@@ -32,7 +32,7 @@ import { containerEvent, pruneEvent } from "#engine-api/translate/events.ts";
 import { fieldsOf } from "#engine-api/translate/fields.ts";
 import { checkConflicts } from "#engine-api/translate/host-config-checks.ts";
 import { graceMsOf, timeFromDocker } from "#engine-api/translate/times.ts";
-import { checkSupported } from "#engine-api/translate/unsupported-settings.ts";
+import { checkUpdatable } from "#engine-api/translate/unsupported-settings.ts";
 import { RestartCondition, type Task, type TaskSpec, TaskState, type TaskStatus } from "#proto/gen/types.ts";
 import { containerId } from "#specs/container-id.ts";
 import { anonymousVolumes } from "#specs/container-volumes.ts";
@@ -270,7 +270,7 @@ const updatableSettings = ({ spec }: Task) => {
 
 const updateContainer = async (call: Call, api: Api): Promise<Answer> => {
   const body = fieldsOf(await call.body());
-  checkSupported(body);
+  checkUpdatable(body);
   checkConflicts(body);
   const { task } = await findContainer(api, call.params.id!);
   const restart = body.object("RestartPolicy").text("Name") === "" ? undefined : restartPolicy(body);

@@ -164,10 +164,18 @@ describe("the body of a request to create a container", () => {
     expect(() => devices({ Count: -1, Capabilities: [["gpu"]] })).to.throw("--device nvidia.com/gpu=all");
   });
 
+  it("has limits for disks", () => {
+    const limit = (Rate: number) => [{ Path: "/dev/sda", Rate }];
+    const { diskLimits } = create({ HostConfig: { BlkioDeviceReadBps: limit(9), BlkioDeviceWriteIOps: limit(7) } })
+      .spec!.container!;
+    const rates = (rate: number) => [{ path: "/dev/sda", rate }];
+    expect(diskLimits).to.deep.equal({ readBps: rates(9), writeBps: [], readIops: [], writeIops: rates(7) });
+  });
+
   const unsupported: readonly [string, unknown, string][] = [
     ["Runtime", "kata", "crun"],
     ["UsernsMode", "private", "Use host"],
-    ["BlkioWeight", 300, "without limits"],
+    ["BlkioWeight", 300, "limits for disks"],
     ["CgroupParent", "/batch", "--cgroup-parent of tswarm-agent"],
   ];
   for (const [name, value, remedy] of unsupported)

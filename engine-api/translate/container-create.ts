@@ -2,6 +2,7 @@
 
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { consoleSizeOf } from "#engine-api/translate/console-size.ts";
+import { diskLimitsFromDocker } from "#engine-api/translate/disk-limits.ts";
 import { settingsToKeep } from "#engine-api/translate/docker-settings.ts";
 import { environment } from "#engine-api/translate/environment.ts";
 import { type Fields, fieldsOf } from "#engine-api/translate/fields.ts";
@@ -329,6 +330,7 @@ const containerSpec = (body: Fields, host: Fields, image: ImageConfig): Containe
     maskedPaths: pathList(host, "MaskedPaths"),
     readonlyPaths: pathList(host, "ReadonlyPaths"),
     deviceRules: host.texts("DeviceCgroupRules"),
+    diskLimits: diskLimitsFromDocker(host),
     exposedPorts: exposedBy(body),
     cpuShares: host.integer("CpuShares"),
     cpusetCpus: host.text("CpusetCpus"),

@@ -16,6 +16,7 @@ import {
 } from "#engine-api/translate/container-parts.ts";
 import { dockerHealth, dockerState, isOomKilled } from "#engine-api/translate/container-state.ts";
 import type { Surroundings } from "#engine-api/translate/container-summary.ts";
+import { diskLimitsToDocker } from "#engine-api/translate/disk-limits.ts";
 import { cpuLimit, keptSettings } from "#engine-api/translate/docker-settings.ts";
 import type { ImageConfig } from "#engine-api/translate/image-config.ts";
 import { mountToDocker } from "#engine-api/translate/mounts.ts";
@@ -202,10 +203,7 @@ const hostConfigOf = (task: Task, container: ContainerSpec, surroundings: Surrou
     CgroupParent: "",
     BlkioWeight: 0,
     BlkioWeightDevice: [],
-    BlkioDeviceReadBps: [],
-    BlkioDeviceWriteBps: [],
-    BlkioDeviceReadIOps: [],
-    BlkioDeviceWriteIOps: [],
+    ...diskLimitsToDocker(container.diskLimits),
     CpuRealtimePeriod: 0,
     CpuRealtimeRuntime: 0,
     CpusetCpus: container.cpusetCpus,

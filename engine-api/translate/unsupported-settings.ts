@@ -20,18 +20,14 @@ const USUAL: Readonly<Record<string, readonly string[]>> = {
   VolumeDriver: ["local"],
 };
 
-const NO_DISK_LIMITS = "Leave it out: the disks of a node are shared without limits";
+const NO_DISK_WEIGHTS = "Use BlkioDeviceReadBps and the other limits for disks";
 const ONLY_WINDOWS = "Leave it out: it is only for containers of Windows";
 
 /** What to do instead, by the name of the field. */
 const REMEDIES: Readonly<Record<string, string>> = {
   Annotations: "Use labels",
-  BlkioDeviceReadBps: NO_DISK_LIMITS,
-  BlkioDeviceReadIOps: NO_DISK_LIMITS,
-  BlkioDeviceWriteBps: NO_DISK_LIMITS,
-  BlkioDeviceWriteIOps: NO_DISK_LIMITS,
-  BlkioWeight: NO_DISK_LIMITS,
-  BlkioWeightDevice: NO_DISK_LIMITS,
+  BlkioWeight: NO_DISK_WEIGHTS,
+  BlkioWeightDevice: NO_DISK_WEIGHTS,
   Cgroup: "Use CgroupnsMode",
   CgroupParent: "Set --cgroup-parent of tswarm-agent, which applies to all containers of a node",
   CpuCount: ONLY_WINDOWS,
@@ -45,7 +41,7 @@ const REMEDIES: Readonly<Record<string, string>> = {
   KernelMemoryTCP: "Use Memory, which includes that of the kernel",
   OomKillDisable: "Use OomScoreAdj",
   Runtime: "Leave it out: all containers run with crun",
-  StorageOpt: NO_DISK_LIMITS,
+  StorageOpt: "Leave it out: the files of a container have no limit of size",
   UsernsMode: "Use host: containers have the users of their node",
   VolumeDriver: "Use local",
 };
@@ -54,10 +50,19 @@ const refuse = (fields: Fields, name: string, value: unknown, remedy: string): n
   throw fieldError("invalid", fields.path(name), `${JSON.stringify(value).slice(0, 100)} is not supported`, remedy);
 };
 
-/** Throws `invalid` for the first setting that would have no effect. @param host HostConfig, or the body of an update */
+/** Throws `invalid` for the first setting that would have no effect. @param host HostConfig */
 export const checkSupported = (host: Fields): void => {
   for (const [name, remedy] of Object.entries(REMEDIES)) {
     const value = host.value(name);
     if (!isEmpty(value) && !USUAL[name]?.includes(value as string)) refuse(host, name, value, remedy);
   }
+};
+
+const FIXED = ["BlkioDeviceReadBps", "BlkioDeviceWriteBps", "BlkioDeviceReadIOps", "BlkioDeviceWriteIOps"];
+
+/** Like `checkSupported`, for the body of an update. Limits for disks can only be set at creation. */
+export const checkUpdatable = (body: Fields): void => {
+  checkSupported(body);
+  for (const name of FIXED)
+    if (!isEmpty(body.value(name))) refuse(body, name, body.value(name), "Create the container again with this limit");
 };

@@ -151,6 +151,7 @@ export const containerSpec = ({
     privileged: container.privileged,
     devices: container.devices,
     deviceRules: container.deviceRules,
+    ...(container.diskLimits && { diskLimits: container.diskLimits }),
     sysctls: container.sysctls,
     ...isolationOf(container, pidOf),
     labels: container.labels,

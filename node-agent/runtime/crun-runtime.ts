@@ -43,6 +43,7 @@ import {
 } from "./cgroup.ts";
 import { createWithConmon, hasOpen, readExit, reopenLog } from "./conmon.ts";
 import { grantedDevices } from "./devices.ts";
+import { withDiskLimits } from "./disk-limits.ts";
 import { entranceOf } from "./enter.ts";
 import { type ExecTarget, startExec } from "./exec.ts";
 import { openExitDir, removeExitDir } from "./exit-dir.ts";
@@ -175,7 +176,7 @@ export class CrunRuntime implements Runtime {
     const read = (path: string) => readRootfsFile(spec.rootfs, path);
     const user = resolveUser(spec.user, read("/etc/passwd"), read("/etc/group"), spec.groups);
     const granted = grantedDevices({ privileged: spec.privileged, devices });
-    const config = withCdiEdits(ociConfig(spec, user, this.#host, granted), edits);
+    const config = withDiskLimits(withCdiEdits(ociConfig(spec, user, this.#host, granted), edits), spec.diskLimits);
     this.#creating.add(spec.id);
     try {
       mkdirSync(bundle, { mode: 0o700 });

@@ -10,15 +10,19 @@ import type { ContainerSpec } from "./runtime.ts";
 /** Entries of /dev that every container has on its own, or that belong to the host's sessions and other containers. */
 const NOT_SHARED = new Set(["console", "fd", "mqueue", "ptmx", "pts", "shm", ".lxc", ".lxd-mounts", ".udev"]);
 
+/** The kernel has 12 bits for the major and 20 bits for the minor number (gnu_dev_major in sysmacros.h). */
+export const deviceNumbers = (rdev: number): { readonly major: number; readonly minor: number } => ({
+  major: (rdev >>> 8) & 0xfff,
+  minor: (rdev & 0xff) | ((rdev >>> 12) & 0xfff00),
+});
+
 const deviceOf = (path: string, stats: Stats, permissions: string): GrantedDevice | undefined => {
   if (!stats.isBlockDevice() && !stats.isCharacterDevice()) return undefined;
   const { rdev, mode, uid, gid } = stats;
   const node = {
     path,
     type: stats.isBlockDevice() ? ("b" as const) : ("c" as const),
-    // The kernel has 12 bits for the major and 20 bits for the minor number (gnu_dev_major in sysmacros.h).
-    major: (rdev >>> 8) & 0xfff,
-    minor: (rdev & 0xff) | ((rdev >>> 12) & 0xfff00),
+    ...deviceNumbers(rdev),
     fileMode: mode & 0o7777,
     uid,
     gid,

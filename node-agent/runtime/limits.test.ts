@@ -1,10 +1,12 @@
 // Tests how the kernel enforces a container's limits. They run with the host's version of cgroups, and with v2 in `make
 // vm-test`.
 
-import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { execFileSync } from "node:child_process";
+import { existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { expect } from "chai";
+import { DiskLimits } from "#proto/gen/types.ts";
 import { detectCgroups } from "./cgroup.ts";
 import { CrunRuntime } from "./crun-runtime.ts";
 import type { Limits } from "./runtime.ts";
@@ -19,11 +21,12 @@ describeWithCrun("container limits", fileURLToPath(import.meta.url), () => {
   let runtime: CrunRuntime;
   let count = 0;
 
-  const launch = async (script: string, limits: Partial<Limits>): Promise<string> => {
+  const launch = async (script: string, limits: Partial<Limits>, diskLimits?: DiskLimits): Promise<string> => {
     const id = `task${count++}`;
     const spec = idleContainer(id, join(dir, "rootfs"), {
       args: ["sh", "-c", script],
       limits: { memoryBytes: 0, nanoCpus: 0, pids: 0, ...limits },
+      diskLimits,
       logPath: join(dir, `${id}.log`),
       logLimits: { maxBytes: 1 << 20, files: 2 },
     });
@@ -111,6 +114,23 @@ describeWithCrun("container limits", fileURLToPath(import.meta.url), () => {
     expect(pids).to.be.within(1, 4);
     expect(await runtime.pids(id)).to.have.length.within(1, 4);
     expect(group(id, "pids", "pids.max", "pids.max")).to.equal("4");
+  });
+
+  it("limits the use of a disk, and refuses other files", async () => {
+    const numbers = readFileSync(`/sys/block/${readdirSync("/sys/block").at(-1)}/dev`, "latin1").trim();
+    const path = join(dir, "disk");
+    execFileSync("mknod", [path, "b", ...numbers.split(":")]);
+    const limited = (limits: Partial<DiskLimits>) => launch("sleep 1000", {}, DiskLimits.fromPartial(limits));
+    const [readBps, writeBps, readIops, writeIops] = [2 ** 33, 2 ** 20, 300, 400].map((rate) => [{ path, rate }]);
+    const id = await limited({ readBps, writeBps, readIops, writeIops });
+    const ofV1 = (name: string) => group(id, "blkio", `blkio.throttle.${name}_device`, "").replace(`${numbers} `, "");
+    const found = v2
+      ? group(id, "", "", "io.max").match(/(?<==)\d+/g)
+      : ["read_bps", "write_bps", "read_iops", "write_iops"].map(ofV1);
+    expect(found).to.deep.equal(["8589934592", "1048576", "300", "400"]);
+    const refusal = (other: string) => limited({ readBps: [{ path: other, rate: 2 }] }).catch(String);
+    expect(await refusal("/dev/null")).to.include("/dev/null is not a whole disk");
+    expect(await refusal("/dev/absent")).to.include("/dev/absent does not exist on this node");
   });
 
   it("limits the CPU time, and reports the time used", async () => {

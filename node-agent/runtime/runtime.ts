@@ -2,7 +2,7 @@
 // transition. `CrunRuntime` runs real containers, `FakeRuntime` is for tests of the agent. Containers keep running when
 // the agent ends. `list` finds them again.
 
-import type { Device, Mount, Ulimit } from "#proto/gen/types.ts";
+import type { Device, DiskLimits, Mount, Ulimit } from "#proto/gen/types.ts";
 import type { LogLimits } from "#specs/logging.ts";
 import type { ProtectedPaths } from "#specs/system-paths.ts";
 
@@ -82,6 +82,7 @@ export type ContainerSpec = {
   readonly devices: readonly Device[];
   /** Other devices that the container may use, such as "c 189:* rwm". */
   readonly deviceRules?: readonly string[];
+  readonly diskLimits?: DiskLimits | undefined;
   readonly sysctls: Readonly<Record<string, string>>;
   /** Namespaces that are not the container's own: that of the node, or the one at a path. */
   readonly shared?: Readonly<Partial<Record<"pid" | "ipc" | "uts" | "cgroup", "host" | { readonly path: string }>>>;

@@ -596,6 +596,23 @@ export interface Ulimit {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
+/** A limit for one disk of the node. */
+export interface DiskRate {
+  /** of the block device, such as "/dev/sda" */
+  path: string;
+  /** bytes or operations per second; 0: no limit */
+  rate: number;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface DiskLimits {
+  readBps: DiskRate[];
+  writeBps: DiskRate[];
+  readIops: DiskRate[];
+  writeIops: DiskRate[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
 /** A device of the node in a container. */
 export interface Device {
   /** path on the node: a device, or a folder with devices */
@@ -746,8 +763,9 @@ export interface ContainerSpec {
     | PathList
     | undefined;
   /** of the terminal, until a client changes it */
-  consoleSize?:
-    | ConsoleSize
+  consoleSize?: ConsoleSize | undefined;
+  diskLimits:
+    | DiskLimits
     | undefined;
   /** the settings of a client of the Engine API as JSON, because Docker's clients expect to read back what they wrote */
   dockerSettings: string;
@@ -5294,6 +5312,204 @@ export const Ulimit: MessageFns<Ulimit> = {
   },
 };
 
+function createBaseDiskRate(): DiskRate {
+  return { path: "", rate: 0 };
+}
+
+export const DiskRate: MessageFns<DiskRate> = {
+  encode(message: DiskRate, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.path !== "") {
+      writer.uint32(10).string(message.path);
+    }
+    if (message.rate !== 0) {
+      writer.uint32(16).uint64(message.rate);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): DiskRate {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseDiskRate();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.path = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.rate = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<DiskRate>): DiskRate {
+    return DiskRate.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<DiskRate>): DiskRate {
+    const message = createBaseDiskRate();
+    message.path = object.path ?? "";
+    message.rate = object.rate ?? 0;
+    return message;
+  },
+};
+
+function createBaseDiskLimits(): DiskLimits {
+  return { readBps: [], writeBps: [], readIops: [], writeIops: [] };
+}
+
+export const DiskLimits: MessageFns<DiskLimits> = {
+  encode(message: DiskLimits, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.readBps) {
+      DiskRate.encode(v!, writer.uint32(10).fork()).join();
+    }
+    for (const v of message.writeBps) {
+      DiskRate.encode(v!, writer.uint32(18).fork()).join();
+    }
+    for (const v of message.readIops) {
+      DiskRate.encode(v!, writer.uint32(26).fork()).join();
+    }
+    for (const v of message.writeIops) {
+      DiskRate.encode(v!, writer.uint32(34).fork()).join();
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): DiskLimits {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseDiskLimits();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.readBps.push(DiskRate.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.writeBps.push(DiskRate.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.readIops.push(DiskRate.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.writeIops.push(DiskRate.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<DiskLimits>): DiskLimits {
+    return DiskLimits.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<DiskLimits>): DiskLimits {
+    const message = createBaseDiskLimits();
+    message.readBps = object.readBps?.map((e) => DiskRate.fromPartial(e)) || [];
+    message.writeBps = object.writeBps?.map((e) => DiskRate.fromPartial(e)) || [];
+    message.readIops = object.readIops?.map((e) => DiskRate.fromPartial(e)) || [];
+    message.writeIops = object.writeIops?.map((e) => DiskRate.fromPartial(e)) || [];
+    return message;
+  },
+};
+
 function createBaseDevice(): Device {
   return { source: "", target: "", permissions: "" };
 }
@@ -5959,6 +6175,7 @@ function createBaseContainerSpec(): ContainerSpec {
     cpusetMems: "",
     deviceRules: [],
     exposedPorts: [],
+    diskLimits: undefined,
     dockerSettings: "",
   };
 }
@@ -6120,6 +6337,9 @@ export const ContainerSpec: MessageFns<ContainerSpec> = {
     }
     if (message.consoleSize !== undefined) {
       ConsoleSize.encode(message.consoleSize, writer.uint32(418).fork()).join();
+    }
+    if (message.diskLimits !== undefined) {
+      DiskLimits.encode(message.diskLimits, writer.uint32(426).fork()).join();
     }
     if (message.dockerSettings !== "") {
       writer.uint32(482).string(message.dockerSettings);
@@ -6573,6 +6793,14 @@ export const ContainerSpec: MessageFns<ContainerSpec> = {
             message.consoleSize = ConsoleSize.decode(reader, reader.uint32());
             continue;
           }
+          case 53: {
+            if (tag !== 426) {
+              break;
+            }
+
+            message.diskLimits = DiskLimits.decode(reader, reader.uint32());
+            continue;
+          }
           case 60: {
             if (tag !== 482) {
               break;
@@ -6697,6 +6925,9 @@ export const ContainerSpec: MessageFns<ContainerSpec> = {
       : undefined;
     message.consoleSize = (object.consoleSize !== undefined && object.consoleSize !== null)
       ? ConsoleSize.fromPartial(object.consoleSize)
+      : undefined;
+    message.diskLimits = (object.diskLimits !== undefined && object.diskLimits !== null)
+      ? DiskLimits.fromPartial(object.diskLimits)
       : undefined;
     message.dockerSettings = object.dockerSettings ?? "";
     return message;

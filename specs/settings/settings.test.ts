@@ -94,6 +94,7 @@ const inStack = ({ field, type }: Setting, text: string): unknown => {
       const [kind, value] = splitPair(item);
       return { discrete_resource_spec: { kind, value } };
     });
+  if (type.placeholder === "<path:rate>") return [{ path: text.split(":")[0], rate: text.split(":")[1] }];
   if (type.placeholder === "<hook>") return [{ command: text }];
   if (field === "task.placement.spread") return [fieldsOf(text)];
   if (field === "task.networks") {

@@ -2,6 +2,7 @@
 import {
   Annotations,
   ContainerSpec,
+  DiskLimits,
   HealthCheck,
   LogConfig,
   Placement,
@@ -27,6 +28,7 @@ export const GROUPS: Readonly<Record<string, Group>> = {
   annotations: { blank: () => Annotations.fromPartial({}) },
   task: { blank: () => TaskSpec.fromPartial({}) },
   "task.container": { blank: () => ContainerSpec.fromPartial({}) },
+  "task.container.diskLimits": { blank: () => DiskLimits.fromPartial({}), stack: "blkio_config" },
   "task.container.health": { blank: () => HealthCheck.fromPartial({}), stack: "healthcheck" },
   "task.container.logging": { blank: () => LogConfig.fromPartial({}), stack: "logging" },
   "task.limits": { blank: () => Resources.fromPartial({}), stack: "deploy.resources.limits" },

@@ -36,6 +36,7 @@ import { checkPorts } from "#specs/ports.ts";
 import { checkHosts, checkNameServers, checkResolverOptions, checkSearchDomains } from "#specs/resolver.ts";
 import { checkCron, checkTimeZone } from "#specs/schedule.ts";
 import { checkUlimits } from "#specs/ulimits.ts";
+import { diskLimits } from "./disk-limits.ts";
 import { checkHealthTest, healthTest, noHealthCheck } from "./health.ts";
 import { isolation } from "./isolation.ts";
 import {
@@ -890,6 +891,7 @@ export const SETTINGS: readonly Setting[] = [
   ...health,
   ...resources,
   ...isolation,
+  ...diskLimits,
   ...scheduling,
   ...policy("update"),
   ...policy("rollback"),

@@ -19,6 +19,8 @@ export const ENV_FILE = keys("env_file", ["path", "required", "format"]);
 
 export const DEVICE = keys("devices", ["source", "target", "permissions"]);
 
+export const DISK_RATE = keys("limits of disks", ["path", "rate"]);
+
 export const GPU = keys("gpus", ["driver", "count", "device_ids", "capabilities"], { ignored: ["options"] });
 
 export const GENERIC_RESOURCE = keys("generic_resources", ["discrete_resource_spec"]);

@@ -55,7 +55,6 @@ export const SERVICE_KEYS: Readonly<Record<string, Keys<string>>> = {
     ignored: [
       "annotations",
       "attach",
-      "blkio_config",
       "cgroup_parent",
       "cgroupns_mode",
       "cpu_count",
@@ -78,6 +77,7 @@ export const SERVICE_KEYS: Readonly<Record<string, Keys<string>>> = {
     },
   }),
   ...Object.fromEntries([
+    below("blkio_config", { ignored: ["weight", "weight_device"] }),
     below("logging"),
     below("healthcheck"),
     ["deploy", keys("deploy", keysBelow("deploy"))],

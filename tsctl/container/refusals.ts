@@ -2,7 +2,10 @@
 import type { Refusal } from "#tsctl/flags/refused-options.ts";
 import { ONLY_WINDOWS } from "#tsctl/flags/windows-options.ts";
 
-const NO_DISK_LIMITS = "the disks of a node are shared without limits";
+const NO_DISK_WEIGHTS = {
+  reason: "containers have no weights on disks",
+  remedy: "Create the container with --device-read-bps or another limit",
+};
 
 export const LINK_LOCAL_IP: Refusal = {
   flags: ["--link-local-ip <address>"],
@@ -11,7 +14,7 @@ export const LINK_LOCAL_IP: Refusal = {
 };
 
 export const UPDATE_REFUSALS: readonly Refusal[] = [
-  { flags: ["--blkio-weight <weight>"], reason: NO_DISK_LIMITS, usual: ["0"] },
+  { flags: ["--blkio-weight <weight>"], ...NO_DISK_WEIGHTS, usual: ["0"] },
   {
     flags: ["--cpu-rt-period <us>", "--cpu-rt-runtime <us>"],
     reason: "containers get no real-time CPU time",
@@ -22,17 +25,8 @@ export const UPDATE_REFUSALS: readonly Refusal[] = [
 export const RUN_REFUSALS: readonly Refusal[] = [
   ...UPDATE_REFUSALS,
   LINK_LOCAL_IP,
-  {
-    flags: [
-      "--blkio-weight-device <limit>",
-      "--device-read-bps <limit>",
-      "--device-read-iops <limit>",
-      "--device-write-bps <limit>",
-      "--device-write-iops <limit>",
-      "--storage-opt <option>",
-    ],
-    reason: NO_DISK_LIMITS,
-  },
+  { flags: ["--blkio-weight-device <limit>"], ...NO_DISK_WEIGHTS },
+  { flags: ["--storage-opt <option>"], reason: "the files of a container have no limit of size" },
   {
     flags: ["--cpu-count <n>", "--cpu-percent <n>", "--io-maxbandwidth <size>", "--io-maxiops <n>"],
     reason: ONLY_WINDOWS,

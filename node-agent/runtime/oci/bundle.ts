@@ -53,11 +53,14 @@ export type OciProcess = {
   oomScoreAdj: number;
   noNewPrivileges: boolean;
 };
+export type OciThrottle = { major: number; minor: number; rate: number };
 export type OciResources = {
   devices: { allow: boolean; access: string; type?: string; major?: number; minor?: number }[];
   memory?: { limit?: number; swap?: number; swappiness?: number };
   cpu?: { quota?: number; period?: number; shares?: number; cpus?: string; mems?: string };
   pids?: { limit: number };
+  /** By name, such as "throttleReadBpsDevice". */
+  blockIO?: Record<string, OciThrottle[]>;
 };
 export type OciConfig = {
   ociVersion: string;

@@ -1,0 +1,63 @@
+// Settings that limit the use of disks. As in Docker, `service create` has no flags for them.
+import type { DiskRate } from "#proto/gen/types.ts";
+import { checkDiskRates, parseDiskRate } from "#specs/disk-limits.ts";
+import { formatSize, parseInteger, parseSize } from "#specs/quantities.ts";
+import { DISK_RATE } from "#specs/stack/keys.ts";
+import { addIssue, fields, items, missing, text, type Value } from "#specs/stack/reader.ts";
+import { type List, type Placed, type Setting, setting } from "./setting.ts";
+
+type Unit = {
+  readonly parse: (text: string) => number | undefined;
+  readonly format: (rate: number) => string;
+  readonly example: string;
+};
+
+const BYTES: Unit = { parse: parseSize, format: formatSize, example: "10m" };
+const OPERATIONS: Unit = { parse: parseInteger, format: String, example: "100" };
+
+const stackRate = (at: Value, { parse, example }: Unit): Placed<DiskRate>[] => {
+  const given = fields(at, DISK_RATE);
+  const item = parseDiskRate(`${text(given.path)}:${text(given.rate)}`, parse);
+  if (item !== undefined) return [{ item, at }];
+  addIssue(given.rate ?? missing(at, "rate"), "is not a rate", `Write it like "${example}"`);
+  return [];
+};
+
+const rates = (unit: Unit): List<DiskRate[], DiskRate> => ({
+  shape: "list",
+  placeholder: "<path:rate>",
+  key: "<path>",
+  items: (value) => value,
+  of: (list) => [...list],
+  fromFlag: ({ issues }, flag, written) => {
+    const item = parseDiskRate(written, unit.parse);
+    if (item !== undefined) return [item];
+    const remedy = `Write it like "/dev/sda:${unit.example}"`;
+    issues.push({ field: flag, reason: `"${written}" is not a disk with a rate`, remedy });
+    return [];
+  },
+  add: (current, added) => [...current, ...added],
+  removes: (_, __, written) => (item) => item.path === written,
+  fromStack: (value) => items(value).flatMap((at) => stackRate(at, unit)),
+  render: ({ path, rate }) => `${path}:${unit.format(rate)}`,
+});
+
+const limit = (name: "readBps" | "writeBps" | "readIops" | "writeIops", verb: "read" | "write", unit: Unit) => {
+  const [suffix, what] = unit === BYTES ? ["bps", "bytes"] : ["iops", "operations"];
+  return setting(`task.container.diskLimits.${name}`, rates(unit), {
+    run: `--device-${verb}-${suffix}`,
+    stack: `blkio_config.device_${verb}_${suffix}`,
+    title: `Disk limit, ${verb} ${what}`,
+    text: `a disk with the ${what} per second that the container may ${verb}`,
+    hint: `"/dev/sda:${unit.example}"`,
+    example: `/dev/sda:${unit.example}`,
+    check: checkDiskRates,
+  });
+};
+
+export const diskLimits: readonly Setting[] = [
+  limit("readBps", "read", BYTES),
+  limit("writeBps", "write", BYTES),
+  limit("readIops", "read", OPERATIONS),
+  limit("writeIops", "write", OPERATIONS),
+];
