@@ -77,13 +77,14 @@ describe("zones of containers", () => {
     expect(zones.of(task("", "n1")).networks[0]!.suffixes).to.deep.equal(["shop_back"]);
   });
 
-  it("are shared by containers of the same stack on the same networks, and names by all on a network", () => {
+  it("share their networks within a stack, and the names among all containers on a network", () => {
     const zones = new Zones(view);
-    expect(zones.of(task("shop", "n1"))).to.equal(zones.of(task("shop", "n1")));
-    expect(zones.of(task("shop", "n1"))).to.not.equal(zones.of(task("", "n1")));
-    expect(zones.of(task("shop", "n1")).networks[0]!.names).to.equal(zones.of(task("", "n1")).networks[0]!.names);
-    expect(zones.of(task("", "n1", "n2"))).to.not.equal(zones.of(task("", "n2", "n1")));
-    expect(zones.of(task("n1", "n2"))).to.not.equal(zones.of(task("", "n1", "n2")));
+    const networksOf = (stack: string, ...ids: string[]) => zones.of(task(stack, ...ids)).networks;
+    expect(networksOf("shop", "n1")).to.equal(networksOf("shop", "n1"));
+    expect(networksOf("shop", "n1")).to.not.equal(networksOf("", "n1"));
+    expect(networksOf("shop", "n1")[0]!.names).to.equal(networksOf("", "n1")[0]!.names);
+    expect(networksOf("", "n1", "n2")).to.not.equal(networksOf("", "n2", "n1"));
+    expect(networksOf("n1", "n2")).to.not.equal(networksOf("", "n1", "n2"));
   });
 
   it("contain the service and addresses of the container", () => {
