@@ -5,6 +5,7 @@ import { filtersOf, flagOf, integerOf } from "#engine-api/http/query.ts";
 import type { Api, Call, Route } from "#engine-api/http/route.ts";
 import { execIdsOf } from "#engine-api/routes/exec.ts";
 import { findContainer, readImage, readSurroundings } from "#engine-api/routes/find-container.ts";
+import { isGone } from "#engine-api/routes/next-manager.ts";
 import { CONTAINER_FILTERS, filterContainers, isListed, newestFirst } from "#engine-api/translate/container-filters.ts";
 import { containerInspect } from "#engine-api/translate/container-inspect.ts";
 import { orNull } from "#engine-api/translate/container-parts.ts";
@@ -57,8 +58,10 @@ const sharedHostname = async (
   if (spec!.container!.hostname !== "") return undefined;
   if (networkMode === "host") return hostname();
   if (networkOwner === "") return undefined;
-  const owner = await findContainer(api, networkOwner).catch(() => undefined);
-  return owner && (owner.task.spec!.container!.hostname || defaultHostname(owner.task));
+  const owner = await findContainer(api, networkOwner).catch((error) => {
+    if (!isGone(error)) throw error;
+  });
+  return owner ? owner.task.spec!.container!.hostname || defaultHostname(owner.task) : undefined;
 };
 
 const inspectContainer = async ({ params, query }: Call, api: Api) => {

@@ -23,7 +23,8 @@ const PARTS = new Map([
 /** Null for each field that the client has not asked for. Without types, it gets all. */
 const omittedParts = (types: readonly string[]): Record<string, null> => {
   const unknown = types.find((type) => !PARTS.has(type));
-  if (unknown !== undefined) throw new TswarmError("invalid", `unknown object type: ${unknown}`);
+  if (unknown !== undefined)
+    throw new TswarmError("invalid", `unknown object type: ${unknown}. Use ${[...PARTS.keys()].join(", ")}.`);
   const omitted = [...PARTS].filter(([type]) => types.length > 0 && !types.includes(type));
   return Object.fromEntries(omitted.map(([, field]) => [field, null]));
 };

@@ -1,11 +1,18 @@
 // The limits for disks in HostConfig.
+import { fieldError } from "#base/errors.ts";
 import type { Fields } from "#engine-api/translate/fields.ts";
 import type { DiskLimits, DiskRate } from "#proto/gen/types.ts";
 
-/** Undefined if the client has set none. */
+const rateOf = (json: Fields): DiskRate => {
+  const rate = json.integer("Rate");
+  if (rate < 0)
+    throw fieldError("invalid", json.path("Rate"), `${rate} is negative`, "Use at least 2, or 0 for no limit");
+  return { path: json.text("Path"), rate };
+};
+
+/** Undefined if the client has set none. Throws `invalid` for a negative rate. */
 export const diskLimitsFromDocker = (host: Fields): DiskLimits | undefined => {
-  const rates = (name: string): DiskRate[] =>
-    host.objects(name).map((json) => ({ path: json.text("Path"), rate: json.integer("Rate") }));
+  const rates = (name: string): DiskRate[] => host.objects(name).map(rateOf);
   const limits = {
     readBps: rates("BlkioDeviceReadBps"),
     writeBps: rates("BlkioDeviceWriteBps"),
