@@ -102,7 +102,7 @@ check: build ## Check types, style, import rules, generated files, and links and
 # seconds because they start processes and servers.
 UNIT := "{base,proto,specs,control-plane,dashboard,engine-api,tsctl,scripts}/**/*.test.ts" "net/{model,ipam,plan,codec}/**/*.test.ts" net/flows/counts.test.ts "test-cluster/**/mutants.test.ts" \
 	"node-agent/{flows,logs,membership/state,runtime/oci,session,task}/**/*.test.ts" node-agent/reconcile/container-spec.test.ts \
-	--ignore base/node/last-record.test.ts --ignore "control-plane/{raft-host/raft-log,recovery/main}.test.ts" \
+	--ignore base/node/last-record.test.ts --ignore scripts/test-watchdog.test.ts --ignore "control-plane/{raft-host/raft-log,recovery/main}.test.ts" \
 	--ignore "node-agent/{logs/{forward-log,rotate,tcp-connection},session/session}.test.ts" --ignore "proto/rpc/{listener,security}.test.ts"
 
 unit: install ## Run the tests of pure code, without root (about 30 seconds on two cores)

@@ -2,6 +2,7 @@
 // first line begins with "FAILED", so that `.ci/run` can repeat it at the end of a long log.
 import { relative } from "node:path";
 import { type MochaOptions, Runner, reporters, type Test } from "mocha";
+import { watchTests } from "./test-watchdog.ts";
 
 const { EVENT_HOOK_END, EVENT_RUN_END, EVENT_TEST_END, EVENT_TEST_FAIL } = Runner.constants;
 const SLOW_SECONDS = 30;
@@ -9,6 +10,8 @@ const SLOW_SECONDS = 30;
 export default class TestReporter extends reporters.Dot {
   constructor(runner: Runner, options: MochaOptions) {
     super(runner, options);
+    // In parallel mode, tests run in other processes.
+    if (!options.parallel) watchTests(runner);
     const secondsOf = new Map<string, number>();
     let last = Date.now();
     const count = ({ file, parent }: Pick<Test, "file" | "parent">): void => {

@@ -116,6 +116,8 @@ describeWithCrun("probe", fileURLToPath(import.meta.url), () => {
     // It rejects if the process of the agent was changed. The attack reaches the container's program after some attempts.
     while (!codes.has(139)) codes.add((await attacked.run(LIMIT_MS)).code);
     attacked.close();
+    // It starts processes all the time.
+    await runtime.remove(id);
   });
 
   it("does not keep the agent busy when a program always writes", async () => {
@@ -159,15 +161,16 @@ describeWithCrun("probe", fileURLToPath(import.meta.url), () => {
 
   it("runs again after a timeout, and after somebody has killed its process", async () => {
     const id = await run("again");
+    const own = await runtime.pids(id);
     const script = "echo x >> /tmp/again; wc -l < /tmp/again; test $(wc -l < /tmp/again) != 2 || sleep 100";
     const repeated = runtime.probe(id, ["sh", "-c", script]);
     expect(await repeated.run(LIMIT_MS)).to.deep.equal({ code: 0, output: "1" });
     expect(await repeated.run(LATE_MS)).to.deep.equal({ code: undefined, output: "2" });
     expect(await repeated.run(LIMIT_MS)).to.deep.equal({ code: 0, output: "3" });
-    for (const pid of (await runtime.pids(id)).slice(1)) process.kill(pid, "SIGKILL");
+    // The container's process need not have the lowest pid, because pids wrap around.
+    for (const pid of await runtime.pids(id)) if (!own.includes(pid)) process.kill(pid, "SIGKILL");
     // Until the agent notices it, a run fails, or gets the exit code of a killed process.
-    for (let code: number | undefined; code !== 0; )
-      ({ code } = await repeated.run(LIMIT_MS).catch(() => ({ code: undefined })));
+    while ((await repeated.run(LIMIT_MS).catch(() => undefined))?.code !== 0) await nextTurn();
     repeated.close();
   });
 
