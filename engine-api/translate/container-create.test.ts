@@ -193,11 +193,6 @@ describe("the body of a request to create a container", () => {
     expect(container!.deviceRules).to.deep.equal(["c 189:* rwm"]);
   });
 
-  for (const [field, name] of Object.entries({ IpcMode: "IPC", PidMode: "PID", UTSMode: "UTS" }))
-    it(`is refused in Docker's words with a wrong ${field}`, () => {
-      expect(() => create({ HostConfig: { [field]: "container" } })).to.throw(`invalid ${name} mode: container`);
-    });
-
   it("publishes a port once for both families, on any port for an empty list, and not without a network", () => {
     const both = ["0.0.0.0", "::"].map((HostIp) => ({ HostIp, HostPort: "8080" }));
     const PortBindings = { "80/tcp": both, "81/tcp": [] };

@@ -6,7 +6,7 @@ import { diskLimitsFromDocker } from "#engine-api/translate/disk-limits.ts";
 import { settingsToKeep } from "#engine-api/translate/docker-settings.ts";
 import { environment } from "#engine-api/translate/environment.ts";
 import { type Fields, fieldsOf } from "#engine-api/translate/fields.ts";
-import { checkConflicts, checkModes } from "#engine-api/translate/host-config-checks.ts";
+import { checkConflicts } from "#engine-api/translate/host-config-checks.ts";
 import type { ImageConfig } from "#engine-api/translate/image-config.ts";
 import { subpathOf, tmpfsOptions } from "#engine-api/translate/mounts.ts";
 import { attachmentFromDocker } from "#engine-api/translate/networks.ts";
@@ -347,7 +347,6 @@ const containerSpec = (body: Fields, host: Fields, image: ImageConfig): Containe
 export const createRequest = (name: string, body: Fields, image: ImageConfig): RunContainerRequest => {
   const host = body.object("HostConfig");
   checkSupported(host);
-  checkModes(host);
   checkConflicts(host);
   const restart = restartPolicy(host);
   if (host.flag("AutoRemove") && restart.condition !== RestartCondition.RESTART_NONE)

@@ -2,21 +2,6 @@
 import { TswarmError } from "#base/errors.ts";
 import type { Fields } from "#engine-api/translate/fields.ts";
 
-/** Docker's name of each mode, its values, and how to describe them. */
-const MODES: Readonly<Record<string, readonly [name: string, values: RegExp, choices: string]>> = {
-  IpcMode: ["IPC", /^(|host|none|private|shareable|container:.*)$/, "host, none, private, shareable or container:NAME"],
-  PidMode: ["PID", /^(|host|container:.+)$/, "host or container:NAME"],
-  UTSMode: ["UTS", /^(|host)$/, "host, or leave it out"],
-  CgroupnsMode: ["cgroup namespace", /^(|host|private)$/, "host or private"],
-};
-
-/** Throws `invalid` for an unknown mode of a namespace. */
-export const checkModes = (host: Fields): void => {
-  for (const [field, [name, values, choices]] of Object.entries(MODES))
-    if (!values.test(host.text(field)))
-      throw new TswarmError("invalid", `invalid ${name} mode: ${host.text(field)}. Use ${choices}.`);
-};
-
 const MILLISECOND_US = 1_000;
 const SECOND_US = 1_000_000;
 
