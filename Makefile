@@ -4,6 +4,7 @@ NODES ?= 3
 # Two managers would be worse than one: both must be up.
 MANAGERS ?= $(if $(filter 1 2,$(NODES)),1,3)
 NODEJS := node_modules/node/bin/node
+MOCHA := $(NODEJS) node_modules/mocha/bin/mocha.js
 PACKAGES := crun conmon nftables libnftables1 iproute2 iputils-ping tcpdump dnsutils dnsmasq-base curl iperf3 busybox-static conntrack jq protobuf-compiler procps util-linux tini openssh-client dropbear-bin man-db skopeo xz-utils bzip2 buildah python3-docker ca-certificates openssl
 # To compile the C programs in node-agent/runtime
 BUILD_PACKAGES := gcc libc6-dev
@@ -106,18 +107,18 @@ UNIT := "{base,proto,specs,control-plane,dashboard,engine-api,tsctl,scripts}/**/
 	--ignore "node-agent/{logs/{forward-log,rotate,tcp-connection},session/session}.test.ts" --ignore "proto/rpc/{listener,security}.test.ts"
 
 unit: install ## Run the tests of pure code, without root (about 30 seconds on two cores)
-	@$(NODEJS) node_modules/mocha/bin/mocha.js --parallel --jobs 3 $(UNIT)
+	@$(MOCHA) --parallel --jobs 3 $(UNIT)
 
-# These tests compute all the time: simulations with their own clock, and an emulated machine. So they run beside the others,
-# which mostly wait.
+# Tests of whole clusters take longest, and mostly wait. So the others run beside them: first those of components, and then,
+# with low priority, those that compute all the time (simulations with their own clock, and an emulated machine).
 COMPUTING := test-cluster/{{sim,control-sim,fuzz}/**/*,vm/encrypted-overlay}.test
 
 test: vm-packages docker-clients check ## Run all checks and tests
 	@$(call apt_install,chromium)
 	@mkdir -p build
-	@nice -n 19 $(NODEJS) node_modules/mocha/bin/mocha.js "$(COMPUTING).ts" >build/computing.log 2>&1 & \
-	$(NODEJS) node_modules/mocha/bin/mocha.js --ignore "$(COMPUTING).*"; status=$$?; \
-	wait $$! || status=1; cat build/computing.log; exit $$status
+	@{ $(MOCHA) --ignore "test-cluster/**"; status=$$?; nice -n 19 $(MOCHA) "$(COMPUTING).ts" && exit $$status; } >build/beside.log 2>&1 & \
+	$(MOCHA) "test-cluster/**/*.test.ts" --ignore "test-cluster/machines/**" --ignore "$(COMPUTING).ts"; status=$$?; \
+	wait $$! || status=1; cat build/beside.log; exit $$status
 
 VM_TESTS = $(wildcard node-agent/runtime/*.test.ts net/kernel/*.test.ts net/exec/*.vm.test.ts test-cluster/machines/*.test.ts) \
 	net/flows/counter.test.ts net/exec/encrypted-overlay.test.ts net/exec/nat-overlay.test.ts node-agent/networking/encrypted-networks.test.ts
@@ -127,7 +128,7 @@ vm-test: vm-packages build ## Run the tests that need Debian's kernel or cgroup 
 	@[ -n "$(FILES)" ] || $(MAKE) install-test
 
 install-test: vm-packages deb ## Install, upgrade and remove the Debian package in a virtual machine with systemd. Part of vm-test
-	@$(NODEJS) node_modules/mocha/bin/mocha.js --no-config --timeout 1200000 test-cluster/install/machine.ts
+	@$(MOCHA) --no-config --timeout 1200000 test-cluster/install/machine.ts
 
 bench: root build ## Run all benchmarks
 	@$(call apt_install,chromium iptables)
@@ -152,11 +153,11 @@ verify: root build ## Run simulations, fuzzing and fault injection for about an 
 	@THOROUGH=1 $(MAKE) unit
 	@$(NODEJS) test-cluster/sim/main.ts --first 1 --seeds $(call part,3000)
 	@$(NODEJS) test-cluster/sim/main.ts --mutants
-	@THOROUGH=1 $(NODEJS) node_modules/mocha/bin/mocha.js --timeout 0 -g mutants test-cluster/control-sim/control-sim.test.ts
+	@THOROUGH=1 $(MOCHA) --timeout 0 -g mutants test-cluster/control-sim/control-sim.test.ts
 	@seq $(CORES) | xargs -P $(CORES) -I {} \
 		$(NODEJS) test-cluster/control-sim/main.ts --first {} --step $(CORES) --seeds $(call part,1000 / $(CORES))
-	@FUZZ_SECONDS=$(call part,300) FUZZ_SEED=$$(date +%s) $(NODEJS) node_modules/mocha/bin/mocha.js --timeout 0 test-cluster/fuzz/decoders.test.ts
-	@ROUNDS=$(call part,100) STRIDE=1 $(NODEJS) node_modules/mocha/bin/mocha.js --timeout 0 net/exec/random-damage.test.ts net/exec/backend-sets.test.ts
+	@FUZZ_SECONDS=$(call part,300) FUZZ_SEED=$$(date +%s) $(MOCHA) --timeout 0 test-cluster/fuzz/decoders.test.ts
+	@ROUNDS=$(call part,100) STRIDE=1 $(MOCHA) --timeout 0 net/exec/random-damage.test.ts net/exec/backend-sets.test.ts
 	@$(NODEJS) test-cluster/interruptions/main.ts --steps $(PERCENT) --kills $(call part,12) --containers $(call part,500)
 	@$(MAKE) nemesis nemesis-agents MINUTES=$(call part,8)
 

@@ -22,7 +22,8 @@ export const unpackPackage = (name: string): string => {
     download();
   }
   execFileSync("dpkg-deb", ["-x", join(folder, readdirSync(folder)[0]!), join(folder, "root")]);
-  renameSync(join(folder, "root"), target);
+  // Tests that run beside this one may have been faster.
+  if (!existsSync(target)) renameSync(join(folder, "root"), target);
   rmSync(folder, { recursive: true });
   return target;
 };
