@@ -61,7 +61,7 @@ export const buildStart = (query: URLSearchParams, credentials: string | undefin
     pull: isSet(query, "pull"),
     squash: isSet(query, "squash"),
     hosts: hostsOf(query),
-    network: ["default", "bridge"].includes(network) ? "" : network,
+    network: network === "default" ? "" : network,
     shmSizeBytes: numberOf(query, "shmsize"),
     memoryBytes: numberOf(query, "memory"),
     secrets: {},

@@ -2,6 +2,7 @@
 import type { Server } from "@grpc/grpc-js";
 import { createLocalService, type LocalOptions } from "#node-agent/api/local-service.ts";
 import { ownContainerCalls } from "#node-agent/api/own-containers.ts";
+import { type BuildNetworkOptions, createBuildNetworks } from "#node-agent/build/build-network.ts";
 import type { StreamContext } from "#node-agent/streams/stream-context.ts";
 import { ControlDefinition } from "#proto/gen/control.ts";
 import { NodeLocalDefinition } from "#proto/gen/node.ts";
@@ -11,6 +12,7 @@ import { createGrpcServer } from "#proto/rpc/create-server.ts";
 import { addService } from "#proto/rpc/server.ts";
 
 export type LocalServerOptions = LocalOptions & {
+  readonly networking: BuildNetworkOptions["networking"];
   readonly streams: StreamContext;
   /** Resolves when the managers know the present images of this node. */
   readonly imagesReported: () => Promise<void>;
@@ -31,11 +33,13 @@ const WITH_IMAGES: ReadonlySet<string> = new Set<keyof ControlDefinition["method
  */
 export const createLocalServer = (options: LocalServerOptions): Server => {
   const server = createGrpcServer();
-  addService(server, NodeLocalDefinition, createLocalService(options), { isForUsers: true });
   const forwardTo = async (method: string) => {
     if (WITH_IMAGES.has(method)) await options.imagesReported();
     return options.node.control();
   };
+  const nodeId = () => options.node.info().nodeId;
+  const buildNetworks = createBuildNetworks({ ...options, nodeId, manager: () => forwardTo("runContainer") });
+  addService(server, NodeLocalDefinition, createLocalService(options, buildNetworks), { isForUsers: true });
   const isManager = () => options.node.info().role === NodeRole.MANAGER;
   addService(server, ControlDefinition, undefined, { forwardTo, own: ownContainerCalls(options.streams, isManager) });
   addService(server, QuorumDefinition, undefined, { forwardTo });

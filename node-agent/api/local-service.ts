@@ -7,6 +7,7 @@ import { createQueue } from "#base/queue.ts";
 import { VERSION } from "#base/version.ts";
 import type { ContainerFeed } from "#node-agent/api/container-feed.ts";
 import type { Builder } from "#node-agent/build/build-image.ts";
+import type { BuildNetworks } from "#node-agent/build/build-network.ts";
 import { importImage } from "#node-agent/images/import-image.ts";
 import { architectureOf, checkPlatform } from "#node-agent/images/platform.ts";
 import type { Registry } from "#node-agent/images/registry.ts";
@@ -72,18 +73,10 @@ async function* bytesOf(requests: AsyncIterable<LoadImageRequest>): AsyncGenerat
 }
 
 /** Implements the service NodeLocal of proto/v1/node.proto. */
-export const createLocalService = ({
-  node,
-  images,
-  registry,
-  builder,
-  volumes,
-  description,
-  tasks,
-  containers,
-  disk,
-  dataDir,
-}: LocalOptions): Handlers<NodeLocalDefinition> => ({
+export const createLocalService = (
+  { node, images, registry, builder, volumes, description, tasks, containers, disk, dataDir }: LocalOptions,
+  buildNetworks: BuildNetworks,
+): Handlers<NodeLocalDefinition> => ({
   init: (request) => node.init(request),
   join: (request) => node.join(request),
   async leave({ force }) {
@@ -123,7 +116,7 @@ export const createLocalService = ({
     return {};
   },
   loadImage: async (requests) => ({ loaded: await images.load(bytesOf(requests)) }),
-  buildImage: (requests, { signal }) => builder.build(requests, signal),
+  buildImage: (requests, { signal }) => builder.build(requests, buildNetworks, signal),
   importImage: (requests) => importImage(requests, images),
   diskUsage: async () => ({
     containers: await writtenBytes(join(dataDir, "tasks")),

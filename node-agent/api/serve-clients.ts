@@ -35,6 +35,7 @@ type ClientParts = Omit<LocalOptions, "description" | "dataDir"> &
   Omit<StreamContext, "nodeId"> &
   MetricsParts & {
     readonly supervisor: Supervisor;
+    readonly networking: LocalServerOptions["networking"];
     readonly imagesReported: LocalServerOptions["imagesReported"];
     readonly described: { latest(): NodeDescription };
   };

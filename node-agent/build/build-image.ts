@@ -16,6 +16,7 @@ import { registryOf } from "#specs/image-name.ts";
 import { renderUlimit } from "#specs/ulimits.ts";
 import { buildArguments, platformVariables } from "./build-arguments.ts";
 import { type BuildClient, followClient } from "./build-client.ts";
+import type { BuildNetworks } from "./build-network.ts";
 import { readBuildOutput } from "./build-output.ts";
 import { BUILD_RUNTIME } from "./build-runtime.ts";
 import { secretFlags } from "./build-secrets.ts";
@@ -24,12 +25,17 @@ import { contextDigests } from "./context-digest.ts";
 import { readContextFile } from "./context-file.ts";
 import { type ParsedDockerfile, parseDockerfile } from "./dockerfile.ts";
 import { INLINE_FILES, type InlineFile } from "./heredocs.ts";
+import { hostFlags, networkFlags, type StepNetwork } from "./network-flags.ts";
 import { INSIDE, inSandbox } from "./sandbox.ts";
 import { openWorkspaces, type Workspace, type WorkspaceOptions } from "./workspaces.ts";
 
 export type Builder = {
   /** Builds an image, and yields the output of the build. */
-  build(requests: AsyncIterable<BuildImageRequest>, signal: AbortSignal): AsyncIterable<BuildImageResponse>;
+  build(
+    requests: AsyncIterable<BuildImageRequest>,
+    networks: BuildNetworks,
+    signal: AbortSignal,
+  ): AsyncIterable<BuildImageResponse>;
   /** The size of the results of earlier builds, which are used again. */
   cacheBytes(): Promise<number>;
   /** Removes what no running build uses. */
@@ -51,11 +57,8 @@ async function* filesOf(requests: AsyncIterator<BuildImageRequest>): AsyncGenera
 /** Output that the client has not received. Above it, the build waits. */
 const MAX_WAITING_BYTES = 1 << 20;
 
-/**
- * Those that containers have, and builds would not have. Without CAP_NET_RAW: builds have the network of the node, and could read
- * the traffic of all its containers.
- */
-const CAPABILITIES = "CAP_AUDIT_WRITE,CAP_MKNOD";
+/** Those that containers have, and builds would not have. On the node's network, build-runtime.ts removes CAP_NET_RAW again. */
+const CAPABILITIES = "CAP_AUDIT_WRITE,CAP_MKNOD,CAP_NET_RAW";
 
 const readDockerfile = (context: string, path: string): string => {
   const text = readContextFile(context, path);
@@ -92,13 +95,10 @@ const flagsOf = (start: BuildStart): string[] => {
   const each = (flag: string, values: readonly string[]): string[] => values.flatMap((value) => [flag, value]);
   const pairs = (record: Readonly<Record<string, string>>): string[] =>
     Object.entries(record).map(([name, value]) => `${name}=${value}`);
-  const { network, shmSizeBytes, memoryBytes } = start;
-  if (!["", "host", "none"].includes(network))
-    throw fieldError("unsupported", "network", `builds can't use the network ${network}`, 'Use "host" or "none"');
+  const { shmSizeBytes, memoryBytes } = start;
   return [
     // Each label is a step. Some clients send them in a random order, and would get another image each time.
     ...each("--label", pairs(start.labels).sort()),
-    ...each("--add-host", start.hosts),
     ...each("--ulimit", start.ulimits.map(renderUlimit)),
     ...(start.target === "" ? [] : ["--target", start.target.toLowerCase()]),
     ...(start.allStages ? ["--skip-unused-stages=false"] : []),
@@ -109,7 +109,6 @@ const flagsOf = (start: BuildStart): string[] => {
     // The kernel gets this text, and knows no unit "b".
     ...(shmSizeBytes > 0 ? ["--shm-size", `${shmSizeBytes}`] : []),
     ...(memoryBytes > 0 ? ["--memory", `${memoryBytes}b`] : []),
-    ...["--network", network || "host"],
   ];
 };
 
@@ -137,6 +136,7 @@ export const createBuilder = (options: BuilderOptions): Builder => {
   const build = async (
     start: BuildStart,
     workspace: Workspace,
+    networks: BuildNetworks,
     client: BuildClient,
     responses: Queue<BuildImageResponse>,
     signal: AbortSignal,
@@ -146,7 +146,7 @@ export const createBuilder = (options: BuilderOptions): Builder => {
     const text = start.dockerfileText || readDockerfile(context, path);
     const predefined = platformVariables(architectureOf(start.platform), nodeArchitecture);
     const dockerfile = parseDockerfile(text, start.args, start.target, { predefined });
-    const flags = flagsOf(start);
+    const flags = [...flagsOf(start), ...hostFlags(start.hosts, networks.hostGateway())];
     const args = buildArguments(start.args);
     const names = start.names.map((name) => requireName("names", name));
     const bases = new Map<string, BaseImage>();
@@ -170,16 +170,19 @@ export const createBuilder = (options: BuilderOptions): Builder => {
     const sshFlags = await client.forwardSsh(dockerfile.sshAgents, work);
     const access = [...secretFlags(secrets, dockerfile.secretVariables, work), ...sshFlags];
     // Not with --iidfile: buildah would not print the line that ends each step.
-    const command = [
+    const commandFor = (network: StepNetwork): string[] => [
       ...["buildah", ...store.flags, "build", ...fixed, ...isolation, ...flags, ...args.flags, ...access],
-      ...[...contexts, "--ignorefile", ignoreFile, "--file", file, INSIDE.context],
+      ...[...networkFlags(network), ...contexts, "--ignorefile", ignoreFile, "--file", file, INSIDE.context],
     ];
     // crun keeps the state of its containers in XDG_RUNTIME_DIR, and the runtime finds the secrets there.
     const env = [...store.env, `XDG_RUNTIME_DIR=${work}`, ...args.env];
-    const sandboxed = inSandbox(workspace, store, BUILD_RUNTIME, { command, env });
-    const code = await followProgram(sandboxed.command, { env: sandboxed.env, signal }, (line, isStderr) => {
-      output.add(line, isStderr);
-      return responses.waitForRoom(MAX_WAITING_BYTES);
+    const code = await networks.withNetwork(start, work, signal, (network) => {
+      const netns = typeof network === "string" ? undefined : network.path;
+      const sandboxed = inSandbox({ ...workspace, netns }, store, BUILD_RUNTIME, { command: commandFor(network), env });
+      return followProgram(sandboxed.command, { env: sandboxed.env, signal }, (line, isStderr) => {
+        output.add(line, isStderr);
+        return responses.waitForRoom(MAX_WAITING_BYTES);
+      });
     });
     if (signal.aborted) throw new TswarmError("cancelled", "the build was cancelled");
     if (code !== 0) throw output.error(code);
@@ -189,7 +192,7 @@ export const createBuilder = (options: BuilderOptions): Builder => {
     return store.takeImage(output.imageId(), names, [...bases.values()], shells);
   };
 
-  const buildImage: Builder["build"] = async function* (requests, signal) {
+  const buildImage: Builder["build"] = async function* (requests, networks, signal) {
     const iterator = requests[Symbol.asyncIterator]();
     const first = await iterator.next();
     if (first.done || first.value.input?.$case !== "start")
@@ -209,7 +212,9 @@ export const createBuilder = (options: BuilderOptions): Builder => {
       const responses = createQueue<BuildImageResponse>(messageBytes);
       const cancelled = AbortSignal.any([signal, ending.signal]);
       const client = followClient(start, iterator, responses.push, cancelled);
-      const built = build(start, workspace, client, responses, cancelled).finally(client.close).finally(responses.end);
+      const built = build(start, workspace, networks, client, responses, cancelled)
+        .finally(client.close)
+        .finally(responses.end);
       hasFailed = built.then(
         () => false,
         () => true,

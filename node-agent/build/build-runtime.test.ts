@@ -97,6 +97,26 @@ describe("the runtime of builds", () => {
       expect(create(volume("/a"), volume(name)), name).to.match(/^1 VOLUME: a path has a comma/);
   });
 
+  it("allows raw sockets only in steps with a network namespace", () => {
+    const [raw, kill] = ["CAP_NET_RAW", "CAP_KILL"];
+    const capabilities = {
+      bounding: [raw, kill],
+      effective: [kill, raw],
+      permitted: [kill, raw, kill],
+      ambient: [raw],
+    };
+    const allowed = (...namespaces: readonly object[]): unknown => {
+      const config = { process: { env: ['{"type":"network"}'], capabilities }, linux: { namespaces } };
+      writeFileSync(join(dir, "config.json"), JSON.stringify(config));
+      run("create", "--bundle", dir, "id");
+      return JSON.parse(readFileSync(join(dir, "config.json"), "utf8")).process.capabilities;
+    };
+    expect(allowed({ type: "network" })).to.deep.equal(capabilities);
+    expect(allowed({ type: "network", path: "/netns" })).to.deep.equal(capabilities);
+    const others = { bounding: [kill], effective: [kill], permitted: [kill, kill], ambient: [] };
+    expect(allowed({ type: "pid" })).to.deep.equal(others);
+  });
+
   it("mounts control groups read-only", () => {
     const cgroups = (mode: string) => ({ type: "cgroup", source: "cgroup", options: ["nodev", mode] });
     const other = { type: "tmpfs", source: "tmpfs", options: ["rw"] };

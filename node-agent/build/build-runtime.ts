@@ -59,6 +59,12 @@ const FORGED_OVERLAY = String.raw`"options":\["lowerdir=${TEXT}(\\\\|"(,"${TEXT}
 /** For sed(1). buildah lets programs write to their control group, where they could remove their limits. */
 const PROTECT_CGROUP = String.raw`s/("type":"cgroup2?",[^]]*)"rw"/\1"ro"/`;
 
+/**
+ * For sed(1). On the node's network, raw sockets could read the traffic of all containers. Each step is checked, because an
+ * instruction can choose its own network. Quotes in the strings of JSON are escaped, so a string can't look like a namespace.
+ */
+const LIMIT_RAW_SOCKETS = String.raw`/\{"type":"network"[,}]/!{s/([[,])"CAP_NET_RAW",/\1/g;s/,"CAP_NET_RAW"\]/]/g;s/\["CAP_NET_RAW"\]/[]/g}`;
+
 /** A shell script. buildah calls it with `create --bundle FOLDER …`. */
 export const BUILD_RUNTIME = `#!/bin/sh
 ${TARGET_FUNCTIONS}
@@ -78,7 +84,7 @@ if LC_ALL=C grep -Eq '${FORGED_OVERLAY}' "$config"; then
   echo "VOLUME: a path has a comma, a colon or a backslash. Use one without them" >&2
   exit 1
 fi
-LC_ALL=C sed -Ei '${PROTECT_CGROUP}' "$config" || exit 1
+LC_ALL=C sed -Ei -e '${PROTECT_CGROUP}' -e '${LIMIT_RAW_SOCKETS}' "$config" || exit 1
 ${MOUNT_SECRETS}
 ${UNLOCK_KERNEL_FILES}
 restore_targets "$@" || exit 1

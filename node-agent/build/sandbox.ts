@@ -18,10 +18,16 @@ import type { BuildStore } from "./build-store.ts";
 import { CACHE_FOLDERS, type Workspace } from "./workspaces.ts";
 
 /** Paths in the sandbox. `storage` is a link to buildah's store. */
-export const INSIDE = { context: "/context", tmp: "/tmp", runtime: "/runtime", storage: "/storage" } as const;
+export const INSIDE = {
+  context: "/context",
+  tmp: "/tmp",
+  runtime: "/runtime",
+  storage: "/storage",
+  netns: "/netns",
+} as const;
 
 /** Most systems have links to /usr here. */
-const PROGRAMS = ["/usr", "/bin", "/sbin", "/lib", "/lib64"];
+export const PROGRAMS = ["/usr", "/bin", "/sbin", "/lib", "/lib64"];
 
 /** What programs need to start, to resolve names and to verify servers. The rest of /etc may have keys and passwords. */
 const SETTINGS = {
@@ -102,10 +108,16 @@ export type Sandboxed = { readonly command: readonly string[]; readonly env: rea
 
 /**
  * Prepares the sandbox of a build, and returns how to run `program` in it.
+ * `netns` is the path of a network namespace, which becomes `INSIDE.netns`.
  * @param runtime the text of the program at `INSIDE.runtime`
  */
 export const inSandbox = (
-  { context, work, sandbox }: Pick<Workspace, "context" | "work" | "sandbox">,
+  {
+    context,
+    work,
+    sandbox,
+    netns,
+  }: Pick<Workspace, "context" | "work" | "sandbox"> & { readonly netns?: string | undefined },
   store: Pick<BuildStore, "dir" | "runDir" | "tmp">,
   runtime: string,
   program: Sandboxed,
@@ -128,6 +140,10 @@ export const inSandbox = (
     ...[store.dir, store.runDir, work].map((path) => shared(path)),
   ];
   const root = realpathSync(sandbox);
+  if (netns !== undefined) {
+    writeFileSync(join(root, INSIDE.netns), "");
+    mounts.push({ source: netns, target: INSIDE.netns, options: "bind" });
+  }
   writeFileSync(join(root, "fstab"), mounts.map((mount) => fstabLine(root, mount)).join(""));
   writeFileSync(join(root, INSIDE.runtime), runtime, { mode: 0o700 });
   symlinkSync(store.dir, join(root, INSIDE.storage));

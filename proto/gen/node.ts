@@ -293,7 +293,7 @@ export interface BuildStart {
   squash: boolean;
   /** "name:address" lines for /etc/hosts */
   hosts: string[];
-  /** of RUN steps: "host", "none"; empty: "host" */
+  /** of RUN steps: the name of a network, or "container:NAME"; empty: "host" */
   network: string;
   shmSizeBytes: number;
   memoryBytes: number;

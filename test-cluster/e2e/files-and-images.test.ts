@@ -209,6 +209,26 @@ CMD ["cat", "/x", "/files/one"]
     expect(at("run", "--rm", "localhost/targets:1", "find", ".", "/tmp")).to.equal(".\n./dist\n./dist/main\n/tmp\n");
   });
 
+  it("RUN steps reach the containers of their network, and have raw sockets only there", () => {
+    const build = (network: string, command: string): string => {
+      const input = `FROM localhost/busybox:1\nRUN ${command}\n`;
+      return execFileSync(program, ["build", "--no-cache", "--network", network, "-"], {
+        env,
+        input,
+        encoding: "utf8",
+      });
+    };
+    docker("network", "create", "lab");
+    docker("network", "connect", "lab", "box");
+    expect(build("lab", "ping -c 1 box")).to.contain("1 packets received");
+    docker("network", "disconnect", "lab", "box");
+    docker("network", "rm", "lab");
+    expect(docker("ps", "-a", "--format", "{{.Names}}")).to.equal("box\n");
+    const [, bits] = /CapBnd:\s(\w+)/.exec(build("host", "cat /proc/self/status"))!;
+    const CAP_NET_RAW = 1 << 13;
+    expect(Number.parseInt(bits!, 16) & CAP_NET_RAW).to.equal(0);
+  });
+
   buildKitTests(() => ({ cluster, dir, registry }));
 
   it("a build can't mount files of the node", () => {
@@ -252,7 +272,10 @@ CMD ["cat", "/x", "/files/one"]
     const ofBuilds = () => inventory(cluster, "node1").filter((line) => /^(?:file|cgroup) .*[ /]build/.test(line));
     const before = new Set(ofBuilds());
     const startBuild = async () => {
-      const build = spawn(program, ["build", context], { env, stdio: ["ignore", "pipe", "ignore"] });
+      const build = spawn(program, ["build", "--network", "bridge", context], {
+        env,
+        stdio: ["ignore", "pipe", "ignore"],
+      });
       let output = "";
       build.stdout.on("data", (data) => (output += data));
       await eventually("the step to begin", 60_000, () => output.includes("begun") && isRunning());
@@ -275,6 +298,7 @@ CMD ["cat", "/x", "/files/one"]
     await cluster.startAgent("node1");
     await untilNothingIsLeft();
     await eventually("the node to be back", 10_000, () => at("exec", "box", "true"));
+    await eventually("the container of the network to be removed", 30_000, () => !at("ps", "-a").includes("build-"));
   });
 
   it("docker-py", () => {

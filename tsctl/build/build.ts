@@ -147,7 +147,7 @@ export const build: Verb = (program, cli) =>
     .option("--secret <secret>", "file for RUN --mount=type=secret: id=ID,src=FILE (repeatable)", collect, [])
     .option("--ssh <agent>", "SSH agent for RUN --mount=type=ssh: default, or ID=SOCKET (repeatable)", collect, [])
     .option("--platform <platform>", "platform of the image, such as linux/arm64")
-    .option("--network <network>", 'network of RUN instructions: "host" or "none"')
+    .option("--network <network>", 'connect RUN instructions to a network (default: "host")')
     .option("--add-host <name:address>", "add a line to /etc/hosts (repeatable)", collect, [])
     .option("-m, --memory <size>", "maximum memory of each RUN instruction")
     .option("--shm-size <size>", "size of /dev/shm (default: 64m)")

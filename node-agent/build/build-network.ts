@@ -1,0 +1,137 @@
+// Connects the RUN instructions of a build to a network. Addresses, names and firewall rules belong to containers. So the build gets
+// a standalone container that only waits, and its steps use the network namespace of that one.
+import { closeSync, constants, existsSync, openSync } from "node:fs";
+import { basename, join } from "node:path";
+import { Readable } from "node:stream";
+import { fieldError, TswarmError } from "#base/errors.ts";
+import { tarEnd } from "#base/node/tar/write-header.ts";
+import type { ContainerFeed } from "#node-agent/api/container-feed.ts";
+import { createImage } from "#node-agent/images/create-image.ts";
+import { nodeArchitecture } from "#node-agent/images/platform.ts";
+import type { ImageStore } from "#node-agent/images/store.ts";
+import type { Networking } from "#node-agent/networking/networking.ts";
+import { makeNode } from "#node-agent/runtime/overlay-whiteout.ts";
+import { ControlDefinition, RunContainerRequest } from "#proto/gen/control.ts";
+import type { BuildStart } from "#proto/gen/node.ts";
+import { type Task, TaskState } from "#proto/gen/types.ts";
+import { createClient } from "#proto/rpc/client.ts";
+import { AUTO_REMOVE_LABEL } from "#specs/standalone-container.ts";
+import type { StepNetwork } from "./network-flags.ts";
+import { PROGRAMS } from "./sandbox.ts";
+
+export type BuildNetworks = {
+  /**
+   * Calls `use` while the build is connected to a network.
+   * @param work the folder of the build in memory
+   */
+  withNetwork<T>(
+    start: Pick<BuildStart, "network" | "hosts">,
+    work: string,
+    signal: AbortSignal,
+    use: (network: StepNetwork) => Promise<T>,
+  ): Promise<T>;
+  /** The address for which "host-gateway" stands. */
+  hostGateway(): string;
+};
+
+export type BuildNetworkOptions = {
+  readonly images: Pick<ImageStore, "receive" | "remove">;
+  readonly containers: Pick<ContainerFeed, "list" | "watch">;
+  readonly networking: Pick<Networking, "namespaceOf" | "address">;
+  readonly nodeId: () => string;
+  /** The connection to a manager that knows the present images of this node. */
+  readonly manager: () => Promise<Parameters<typeof createClient>[1]>;
+};
+
+/**
+ * Ends when the agent closes the FIFO, so the container is removed even if the agent is killed. The shell opens it for writing first,
+ * because otherwise it would wait forever if the agent has ended already.
+ */
+const WAIT = "exec 3<>/fifo 4</fifo 3>&-; read -r line <&4; exit 0";
+
+/** The container has an image without files, and the node's programs. */
+const containerRequest = (network: string, node: string, image: string, fifo: string, name: string) =>
+  RunContainerRequest.fromPartial({
+    name,
+    node,
+    spec: {
+      networks: [{ target: network }],
+      drainMs: 0,
+      container: {
+        image,
+        imageDigest: image,
+        command: ["/bin/sh", "-c", WAIT],
+        labels: { [AUTO_REMOVE_LABEL]: "true" },
+        capDrop: ["ALL"],
+        mounts: [
+          ...PROGRAMS.filter(existsSync).map((path) => ({ type: "bind", source: path, target: path, readOnly: true })),
+          { type: "bind", source: fifo, target: "/fifo" },
+        ],
+      },
+    },
+  });
+
+const createEmptyImage = (images: BuildNetworkOptions["images"], network: string): Promise<string> =>
+  createImage(images, {
+    name: "",
+    layer: Readable.from([tarEnd()]),
+    settings: {},
+    architecture: nodeArchitecture,
+    author: "",
+    comment: `connects a build to the network ${network}`,
+    createdBy: "",
+  });
+
+export const createBuildNetworks = (options: BuildNetworkOptions): BuildNetworks => {
+  const { images, containers, networking } = options;
+  const control = async () => createClient(ControlDefinition, await options.manager());
+
+  const untilRunning = async (id: string, signal: AbortSignal): Promise<Task> => {
+    let problem = "its container was removed";
+    // The node may not know the new container yet, so this watches all of them.
+    for await (const { task, removed } of containers.watch("", signal)) {
+      if (task?.id !== id) continue;
+      const { state = TaskState.TASK_NEW, error = "" } = task.status ?? {};
+      if (state === TaskState.TASK_RUNNING) return task;
+      problem = error || problem;
+      if (removed || state > TaskState.TASK_RUNNING) break;
+    }
+    if (signal.aborted) throw new TswarmError("cancelled", "the build was cancelled");
+    throw fieldError("invalid", "network", `failed to connect the build: ${problem}`, "Use another network");
+  };
+
+  const networkOf = (task: Task): StepNetwork => {
+    const owner = task.networkOwner === "" ? task : containers.list(task.networkOwner).tasks[0]!;
+    const netns = networking.namespaceOf(owner);
+    return netns === "host" ? netns : { path: netns.path };
+  };
+
+  const removeContainer = async (id: string, signal: AbortSignal): Promise<void> => {
+    // Without a manager this fails, and the container ends by itself.
+    await (await control()).removeContainer({ ref: id, force: true });
+    // The client's next request may remove the network.
+    for await (const _ of containers.watch(id, signal));
+  };
+
+  return {
+    hostGateway: () => networking.address(),
+    async withNetwork({ network: name, hosts }, work, signal, use) {
+      if (name === "" || name === "host") return use("host");
+      // With its own option for that, buildah writes no /etc/hosts.
+      if (name === "none" && hosts.length === 0) return use("none");
+      await using undo = new AsyncDisposableStack();
+      const image = await createEmptyImage(images, name);
+      undo.defer(() => images.remove(image, { force: true, inUse: () => false }).then(ignore, ignore));
+      const fifo = join(work, "network.fifo");
+      makeNode(fifo, constants.S_IFIFO | 0o600, 0, 0);
+      undo.adopt(openSync(fifo, constants.O_RDWR), closeSync);
+      const request = containerRequest(name, options.nodeId(), image, fifo, basename(work).toLowerCase());
+      const { id } = (await (await control()).runContainer(request)).task!;
+      undo.defer(() => removeContainer(id, signal).catch(ignore));
+      return await use(networkOf(await untilRunning(id, signal)));
+    },
+  };
+};
+
+/** What could not be removed is no reason to fail the build. `tsctl system prune` removes it. */
+const ignore = (): void => {};
