@@ -127,16 +127,18 @@ async function* importImage(call: Call, { local, events }: Api): AsyncGenerator<
       yield { input: { $case: "start", value: start } };
       for await (const value of pieces(source)) yield { input: { $case: "data", value } };
     })(),
+    { signal: call.signal },
   );
   events.add(imageEvent("import", digest, Date.now(), start.image));
   yield { status: digest };
 }
 
-async function* loadImages({ request }: Call, { local, events }: Api): AsyncGenerator<object> {
+async function* loadImages({ request, signal }: Call, { local, events }: Api): AsyncGenerator<object> {
   const { loaded } = await local.loadImage(
     (async function* (): AsyncGenerator<LoadImageRequest> {
       for await (const data of pieces(request)) yield { data };
     })(),
+    { signal },
   );
   for (const { names, digest } of loaded) {
     events.add(imageEvent("load", digest, Date.now()));

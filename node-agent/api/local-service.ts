@@ -115,9 +115,9 @@ export const createLocalService = (
     await volumes.remove(name);
     return {};
   },
-  loadImage: async (requests) => ({ loaded: await images.load(bytesOf(requests)) }),
+  loadImage: async (requests, { signal }) => ({ loaded: await images.load(bytesOf(requests), undefined, signal) }),
   buildImage: (requests, { signal }) => builder.build(requests, buildNetworks, signal),
-  importImage: (requests) => importImage(requests, images),
+  importImage: (requests, { signal }) => importImage(requests, images, signal),
   diskUsage: async () => ({
     containers: await writtenBytes(join(dataDir, "tasks")),
     buildCacheBytes: await builder.cacheBytes(),

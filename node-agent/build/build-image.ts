@@ -9,6 +9,7 @@ import { architectureOf, nodeArchitecture } from "#node-agent/images/platform.ts
 import { requireName } from "#node-agent/images/reference.ts";
 import type { Registry } from "#node-agent/images/registry.ts";
 import type { ImageStore } from "#node-agent/images/store.ts";
+import { createWriteGuard } from "#node-agent/images/write-guard.ts";
 import { followProgram } from "#node-agent/runtime/program.ts";
 import { isInstalled } from "#node-agent/runtime/spawn.ts";
 import { type BuildImageRequest, BuildImageResponse, type BuildStart } from "#proto/gen/node.ts";
@@ -206,7 +207,8 @@ export const createBuilder = (options: BuilderOptions): Builder => {
     let hasFailed = Promise.resolve(false);
     try {
       const root = openSync(workspace.context, constants.O_RDONLY | constants.O_DIRECTORY);
-      await unpackFiles(root, "/", filesOf(iterator), { keepsKinds: false, isRoot: true }).finally(() =>
+      const guard = createWriteGuard(workspace.context, signal);
+      await unpackFiles(root, "/", filesOf(iterator), { keepsKinds: false, isRoot: true, guard }).finally(() =>
         closeSync(root),
       );
       const responses = createQueue<BuildImageResponse>(messageBytes);

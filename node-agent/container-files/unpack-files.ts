@@ -22,6 +22,7 @@ import { type TarContent, type TarHeader, xattrsOf } from "#base/node/tar/read-e
 import { archiveError } from "#node-agent/images/archive-error.ts";
 import { tarEntries } from "#node-agent/images/tar-entries.ts";
 import { ownerOf } from "#node-agent/images/unpack-layer.ts";
+import { ENTRY_BYTES, type WriteGuard } from "#node-agent/images/write-guard.ts";
 import { closeFd, O_PATH } from "#node-agent/runtime/libc.ts";
 import { makeNode, setXattr } from "#node-agent/runtime/overlay-whiteout.ts";
 import { makeFolder, openFolder, pathIn, unlessGone } from "./places.ts";
@@ -35,6 +36,8 @@ export type UnpackOptions = {
   readonly needsEnd?: boolean;
   /** The entry "." sets the owner and the mode of the folder itself. */
   readonly ownsFolder?: boolean;
+  /** Is told what is about to be written, and can refuse it. */
+  readonly guard?: WriteGuard;
   /** The owner of all files, instead of those in the archive. */
   readonly owner?: { readonly uid: number; readonly gid: number } | undefined;
 };
@@ -88,6 +91,7 @@ class Unpacker {
 
   async add(header: TarHeader, content: TarContent): Promise<void> {
     const name = relativeName(header.name, this.#options.isRoot);
+    this.#options.guard?.(ENTRY_BYTES);
     const isFolder = header.type === "directory";
     if (name === "." && !isFolder)
       throw fieldError("invalid", "archive", `its entry "${header.name}" would replace the folder itself`, REMEDY);
@@ -149,7 +153,10 @@ class Unpacker {
     const { O_WRONLY, O_CREAT, O_EXCL, O_NOFOLLOW } = constants;
     const file = await open(path, O_WRONLY | O_CREAT | O_EXCL | O_NOFOLLOW, 0o600);
     try {
-      for await (const piece of content) await file.writeFile(piece);
+      for await (const piece of content) {
+        this.#options.guard?.(piece.length);
+        await file.writeFile(piece);
+      }
     } finally {
       await file.close();
     }

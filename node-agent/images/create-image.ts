@@ -7,6 +7,7 @@ import type { ImageSettings } from "./image-settings.ts";
 import { indexText } from "./layout.ts";
 import { requireName } from "./reference.ts";
 import type { ImageStore } from "./store.ts";
+import { createWriteGuard } from "./write-guard.ts";
 
 type Blob = { readonly digest: string; readonly size: number };
 type Manifest = { readonly layers: readonly (Blob & { readonly mediaType: string })[]; readonly config: Blob };
@@ -41,7 +42,11 @@ const ociType = (mediaType: string): string =>
  * Returns the digest of the new image. Throws `not_found` if the data of the parent is incomplete, `invalid` if the layer is
  * unsafe, and errors of its source.
  */
-export const createImage = async (images: Pick<ImageStore, "receive">, image: NewImage): Promise<string> => {
+export const createImage = async (
+  images: Pick<ImageStore, "receive">,
+  image: NewImage,
+  signal?: AbortSignal,
+): Promise<string> => {
   const names = image.name === "" ? [] : [requireName("image", image.name)];
   const created = new Date().toISOString();
   const added = await images.receive(
@@ -60,10 +65,12 @@ export const createImage = async (images: Pick<ImageStore, "receive">, image: Ne
       };
       const writeLayer = async (): Promise<Blob> => {
         const hash = createHash("sha256");
+        const guard = createWriteGuard(layout, signal);
         let size = 0;
         const file = await open(part, "w", 0o600);
         try {
           for await (const piece of image.layer) {
+            guard(piece.length);
             hash.update(piece);
             size += piece.length;
             await file.writeFile(piece);
@@ -98,7 +105,7 @@ export const createImage = async (images: Pick<ImageStore, "receive">, image: Ne
       };
       writeFileSync(join(layout, "index.json"), indexText([{ mediaType: manifest.mediaType, ...write(manifest) }]));
     },
-    image.architecture,
+    { architecture: image.architecture, signal },
   );
   return added.digest;
 };

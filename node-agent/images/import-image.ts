@@ -16,6 +16,7 @@ async function* dataOf(requests: AsyncIterator<ImportImageRequest>): AsyncGenera
 export const importImage = async (
   requests: AsyncIterable<ImportImageRequest>,
   images: Pick<ImageStore, "receive">,
+  signal?: AbortSignal,
 ): Promise<ImportImageResponse> => {
   const iterator = requests[Symbol.asyncIterator]();
   const first = await iterator.next();
@@ -26,15 +27,19 @@ export const importImage = async (
   const architecture = architectureOf(platform);
   const layer = decompress(dataOf(iterator));
   try {
-    const digest = await createImage(images, {
-      name,
-      comment,
-      settings,
-      architecture,
-      layer,
-      author: "",
-      createdBy: "",
-    });
+    const digest = await createImage(
+      images,
+      {
+        name,
+        comment,
+        settings,
+        architecture,
+        layer,
+        author: "",
+        createdBy: "",
+      },
+      signal,
+    );
     return { digest };
   } catch (error) {
     throw archiveError(error);

@@ -7,7 +7,8 @@ import type { UnpackedLayer } from "./unpack-layer.ts";
 export type LayerThread = {
   /**
    * Unpacks the archive at the path `archive` (tar, optionally gzip or zstd) into the existing, empty directory `dir`.
-   * @throws TswarmError `invalid` when the archive is damaged or unsafe, `internal` when the disk or the thread fails
+   * @throws TswarmError `invalid` when the archive is damaged or unsafe, `internal` when the disk or the thread fails, and the
+   * errors of write-guard.ts
    */
   unpack(archive: string, dir: string): Promise<UnpackedLayer>;
   /** Returns the digest of what such an archive has without its compression. Throws like `unpack`. */
@@ -16,15 +17,36 @@ export type LayerThread = {
   remove(paths: readonly string[]): Promise<void>;
 };
 
-/** Calls `use`. The thread starts with its first request, and ends when `use` has finished. */
-export const withLayerThread = async <T>(use: (thread: LayerThread) => Promise<T>): Promise<T> => {
-  const { bind, end } = createThread<LayerThread>(
+/** `cancelled` is shared memory, because a busy thread receives no messages. Its only number becomes 1. */
+export type LayerCalls = Pick<LayerThread, "remove"> & {
+  unpack(archive: string, dir: string, cancelled: Int32Array): Promise<UnpackedLayer>;
+  diffId(archive: string, cancelled: Int32Array): Promise<string>;
+};
+
+/**
+ * Calls `use`. The thread starts with its first request, and ends when `use` has finished.
+ * @param signal cancels all calls but `remove`
+ */
+export const withLayerThread = async <T>(
+  use: (thread: LayerThread) => Promise<T>,
+  signal?: AbortSignal,
+): Promise<T> => {
+  const { bind, end } = createThread<LayerCalls>(
     import.meta.resolve("#node-agent/images/layer-worker.ts"),
     "image layers",
   );
+  const cancelled = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));
+  const cancel = (): void => void Atomics.store(cancelled, 0, 1);
+  if (signal?.aborted) cancel();
+  signal?.addEventListener("abort", cancel);
   try {
-    return await use({ unpack: bind("unpack"), diffId: bind("diffId"), remove: bind("remove") });
+    return await use({
+      unpack: (archive, dir) => bind("unpack")(archive, dir, cancelled),
+      diffId: (archive) => bind("diffId")(archive, cancelled),
+      remove: bind("remove"),
+    });
   } finally {
+    signal?.removeEventListener("abort", cancel);
     await end();
   }
 };

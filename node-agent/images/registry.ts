@@ -170,7 +170,7 @@ export const createRegistry = ({ images, maxSilenceMs, ...options }: RegistryOpt
       writeFileSync(path, manifest);
       writeFileSync(join(layout, "index.json"), indexText([await descriptorOf(path)]));
     };
-    return images.receive({ digest, names, isPulled: true }, copy, architecture);
+    return images.receive({ digest, names, isPulled: true }, copy, { architecture, signal: call.signal });
   };
 
   const findManifest: Registry["manifest"] = async (image, auth) => {

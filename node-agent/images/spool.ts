@@ -5,6 +5,7 @@ import { open } from "node:fs/promises";
 import { join, posix } from "node:path";
 import type { ExpectedFiles } from "./expected-files.ts";
 import { tarEntries } from "./tar-entries.ts";
+import { ENTRY_BYTES, type WriteGuard } from "./write-guard.ts";
 
 export type SpooledFile = { readonly path: string; readonly digest: string; readonly sizeBytes: number };
 
@@ -21,6 +22,7 @@ export type SpooledArchive = ReadonlyMap<string, SpooledFile>;
 export const spoolArchive = async (
   source: AsyncIterable<Uint8Array>,
   dir: string,
+  guard: WriteGuard,
   expected?: ExpectedFiles,
 ): Promise<SpooledArchive> => {
   const files = new Map<string, SpooledFile>();
@@ -28,9 +30,10 @@ export const spoolArchive = async (
   let written = 0;
   for await (const { header, content } of tarEntries(source)) {
     const name = posix.normalize(header.name);
+    guard(ENTRY_BYTES);
     expected?.check(name, header.size ?? 0);
     if (header.type === "file" || header.type === "contiguous-file") {
-      const file = await spoolFile(content, join(dir, `entry-${written++}`));
+      const file = await spoolFile(content, join(dir, `entry-${written++}`), guard);
       await expected?.received(name, file);
       files.set(name, file);
       continue;
@@ -46,12 +49,13 @@ export const spoolArchive = async (
   return files;
 };
 
-const spoolFile = async (content: AsyncIterable<Uint8Array>, path: string): Promise<SpooledFile> => {
+const spoolFile = async (content: AsyncIterable<Uint8Array>, path: string, guard: WriteGuard): Promise<SpooledFile> => {
   const hash = createHash("sha256");
   let sizeBytes = 0;
   const handle = await open(path, "wx", 0o600);
   try {
     for await (const chunk of content) {
+      guard(chunk.byteLength);
       hash.update(chunk);
       sizeBytes += chunk.byteLength;
       await handle.writeFile(chunk);

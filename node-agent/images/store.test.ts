@@ -370,6 +370,34 @@ describe("image store", () => {
     expect(await failure(() => load(archive))).to.contain(`the layer's content has the digest ${digestOf(forged)}`);
   });
 
+  it("stops a bomb before the disk is full, in a layer and in the archive itself", async () => {
+    const layer = await tar([file("zeros", "\0".repeat(17 << 20))]);
+    execFileSync("mount", ["-t", "tmpfs", "-o", "size=16800k", "none", root]);
+    try {
+      store = await open();
+      const inLayer = await dockerArchive(["a:1"], [gzipSync(layer)], configOf([layer]));
+      for (const archive of [inLayer, gzipSync(layer)]) {
+        expect(await failure(() => load(archive))).to.match(/^exhausted archive: the disk is full, except for 1 MiB/);
+        expect([readdirSync(join(dir, "tmp")), layersOnDisk()]).to.deep.equal([[], 0]);
+      }
+    } finally {
+      execFileSync("umount", [root]);
+    }
+  });
+
+  it("stops unpacking when a load is cancelled, and leaves nothing", async () => {
+    const layer = await tar([file("a", "a")]);
+    const ending = new AbortController();
+    const archive = await dockerArchive(["a:1"], [layer]);
+    const loading = failure(() => store.load(inPieces(archive), undefined, ending.signal));
+    const isUnpacking = () =>
+      readdirSync(join(dir, "tmp")).some((name) => existsSync(join(dir, "tmp", name, "layer-0")));
+    while (!isUnpacking()) await new Promise(setImmediate);
+    ending.abort();
+    expect(await loading).to.match(/^cancelled/);
+    expect([readdirSync(join(dir, "tmp")), layersOnDisk(), store.list()]).to.deep.equal([[], 0, []]);
+  });
+
   it("does not decompress a layer twice, which would multiply the ratio of a bomb", async () => {
     const inner = gzipSync(await tar([file("a", "a")]));
     const archive = await dockerArchive(["a:1"], [gzipSync(inner)], configOf([inner]));

@@ -56,6 +56,7 @@ import {
 import { nodeArchitecture } from "./platform.ts";
 import { assignableName, canonicalName, digestPrefix, remoteReference, requireName } from "./reference.ts";
 import { spoolArchive } from "./spool.ts";
+import { createWriteGuard } from "./write-guard.ts";
 
 export type ResolvedImage = {
   readonly digest: string;
@@ -89,6 +90,13 @@ export type WantedImage = {
 /** Files on the disk of the store. `layout` is a new folder, `blobs` has a folder "sha256" with existing blobs. */
 export type ReceivingFolders = { readonly layout: string; readonly blobs: string };
 
+export type ReceiveOptions = {
+  /** Such as "arm64"; default: that of this node. */
+  readonly architecture?: string;
+  /** Cancels the unpacking of layers. */
+  readonly signal?: AbortSignal | undefined;
+};
+
 /** `ref` is a name[:tag], a digest, or a unique prefix of a digest. */
 export type ImageStore = {
   /**
@@ -97,19 +105,18 @@ export type ImageStore = {
    * has the names in the archive.
    * @throws TswarmError `invalid` when the archive is damaged, truncated or not an image archive
    * @param wanted adds only this image. The archive may lack blobs that the store has
-   * @throws the errors of `source`
+   * @throws the errors of `source`, and those of write-guard.ts
    */
-  load(source: AsyncIterable<Uint8Array>, wanted?: WantedImage): Promise<NodeImage[]>;
+  load(source: AsyncIterable<Uint8Array>, wanted?: WantedImage, signal?: AbortSignal): Promise<NodeImage[]>;
   /**
    * Adds an image that `copy` writes: the missing blobs to the existing ones, and index.json to `layout`. If the copy
    * is cancelled or its source is unavailable, the next one can use the blobs that it has left. After other errors they are
    * removed. Other changes don't wait for the copy.
-   * @param architecture such as "arm64"; default: that of this node
    */
   receive(
     wanted: WantedImage,
     copy: (folders: ReceivingFolders) => Promise<void>,
-    architecture?: string,
+    options?: ReceiveOptions,
   ): Promise<NodeImage>;
   /**
    * Unpacks the lost layers of an image again from their archives. Returns false if there is no such image, or if archives
@@ -265,8 +272,9 @@ const addImages = async (
   images: readonly ArchivedImage[],
   tmp: string,
   isPulled: boolean,
+  signal: AbortSignal | undefined,
 ): Promise<NodeImage[]> => {
-  const fresh = await unpackMissing(paths, images, index(), tmp);
+  const fresh = await unpackMissing(paths, images, index(), tmp, signal);
   // The disk may be full. Then existing blobs must stay whole, and there must be no part of a new one.
   const writeBlob = (digest: string, bytes: Uint8Array): void => {
     const part = join(tmp, "blob");
@@ -326,6 +334,7 @@ const loadArchive = async (
   { paths, logger }: Images,
   source: AsyncIterable<Uint8Array>,
   add: (images: readonly ArchivedImage[], tmp: string) => Promise<NodeImage[]>,
+  signal: AbortSignal | undefined,
   wanted?: string,
 ): Promise<NodeImage[]> => {
   const tmp = await mkdtemp(join(paths.tmp, "load-"));
@@ -340,7 +349,12 @@ const loadArchive = async (
     }
   };
   try {
-    const spooled = await spoolArchive(watched(), tmp, wanted === undefined ? undefined : expectImage(wanted));
+    const spooled = await spoolArchive(
+      watched(),
+      tmp,
+      createWriteGuard(tmp, signal),
+      wanted === undefined ? undefined : expectImage(wanted),
+    );
     const present = wanted === undefined ? undefined : layoutFiles("", paths.blobs);
     const archive = { get: (name: string) => spooled.get(name) ?? present?.get(name) };
     const loaded = await add(await readArchive(archive, nodeArchitecture), tmp);
@@ -446,7 +460,7 @@ export const openImageStore = async ({ dir, logger }: { dir: string; logger: Log
     lastChange = result.catch(() => {});
     return result;
   };
-  const tryToReceive: ImageStore["receive"] = (wanted, copy, architecture = nodeArchitecture) =>
+  const tryToReceive: ImageStore["receive"] = (wanted, copy, { architecture = nodeArchitecture, signal } = {}) =>
     store.keepBlobs(async () => {
       // A removal that began before may still remove blobs.
       await serialize(async () => {});
@@ -454,7 +468,7 @@ export const openImageStore = async ({ dir, logger }: { dir: string; logger: Log
       try {
         await copy({ layout, blobs: dirname(paths.blobs) });
         const images = await readArchive(layoutFiles(join(layout, "index.json"), paths.blobs), architecture);
-        const [added] = await serialize(() => addImages(store, only(images, wanted), layout, wanted.isPulled));
+        const [added] = await serialize(() => addImages(store, only(images, wanted), layout, wanted.isPulled, signal));
         logger.info("image received", { image: wanted.names, digest: wanted.digest });
         return added!;
       } finally {
@@ -469,15 +483,15 @@ export const openImageStore = async ({ dir, logger }: { dir: string; logger: Log
   return {
     receive,
 
-    load(source, wanted) {
+    load(source, wanted, signal) {
       const add = (images: readonly ArchivedImage[], tmp: string) =>
         serialize(async () =>
           wanted === undefined
-            ? withArchivedNames(await addImages(store, images, tmp, false), images)
-            : addImages(store, only(images, wanted), tmp, wanted.isPulled),
+            ? withArchivedNames(await addImages(store, images, tmp, false, signal), images)
+            : addImages(store, only(images, wanted), tmp, wanted.isPulled, signal),
         );
-      if (wanted === undefined) return loadArchive(store, source, add);
-      return store.keepBlobs(() => loadArchive(store, source, add, wanted.digest));
+      if (wanted === undefined) return loadArchive(store, source, add, signal);
+      return store.keepBlobs(() => loadArchive(store, source, add, signal, wanted.digest));
     },
 
     blobs: () =>
@@ -637,7 +651,13 @@ const requireDiffId = ({ diffId }: ArchivedImage["layers"][number], found: strin
 };
 
 /** Unpacks the layers that the store does not have into directories below `tmp`. */
-const unpackMissing = async (paths: StorePaths, images: readonly ArchivedImage[], index: ImageIndex, tmp: string) => {
+const unpackMissing = async (
+  paths: StorePaths,
+  images: readonly ArchivedImage[],
+  index: ImageIndex,
+  tmp: string,
+  signal: AbortSignal | undefined,
+) => {
   const fresh = new Map<string, { path: string; sizeBytes: number }>();
   const created: string[] = [];
   /** The diff ID of each archive that has been checked. */
@@ -666,7 +686,7 @@ const unpackMissing = async (paths: StorePaths, images: readonly ArchivedImage[]
       await thread.remove(created).catch(() => {});
       throw thrown;
     }
-  });
+  }, signal);
   return fresh;
 };
 

@@ -38,7 +38,7 @@ export const createImageSupply = ({ images, registry, fetch, logger }: SupplyOpt
         yield piece.data;
       }
     };
-    await images.load(bytes(), { digest, names: [], isPulled: false });
+    await images.load(bytes(), { digest, names: [], isPulled: false }, signal);
     const { repository = "", tag = "" } = remoteReference(image) ?? {};
     // Services can name an image by the beginning of its digest.
     if (tag === "" || digest.startsWith(`sha256:${digestPrefix(image)}`)) return;

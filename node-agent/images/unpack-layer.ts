@@ -25,9 +25,10 @@ import {
 import { join, posix } from "node:path";
 import { fieldError } from "#base/errors.ts";
 import { type RawPath, rawPath } from "#base/node/file-names.ts";
-import { plainTarEntries, type TarHeader, xattrsOf } from "#base/node/tar/read-entries.ts";
+import { plainTarEntries, type TarContent, type TarHeader, xattrsOf } from "#base/node/tar/read-entries.ts";
 import { makeNode, makeWhiteout, markOpaque, setXattr } from "#node-agent/runtime/overlay-whiteout.ts";
 import { decompressLayer } from "./decompress.ts";
+import { ENTRY_BYTES, type WriteGuard } from "./write-guard.ts";
 
 export type UnpackedLayer = {
   /** The sha256 digest of the uncompressed archive, which is the layer's diff ID. */
@@ -47,15 +48,20 @@ const OPAQUE = ".wh..wh..opq";
  * Unpacks `source` (tar, optionally gzip or zstd) into the existing, empty directory `dir`. Needs root, and blocks the thread:
  * asynchronous calls for each file would take several times as long.
  */
-export const unpackLayer = async (source: AsyncIterable<Uint8Array>, dir: string): Promise<UnpackedLayer> => {
+export const unpackLayer = async (
+  source: AsyncIterable<Uint8Array>,
+  dir: string,
+  guard: WriteGuard,
+): Promise<UnpackedLayer> => {
   const hash = createHash("sha256");
   const hashed = async function* () {
     for await (const chunk of decompressLayer(source)) {
+      guard(0);
       hash.update(chunk);
       yield chunk;
     }
   };
-  const layer = new LayerDirectory(dir);
+  const layer = new LayerDirectory(dir, guard);
   for await (const { header, content } of plainTarEntries(hashed())) {
     const name = requireInside(header.name);
     if (header.type === "file" || header.type === "contiguous-file") await layer.addFile(name, header, content);
@@ -69,26 +75,31 @@ export const unpackLayer = async (source: AsyncIterable<Uint8Array>, dir: string
 };
 
 /** The digest that `unpackLayer` would return. */
-export const diffIdOf = async (source: AsyncIterable<Uint8Array>): Promise<string> => {
+export const diffIdOf = async (source: AsyncIterable<Uint8Array>, guard: WriteGuard): Promise<string> => {
   const hash = createHash("sha256");
-  for await (const chunk of decompressLayer(source)) hash.update(chunk);
+  for await (const chunk of decompressLayer(source)) {
+    guard(0);
+    hash.update(chunk);
+  }
   return `sha256:${hash.digest("hex")}`;
 };
 
 class LayerDirectory {
   sizeBytes = 0;
   readonly #dir: string;
+  readonly #guard: WriteGuard;
   readonly #made = new Map<string, Made>([["", "directory"]]);
   readonly #directoryTimes = new Map<string, Date>();
 
-  constructor(dir: string) {
+  constructor(dir: string, guard: WriteGuard) {
+    this.#guard = guard;
     this.#dir = dir;
     chmodSync(dir, 0o755);
   }
 
-  async addFile(name: string, header: TarHeader, content: AsyncIterable<Uint8Array>): Promise<void> {
+  async addFile(name: string, header: TarHeader, content: TarContent): Promise<void> {
     if (posix.basename(name).startsWith(WHITEOUT)) {
-      for await (const _ of content);
+      content.resume();
       this.#whiteOut(name);
       return;
     }
@@ -96,6 +107,7 @@ class LayerDirectory {
     const file = openSync(path, "wx", 0o600);
     try {
       for await (const chunk of content) {
+        this.#guard(chunk.byteLength);
         this.sizeBytes += chunk.byteLength;
         writeFileSync(file, chunk);
       }
@@ -183,6 +195,7 @@ class LayerDirectory {
    */
   #replace(name: string, made: Made): RawPath {
     if (name === "") throw fieldError("invalid", "layer", "its root is not a directory", REMEDY);
+    this.#guard(ENTRY_BYTES);
     this.#requireDirectory(dirnameOf(name), name);
     const path = this.#pathOf(name);
     const present = this.#made.get(name);
