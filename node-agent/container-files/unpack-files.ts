@@ -18,7 +18,8 @@ import { open } from "node:fs/promises";
 import { posix } from "node:path";
 import { fieldError } from "#base/errors.ts";
 import { namesIn, type RawPath, rawPath } from "#base/node/file-names.ts";
-import { type TarContent, type TarHeader, xattrsOf } from "#base/node/tar/read-entries.ts";
+import { xattrsOf } from "#base/node/tar/read-entries.ts";
+import type { TarHeader } from "#base/node/tar/read-header.ts";
 import { archiveError } from "#node-agent/images/archive-error.ts";
 import { tarEntries } from "#node-agent/images/tar-entries.ts";
 import { ownerOf } from "#node-agent/images/unpack-layer.ts";
@@ -89,32 +90,28 @@ class Unpacker {
     this.#options = options;
   }
 
-  async add(header: TarHeader, content: TarContent): Promise<void> {
+  async add(header: TarHeader, content: AsyncIterable<Uint8Array>): Promise<void> {
     const name = relativeName(header.name, this.#options.isRoot);
     this.#options.guard?.(ENTRY_BYTES);
     const isFolder = header.type === "directory";
     if (name === "." && !isFolder)
       throw fieldError("invalid", "archive", `its entry "${header.name}" would replace the folder itself`, REMEDY);
     // GNU tar writes a link to itself for a file that it gets twice.
-    if (header.type === "link" && relativeName(header.linkname!, this.#options.isRoot) === name) {
-      content.resume();
-      return;
-    }
+    if (header.type === "link" && relativeName(header.linkname, this.#options.isRoot) === name) return;
     const folder = this.#openParent(name);
     try {
       const path = pathIn(folder, posix.basename(name));
       if (!this.#makeRoom(path, name, isFolder)) {
         if (isFolder) mkdirSync(path);
-        else if (header.type === "file" || header.type === "contiguous-file") await this.#writeFile(path, content);
-        else if (header.type === "symlink") symlinkSync(rawPath(header.linkname!), path);
-        else if (header.type === "link") return this.#link(header.linkname!, path);
+        else if (header.type === "file") await this.#writeFile(path, content);
+        else if (header.type === "symlink") symlinkSync(rawPath(header.linkname), path);
+        else if (header.type === "link") return this.#link(header.linkname, path);
         else this.#makeNode(path, header);
       }
       if (name !== "." || this.#options.ownsFolder) this.#applyOwner(path, header);
       if (isFolder && name !== ".") this.#folders.set(name, ownerOf(header).mtime);
     } finally {
       closeFd(folder);
-      content.resume();
     }
   }
 
@@ -149,7 +146,7 @@ class Unpacker {
     return false;
   }
 
-  async #writeFile(path: RawPath, content: TarContent): Promise<void> {
+  async #writeFile(path: RawPath, content: AsyncIterable<Uint8Array>): Promise<void> {
     const { O_WRONLY, O_CREAT, O_EXCL, O_NOFOLLOW } = constants;
     const file = await open(path, O_WRONLY | O_CREAT | O_EXCL | O_NOFOLLOW, 0o600);
     try {
@@ -163,9 +160,9 @@ class Unpacker {
   }
 
   #makeNode(path: RawPath, { name, type, devmajor, devminor }: TarHeader): void {
-    const kind = NODE_KINDS[type ?? ""];
+    const kind = NODE_KINDS[type];
     if (kind === undefined) throw fieldError("unsupported", name, `entries of type ${type} are unknown`, REMEDY);
-    makeNode(path, kind | 0o600, devmajor ?? 0, devminor ?? 0);
+    makeNode(path, kind | 0o600, devmajor, devminor);
   }
 
   #link(target: string, path: RawPath): void {

@@ -31,16 +31,15 @@ export const spoolArchive = async (
   for await (const { header, content } of tarEntries(source)) {
     const name = posix.normalize(header.name);
     guard(ENTRY_BYTES);
-    expected?.check(name, header.size ?? 0);
-    if (header.type === "file" || header.type === "contiguous-file") {
+    expected?.check(name, header.size);
+    if (header.type === "file") {
       const file = await spoolFile(content, join(dir, `entry-${written++}`), guard);
       await expected?.received(name, file);
       files.set(name, file);
       continue;
     }
-    if (header.type === "symlink") links.set(name, posix.join(posix.dirname(name), header.linkname ?? ""));
-    if (header.type === "link") links.set(name, posix.normalize(header.linkname ?? ""));
-    content.resume();
+    if (header.type === "symlink") links.set(name, posix.join(posix.dirname(name), header.linkname));
+    if (header.type === "link") links.set(name, posix.normalize(header.linkname));
   }
   for (const [name, target] of links) {
     const file = files.get(target) ?? files.get(links.get(target) ?? "");

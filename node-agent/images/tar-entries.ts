@@ -10,7 +10,7 @@ export const tarEntries = (source: AsyncIterable<Uint8Array>, needsEnd = false):
 /** Reads a tar stream to its end. Throws `invalid` if it is damaged or truncated. */
 export const checkArchive = async (source: AsyncIterable<Uint8Array>): Promise<void> => {
   try {
-    for await (const { content } of tarEntries(source, true)) content.resume();
+    for await (const _ of tarEntries(source, true));
   } catch (error) {
     throw archiveError(error);
   }

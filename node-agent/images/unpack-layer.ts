@@ -25,7 +25,8 @@ import {
 import { join, posix } from "node:path";
 import { fieldError } from "#base/errors.ts";
 import { type RawPath, rawPath } from "#base/node/file-names.ts";
-import { plainTarEntries, type TarContent, type TarHeader, xattrsOf } from "#base/node/tar/read-entries.ts";
+import { plainTarEntries, xattrsOf } from "#base/node/tar/read-entries.ts";
+import type { TarHeader } from "#base/node/tar/read-header.ts";
 import { makeNode, makeWhiteout, markOpaque, setXattr } from "#node-agent/runtime/overlay-whiteout.ts";
 import { decompressLayer } from "./decompress.ts";
 import { ENTRY_BYTES, type WriteGuard } from "./write-guard.ts";
@@ -64,11 +65,8 @@ export const unpackLayer = async (
   const layer = new LayerDirectory(dir, guard);
   for await (const { header, content } of plainTarEntries(hashed())) {
     const name = requireInside(header.name);
-    if (header.type === "file" || header.type === "contiguous-file") await layer.addFile(name, header, content);
-    else {
-      layer.add(name, header);
-      content.resume();
-    }
+    if (header.type === "file") await layer.addFile(name, header, content);
+    else layer.add(name, header);
   }
   layer.finish();
   return { digest: `sha256:${hash.digest("hex")}`, sizeBytes: layer.sizeBytes };
@@ -97,9 +95,8 @@ class LayerDirectory {
     chmodSync(dir, 0o755);
   }
 
-  async addFile(name: string, header: TarHeader, content: TarContent): Promise<void> {
+  async addFile(name: string, header: TarHeader, content: AsyncIterable<Uint8Array>): Promise<void> {
     if (posix.basename(name).startsWith(WHITEOUT)) {
-      content.resume();
       this.#whiteOut(name);
       return;
     }

@@ -1,6 +1,5 @@
-import { TswarmError } from "#base/errors.ts";
 import { plainTarEntries, xattrsOf } from "#base/node/tar/read-entries.ts";
-import { isEntryType, paddingFor, tarEnd, tarHeader } from "#base/node/tar/write-header.ts";
+import { paddingFor, tarEnd, tarHeader } from "#base/node/tar/write-header.ts";
 
 /** The permissions, and the bit with which only owners may delete what is in a folder. */
 const WITHOUT_SET_ID = 0o1777;
@@ -23,22 +22,15 @@ export async function* renameEntries(
   };
   for await (const { header, content } of plainTarEntries(archive)) {
     const { type, name, linkname, mode } = header;
-    if (!isEntryType(type)) throw new TswarmError("unsupported", `${name} can't be copied: its type is ${type}.`);
-    const size = type === "file" ? header.size : 0;
     yield tarHeader({
       ...header,
-      type,
-      size,
       name: rename(name),
       linkname: type === "link" ? rename(linkname) : linkname,
       mode: keepsOwners ? mode : mode & WITHOUT_SET_ID,
       xattrs: xattrsOf(header),
     });
-    if (size === 0) content.resume();
-    else {
-      yield* content;
-      yield paddingFor(size);
-    }
+    yield* content;
+    yield paddingFor(header.size);
   }
   yield tarEnd();
 }

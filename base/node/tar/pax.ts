@@ -15,18 +15,19 @@ export const paxRecord = (name: string, value: Uint8Array): Buffer => {
   return Buffer.concat([Buffer.from(String(length)), rest]);
 };
 
-/** Returns the records with names and extended attributes, with values as latin1 text. Ends at a damaged record. */
-export const binaryRecords = (header: Buffer): Record<string, string> => {
-  const found: Record<string, string> = {};
+/** The value is latin1 text, so that it keeps its bytes. */
+export type PaxRecord = readonly [name: string, value: string];
+
+/** Decodes the records of a pax header. Ends at a damaged one. */
+export const paxRecords = (header: Buffer): PaxRecord[] => {
+  const found: PaxRecord[] = [];
   for (let at = 0; at < header.length; ) {
     const space = header.indexOf(0x20, at);
-    const length = Number(header.toString("latin1", at, space));
-    if (space < 0 || !(length > space - at)) break;
     const separator = header.indexOf(0x3d, space);
-    const name = header.toString("utf8", space + 1, separator);
-    if (["path", "linkpath", SPARSE_NAME].includes(name) || name.startsWith(XATTR))
-      found[name] = header.toString("latin1", separator + 1, at + length - 1);
-    at += length;
+    const end = at + Number(header.toString("latin1", at, space));
+    if (space < 0 || separator < 0 || !Number.isInteger(end) || end <= separator || end > header.length) break;
+    found.push([header.toString("utf8", space + 1, separator), header.toString("latin1", separator + 1, end - 1)]);
+    at = end;
   }
   return found;
 };

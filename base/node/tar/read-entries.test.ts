@@ -43,12 +43,32 @@ describe("plainTarEntries", () => {
     return names;
   };
 
-  for (const flags of ["--format=v7", "--format=posix --sparse --hole-detection=raw"])
+  const sparse = ["gnu", ...["0.0", "0.1", "1.0"].map((version) => `posix --sparse-version=${version}`)];
+  for (const flags of ["--format=v7", ...sparse.map((format) => `--format=${format} --sparse --hole-detection=raw`)])
     it(`reads what tar ${flags} writes`, async () => expect(await read(flags)).to.deep.equal(["hölzer", "next"]));
 
-  for (const flags of ["--format=gnu", "--format=posix --sparse-version=0.1"])
-    it(`refuses the sparse files of tar ${flags}`, async () =>
-      expect(await messageOf(read(`${flags} --sparse --hole-detection=raw`))).to.contain("without --sparse"));
+  const headersOf = async (archive: Buffer) => {
+    const headers = [];
+    for await (const { header } of plainTarEntries(Readable.from([archive]), true)) headers.push(header);
+    return headers;
+  };
+
+  for (const format of ["gnu", "posix"])
+    it(`reads long names, large ids and early times of the format ${format}, and skips contents`, async () => {
+      const long = "n".repeat(200);
+      const flags = [`--format=${format}`, "--owner=a:3000000", "--mtime=@-5", `--transform=s/next/${long}/`];
+      const archive = execFileSync("tar", ["-c", ...flags, "hölzer", "next", "next"], { cwd: dir });
+      const [, file, link] = await headersOf(archive);
+      expect(file).to.deep.include({ name: long, uid: 3_000_000, mtime: new Date(-5_000), size: 4 });
+      expect(link).to.include({ type: "link", linkname: long });
+    });
+
+  it("refuses damaged and truncated archives", async () => {
+    const archive = execFileSync("tar", ["-c", "next"], { cwd: dir });
+    const damaged = [Buffer.concat([Buffer.from("x"), archive]), archive.subarray(0, 514), archive.subarray(0, 1024)];
+    const messages = await Promise.all(damaged.map((bytes) => messageOf(headersOf(bytes))));
+    expect(messages).to.deep.equal(["a header is wrong", "unexpected end of data", "its end is missing"]);
+  });
 });
 
 describe("fillHoles", () => {
@@ -62,6 +82,6 @@ describe("fillHoles", () => {
   for (const [name, map] of Object.entries(maps))
     it(`refuses ${name}`, async () => {
       const content = Readable.from([Buffer.from(`${map.padEnd(512, "\0")}abc`)]);
-      expect(await messageOf(buffer(fillHoles(content, 10)))).to.equal("the map of a sparse file is wrong");
+      expect(await messageOf(buffer(fillHoles(content, { size: 10 })))).to.equal("the map of a sparse file is wrong");
     });
 });

@@ -4,10 +4,10 @@ import { encodeName } from "#base/node/file-names.ts";
 import { paxRecord, XATTR } from "./pax.ts";
 
 /** Archives consist of blocks of this many bytes. */
-const BLOCK = 512;
+export const BLOCK = 512;
 const NAME_BYTES = 100;
 
-const TYPE_FLAGS = {
+export const TYPE_FLAGS = {
   file: "0",
   link: "1",
   symlink: "2",
@@ -18,8 +18,6 @@ const TYPE_FLAGS = {
 };
 
 export type EntryType = keyof typeof TYPE_FLAGS;
-
-export const isEntryType = (type: string): type is EntryType => Object.hasOwn(TYPE_FLAGS, type);
 
 export type NewEntry = {
   readonly type: EntryType;
