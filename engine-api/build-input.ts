@@ -1,16 +1,50 @@
 // What the node's builder gets from the Engine API, whichever protocol the client speaks.
+
+import { compressionOf } from "#base/compression.ts";
 import { fieldError } from "#base/errors.ts";
+import { peek } from "#base/node/peek.ts";
+import { BLOCK, paddingFor, tarEnd, tarHeader } from "#base/node/tar/write-header.ts";
 import type { BuildImageRequest, BuildStart } from "#proto/gen/node.ts";
 
 const PIECE = 256 << 10;
 
-/** Downloads the files of a build. Throws `unsupported` for Git repositories. */
-export const remoteFiles = async (url: string, signal: AbortSignal): Promise<AsyncIterable<Uint8Array>> => {
+/** A Dockerfile at a URL is kept in memory. */
+const MAX_DOCKERFILE_BYTES = 4 << 20;
+
+/** Yields an archive with only this Dockerfile. */
+async function* archiveOf(dockerfile: AsyncIterable<Uint8Array>, name: string): AsyncGenerator<Uint8Array> {
+  const pieces: Uint8Array[] = [];
+  let size = 0;
+  for await (const piece of dockerfile) {
+    size += piece.length;
+    if (size > MAX_DOCKERFILE_BYTES)
+      throw fieldError("invalid", "remote", "it is too large for a Dockerfile", "Check the URL");
+    pieces.push(piece);
+  }
+  const header = tarHeader({ type: "file", name, size, mode: 0o600, uid: 0, gid: 0, mtime: new Date(0) });
+  yield* [header, ...pieces, paddingFor(size), tarEnd()];
+}
+
+/**
+ * Downloads the files of a build, which are an archive or a Dockerfile. Returns an archive. Throws `unsupported` for Git repositories.
+ * @param dockerfile the path at which the build expects it
+ */
+export const remoteFiles = async (
+  url: string,
+  dockerfile: string,
+  signal: AbortSignal,
+): Promise<AsyncIterable<Uint8Array>> => {
   if (!/^https?:\/\//.test(url) || /\.git(?:#|$)/.test(url))
     throw fieldError("unsupported", "remote", `${url} is not the URL of an archive`, "Clone it, and build the folder");
-  const response = await fetch(url, { signal });
-  if (response.ok && response.body) return response.body;
-  throw fieldError("invalid", "remote", `${url} answered ${response.status}`, "Check the URL");
+  const response = await fetch(url, { signal }).catch((cause) => {
+    throw fieldError("invalid", "remote", `can't download ${url}: ${(cause.cause ?? cause).message}`, "Check the URL");
+  });
+  if (!response.ok || !response.body)
+    throw fieldError("invalid", "remote", `${url} answered ${response.status}`, "Check the URL");
+  const { head, whole } = await peek(response.body, BLOCK);
+  // The header of a tar archive has zeros, and text has none.
+  const isArchive = compressionOf(head) !== undefined || head.subarray(0, BLOCK).includes(0);
+  return isArchive ? whole : archiveOf(whole, dockerfile || "Dockerfile");
 };
 
 /** The messages that begin a build. @param files an archive */

@@ -74,7 +74,8 @@ const buildOf = async (
     return { start, session, dockerfile: await sessionWith("dockerfile"), context: await sessionWith("context") };
   const dockerfile = options.dockerfilekey === undefined ? undefined : await sessionWith("dockerfile");
   const url = URL.parse(options.context);
-  const context = url?.host === UPLOAD_HOST ? session.upload(url) : await remoteFiles(options.context, signal);
+  const context =
+    url?.host === UPLOAD_HOST ? session.upload(url) : await remoteFiles(options.context, start.dockerfile, signal);
   return { start, session, dockerfile, context };
 };
 

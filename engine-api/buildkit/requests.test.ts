@@ -111,9 +111,9 @@ describe("requests of BuildKit's clients", () => {
 
   it("reports steps, their output, the cache and an error", async () => {
     script = async function* () {
-      yield { $case: "step", value: { number: 1, count: 2, instruction: "COPY a b" } };
+      yield { $case: "step", value: { number: 1, count: 2, instruction: "COPY a b", triggers: 0, isTrigger: false } };
       yield { $case: "cachedLayer", value: "1" };
-      yield { $case: "step", value: { number: 2, count: 2, instruction: "RUN c" } };
+      yield { $case: "step", value: { number: 2, count: 2, instruction: "RUN c", triggers: 0, isTrigger: false } };
       yield { $case: "stderr", value: Buffer.from("oops") };
       throw new TswarmError("invalid", "c failed");
     };

@@ -80,7 +80,7 @@ const buildOf = async ({ query, request }: Call, signal: AbortSignal): Promise<B
     context,
   });
   if (remote === UPLOAD) return withArchive(uploadedFiles(query.get("buildid") ?? "", signal));
-  return withArchive(remote === "" ? request : await remoteFiles(remote, signal));
+  return withArchive(remote === "" ? request : await remoteFiles(remote, start.dockerfile, signal));
 };
 
 /** Yields the lines that answer `POST /build?version=2`. */

@@ -32,30 +32,43 @@ const lacksCache = async ({ query }: Call, { local }: Api): Promise<boolean> => 
   return found.every(({ status }) => status === "rejected");
 };
 
+/** With `q`, the output is only sent if the build fails. This many of its last lines are kept, which may be long. */
+const MAX_QUIET_LINES = 200;
+/** Older clients know no lines with `aux`. */
+const FIRST_WITH_AUX = 30;
+
+/** Docker begins its answer before it looks for images and networks. Clients have another kind of error for what fails then. */
+const isAboutStep = ({ code, issues }: TswarmError): boolean => code === "not_found" || issues[0]?.field === "image";
+
 async function* build(call: Call, api: Api): AsyncGenerator<object> {
   const { query, request, signal } = call;
   const header = request.headers["x-registry-config"];
   const noCache = flagOf(query, "nocache") || (await lacksCache(call, api));
   const credentials = header === undefined ? undefined : String(header);
-  const start: BuildStart = { ...buildStart(query, credentials), noCache, allStages: true };
+  const start: BuildStart = { ...buildStart(query, credentials), noCache, isClassic: true };
   const isQuiet = flagOf(query, "q");
   const remote = query.get("remote");
-  const files = remote ? await remoteFiles(remote, signal) : request;
+  const files = remote ? await remoteFiles(remote, start.dockerfile, signal) : request;
+  const withheld: object[] = [];
   let hasBegun = false;
   try {
     for await (const { output } of api.local.buildImage(buildRequests(start, files), { signal })) {
-      if (output?.$case === "image")
+      if (output === undefined) continue;
+      hasBegun = true;
+      if (output.$case === "image")
         for (const event of buildEvents(output.value, start.names, Date.now())) api.events.add(event);
-      for (const line of output === undefined ? [] : buildLines(output, start.names, isQuiet)) {
-        hasBegun = true;
-        yield line;
-      }
+      const lines = buildLines(output, start.names).filter(
+        (line) => call.version >= FIRST_WITH_AUX || !("aux" in line),
+      );
+      if (!isQuiet) yield* lines;
+      else if (output.$case === "image") yield { stream: `${output.value}\n` };
+      else withheld.splice(0, withheld.push(...lines) - MAX_QUIET_LINES);
     }
-  } catch (error) {
-    const { message } = TswarmError.from(error);
-    const code = exitCodeOf(message);
-    if (!hasBegun && code === undefined) throw error;
-    yield errorLine(message, code);
+  } catch (thrown) {
+    const error = TswarmError.from(thrown);
+    if (!hasBegun && !isAboutStep(error)) throw thrown;
+    yield* withheld;
+    yield errorLine(error.message, exitCodeOf(error.message));
   }
 }
 

@@ -28,7 +28,8 @@ const textsOf = (value: unknown): Record<string, string> =>
     Object.entries(value ?? {}).filter((entry): entry is [string, string] => typeof entry[1] === "string"),
   );
 
-const numberOf = (query: URLSearchParams, name: string): number => Math.max(0, Number(query.get(name)) || 0);
+const numberOf = (query: URLSearchParams, name: string): number =>
+  Math.max(0, Math.trunc(Number(query.get(name))) || 0);
 
 const isSet = (query: URLSearchParams, name: string): boolean =>
   !["", "0", "no", "false", "none"].includes((query.get(name) ?? "").toLowerCase());
@@ -49,6 +50,8 @@ const ulimitsOf = (query: URLSearchParams): BuildStart["ulimits"] =>
 
 /** Translates the parameters of a build. @param credentials the header X-Registry-Config */
 export const buildStart = (query: URLSearchParams, credentials: string | undefined): Omit<BuildStart, "noCache"> => {
+  if (query.get("cgroupparent"))
+    throw fieldError("unsupported", "cgroupparent", "the node chooses the control groups of builds", "Leave it out");
   const network = query.get("networkmode") ?? "";
   return {
     dockerfile: query.get("dockerfile") ?? "",
@@ -64,11 +67,17 @@ export const buildStart = (query: URLSearchParams, credentials: string | undefin
     network: network === "default" ? "" : network,
     shmSizeBytes: numberOf(query, "shmsize"),
     memoryBytes: numberOf(query, "memory"),
+    memorySwapBytes: query.get("memswap") === "-1" ? -1 : numberOf(query, "memswap"),
+    cpuShares: numberOf(query, "cpushares"),
+    cpuQuotaUs: numberOf(query, "cpuquota"),
+    cpuPeriodUs: numberOf(query, "cpuperiod"),
+    cpusetCpus: query.get("cpusetcpus") ?? "",
+    cpusetMems: query.get("cpusetmems") ?? "",
     secrets: {},
     sshAgents: [],
     answersQuestions: false,
     isFiltered: false,
-    allStages: false,
+    isClassic: false,
     ulimits: ulimitsOf(query),
     registryAuth: registryAuths(credentials),
   };
@@ -94,17 +103,15 @@ export const buildEvents = (digest: string, names: readonly string[], at: number
 
 const shortId = (id: string): string => id.replace("sha256:", "").slice(0, ID_LENGTH);
 
-/**
- * The lines for one message.
- * @param isQuiet only the id of the image is wanted
- */
-export const buildLines = (output: Output, names: readonly string[], isQuiet: boolean): object[] => {
+/** The lines for one message. */
+export const buildLines = (output: Output, names: readonly string[]): object[] => {
   const streams = (...texts: string[]): object[] => texts.map((stream) => ({ stream }));
-  if (isQuiet) return output.$case === "image" ? streams(`${output.value}\n`) : [];
   switch (output.$case) {
     case "step": {
-      const { number, count, instruction } = output.value;
-      return streams(`Step ${number}/${count} : ${instruction}`, "\n");
+      const { number, count, instruction, triggers, isTrigger } = output.value;
+      if (isTrigger) return [];
+      const notes = triggers === 0 ? [] : [`# Executing ${triggers} build trigger${triggers > 1 ? "s" : ""}\n`];
+      return streams(`Step ${number}/${count} : ${instruction}`, "\n", ...notes);
     }
     case "cachedLayer":
       return streams(" ---> Using cache\n", ` ---> ${shortId(output.value)}\n`);
@@ -119,7 +126,7 @@ export const buildLines = (output: Output, names: readonly string[], isQuiet: bo
     case "question":
       return [];
     case "stage":
-      return [{ aux: { ID: `sha256:${output.value}` } }];
+      return [{ aux: { ID: output.value } }];
     case "image":
       return [
         { aux: { ID: output.value } },

@@ -19,12 +19,13 @@ import { buildArguments, platformVariables } from "./build-arguments.ts";
 import { type BuildClient, followClient } from "./build-client.ts";
 import type { BuildNetworks } from "./build-network.ts";
 import { readBuildOutput } from "./build-output.ts";
+import { storeResults } from "./build-results.ts";
 import { BUILD_RUNTIME } from "./build-runtime.ts";
 import { secretFlags } from "./build-secrets.ts";
 import { type BaseImage, openBuildStore } from "./build-store.ts";
 import { contextDigests } from "./context-digest.ts";
 import { readContextFile } from "./context-file.ts";
-import { type ParsedDockerfile, parseDockerfile } from "./dockerfile.ts";
+import { EMPTY_FOLDER, type ParsedDockerfile, parseDockerfile } from "./dockerfile.ts";
 import { INLINE_FILES, type InlineFile } from "./heredocs.ts";
 import { hostFlags, networkFlags, type StepNetwork } from "./network-flags.ts";
 import { INSIDE, inSandbox } from "./sandbox.ts";
@@ -62,13 +63,15 @@ const MAX_WAITING_BYTES = 1 << 20;
 const CAPABILITIES = "CAP_AUDIT_WRITE,CAP_MKNOD,CAP_NET_RAW";
 
 const readDockerfile = (context: string, path: string): string => {
-  const text = readContextFile(context, path);
+  const text =
+    readContextFile(context, path) ?? (path === "Dockerfile" ? readContextFile(context, "dockerfile") : undefined);
   if (text !== undefined) return text;
   throw fieldError("invalid", "dockerfile", `Cannot locate specified Dockerfile: ${path}`, "Name another one");
 };
 
 /** Returns the options of buildah that make the files available. */
 const writeInlineFiles = (files: readonly InlineFile[], folder: string): string[] => {
+  mkdirSync(join(folder, EMPTY_FOLDER), { recursive: true });
   for (const { path, text } of files) {
     const file = join(folder, path);
     mkdirSync(dirname(file), { recursive: true });
@@ -76,7 +79,7 @@ const writeInlineFiles = (files: readonly InlineFile[], folder: string): string[
     // Whatever the agent's umask is.
     chmodSync(file, 0o644);
   }
-  return files.length === 0 ? [] : ["--build-context", `${INLINE_FILES}=${folder}`];
+  return ["--build-context", `${INLINE_FILES}=${folder}`];
 };
 
 /** Returns a function that converts the instructions in buildah's output to those of the user. */
@@ -96,20 +99,27 @@ const flagsOf = (start: BuildStart): string[] => {
   const each = (flag: string, values: readonly string[]): string[] => values.flatMap((value) => [flag, value]);
   const pairs = (record: Readonly<Record<string, string>>): string[] =>
     Object.entries(record).map(([name, value]) => `${name}=${value}`);
-  const { shmSizeBytes, memoryBytes } = start;
+  const ifSet = (flag: string, value: string | number): string[] => (value ? [flag, `${value}`] : []);
+  const { memoryBytes, memorySwapBytes } = start;
   return [
     // Each label is a step. Some clients send them in a random order, and would get another image each time.
     ...each("--label", pairs(start.labels).sort()),
     ...each("--ulimit", start.ulimits.map(renderUlimit)),
     ...(start.target === "" ? [] : ["--target", start.target.toLowerCase()]),
-    ...(start.allStages ? ["--skip-unused-stages=false"] : []),
+    ...(start.isClassic ? ["--skip-unused-stages=false"] : []),
     ...(start.platform === "" ? [] : ["--platform", `linux/${architectureOf(start.platform)}`]),
     // Without --layers, buildah makes a single layer, and has no use for a cache.
     ...(start.noCache || start.squash ? ["--no-cache"] : []),
     ...(start.squash ? [] : ["--layers"]),
     // The kernel gets this text, and knows no unit "b".
-    ...(shmSizeBytes > 0 ? ["--shm-size", `${shmSizeBytes}`] : []),
+    ...ifSet("--shm-size", start.shmSizeBytes),
     ...(memoryBytes > 0 ? ["--memory", `${memoryBytes}b`] : []),
+    ...ifSet("--memory-swap", memorySwapBytes > 0 ? `${memorySwapBytes}b` : memorySwapBytes),
+    ...ifSet("--cpu-shares", start.cpuShares),
+    ...ifSet("--cpu-quota", start.cpuQuotaUs),
+    ...ifSet("--cpu-period", start.cpuPeriodUs),
+    ...ifSet("--cpuset-cpus", start.cpusetCpus),
+    ...ifSet("--cpuset-mems", start.cpusetMems),
   ];
 };
 
@@ -146,7 +156,7 @@ export const createBuilder = (options: BuilderOptions): Builder => {
     const path = start.dockerfile || "Dockerfile";
     const text = start.dockerfileText || readDockerfile(context, path);
     const predefined = platformVariables(architectureOf(start.platform), nodeArchitecture);
-    const dockerfile = parseDockerfile(text, start.args, start.target, { predefined });
+    const dockerfile = parseDockerfile(text, start.args, start.target, { predefined, isClassic: start.isClassic });
     const flags = [...flagsOf(start), ...hostFlags(start.hosts, networks.hostGateway())];
     const args = buildArguments(start.args);
     const names = start.names.map((name) => requireName("names", name));
@@ -161,7 +171,10 @@ export const createBuilder = (options: BuilderOptions): Builder => {
     const contexts = writeInlineFiles(inlineFiles, join(work, "heredocs"));
     const ignoreFile = join(work, "dockerignore");
     writeFileSync(ignoreFile, start.isFiltered ? "" : readIgnored(context, path));
-    const output = readBuildOutput(dockerfile, asWritten(dockerfile, bases), responses.push);
+    const stages = dockerfile.stages((image) => bases.get(image)?.triggers ?? 0);
+    const before = start.isClassic ? dockerfile.globalArgs : [];
+    const expected = { stages, before, after: Object.keys(start.labels).length };
+    const output = readBuildOutput(expected, asWritten(dockerfile, bases), responses.push);
     const isolation = [
       ...["--isolation", "oci", "--runtime", INSIDE.runtime, "--cap-add", CAPABILITIES],
       ...["--cgroup-manager", "cgroupfs", "--cgroup-parent", cgroup],
@@ -187,10 +200,10 @@ export const createBuilder = (options: BuilderOptions): Builder => {
     });
     if (signal.aborted) throw new TswarmError("cancelled", "the build was cancelled");
     if (code !== 0) throw output.error(code);
-    for (const value of store.completeIds(output.stageIds()))
-      responses.push(BuildImageResponse.fromPartial({ output: { $case: "stage", value } }));
-    const shells = dockerfile.commandShells((image) => bases.get(image)?.shell);
-    return store.takeImage(output.imageId(), names, [...bases.values()], shells);
+    const finished = { start: { ...start, names }, dockerfile, stages, bases, output };
+    const { image, earlier } = await storeResults(store, images, finished);
+    for (const value of earlier) responses.push(BuildImageResponse.fromPartial({ output: { $case: "stage", value } }));
+    return image;
   };
 
   const buildImage: Builder["build"] = async function* (requests, networks, signal) {

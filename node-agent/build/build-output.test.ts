@@ -1,19 +1,22 @@
 import { expect } from "chai";
 import type { BuildImageResponse } from "#proto/gen/node.ts";
-import { readBuildOutput } from "./build-output.ts";
+import { type ExpectedSteps, readBuildOutput } from "./build-output.ts";
 
 /** What buildah 1.28 has printed. Lines that begin with "!" are from its stderr. */
-const read = (count: number, ...lines: string[]) => {
+const read = (count: number | ExpectedSteps, ...lines: string[]) => {
   const found: unknown[] = [];
   const emit = ({ output }: BuildImageResponse) => {
     const value = output!.value;
     found.push([output!.$case, Buffer.isBuffer(value) ? value.toString() : value]);
   };
-  const dockerfile = { steps: count, stageBases: ["busybox", "$FIRST", "scratch"] };
-  const output = readBuildOutput(dockerfile, (text) => text.replace("localhost/tswarm-base:1", "busybox"), emit);
+  const stages = ["busybox", "$FIRST", "scratch"].map((written) => ({ written, base: "", steps: [] }));
+  const expected = typeof count === "number" ? { stages, before: [], after: count } : count;
+  const output = readBuildOutput(expected, (text) => text.replace("localhost/tswarm-base:1", "busybox"), emit);
   for (const line of lines) output.add(line.replace(/^!/, ""), line.startsWith("!"));
   return { found, output, message: output.error(1).message };
 };
+
+const WRITTEN = { triggers: 0, isTrigger: false };
 
 describe("readBuildOutput", () => {
   it("numbers the steps of all stages, and shows cached ones", () => {
@@ -29,7 +32,7 @@ describe("readBuildOutput", () => {
       "--> 0b48b7af532",
       id,
     ];
-    const step = (number: number, instruction: string) => ["step", { number, count: 4, instruction }];
+    const step = (number: number, instruction: string) => ["step", { number, count: 4, instruction, ...WRITTEN }];
     expect(read(4, ...lines).found).to.deep.equal([
       step(1, "FROM busybox AS one"),
       step(2, "ENV FOO=bar"),
@@ -37,6 +40,17 @@ describe("readBuildOutput", () => {
       step(3, "FROM scratch"),
       step(4, "COPY a b"),
       ["layer", "0b48b7af532"],
+    ]);
+  });
+
+  it("counts the instructions of the Dockerfile, and neither triggers nor added steps", () => {
+    const stages = [{ written: "a", base: "a", steps: ["written", "trigger", "added", "written"] as const }];
+    const lines = ["STEP 1/4: FROM a", "STEP 2/4: RUN t", "STEP 3/4: ARG B", "--> 11111111111", "STEP 4/4: RUN b"];
+    expect(read({ stages, before: ["ARG A"], after: 0 }, ...lines).found).to.deep.equal([
+      ["step", { ...WRITTEN, number: 1, count: 3, instruction: "ARG A" }],
+      ["step", { ...WRITTEN, number: 2, count: 3, instruction: "FROM a", triggers: 1 }],
+      ["step", { ...WRITTEN, number: 2, count: 3, instruction: "ONBUILD RUN t", isTrigger: true }],
+      ["step", { ...WRITTEN, number: 3, count: 3, instruction: "RUN b" }],
     ]);
   });
 
@@ -68,7 +82,7 @@ describe("readBuildOutput", () => {
       ...[`[2/3] STEP 1/1: FROM ${first} AS two`, "--> 22222222222"],
       ...["[3/3] STEP 1/1: FROM scratch", "[3/3] COMMIT", "--> 33333333333", image, "!WARN late"],
     );
-    expect(found).to.deep.include(["step", { number: 4, count: 5, instruction: "FROM $FIRST AS two" }]);
+    expect(found).to.deep.include(["step", { number: 4, count: 5, instruction: "FROM $FIRST AS two", ...WRITTEN }]);
     expect([output.stageIds(), output.imageId()]).to.deep.equal([["11111111111", "22222222222"], image]);
   });
 
@@ -89,9 +103,9 @@ describe("readBuildOutput", () => {
       "[2/2] COMMIT",
     ];
     expect(read(2, ...lines).found.map((found) => (found as unknown[])[1])).to.deep.equal([
-      { number: 1, count: 2, instruction: "RUN a" },
+      { number: 1, count: 2, instruction: "RUN a", ...WRITTEN },
       ...["then COMMIT\n", "one\n", "0b48b7af532"],
-      { number: 2, count: 2, instruction: "RUN echo COMMIT" },
+      { number: 2, count: 2, instruction: "RUN echo COMMIT", ...WRITTEN },
       ...["two\n", "three\n"],
     ]);
   });

@@ -1,7 +1,7 @@
 // Reads the output of `buildah build`. It mixes its own lines with those of the programs that it runs.
 import { TswarmError } from "#base/errors.ts";
 import { BuildImageResponse } from "#proto/gen/node.ts";
-import type { ParsedDockerfile } from "./dockerfile.ts";
+import type { StagePlan, StepKind } from "./steps.ts";
 import { createWaitingSteps } from "./waiting-steps.ts";
 
 type Output = NonNullable<BuildImageResponse["output"]>;
@@ -43,18 +43,24 @@ export type BuildOutput = {
   add(line: string, isStderr: boolean): void;
   /** The id of the image, when buildah has succeeded. */
   imageId(): string;
-  /** The beginnings of the ids of the earlier stages' results, in the order of the Dockerfile. */
+  /** The beginnings of the ids of the earlier stages' results, in the order of the Dockerfile. Empty if a stage has none. */
   stageIds(): string[];
   /** The error to throw when buildah has failed. */
   error(code: number): TswarmError;
 };
 
-/**
- * @param dockerfile base images can add other steps with ONBUILD
- * @param original returns an instruction with the names of images that the user wrote. buildah gets others
- */
+/** The steps that the user expects. */
+export type ExpectedSteps = {
+  readonly stages: readonly StagePlan[];
+  /** Instructions that are shown before the first stage, although buildah does not print them. */
+  readonly before: readonly string[];
+  /** The number of steps that follow the last instruction. */
+  readonly after: number;
+};
+
+/** @param original returns an instruction with the names of images that the user wrote. buildah gets others */
 export const readBuildOutput = (
-  { steps: count, stageBases }: Pick<ParsedDockerfile, "steps" | "stageBases">,
+  { stages, before, after }: ExpectedSteps,
   original: (instruction: string) => string,
   emit: (response: BuildImageResponse) => void,
 ): BuildOutput => {
@@ -65,17 +71,34 @@ export const readBuildOutput = (
   /** The index of the stage that is running. */
   let current = 0;
   /** The last layer of each stage but the last one. */
-  const results = stageBases.slice(0, -1).map(() => "");
-  const steps = createWaitingSteps((text, stage = 1) => {
-    number++;
-    current = stage - 1;
-    const instruction = original(text).replace(FROM_STAGE, () => `FROM ${stageBases[current]}`);
-    const value = { number, count: Math.max(number, count), instruction };
+  const results = stages.slice(0, -1).map(() => "");
+  const count =
+    before.length + stages.flatMap(({ steps }) => steps).filter((kind) => kind === "written").length + after;
+  /** How many steps each stage has begun. */
+  const begun = stages.map(() => 0);
+  let kind: StepKind = "written";
+  const sendStep = (instruction: string, triggers = 0): void => {
+    const isTrigger = kind === "trigger";
+    if (!isTrigger) number++;
+    const value = { number, count: Math.max(number, count), instruction, triggers, isTrigger };
     emit(BuildImageResponse.fromPartial({ output: { $case: "step", value } }));
+  };
+  const steps = createWaitingSteps((text, stage = 1) => {
+    if (number === 0) for (const instruction of before) sendStep(instruction);
+    current = stage - 1;
+    // A program can print a step of any stage.
+    const { written = "", steps: kinds = [] } = stages[current] ?? {};
+    const index = current in begun ? begun[current]!++ : 0;
+    kind = kinds[index] ?? "written";
+    const instruction = original(text).replace(FROM_STAGE, () => `FROM ${written}`);
+    if (kind === "trigger") sendStep(`ONBUILD ${instruction}`);
+    if (kind === "written")
+      sendStep(instruction, index === 0 ? kinds.filter((other) => other === "trigger").length : 0);
   });
   const send = (output: Output): void => {
     steps.resume();
-    emit(BuildImageResponse.fromPartial({ output }));
+    const isResult = output.$case === "layer" || output.$case === "cachedLayer";
+    if (kind !== "added" || !isResult) emit(BuildImageResponse.fromPartial({ output }));
   };
   const endStep = (layer: string): void => {
     if (current in results) results[current] = layer;
@@ -113,7 +136,7 @@ export const readBuildOutput = (
       if (IMAGE_ID.test(lastLine)) return lastLine;
       throw new TswarmError("internal", "buildah has not reported the id of the image");
     },
-    stageIds: () => results.filter((id) => id !== ""),
+    stageIds: () => results,
     error(code) {
       steps.resume();
       const message = failedRun(original(problem)) ?? (original(problem) || `buildah ended with exit code ${code}`);

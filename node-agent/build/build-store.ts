@@ -11,6 +11,7 @@ import { sizesOf } from "#node-agent/runtime/folder-sizes.ts";
 import { captureProgram } from "#node-agent/runtime/program.ts";
 import { removeFolders } from "#node-agent/runtime/remove-folders.ts";
 import { PROGRAM_ENV } from "#node-agent/runtime/spawn.ts";
+import { SPARE_PORT } from "./dockerfile.ts";
 import { type CommandShells, type Commands, withShells } from "./shell-commands.ts";
 
 type Blob = { readonly digest: string; readonly size: number; readonly mediaType: string };
@@ -18,6 +19,7 @@ type Manifest = { readonly mediaType?: string; readonly config: Blob; readonly l
 type Settings = Commands & {
   readonly Env?: readonly string[] | null;
   readonly Shell?: readonly string[] | string | null;
+  readonly OnBuild?: readonly string[] | null;
   readonly ExposedPorts?: object | null;
 };
 type Configuration = {
@@ -28,6 +30,9 @@ type Configuration = {
 type ListedImage = { readonly id: string; readonly names?: readonly string[] };
 
 export type BaseImage = {
+  readonly digest: string;
+  /** The number of its ONBUILD instructions. */
+  readonly triggers: number;
   /** Its name for buildah. */
   readonly name: string;
   /** The layers as the image store has them, by the digest of the uncompressed archive. */
@@ -52,8 +57,8 @@ export type BuildStore = {
   addBase(digest: string): Promise<BaseImage>;
   /** Adds an image that buildah has made to the image store, and returns its digest. */
   takeImage(id: string, names: readonly string[], bases: readonly BaseImage[], shells: CommandShells): Promise<string>;
-  /** The whole ids of those of these images that buildah still has. */
-  completeIds(prefixes: readonly string[]): string[];
+  /** The whole id of an image, if buildah still has it. */
+  completeId(prefix: string): string | undefined;
   bytes(): Promise<number>;
   /** Removes the containers in which buildah runs the steps. No build may be running. */
   removeContainers(): Promise<void>;
@@ -86,8 +91,9 @@ const withHistory = (configuration: Configuration): Configuration => {
 
 /** Corrects the settings that buildah writes differently from Docker. It keeps the words of EXPOSE as they were written. */
 const asInDocker = (settings: Settings, shells: CommandShells): Settings => {
-  const ports = settings.ExposedPorts && { ExposedPorts: exposedPorts(Object.keys(settings.ExposedPorts)) };
-  return { ...withShells(settings, shells), ...ports };
+  const words = Object.keys(settings.ExposedPorts ?? {}).filter((word) => word !== SPARE_PORT);
+  const { ExposedPorts: _, ...others } = withShells(settings, shells);
+  return words.length === 0 ? others : { ...others, ExposedPorts: exposedPorts(words) };
 };
 
 /** @param runDir a folder that is empty after a reboot */
@@ -128,10 +134,7 @@ export const openBuildStore = (dir: string, runDir: string, tmp: string, images:
     flags,
     env,
     tmp,
-    completeIds(prefixes) {
-      const listed = listImages();
-      return prefixes.flatMap((prefix) => listed.find(({ id }) => id.startsWith(prefix))?.id ?? []);
-    },
+    completeId: (prefix) => listImages().find(({ id }) => prefix !== "" && id.startsWith(prefix))?.id,
 
     async bytes() {
       const sizes = await sizesOf([dir, tmp].filter((folder) => existsSync(folder)));
@@ -163,7 +166,8 @@ export const openBuildStore = (dir: string, runDir: string, tmp: string, images:
         const layers = new Map(configuration.rootfs.diff_ids.map((id, i) => [id, manifest.layers[i]!]));
         const env = configuration.config?.Env ?? [];
         const words = [configuration.config?.Shell ?? []].flat();
-        const base = { name, layers, env, shell: words.length > 0 ? words : undefined };
+        const triggers = configuration.config?.OnBuild?.length ?? 0;
+        const base = { digest, triggers, name, layers, env, shell: words.length > 0 ? words : undefined };
         if (isPresent(name)) return base;
         const config = { ...manifest.config, ...writeBlob(blobs, withHistory(configuration)) };
         const changed = {

@@ -49,12 +49,29 @@ FROM scratch AS last
   });
 
   it("passes arguments on to the stages that are based on theirs", () => {
-    const { steps, rewrite } = parse("FROM a AS one\nARG A=1\nFROM one AS two\nARG B\nFROM two\nFROM a");
+    const { stages, rewrite } = parse("FROM a AS one\nARG A=1\nFROM one AS two\nARG B\nFROM two\nFROM a");
     expect(rewrite((image) => image, new Map())).to.equal(
       "FROM a AS one\nARG A=1\nFROM one AS two\nARG A=1\nARG B\nFROM two\nARG A=1\nARG B\nFROM a",
     );
-    expect(steps).to.equal(9);
+    expect(stages(() => 0)[2]!.steps).to.deep.equal(["written", "added", "added"]);
     expect(() => parse(`FROM a AS one\n${"ARG A\n".repeat(201)}FROM one`)).to.throw("inherits more than 200");
+  });
+
+  it("expects the triggers of images and of stages", () => {
+    const { stages } = parse("FROM a AS a\nONBUILD RUN x\nFROM a");
+    expect(stages(() => 2)).to.deep.equal([
+      { written: "a", base: "a", steps: ["written", "trigger", "trigger", "written"] },
+      { written: "a", base: "", steps: ["written", "trigger"] },
+    ]);
+  });
+
+  it("creates the folder of WORKDIR if the classic builder would give it another owner", () => {
+    const text = "FROM a\nWORKDIR /a\nRUN x\nWORKDIR /b\nENV a=b\nCOPY --chown=1 . .\nWORKDIR /c";
+    const rewritten = (isClassic: boolean) => parseDockerfile(text, {}, "", { isClassic }).rewrite(String, new Map());
+    expect(rewritten(false)).to.equal(text);
+    expect(rewritten(true).replace(/(?<=WORKDIR \/b)\nCOPY --from=\S+ empty \.\//, "!")).to.equal(
+      text.replace("/b", "/b!"),
+    );
   });
 
   it("drops the start interval of a health check", () => {
@@ -122,7 +139,7 @@ RUN --mount=type=secret,id="one" true`;
   it("ignores what comes after the target", () => {
     const two = "FROM a AS first\nRUN x\nFROM b\n";
     expect(parse(two, {}, "first").images).to.deep.equal(["a"]);
-    expect(parse(two, {}, "first").steps).to.equal(2);
+    expect(parse(two, {}, "first").stages(() => 0)).to.have.lengthOf(1);
     expect(() => parse(two, {}, "third")).to.throw('target stage "third" could not be found');
   });
 

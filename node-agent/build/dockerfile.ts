@@ -17,6 +17,7 @@ import { type MountOptions, mountForBuildah, optionsOf, secretId } from "./mount
 import { withRealTargets } from "./mount-targets.ts";
 import { type CommandShells, commandShells } from "./shell-commands.ts";
 import { type LookUp, type VariableSources, visitVariables } from "./stage-variables.ts";
+import { chownedWorkdirs, planStages, type StagePlan } from "./steps.ts";
 
 type Range = NonNullable<ReturnType<From["getImageRange"]>>;
 /** A place where the text names an image. */
@@ -25,10 +26,10 @@ type Variables = Readonly<Record<string, string>>;
 type Change = { readonly written: string; readonly range: Range };
 
 export type ParsedDockerfile = {
-  /** The number of instructions that are executed. */
-  readonly steps: number;
-  /** What the FROM instruction of each stage names, as the user wrote it. */
-  readonly stageBases: readonly string[];
+  /** The ARG instructions before the first stage. */
+  readonly globalArgs: readonly string[];
+  /** See steps.ts. @param triggersOf returns the number of ONBUILD instructions of a base image */
+  stages(triggersOf: (image: string) => number): StagePlan[];
   /** The images that the build needs, without those that it makes. */
   readonly images: readonly string[];
   /** The ids in `RUN --mount=type=secret`. */
@@ -46,8 +47,8 @@ export type ParsedDockerfile = {
   rewrite(nameOf: (image: string) => string, digests: ReadonlyMap<string, string>): string;
   /** The files that this text needs, see heredocs.ts. @param envOf returns the lines NAME=VALUE of a base image */
   inlineFiles(envOf: (image: string) => readonly string[]): InlineFile[];
-  /** See shell-commands.ts. */
-  commandShells(shellOf: (image: string) => readonly string[] | undefined): CommandShells;
+  /** See shell-commands.ts. @param stage its index; default: the last one */
+  commandShells(shellOf: (image: string) => readonly string[] | undefined, stage?: number): CommandShells;
   /** Returns an instruction of this text without the digests, and with its here-documents as the user began them. */
   original(instruction: string): string;
 };
@@ -152,6 +153,23 @@ const withMountsForBuildah = (text: string): string => {
   );
 };
 
+const appended = (instruction: Instruction, written: string): Change => {
+  const { end } = instruction.getRange();
+  return { range: { start: end, end }, written };
+};
+
+/** buildah refuses EXPOSE if all its variables are empty. So it gets this word too, and build-store.ts removes it from the image. */
+export const SPARE_PORT = "0/none";
+
+const withSparePort = (instruction: Instruction): Change[] =>
+  instruction.getKeyword() === Keyword.EXPOSE && instruction.getTextContent().includes("$")
+    ? [appended(instruction, ` ${SPARE_PORT}`)]
+    : [];
+
+/** A folder without files in the context `INLINE_FILES`. */
+export const EMPTY_FOLDER = "empty";
+const CREATE_WORKDIR = `COPY --from=${INLINE_FILES} ${EMPTY_FOLDER} ./`;
+
 /** Docker ignores the case of the names of stages, and buildah doesn't. */
 const lowerCaseName = (from: From): Change[] => {
   const range = from.getBuildStageRange();
@@ -213,7 +231,12 @@ const expandFiles = (
   return found;
 };
 
-const parse = (written: string, args: Variables, target: string, predefined: Variables): ParsedDockerfile => {
+const parse = (
+  written: string,
+  args: Variables,
+  target: string,
+  { predefined = {}, isClassic = false }: ParseOptions,
+): ParsedDockerfile => {
   const { text, files, originals } = replaceHeredocs(written);
   const dockerfile = DockerfileParser.parse(text);
   const stages = stagesUpTo(check(dockerfile, text), target);
@@ -253,10 +276,12 @@ const parse = (written: string, args: Variables, target: string, predefined: Var
   const images = new Set(references.map(({ image }) => image));
   const binds = bindMountsOf(stages, (name) => images.has(name));
   const inherited = inheritedArgs(stages, expand);
-  const addedArgs = stages.map(([from], i): Change => {
-    const { end } = from!.getRange();
-    return { range: { start: end, end }, written: inherited[i]!.map((arg) => `\n${arg}`).join("") };
-  });
+  const workdirs = isClassic ? stages.flatMap(chownedWorkdirs) : [];
+  const added = new Map<Instruction, readonly string[]>([
+    ...stages.map(([from], i) => [from!, inherited[i]!] as const),
+    ...workdirs.map((workdir) => [workdir, [CREATE_WORKDIR]] as const),
+  ]);
+  const addedLines = [...added].map(([before, lines]) => appended(before, lines.map((line) => `\n${line}`).join("")));
   const ofType = (type: string) => mounts.filter((mount) => mount.get("type") === type);
   return {
     secrets: [...new Set(ofType("secret").map(secretId))],
@@ -264,8 +289,9 @@ const parse = (written: string, args: Variables, target: string, predefined: Var
       .filter((mount) => mount.has("env"))
       .map(secretId),
     sshAgents: [...new Set(ofType("ssh").map((mount) => mount.get("id") ?? "default"))],
-    steps: stages.flat().length + inherited.flat().length,
-    stageBases: stages.map(([from]) => (from as From).getImage() ?? ""),
+    globalArgs: dockerfile.getInitialARGs().map((arg) => arg.getTextContent()),
+    stages: (triggersOf) =>
+      planStages(stages, { expand, triggersOf, addedAfter: (step) => added.get(step)?.length ?? 0 }),
     images: [...images],
     mountedPaths: [...new Set(binds.flatMap(({ path }) => path ?? []))],
     rewrite(nameOf, digests) {
@@ -279,16 +305,17 @@ const parse = (written: string, args: Variables, target: string, predefined: Var
         ...dockerfile.getInstructions().flatMap(needlessFlags),
         ...binds.map(marked),
         ...stageNames,
-        ...addedArgs,
+        ...addedLines,
+        ...stages.flat().flatMap(withSparePort),
       ]);
       return withMountsForBuildah(renamed);
     },
     inlineFiles: (envOf) => (files.length === 0 ? [] : expandFiles(files, stages, { args, global, envOf })),
-    commandShells: (shellOf) => commandShells(stages, expand, shellOf),
+    commandShells: (shellOf, stage = stages.length) => commandShells(stages.slice(0, stage + 1), expand, shellOf),
     original: (instruction) =>
       [...originals].reduce(
         (shown, [ours, theirs]) => shown.replace(ours, () => theirs),
-        withRealTargets(instruction).replace(ADDED_OPTIONS, ""),
+        withRealTargets(instruction).replace(ADDED_OPTIONS, "").replace(` ${SPARE_PORT}`, ""),
       ),
   };
 };
@@ -302,6 +329,8 @@ const tooSlow = (cause: unknown): Error =>
 type ParseOptions = {
   /** Variables that need no ARG before the first stage, such as TARGETARCH. */
   readonly predefined?: Variables;
+  /** WORKDIR creates its folder for root, as with Docker's classic builder. */
+  readonly isClassic?: boolean;
   readonly limitMs?: number;
 };
 
@@ -313,14 +342,15 @@ export const parseDockerfile = (
   text: string,
   args: Variables,
   target: string,
-  { predefined = {}, limitMs = LIMIT_MS }: ParseOptions = {},
+  options: ParseOptions = {},
 ): ParsedDockerfile => {
-  const limited = <T>(work: () => T): T => limitTime(work, limitMs, tooSlow);
-  const parsed = limited(() => parse(text, args, target, predefined));
+  const limited = <T>(work: () => T): T => limitTime(work, options.limitMs ?? LIMIT_MS, tooSlow);
+  const parsed = limited(() => parse(text, args, target, options));
   return {
     ...parsed,
     rewrite: (nameOf, digests) => limited(() => parsed.rewrite(nameOf, digests)),
-    commandShells: (shellOf) => limited(() => parsed.commandShells(shellOf)),
+    commandShells: (shellOf, stage) => limited(() => parsed.commandShells(shellOf, stage)),
+    stages: (triggersOf) => limited(() => parsed.stages(triggersOf)),
     inlineFiles: (envOf) => limited(() => parsed.inlineFiles(envOf)),
   };
 };

@@ -310,8 +310,15 @@ export interface BuildStart {
   isFiltered: boolean;
   /** of RUN steps */
   ulimits: Ulimit[];
-  /** also build the stages that the last one does not need, as Docker's classic builder does */
-  allStages: boolean;
+  /** As Docker's classic builder: build all stages and keep them as images, and create the folders of WORKDIR for root. */
+  isClassic: boolean;
+  /** Limits of RUN steps, as in Docker. 0 or empty: none */
+  memorySwapBytes: number;
+  cpuShares: number;
+  cpuQuotaUs: number;
+  cpuPeriodUs: number;
+  cpusetCpus: string;
+  cpusetMems: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -352,7 +359,7 @@ export interface BuildImageResponse {
     | { $case: "ssh"; value: SshData }
     | { $case: "question"; value: BuildQuestion }
     | //
-    /** the id of the result of an earlier stage in the build cache; sent before `image` */
+    /** with `is_classic`, the digest of an earlier stage; sent before `image` */
     { $case: "stage"; value: string }
     | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
@@ -362,6 +369,10 @@ export interface BuildStep {
   number: number;
   count: number;
   instruction: string;
+  /** of FROM: the number of ONBUILD instructions of its base */
+  triggers: number;
+  /** one of these. It has the number of the step before it */
+  isTrigger: boolean;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -3522,7 +3533,13 @@ function createBaseBuildStart(): BuildStart {
     answersQuestions: false,
     isFiltered: false,
     ulimits: [],
-    allStages: false,
+    isClassic: false,
+    memorySwapBytes: 0,
+    cpuShares: 0,
+    cpuQuotaUs: 0,
+    cpuPeriodUs: 0,
+    cpusetCpus: "",
+    cpusetMems: "",
   };
 }
 
@@ -3588,8 +3605,26 @@ export const BuildStart: MessageFns<BuildStart> = {
     for (const v of message.ulimits) {
       Ulimit.encode(v!, writer.uint32(162).fork()).join();
     }
-    if (message.allStages !== false) {
-      writer.uint32(168).bool(message.allStages);
+    if (message.isClassic !== false) {
+      writer.uint32(168).bool(message.isClassic);
+    }
+    if (message.memorySwapBytes !== 0) {
+      writer.uint32(176).sint64(message.memorySwapBytes);
+    }
+    if (message.cpuShares !== 0) {
+      writer.uint32(184).uint64(message.cpuShares);
+    }
+    if (message.cpuQuotaUs !== 0) {
+      writer.uint32(192).uint64(message.cpuQuotaUs);
+    }
+    if (message.cpuPeriodUs !== 0) {
+      writer.uint32(200).uint64(message.cpuPeriodUs);
+    }
+    if (message.cpusetCpus !== "") {
+      writer.uint32(210).string(message.cpusetCpus);
+    }
+    if (message.cpusetMems !== "") {
+      writer.uint32(218).string(message.cpusetMems);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -3789,7 +3824,55 @@ export const BuildStart: MessageFns<BuildStart> = {
               break;
             }
 
-            message.allStages = reader.bool();
+            message.isClassic = reader.bool();
+            continue;
+          }
+          case 22: {
+            if (tag !== 176) {
+              break;
+            }
+
+            message.memorySwapBytes = longToNumber(reader.sint64());
+            continue;
+          }
+          case 23: {
+            if (tag !== 184) {
+              break;
+            }
+
+            message.cpuShares = longToNumber(reader.uint64());
+            continue;
+          }
+          case 24: {
+            if (tag !== 192) {
+              break;
+            }
+
+            message.cpuQuotaUs = longToNumber(reader.uint64());
+            continue;
+          }
+          case 25: {
+            if (tag !== 200) {
+              break;
+            }
+
+            message.cpuPeriodUs = longToNumber(reader.uint64());
+            continue;
+          }
+          case 26: {
+            if (tag !== 210) {
+              break;
+            }
+
+            message.cpusetCpus = reader.string();
+            continue;
+          }
+          case 27: {
+            if (tag !== 218) {
+              break;
+            }
+
+            message.cpusetMems = reader.string();
             continue;
           }
         }
@@ -3865,7 +3948,13 @@ export const BuildStart: MessageFns<BuildStart> = {
     message.answersQuestions = object.answersQuestions ?? false;
     message.isFiltered = object.isFiltered ?? false;
     message.ulimits = object.ulimits?.map((e) => Ulimit.fromPartial(e)) || [];
-    message.allStages = object.allStages ?? false;
+    message.isClassic = object.isClassic ?? false;
+    message.memorySwapBytes = object.memorySwapBytes ?? 0;
+    message.cpuShares = object.cpuShares ?? 0;
+    message.cpuQuotaUs = object.cpuQuotaUs ?? 0;
+    message.cpuPeriodUs = object.cpuPeriodUs ?? 0;
+    message.cpusetCpus = object.cpusetCpus ?? "";
+    message.cpusetMems = object.cpusetMems ?? "";
     return message;
   },
 };
@@ -4352,7 +4441,7 @@ export const BuildImageResponse: MessageFns<BuildImageResponse> = {
 };
 
 function createBaseBuildStep(): BuildStep {
-  return { number: 0, count: 0, instruction: "" };
+  return { number: 0, count: 0, instruction: "", triggers: 0, isTrigger: false };
 }
 
 export const BuildStep: MessageFns<BuildStep> = {
@@ -4365,6 +4454,12 @@ export const BuildStep: MessageFns<BuildStep> = {
     }
     if (message.instruction !== "") {
       writer.uint32(26).string(message.instruction);
+    }
+    if (message.triggers !== 0) {
+      writer.uint32(32).uint32(message.triggers);
+    }
+    if (message.isTrigger !== false) {
+      writer.uint32(40).bool(message.isTrigger);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -4414,6 +4509,22 @@ export const BuildStep: MessageFns<BuildStep> = {
             message.instruction = reader.string();
             continue;
           }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.triggers = reader.uint32();
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.isTrigger = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4446,6 +4557,8 @@ export const BuildStep: MessageFns<BuildStep> = {
     message.number = object.number ?? 0;
     message.count = object.count ?? 0;
     message.instruction = object.instruction ?? "";
+    message.triggers = object.triggers ?? 0;
+    message.isTrigger = object.isTrigger ?? false;
     return message;
   },
 };

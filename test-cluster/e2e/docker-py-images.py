@@ -46,6 +46,14 @@ config = api.inspect_image(ids[-1])["Config"]
 results["stages"] = [len(ids), config["Cmd"], list(config["ExposedPorts"])]
 events = api.events(since=1, until=int(time.time()) + 1, filters={"type": "image"}, decode=True)
 results["events"] = [[event["Action"], event["Actor"]["Attributes"]["name"]] for event in events if event["id"] == ids[-1]]
+results["earlier"] = "unused=1" in api.inspect_image(ids[1])["Config"]["Env"]
+only_from = next(line["aux"]["ID"] for line in build(BASE) if "aux" in line)
+results["unchanged"] = [only_from == api.inspect_image("localhost/busybox:1")["Id"], build("FROM scratch")[-1]["error"]]
+build(BASE + "ONBUILD ENV a=b\n", tag="triggers")
+lines = build("FROM triggers\nEXPOSE $EMPTY\nWORKDIR /w\nCOPY --chown=5 Dockerfile .\nRUN stat -c owner=%u .\n")
+results["classic"] = [line["stream"] for line in lines if any(word in line.get("stream", "") for word in ["#", "owner"])]
+results["quiet"] = {"stream": "why\n"} in build(BASE + "RUN echo why; false\n", quiet=True)
+results["missing"] = "error" in build("FROM localhost/missing:1")[-1]
 data = b"".join(api.get_image("localhost/busybox:1"))
 results["loaded"] = [line["stream"] for line in api.load_image(data)]
 removed = api.remove_image("user", force=True)

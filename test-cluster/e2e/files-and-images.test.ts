@@ -158,7 +158,7 @@ CMD ["cat", "/x", "/files/one"]
     const args = ["--build-arg", "V=1", "--build-arg", "X=7", "-t", "built", context];
     const output = docker("build", ...args);
     expect(output)
-      .to.contain("Step 1/9 : FROM localhost/busybox:1 AS first")
+      .to.contain("Step 2/10 : FROM localhost/busybox:1 AS first")
       .and.contain("Successfully tagged built:latest");
     expect(output).to.contain("kept\n").and.not.contain("ignored\n");
     expect(at("run", "--rm", "built")).to.equal("x=7\nof the first stage\n");
@@ -317,6 +317,11 @@ CMD ["cat", "/x", "/files/one"]
       hosts: true,
       stages: [3, ["sh", "-ec", "top"], ["80/tcp", "81/tcp"]],
       events: [["tag", "stages:latest"]],
+      earlier: true,
+      unchanged: [true, "No image was generated. Is your Dockerfile empty?"],
+      classic: ["# Executing 1 build trigger\n", "Step 5/5 : RUN stat -c owner=%u .", "owner=0\n"],
+      quiet: true,
+      missing: true,
       loaded: ["Loaded image: localhost/busybox:1\n"],
       removed: ["Untagged", "Deleted"],
       pruned: true,
