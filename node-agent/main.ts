@@ -39,7 +39,7 @@ import { openViewStore, type ViewStore } from "#node-agent/session/view-store.ts
 import { createProber } from "#node-agent/streams/prober.ts";
 import { serveStream } from "#node-agent/streams/serve-stream.ts";
 import { isEnded } from "#node-agent/task/step.ts";
-import type { DiskOptions } from "#node-agent/usage/disk.ts";
+import { type DiskOptions, deleteRemovedImages } from "#node-agent/usage/disk.ts";
 import { createMeter } from "#node-agent/usage/meter.ts";
 import { findServiceImages } from "#node-agent/usage/service-images.ts";
 import { openVolumes } from "#node-agent/volumes/volumes.ts";
@@ -222,7 +222,10 @@ const main = async (): Promise<void> => {
       node.session()?.report(update, withinMs);
       containers.reported(update);
     },
-    onRemoved: (task) => containers.removed(task),
+    onRemoved(task) {
+      containers.removed(task);
+      deleteRemovedImages({ images, containers }, logger);
+    },
   });
 
   const stopFollowing = followHostResolvers(config, tasksDir, logger);

@@ -1,4 +1,5 @@
 // Filters for lists of images, with the meaning that they have in Docker.
+import { fieldError } from "#base/errors.ts";
 import type { Image } from "#proto/gen/node.ts";
 import { hasLabel, isTrue } from "#specs/filters.ts";
 
@@ -13,6 +14,9 @@ export const splitName = (name: string): { readonly repository: string; readonly
 
 /** Whether a name has neither a tag nor a digest. */
 export const isRepository = (name: string): boolean => splitName(name).tag === "" && !name.includes("@");
+
+/** Adds the tag that a repository implies. */
+export const withLatest = (name: string): string => (isRepository(name) ? `${name}:latest` : name);
 
 /** A pattern as Go's path.Match reads it: "*" and "?" don't match slashes. */
 const globOf = (pattern: string): RegExp => {
@@ -39,8 +43,19 @@ export const timeFilter = (text: string, now: number): number => {
 
 export const LIST_FILTERS = ["dangling", "label", "before", "since", "reference", "until"];
 
+/** Throws `invalid` for a wrong value. It must not select other images, because pruning removes them. */
+export const checkImageFilters = (filters: Filters): void => {
+  const dangling = filters.get("dangling")?.find((value) => !/^(?:[01tf]|true|false)$/i.test(value));
+  if (dangling !== undefined)
+    throw fieldError("invalid", "filters", `invalid filter 'dangling=${dangling}'`, "Use true or false");
+  const until = filters.get("until")?.find((value) => Number.isNaN(timeFilter(value, 0)));
+  if (until !== undefined)
+    throw fieldError("invalid", "filters", `invalid filter 'until=${until}'`, "Use a time, or a duration such as 24h");
+};
+
 /**
- * Returns the images that match all filters, newest first. Of each, only the names that match `reference` are left.
+ * Returns the images that match all filters, newest first. Of each, only the names that match `reference` are left. Throws `invalid`
+ * for wrong values.
  * @param createdOf the time at which an image was created, for `before` and `since`
  */
 export const filterImages = (
@@ -49,6 +64,7 @@ export const filterImages = (
   now: number,
   createdOf: (ref: string) => number,
 ): Image[] => {
+  checkImageFilters(filters);
   const valuesOf = (name: string): readonly string[] => filters.get(name) ?? [];
   const patterns = valuesOf("reference").map(globOf);
   const matches = (name: string): boolean =>

@@ -8,8 +8,8 @@ import { createProgress, type Progress } from "#engine-api/buildkit/progress.ts"
 import type { Session } from "#engine-api/buildkit/session.ts";
 import { connectAgents } from "#engine-api/buildkit/ssh-agents.ts";
 import type { Api } from "#engine-api/http/route.ts";
-import { buildEvents } from "#engine-api/translate/build.ts";
 import { checkSyntax } from "#engine-api/translate/buildkit.ts";
+import { tagEvents } from "#engine-api/translate/events.ts";
 import type { StatusResponse } from "#proto/gen/buildkit-control.ts";
 import type { BuildImageRequest, BuildStart } from "#proto/gen/node.ts";
 
@@ -79,7 +79,7 @@ export const runBuild = async (
       progress.show(output);
       await statuses.waitForRoom(MAX_WAITING_BYTES);
     }
-    for (const event of buildEvents(digest, build.start.names, Date.now())) events.add(event);
+    for (const event of tagEvents(digest, build.start.names, Date.now())) events.add(event);
     return digest;
   } catch (cause) {
     const error = signal.aborted ? new TswarmError("cancelled", "the build was cancelled", { cause }) : cause;

@@ -6,7 +6,9 @@ import { buildRequests, remoteFiles } from "#engine-api/build-input.ts";
 import { errorLine, jsonLines } from "#engine-api/http/json-lines.ts";
 import { flagOf } from "#engine-api/http/query.ts";
 import type { Api, Call, Route } from "#engine-api/http/route.ts";
-import { buildEvents, buildLines, buildStart, cacheImages, exitCodeOf } from "#engine-api/translate/build.ts";
+import { buildLines, buildStart, cacheImages, exitCodeOf } from "#engine-api/translate/build.ts";
+import { tagEvents } from "#engine-api/translate/events.ts";
+import { explainName } from "#engine-api/translate/image-errors.ts";
 import { DiskRequest } from "#proto/gen/control.ts";
 import type { BuildStart } from "#proto/gen/node.ts";
 
@@ -56,7 +58,7 @@ async function* build(call: Call, api: Api): AsyncGenerator<object> {
       if (output === undefined) continue;
       hasBegun = true;
       if (output.$case === "image")
-        for (const event of buildEvents(output.value, start.names, Date.now())) api.events.add(event);
+        for (const event of tagEvents(output.value, start.names, Date.now())) api.events.add(event);
       const lines = buildLines(output, start.names).filter(
         (line) => call.version >= FIRST_WITH_AUX || !("aux" in line),
       );
@@ -66,7 +68,7 @@ async function* build(call: Call, api: Api): AsyncGenerator<object> {
     }
   } catch (thrown) {
     const error = TswarmError.from(thrown);
-    if (!hasBegun && !isAboutStep(error)) throw thrown;
+    if (!hasBegun && !isAboutStep(error)) throw explainName(thrown);
     yield* withheld;
     yield errorLine(error.message, exitCodeOf(error.message));
   }

@@ -3,8 +3,9 @@ import { fieldError, TswarmError } from "#base/errors.ts";
 import { flagOf } from "#engine-api/http/query.ts";
 import type { Api, Call, Headers, Route } from "#engine-api/http/route.ts";
 import { findContainer } from "#engine-api/routes/find-container.ts";
+import { changesOf, withTag } from "#engine-api/routes/images.ts";
 import { instructionsOf } from "#engine-api/translate/container-config.ts";
-import { containerEvent } from "#engine-api/translate/events.ts";
+import { containerEvent, tagEvents } from "#engine-api/translate/events.ts";
 import { pathStat } from "#engine-api/translate/file-info.ts";
 import type { FileInfo, FilesInput, FilesOutput, FilesStart } from "#proto/gen/control.ts";
 
@@ -125,23 +126,22 @@ export const containerFileRoutes: readonly Route[] = [
     path: "/commit",
     async handle(call, api) {
       const { query } = call;
-      const [repository, tag] = [query.get("repo") ?? "", query.get("tag") || ""];
+      const [id, repository] = [query.get("container"), query.get("repo")];
+      if (!id) throw fieldError("invalid", "container", "it is missing", "Name a container");
       const value = {
-        image: tag === "" ? repository : `${repository}:${tag}`,
+        image: repository ? withTag(repository, query.get("tag")) : "",
         author: query.get("author") ?? "",
         comment: query.get("comment") ?? "",
-        changes: [
-          ...instructionsOf(await call.body()),
-          ...query.getAll("changes").flatMap((text) => text.split("\n")),
-        ].filter((change) => change.trim() !== ""),
+        changes: [...instructionsOf(await call.body()), ...changesOf(query)],
         noPause: !flagOf(query, "pause", true),
       };
-      const container = { ...call, params: { id: query.get("container") ?? "" } };
+      const container = { ...call, params: { id } };
       let Id = "";
       for await (const output of askFiles(container, api, { $case: "commit", value }))
         if (output.$case === "image") Id = output.value;
-      if (Id !== "") return { status: 201, body: { Id } };
-      throw new TswarmError("unavailable", "the container's node did not answer");
+      if (Id === "") throw new TswarmError("unavailable", "the container's node did not answer");
+      if (value.image !== "") for (const event of tagEvents(Id, [value.image], Date.now())) api.events.add(event);
+      return { status: 201, body: { Id } };
     },
   },
 ];

@@ -33,7 +33,7 @@ export const diskUsageRoutes: readonly Route[] = [
   {
     method: "GET",
     path: "/system/df",
-    async handle({ query }, api) {
+    async handle({ query, version }, api) {
       const omitted = omittedParts(query.getAll("type"));
       const { tasks, networks } = await api.local.listContainers({ ref: "" });
       const [{ images }, { volumes }, { containers, buildCacheBytes }, surroundings] = await Promise.all([
@@ -46,7 +46,7 @@ export const diskUsageRoutes: readonly Route[] = [
       return {
         body: {
           LayersSize: imageBytes(images),
-          Images: imageUsage(images, tasks),
+          Images: imageUsage(images, tasks, version),
           Containers: tasks.map((task) => ({ ...containerSummary(task, surroundings), ...sizesOf(task) })),
           Volumes: volumes.map((volume) => ({
             ...volumeToDocker(volume),

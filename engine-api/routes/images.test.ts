@@ -15,6 +15,7 @@ const local = {
   },
   listTags: async () => ({ tags: ["3", "4"] }),
   pushImage: async () => ({ digest: image.digest, manifestBytes: 528 }),
+  async *saveImages() {},
   tagImage: async () => ({}),
   removeImage: async () => ({ untagged: ["alpine:3"], deleted: [image.digest] }),
   disk: async () => ({ deletedImages: [image.digest], reclaimedBytes: 1 }),
@@ -39,6 +40,13 @@ describe("POST /images/{name}/push", () => {
   });
 });
 
+describe("POST /images/prune", () => {
+  it("does not take a wrong value of `dangling` for false", async () => {
+    const answer = send("POST", "/images/prune", 'filters={"dangling":["yes"]}');
+    expect(await answer.catch(String)).to.contain("invalid filter 'dangling=yes'");
+  });
+});
+
 describe("events of images", () => {
   const { digest } = image;
   const table: readonly [string, string, string, string[]][] = [
@@ -46,9 +54,11 @@ describe("events of images", () => {
     ["POST", "/images/create", "fromImage=alpine", ["pull alpine:3 alpine", "pull alpine:4 alpine"]],
     ["POST", "/images/{name}/push", "", ["push alpine:3 alpine"]],
     ["POST", "/images/{name}/tag", "repo=mine&tag=1", [`tag ${digest} mine:1`]],
+    ["POST", "/images/{name}/tag", "repo=mine:1&tag=2", [`tag ${digest} mine:2`]],
+    ["GET", "/images/{name}/get", "", [`save ${digest} ${digest}`]],
     ["POST", "/images/load", "", [`load ${digest} ${digest}`]],
-    ["DELETE", "/images/{name}", "", ["untag alpine:3 alpine:3", `delete ${digest} ${digest}`]],
-    ["POST", "/images/prune", "", ["untag alpine:3 alpine:3", `delete ${digest} ${digest}`]],
+    ["DELETE", "/images/{name}", "", [`untag ${digest} alpine:3`, `delete ${digest} ${digest}`]],
+    ["POST", "/images/prune", "", [`untag ${digest} alpine:3`, `delete ${digest} ${digest}`, "prune  undefined"]],
   ];
   for (const [method, path, query, expected] of table)
     it(`${path}: ${expected.map((event) => event.split(" ", 1)[0]).join(", ")}`, async () => {

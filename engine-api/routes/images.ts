@@ -1,15 +1,18 @@
 // Images of this node.
 import { fieldError, TswarmError } from "#base/errors.ts";
-import { jsonLines, whileWaiting } from "#engine-api/http/json-lines.ts";
+import { errorLine, jsonLines, whileWaiting } from "#engine-api/http/json-lines.ts";
 import { limitFilter } from "#engine-api/http/limit-filter.ts";
 import { filtersOf, flagOf } from "#engine-api/http/query.ts";
 import type { Api, Call, Route } from "#engine-api/http/route.ts";
-import { imageEvent } from "#engine-api/translate/events.ts";
+import { imageEvent, pruneEvent, tagEvents } from "#engine-api/translate/events.ts";
+import { explainMissing, explainName, removalConflict } from "#engine-api/translate/image-errors.ts";
 import { type ImageConfiguration, imageDetails, imageHistory, imageSummary } from "#engine-api/translate/images.ts";
 import { registryAuth } from "#engine-api/translate/registry-auth.ts";
 import type { Image, ImportImageRequest, LoadImageRequest, RemoveImageResponse } from "#proto/gen/node.ts";
+import type { Task } from "#proto/gen/types.ts";
 import { isTrue } from "#specs/filters.ts";
-import { filterImages, isRepository, LIST_FILTERS, splitName } from "#specs/image-filters.ts";
+import { checkImageFilters, filterImages, isRepository, LIST_FILTERS, splitName } from "#specs/image-filters.ts";
+import { usedImages } from "#specs/used-images.ts";
 
 /** Messages of gRPC should be small, because both sides hold them in memory. */
 const PIECE = 256 << 10;
@@ -21,32 +24,36 @@ async function* pieces(body: AsyncIterable<Uint8Array>): AsyncGenerator<Buffer> 
     for (let at = 0; at < chunk.length; at += PIECE) yield Buffer.from(chunk.subarray(at, at + PIECE));
 }
 
-/** Clients recognize missing images by these words of Docker. */
-const explainMissing = (error: unknown, ref: string): unknown => {
-  const isMissing = error instanceof TswarmError && error.code === "not_found" && error.issues[0]?.field === ref;
-  return isMissing ? new TswarmError("not_found", `No such image: ${ref}`) : error;
-};
-
 const findImage = async ({ local }: Api, ref: string): Promise<{ image: Image; configuration: ImageConfiguration }> => {
-  try {
-    const { digest, config } = await local.inspectImage({ ref });
-    const { images } = await local.listImages({});
-    return { image: images.find((image) => image.digest === digest)!, configuration: JSON.parse(config) };
-  } catch (error) {
-    throw explainMissing(error, ref);
-  }
+  const { digest, config } = await local
+    .inspectImage({ ref })
+    .catch((error) => Promise.reject(explainMissing(error, ref)));
+  const image = (await local.listImages({})).images.find((listed) => listed.digest === digest);
+  // The node keeps a removed image for its containers, without listing it.
+  if (image === undefined) throw new TswarmError("not_found", `No such image: ${ref}`);
+  return { image, configuration: JSON.parse(config) };
 };
 
-/** Docker's clients send the tag separately, or a digest instead. */
-const withTag = (name: string, tag: string | null): string => {
+/** Docker's clients send the tag separately, or a digest instead. It replaces one in the name. */
+export const withTag = (name: string, tag: string | null): string => {
   if (!tag) return name;
-  return tag.includes(":") ? `${name}@${tag}` : `${name}:${tag}`;
+  const { repository } = splitName(name.split("@", 1)[0]!);
+  return tag.includes(":") ? `${repository}@${tag}` : `${repository}:${tag}`;
 };
 
-const listImages = async ({ query }: Call, api: Api): Promise<Image[]> => {
+/** The instructions of `commit` and `import`. Each parameter may have several lines. */
+export const changesOf = (query: URLSearchParams): string[] =>
+  query
+    .getAll("changes")
+    .flatMap((text) => text.split("\n"))
+    .filter((change) => change.trim() !== "");
+
+/** Older clients have the parameter `filter` instead of the filter `reference`. */
+const FIRST_WITHOUT_FILTER = 41;
+
+const listImages = async ({ query, version }: Call, api: Api): Promise<Image[]> => {
   const known = filtersOf(query, LIST_FILTERS);
-  // Clients up to version 1.24 have this parameter instead of a filter.
-  const name = query.get("filter");
+  const name = version < FIRST_WITHOUT_FILTER && query.get("filter");
   const filters = name ? new Map([...known, ["reference", [name]] as const]) : known;
   const { images } = await api.local.listImages({});
   const created = new Map<string, number>();
@@ -118,7 +125,7 @@ async function* importImage(call: Call, { local, events }: Api): AsyncGenerator<
   const start = {
     image: repository === "" ? "" : withTag(repository, query.get("tag")),
     comment: query.get("message") || "Imported from -",
-    changes: query.getAll("changes").filter((change) => change !== ""),
+    changes: changesOf(query),
     platform: query.get("platform") ?? "",
   };
   const source = await importSource(call);
@@ -129,6 +136,7 @@ async function* importImage(call: Call, { local, events }: Api): AsyncGenerator<
     })(),
     { signal: call.signal },
   );
+  if (start.image !== "") for (const event of tagEvents(digest, [start.image], Date.now())) events.add(event);
   events.add(imageEvent("import", digest, Date.now(), start.image));
   yield { status: digest };
 }
@@ -147,12 +155,21 @@ async function* loadImages({ request, signal }: Call, { local, events }: Api): A
   }
 }
 
+const notOnNode =
+  (repository: string) =>
+  (error: unknown): never => {
+    if (TswarmError.from(error).code !== "not_found") throw error;
+    throw new TswarmError("not_found", `An image does not exist locally with the tag: ${repository}`, { cause: error });
+  };
+
 /** As in Docker, a request without a tag means all tags. */
 async function* pushImages(call: Call, api: Api): AsyncGenerator<object> {
   const { repository, tag: ofName } = splitName(call.params.name!);
   const given = call.query.get("tag") || ofName;
   const request = { repository, auth: Buffer.alloc(0), onNode: true };
-  const { tags } = given === "" ? await api.local.listTags(request) : { tags: [given] };
+  // Docker reports a missing image in the answer, and libraries don't throw for that.
+  yield { status: `The push refers to repository [${repository}]` };
+  const { tags } = given === "" ? await api.local.listTags(request).catch(notOnNode(repository)) : { tags: [given] };
   for (const tag of tags) yield* pushImage(call, api, repository, tag);
 }
 
@@ -164,8 +181,7 @@ async function* pushImage(
 ): AsyncGenerator<object> {
   const image = `${repository}:${tag}`;
   const auth = registryAuth(request.headers["x-registry-auth"], repository);
-  const { image: found } = await findImage(api, image);
-  yield { status: `The push refers to repository [${repository}]` };
+  const { image: found } = await findImage(api, image).catch(notOnNode(repository));
   const pushed = api.local.pushImage({ image, auth }, { signal });
   const id = found.digest.slice(7, 19);
   yield { status: "Preparing", progressDetail: {}, id };
@@ -181,8 +197,8 @@ async function* savedImages({ local }: Api, images: string[]): AsyncGenerator<Ui
   for await (const { data } of local.saveImages({ images })) yield data;
 }
 
-/** All names of a repository, if only that is given. */
-const expandNames = async (api: Api, refs: readonly string[]): Promise<string[]> => {
+/** Returns the names to save, and publishes their events. A repository stands for all its names. */
+const beginSave = async (api: Api, refs: readonly string[]): Promise<string[]> => {
   const { images } = await api.local.listImages({});
   const names = images.flatMap((image) => image.names);
   const expanded = refs.flatMap((ref) => {
@@ -190,7 +206,9 @@ const expandNames = async (api: Api, refs: readonly string[]): Promise<string[]>
     return ofRepository.length > 0 ? ofRepository : [ref];
   });
   // Errors can only be reported before the archive begins.
-  for (const ref of expanded) await findImage(api, ref);
+  const digests = new Set<string>();
+  for (const ref of expanded) digests.add((await findImage(api, ref)).image.digest);
+  for (const digest of digests) api.events.add(imageEvent("save", digest, Date.now()));
   return expanded;
 };
 
@@ -200,10 +218,7 @@ const tagImage = async ({ params, query }: Call, api: Api): Promise<void> => {
   if (repository === "sha256")
     throw new TswarmError("invalid", "refusing to create an ambiguous tag using digest algorithm as name");
   const target = withTag(repository, query.get("tag"));
-  await api.local.tagImage({ source: name, target }).catch((error) => {
-    const isWrong = error.code === "invalid" && error.issues[0]?.field === "target";
-    throw isWrong ? new TswarmError("invalid", "invalid reference format") : explainMissing(error, name);
-  });
+  await api.local.tagImage({ source: name, target }).catch((error) => Promise.reject(explainMissing(error, name)));
   const { digest } = await api.local.inspectImage({ ref: target });
   api.events.add(imageEvent("tag", digest, Date.now(), target));
 };
@@ -211,22 +226,28 @@ const tagImage = async ({ params, query }: Call, api: Api): Promise<void> => {
 type Removed = { readonly Untagged?: string; readonly Deleted?: string };
 
 /** Publishes the events of a removal, and returns the entries of the answer. */
-const reportRemoval = ({ events }: Api, { untagged, deleted }: RemoveImageResponse): Removed[] => {
-  for (const name of untagged) events.add(imageEvent("untag", name, Date.now()));
-  for (const digest of deleted) events.add(imageEvent("delete", digest, Date.now()));
-  return [...untagged.map((name) => ({ Untagged: name })), ...deleted.map((digest) => ({ Deleted: digest }))];
+const reportRemoval = ({ events }: Api, digest: string, { untagged, deleted }: RemoveImageResponse): Removed[] => {
+  for (const name of untagged) events.add(imageEvent("untag", digest, Date.now(), name));
+  for (const id of deleted) events.add(imageEvent("delete", id, Date.now()));
+  return [...untagged.map((name) => ({ Untagged: name })), ...deleted.map((id) => ({ Deleted: id }))];
 };
 
 const removeImage = async (api: Api, ref: string, force: boolean): Promise<Removed[]> => {
+  const { digest, indexDigests } = (await findImage(api, ref)).image;
   try {
-    return reportRemoval(api, await api.local.removeImage({ ref, force }));
+    return reportRemoval(api, digest, await api.local.removeImage({ ref, force }));
   } catch (error) {
-    throw explainMissing(error, ref);
+    if (TswarmError.from(error).code !== "conflict") throw explainMissing(error, ref);
+    const { tasks } = await api.local.listContainers({ ref: "" });
+    const isUser = ({ spec }: Task): boolean =>
+      usedImages(spec!.container!).some(({ imageDigest }) => [digest, ...indexDigests].includes(imageDigest));
+    throw removalConflict(ref, digest, tasks.filter(isUser));
   }
 };
 
 const pruneImages = async ({ query }: Call, api: Api) => {
   const given = filtersOf(query, ["dangling", "label", "label!", "until"]);
+  checkImageFilters(given);
   const [dangling = "true"] = given.get("dangling") ?? [];
   const filters = [...given]
     .filter(([key]) => key !== "dangling")
@@ -236,16 +257,29 @@ const pruneImages = async ({ query }: Call, api: Api) => {
   const prune = { images: true, named: !isTrue(dangling), filters, buildCache: false };
   const { deletedImages, reclaimedBytes } = await api.local.disk({ nodes: [], prune });
   const removed = deletedImages.flatMap((digest) =>
-    reportRemoval(api, { untagged: namesOf.get(digest) ?? [], deleted: [digest] }),
+    reportRemoval(api, digest, { untagged: namesOf.get(digest) ?? [], deleted: [digest] }),
   );
+  api.events.add(pruneEvent("image", reclaimedBytes, Date.now()));
   return { ImagesDeleted: removed.length > 0 ? removed : null, SpaceReclaimed: reclaimedBytes };
 };
 
-export const imageRoutes: readonly Route[] = [
+/** Docker reports a wrong archive in the answer, and libraries have another kind of error for that. */
+async function* withErrorLine(lines: AsyncIterable<object>): AsyncGenerator<object> {
+  try {
+    yield* lines;
+  } catch (error) {
+    if (!(error instanceof TswarmError && error.code === "invalid")) throw error;
+    yield errorLine(error.message);
+  }
+}
+
+const routes: readonly Route[] = [
   {
     method: "GET",
     path: "/images/json",
-    handle: async (call, api) => ({ body: (await listImages(call, api)).map(imageSummary) }),
+    handle: async (call, api) => ({
+      body: (await listImages(call, api)).map((image) => imageSummary(image, call.version)),
+    }),
   },
   {
     method: "POST",
@@ -261,7 +295,10 @@ export const imageRoutes: readonly Route[] = [
   {
     method: "POST",
     path: "/images/load",
-    handle: async (call, api) => ({ headers: JSON_LINES, stream: await jsonLines(loadImages(call, api)) }),
+    handle: async (call, api) => ({
+      headers: JSON_LINES,
+      stream: await jsonLines(withErrorLine(loadImages(call, api))),
+    }),
   },
   {
     method: "GET",
@@ -269,7 +306,7 @@ export const imageRoutes: readonly Route[] = [
     isPrivileged: true,
     async handle({ query }, api) {
       const names = query.getAll("names").flatMap((text) => text.split(","));
-      return { headers: TAR, stream: savedImages(api, await expandNames(api, names)) };
+      return { headers: TAR, stream: savedImages(api, await beginSave(api, names)) };
     },
   },
   {
@@ -278,7 +315,7 @@ export const imageRoutes: readonly Route[] = [
     isPrivileged: true,
     handle: async ({ params }, api) => ({
       headers: TAR,
-      stream: savedImages(api, await expandNames(api, [params.name!])),
+      stream: savedImages(api, await beginSave(api, [params.name!])),
     }),
   },
   {
@@ -321,3 +358,14 @@ export const imageRoutes: readonly Route[] = [
     handle: async ({ params, query }, api) => ({ body: await removeImage(api, params.name!, flagOf(query, "force")) }),
   },
 ];
+
+export const imageRoutes: readonly Route[] = routes.map((route) => ({
+  ...route,
+  handle: async (call, api) => {
+    try {
+      return await route.handle(call, api);
+    } catch (error) {
+      throw explainName(error);
+    }
+  },
+}));

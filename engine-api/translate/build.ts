@@ -1,9 +1,9 @@
 // Builds in Docker's JSON: parameters of `POST /build`, and the lines of the classic builder.
 import { fieldError } from "#base/errors.ts";
-import { type DockerEvent, imageEvent } from "#engine-api/translate/events.ts";
 import { fieldsOf } from "#engine-api/translate/fields.ts";
 import { registryAuths } from "#engine-api/translate/registry-auth.ts";
 import type { BuildImageResponse, BuildStart } from "#proto/gen/node.ts";
+import { withLatest } from "#specs/image-filters.ts";
 
 type Output = NonNullable<BuildImageResponse["output"]>;
 
@@ -94,12 +94,6 @@ export const cacheImages = (query: URLSearchParams): readonly string[] | undefin
   const images = jsonOf(query, "cachefrom");
   return Array.isArray(images) && images.length > 0 ? images : undefined;
 };
-
-const withLatest = (name: string): string => (/:[^/]+$/.test(name) ? name : `${name}:latest`);
-
-/** The events for the names of an image that was built. */
-export const buildEvents = (digest: string, names: readonly string[], at: number): DockerEvent[] =>
-  names.map((name) => imageEvent("tag", digest, at, withLatest(name)));
 
 const shortId = (id: string): string => id.replace("sha256:", "").slice(0, ID_LENGTH);
 

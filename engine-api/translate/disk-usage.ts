@@ -5,9 +5,9 @@ import type { Task } from "#proto/gen/types.ts";
 import { imageSharing, imageSizes } from "#specs/image-sizes.ts";
 
 /** Images with the number of their containers, and the size of the layers that they share with others. */
-export const imageUsage = (images: readonly Image[], tasks: readonly Task[]): ImageSummary[] =>
+export const imageUsage = (images: readonly Image[], tasks: readonly Task[], version: number): ImageSummary[] =>
   imageSharing(images, tasks).map(({ image, sharedBytes, containers }) => ({
-    ...imageSummary(image),
+    ...imageSummary(image, version),
     SharedSize: sharedBytes,
     Containers: containers,
   }));

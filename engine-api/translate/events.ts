@@ -5,6 +5,7 @@ import { dockerHealth, dockerState, isOomKilled } from "#engine-api/translate/co
 import type { Event } from "#proto/gen/control.ts";
 import { type Task, TaskState } from "#proto/gen/types.ts";
 import { containerId } from "#specs/container-id.ts";
+import { withLatest } from "#specs/image-filters.ts";
 
 export type DockerEvent = {
   readonly Type: string;
@@ -58,6 +59,10 @@ export const containerEvent = (
 /** An event about an image. @param id name or digest, as Docker has it for the action */
 export const imageEvent = (action: string, id: string, at: number, name = id): DockerEvent =>
   dockerEvent("image", action, id, { name }, at);
+
+/** The events for the names of a new image. */
+export const tagEvents = (digest: string, names: readonly string[], at: number): DockerEvent[] =>
+  names.map((name) => imageEvent("tag", digest, at, withLatest(name)));
 
 /** An event about a volume. @param more attributes besides the driver */
 export const volumeEvent = (

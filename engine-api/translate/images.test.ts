@@ -25,13 +25,18 @@ const image = Image.fromPartial({
 
 describe("images in Docker's JSON", () => {
   it("summary", () =>
-    expect(imageSummary(image)).to.deep.include({
+    expect(imageSummary(image, 44)).to.deep.include({
       Id: "sha256:65e5c4a6",
       RepoTags: image.names,
       RepoDigests: ["127.0.0.1:5000/bb@sha256:d5aeeca9"],
       Created: NOW / 1_000,
       Labels: { a: "b" },
     }));
+
+  it("older clients get placeholders for an image without names", () => {
+    const tags = [42, 43].map((version) => imageSummary(Image.fromPartial({}), version).RepoTags);
+    expect(tags).to.deep.equal([["<none>:<none>"], []]);
+  });
 
   it("details have all fields of the settings", () => {
     const { Config, Os } = imageDetails(image, { os: "linux", config: { Cmd: ["/bin/sh"] } });
@@ -54,6 +59,7 @@ describe("images in Docker's JSON", () => {
       ["<missing>", "ENV", 0],
       ["<missing>", "ADD", 30],
     ]);
+    expect(imageHistory(image, { history: [{}] })[0]!.Size).to.equal(4);
     expect(imageHistory(image, {})).to.deep.equal([]);
   });
 
@@ -82,6 +88,11 @@ describe("images in Docker's JSON", () => {
       const reference = ["127.0.0.1:5000/bb:2", "localhost/busybox"];
       const [only] = filterImages([image], new Map([["reference", reference]]), NOW, () => 0);
       expect(only!.names).to.deep.equal(["127.0.0.1:5000/bb:2", "localhost/busybox:1"]);
+    });
+
+    it("wrong values are refused", () => {
+      for (const key of ["dangling", "until"])
+        expect(() => found({ [key]: ["x"] })).to.throw(`invalid filter '${key}=x'`);
     });
 
     it("times", () => {

@@ -51,12 +51,19 @@ const repoDigests = ({ pulledNames, indexDigests, digest }: Image): string[] => 
 const secondsOf = (ms: number): number => Math.floor(ms / 1_000);
 const timeOf = (ms: number): string => new Date(ms).toISOString();
 
+/** Older clients only show an image without names if it has placeholders instead. */
+const FIRST_WITHOUT_PLACEHOLDERS = 43;
+
+const namesOf = (image: Image, version: number) =>
+  image.names.length === 0 && version < FIRST_WITHOUT_PLACEHOLDERS
+    ? { RepoTags: ["<none>:<none>"], RepoDigests: ["<none>@<none>"] }
+    : { RepoTags: image.names.toSorted(), RepoDigests: repoDigests(image) };
+
 /** An item of `GET /images/json`. */
-export const imageSummary = (image: Image) => ({
+export const imageSummary = (image: Image, version: number) => ({
   Id: image.digest,
   ParentId: image.parent,
-  RepoTags: image.names,
-  RepoDigests: repoDigests(image),
+  ...namesOf(image, version),
   Created: secondsOf(image.createdAt),
   Size: image.sizeBytes,
   VirtualSize: image.sizeBytes,
@@ -73,7 +80,7 @@ export const imageDetails = (image: Image, configuration: ImageConfiguration) =>
   const config = { ...EMPTY_CONFIG, ...configuration.config };
   return {
     Id: image.digest,
-    RepoTags: image.names,
+    RepoTags: image.names.toSorted(),
     RepoDigests: repoDigests(image),
     Parent: image.parent,
     Comment: configuration.comment ?? "",
@@ -96,7 +103,9 @@ export const imageDetails = (image: Image, configuration: ImageConfiguration) =>
 
 /** The answer of `GET /images/{name}/history`, last step first. */
 export const imageHistory = (image: Image, { history }: ImageConfiguration) => {
-  const sizes = image.layerSizes.map(({ sizeBytes }) => sizeBytes);
+  // The history of a base image may be missing.
+  const count = (history ?? []).filter((step) => !step.empty_layer).length;
+  const sizes = image.layerSizes.map(({ sizeBytes }) => sizeBytes).slice(-count);
   const steps = (history ?? []).map((step) => ({
     Id: "<missing>",
     Created: secondsOf(Date.parse(step.created ?? "") || 0),

@@ -17,6 +17,8 @@ export type IndexedImage = {
   readonly indexes: readonly string[];
   /** Those of the names that were pulled from a registry. */
   readonly pulled: readonly string[];
+  /** It was removed by force, and is only kept for the containers that were created from it. */
+  readonly isRemoved?: true;
 };
 
 export type IndexedLayer = {
@@ -73,7 +75,8 @@ export const withImage = (
     .map((other) => withNames(other, (name) => !names.includes(name)));
   const layers = { ...index.layers };
   for (const diffId of image.layers) layers[diffId] ??= newLayers.get(diffId)!;
-  return { ...index, images: [...others, { ...image, names, indexes, pulled }], layers };
+  const { isRemoved: _, ...added } = image;
+  return { ...index, images: [...others, { ...added, names, indexes, pulled }], layers };
 };
 
 /** The image without the names that `isKept` rejects. */

@@ -31,6 +31,9 @@ describe("changeSettings", () => {
     });
   });
 
+  it("drops the former command for a new entrypoint", () =>
+    expect(change(['ENTRYPOINT ["b"]'], { Cmd: ["a"] })).to.deep.equal({ Cmd: null, Entrypoint: ["b"] }));
+
   for (const [text, settings] of [
     ["ENV PATH=/usr/bin:$PATH", { Env: ["PATH=/usr/bin:/bin"] }],
     // biome-ignore lint/suspicious/noTemplateCurlyInString: a variable of the Dockerfile

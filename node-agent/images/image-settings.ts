@@ -107,6 +107,7 @@ const keysOf = (names: readonly string[]): Readonly<Record<string, object>> =>
 /** Returns the changed settings. Throws `invalid` for other instructions and for wrong ones. */
 export const changeSettings = (before: ImageSettings, instructions: readonly string[]): ImageSettings => {
   let settings = before;
+  let hasCommand = false;
   for (const text of instructions) {
     const [instruction, ...more] = DockerfileParser.parse(text).getInstructions();
     const keyword = instruction?.getKeyword() ?? "";
@@ -122,6 +123,9 @@ export const changeSettings = (before: ImageSettings, instructions: readonly str
       (instruction as PropertyInstruction)
         .getProperties()
         .map((property) => [property.getName(), expand(property.getValue() ?? "")]);
+    hasCommand ||= keyword === "CMD";
+    // The former command was meant for another program.
+    if (keyword === "ENTRYPOINT" && !hasCommand) settings = { ...settings, Cmd: null };
     if (keyword === "ENV")
       for (const [name, text] of properties())
         settings = { ...settings, Env: withVariable(settings.Env ?? [], name, text) };

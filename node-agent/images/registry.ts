@@ -196,7 +196,8 @@ export const createRegistry = ({ images, maxSilenceMs, ...options }: RegistryOpt
       const holder = reference.tag === "" ? undefined : images.resolve(name);
       const isHeld = keepsLoaded && holder !== undefined && !holder.pulled.includes(name);
       const names = reference.tag === "" || isHeld ? [] : [name];
-      const isNew = images.resolve(digest) === undefined;
+      const present = images.resolve(digest);
+      const isNew = present === undefined || present.isRemoved === true;
       if (isNew)
         await shareTransfer(`${reference.repository}@${digest}`, signal, (ending) =>
           transfer(reference, names, { manifest, architecture }, { auth, signal: ending }, onProgress),

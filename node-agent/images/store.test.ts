@@ -470,6 +470,22 @@ describe("image store", () => {
     expect([changes, store.list(), layersOnDisk()]).to.deep.equal([3, [], 0]);
   });
 
+  it("keeps an image that was removed by force until its containers are gone, or it is added again", async () => {
+    const archive = await dockerArchive(["a:1"], [await tar([file("a", "a")])]);
+    const { digest } = (await load(archive))[0]!;
+    const remove = () => store.remove("a:1", { force: true, inUse: () => true });
+    expect(await remove()).to.deep.equal({ untagged: ["a:1"], deleted: [digest] });
+    await load(archive);
+    await store.deleteRemoved(unused);
+    expect(store.list()).to.have.lengthOf(1);
+    await remove();
+    store = await open();
+    await store.deleteRemoved(() => true);
+    expect([store.list(), store.resolve(digest)?.layers.length]).to.deep.equal([[], 1]);
+    await store.deleteRemoved(unused);
+    expect([store.resolve(digest), layersOnDisk()]).to.deep.equal([undefined, 0]);
+  });
+
   it("reports only the names in the archive", async () => {
     await load(await dockerArchive(["a:1", "b:1"], [await tar([file("v", "1")])]));
     const namesOf = async (ref: string) => (await store.load(await store.save([ref])))[0]!.names;

@@ -67,6 +67,8 @@ export type ResolvedImage = {
   /** Absolute paths of the unpacked layers, lowest layer first. */
   readonly layers: readonly string[];
   readonly sizeBytes: number;
+  /** See `ImageStore.remove`. */
+  readonly isRemoved?: true;
 };
 
 export type RemovedImage = { readonly untagged: readonly string[]; readonly deleted: readonly string[] };
@@ -74,7 +76,7 @@ export type RemovedImage = { readonly untagged: readonly string[]; readonly dele
 export type RemoveOptions = {
   readonly force: boolean;
   readonly inUse: (digest: string) => boolean;
-  /** Images in use that keep their names if they are given by digest, even with `force`. */
+  /** Images in use of which `force` only removes a name that is given. */
   readonly isProtected?: (digest: string) => boolean;
 };
 
@@ -144,10 +146,12 @@ export type ImageStore = {
    * repository. With a digest, removes all names and deletes the image. Throws `not_found` when there is no such image.
    *
    * Throws `conflict` when this would delete an image that a container uses, or when the image is given by digest and
-   * has several names. `force` then removes the names anyway, but an image in use stays on disk until it is removed by
-   * its digest later.
+   * has several names. `force` removes it anyway. An image in use is then no longer listed, but its containers can still resolve
+   * and inspect it.
    */
   remove(ref: string, options: RemoveOptions): Promise<RemovedImage>;
+  /** Deletes the images that were removed by force, once they are unused. Call it when a container was removed. */
+  deleteRemoved(inUse: (digest: string) => boolean): Promise<void>;
   /** Removes the layers of removed images that were still mounted then. Call it when a container was removed. */
   removeOrphanedLayers(): Promise<void>;
   tag(source: string, target: string, options?: { readonly isPulled: boolean }): Promise<void>;
@@ -375,7 +379,15 @@ const resolveImage = ({ paths, logger, index }: Images, ref: string): ResolvedIm
   try {
     for (const layer of layers) statSync(layer);
     const { config } = parseImageConfig(readFileSync(blobPath(paths, configDigest)), configDigest);
-    return { digest, names, pulled, config, layers, sizeBytes: sizeOf(index(), image) };
+    return {
+      digest,
+      names,
+      pulled,
+      config,
+      layers,
+      sizeBytes: sizeOf(index(), image),
+      ...(image.isRemoved && { isRemoved: true }),
+    };
   } catch (error) {
     logger.warn("image is damaged and counts as missing", { digest, names, error });
     return undefined;
@@ -393,13 +405,21 @@ const namesMeant = ({ names }: IndexedImage, ref: string): readonly string[] => 
   return names.filter((name) => remoteReference(name)?.repository === repository);
 };
 
+const deleteImage = async (store: Images, { digest, names }: IndexedImage): Promise<void> => {
+  store.commit(withoutImage(store.index(), digest));
+  store.hasOrphans = true;
+  await removeUnreferenced(store.paths, store.index(), store.isReceiving());
+  store.logger.info("image removed", { digest, names });
+};
+
 const removeImage = async (
   store: Images,
   ref: string,
   { force, inUse, isProtected = () => false }: RemoveOptions,
 ): Promise<RemovedImage> => {
-  const { paths, logger, index, commit, isReceiving } = store;
+  const { index, commit } = store;
   const image = requireImage(index(), ref);
+  if (image.isRemoved) throw noSuchImage(ref);
   const meant = namesMeant(image, ref);
   const untagged = meant.length > 0 ? meant : image.names;
   const names = image.names.filter((other) => !untagged.includes(other));
@@ -412,8 +432,8 @@ const removeImage = async (
     );
   }
   const used = names.length === 0 && isUsed(image, inUse);
-  // `force` only removes names, so it can't do anything for an image in use without names.
-  const canForce = meant.length > 0 || (untagged.length > 0 && !isUsed(image, isProtected));
+  const isRemoved = used && !isUsed(image, isProtected);
+  const canForce = meant.length > 0 || isRemoved;
   if (used && !(force && canForce)) {
     throw fieldError(
       "conflict",
@@ -423,15 +443,12 @@ const removeImage = async (
     );
   }
   if (names.length > 0 || used) {
-    const kept = withNames(image, (other) => names.includes(other));
+    const kept = { ...withNames(image, (other) => names.includes(other)), ...(isRemoved && { isRemoved }) };
     const images = index().images.map((other) => (other === image ? kept : other));
     commit({ ...index(), images });
-    return { untagged, deleted: [] };
+    return { untagged, deleted: isRemoved ? [image.digest] : [] };
   }
-  commit(withoutImage(index(), image.digest));
-  store.hasOrphans = true;
-  await removeUnreferenced(paths, index(), isReceiving());
-  logger.info("image removed", { digest: image.digest, names: untagged });
+  await deleteImage(store, image);
   return { untagged, deleted: [image.digest] };
 };
 
@@ -530,25 +547,19 @@ export const openImageStore = async ({ dir, logger }: { dir: string; logger: Log
     },
 
     list: (inUse = () => false) =>
-      index().images.map((image) =>
-        Image.fromPartial({
-          digest: image.digest,
-          names: [...image.names],
-          sizeBytes: sizeOf(index(), image),
-          // Programs in Go write the year 1 for an unknown time.
-          createdAt: Math.max(0, image.createdAt),
-          layers: image.layers.length,
-          inUse: isUsed(image, inUse),
-          indexDigests: [...image.indexes],
-          pulledNames: [...image.pulled],
-          layerSizes: image.layers.map((digest) => ({ digest, sizeBytes: index().layers[digest]?.sizeBytes ?? 0 })),
-          ...describeConfig(paths, image),
-        }),
-      ),
+      index()
+        .images.filter((image) => !image.isRemoved)
+        .map((image) => listedImage(store, image, inUse)),
 
     resolve: (ref) => resolveImage(store, ref),
 
     remove: (ref, options) => serialize(() => removeImage(store, ref, options)),
+
+    deleteRemoved: (inUse) =>
+      serialize(async () => {
+        for (const image of index().images)
+          if (image.isRemoved && !isUsed(image, inUse)) await deleteImage(store, image);
+      }),
 
     removeOrphanedLayers: () => serialize(() => removeOrphanedLayers(store)),
 
@@ -564,6 +575,21 @@ export const openImageStore = async ({ dir, logger }: { dir: string; logger: Log
     onChange: store.onChange,
   };
 };
+
+const listedImage = ({ paths, index }: Images, image: IndexedImage, inUse: (digest: string) => boolean): Image =>
+  Image.fromPartial({
+    digest: image.digest,
+    names: [...image.names],
+    sizeBytes: sizeOf(index(), image),
+    // Programs in Go write the year 1 for an unknown time.
+    createdAt: Math.max(0, image.createdAt),
+    layers: image.layers.length,
+    inUse: isUsed(image, inUse),
+    indexDigests: [...image.indexes],
+    pulledNames: [...image.pulled],
+    layerSizes: image.layers.map((digest) => ({ digest, sizeBytes: index().layers[digest]?.sizeBytes ?? 0 })),
+    ...describeConfig(paths, image),
+  });
 
 const saveImages = async (
   paths: StorePaths,
@@ -624,13 +650,16 @@ const requireImage = (index: ImageIndex, ref: string): IndexedImage => {
   const image = findImage(index, ref);
   if (image !== undefined) return image;
   if (digestPrefix(ref) === undefined && canonicalName(ref) === undefined) requireName("image", ref);
-  throw fieldError(
+  throw noSuchImage(ref);
+};
+
+const noSuchImage = (ref: string): TswarmError =>
+  fieldError(
     "not_found",
     ref,
     "there is no such image on this node",
     "List the images with `tsctl image ls`, or add one with `tsctl image load`",
   );
-};
 
 /** Whether the store has all blobs of an image. */
 const isComplete = (paths: StorePaths, image: IndexedImage): boolean =>

@@ -1,5 +1,6 @@
 // Serves `tsctl system df` and the pruning of images and of the build cache, for clients of this node and for the managers.
 import { TswarmError } from "#base/errors.ts";
+import type { Logger } from "#base/log.ts";
 import type { ContainerFeed } from "#node-agent/api/container-feed.ts";
 import type { Builder } from "#node-agent/build/build-image.ts";
 import type { ImageStore } from "#node-agent/images/store.ts";
@@ -28,6 +29,15 @@ export const imageUse = ({ tasks }: Pick<ListContainersResponse, "tasks">): ((di
   const used = new Set(images.map(({ imageDigest }) => imageDigest));
   return (digest) => used.has(digest);
 };
+
+/** Deletes the images that were only kept for a container that is gone now. */
+export const deleteRemovedImages = (
+  { images, containers }: Pick<DiskOptions, "containers"> & { readonly images: Pick<ImageStore, "deleteRemoved"> },
+  logger: Logger,
+): void =>
+  void images
+    .deleteRemoved((digest) => imageUse(containers.list(""))(digest))
+    .catch((error) => logger.warn("failed to delete removed images", { error }));
 
 type Item = { readonly bytes: number; readonly isActive: boolean };
 

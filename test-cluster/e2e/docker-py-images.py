@@ -56,6 +56,7 @@ results["quiet"] = {"stream": "why\n"} in build(BASE + "RUN echo why; false\n", 
 results["missing"] = "error" in build("FROM localhost/missing:1")[-1]
 data = b"".join(api.get_image("localhost/busybox:1"))
 results["loaded"] = [line["stream"] for line in api.load_image(data)]
+results["damaged"] = list(next(api.load_image(b"junk")))
 removed = api.remove_image("user", force=True)
 results["removed"] = [list(item)[0] for item in removed]
 pruned = api.prune_images({"dangling": True})

@@ -129,9 +129,22 @@ describe("files, images and builds", () => {
     expect(docker("load", "-i", join(dir, "saved.tar"))).to.equal("Loaded image: committed:latest\n");
     expect(docker("history", "--format", "{{.Comment}}", "committed").split("\n")[0]).to.equal("a comment");
     const used = docker("image", "inspect", "-f", "{{.Id}}", "localhost/busybox:1").trim();
-    expect(refusedByDocker("rmi", "-f", used)).to.contain("a container on this node uses the image");
+    expect(refusedByDocker("rmi", "-f", used)).to.contain(
+      "(cannot be forced) - image is being used by running container",
+    );
     expect(refusedByDocker("rmi", "nothing")).to.contain("No such image: nothing");
     expect(docker("image", "prune", "-af", "--filter", "label=none")).to.contain("Total reclaimed space: 0B");
+  });
+
+  it("docker rmi -f removes the image of a stopped container, which can still start", () => {
+    const id = docker("commit", "box", "forced").trim();
+    docker("create", "--name", "stopped", "forced", "cat", "/foo/bar");
+    expect(refusedByDocker("rmi", "forced")).to.contain('repository reference "forced" (must force)');
+    expect(docker("rmi", "-f", "forced")).to.equal(`Untagged: forced:latest\nDeleted: ${id}\n`);
+    expect(refusedByDocker("image", "inspect", id)).to.contain("No such image");
+    expect(docker("start", "-a", "stopped")).to.equal("xyzzy\n");
+    docker("rm", "stopped");
+    return eventually("the image to be deleted", 10_000, () => refused(cluster, "node1", "image", "inspect", id));
   });
 
   it("docker build", () => {
@@ -323,6 +336,7 @@ CMD ["cat", "/x", "/files/one"]
       quiet: true,
       missing: true,
       loaded: ["Loaded image: localhost/busybox:1\n"],
+      damaged: ["errorDetail", "error"],
       removed: ["Untagged", "Deleted"],
       pruned: true,
     });

@@ -1,0 +1,44 @@
+// Clients recognize errors about images by Docker's words.
+import { TswarmError } from "#base/errors.ts";
+import type { Task } from "#proto/gen/types.ts";
+import { containerId } from "#specs/container-id.ts";
+import { withLatest } from "#specs/image-filters.ts";
+import { containerState } from "#specs/standalone-container.ts";
+
+const ID = /^(?:sha256:)?[0-9a-f]{4,64}$/;
+
+const shortId = (id: string): string => id.replace("sha256:", "").slice(0, 12);
+
+/** Converts the error for a name that is wrong. Returns others as they are. */
+export const explainName = (error: unknown): unknown => {
+  const [issue] = error instanceof TswarmError ? error.issues : [];
+  const name = /^"(.*)" is not (?:an image name|the name of an image)$/s.exec(issue?.reason ?? "")?.[1];
+  if (name === undefined) return error;
+  const hasCapitals = /(?:^|\/)[^/:]*[A-Z][^/]*$/.test(name.slice(0, 300));
+  const message = `invalid reference format${hasCapitals ? ": repository name must be lowercase" : ""}`;
+  return new TswarmError("invalid", message, { cause: error });
+};
+
+/** Converts the error for a missing image. Returns others as they are. */
+export const explainMissing = (error: unknown, ref: string): unknown => {
+  const isMissing = error instanceof TswarmError && error.code === "not_found" && error.issues[0]?.field === ref;
+  const name = ID.test(ref) ? ref : withLatest(ref);
+  return isMissing ? new TswarmError("not_found", `No such image: ${name}`) : error;
+};
+
+/** Why an image can't be removed. @param users its containers. Without any, it has several names */
+export const removalConflict = (ref: string, digest: string, users: readonly Task[]): TswarmError => {
+  const conflict = (text: string): TswarmError => new TswarmError("conflict", `conflict: unable to ${text}`);
+  const image = shortId(digest);
+  const running = users.find((task) => ["running", "paused"].includes(containerState(task)));
+  const user = running ?? users[0];
+  if (user === undefined)
+    return conflict(`delete ${image} (must be forced) - image is referenced in multiple repositories`);
+  const container = shortId(containerId(user.id));
+  if (!ID.test(ref))
+    return conflict(
+      `remove repository reference "${ref}" (must force) - container ${container} is using its referenced image ${image}`,
+    );
+  const [force, state] = running === undefined ? ["must", "stopped"] : ["cannot", "running"];
+  return conflict(`delete ${image} (${force} be forced) - image is being used by ${state} container ${container}`);
+};
