@@ -69,6 +69,7 @@ export const filterImages = (
   const patterns = valuesOf("reference").map(globOf);
   const matches = (name: string): boolean =>
     patterns.length === 0 || patterns.some((glob) => glob.test(name) || glob.test(splitName(name).repository));
+  const isOfMatch = (repoDigest: string): boolean => matches(repoDigest.split("@", 1)[0]!);
   const isWanted = (image: Image): boolean => {
     const [dangling] = valuesOf("dangling");
     if (dangling !== undefined && isTrue(dangling) !== (image.names.length === 0)) return false;
@@ -83,6 +84,6 @@ export const filterImages = (
   return images
     .filter(isWanted)
     .map((image) => ({ ...image, names: image.names.filter(matches) }))
-    .filter(({ names }) => patterns.length === 0 || names.length > 0)
+    .filter(({ names, repoDigests }) => patterns.length === 0 || names.length > 0 || repoDigests.some(isOfMatch))
     .sort((a, b) => b.createdAt - a.createdAt);
 };

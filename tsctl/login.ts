@@ -31,7 +31,7 @@ Log in on each node that should pull images for services.`,
         throw fieldError("invalid", "--password-stdin", "standard input is a terminal", "Leave it out to be asked");
       const password = given ?? (await askSecret(cli, "Password: "));
       if (password === undefined) return cli.exit(130);
-      await (await cli.local()).login({ registry, username, password });
+      await (await cli.local()).login({ registry, username, password, checkOnly: false });
       cli.out.write("Login Succeeded\n");
     });
 

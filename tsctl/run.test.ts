@@ -746,10 +746,10 @@ node3-012345     node-3     Down      Active                          0.1.0
     const ran = await tsctl(new FakeCluster(), args, { local, input: "secret\n" });
     expect([ran.out, sent]).to.deep.equal([
       "Login Succeeded\n",
-      [{ registry: "registry.example:5000", username: "joe", password: "secret" }],
+      [{ registry: "registry.example:5000", username: "joe", password: "secret", checkOnly: false }],
     ]);
     await tsctl(new FakeCluster(), ["login", "-u", "joe", "-p", "shown"], { local });
-    expect(sent[1]).to.deep.equal({ registry: "docker.io", username: "joe", password: "shown" });
+    expect(sent[1]).to.deep.equal({ registry: "docker.io", username: "joe", password: "shown", checkOnly: false });
   });
 
   it("image load sends the archive in pieces", async () => {

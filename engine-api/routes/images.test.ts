@@ -40,6 +40,14 @@ describe("POST /images/{name}/push", () => {
   });
 });
 
+describe("GET /images/json", () => {
+  it("counts the shared size on request", async () => {
+    const { handle } = imageRoutes.find(({ path }) => path === "/images/json")!;
+    const call = { query: new URLSearchParams("shared-size=1") } as Call;
+    expect(await handle(call, { local } as unknown as Api)).to.have.nested.property("body[0].SharedSize", 0);
+  });
+});
+
 describe("POST /images/prune", () => {
   it("does not take a wrong value of `dangling` for false", async () => {
     const answer = send("POST", "/images/prune", 'filters={"dangling":["yes"]}');

@@ -5,13 +5,20 @@ import { limitFilter } from "#engine-api/http/limit-filter.ts";
 import { filtersOf, flagOf } from "#engine-api/http/query.ts";
 import type { Api, Call, Route } from "#engine-api/http/route.ts";
 import { imageEvent, pruneEvent, tagEvents } from "#engine-api/translate/events.ts";
-import { explainMissing, explainName, removalConflict } from "#engine-api/translate/image-errors.ts";
-import { type ImageConfiguration, imageDetails, imageHistory, imageSummary } from "#engine-api/translate/images.ts";
+import { explainDenied, explainMissing, explainName, removalConflict } from "#engine-api/translate/image-errors.ts";
+import {
+  type ImageConfiguration,
+  type ImageSummary,
+  imageDetails,
+  imageHistory,
+  imageSummary,
+} from "#engine-api/translate/images.ts";
 import { registryAuth } from "#engine-api/translate/registry-auth.ts";
 import type { Image, ImportImageRequest, LoadImageRequest, RemoveImageResponse } from "#proto/gen/node.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { isTrue } from "#specs/filters.ts";
 import { checkImageFilters, filterImages, isRepository, LIST_FILTERS, splitName } from "#specs/image-filters.ts";
+import { imageSharing } from "#specs/image-sizes.ts";
 import { usedImages } from "#specs/used-images.ts";
 
 /** Messages of gRPC should be small, because both sides hold them in memory. */
@@ -51,7 +58,7 @@ export const changesOf = (query: URLSearchParams): string[] =>
 /** Older clients have the parameter `filter` instead of the filter `reference`. */
 const FIRST_WITHOUT_FILTER = 41;
 
-const listImages = async ({ query, version }: Call, api: Api): Promise<Image[]> => {
+const listImages = async ({ query, version }: Call, api: Api): Promise<ImageSummary[]> => {
   const known = filtersOf(query, LIST_FILTERS);
   const name = version < FIRST_WITHOUT_FILTER && query.get("filter");
   const filters = name ? new Map([...known, ["reference", [name]] as const]) : known;
@@ -59,7 +66,10 @@ const listImages = async ({ query, version }: Call, api: Api): Promise<Image[]> 
   const created = new Map<string, number>();
   for (const ref of [...(filters.get("before") ?? []), ...(filters.get("since") ?? [])])
     created.set(ref, (await findImage(api, ref)).image.createdAt);
-  return limitFilter(() => filterImages(images, filters, Date.now(), (ref) => created.get(ref)!));
+  const selected = limitFilter(() => filterImages(images, filters, Date.now(), (ref) => created.get(ref)!));
+  const sharing = flagOf(query, "shared-size") ? imageSharing(images, []) : [];
+  const shared = new Map(sharing.map(({ image, sharedBytes }) => [image.digest, sharedBytes]));
+  return selected.map((image) => ({ ...imageSummary(image, version), SharedSize: shared.get(image.digest) ?? -1 }));
 };
 
 /** As in Docker, a request without a tag means all tags. */
@@ -67,8 +77,12 @@ async function* pullImages(call: Call, api: Api): AsyncGenerator<object> {
   const [name, given] = [call.query.get("fromImage")!, call.query.get("tag") ?? ""];
   const auth = registryAuth(call.request.headers["x-registry-auth"], name);
   const isAll = given === "" && isRepository(name);
-  const { tags } = isAll ? await api.local.listTags({ repository: name, auth, onNode: false }) : { tags: [given] };
-  for (const tag of tags) yield* pullImage(call, api, tag, auth);
+  try {
+    const { tags } = isAll ? await api.local.listTags({ repository: name, auth, onNode: false }) : { tags: [given] };
+    for (const tag of tags) yield* pullImage(call, api, tag, auth);
+  } catch (error) {
+    throw explainDenied(error, splitName(name.split("@", 1)[0]!).repository);
+  }
 }
 
 async function* pullImage(
@@ -278,7 +292,7 @@ const routes: readonly Route[] = [
     method: "GET",
     path: "/images/json",
     handle: async (call, api) => ({
-      body: (await listImages(call, api)).map((image) => imageSummary(image, call.version)),
+      body: await listImages(call, api),
     }),
   },
   {

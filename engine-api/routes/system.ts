@@ -1,9 +1,11 @@
 // The node itself: whether it answers, its version.
+
 import { TswarmError } from "#base/errors.ts";
 import type { Api, Headers, Route } from "#engine-api/http/route.ts";
 import { NEWEST_VERSION, OLDEST_VERSION, versionText } from "#engine-api/http/versions.ts";
 import { fieldsOf } from "#engine-api/translate/fields.ts";
 import { engineInfo, type InfoInput } from "#engine-api/translate/info.ts";
+import { registryAt } from "#engine-api/translate/registry-auth.ts";
 import { NodeRole } from "#proto/gen/types.ts";
 
 const MANAGER_LIMIT_MS = 2_000;
@@ -70,7 +72,8 @@ export const systemRoutes: readonly Route[] = [
     async handle(call, { local }) {
       const body = fieldsOf(await call.body());
       const [username, password] = [body.text("username"), body.text("password")];
-      await local.login({ registry: body.text("serveraddress") || "docker.io", username, password });
+      // Clients store the password themselves, and `docker logout` sends no request.
+      await local.login({ registry: registryAt(body.text("serveraddress")), username, password, checkOnly: true });
       return { body: { Status: "Login Succeeded", IdentityToken: "" } };
     },
   },

@@ -1,6 +1,6 @@
 import { expect } from "chai";
 import { fieldError } from "#base/errors.ts";
-import { explainMissing, explainName } from "./image-errors.ts";
+import { explainDenied, explainMissing, explainName } from "./image-errors.ts";
 
 describe("errors about images", () => {
   it("say what is wrong with a name", () => {
@@ -8,6 +8,12 @@ describe("errors about images", () => {
       String(explainName(fieldError("invalid", "a", `"${name}" is not an image name`, "b")));
     expect(explained("team/Web:1")).to.match(/invalid reference format: repository name must be lowercase$/);
     expect(explained("web:-A")).to.match(/invalid reference format$/);
+  });
+
+  it("take a denied pull for a missing repository, but not a wrong password", () => {
+    const explained = (reason: string) => explainDenied(fieldError("forbidden", "image", reason, "b"), "web");
+    expect(explained("requested access to the resource is denied")).to.include({ code: "not_found" });
+    expect(explained("unauthorized")).to.include({ code: "forbidden" });
   });
 
   it("name a missing image with its tag", () => {

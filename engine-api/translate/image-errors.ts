@@ -26,6 +26,13 @@ export const explainMissing = (error: unknown, ref: string): unknown => {
   return isMissing ? new TswarmError("not_found", `No such image: ${name}`) : error;
 };
 
+/** Converts the error of a pull. Docker Hub denies access to repositories that don't exist, and libraries expect status 404 then. */
+export const explainDenied = (error: unknown, repository: string): unknown => {
+  if (!(error instanceof TswarmError && error.code === "forbidden" && /\bdenied\b/.test(error.message))) return error;
+  const message = `pull access denied for ${repository}, repository does not exist or may require 'docker login'`;
+  return new TswarmError("not_found", `${message}: ${error.issues[0]?.reason}`, { cause: error });
+};
+
 /** Why an image can't be removed. @param users its containers. Without any, it has several names */
 export const removalConflict = (ref: string, digest: string, users: readonly Task[]): TswarmError => {
   const conflict = (text: string): TswarmError => new TswarmError("conflict", `conflict: unable to ${text}`);

@@ -90,6 +90,11 @@ describe("images in Docker's JSON", () => {
       expect(only!.names).to.deep.equal(["127.0.0.1:5000/bb:2", "localhost/busybox:1"]);
     });
 
+    it("reference finds an image that was pulled by digest", () => {
+      const pulled = Image.fromPartial({ repoDigests: ["web@sha256:1"] });
+      expect(filterImages([pulled], new Map([["reference", ["web"]]]), NOW, () => 0)).to.have.lengthOf(1);
+    });
+
     it("wrong values are refused", () => {
       for (const key of ["dangling", "until"])
         expect(() => found({ [key]: ["x"] })).to.throw(`invalid filter '${key}=x'`);
@@ -124,6 +129,8 @@ it("registryAuth", () => {
   const header = Buffer.from(JSON.stringify({ username: "joe", password: "a:b" })).toString("base64url");
   const { auths } = JSON.parse(registryAuth(header, "reg.example:5000/team/web").toString());
   expect(auths).to.deep.equal({ "reg.example:5000": { auth: Buffer.from("joe:a:b").toString("base64") } });
+  const capitals = Buffer.from(JSON.stringify({ Username: "joe", Password: "a:b" })).toString("base64url");
+  expect(registryAuth(capitals, "web")).to.deep.equal(registryAuth(header, "web"));
   // What clients send without credentials.
   for (const none of [undefined, "", "e30=", "bnVsbA=="]) expect(registryAuth(none, "web")).to.have.length(0);
   expect(() => registryAuth("?", "web")).to.throw("X-Registry-Auth");

@@ -44,9 +44,10 @@ const EMPTY_CONFIG = {
 };
 
 /** The names with digests, under which registries have the image. */
-const repoDigests = ({ pulledNames, indexDigests, digest }: Image): string[] => [
-  ...new Set(pulledNames.map((name) => `${splitName(name).repository}@${indexDigests.at(-1) ?? digest}`)),
-];
+const repoDigests = ({ pulledNames, indexDigests, digest, repoDigests: recorded }: Image): string[] => {
+  const pulled = pulledNames.map((name) => `${splitName(name).repository}@${indexDigests.at(-1) ?? digest}`);
+  return [...new Set([...recorded, ...pulled])];
+};
 
 const secondsOf = (ms: number): number => Math.floor(ms / 1_000);
 const timeOf = (ms: number): string => new Date(ms).toISOString();
@@ -55,7 +56,7 @@ const timeOf = (ms: number): string => new Date(ms).toISOString();
 const FIRST_WITHOUT_PLACEHOLDERS = 43;
 
 const namesOf = (image: Image, version: number) =>
-  image.names.length === 0 && version < FIRST_WITHOUT_PLACEHOLDERS
+  image.names.length + image.repoDigests.length === 0 && version < FIRST_WITHOUT_PLACEHOLDERS
     ? { RepoTags: ["<none>:<none>"], RepoDigests: ["<none>@<none>"] }
     : { RepoTags: image.names.toSorted(), RepoDigests: repoDigests(image) };
 
@@ -67,7 +68,7 @@ export const imageSummary = (image: Image, version: number) => ({
   Created: secondsOf(image.createdAt),
   Size: image.sizeBytes,
   VirtualSize: image.sizeBytes,
-  // -1: not counted. Only `GET /system/df` does.
+  // -1: not counted.
   SharedSize: -1,
   Labels: image.labels,
   Containers: -1,

@@ -22,11 +22,19 @@ const decode = (name: string, header: string): unknown => {
   }
 };
 
+/** The registry at an address to which a client has logged in, such as "https://index.docker.io/v1/". Empty means Docker Hub. */
+export const registryAt = (address: string): string => {
+  const host = address.replace(/^https?:\/\//, "").split("/", 1)[0]!;
+  return host === "" || DOCKER_HUB.includes(host) ? "docker.io" : host;
+};
+
 type Credentials = { readonly username?: string; readonly password?: string; readonly identitytoken?: string };
 
 /** Empty if there are no credentials. */
 const authFileOf = (registry: string, given: unknown): Buffer => {
-  const { username = "", password = "", identitytoken } = (given ?? {}) as Credentials;
+  // docker-py writes "Username" for what it has from a credential helper.
+  const fields = Object.entries(given ?? {}).map(([name, value]) => [name.toLowerCase(), value]);
+  const { username = "", password = "", identitytoken }: Credentials = Object.fromEntries(fields);
   if (username === "" && identitytoken === undefined) return Buffer.alloc(0);
   return authFile(registry, username, password, identitytoken);
 };
@@ -44,8 +52,7 @@ export const registryAuth = (header: string | readonly string[] | undefined, ima
  */
 export const registryAuths = (header = ""): BuildStart["registryAuth"] =>
   Object.entries(decode("X-Registry-Config", header) ?? {}).flatMap(([server, given]) => {
-    const host = server.replace(/^https?:\/\//, "").split("/", 1)[0]!;
-    const registry = DOCKER_HUB.includes(host) ? "docker.io" : host;
+    const registry = registryAt(server);
     const data = authFileOf(registry, given);
     return data.length === 0 ? [] : [{ registry, data }];
   });

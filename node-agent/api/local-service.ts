@@ -157,8 +157,8 @@ export const createLocalService = (
     return { manifest, digest: `sha256:${createHash("sha256").update(manifest).digest("hex")}` };
   },
   pushImage: ({ image, auth }, { signal }) => registry.push(image, { auth, signal }),
-  async login({ registry: host, username, password }) {
-    await registry.login(host, username, password);
+  async login({ registry: host, username, password, checkOnly }) {
+    await registry.login(host, username, password, { checkOnly });
     return {};
   },
   getRegistryAuth: async ({ registries }) => ({ items: registry.credentialsFor(registries) }),

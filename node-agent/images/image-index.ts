@@ -17,6 +17,8 @@ export type IndexedImage = {
   readonly indexes: readonly string[];
   /** Those of the names that were pulled from a registry. */
   readonly pulled: readonly string[];
+  /** REPOSITORY@DIGEST under which it was pushed, or pulled by digest. The registry may have it with another manifest. */
+  readonly repoDigests?: readonly string[];
   /** It was removed by force, and is only kept for the containers that were created from it. */
   readonly isRemoved?: true;
 };
@@ -75,7 +77,7 @@ export const withImage = (
     .map((other) => withNames(other, (name) => !names.includes(name)));
   const layers = { ...index.layers };
   for (const diffId of image.layers) layers[diffId] ??= newLayers.get(diffId)!;
-  const { isRemoved: _, ...added } = image;
+  const { isRemoved: _, ...added } = { ...present, ...image };
   return { ...index, images: [...others, { ...added, names, indexes, pulled }], layers };
 };
 

@@ -144,7 +144,12 @@ describe("registry", () => {
     await images.tag("a:1", name);
     const { digest, manifestBytes } = await registry.push(name);
     expect(manifestBytes).to.equal((await registry.manifest(name)).length);
+    const repoDigest = `${server.host}/team/a@${digest}`;
+    expect(images.list()[0]!.repoDigests).to.deep.equal([repoDigest]);
+    expect(images.resolve(repoDigest)!.names).to.include(name);
     await openStore("puller");
+    await registry.pull(repoDigest, "");
+    expect(images.list()[0]!.repoDigests).to.deep.equal([repoDigest]);
     expect((await registry.pull(name, "")).image.digest).to.equal(digest);
     expect(fileOf(name, "pushed")).to.equal("pushed");
   });
@@ -273,6 +278,8 @@ describe("registry", () => {
       expect(await failure(() => registry.login("127.0.0.1:1", "joe", "secret"))).to.match(
         /^unavailable registry: .*Check the address/,
       );
+      await registry.login(guarded.host, "joe", "secret", { checkOnly: true });
+      expect(registry.credentialsFor([guarded.host])).to.deep.equal([]);
       await registry.login(guarded.host, "joe", "secret");
       await registry.pull(name, "");
       expect(fileOf(name, "p")).to.equal("p");

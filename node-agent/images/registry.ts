@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { fieldError } from "#base/errors.ts";
 import { createFairLimiter } from "#base/fair-limiter.ts";
 import { realClock } from "#base/node/system.ts";
-import type { PushImageResponse } from "#proto/gen/node.ts";
+import type { LoginRequest, PushImageResponse } from "#proto/gen/node.ts";
 import type { NodeImage, RegistryAuth } from "#proto/gen/types.ts";
 import { isRepository, splitName } from "#specs/image-filters.ts";
 import { type Download, download } from "./download.ts";
@@ -62,8 +62,8 @@ export type Registry = {
   ownTags(repository: string): string[];
   /** Copies an image to the registry in its name, and describes its manifest there. */
   push(image: string, options?: Pick<PullOptions, "auth" | "signal">): Promise<PushImageResponse>;
-  /** Stores credentials, after the registry has accepted them. */
-  login(registry: string, username: string, password: string): Promise<void>;
+  /** Stores credentials, after the registry has accepted them. Not with `checkOnly`. */
+  login(registry: string, username: string, password: string, options?: { readonly checkOnly: boolean }): Promise<void>;
   logout(registry: string): Promise<void>;
   /** The stored credentials for those of the registries for which there are any. */
   credentialsFor(registries: readonly string[]): RegistryAuth[];
@@ -124,6 +124,22 @@ const storedCredentials = (file: string, registries: readonly string[]): Registr
   return registries
     .filter((registry) => Object.hasOwn(auths, registry))
     .map((registry) => ({ registry, data: Buffer.from(JSON.stringify({ auths: { [registry]: auths[registry] } })) }));
+};
+
+const logIn = async (
+  skopeo: Skopeo,
+  { registry, username, password, checkOnly }: LoginRequest,
+  credentials: string,
+): Promise<void> => {
+  // skopeo writes to a file with this content instead, which is removed afterwards.
+  const auth = checkOnly ? Buffer.from("{}") : undefined;
+  if (!checkOnly && !existsSync(credentials)) writeFileSync(credentials, "{}", { mode: 0o600 });
+  const user = ["--username", username, "--password-stdin"];
+  await skopeo(registry, registry, { input: password, auth }, (connection) => [
+    ...["--command-timeout", ANSWER_LIMIT, "login", ...connection, ...user, registry],
+  ]).catch((error) => {
+    throw loginError(error, registry, username);
+  });
 };
 
 export const createRegistry = ({ images, maxSilenceMs, ...options }: RegistryOptions): Registry => {
@@ -205,13 +221,15 @@ export const createRegistry = ({ images, maxSilenceMs, ...options }: RegistryOpt
       // The image was there before, or another caller has pulled it under another name.
       if (names.some((other) => !images.resolve(digest)!.pulled.includes(other)))
         await images.tag(digest, name, { isPulled: true });
+      if (reference.digest !== "") await images.addRepoDigest(digest, `${reference.repository}@${reference.digest}`);
       const { digest: own } = images.resolve(digest)!;
       return { image: images.describe().find((found) => found.digest === own)!, isNew };
     },
 
     async push(image, { auth, signal } = {}) {
       const reference = requireReference(image);
-      const digest = await images.withLayout(image, async ({ layout, blobs }) => {
+      const own = images.inspect(image).digest;
+      const digest = await images.withLayout(own, async ({ layout, blobs }) => {
         const digestFile = join(layout, "digest");
         const flags = ["--src-shared-blob-dir", blobs, "--digestfile", digestFile];
         await skopeo(reference.registry, image, { side: "dest-", auth, signal }, (connection) => [
@@ -219,20 +237,14 @@ export const createRegistry = ({ images, maxSilenceMs, ...options }: RegistryOpt
         ]);
         return readFileSync(digestFile, "utf8");
       });
+      await images.addRepoDigest(own, `${reference.repository}@${digest}`);
       // skopeo writes another manifest if it compresses layers. The push has succeeded even if the user may not read that.
       const manifest = await manifestOf(reference, digest, { auth, signal }).catch(() => undefined);
       return { digest, manifestBytes: manifest?.length ?? 0 };
     },
 
-    async login(registry, username, password) {
-      if (!existsSync(credentials)) writeFileSync(credentials, "{}", { mode: 0o600 });
-      const user = ["--username", username, "--password-stdin"];
-      await skopeo(registry, registry, { input: password }, (connection) => [
-        ...["--command-timeout", ANSWER_LIMIT, "login", ...connection, ...user, registry],
-      ]).catch((error) => {
-        throw loginError(error, registry, username);
-      });
-    },
+    login: (registry, username, password, { checkOnly } = { checkOnly: false }) =>
+      logIn(skopeo, { registry, username, password, checkOnly }, credentials),
 
     async logout(registry) {
       await skopeo(registry, registry, {}, () => ["logout", "--authfile", credentials, registry]);

@@ -486,6 +486,15 @@ describe("image store", () => {
     expect([store.resolve(digest), layersOnDisk()]).to.deep.equal([undefined, 0]);
   });
 
+  it("finds an image by the digest that a registry has for it, until its last name there is removed", async () => {
+    await load(await dockerArchive(["a:1", "a:2", "other:1"], [await tar([file("a", "a")])]));
+    const [inA, inB] = [`a@${digestOf(Buffer.from("a"))}`, `b@${digestOf(Buffer.from("b"))}`];
+    for (const repoDigest of [inA, inB]) await store.addRepoDigest("a:1", repoDigest);
+    const remove = async (ref: string) => (await store.remove(ref, { force: false, inUse: unused })).untagged;
+    expect([await remove(inB), await remove("a:1"), await remove("a:2")]).to.deep.equal([[inB], ["a:1"], ["a:2", inA]]);
+    expect([store.resolve(inA), store.list()[0]!.names]).to.deep.equal([undefined, ["other:1"]]);
+  });
+
   it("reports only the names in the archive", async () => {
     await load(await dockerArchive(["a:1", "b:1"], [await tar([file("v", "1")])]));
     const namesOf = async (ref: string) => (await store.load(await store.save([ref])))[0]!.names;

@@ -155,6 +155,8 @@ export type ImageStore = {
   /** Removes the layers of removed images that were still mounted then. Call it when a container was removed. */
   removeOrphanedLayers(): Promise<void>;
   tag(source: string, target: string, options?: { readonly isPulled: boolean }): Promise<void>;
+  /** Records that a registry has an image as REPOSITORY@DIGEST. Does nothing if the image was removed meanwhile. */
+  addRepoDigest(ref: string, repoDigest: string): Promise<void>;
   /** Calls `use` with an OCI layout of one image, which is removed afterwards. Throws the errors of `save`. */
   withLayout<T>(ref: string, use: (folders: ReceivingFolders) => Promise<T>): Promise<T>;
   /** The images as the agent reports them to the managers. */
@@ -405,6 +407,23 @@ const namesMeant = ({ names }: IndexedImage, ref: string): readonly string[] => 
   return names.filter((name) => remoteReference(name)?.repository === repository);
 };
 
+const addRepoDigest = ({ index, commit }: Images, ref: string, repoDigest: string): void => {
+  const image = findImage(index(), ref);
+  if (image === undefined || image.repoDigests?.includes(repoDigest)) return;
+  const changed = { ...image, repoDigests: [...(image.repoDigests ?? []), repoDigest] };
+  commit({ ...index(), images: index().images.map((other) => (other === image ? changed : other)) });
+};
+
+const repositoryOf = (name: string): string | undefined => remoteReference(name)?.repository;
+
+/** The recorded REPOSITORY@DIGEST that go with `ref`: those of its repository, unless the image keeps another name there. */
+const repoDigestsMeant = (image: IndexedImage, ref: string): readonly string[] => {
+  const meant = namesMeant(image, ref);
+  const isOfRepository = (name: string): boolean => repositoryOf(name) === repositoryOf(ref);
+  if (image.names.some((name) => isOfRepository(name) && !meant.includes(name))) return [];
+  return (image.repoDigests ?? []).filter(isOfRepository);
+};
+
 const deleteImage = async (store: Images, { digest, names }: IndexedImage): Promise<void> => {
   store.commit(withoutImage(store.index(), digest));
   store.hasOrphans = true;
@@ -420,7 +439,7 @@ const removeImage = async (
   const { index, commit } = store;
   const image = requireImage(index(), ref);
   if (image.isRemoved) throw noSuchImage(ref);
-  const meant = namesMeant(image, ref);
+  const meant = [...namesMeant(image, ref), ...repoDigestsMeant(image, ref)];
   const untagged = meant.length > 0 ? meant : image.names;
   const names = image.names.filter((other) => !untagged.includes(other));
   if (meant.length === 0 && untagged.length > 1 && !force) {
@@ -443,7 +462,12 @@ const removeImage = async (
     );
   }
   if (names.length > 0 || used) {
-    const kept = { ...withNames(image, (other) => names.includes(other)), ...(isRemoved && { isRemoved }) };
+    const repoDigests = (image.repoDigests ?? []).filter((other) => !untagged.includes(other));
+    const kept = {
+      ...withNames(image, (other) => names.includes(other)),
+      repoDigests,
+      ...(isRemoved && { isRemoved }),
+    };
     const images = index().images.map((other) => (other === image ? kept : other));
     commit({ ...index(), images });
     return { untagged, deleted: isRemoved ? [image.digest] : [] };
@@ -570,6 +594,8 @@ export const openImageStore = async ({ dir, logger }: { dir: string; logger: Log
         store.commit(withImage(index(), { ...image, names, pulled: isPulled ? names : [] }, new Map()));
       }),
 
+    addRepoDigest: (ref, repoDigest) => serialize(async () => addRepoDigest(store, ref, repoDigest)),
+
     describe: () => index().images.map((image) => describeImage(index(), image)),
 
     onChange: store.onChange,
@@ -587,6 +613,7 @@ const listedImage = ({ paths, index }: Images, image: IndexedImage, inUse: (dige
     inUse: isUsed(image, inUse),
     indexDigests: [...image.indexes],
     pulledNames: [...image.pulled],
+    repoDigests: [...(image.repoDigests ?? [])],
     layerSizes: image.layers.map((digest) => ({ digest, sizeBytes: index().layers[digest]?.sizeBytes ?? 0 })),
     ...describeConfig(paths, image),
   });
@@ -637,7 +664,11 @@ const findImage = (index: ImageIndex, ref: string): IndexedImage | undefined => 
   const matches = index.images.filter((image) =>
     [image.digest, ...image.indexes].some((digest) => digest.startsWith(`sha256:${prefix}`)),
   );
-  if (matches.length <= 1) return matches[0];
+  if (matches.length === 1) return matches[0];
+  if (matches.length === 0) {
+    const { repository, digest } = remoteReference(ref) ?? {};
+    return index.images.find((image) => image.repoDigests?.includes(`${repository}@${digest}`));
+  }
   throw fieldError(
     "conflict",
     ref,

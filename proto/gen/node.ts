@@ -413,6 +413,8 @@ export interface Image {
   pulledNames: string[];
   /** lowest one first */
   layerSizes: ImageLayer[];
+  /** REPOSITORY@DIGEST under which it was pushed, or pulled by digest */
+  repoDigests: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -517,11 +519,12 @@ export interface InspectImageResponse {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
-/** The credentials are stored on the node, after the registry has accepted them. */
+/** The credentials are stored on the node, after the registry has accepted them. Not with `check_only`. */
 export interface LoginRequest {
   registry: string;
   username: string;
   password: string;
+  checkOnly: boolean;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -4887,6 +4890,7 @@ function createBaseImage(): Image {
     parent: "",
     pulledNames: [],
     layerSizes: [],
+    repoDigests: [],
   };
 }
 
@@ -4924,6 +4928,9 @@ export const Image: MessageFns<Image> = {
     }
     for (const v of message.layerSizes) {
       ImageLayer.encode(v!, writer.uint32(90).fork()).join();
+    }
+    for (const v of message.repoDigests) {
+      writer.uint32(98).string(v!);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -5040,6 +5047,14 @@ export const Image: MessageFns<Image> = {
             message.layerSizes.push(ImageLayer.decode(reader, reader.uint32()));
             continue;
           }
+          case 12: {
+            if (tag !== 98) {
+              break;
+            }
+
+            message.repoDigests.push(reader.string());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5088,6 +5103,7 @@ export const Image: MessageFns<Image> = {
     message.parent = object.parent ?? "";
     message.pulledNames = object.pulledNames?.map((e) => e) || [];
     message.layerSizes = object.layerSizes?.map((e) => ImageLayer.fromPartial(e)) || [];
+    message.repoDigests = object.repoDigests?.map((e) => e) || [];
     return message;
   },
 };
@@ -6400,7 +6416,7 @@ export const InspectImageResponse: MessageFns<InspectImageResponse> = {
 };
 
 function createBaseLoginRequest(): LoginRequest {
-  return { registry: "", username: "", password: "" };
+  return { registry: "", username: "", password: "", checkOnly: false };
 }
 
 export const LoginRequest: MessageFns<LoginRequest> = {
@@ -6413,6 +6429,9 @@ export const LoginRequest: MessageFns<LoginRequest> = {
     }
     if (message.password !== "") {
       writer.uint32(26).string(message.password);
+    }
+    if (message.checkOnly !== false) {
+      writer.uint32(32).bool(message.checkOnly);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -6462,6 +6481,14 @@ export const LoginRequest: MessageFns<LoginRequest> = {
             message.password = reader.string();
             continue;
           }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.checkOnly = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -6494,6 +6521,7 @@ export const LoginRequest: MessageFns<LoginRequest> = {
     message.registry = object.registry ?? "";
     message.username = object.username ?? "";
     message.password = object.password ?? "";
+    message.checkOnly = object.checkOnly ?? false;
     return message;
   },
 };

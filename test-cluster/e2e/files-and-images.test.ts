@@ -111,7 +111,8 @@ describe("files, images and builds", () => {
     const name = `${registry.host}/team/busybox:1`;
     docker("tag", "localhost/busybox:1", name);
     expect(docker("push", name)).to.match(/1: digest: sha256:[0-9a-f]{64} size: \d+\n$/);
-    expect(docker("rmi", name)).to.equal(`Untagged: ${name}\n`);
+    const pushed = docker("inspect", "-f", "{{index .RepoDigests 0}}", name);
+    expect(docker("rmi", name)).to.equal(`Untagged: ${name}\nUntagged: ${pushed}`);
     expect(docker("pull", name)).to.contain(`Status: Downloaded newer image for ${name}`);
     expect(docker("pull", name)).to.contain(`Status: Image is up to date for ${name}`);
     const repository = `${registry.host}/team/busybox`;
