@@ -77,7 +77,7 @@ await withCluster(3, async (cluster, control) => {
   const network = await createOverlay(control, "bench");
   const start = async (name: string, node: string, ports: ServiceSpec["ports"] = []) => {
     const base = idleService(name, network, 1);
-    const placement = { constraints: [`node.hostname==${node}`], spread: [], maxReplicasPerNode: 0 };
+    const placement = { constraints: [`node.hostname==${node}`], spread: [], maxReplicasPerNode: 0, platforms: [] };
     const { service } = await control.createService({ spec: { ...base, ports, task: { ...base.task!, placement } } });
     await watch.until(`${name} running`, (tasks) => tasks.some(isRunning), service!.id);
     const { tasks } = await control.listTasks({ filters: [{ key: "service", values: [name] }] });

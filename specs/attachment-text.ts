@@ -48,3 +48,17 @@ export const setSysctl = (config: Pick<NetworkAttachmentConfig, "sysctls">, pair
 };
 
 export const OPTION_REMEDY = `Use ${IFNAME} or ${SYSCTLS}`;
+
+/** All endpoint options of an attachment: those that `setEndpointOption` reads, and those without an effect. */
+export const endpointOptions = ({
+  interfaceName,
+  sysctls,
+  driverOpts,
+}: NetworkAttachmentConfig): Record<string, string> => {
+  const pairs = Object.entries(sysctls).map(([key, value]) => `${key}=${value}`);
+  return {
+    ...driverOpts,
+    ...(interfaceName !== "" && { [IFNAME]: interfaceName }),
+    ...(pairs.length > 0 && { [SYSCTLS]: pairs.join(",") }),
+  };
+};

@@ -3,7 +3,7 @@
 
 import { ownValue } from "#base/own-value.ts";
 import { canonicalAddress, contains } from "#net/model/cidr.ts";
-import type { Node } from "#proto/gen/types.ts";
+import type { Node, Placement, Platform } from "#proto/gen/types.ts";
 import { NodeRole } from "#proto/gen/types.ts";
 import { imageArchitecture } from "./architecture.ts";
 import type { Issues } from "./issues.ts";
@@ -127,3 +127,21 @@ export const matchesConstraints = (node: Node, constraints: readonly string[]): 
     const matches = key === "node.ip" && found !== "" ? matchesAddress(value, found) : found === value;
     return matches === equal;
   });
+
+/** Whether the node has one of the platforms. An empty list allows all. */
+export const matchesPlatforms = ({ description }: Node, platforms: readonly Platform[]): boolean =>
+  platforms.length === 0 ||
+  platforms.some(
+    ({ os, architecture }) =>
+      (os === "" || os === description?.os) &&
+      (architecture === "" || imageArchitecture(architecture) === description?.arch),
+  );
+
+/** Such as "linux/amd64 or linux/arm64". */
+export const platformsText = (platforms: readonly Platform[]): string =>
+  platforms.map(({ os, architecture }) => `${os || "any"}/${architecture || "any"}`).join(" or ");
+
+/** Whether the node satisfies the constraints and has one of the platforms. */
+export const matchesPlacement = (node: Node, placement: Placement | undefined): boolean =>
+  placement === undefined ||
+  (matchesConstraints(node, placement.constraints) && matchesPlatforms(node, placement.platforms));

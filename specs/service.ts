@@ -52,7 +52,8 @@ const restartDefaults = (given: RestartPolicy | undefined, preset: RestartCondit
 const isNoSchedule = ({ cron, timeZone, overlap }: Schedule): boolean =>
   cron === "" && timeZone === "" && overlap === ScheduleOverlap.OVERLAP_SKIP;
 
-const withDefaults = (spec: ServiceSpec): ServiceSpec => {
+/** The spec with Docker's defaults, without validating it. */
+export const withDefaults = (spec: ServiceSpec): ServiceSpec => {
   const task = spec.task ?? TaskSpec.fromPartial({});
   const container = task.container ?? ContainerSpec.fromPartial({});
   return {

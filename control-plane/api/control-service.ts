@@ -1,5 +1,6 @@
 // The Control API, which the leader answers. Reads wait for a read barrier and are linearizable; writes go through the
 // replicated log.
+
 import type { Clock } from "#base/clock.ts";
 import { fieldError } from "#base/errors.ts";
 import { newJoinToken } from "#base/join-token.ts";
@@ -29,6 +30,7 @@ import type { Dispatcher } from "#control-plane/dispatcher/dispatcher.ts";
 import { issuingCa } from "#control-plane/identity/issuing-ca.ts";
 import type { ReplicatedLog } from "#control-plane/log/log.ts";
 import type { ReplicatedState } from "#control-plane/manager/replicated-state.ts";
+import { allowMissingImages } from "#control-plane/operations/images.ts";
 import * as ops from "#control-plane/operations/index.ts";
 import { isSuspended } from "#control-plane/orchestrator/modes.ts";
 import { rolloutOf } from "#control-plane/orchestrator/rollout.ts";
@@ -39,6 +41,7 @@ import type { FileKind, ReadTx, TableName, Tables, Tx, WriteContext } from "#con
 import {
   type ClusterView,
   ControlDefinition,
+  type CreateServiceRequest,
   type DeployStackRequest,
   type DeployStackResponse,
   type NodeView,
@@ -110,6 +113,15 @@ const handlersFor = (
       nodeId: log.status().members.find((member) => member.leader)?.nodeId ?? "",
       ...options,
     });
+
+  /** Looks up the images of a service that is created or updated. */
+  const findServiceImages = async (container: ContainerSpec | undefined, request: CreateServiceRequest) => {
+    const answers = await answersFor([container], {
+      isOff: request.noResolveImage,
+      auths: request.registryAuth?.items,
+    });
+    return request.allowMissingImage ? allowMissingImages(state, container, answers) : { answers, warnings: [] };
+  };
 
   /** Looks up the images of a stack. Returns a function that writes the deployment, for `deployStack` and plans. */
   const prepareStack = async (request: DeployStackRequest) => {
@@ -252,15 +264,17 @@ const handlersFor = (
       return { id: value.id };
     },
 
-    async createService({ spec, noResolveImage, registryAuth }) {
+    async createService(request) {
+      const { spec, registryAuth } = request;
       const container = spec?.task?.container;
       const auths = registryAuth?.items;
       const unpinned = container && withDigests(container, () => "");
-      const answers = await answersFor([unpinned], { isOff: noResolveImage, auths });
+      const { answers, warnings } = await findServiceImages(unpinned, request);
       const { value } = await write((tx, ctx) =>
         ops.createService(tx, ctx, { spec: ops.withRegistryAuth(tx, ctx, spec, auths), answers }),
       );
-      return { service: current("service", value), warnings: ops.serviceWarnings(state, value, answers) };
+      warnings.push(...ops.serviceWarnings(state, value, answers));
+      return { service: current("service", value), warnings };
     },
     getService: ({ ref }) => read((tx) => ({ service: ops.resolveService(tx, ref) })),
     listServices: ({ filters }) =>
@@ -268,12 +282,13 @@ const handlersFor = (
     async updateService(request) {
       const container = request.rollback ? undefined : request.spec?.task?.container;
       const auths = request.registryAuth?.items;
-      const answers = await answersFor([container], { isOff: request.noResolveImage, auths });
+      const { answers, warnings } = await findServiceImages(container, request);
       const { value } = await write((tx, ctx) => {
         const spec = ops.withRegistryAuth(tx, ctx, request.spec, auths);
         return ops.updateService(tx, ctx, { ...request, spec, answers });
       });
-      return { service: current("service", value), warnings: ops.serviceWarnings(state, value, answers) };
+      warnings.push(...ops.serviceWarnings(state, value, answers));
+      return { service: current("service", value), warnings };
     },
     async removeService({ ref }) {
       const { value } = await write((tx, ctx) => ops.removeService(tx, ctx, { ref }));

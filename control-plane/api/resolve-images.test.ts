@@ -1,5 +1,6 @@
 import { expect } from "chai";
 import { fieldError, TswarmError } from "#base/errors.ts";
+import { allowMissingImages, pinImage } from "#control-plane/operations/images.ts";
 import { withRegistryAuth } from "#control-plane/operations/registry-auth.ts";
 import { commit, ctx, service } from "#control-plane/operations/testing/network-fixture.ts";
 import { createState } from "#control-plane/state/state.ts";
@@ -92,6 +93,19 @@ describe("images of new services", () => {
     const again = (keepsDigest: boolean) => withKnownImage(state, spec as ServiceSpec, keepsDigest).task!.container!;
     expect(again(false)).to.deep.include({ registryAuth: container.registryAuth, imageDigest: "" });
     expect(again(true).imageDigest).to.equal(container.imageDigest);
+  });
+
+  it("can stay without a digest if nobody has them, with a warning", () => {
+    const pinned = (image: string) => {
+      const refused = new Map([["none", fieldError("not_found", "image", "unknown", "Check the name")]]);
+      const { answers, warnings } = allowMissingImages(state, ContainerSpec.fromPartial({ image }), refused);
+      return [pinImage(state, image, "image", answers), warnings.length];
+    };
+    expect(["none", "localhost/none:1", "loaded:1"].map(pinned)).to.deep.equal([
+      ["", 1],
+      ["", 1],
+      ["sha256:1", 0],
+    ]);
   });
 
   it("share one secret for each registry, which changes with the password", () => {

@@ -155,6 +155,7 @@ const CHANGEABLE = [
   "autolock",
   "allowPrivileged",
   "eventBus",
+  "dockerSettings",
 ] as const;
 
 /**

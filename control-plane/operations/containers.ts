@@ -96,7 +96,7 @@ export const runContainer = (
     task: {
       ...spec.task!,
       networks,
-      placement: { constraints, spread: [], maxReplicasPerNode: 0 },
+      placement: { constraints, spread: [], maxReplicasPerNode: 0, platforms: [] },
       // A client of the node knows its images before the managers do.
       container: withDigests(
         container,

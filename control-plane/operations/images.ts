@@ -179,6 +179,27 @@ export const pinImage = (
   throw missing(image, field, answer);
 };
 
+/**
+ * Changes the answers so that `pinImage` leaves images unpinned that neither a node nor a registry has, as Docker does. Returns a
+ * warning for each of them, which begins with Docker's words.
+ */
+export const allowMissingImages = (
+  tx: ReadTx,
+  container: ContainerSpec | undefined,
+  given: RegistryAnswers,
+): { readonly answers: RegistryAnswers; readonly warnings: string[] } => {
+  const answers = new Map(given);
+  const warnings: string[] = [];
+  for (const { image } of container === undefined ? [] : usedImages(container)) {
+    const answer = answers.get(image);
+    if (typeof answer === "string" || isId(tx, image) || having(tx, image).length > 0) continue;
+    answers.set(image, "");
+    const { message } = missing(image, "image", answer);
+    warnings.push(`image ${image} could not be accessed on a registry to record its digest. ${message}`);
+  }
+  return { answers, warnings };
+};
+
 const namesOf = (nodes: readonly Node[]): string => {
   const names = nodes.map((node) => node.description?.hostname || node.id).sort();
   return names.length > 5 ? `${names.slice(0, 5).join(", ")} and ${names.length - 5} more` : names.join(", ");

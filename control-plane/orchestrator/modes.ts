@@ -4,7 +4,7 @@
 import { isLost } from "#control-plane/state/task-life.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { type Node, NodeAvailability, type Service, type Task } from "#proto/gen/types.ts";
-import { matchesConstraints } from "#specs/constraint.ts";
+import { matchesPlacement } from "#specs/constraint.ts";
 import { isGlobal } from "#specs/policies.ts";
 import type { Slot } from "./slot.ts";
 
@@ -15,7 +15,7 @@ export const nodesFor = (tx: Pick<ReadTx, "all">, { spec }: Service): Node[] =>
       !isLost(node) &&
       node.joinKey === "" &&
       (node.spec?.availability ?? NodeAvailability.ACTIVE) <= NodeAvailability.ACTIVE &&
-      matchesConstraints(node, spec?.task?.placement?.constraints ?? []),
+      matchesPlacement(node, spec?.task?.placement),
   );
 
 /**

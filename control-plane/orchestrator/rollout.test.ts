@@ -173,7 +173,9 @@ describe("rollout of a service", () => {
 
   it("reports why a replica does not run", () => {
     const cluster = createFakeCluster(4, 2);
-    deploy(cluster, 3, "1", { placement: { constraints: ["node.hostname==n9"], spread: [], maxReplicasPerNode: 0 } });
+    deploy(cluster, 3, "1", {
+      placement: { constraints: ["node.hostname==n9"], spread: [], maxReplicasPerNode: 0, platforms: [] },
+    });
     cluster.settle();
     const { phase, reasons } = rollout(cluster);
     expect(phase).to.equal(ROLLOUT_WORKING);

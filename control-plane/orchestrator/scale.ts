@@ -3,7 +3,7 @@
 
 import { changedAt, isLive, isRunning } from "#control-plane/state/task-life.ts";
 import { type Task, TaskState, UpdateState } from "#proto/gen/types.ts";
-import { matchesConstraints } from "#specs/constraint.ts";
+import { matchesPlacement } from "#specs/constraint.ts";
 import { isGlobal, isJob } from "#specs/policies.ts";
 import { isBetweenRuns } from "./job-runs.ts";
 import { nodesFor } from "./modes.ts";
@@ -51,7 +51,7 @@ const versionOfNew = ({ service, slots }: Pass): { readonly from?: TaskBase } =>
 /** Creates the missing tasks of a global service, and ends those on nodes that the service's constraints exclude. */
 const scaleGlobal = (pass: Pass): void => {
   const { tx, ctx, service, isFull } = pass;
-  const constraints = service.spec?.task?.placement?.constraints ?? [];
+  const placement = service.spec?.task?.placement;
   /** Node id → slot. */
   const numbers = new Map<string, number>();
   const served = new Set<string>();
@@ -59,7 +59,7 @@ const scaleGlobal = (pass: Pass): void => {
     const nodeId = slot.tasks[0]!.fixedNodeId;
     const node = tx.get("node", nodeId);
     numbers.set(nodeId, slot.number);
-    if (node === undefined || !matchesConstraints(node, constraints))
+    if (node === undefined || !matchesPlacement(node, placement))
       for (const task of slot.tasks) endTask(tx, task, TaskState.TASK_REMOVE);
     else if (isOccupied(slot)) served.add(nodeId);
   }

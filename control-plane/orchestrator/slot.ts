@@ -5,7 +5,7 @@ import { changedAt, isLive, isRunning } from "#control-plane/state/task-life.ts"
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { FileReference, PortConfig, Service, Task, TaskSpec } from "#proto/gen/types.ts";
 import { RestartCondition, TaskState } from "#proto/gen/types.ts";
-import { matchesConstraints } from "#specs/constraint.ts";
+import { matchesPlacement } from "#specs/constraint.ts";
 import { isGlobal } from "#specs/policies.ts";
 import { hostPorts, ingressPorts } from "#specs/ports.ts";
 import { isSuspended } from "./modes.ts";
@@ -105,12 +105,11 @@ const canAdopt = ({ tx, service }: ServiceInState, task: Task): boolean => {
   const spec = withNewFiles(task.spec, wanted);
   // Then the specs differ in something else.
   if (spec === task.spec && sameData(spec.placement, wanted.placement)) return false;
-  const constraints = wanted.placement?.constraints ?? [];
   const maxReplicas = (placement: typeof wanted.placement): number => placement?.maxReplicasPerNode ?? 0;
   return (
     maxReplicas(spec.placement) === maxReplicas(wanted.placement) &&
     sameData({ ...spec, placement: undefined }, { ...wanted, placement: undefined }) &&
-    matchesConstraints(node, constraints)
+    matchesPlacement(node, wanted.placement)
   );
 };
 

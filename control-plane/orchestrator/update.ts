@@ -17,7 +17,7 @@ import {
   UpdateOrder,
   UpdateState,
 } from "#proto/gen/types.ts";
-import { matchesConstraints } from "#specs/constraint.ts";
+import { matchesPlacement, platformsText } from "#specs/constraint.ts";
 import { isJob } from "#specs/policies.ts";
 import type { Pass } from "./pass.ts";
 import { previousOnPresentNetworks } from "./present-networks.ts";
@@ -89,15 +89,16 @@ const haltReason = (
  */
 const noPlacementReason = ({ tx, service }: Pass): string | undefined => {
   const spec = service.spec?.task;
-  const constraints = spec?.placement?.constraints ?? [];
+  const { constraints = [], platforms = [] } = spec?.placement ?? {};
+  const conditions = platforms.length === 0 ? constraints : [...constraints, `platform ${platformsText(platforms)}`];
   // This runs for each step of an update. Usually one of the first nodes is the answer, however many there are.
   const suitable = () =>
     Iterator.from(tx.all("node")).filter(
       (node) =>
-        !isLost(node) && node.spec?.availability === NodeAvailability.ACTIVE && matchesConstraints(node, constraints),
+        !isLost(node) && node.spec?.availability === NodeAvailability.ACTIVE && matchesPlacement(node, spec?.placement),
     );
   if (suitable().next().done)
-    return constraints.length === 0 ? undefined : `no active node satisfies ${constraints.join(", ")}`;
+    return conditions.length === 0 ? undefined : `no active node satisfies ${conditions.join(", ")}`;
   const networks = spec === undefined ? [] : networksFor(tx, spec, meshPorts(service).length > 0);
   const impossible = networks.filter((network) => suitable().every((node) => lacksNetwork(node, network)));
   if (impossible.length > 0) return `no suitable node supports network ${impossible.map(objectName).join(", ")}`;

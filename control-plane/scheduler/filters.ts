@@ -9,7 +9,7 @@ import { driverProperties } from "#net/model/drivers.ts";
 import { vlanOf } from "#net/model/ifname.ts";
 import type { Network, Node, PortConfig, TaskSpec } from "#proto/gen/types.ts";
 import { NodeAvailability, NodeState, PullPolicy } from "#proto/gen/types.ts";
-import { matchesConstraints } from "#specs/constraint.ts";
+import { matchesConstraints, matchesPlatforms, platformsText } from "#specs/constraint.ts";
 import { encryptionObstacle, isEncrypted } from "#specs/encrypted-network.ts";
 import { isLocalImage } from "#specs/image-name.ts";
 import { type UsedImage, usedImages } from "#specs/used-images.ts";
@@ -89,6 +89,13 @@ const platform: Filter = {
   name: "platform",
   accepts: ({ node }) => (node.description?.os ?? "") === "" || node.description?.os === "linux",
   explain: (refused) => `${nodes(refused)} can't run Linux containers`,
+};
+
+const wantedPlatform: Filter = {
+  name: "wanted-platform",
+  accepts: ({ node }, { spec }) => matchesPlatforms(node, spec.placement?.platforms ?? []),
+  explain: (refused, { spec }) =>
+    `unsupported platform on ${nodes(refused)}: the service needs ${platformsText(spec.placement!.platforms)}`,
 };
 
 const name: Filter = {
@@ -224,6 +231,7 @@ export const fixedFilters: readonly Filter[] = [
   image,
   constraint,
   platform,
+  wantedPlatform,
   name,
   network,
   bridge,

@@ -149,6 +149,16 @@ describe("scheduler", () => {
     expect(errorOf(none, "web")).to.equal("no suitable node (the cluster has no nodes)");
   });
 
+  it("only uses nodes with one of the platforms of a service", () => {
+    const state = withNodes(makeNode("n1", { description: { ...makeNode("n1").description!, arch: "amd64" } }));
+    place(state, "web", 1, { placement: { platforms: [{ os: "linux", architecture: "s390x" }, { os: "windows" }] } });
+    expect(errorOf(state, "web")).to.equal(
+      "no suitable node (unsupported platform on n1: the service needs linux/s390x or windows/any)",
+    );
+    place(state, "db", 1, { placement: { platforms: [{ architecture: "arm64" }, { architecture: "x86_64" }] } });
+    expect(errorOf(state, "db")).to.equal("");
+  });
+
   it("names all reasons why a node is not suitable", () => {
     const down = makeNode("n3", { status: { state: NodeState.NODE_DOWN } });
     const state = withNodes(makeNode("n1"), makeNode("n2"), down);

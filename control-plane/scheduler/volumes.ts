@@ -4,7 +4,7 @@ import { byAge, isLive } from "#control-plane/state/task-life.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { Node, Service } from "#proto/gen/types.ts";
-import { matchesConstraints } from "#specs/constraint.ts";
+import { matchesPlacement } from "#specs/constraint.ts";
 import { expandText, newBudget } from "#specs/templates.ts";
 import type { Candidate } from "./candidate.ts";
 
@@ -34,14 +34,13 @@ export const hasVolumes = ({ spec }: Task): boolean =>
  * don't count. There, the volumes have only their name in common.
  */
 const nodesOfSharers = (tx: ReadTx, task: Task, names: ReadonlySet<string>): Set<string> => {
-  const constraints = task.spec?.placement?.constraints ?? [];
   const shares = ({ id, spec }: Service): boolean =>
     id !== task.serviceId &&
     (spec?.task?.container?.mounts.some(({ type, source }) => type === "volume" && names.has(source)) ?? false);
   const tasks = [...tx.all("service")].filter(shares).flatMap(({ id }) => tx.tasksOfService(id).filter(isLive));
   const isPossible = (id: string): boolean => {
     const node = tx.get("node", id);
-    return node !== undefined && matchesConstraints(node, constraints);
+    return node !== undefined && matchesPlacement(node, task.spec?.placement);
   };
   return new Set(tasks.map(({ nodeId }) => nodeId).filter(isPossible));
 };
@@ -62,8 +61,7 @@ const withNewestFiles = (
   names: ReadonlySet<string>,
   shared: ReadonlySet<string>,
 ): readonly Candidate[] => {
-  const constraints = task.spec?.placement?.constraints ?? [];
-  const possible = holders.filter(({ node }) => matchesConstraints(node, constraints));
+  const possible = holders.filter(({ node }) => matchesPlacement(node, task.spec?.placement));
   if (possible.length === 0) return holders;
   const inUse = possible.filter(({ node }) => shared.has(node.id));
   if (inUse.length > 0) return inUse;

@@ -2,7 +2,7 @@
 // request creates a private one, unless the node is in a cluster.
 import { TswarmError } from "#base/errors.ts";
 import type { Api } from "#engine-api/http/route.ts";
-import { ClusterSpec } from "#proto/gen/types.ts";
+import { type Cluster, ClusterSpec } from "#proto/gen/types.ts";
 
 const NO_SWARM =
   'This node is not a swarm manager. Use "docker swarm init" or "docker swarm join" to connect this node to swarm and try again.';
@@ -46,6 +46,10 @@ export const ensureCluster = (api: Api): Promise<void> => {
 export const forgetCluster = (api: Api): void => {
   created.delete(api);
 };
+
+/** The cluster of this node. Throws `forbidden` on workers. */
+export const readCluster = async ({ control }: Pick<Api, "control">): Promise<Cluster> =>
+  (await control.getCluster({})).view!.cluster!;
 
 /** Whether the node is in a cluster that is not private. */
 export const isInSwarm = async ({ control }: Pick<Api, "control">): Promise<boolean> =>

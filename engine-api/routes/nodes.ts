@@ -1,4 +1,5 @@
 import { versionOf, withObject } from "#engine-api/http/objects.ts";
+import { readCluster } from "#engine-api/http/own-cluster.ts";
 import { filtersOf, flagOf } from "#engine-api/http/query.ts";
 import type { Route } from "#engine-api/http/route.ts";
 import { toFilters } from "#engine-api/translate/filters.ts";
@@ -15,7 +16,8 @@ export const nodeRoutes: readonly Route[] = [
       const isPending = filters.get("membership")?.every((value) => value !== "accepted") ?? false;
       filters.delete("membership");
       const { nodes } = await control.listNodes({ filters: toFilters(filters) });
-      return { body: isPending ? [] : nodes.map(nodeToDocker) };
+      const cluster = await readCluster({ control });
+      return { body: isPending ? [] : nodes.map((node) => nodeToDocker(node, cluster)) };
     },
   },
   {
@@ -23,7 +25,7 @@ export const nodeRoutes: readonly Route[] = [
     path: "/nodes/{id}",
     async handle({ params }, { control }) {
       const { node } = await withObject("node", params.id!, () => control.getNode({ ref: params.id! }));
-      return { body: nodeToDocker(node!) };
+      return { body: nodeToDocker(node!, await readCluster({ control })) };
     },
   },
   {

@@ -1,11 +1,18 @@
-import { TswarmError } from "#base/errors.ts";
+import { fieldError, TswarmError } from "#base/errors.ts";
 import { versionOf, withObject } from "#engine-api/http/objects.ts";
+import { readCluster } from "#engine-api/http/own-cluster.ts";
 import { filtersOf, flagOf } from "#engine-api/http/query.ts";
 import type { Api, Call, Route } from "#engine-api/http/route.ts";
 import { toFilters } from "#engine-api/translate/filters.ts";
 import { registryAuth } from "#engine-api/translate/registry-auth.ts";
 import { updatedService } from "#engine-api/translate/service-update.ts";
-import { serviceFromDocker, serviceStatusToDocker, serviceToDocker } from "#engine-api/translate/services.ts";
+import {
+  keepingForms,
+  serviceFromDocker,
+  serviceStatusToDocker,
+  serviceToDocker,
+} from "#engine-api/translate/services.ts";
+import { withTaskDefaults } from "#engine-api/translate/swarm.ts";
 import { taskToDocker } from "#engine-api/translate/tasks.ts";
 import type { Network, RegistryAuthList, Service, ServiceSpec } from "#proto/gen/types.ts";
 import { registryOf } from "#specs/image-name.ts";
@@ -39,12 +46,27 @@ const taskFilters = (query: URLSearchParams) => {
   return [...toFilters(new Map(given)), { key: "is-task", values: ["true"] }];
 };
 
+const isRollback = (query: URLSearchParams): boolean => {
+  const option = query.get("rollback") || "none";
+  if (option === "previous" || option === "none") return option === "previous";
+  throw fieldError("invalid", "rollback", `unrecognized rollback option ${option}`, "Use previous, or leave it out");
+};
+
+/** As in Docker, the services and nodes in the filters of tasks must exist. Throws `not_found`. */
+const checkTaskFilters = async (api: Api, query: URLSearchParams): Promise<void> => {
+  const filters = filtersOf(query, TASK_FILTERS);
+  for (const ref of filters.get("service") ?? []) await findService(api, ref);
+  for (const ref of filters.get("node") ?? []) await withObject("node", ref, () => api.control.getNode({ ref }));
+};
+
 export const serviceRoutes: readonly Route[] = [
   {
     method: "GET",
     path: "/services",
     async handle({ query }, api) {
-      const filters = toFilters(filtersOf(query, ["id", "label", "mode", "name"]));
+      const { runtime, ...given } = Object.fromEntries(filtersOf(query, ["id", "label", "mode", "name", "runtime"]));
+      if (runtime?.includes("container") === false) return { body: [] };
+      const filters = toFilters(new Map(Object.entries(given)));
       const [{ services }, networks] = await Promise.all([api.control.listServices({ filters }), networksById(api)]);
       const hasStatus = flagOf(query, "status");
       const body = services.map((view) => ({
@@ -58,17 +80,20 @@ export const serviceRoutes: readonly Route[] = [
     method: "GET",
     path: "/services/{id}",
     isPolled: true,
-    async handle({ params }, api) {
+    async handle({ params, query }, api) {
       const [service, networks] = await Promise.all([findService(api, params.id!), networksById(api)]);
-      return { body: serviceToDocker(service, networks) };
+      return { body: serviceToDocker(service, networks, flagOf(query, "insertDefaults")) };
     },
   },
   {
     method: "POST",
     path: "/services/create",
     async handle(call, { control }) {
-      const spec = serviceFromDocker(await call.body());
-      const { service, warnings } = await control.createService({ spec, ...registryAuthOf(call, spec) });
+      const body = await call.body();
+      const cluster = await readCluster({ control });
+      const spec = withTaskDefaults(keepingForms(serviceFromDocker(body), body), cluster.spec!);
+      const request = { spec, allowMissingImage: true, ...registryAuthOf(call, spec) };
+      const { service, warnings } = await control.createService(request);
       return { status: 201, body: { ID: service!.id, ...(warnings.length > 0 && { Warnings: warnings }) } };
     },
   },
@@ -77,13 +102,15 @@ export const serviceRoutes: readonly Route[] = [
     path: "/services/{id}/update",
     async handle(call, api) {
       const { id, spec: stored } = await findService(api, call.params.id!);
-      const spec = updatedService(stored!, await call.body());
+      const body = await call.body();
+      const spec = keepingForms(updatedService(stored!, body), body);
       const request = {
         id,
         version: versionOf("service", call.query),
         spec,
         ...registryAuthOf(call, spec),
-        rollback: call.query.get("rollback") === "previous",
+        rollback: isRollback(call.query),
+        allowMissingImage: true,
       };
       const { warnings } = await withObject("service", id, () => api.control.updateService(request));
       return { body: { Warnings: warnings.length > 0 ? warnings : null } };
@@ -107,6 +134,7 @@ export const serviceRoutes: readonly Route[] = [
         api.control.listTasks({ filters: taskFilters(query) }),
         networksById(api),
       ]);
+      if (tasks.length === 0) await checkTaskFilters(api, query);
       return { body: tasks.map((task) => taskToDocker(task, networks)) };
     },
   },

@@ -1,19 +1,25 @@
 import { TswarmError } from "#base/errors.ts";
 import { versionOf, withObject } from "#engine-api/http/objects.ts";
-import { forgetCluster, isInSwarm, requireSwarm } from "#engine-api/http/own-cluster.ts";
+import { forgetCluster, isInSwarm, readCluster, requireSwarm } from "#engine-api/http/own-cluster.ts";
 import { flagOf } from "#engine-api/http/query.ts";
 import type { Api, Route } from "#engine-api/http/route.ts";
 import { fieldsOf } from "#engine-api/translate/fields.ts";
-import { clusterFromDocker, initFromDocker, joinFromDocker, swarmToDocker } from "#engine-api/translate/swarm.ts";
-import { type Cluster, NodeRole } from "#proto/gen/types.ts";
+import { availabilityFromDocker } from "#engine-api/translate/nodes.ts";
+import {
+  asksForNewCa,
+  clusterFromDocker,
+  initFromDocker,
+  joinFromDocker,
+  swarmToDocker,
+  taskHistoryFromDocker,
+} from "#engine-api/translate/swarm.ts";
+import { NodeAvailability, NodeRole } from "#proto/gen/types.ts";
 
 const ALREADY_MEMBER =
   'This node is already part of a swarm. Use "docker swarm leave" to leave this swarm and join another one.';
 const MANAGER_LEAVES =
   "You are attempting to leave the swarm on a node that is participating as a manager. Removing the last manager erases all " +
   "current state of the swarm. Use `--force` to ignore this message.";
-
-const readCluster = async ({ control }: Api): Promise<Cluster> => (await control.getCluster({})).view!.cluster!;
 
 const refuseMember = async (api: Api): Promise<void> => {
   if (await isInSwarm(api)) throw new TswarmError("unavailable", ALREADY_MEMBER);
@@ -25,6 +31,42 @@ const leave = async (api: Api, role: NodeRole): Promise<void> => {
   if (isLast) await api.control.closeCluster({});
   else await api.local.leave({ force: true });
   forgetCluster(api);
+};
+
+/** Repeats a change whose object the managers have changed meanwhile. A new swarm has several such changes. */
+const untilCurrent = async (change: () => Promise<unknown>): Promise<void> => {
+  for (;;) {
+    try {
+      await change();
+      return;
+    } catch (error) {
+      if (TswarmError.from(error).code !== "stale_version") throw error;
+    }
+  }
+};
+
+/** Creates a swarm, and returns the id of its node. */
+const init = async (api: Api, body: Record<string, unknown>): Promise<string> => {
+  const { control, local } = api;
+  const fields = fieldsOf(body);
+  const request = initFromDocker(body);
+  const availability = availabilityFromDocker(fields);
+  await refuseMember(api);
+  // Docker's API can't express this setting, and privileged containers must continue to work.
+  request.spec!.allowPrivileged = (await readCluster(api)).spec!.allowPrivileged;
+  const { nodeId } = await local.init(request);
+  // In the request above, 0 means the default.
+  if (taskHistoryFromDocker(fields.object("Spec")) === 0)
+    await untilCurrent(async () => {
+      const { meta, spec } = await readCluster(api);
+      await control.updateCluster({ version: meta!.version, spec: { ...spec!, taskHistory: 0 } });
+    });
+  if (availability > NodeAvailability.ACTIVE)
+    await untilCurrent(async () => {
+      const { meta, spec } = (await control.getNode({ ref: nodeId })).node!.node!;
+      await control.updateNode({ id: nodeId, version: meta!.version, spec: { ...spec!, availability } });
+    });
+  return nodeId;
 };
 
 export const swarmRoutes: readonly Route[] = [
@@ -41,13 +83,7 @@ export const swarmRoutes: readonly Route[] = [
   {
     method: "POST",
     path: "/swarm/init",
-    async handle({ body }, api) {
-      const request = initFromDocker(await body());
-      await refuseMember(api);
-      // Docker's API can't express this setting, and privileged containers must continue to work.
-      request.spec!.allowPrivileged = (await readCluster(api)).spec!.allowPrivileged;
-      return { body: (await api.local.init(request)).nodeId };
-    },
+    handle: async ({ body }, api) => ({ body: await init(api, await body()) }),
   },
   {
     method: "POST",
@@ -55,7 +91,8 @@ export const swarmRoutes: readonly Route[] = [
     async handle({ body }, api) {
       const request = joinFromDocker(await body());
       await refuseMember(api);
-      await api.local.join(request);
+      // A node that fails to join may have left its private cluster already.
+      await api.local.join(request).finally(() => forgetCluster(api));
       return { status: 200 };
     },
   },
@@ -80,6 +117,7 @@ export const swarmRoutes: readonly Route[] = [
       const { spec } = await readCluster(api);
       const request = { version: versionOf("swarm", query), spec: clusterFromDocker(await body(), spec) };
       await withObject("swarm", "", () => api.control.updateCluster(request));
+      if (asksForNewCa(spec!, request.spec)) await api.control.getCa({ rotate: true });
       const [rotateWorker, rotateManager] = [flagOf(query, "rotateWorkerToken"), flagOf(query, "rotateManagerToken")];
       if (rotateWorker || rotateManager) await api.control.getJoinTokens({ rotateWorker, rotateManager });
       if (flagOf(query, "rotateManagerUnlockKey")) await api.control.getUnlockKey({ rotate: true });

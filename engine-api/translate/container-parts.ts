@@ -11,6 +11,7 @@ import {
   type PortConfig,
   type Task,
 } from "#proto/gen/types.ts";
+import { endpointOptions } from "#specs/attachment-text.ts";
 import { containerId, shortContainerId } from "#specs/container-id.ts";
 import { parseExposed, portKey } from "#specs/exposed-ports.ts";
 import { namespaceOwner, sharingMode } from "#specs/shared-namespaces.ts";
@@ -94,13 +95,14 @@ const endpointSettings = (task: Task, endpoint: Endpoint) => {
   const { network, config, attachment } = endpoint;
   const pinned = { IPv4Address: config.ipv4[0], IPv6Address: config.ipv6[0] };
   const aliases = attachment?.aliases ?? config.aliases;
+  const options = endpointOptions(config);
   return {
     ...addresses(task, endpoint),
     IPAMConfig: pinned.IPv4Address || pinned.IPv6Address ? pinned : null,
     Links: orNull(Object.entries(config.links).map(([alias, name]) => `${name}:${alias}`)),
     // Before API 1.45, Docker adds the short id on networks that users have created.
     Aliases: orNull(network?.predefined === false ? [...new Set([...aliases, shortContainerId(task.id)])] : aliases),
-    DriverOpts: Object.keys(config.driverOpts).length > 0 ? config.driverOpts : null,
+    DriverOpts: Object.keys(options).length > 0 ? options : null,
     DNSNames: attachment === undefined ? null : [...new Set([task.name, ...aliases, shortContainerId(task.id)])],
   };
 };

@@ -1,4 +1,5 @@
 // Secrets and configs.
+import { fieldError } from "#base/errors.ts";
 import { specName } from "#base/object-names.ts";
 import { fieldsOf } from "#engine-api/translate/fields.ts";
 import { metaToDocker } from "#engine-api/translate/meta.ts";
@@ -7,6 +8,11 @@ import { type SharedFile, SharedFileSpec } from "#proto/gen/types.ts";
 /** Reads the body of a request to create or update a secret or config. The data is in Base64. */
 export const fileFromDocker = (body: Record<string, unknown>, secret: boolean): SharedFileSpec => {
   const fields = fieldsOf(body);
+  const driver = fields.object("Driver").text("Name");
+  if (driver !== "")
+    throw fieldError("invalid", "Driver", `plugin "${driver}" not found`, "Leave it out, and send the data");
+  if (!/^[\w+/\r\n-]*={0,2}$/.test(fields.text("Data").trimEnd()))
+    throw fieldError("invalid", "Data", "illegal base64 data", "Encode the file in Base64");
   return SharedFileSpec.fromPartial({
     annotations: { name: fields.text("Name"), labels: fields.map("Labels") },
     secret,

@@ -1,11 +1,12 @@
 import { specName } from "#base/object-names.ts";
-import { fieldsOf } from "#engine-api/translate/fields.ts";
+import { type Fields, fieldsOf } from "#engine-api/translate/fields.ts";
 import { metaToDocker } from "#engine-api/translate/meta.ts";
 import { omitEmpty } from "#engine-api/translate/omit-empty.ts";
+import { tlsInfo } from "#engine-api/translate/swarm.ts";
 import { enumFromDocker, enumToDocker, resourcesToDocker } from "#engine-api/translate/task-spec.ts";
 import { CREATABLE_DRIVERS } from "#net/model/drivers.ts";
 import type { NodeView } from "#proto/gen/control.ts";
-import { NodeAvailability, NodeRole, NodeSpec, NodeState } from "#proto/gen/types.ts";
+import { type Cluster, NodeAvailability, NodeRole, NodeSpec, NodeState } from "#proto/gen/types.ts";
 import { LOG_DRIVERS } from "#specs/logging.ts";
 
 const ROLES = { worker: NodeRole.WORKER, manager: NodeRole.MANAGER } as const;
@@ -33,17 +34,21 @@ const PLUGINS = [
   { Type: "Volume", Name: "local" },
 ];
 
+/** Reads the field `Availability` of a request. */
+export const availabilityFromDocker = (fields: Fields): NodeAvailability =>
+  enumFromDocker(fields, "Availability", AVAILABILITIES);
+
 /** Reads the body of `POST /nodes/{id}/update`. */
 export const nodeFromDocker = (body: Record<string, unknown>): NodeSpec => {
   const fields = fieldsOf(body);
   return NodeSpec.fromPartial({
     annotations: { name: fields.text("Name"), labels: fields.map("Labels") },
     role: enumFromDocker(fields, "Role", ROLES),
-    availability: enumFromDocker(fields, "Availability", AVAILABILITIES),
+    availability: availabilityFromDocker(fields),
   });
 };
 
-export const nodeToDocker = ({ node, reachability, leader }: NodeView): object => {
+export const nodeToDocker = ({ node, reachability, leader }: NodeView, cluster: Cluster): object => {
   const { spec, description, status, manager } = node!;
   return {
     ...metaToDocker(node!),
@@ -62,6 +67,7 @@ export const nodeToDocker = ({ node, reachability, leader }: NodeView): object =
         ...omitEmpty({ Labels: description?.engineLabels }),
         Plugins: PLUGINS,
       },
+      TLSInfo: tlsInfo(cluster),
     },
     Status: {
       State: enumToDocker<number>(STATES, status?.state),

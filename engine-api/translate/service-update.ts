@@ -28,7 +28,7 @@ const merge = (shown: unknown, wanted: unknown, stored: unknown): unknown => {
 
 /** Reads the body of `POST /services/{id}/update`. Keeps the settings of the service that clients don't see. */
 export const updatedService = (stored: ServiceSpec, body: Record<string, unknown>): ServiceSpec => {
-  const shown = serviceFromDocker(serviceSpecToDocker(stored) as Record<string, unknown>);
+  const shown = serviceFromDocker(serviceSpecToDocker(stored));
   const spec = merge(shown, serviceFromDocker(body), stored) as ServiceSpec;
   // The managers look for the present image of this name.
   const container = { ...spec.task!.container!, imageDigest: "" };

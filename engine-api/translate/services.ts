@@ -1,14 +1,18 @@
+import { fieldError } from "#base/errors.ts";
 import { specName } from "#base/object-names.ts";
+import { sameData } from "#base/same-data.ts";
 import { type Fields, fieldsOf } from "#engine-api/translate/fields.ts";
 import { metaToDocker } from "#engine-api/translate/meta.ts";
 import { omitEmpty } from "#engine-api/translate/omit-empty.ts";
 import { enumFromDocker, enumToDocker, taskSpecFromDocker, taskSpecToDocker } from "#engine-api/translate/task-spec.ts";
 import { delayFromDocker, delayToDocker, msOf, nsOf, timeText } from "#engine-api/translate/times.ts";
+import { formsToKeep, withWrittenForms } from "#engine-api/translate/written-forms.ts";
 import { contains } from "#net/model/cidr.ts";
 import type { ServiceView } from "#proto/gen/control.ts";
 import {
   EndpointMode,
   type Network,
+  NetworkAttachmentConfig,
   PortConfig,
   PortMode,
   PortProtocol,
@@ -20,6 +24,8 @@ import {
   UpdateState,
 } from "#proto/gen/types.ts";
 import { FAILURE_ACTIONS, isJob, UPDATE_ORDERS } from "#specs/policies.ts";
+import { ingressPorts } from "#specs/ports.ts";
+import { withDefaults } from "#specs/service.ts";
 
 const PROTOCOLS = { tcp: PortProtocol.TCP, udp: PortProtocol.UDP, sctp: PortProtocol.SCTP } as const;
 const PORT_MODES = { ingress: PortMode.INGRESS, host: PortMode.HOST } as const;
@@ -36,6 +42,9 @@ const UPDATE_STATES = {
 type Mode = Pick<ServiceSpec, "serviceMode" | "replicas" | "maxConcurrent">;
 
 const modeFromDocker = (fields: Fields): Mode => {
+  const given = ["Replicated", "Global", "ReplicatedJob", "GlobalJob"].filter((name) => fields.has(name));
+  if (given.length > 1)
+    throw fieldError("invalid", "Mode", "must specify only one service mode", `Choose ${given.join(" or ")}`);
   if (fields.has("Global")) return { serviceMode: ServiceMode.GLOBAL, replicas: 0, maxConcurrent: 0 };
   if (fields.has("GlobalJob")) return { serviceMode: ServiceMode.GLOBAL_JOB, replicas: 0, maxConcurrent: 0 };
   if (fields.has("ReplicatedJob")) {
@@ -117,7 +126,8 @@ const endpointSpecToDocker = ({ endpointMode, ports }: ServiceSpec): object => (
   ...omitEmpty({ Ports: ports.map(portToDocker) }),
 });
 
-export const serviceSpecToDocker = (spec: ServiceSpec): object => ({
+/** Describes all that Docker's API can express of a spec, with its defaults. */
+export const serviceSpecToDocker = (spec: ServiceSpec): Record<string, unknown> => ({
   Name: specName(spec),
   Labels: spec.annotations?.labels ?? {},
   TaskTemplate: taskSpecToDocker(spec.task ?? TaskSpec.fromPartial({})),
@@ -126,6 +136,30 @@ export const serviceSpecToDocker = (spec: ServiceSpec): object => ({
   ...(!isJob(spec) && spec.rollback && { RollbackConfig: updateToDocker(spec.rollback) }),
   EndpointSpec: endpointSpecToDocker(spec),
 });
+
+/** Adds to a spec the forms in which a client has written its fields. @param body the request from which the spec comes */
+export const keepingForms = (spec: ServiceSpec, body: Record<string, unknown>): ServiceSpec => {
+  const stored = serviceSpecToDocker(withDefaults(serviceFromDocker(body)));
+  return { ...spec, dockerSettings: formsToKeep(fieldsOf(body), stored) };
+};
+
+/** Whether a service only has the network that the managers choose for services without networks. */
+const isOnDefaultNetwork = ({ networks: configs }: TaskSpec, networks: ReadonlyMap<string, Network>): boolean => {
+  const target = configs[0]?.target ?? "";
+  const network = networks.get(target);
+  const isDefault = network?.predefined === true && network.spec?.driver === "bridge";
+  return isDefault && sameData(configs, [NetworkAttachmentConfig.fromPartial({ target })]);
+};
+
+/** Describes a spec as its client has written it. Those of other clients always have their defaults. */
+const writtenSpec = (spec: ServiceSpec, networks: ReadonlyMap<string, Network>, hasDefaults: boolean): object => {
+  const { task, dockerSettings } = spec;
+  if (task === undefined || dockerSettings === undefined) return serviceSpecToDocker(spec);
+  // With ports in mode ingress, a service only has the default network if a user has named it.
+  const isImplied = isOnDefaultNetwork(task, networks) && ingressPorts(spec.ports).length === 0;
+  const shown = isImplied ? { ...spec, task: { ...task, networks: [] } } : spec;
+  return withWrittenForms(serviceSpecToDocker(shown), dockerSettings, hasDefaults);
+};
 
 /** Clients expect the prefix length of the network too, as in "10.0.1.3/24". */
 const vipsToDocker = (service: Service, networks: ReadonlyMap<string, Network>): object[] =>
@@ -150,13 +184,20 @@ const updateStatusToDocker = ({ updateStatus }: Service): object | undefined =>
       }
     : undefined;
 
-/** @param networks by id, for the virtual IPs */
-export const serviceToDocker = (service: Service, networks: ReadonlyMap<string, Network>): object => {
+/**
+ * @param networks by id
+ * @param hasDefaults show the defaults of fields that the client has left out
+ */
+export const serviceToDocker = (
+  service: Service,
+  networks: ReadonlyMap<string, Network>,
+  hasDefaults = false,
+): object => {
   const spec = service.spec ?? ServiceSpec.fromPartial({});
   return {
     ...metaToDocker(service),
-    Spec: serviceSpecToDocker(spec),
-    ...(service.previousSpec && { PreviousSpec: serviceSpecToDocker(service.previousSpec) }),
+    Spec: writtenSpec(spec, networks, hasDefaults),
+    ...(service.previousSpec && { PreviousSpec: writtenSpec(service.previousSpec, networks, false) }),
     Endpoint: {
       Spec: endpointSpecToDocker(spec),
       ...omitEmpty({ Ports: service.ports.map(portToDocker), VirtualIPs: vipsToDocker(service, networks) }),

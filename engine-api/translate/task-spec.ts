@@ -1,14 +1,17 @@
 // The template from which the tasks of a service are created.
+
 import { fieldError } from "#base/errors.ts";
 import type { Fields } from "#engine-api/translate/fields.ts";
 import { mountFromDocker, mountToDocker } from "#engine-api/translate/mounts.ts";
 import { attachmentFromDocker } from "#engine-api/translate/networks.ts";
 import { omitEmpty } from "#engine-api/translate/omit-empty.ts";
+import { privilegesFromDocker, privilegesToDocker } from "#engine-api/translate/privileges.ts";
 import { delayFromDocker, delayToDocker, msOf, nsOf } from "#engine-api/translate/times.ts";
 import {
   ContainerSpec,
   FileReference,
   HealthCheck,
+  type Mount,
   type NetworkAttachmentConfig,
   Placement,
   Resources,
@@ -16,8 +19,9 @@ import {
   RestartPolicy,
   TaskSpec,
 } from "#proto/gen/types.ts";
+import { endpointOptions } from "#specs/attachment-text.ts";
 import { RESTART_CONDITIONS } from "#specs/policies.ts";
-import { forbidsNewPrivileges } from "#specs/standalone-container.ts";
+import { driverProblem } from "#specs/volume-options.ts";
 
 /** Looks up a word in Docker's requests, such as "on-failure". Returns 0, which means the default, for an absent field. */
 export const enumFromDocker = <T extends number>(
@@ -27,7 +31,7 @@ export const enumFromDocker = <T extends number>(
 ): T | 0 => {
   const word = fields.text(name);
   if (word === "") return 0;
-  const found = Object.entries(words).find(([known]) => known === word)?.[1];
+  const found = Object.entries(words).find(([known]) => known === word.toLowerCase())?.[1];
   if (found !== undefined) return found;
   throw fieldError("invalid", fields.path(name), `there is no "${word}"`, `Use ${Object.keys(words).join(", ")}`);
 };
@@ -108,6 +112,16 @@ const fileToDocker = (kind: FileKind, { id, name, target, uid, gid, mode }: File
   [`${kind}Name`]: name,
 });
 
+const serviceMountFromDocker = (fields: Fields): Mount => {
+  const driver = fields.object("VolumeOptions").object("DriverConfig");
+  const problem = driverProblem(driver.text("Name"));
+  if (problem !== undefined) throw fieldError("invalid", driver.path("Name"), problem.reason, problem.remedy);
+  const mount = mountFromDocker(fields);
+  const isBind = fields.text("Type") === "" && mount.source.startsWith("/");
+  const createSource = fields.object("BindOptions").flag("CreateMountpoint");
+  return { ...mount, type: isBind ? "bind" : mount.type, createSource };
+};
+
 const containerFromDocker = (fields: Fields, logDriver: Fields): ContainerSpec => {
   const dns = fields.object("DNSConfig");
   const grace = fields.optionalInteger("StopGracePeriod");
@@ -127,7 +141,7 @@ const containerFromDocker = (fields: Fields, logDriver: Fields): ContainerSpec =
     init: fields.flag("Init"),
     stopSignal: fields.text("StopSignal"),
     stopGraceMs: grace === undefined ? undefined : msOf(grace),
-    mounts: fields.objects("Mounts").map(mountFromDocker),
+    mounts: fields.objects("Mounts").map(serviceMountFromDocker),
     health: fields.has("Healthcheck") ? healthFromDocker(fields.object("Healthcheck")) : undefined,
     hosts: hostsFromDocker(fields.texts("Hosts")),
     dns: dns.texts("Nameservers"),
@@ -135,7 +149,7 @@ const containerFromDocker = (fields: Fields, logDriver: Fields): ContainerSpec =
     dnsOptions: dns.texts("Options"),
     secrets: fields.objects("Secrets").map((secret) => fileFromDocker("Secret", secret)),
     configs: fields.objects("Configs").map((config) => fileFromDocker("Config", config)),
-    securityOpts: fields.object("Privileges").flag("NoNewPrivileges") ? ["no-new-privileges"] : [],
+    securityOpts: privilegesFromDocker(fields.object("Privileges")),
     oomScoreAdj: fields.integer("OomScoreAdj"),
     sysctls: fields.map("Sysctls"),
     capAdd: fields.texts("CapabilityAdd"),
@@ -143,7 +157,10 @@ const containerFromDocker = (fields: Fields, logDriver: Fields): ContainerSpec =
     ulimits: fields
       .objects("Ulimits")
       .map((limit) => ({ name: limit.text("Name"), soft: limit.integer("Soft"), hard: limit.integer("Hard") })),
-    logging: logDriver.has("Name") ? { driver: logDriver.text("Name"), options: logDriver.map("Options") } : undefined,
+    logging:
+      logDriver.has("Name") || logDriver.has("Options")
+        ? { driver: logDriver.text("Name"), options: logDriver.map("Options") }
+        : undefined,
   });
 };
 
@@ -167,7 +184,7 @@ const containerToDocker = (container: ContainerSpec): object => ({
     Hosts: container.hosts.map(hostToDocker),
     Secrets: container.secrets.map((secret) => fileToDocker("Secret", secret)),
     Configs: container.configs.map((config) => fileToDocker("Config", config)),
-    ...(container.securityOpts.some(forbidsNewPrivileges) && { Privileges: { NoNewPrivileges: true } }),
+    Privileges: privilegesToDocker(container.securityOpts),
     OomScoreAdj: container.oomScoreAdj,
     Sysctls: container.sysctls,
     CapabilityAdd: container.capAdd,
@@ -242,6 +259,9 @@ const placementFromDocker = (fields: Fields): Placement =>
     constraints: fields.texts("Constraints"),
     spread: fields.objects("Preferences").map((one) => one.object("Spread").text("SpreadDescriptor")),
     maxReplicasPerNode: fields.integer("MaxReplicas"),
+    platforms: fields
+      .objects("Platforms")
+      .map((one) => ({ os: one.text("OS"), architecture: one.text("Architecture") })),
   });
 
 const placementToDocker = (placement: Placement | undefined): object =>
@@ -249,15 +269,19 @@ const placementToDocker = (placement: Placement | undefined): object =>
     Constraints: placement?.constraints,
     Preferences: placement?.spread.map((descriptor) => ({ Spread: { SpreadDescriptor: descriptor } })),
     MaxReplicas: placement?.maxReplicasPerNode,
+    Platforms: placement?.platforms.map(({ os, architecture }) => omitEmpty({ Architecture: architecture, OS: os })),
   });
 
-const networkToDocker = ({ target, aliases }: NetworkAttachmentConfig): object => ({
-  Target: target,
-  ...omitEmpty({ Aliases: aliases }),
+const networkToDocker = (config: NetworkAttachmentConfig): object => ({
+  Target: config.target,
+  ...omitEmpty({ Aliases: config.aliases, DriverOpts: endpointOptions(config) }),
 });
 
 /** @param networks those of the service itself, where clients of Docker before 1.25 put them */
 export const taskSpecFromDocker = (fields: Fields, networks: readonly Fields[]): TaskSpec => {
+  const runtime = fields.text("Runtime");
+  if (runtime !== "" && runtime !== "container")
+    throw fieldError("invalid", fields.path("Runtime"), `there is no runtime "${runtime}"`, "Use container");
   const resources = fields.object("Resources");
   const own = fields.objects("Networks");
   return TaskSpec.fromPartial({
@@ -281,7 +305,7 @@ export const taskSpecToDocker = (spec: TaskSpec): object => {
     ...(spec.restart && { RestartPolicy: restartToDocker(spec.restart) }),
     Placement: placementToDocker(spec.placement),
     ...omitEmpty({ Networks: spec.networks.map(networkToDocker) }),
-    ...(driver !== "" && { LogDriver: { Name: driver, ...omitEmpty({ Options: options }) } }),
+    ...omitEmpty({ LogDriver: omitEmpty({ Name: driver, Options: options }) }),
     ForceUpdate: spec.forceUpdate,
     Runtime: "container",
   };

@@ -468,12 +468,13 @@ export interface ProcessRow {
 
 /**
  * `no_resolve_image`: don't ask a registry for the digest of the image. `registry_auth`: credentials for nodes that pull the
- * image. They are stored as secrets.
+ * image. They are stored as secrets. `allow_missing_image`: an image that can't be found causes a warning instead of an error.
  */
 export interface CreateServiceRequest {
   spec: ServiceSpec | undefined;
   noResolveImage?: boolean | undefined;
   registryAuth?: RegistryAuthList | undefined;
+  allowMissingImage?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -519,6 +520,7 @@ export interface UpdateServiceRequest {
   rollback: boolean;
   noResolveImage?: boolean | undefined;
   registryAuth?: RegistryAuthList | undefined;
+  allowMissingImage?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -6298,6 +6300,9 @@ export const CreateServiceRequest: MessageFns<CreateServiceRequest> = {
     if (message.registryAuth !== undefined) {
       RegistryAuthList.encode(message.registryAuth, writer.uint32(26).fork()).join();
     }
+    if (message.allowMissingImage !== undefined) {
+      writer.uint32(32).bool(message.allowMissingImage);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -6346,6 +6351,14 @@ export const CreateServiceRequest: MessageFns<CreateServiceRequest> = {
             message.registryAuth = RegistryAuthList.decode(reader, reader.uint32());
             continue;
           }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.allowMissingImage = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -6382,6 +6395,7 @@ export const CreateServiceRequest: MessageFns<CreateServiceRequest> = {
     message.registryAuth = (object.registryAuth !== undefined && object.registryAuth !== null)
       ? RegistryAuthList.fromPartial(object.registryAuth)
       : undefined;
+    message.allowMissingImage = object.allowMissingImage ?? undefined;
     return message;
   },
 };
@@ -6916,6 +6930,9 @@ export const UpdateServiceRequest: MessageFns<UpdateServiceRequest> = {
     if (message.registryAuth !== undefined) {
       RegistryAuthList.encode(message.registryAuth, writer.uint32(50).fork()).join();
     }
+    if (message.allowMissingImage !== undefined) {
+      writer.uint32(56).bool(message.allowMissingImage);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -6988,6 +7005,14 @@ export const UpdateServiceRequest: MessageFns<UpdateServiceRequest> = {
             message.registryAuth = RegistryAuthList.decode(reader, reader.uint32());
             continue;
           }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.allowMissingImage = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -7027,6 +7052,7 @@ export const UpdateServiceRequest: MessageFns<UpdateServiceRequest> = {
     message.registryAuth = (object.registryAuth !== undefined && object.registryAuth !== null)
       ? RegistryAuthList.fromPartial(object.registryAuth)
       : undefined;
+    message.allowMissingImage = object.allowMissingImage ?? undefined;
     return message;
   },
 };

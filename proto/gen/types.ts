@@ -849,6 +849,17 @@ export interface Placement {
   spread: string[];
   /** 0: unlimited */
   maxReplicasPerNode: number;
+  /** a node must have one of them; empty: any */
+  platforms: Platform[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** An empty field matches all nodes. */
+export interface Platform {
+  /** "linux" */
+  os: string;
+  /** "amd64" or "x86_64" */
+  architecture: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -949,7 +960,11 @@ export interface ServiceSpec {
   maxConcurrent: number;
   dependsOn: Dependency[];
   /** jobs only; absent: it runs once, and again after each update */
-  schedule: Schedule | undefined;
+  schedule:
+    | Schedule
+    | undefined;
+  /** JSON: the form in which a client of the Engine API has written fields, see engine-api/translate/written-forms.ts */
+  dockerSettings?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1207,7 +1222,11 @@ export interface ClusterSpec {
   /** containers may be privileged and use devices of their node */
   allowPrivileged: boolean;
   /** absent: none */
-  eventBus: EventBus | undefined;
+  eventBus:
+    | EventBus
+    | undefined;
+  /** JSON: settings of a swarm that only the Engine API uses, such as its labels */
+  dockerSettings?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -7807,7 +7826,7 @@ export const RestartPolicy: MessageFns<RestartPolicy> = {
 };
 
 function createBasePlacement(): Placement {
-  return { constraints: [], spread: [], maxReplicasPerNode: 0 };
+  return { constraints: [], spread: [], maxReplicasPerNode: 0, platforms: [] };
 }
 
 export const Placement: MessageFns<Placement> = {
@@ -7820,6 +7839,9 @@ export const Placement: MessageFns<Placement> = {
     }
     if (message.maxReplicasPerNode !== 0) {
       writer.uint32(24).uint64(message.maxReplicasPerNode);
+    }
+    for (const v of message.platforms) {
+      Platform.encode(v!, writer.uint32(34).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -7869,6 +7891,14 @@ export const Placement: MessageFns<Placement> = {
             message.maxReplicasPerNode = longToNumber(reader.uint64());
             continue;
           }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.platforms.push(Platform.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -7901,6 +7931,94 @@ export const Placement: MessageFns<Placement> = {
     message.constraints = object.constraints?.map((e) => e) || [];
     message.spread = object.spread?.map((e) => e) || [];
     message.maxReplicasPerNode = object.maxReplicasPerNode ?? 0;
+    message.platforms = object.platforms?.map((e) => Platform.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBasePlatform(): Platform {
+  return { os: "", architecture: "" };
+}
+
+export const Platform: MessageFns<Platform> = {
+  encode(message: Platform, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.os !== "") {
+      writer.uint32(10).string(message.os);
+    }
+    if (message.architecture !== "") {
+      writer.uint32(18).string(message.architecture);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Platform {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePlatform();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.os = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.architecture = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<Platform>): Platform {
+    return Platform.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<Platform>): Platform {
+    const message = createBasePlatform();
+    message.os = object.os ?? "";
+    message.architecture = object.architecture ?? "";
     return message;
   },
 };
@@ -8911,6 +9029,9 @@ export const ServiceSpec: MessageFns<ServiceSpec> = {
     if (message.schedule !== undefined) {
       Schedule.encode(message.schedule, writer.uint32(98).fork()).join();
     }
+    if (message.dockerSettings !== undefined) {
+      writer.uint32(106).string(message.dockerSettings);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -9023,6 +9144,14 @@ export const ServiceSpec: MessageFns<ServiceSpec> = {
             message.schedule = Schedule.decode(reader, reader.uint32());
             continue;
           }
+          case 13: {
+            if (tag !== 106) {
+              break;
+            }
+
+            message.dockerSettings = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -9071,6 +9200,7 @@ export const ServiceSpec: MessageFns<ServiceSpec> = {
     message.schedule = (object.schedule !== undefined && object.schedule !== null)
       ? Schedule.fromPartial(object.schedule)
       : undefined;
+    message.dockerSettings = object.dockerSettings ?? undefined;
     return message;
   },
 };
@@ -11079,6 +11209,9 @@ export const ClusterSpec: MessageFns<ClusterSpec> = {
     if (message.eventBus !== undefined) {
       EventBus.encode(message.eventBus, writer.uint32(98).fork()).join();
     }
+    if (message.dockerSettings !== undefined) {
+      writer.uint32(106).string(message.dockerSettings);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -11199,6 +11332,14 @@ export const ClusterSpec: MessageFns<ClusterSpec> = {
             message.eventBus = EventBus.decode(reader, reader.uint32());
             continue;
           }
+          case 13: {
+            if (tag !== 106) {
+              break;
+            }
+
+            message.dockerSettings = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -11242,6 +11383,7 @@ export const ClusterSpec: MessageFns<ClusterSpec> = {
     message.eventBus = (object.eventBus !== undefined && object.eventBus !== null)
       ? EventBus.fromPartial(object.eventBus)
       : undefined;
+    message.dockerSettings = object.dockerSettings ?? undefined;
     return message;
   },
 };
