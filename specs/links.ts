@@ -1,7 +1,9 @@
-// Links of containers, from before there were networks with names: the linked container gets another name, and its variables are
-// passed on.
+// Links of containers, from before there were networks with names: the linked container gets another name. On the default network
+// the name is in /etc/hosts too and follows the container, and its variables are passed on.
+
 import { TswarmError } from "#base/errors.ts";
-import type { Task, TaskSpec } from "#proto/gen/types.ts";
+import type { Network, Task } from "#proto/gen/types.ts";
+import { defaultHostname } from "#specs/container-id.ts";
 import { parseExposed } from "#specs/exposed-ports.ts";
 import { protocolName } from "#specs/ports.ts";
 import { containerState } from "#specs/standalone-container.ts";
@@ -18,13 +20,47 @@ export const parseLinks = (links: readonly string[]): Record<string, string> =>
     }),
   );
 
+type Networks = Pick<ReadonlyMap<string, Network>, "get">;
+
+/** Whether containers without networks get this one. */
+export const isDefaultNetwork = (network: Network | undefined): boolean =>
+  network?.predefined === true && network.spec?.driver === "bridge";
+
+/** The links of a standalone container on the default network: the names of the containers by alias. Undefined if it is not there. */
+export const defaultLinks = ({ serviceId, spec }: Task, networks: Networks): Record<string, string> | undefined =>
+  serviceId === "" ? spec?.networks.find(({ target }) => isDefaultNetwork(networks.get(target)))?.links : undefined;
+
+/** The addresses of a container on the default network, without prefix lengths. IPv4 comes first. */
+export const linkAddresses = ({ attachments }: Task, networks: Networks): string[] => {
+  const { ipv4 = "", ipv6 = "" } = attachments.find(({ networkId }) => isDefaultNetwork(networks.get(networkId))) ?? {};
+  return [ipv4, ipv6].filter((address) => address !== "").map((address) => address.split("/", 1)[0]!);
+};
+
+export type Link = {
+  readonly alias: string;
+  readonly linked: Task;
+  /** From `linkAddresses`. */
+  readonly addresses: readonly string[];
+};
+
+/** The lines of /etc/hosts for a link. */
+export const linkHosts = ({ alias, linked, addresses }: Link): string[] => {
+  const hostname = linked.spec!.container!.hostname || defaultHostname(linked);
+  const names = [alias, hostname, ...(linked.name === alias ? [] : [linked.name])].join(" ");
+  return addresses.map((address) => `${address}\t${names}`);
+};
+
 /** Such as DB_PORT_5432_TCP_ADDR. GitLab Runner waits for the services of a job with them. */
-const portVariables = (prefix: string, task: Task, imagePorts: readonly string[]): Record<string, string> => {
-  const address = task.attachments.find(({ ipv4 }) => ipv4 !== "")?.ipv4.split("/")[0];
+const portVariables = (
+  prefix: string,
+  { linked, addresses }: Link,
+  imagePorts: readonly string[],
+): Record<string, string> => {
+  const [address] = addresses;
   if (address === undefined) return {};
   const variables: Record<string, string> = {};
-  const ports = [...imagePorts, ...task.spec!.container!.exposedPorts].flatMap((text) => parseExposed(text) ?? []);
-  for (const port of ports.sort((a, b) => a.target - b.target)) {
+  const ports = [...imagePorts, ...linked.spec!.container!.exposedPorts].flatMap((text) => parseExposed(text) ?? []);
+  for (const port of [...ports, ...linked.requestedPorts].sort((a, b) => a.target - b.target)) {
     const protocol = protocolName(port.protocol);
     const name = `${prefix}_PORT_${port.target}_${protocol.toUpperCase()}`;
     const url = `${protocol}://${address}:${port.target}`;
@@ -40,28 +76,27 @@ const portVariables = (prefix: string, task: Task, imagePorts: readonly string[]
 };
 
 /**
- * The variables that describe a linked container on the default network. Those of its ports are missing while it has no address.
- * @param imagePorts the ports that its image exposes, such as "80/tcp"
+ * The variables that describe a linked container, as NAME=value. Those of its ports are missing while it has no address.
+ * @param owner the name of the container that has the link
+ * @param imagePorts the ports that the image of the linked container exposes, such as "80/tcp"
+ * @param env all variables of the linked container
  */
-export const linkVariables = (alias: string, linked: Task, imagePorts: readonly string[]): Record<string, string> => {
-  const prefix = alias.toUpperCase().replace(/[^A-Z0-9]/g, "_");
-  const variables = portVariables(prefix, linked, imagePorts);
-  variables[`${prefix}_NAME`] = `/${linked.name}/${alias}`;
-  for (const [key, value] of Object.entries(linked.spec!.container!.env)) variables[`${prefix}_ENV_${key}`] = value;
-  return variables;
+export const linkVariables = (
+  owner: string,
+  link: Link,
+  imagePorts: readonly string[],
+  env: readonly string[],
+): string[] => {
+  const prefix = link.alias.toUpperCase().replace(/[^A-Z0-9]/g, "_");
+  return [
+    ...Object.entries(portVariables(prefix, link, imagePorts)).map(([name, value]) => `${name}=${value}`),
+    `${prefix}_NAME=/${owner}/${link.alias}`,
+    ...env.filter((line) => !/^(HOME|PATH)=/.test(line)).map((line) => `${prefix}_ENV_${line}`),
+  ];
 };
 
 /** Throws `conflict` unless a linked container runs. On the default network it must, when the other one starts. */
 export const checkLinkedRuns = (alias: string, linked: Task): void => {
   if (containerState(linked) !== "running")
     throw new TswarmError("conflict", `Cannot link to a non running container: /${linked.name} AS ${alias}`);
-};
-
-/** Whether the links of a new container have variables. On other networks than the default one, a link is only a name. */
-export const hasLinkVariables = ({ networks }: TaskSpec): boolean => networks[0]?.target === "bridge";
-
-/** Adds a link to the first network of a new container, with its variables. @param imagePorts see `linkVariables` */
-export const addLink = (spec: TaskSpec, alias: string, linked: Task, imagePorts: readonly string[]): void => {
-  spec.networks[0]!.links[alias] = linked.name;
-  if (hasLinkVariables(spec)) Object.assign(spec.container!.env, linkVariables(alias, linked, imagePorts));
 };

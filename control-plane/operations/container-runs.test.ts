@@ -54,8 +54,7 @@ describe("runs of standalone containers", () => {
     const state = cluster();
     const box = start(state, running("box"));
     commit(state, (tx) => tx.put("task", { ...box, byWorker: true }));
-    const half = "x".repeat(33_000);
-    const request = { ref: box.id, name: "", restart: undefined, env: { A: half, B: half } };
+    const request = { ref: box.id, name: "", restart: undefined, dockerSettings: "x".repeat(65_500) };
     expect(refused(() => commit(state, (tx) => ops.updateContainer(tx, ctx, request))).reason).to.contain(
       "workers can write",
     );
@@ -166,7 +165,7 @@ describe("runs of standalone containers", () => {
     const { id } = start(state, running("box"));
     start(state, running("other"));
     const update = (input: object) =>
-      commit(state, (tx) => ops.updateContainer(tx, ctx, { ref: id, name: "", restart: undefined, env: {}, ...input }));
+      commit(state, (tx) => ops.updateContainer(tx, ctx, { ref: id, name: "", restart: undefined, ...input }));
     expect(refused(() => update({ name: "other" })).code).to.equal("name_conflict");
     expect(refused(() => update({ name: "a b" })).code).to.equal("invalid");
     update({ name: "Box" });
@@ -177,6 +176,24 @@ describe("runs of standalone containers", () => {
     expect(spec!.restart).to.deep.equal({ ...restart, delayMs: 0, windowMs: 0 });
   });
 
+  it("keep their links on the default network when a container is renamed, until a link is removed", () => {
+    const state = cluster();
+    start(state, running("db"));
+    const { id } = start(
+      state,
+      running(
+        "web",
+        ["bridge", "back"].map((target) => ({ target, links: { sql: "db" } })),
+      ),
+    );
+    const linksAfter = (ref: string, input: object) => {
+      commit(state, (tx) => ops.updateContainer(tx, ctx, { ref, name: "", restart: undefined, ...input }));
+      return state.get("task", id)!.spec!.networks.map(({ links }) => links);
+    };
+    expect(linksAfter("db", { name: "old" })).to.deep.equal([{ sql: "old" }, { sql: "db" }]);
+    expect(linksAfter("web", { removeLink: "sql" })).to.deep.equal([{}, { sql: "db" }]);
+  });
+
   it("can reserve more memory while their node has it", () => {
     const state = cluster();
     const node = state.get("node", "node1")!;
@@ -184,7 +201,7 @@ describe("runs of standalone containers", () => {
     commit(state, (tx) => tx.put("node", { ...node, description: { ...node.description!, resources } }));
     const reserve = (ref: string, memoryReservationBytes: number) =>
       commit(state, (tx) =>
-        ops.updateContainer(tx, ctx, { ref, name: "", restart: undefined, env: {}, memoryReservationBytes }),
+        ops.updateContainer(tx, ctx, { ref, name: "", restart: undefined, memoryReservationBytes }),
       );
     const before = start(state, running("box"));
     start(state, running("other"));

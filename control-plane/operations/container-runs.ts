@@ -19,6 +19,7 @@ import { checkServiceSpec } from "#specs/service.ts";
 import { isOnlyCreated } from "#specs/standalone-container.ts";
 import { checkFree, checkNode, nextRun, nodeName, place } from "./begin-run.ts";
 import { refuseTakenName } from "./containers.ts";
+import { followRename, withoutLink } from "./links.ts";
 import { resolveTask } from "./references.ts";
 import { checkAddressShare, checkWorkerUpdate } from "./worker-limits.ts";
 
@@ -175,7 +176,7 @@ const reserveMemory = (tx: ReadTx, task: Task, memoryBytes: number): Resources =
 };
 
 /**
- * Changes the name, limits, reserved memory, variables and restart policy of a container. Its agent applies the limits while it runs. Throws
+ * Changes the name, limits, reserved memory, links and restart policy of a container. Its agent applies the limits while it runs. Throws
  * TswarmError: not_found, invalid, name_conflict, exhausted.
  */
 export const updateContainer = (tx: Tx, _ctx: WriteContext, input: UpdateContainerRequest): Task => {
@@ -193,6 +194,7 @@ export const updateContainer = (tx: Tx, _ctx: WriteContext, input: UpdateContain
     ...task.spec!,
     limits: Resources.fromPartial({ ...limits, ...given }),
     reservations: reserved === undefined ? reservations : reserveMemory(tx, task, reserved),
+    networks: input.removeLink === undefined ? task.spec!.networks : withoutLink(tx, task, input.removeLink),
     restart: input.restart === undefined ? restart : containerRestart(input.restart),
     container: {
       ...container!,
@@ -201,12 +203,12 @@ export const updateContainer = (tx: Tx, _ctx: WriteContext, input: UpdateContain
       cpusetCpus: input.cpusetCpus ?? container!.cpusetCpus,
       cpusetMems: input.cpusetMems ?? container!.cpusetMems,
       dockerSettings: input.dockerSettings ?? container!.dockerSettings,
-      env: { ...container!.env, ...input.env },
     },
   };
   checkServiceSpec(ServiceSpec.fromPartial({ annotations: { name }, replicas: 1, task: spec }), "container");
   const next = { ...task, name, spec };
   if (task.byWorker) checkWorkerUpdate(next);
+  if (name !== task.name) followRename(tx, task, name);
   if (!sameData(next, task)) tx.put("task", next);
   return next;
 };

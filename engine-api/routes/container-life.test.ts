@@ -89,7 +89,7 @@ describe("parameters that would be dangerous to ignore", () => {
     const link = await send("/containers/{id}", {}, { query: "link=1&force=1", method: "DELETE" }).catch(
       (thrown) => thrown,
     );
-    expect(link.message).to.match(/^link: the links of a container can't be changed/);
+    expect(link.message).to.match(/^Conflict, cannot remove the default link name/);
   });
 });
 

@@ -1,12 +1,12 @@
 // Creates, starts, stops and removes the containers of this node.
 
 import { isDeepStrictEqual } from "node:util";
-import { fieldError, TswarmError } from "#base/errors.ts";
+import { TswarmError } from "#base/errors.ts";
 import { parseSignal } from "#base/signal.ts";
 import { ensureCluster } from "#engine-api/http/own-cluster.ts";
 import { filtersOf, flagOf, integerOf } from "#engine-api/http/query.ts";
 import type { Answer, Api, Call, Route } from "#engine-api/http/route.ts";
-import { addLinks, refreshLinks } from "#engine-api/routes/container-links.ts";
+import { addLinks, checkLinks, removeLink } from "#engine-api/routes/container-links.ts";
 import {
   addVolumesFrom,
   createNamedVolumes,
@@ -165,7 +165,7 @@ const startContainer = async (call: Call, api: Api): Promise<Answer> => {
   if (dockerState(task) === "paused")
     throw new TswarmError("conflict", "cannot start a paused container, try unpause instead");
   if (isUp(task)) return NOT_MODIFIED;
-  await refreshLinks(api, task);
+  await checkLinks(api, task);
   const request = { ref: task.id, awaitAttach: false };
   const started = await api.control.startContainer(request).catch(explainPort(task));
   await untilStarted(call, api, started.task!);
@@ -201,7 +201,7 @@ const stopContainer = async (call: Call, api: Api): Promise<Answer> => {
 const restartContainer = async (call: Call, api: Api): Promise<Answer> => {
   const { task } = await findContainer(api, call.params.id!);
   const request = { ref: task.id, ...stopOptions(call) };
-  await refreshLinks(api, task);
+  await checkLinks(api, task);
   await recordStopSignal(api, task, request.signal);
   const restarted = await api.control.restartContainer(request).catch(explainPort(task));
   await untilStarted(call, api, restarted.task!);
@@ -251,7 +251,7 @@ const renameContainer = async (call: Call, api: Api): Promise<Answer> => {
   const { task } = await findContainer(api, call.params.id!);
   if (name === task.name)
     throw new TswarmError("invalid", "Renaming a container with the same name as its current name");
-  await api.control.updateContainer({ ref: task.id, name, restart: undefined, env: {} }).catch((error) => {
+  await api.control.updateContainer({ ref: task.id, name, restart: undefined }).catch((error) => {
     if (hasCode(error, "name_conflict")) return nameConflict(api, name, error);
     throw error;
   });
@@ -284,7 +284,6 @@ const updateContainer = async (call: Call, api: Api): Promise<Answer> => {
     ref: task.id,
     name: "",
     ...cpuUpdate(task, body),
-    env: {},
     memoryBytes: given("Memory"),
     memoryReservationBytes: given("MemoryReservation"),
     memorySwapBytes: given("MemorySwap"),
@@ -304,13 +303,7 @@ const updateContainer = async (call: Call, api: Api): Promise<Answer> => {
 };
 
 const removeContainer = async (call: Call, api: Api): Promise<Answer> => {
-  if (flagOf(call.query, "link"))
-    throw fieldError(
-      "invalid",
-      "link",
-      "the links of a container can't be changed",
-      "Create the container again without the link, or use a network",
-    );
+  if (flagOf(call.query, "link")) return removeLink(call, api);
   const { task } = await findContainer(api, call.params.id!);
   const force = flagOf(call.query, "force");
   if (isUp(task) && !force)

@@ -9,7 +9,7 @@ import { isGone } from "#engine-api/routes/next-manager.ts";
 import { CONTAINER_FILTERS, filterContainers, isListed, newestFirst } from "#engine-api/translate/container-filters.ts";
 import { containerInspect } from "#engine-api/translate/container-inspect.ts";
 import { orNull } from "#engine-api/translate/container-parts.ts";
-import { containerSummary } from "#engine-api/translate/container-summary.ts";
+import { containerSummary, linkNames } from "#engine-api/translate/container-summary.ts";
 import { containerSizes } from "#engine-api/translate/disk-usage.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { defaultHostname } from "#specs/container-id.ts";
@@ -46,7 +46,10 @@ const listContainers = async ({ query }: Call, api: Api) => {
     .sort(newestFirst);
   const selected = limit > 0 ? found.slice(0, limit) : found;
   const sizeOf = flagOf(query, "size") ? await readSizes(api) : () => ({});
-  return { body: selected.map((task) => ({ ...containerSummary(task, surroundings), ...sizeOf(task) })) };
+  const names = linkNames(tasks, surroundings.networks);
+  return {
+    body: selected.map((task) => ({ ...containerSummary(task, surroundings, names.get(task.name)), ...sizeOf(task) })),
+  };
 };
 
 /** The hostname of a container that has it from its node, or from the container whose network it uses. */

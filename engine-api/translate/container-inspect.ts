@@ -27,7 +27,7 @@ import { type ContainerSpec, type Mount, RestartCondition, type Task, TaskState 
 import { DOMAIN_SYSCTL } from "#specs/container.ts";
 import { containerId, defaultHostname } from "#specs/container-id.ts";
 import { portKey } from "#specs/exposed-ports.ts";
-import { parseLinks } from "#specs/links.ts";
+import { defaultLinks, parseLinks } from "#specs/links.ts";
 import { isAutoRemoved } from "#specs/standalone-container.ts";
 import { protectedPaths } from "#specs/system-paths.ts";
 
@@ -154,7 +154,9 @@ const hostConfigOf = (task: Task, container: ContainerSpec, surroundings: Surrou
   }
   const written = keptSettings(container.dockerSettings).host;
   // Docker describes a link in this form. Watchtower fails with others.
-  const links = Object.entries(parseLinks((written.Links ?? []) as string[]));
+  const links = Object.entries(
+    defaultLinks(task, surroundings.networks) ?? parseLinks((written.Links ?? []) as string[]),
+  );
   const tmpfs = listed.filter(({ type, target }) => type === "tmpfs" && target !== SHM);
   const imageMounts = listed.filter(({ type }) => type === "image");
   const binds = listed.filter(({ type, source }) => ["volume", "bind"].includes(type) && source !== "");

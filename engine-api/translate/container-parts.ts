@@ -14,6 +14,7 @@ import {
 import { endpointOptions } from "#specs/attachment-text.ts";
 import { containerId, shortContainerId } from "#specs/container-id.ts";
 import { parseExposed, portKey } from "#specs/exposed-ports.ts";
+import { isDefaultNetwork } from "#specs/links.ts";
 import { namespaceOwner, sharingMode } from "#specs/shared-namespaces.ts";
 import { AUTO_REMOVE_LABEL } from "#specs/standalone-container.ts";
 
@@ -99,7 +100,10 @@ const endpointSettings = (task: Task, endpoint: Endpoint) => {
   return {
     ...addresses(task, endpoint),
     IPAMConfig: pinned.IPv4Address || pinned.IPv6Address ? pinned : null,
-    Links: orNull(Object.entries(config.links).map(([alias, name]) => `${name}:${alias}`)),
+    // Those of the default network are in HostConfig.
+    Links: isDefaultNetwork(network)
+      ? null
+      : orNull(Object.entries(config.links).map(([alias, name]) => `${name}:${alias}`)),
     // Before API 1.45, Docker adds the short id on networks that users have created.
     Aliases: orNull(network?.predefined === false ? [...new Set([...aliases, shortContainerId(task.id)])] : aliases),
     DriverOpts: Object.keys(options).length > 0 ? options : null,

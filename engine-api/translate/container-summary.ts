@@ -1,4 +1,5 @@
 // Translates containers for `GET /containers/json`, which `docker ps` uses.
+
 import { commandOf } from "#engine-api/translate/container-command.ts";
 import {
   containerLabels,
@@ -15,6 +16,7 @@ import type { ImageConfig } from "#engine-api/translate/image-config.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { commandText } from "#specs/command-text.ts";
 import { containerId } from "#specs/container-id.ts";
+import { defaultLinks } from "#specs/links.ts";
 import { protocolName } from "#specs/ports.ts";
 
 /** What the containers of a list refer to. */
@@ -57,13 +59,27 @@ const portSummaries = (task: Task, image: ImageConfig): PortSummary[] => {
   ];
 };
 
-export const containerSummary = (task: Task, { networks, images, volumes, now }: Surroundings) => {
+/** The other names that containers have by links, such as "/web/db", by their own names. */
+export const linkNames = (tasks: readonly Task[], networks: Networks): ReadonlyMap<string, readonly string[]> => {
+  const names = new Map<string, string[]>();
+  for (const task of tasks)
+    for (const [alias, name] of Object.entries(defaultLinks(task, networks) ?? {}))
+      names.set(name, [...(names.get(name) ?? []), `/${task.name}/${alias}`]);
+  return names;
+};
+
+/** @param otherNames from `linkNames` */
+export const containerSummary = (
+  task: Task,
+  { networks, images, volumes, now }: Surroundings,
+  otherNames: readonly string[] = [],
+) => {
   const container = task.spec!.container!;
   const image = images.get(container.imageDigest) ?? {};
   const { entrypoint, args } = commandOf(container, image);
   return {
     Id: containerId(task.id),
-    Names: [`/${containerName(task)}`],
+    Names: [`/${containerName(task)}`, ...otherNames],
     Image: container.image,
     ImageID: container.imageDigest,
     Command: commandText([...entrypoint, ...args]),

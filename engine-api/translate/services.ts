@@ -23,6 +23,7 @@ import {
   UpdateConfig,
   UpdateState,
 } from "#proto/gen/types.ts";
+import { isDefaultNetwork } from "#specs/links.ts";
 import { FAILURE_ACTIONS, isJob, UPDATE_ORDERS } from "#specs/policies.ts";
 import { ingressPorts } from "#specs/ports.ts";
 import { withDefaults } from "#specs/service.ts";
@@ -146,9 +147,7 @@ export const keepingForms = (spec: ServiceSpec, body: Record<string, unknown>): 
 /** Whether a service only has the network that the managers choose for services without networks. */
 const isOnDefaultNetwork = ({ networks: configs }: TaskSpec, networks: ReadonlyMap<string, Network>): boolean => {
   const target = configs[0]?.target ?? "";
-  const network = networks.get(target);
-  const isDefault = network?.predefined === true && network.spec?.driver === "bridge";
-  return isDefault && sameData(configs, [NetworkAttachmentConfig.fromPartial({ target })]);
+  return isDefaultNetwork(networks.get(target)) && sameData(configs, [NetworkAttachmentConfig.fromPartial({ target })]);
 };
 
 /** Describes a spec as its client has written it. Those of other clients always have their defaults. */

@@ -12,7 +12,7 @@ import { forbidsNewPrivileges, isUnconfined } from "#specs/standalone-container.
 import { protectedPaths } from "#specs/system-paths.ts";
 
 /** The variables of the image and the container, as NAME=value. */
-export const environment = (image: OciImageConfig, own: Readonly<Record<string, string>>): string[] => {
+export const environment = (image: Pick<OciImageConfig, "env">, own: Readonly<Record<string, string>>): string[] => {
   const env = new Map<string, string>();
   for (const line of image.env) {
     const at = line.indexOf("=");

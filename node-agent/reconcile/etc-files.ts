@@ -1,6 +1,6 @@
 // Writes /etc/hosts, /etc/hostname and /etc/resolv.conf of a container, with the contents that Docker gives them. They
 // are written before the container is created, and bind-mounted into it. The container may change them. While it runs,
-// only the lines with its own addresses are updated.
+// only the lines with its own addresses and those of its links are updated.
 
 import { linkSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { hostname as hostsName } from "node:os";
@@ -117,12 +117,25 @@ export const changedHosts = (
 const MOST_BYTES = 1 << 20;
 
 /** Updates /etc/hosts in place. A new file would not appear in the container, because the old one is bind-mounted. */
-export const rewriteHosts = (paths: TaskPaths, before: Task, after: Task): void => {
+export const editHosts = (paths: TaskPaths, edit: (file: string) => string): void => {
   const size = statSync(paths.hosts, { throwIfNoEntry: false })?.size ?? 0;
   if (size > MOST_BYTES) throw new TswarmError("conflict", `the container's /etc/hosts has ${size} bytes`);
   const file = readIfExists(paths.hosts);
-  const next = changedHosts(file, fullNameOf(after, { path: "" }), before.attachments, after.attachments);
+  const next = edit(file);
   if (next !== file) writeFileSync(paths.hosts, next);
+};
+
+/** Updates the lines with the container's own addresses. */
+export const rewriteHosts = (paths: TaskPaths, before: Task, after: Task): void =>
+  editHosts(paths, (file) =>
+    changedHosts(file, fullNameOf(after, { path: "" }), before.attachments, after.attachments),
+  );
+
+/** Returns the text of /etc/hosts with new lines for the link of this alias. */
+export const withLinkLines = (file: string, alias: string, wanted: readonly string[]): string => {
+  const others = file.split("\n").filter((line) => !line.includes(`\t${alias} `));
+  if (others.at(-1) === "") others.pop();
+  return [...others, ...wanted, ""].join("\n");
 };
 
 /** Converts entries "name:address" to lines of /etc/hosts. An IPv6 address may be in brackets. */

@@ -5,6 +5,7 @@ import { mkdirSync } from "node:fs";
 import type { Clock } from "#base/clock.ts";
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { hostnameProblem } from "#base/hostname.ts";
+import type { Logger } from "#base/log.ts";
 import {
   type createRootfs,
   type isRootfsMounted,
@@ -21,6 +22,7 @@ import { connectContainer } from "#node-agent/reconcile/container-network.ts";
 import { containerSpec, imageCommand } from "#node-agent/reconcile/container-spec.ts";
 import { type Entry, isWanted, pidOf } from "#node-agent/reconcile/entry.ts";
 import { createImageMounts } from "#node-agent/reconcile/image-mounts.ts";
+import { createLinks } from "#node-agent/reconcile/links.ts";
 import type { NamespaceOwners } from "#node-agent/reconcile/namespace-owners.ts";
 import type { SharedFiles } from "#node-agent/reconcile/shared-files.ts";
 import type { Statuses } from "#node-agent/reconcile/statuses.ts";
@@ -58,8 +60,9 @@ export type PreparationOptions = {
   readonly volumes: Pick<Volumes, "check" | "prepare" | "release">;
   readonly sharedFiles: SharedFiles;
   readonly owners: NamespaceOwners;
-  /** The secrets and configs that the managers have sent. */
-  readonly files: () => View["files"];
+  readonly entries: ReadonlyMap<string, Entry>;
+  readonly logger: Logger;
+  readonly view: () => Pick<View, "files" | "networks">;
   /**
    * Creates the container. May wait for others first, and returns undefined when the task should no longer run by then.
    */
@@ -78,7 +81,9 @@ export const createPreparation = ({
   volumes,
   sharedFiles,
   owners,
-  files,
+  entries,
+  logger,
+  view,
   create,
 }: PreparationOptions) => {
   const mountImages = createImageMounts(images, rootfs);
@@ -86,13 +91,14 @@ export const createPreparation = ({
   /** A task with a pinned digest only uses that image, even if the name now belongs to another one. */
   const find = ({ image, imageDigest }: UsedImage) => images.resolve(imageDigest || image);
   const imageOf = (task: Task) => find(task.spec!.container!);
+  const links = createLinks({ tasksDir, entries, view, imageOf, logger });
 
   /** Transfers an image to this node. Stops and returns undefined when the task should no longer run. */
   const transferImage = async (entry: Entry, used: UsedImage) => {
     statuses.set(entry, entry.status.state, `pulling ${used.image}`);
     const ending = new AbortController();
     let isOver = false;
-    const auth = files().get(used.registryAuth?.id ?? "")?.data;
+    const auth = view().files.get(used.registryAuth?.id ?? "")?.data;
     const transfer = supplyImage(used, auth, ending.signal).finally(() => {
       isOver = true;
       entry.changes.notify();
@@ -153,13 +159,15 @@ export const createPreparation = ({
       const merged = mergedPath(paths.rootfs);
       const { netns, hostname } = await connectContainer({ tasksDir, networking, owners }, entry);
       entry.netns = netns;
+      links.writeHosts(entry.task);
       // The managers may have replaced a version meanwhile.
-      const shared = sharedFiles.write(entry.task, files());
+      const shared = sharedFiles.write(entry.task, view().files);
       const { mounts, close } = await volumes.prepare(task, paths.dir, merged);
       try {
         const input = {
           task,
-          image: image.config,
+          // The variables of the image and the container replace those of links.
+          image: { ...image.config, env: [...links.variables(task), ...image.config.env] },
           rootfs: merged,
           netns,
           hostname,

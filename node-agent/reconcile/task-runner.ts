@@ -45,7 +45,7 @@ import { type Task, TaskState } from "#proto/gen/types.ts";
 const MAX_CONCURRENT_STARTS = 4;
 
 /** The parts of the node view that the runner needs. */
-export type AssignedView = Pick<View, "tasks" | "services" | "published" | "drained" | "files">;
+export type AssignedView = Pick<View, "tasks" | "services" | "published" | "drained" | "files" | "networks">;
 
 export type RunnerTask = {
   readonly task: Task;
@@ -151,7 +151,7 @@ export const startTaskRunner = async (given: TaskRunnerOptions): Promise<TaskRun
     onChange: owners.statusChanged,
     onEnded: attachments.ended,
   });
-  const preparation = createPreparation({ ...options, owners, files: () => view.files, create, statuses });
+  const preparation = createPreparation({ ...options, owners, entries, view: () => view, create, statuses });
   const clients = createClients({ ...options, statuses, imageOf: preparation.imageOf, view: () => view });
   const openFiles = createOpenFiles({ ...options, ...preparation, entries, pidOf });
   const actions = createActions({

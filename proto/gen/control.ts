@@ -399,14 +399,8 @@ export interface UpdateContainerRequest {
   dockerSettings?:
     | string
     | undefined;
-  /** added to the variables of the container, for its next start */
-  env: { [key: string]: string };
-  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
-}
-
-export interface UpdateContainerRequest_EnvEntry {
-  key: string;
-  value: string;
+  /** the alias of a link on the default network */
+  removeLink?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -5169,7 +5163,7 @@ export const RestartContainerResponse: MessageFns<RestartContainerResponse> = {
 };
 
 function createBaseUpdateContainerRequest(): UpdateContainerRequest {
-  return { ref: "", name: "", restart: undefined, env: {} };
+  return { ref: "", name: "", restart: undefined };
 }
 
 export const UpdateContainerRequest: MessageFns<UpdateContainerRequest> = {
@@ -5210,9 +5204,9 @@ export const UpdateContainerRequest: MessageFns<UpdateContainerRequest> = {
     if (message.dockerSettings !== undefined) {
       writer.uint32(98).string(message.dockerSettings);
     }
-    globalThis.Object.entries(message.env).forEach(([key, value]: [string, string]) => {
-      UpdateContainerRequest_EnvEntry.encode({ key: key as any, value }, writer.uint32(106).fork()).join();
-    });
+    if (message.removeLink !== undefined) {
+      writer.uint32(114).string(message.removeLink);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -5333,15 +5327,12 @@ export const UpdateContainerRequest: MessageFns<UpdateContainerRequest> = {
             message.dockerSettings = reader.string();
             continue;
           }
-          case 13: {
-            if (tag !== 106) {
+          case 14: {
+            if (tag !== 114) {
               break;
             }
 
-            const entry13 = UpdateContainerRequest_EnvEntry.decode(reader, reader.uint32());
-            if (entry13.value !== undefined) {
-              message.env[entry13.key] = entry13.value;
-            }
+            message.removeLink = reader.string();
             continue;
           }
         }
@@ -5387,102 +5378,7 @@ export const UpdateContainerRequest: MessageFns<UpdateContainerRequest> = {
     message.cpusetMems = object.cpusetMems ?? undefined;
     message.memoryReservationBytes = object.memoryReservationBytes ?? undefined;
     message.dockerSettings = object.dockerSettings ?? undefined;
-    message.env = (globalThis.Object.entries(object.env ?? {}) as [string, string][]).reduce(
-      (acc: { [key: string]: string }, [key, value]: [string, string]) => {
-        if (value !== undefined) {
-          acc[key] = globalThis.String(value);
-        }
-        return acc;
-      },
-      {},
-    );
-    return message;
-  },
-};
-
-function createBaseUpdateContainerRequest_EnvEntry(): UpdateContainerRequest_EnvEntry {
-  return { key: "", value: "" };
-}
-
-export const UpdateContainerRequest_EnvEntry: MessageFns<UpdateContainerRequest_EnvEntry> = {
-  encode(message: UpdateContainerRequest_EnvEntry, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
-    if (message.key !== "") {
-      writer.uint32(10).string(message.key);
-    }
-    if (message.value !== "") {
-      writer.uint32(18).string(message.value);
-    }
-    if (message._unknownFields !== undefined) {
-      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
-        const tag = parseInt(key, 10);
-        for (const value of values) {
-          writer.uint32(tag).raw(value);
-        }
-      }
-    }
-    return writer;
-  },
-
-  decode(input: BinaryReader | Uint8Array, length?: number): UpdateContainerRequest_EnvEntry {
-    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
-    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
-    if (previousRecursionDepth >= 100) {
-      throw new globalThis.Error("protobuf decode recursion limit exceeded");
-    }
-    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
-    try {
-      const end = length === undefined ? reader.len : reader.pos + length;
-      const message = createBaseUpdateContainerRequest_EnvEntry();
-      while (reader.pos < end) {
-        const tag = reader.uint32();
-        switch (tag >>> 3) {
-          case 1: {
-            if (tag !== 10) {
-              break;
-            }
-
-            message.key = reader.string();
-            continue;
-          }
-          case 2: {
-            if (tag !== 18) {
-              break;
-            }
-
-            message.value = reader.string();
-            continue;
-          }
-        }
-        if ((tag & 7) === 4 || tag === 0) {
-          break;
-        }
-        const buf = reader.skip(tag & 7);
-
-        if (message._unknownFields === undefined) {
-          message._unknownFields = {};
-        }
-
-        const list = message._unknownFields[tag];
-
-        if (list === undefined) {
-          message._unknownFields[tag] = [buf];
-        } else {
-          list.push(buf);
-        }
-      }
-      return message;
-    } finally {
-      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
-    }
-  },
-
-  create(base?: DeepPartial<UpdateContainerRequest_EnvEntry>): UpdateContainerRequest_EnvEntry {
-    return UpdateContainerRequest_EnvEntry.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<UpdateContainerRequest_EnvEntry>): UpdateContainerRequest_EnvEntry {
-    const message = createBaseUpdateContainerRequest_EnvEntry();
-    message.key = object.key ?? "";
-    message.value = object.value ?? "";
+    message.removeLink = object.removeLink ?? undefined;
     return message;
   },
 };

@@ -96,6 +96,21 @@ def links_need_a_running_container_at_the_start():
     assert f"DB_PORT=tcp://{address}:80".encode() in api.logs(container)
 
 
+def links_are_in_the_hosts_file_and_follow_their_container():
+    linked = run("cat", name="first", stdin_open=True, hostname="box")
+    container = run("cat", name="linking", stdin_open=True, host={"links": {"first": "db"}})
+    api.rename(linked, "second")
+    api.restart(linked, timeout=0)
+    address = api.inspect_container(linked)["NetworkSettings"]["IPAddress"]
+    found = client.containers.get(container).exec_run("sh -c 'grep -w box /etc/hosts; echo $DB_NAME'").output
+    check(found, f"{address}\tdb box second\n/linking/db\n".encode())
+    check(api.inspect_container(container)["HostConfig"]["Links"], ["/second:/linking/db"])
+    check(api.containers(filters={"id": linked})[0]["Names"], ["/second", "/linking/db"])
+    api.remove_container("linking/db", link=True)
+    check(api.inspect_container(container)["HostConfig"]["Links"], None)
+    refused(lambda: api.remove_container("linking/db", link=True), "No such container")
+
+
 def knows_itself_by_its_short_id():
     log = docker.types.LogConfig(type="json-file", config={"labels": "b,a"})
     container = run("hostname", labels={"a": "x y", "b": "1"}, host={"log_config": log})

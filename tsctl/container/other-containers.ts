@@ -1,15 +1,14 @@
 // Applies the flags of `run` and `create` that name other containers. The new container runs on the node of these, because their
 // volumes, namespaces and default network are there.
 
-import { fieldError, TswarmError } from "#base/errors.ts";
+import { fieldError } from "#base/errors.ts";
 import type { RunContainerRequest } from "#proto/gen/control.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { mountsFrom, parseVolumesFrom } from "#specs/container-volumes.ts";
 import type { RunFlags } from "#specs/flags/container.ts";
-import { addLink, checkLinkedRuns, hasLinkVariables, parseLinks } from "#specs/links.ts";
+import { checkLinkedRuns, parseLinks } from "#specs/links.ts";
 import { namespaceOwners } from "#specs/shared-namespaces.ts";
 import type { Cli } from "#tsctl/cli.ts";
-import { readImagePorts } from "#tsctl/image/image-ports.ts";
 
 /** A container, and the flag or field that names it. */
 type Named = { readonly field: string; readonly task: Task };
@@ -28,16 +27,6 @@ const commonNode = async (cli: Cli, chosen: string, others: readonly Named[]): P
   const { node } = await (await cli.control()).getNode({ ref: chosen });
   if (node?.node?.id === nodeId) return chosen;
   throw fieldError("conflict", first.field, `${name} is not on ${chosen}`, "Leave out --node");
-};
-
-/** Empty if the container is on another node, and the connected one does not have its image. */
-const imagePortsOf = async (cli: Cli, { spec }: Task): Promise<readonly string[]> => {
-  try {
-    return (await readImagePorts(cli, spec!.container!.imageDigest)).exposedPorts;
-  } catch (error) {
-    if (error instanceof TswarmError && error.code === "not_found") return [];
-    throw error;
-  }
 };
 
 /** Adds to the request what it gets from other containers. Returns their node, or else that of the request. */
@@ -62,8 +51,8 @@ export const useOtherContainers = async (
   const links = spec!.networks[0]?.target === "bridge" ? parseLinks(link) : {};
   for (const [alias, name] of Object.entries(links)) {
     const task = await find("--link", name);
-    if (hasLinkVariables(spec!)) checkLinkedRuns(alias, task);
-    addLink(spec!, alias, task, await imagePortsOf(cli, task));
+    checkLinkedRuns(alias, task);
+    spec!.networks[0]!.links[alias] = task.name;
   }
   for (const { field, ref } of namespaceOwners(spec!)) await find(field, ref);
   return commonNode(cli, node, others);

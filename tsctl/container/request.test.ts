@@ -126,16 +126,15 @@ describe("flags of tsctl run and create that refer to something", () => {
       name: "db",
       nodeId: "n7",
       spec: { container: {} },
-      attachments: [{ ipv4: "172.17.0.5/16" }],
       status: { state: TaskState.TASK_RUNNING },
     });
     const control = { getTask: async () => ({ task }) } as unknown as Partial<Control>;
     const linked = async (flags: string) => {
       const { node, spec } = (await create(`${flags} image`, { local, control })).request!;
-      return [node, spec!.networks[0]!.links, spec!.container!.env.SQL_PORT];
+      return [node, spec!.networks[0]!.links];
     };
-    expect(await linked("--link db:sql")).to.deep.equal(["n7", { sql: "db" }, "tcp://172.17.0.5:80"]);
-    expect(await linked("--link db:sql --network a --network b")).to.deep.equal(["n1", { sql: "db" }, undefined]);
+    expect(await linked("--link db:sql")).to.deep.equal(["n7", { sql: "db" }]);
+    expect(await linked("--link db:sql --network a --network b")).to.deep.equal(["n1", { sql: "db" }]);
   });
 
   it("--cpu-quota, --domainname, -c and -h become settings", async () => {

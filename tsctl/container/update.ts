@@ -68,5 +68,5 @@ export const containerRename: Verb = (program, cli) =>
     .argument("<container>", "name, id or unique prefix of an id")
     .argument("<name>", "new name")
     .action(async (ref: string, name: string) => {
-      await (await cli.control()).updateContainer({ ref, name, restart: undefined, env: {} });
+      await (await cli.control()).updateContainer({ ref, name, restart: undefined });
     });

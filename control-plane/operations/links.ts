@@ -1,0 +1,28 @@
+// Changes the links of standalone containers on the default network. Links on other networks are only names.
+import { homeOf } from "#control-plane/state/keys.ts";
+import type { ReadTx, Tx } from "#control-plane/state/types.ts";
+import type { NetworkAttachmentConfig, Task } from "#proto/gen/types.ts";
+import { isDefaultNetwork } from "#specs/links.ts";
+
+type Links = readonly (readonly [alias: string, name: string])[];
+
+const withLinks = (tx: ReadTx, { spec }: Task, change: (links: Links) => Links): NetworkAttachmentConfig[] =>
+  spec!.networks.map((config) =>
+    isDefaultNetwork(tx.get("network", config.target))
+      ? { ...config, links: Object.fromEntries(change(Object.entries(config.links))) }
+      : config,
+  );
+
+/** The networks of a container without the link of this alias. */
+export const withoutLink = (tx: ReadTx, task: Task, removed: string): NetworkAttachmentConfig[] =>
+  withLinks(tx, task, (links) => links.filter(([alias]) => alias !== removed));
+
+/** Gives the links that other containers of its node have to a container its new name. */
+export const followRename = (tx: Tx, renamed: Task, newName: string): void => {
+  const follow = (links: Links): Links => links.map(([alias, name]) => [alias, name === renamed.name ? newName : name]);
+  for (const task of tx.tasksOfNode(homeOf(renamed))) {
+    const hasLink = task.spec?.networks.some(({ links }) => Object.values(links).includes(renamed.name));
+    if (hasLink && task.serviceId === "" && task.id !== renamed.id)
+      tx.put("task", { ...task, spec: { ...task.spec!, networks: withLinks(tx, task, follow) } });
+  }
+};
