@@ -1,4 +1,5 @@
 import type { Network } from "#proto/gen/types.ts";
+import { containerId } from "#specs/container-id.ts";
 
 /**
  * Docker's scope of a network. `docker stack deploy` only accepts external networks of the scope "swarm". Those that Docker has on
@@ -8,3 +9,7 @@ export const scopeOf = ({ spec, predefined }: Network): "swarm" | "local" => {
   if (spec?.ingress) return "swarm";
   return predefined || spec?.configOnly || spec?.node ? "local" : "swarm";
 };
+
+/** The id that Docker's clients see. Local networks have 64 hexadecimal digits there, which are formed like those of containers. */
+export const dockerNetworkId = (network: Network): string =>
+  scopeOf(network) === "local" ? containerId(network.id) : network.id;

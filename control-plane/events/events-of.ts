@@ -1,9 +1,11 @@
 // Derives events from the changes of the state.
+
 import { nodeName, objectName, STACK_LABEL, specName } from "#base/object-names.ts";
 import { endedByItself } from "#control-plane/orchestrator/restart.ts";
 import type { ReadTx, StateBatch, StateEvent, TableName } from "#control-plane/state/types.ts";
 import { Event } from "#proto/gen/control.ts";
 import type { Annotations, Task } from "#proto/gen/types.ts";
+import { scopeOf } from "#specs/network-scope.ts";
 import { type AppliedCommand, appliedCommand, type Change } from "./command.ts";
 import { EVENT_KINDS, type EventKind } from "./kinds.ts";
 
@@ -29,7 +31,10 @@ const about = ({ table, object, previous }: StateEvent, command: AppliedCommand)
     const name = objectName(object);
     return { id, name, serviceId: id, service: name, stack: stackOf(object.spec) };
   }
-  if (table === "network") return { id, name: objectName(object), stack: stackOf(object.spec) };
+  if (table === "network") {
+    const { spec } = object;
+    return { id, name: objectName(object), stack: stackOf(spec), driver: spec?.driver, scope: scopeOf(object) };
+  }
   if (table === "file")
     return { id, name: specName(object.spec) || specName(previous?.spec), stack: stackOf(object.spec) };
   return { id };

@@ -22,6 +22,7 @@ const network = (name: string, more: Parameters<typeof NetworkSpec.fromPartial>[
 const ALLOWED = [
   ...["runContainer", "startContainer", "stopContainer", "restartContainer", "updateContainer", "removeContainer"],
   ...["getTask", "getNode", "watch", "createNetwork", "removeNetwork", "listNetworks", "getNetwork"],
+  ...["connectNetwork", "disconnectNetwork", "pruneNetworks"],
 ];
 
 describe("the Control API for workers", () => {
@@ -158,6 +159,25 @@ describe("the Control API for workers", () => {
       .runContainer(request("remote", withContainer({ image: "registry.test/x:1" })))
       .then(() => undefined, TswarmError.from);
     expect(error?.message).to.match(/w1|beta/);
+  });
+
+  it("connects only the worker's own containers, and only to networks of its node", async () => {
+    await worker.createNetwork({ spec: network("near", { node: "w1" }) });
+    await worker.runContainer(request("idle", { noStart: true }));
+    const table = [
+      ["near", "idle", "done"],
+      ["near", "foreign", "not_found container"],
+      ["near", ofService.id, "not_found container"],
+      ["theirs", "idle", "not_found network"],
+      ["open", "idle", "forbidden network"],
+      ["everywhere", "idle", "forbidden network"],
+    ] as const;
+    for (const [network, task, expected] of table) {
+      expect(await outcome(worker.connectNetwork({ network, task, config: undefined })), task).to.equal(expected);
+      expect(await outcome(worker.disconnectNetwork({ network, task, force: false })), task).to.equal(expected);
+    }
+    const { removed } = await worker.pruneNetworks({ filters: [], node: "w2" });
+    expect(removed.map(({ spec }) => spec!.annotations!.name)).to.deep.equal(["near"]);
   });
 
   it("changes and reads only standalone containers of the worker's own node", async () => {

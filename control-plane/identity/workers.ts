@@ -1,19 +1,27 @@
 // A worker may manage the standalone containers and the bridge networks of its own node, so that `docker run` and
 // `tsctl run` work there. Each request is checked here, before the handler that managers use gets it. References are
 // replaced by ids, so that the handler can't find another object than the one that was checked.
+
 import type { Clock } from "#base/clock.ts";
 import { fieldError, type TswarmError } from "#base/errors.ts";
 import { specName } from "#base/object-names.ts";
 import { isSameName } from "#base/same-name.ts";
 import { createCallLimit } from "#control-plane/identity/call-limit.ts";
 import type { ReplicatedState } from "#control-plane/manager/replicated-state.ts";
-import { checkWorkerNetwork } from "#control-plane/operations/worker-limits.ts";
+import { checkAddressShare, checkWorkerNetwork, checkWorkerUpdate } from "#control-plane/operations/worker-limits.ts";
 import { homeOf } from "#control-plane/state/keys.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { driverProperties } from "#net/model/drivers.ts";
 import { ControlDefinition, type Filter, type WatchEvent, type WatchSelector } from "#proto/gen/control.ts";
-import type { ContainerSpec, Network, NetworkSpec, Task } from "#proto/gen/types.ts";
+import {
+  type ContainerSpec,
+  type Network,
+  NetworkAttachmentConfig,
+  type NetworkSpec,
+  type Task,
+} from "#proto/gen/types.ts";
 import type { Handlers, RpcContext } from "#proto/rpc/server.ts";
+import { isDefaultNetwork } from "#specs/links.ts";
 
 const ON_A_MANAGER = "Run the command on a manager";
 
@@ -121,6 +129,16 @@ export const controlForWorkers = (
     await admit(request, context);
     return withId(request, context);
   };
+  /** Other networks are shared with other nodes, whose addresses a worker could use up by connecting again and again. */
+  const connectionOf = async (request: { readonly network: string; readonly task: string }, context: RpcContext) => {
+    await admit(request, context);
+    await barrier();
+    const own = context.peer!.nodeId;
+    const network = findNetwork(state, request.network, own);
+    if (network.spec!.node !== own && !isDefaultNetwork(network))
+      throw refused("network", `${specName(network.spec)} is neither the default network nor one of this node`);
+    return { network: network.id, task: findContainer(state, request.task, own) };
+  };
   return {
     async runContainer(request, context) {
       await admit(request, context);
@@ -154,6 +172,23 @@ export const controlForWorkers = (
       if (!isBridge(spec!) || spec!.node !== own)
         throw refused("network", `${specName(spec)} is not a network of driver bridge that belongs to this node`);
       return control.removeNetwork({ ...request, ref: id }, context);
+    },
+    async connectNetwork(request, context) {
+      const { network, task } = await connectionOf(request, context);
+      const config = NetworkAttachmentConfig.fromPartial({ ...request.config, target: network });
+      const connected = { ...task, spec: { ...task.spec!, networks: [...task.spec!.networks, config] } };
+      checkWorkerUpdate(connected);
+      checkAddressShare(state, connected);
+      return control.connectNetwork({ network, task: task.id, config }, context);
+    },
+    async disconnectNetwork(request, context) {
+      const { network, task } = await connectionOf(request, context);
+      return control.disconnectNetwork({ ...request, network, task: task.id }, context);
+    },
+    async pruneNetworks({ filters }, context) {
+      checkFilters(filters);
+      await admit(filters, context);
+      return control.pruneNetworks({ filters, node: context.peer!.nodeId, onlyOfNode: true }, context);
     },
     async listNetworks(request, context) {
       checkFilters(request.filters);

@@ -1,4 +1,5 @@
 // The filters of each kind of object in the state.
+
 import { isNameOrId } from "#base/name-or-id.ts";
 import { specName } from "#base/object-names.ts";
 import { isCurrent } from "#control-plane/orchestrator/slot.ts";
@@ -20,6 +21,7 @@ import {
   type Task,
   TaskState,
 } from "#proto/gen/types.ts";
+import { isIdPrefix } from "#specs/container-id.ts";
 import { parseExposed } from "#specs/exposed-ports.ts";
 import { BOOLEANS, hasLabel, isTrue, select } from "#specs/filters.ts";
 import { scopeOf } from "#specs/network-scope.ts";
@@ -48,7 +50,7 @@ export const selectNodes = (state: ReadTx, filters: readonly Filter[]): Node[] =
 
 export const selectNetworks = (state: ReadTx, filters: readonly Filter[]): Network[] =>
   select<Network>(state.all("network"), filters, {
-    id: idMatches,
+    id: ({ id }, value) => isIdPrefix(value, id),
     name: (n, v) => specName(n.spec).includes(v),
     // Lists show "null" for the driver "none" and for config-only networks without a driver, as in Docker.
     driver: {

@@ -355,11 +355,12 @@ const prunable = (network: Network, filters: readonly Filter[]): boolean =>
 /**
  * Removes unused networks that users created. Keeps the ingress network and config-only networks.
  * @param input.node keep the networks of all other nodes; empty: of none
+ * @param input.onlyOfNode keep those of the cluster too
  */
 export const pruneNetworks = (
   tx: Tx,
   ctx: WriteContext,
-  input: { readonly filters: readonly Filter[]; readonly node?: string },
+  input: { readonly filters: readonly Filter[]; readonly node?: string; readonly onlyOfNode?: boolean },
 ): Network[] => {
   for (const { key, values } of input.filters) {
     const known = (PRUNE_FILTERS as readonly string[]).includes(key);
@@ -381,7 +382,8 @@ export const pruneNetworks = (
   }
   const removed: Network[] = [];
   const only = input.node ? resolveNode(tx, input.node).id : "";
-  const isElsewhere = (node = ""): boolean => only !== "" && node !== "" && node !== only;
+  const isElsewhere = (node = ""): boolean =>
+    only !== "" && node !== only && (node !== "" || input.onlyOfNode === true);
   for (const network of [...tx.all("network")]) {
     if (isElsewhere(network.spec?.node)) continue;
     if (network.predefined || network.spec?.ingress || network.spec?.configOnly) continue;

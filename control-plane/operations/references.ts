@@ -45,15 +45,16 @@ export const resolveService = (state: ReadTx, ref: string): Service => {
 };
 
 /**
- * Finds a network by id, name or unique id prefix.
+ * Finds a network by id, name or unique id prefix. Ids may have the form that Docker's clients see.
  * @param field the field of the input that contains the reference
  * @param node prefer the networks of this node to those of the cluster with the same name
  */
 export const resolveNetwork = (state: ReadTx, ref: string, field = "network", node = ""): Network => {
-  const exact = state.get("network", ref) ?? state.networkByName(ref, node);
+  const exact = state.get("network", taskIdOf(ref) ?? ref) ?? state.networkByName(ref, node);
   if (exact !== undefined) return exact;
-  const named = [...state.all("network")].filter(({ spec }) => ref !== "" && isSameName(specName(spec), ref));
-  const found = named.length > 0 ? named : byIdPrefix(state, "network", ref);
+  const networks = [...state.all("network")];
+  const named = networks.filter(({ spec }) => ref !== "" && isSameName(specName(spec), ref));
+  const found = named.length > 0 ? named : networks.filter(({ id }) => isIdPrefix(ref, id));
   return pick("network", ref, found, "See `tsctl network ls`", field);
 };
 

@@ -9,6 +9,7 @@ import { pruneEvent } from "#engine-api/translate/events.ts";
 import { fieldsOf } from "#engine-api/translate/fields.ts";
 import { toFilters } from "#engine-api/translate/filters.ts";
 import { filterByName } from "#engine-api/translate/name-filter.ts";
+import { optionWarnings } from "#engine-api/translate/network-options.ts";
 import {
   attachmentFromDocker,
   isVisible,
@@ -20,7 +21,7 @@ import { pickNamed } from "#engine-api/translate/references.ts";
 import { timeFromDocker } from "#engine-api/translate/times.ts";
 import { driverProperties } from "#net/model/drivers.ts";
 import type { Network } from "#proto/gen/types.ts";
-import { scopeOf } from "#specs/network-scope.ts";
+import { dockerNetworkId, scopeOf } from "#specs/network-scope.ts";
 
 const FILTERS = ["dangling", "driver", "id", "label", "name", "scope", "type"];
 
@@ -39,11 +40,20 @@ const visibleNetworks = async (
   return networks.filter((network) => isVisible(network, nodeId));
 };
 
-/** Finds a network by id, name or prefix of the id. Those of the node come before those of the cluster. */
+/** Docker has the networks host and bridge a second time, for services. Clients compare their ids with those in services. */
+const isForServices = ({ predefined, spec }: Network): boolean => predefined && spec?.driver !== "none";
+
+/** Finds a network by name, or by its id in either form, or a prefix of that. Those of the node come before those of the cluster. */
 const findNetwork = async (api: Api, ref: string, nodeId: string, scope = ""): Promise<Network> => {
-  const networks = (await visibleNetworks(api, nodeId)).filter((network) => scope === "" || scopeOf(network) === scope);
+  const isInScope = (network: Network): boolean =>
+    scope === "" || scopeOf(network) === scope || (scope === "swarm" && isForServices(network));
+  const networks = (await visibleNetworks(api, nodeId)).filter(isInScope);
   const own = networks.filter(({ spec }) => spec?.node !== "" && specName(spec) === ref);
-  return pickNamed("network", ref, own.length > 0 ? own : networks, ({ spec }) => specName(spec));
+  const candidates = (own.length > 0 ? own : networks).map((network) => ({
+    id: network.id.startsWith(ref) ? network.id : dockerNetworkId(network),
+    network,
+  }));
+  return pickNamed("network", ref, candidates, ({ network }) => specName(network.spec)).network;
 };
 
 const taken = (name: string) => new TswarmError("name_conflict", `network with name ${name} already exists`);
@@ -64,11 +74,14 @@ export const networkRoutes: readonly Route[] = [
     path: "/networks/{id}",
     async handle({ params, query }, api) {
       const nodeId = await nodeIdOf(api);
-      const network = await findNetwork(api, params.id!, nodeId, query.get("scope") ?? "");
+      const scope = query.get("scope") ?? "";
+      const network = await findNetwork(api, params.id!, nodeId, scope);
       const { view } = await api.control.getNetwork({ ref: network.id });
       const nodes = scopeOf(network) === "swarm" ? (await api.control.listNodes({ filters: [] })).nodes : [];
       const options = { nodeId, nodes: nodes.flatMap(({ node }) => node ?? []), isVerbose: flagOf(query, "verbose") };
-      return { body: networkDetails(view!, options) };
+      return {
+        body: { ...networkDetails(view!, options), ...(scope === "swarm" && { Id: network.id, Scope: scope }) },
+      };
     },
   },
   {
@@ -81,7 +94,8 @@ export const networkRoutes: readonly Route[] = [
       if (driverProperties(spec.driver).spansNodes) await requireSwarm(api);
       try {
         const { network, warnings } = await api.control.createNetwork({ spec });
-        return { status: 201, body: { Id: network!.id, Warning: warnings.join("\n") } };
+        const Warning = [...optionWarnings(spec), ...warnings].join("\n");
+        return { status: 201, body: { Id: dockerNetworkId(network!), Warning } };
       } catch (error) {
         throw error instanceof TswarmError && error.code === "name_conflict" ? taken(specName(spec)) : error;
       }

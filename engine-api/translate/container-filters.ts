@@ -6,7 +6,7 @@ import { dockerHealth, dockerState } from "#engine-api/translate/container-state
 import type { ImageConfig } from "#engine-api/translate/image-config.ts";
 import { matchesPattern } from "#engine-api/translate/name-filter.ts";
 import type { PortConfig, Task } from "#proto/gen/types.ts";
-import { containerId } from "#specs/container-id.ts";
+import { containerId, isIdPrefix } from "#specs/container-id.ts";
 import { parseExposed } from "#specs/exposed-ports.ts";
 import { hasLabel, isTrue } from "#specs/filters.ts";
 import { protocolName } from "#specs/ports.ts";
@@ -91,7 +91,7 @@ const TESTS: Readonly<Record<string, Test>> = {
   network: ({ attachments, spec }, value, { networks }) => {
     const ids =
       attachments.length > 0 ? attachments.map((a) => a.networkId) : (spec?.networks ?? []).map((n) => n.target);
-    return ids.some((id) => id.startsWith(value) || networks.get(id)?.spec?.annotations?.name === value);
+    return ids.some((id) => isIdPrefix(value, id) || networks.get(id)?.spec?.annotations?.name === value);
   },
   status: (task, value) => {
     checkValue("status", value, STATES);

@@ -15,6 +15,7 @@ import { endpointOptions } from "#specs/attachment-text.ts";
 import { containerId, shortContainerId } from "#specs/container-id.ts";
 import { parseExposed, portKey } from "#specs/exposed-ports.ts";
 import { isDefaultNetwork } from "#specs/links.ts";
+import { dockerNetworkId } from "#specs/network-scope.ts";
 import { namespaceOwner, sharingMode } from "#specs/shared-namespaces.ts";
 import { AUTO_REMOVE_LABEL } from "#specs/standalone-container.ts";
 
@@ -79,7 +80,7 @@ type Endpoint = {
 const addresses = ({ id }: Task, { network, config, attachment }: Endpoint) => {
   const [v4, v6] = [splitAddress(attachment?.ipv4), splitAddress(attachment?.ipv6)];
   return {
-    NetworkID: network?.id ?? config.target,
+    NetworkID: network === undefined ? config.target : dockerNetworkId(network),
     // An endpoint has no id of its own.
     EndpointID: attachment === undefined ? "" : containerId(id),
     Gateway: gatewayOf(network, v4.address),

@@ -4,7 +4,9 @@ import { Event } from "#proto/gen/control.ts";
 import { Network, Task, TaskState } from "#proto/gen/types.ts";
 import { containerId } from "#specs/container-id.ts";
 
-const networks = new Map([["n1", Network.fromPartial({ spec: { annotations: { name: "front" }, driver: "bridge" } })]]);
+const networks = new Map([
+  ["n1", Network.fromPartial({ id: "n1", spec: { annotations: { name: "front" }, driver: "bridge", node: "a" } })],
+]);
 const created = Task.fromPartial({ id: "t1", name: "web", status: { state: TaskState.TASK_READY } });
 const running = Task.fromPartial({
   ...created,
@@ -17,7 +19,7 @@ describe("the events of a container", () => {
   it("name the container that is connected to a network", () => {
     expect(actions(created, running)).to.deep.equal(["connect", "start"]);
     expect(changesOf(created, running, 0, networks)[0]?.Actor).to.deep.equal({
-      ID: "n1",
+      ID: containerId("n1"),
       Attributes: { container: containerId("t1"), name: "front", type: "bridge" },
     });
     expect(actions(running, { ...running, attachments: [] })).to.deep.equal(["disconnect"]);
@@ -33,5 +35,16 @@ describe("the events of the managers", () => {
   it("have Docker's word for a removed network, and no connections of other nodes", () => {
     const events = ["connect", "remove"].map((action) => Event.fromPartial({ type: "network", action }));
     expect(clusterEvents(events).map(({ Action }) => Action)).to.deep.equal(["destroy"]);
+  });
+
+  it("show a network with its driver, and with the id and scope that it has in lists", () => {
+    const shown = (driver: string, scope: string) => {
+      const [event] = clusterEvents([
+        Event.fromPartial({ type: "network", action: "remove", id: "n1", driver, scope }),
+      ]);
+      return [event!.Action, event!.Actor.ID, event!.Actor.Attributes.type, event!.scope];
+    };
+    expect(shown("bridge", "local")).to.deep.equal(["destroy", containerId("n1"), "bridge", "local"]);
+    expect(shown("overlay", "swarm")).to.deep.equal(["remove", "n1", "overlay", "swarm"]);
   });
 });

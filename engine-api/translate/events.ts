@@ -2,10 +2,12 @@
 
 import { containerLabels, containerName, type Networks, networkName } from "#engine-api/translate/container-parts.ts";
 import { dockerHealth, dockerState, isOomKilled } from "#engine-api/translate/container-state.ts";
+import { driverToDocker } from "#engine-api/translate/networks.ts";
 import type { Event } from "#proto/gen/control.ts";
 import { type Task, TaskState } from "#proto/gen/types.ts";
 import { containerId } from "#specs/container-id.ts";
 import { withLatest } from "#specs/image-filters.ts";
+import { dockerNetworkId } from "#specs/network-scope.ts";
 
 export type DockerEvent = {
   readonly Type: string;
@@ -100,11 +102,12 @@ export const connectedNetworks = (task: Task | undefined): string[] =>
 export const changesOf = (before: Task | undefined, task: Task, at: number, networks: Networks): DockerEvent[] => {
   const [former, present] = [connectedNetworks(before), connectedNetworks(task)];
   const networkEvent = (action: string, id: string): DockerEvent => {
-    const type = networks.get(id)?.spec?.driver ?? "";
+    const network = networks.get(id);
+    const type = driverToDocker(network?.spec?.driver);
     return dockerEvent(
       "network",
       action,
-      id,
+      network === undefined ? id : dockerNetworkId(network),
       { container: containerId(task.id), name: networkName(networks, id), type },
       at,
     );
@@ -142,10 +145,11 @@ export const CLUSTER_TYPES: readonly string[] = ["config", "network", "node", "s
 export const clusterEvents = (events: readonly Event[]): DockerEvent[] =>
   events
     .filter(({ type, action }) => type !== "network" || !["connect", "disconnect"].includes(action))
-    .map(({ type, action, id, name, at }) => {
-      const isLocal = type === "network";
-      const dockerAction = isLocal && action === "remove" ? "destroy" : action;
-      return dockerEvent(type, dockerAction, id, { name }, at, isLocal ? "local" : "swarm");
+    .map(({ type, action, id, name, at, driver, scope }) => {
+      if (type !== "network") return dockerEvent(type, action, id, { name }, at, "swarm");
+      const attributes = { name, type: driverToDocker(driver) };
+      if (scope === "swarm") return dockerEvent(type, action, id, attributes, at, scope);
+      return dockerEvent(type, action === "remove" ? "destroy" : action, containerId(id), attributes, at);
     });
 
 const hasLabel = (attributes: Readonly<Record<string, string>>, text: string): boolean => {

@@ -30,7 +30,7 @@ describe("networks for Docker's clients", () => {
     const subnets = [{ subnet: "172.22.0.0/16", gateway: "172.22.0.1" }];
     expect(networkToDocker(stored(networkFromDocker(CLI, "node1"), { subnets }))).to.deep.equal({
       Name: "n1",
-      Id: "n1",
+      Id: "6e31".padEnd(64, "0"),
       Created: "1970-01-01T00:00:01.000Z",
       Scope: "local",
       Driver: "bridge",

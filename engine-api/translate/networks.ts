@@ -1,10 +1,13 @@
 // Docker's networks: those of this node (scope "local"), and those of the cluster (scope "swarm").
+
 import { fieldError } from "#base/errors.ts";
 import { specName } from "#base/object-names.ts";
 import { containerName } from "#engine-api/translate/container-parts.ts";
 import { type Fields, fieldsOf } from "#engine-api/translate/fields.ts";
+import { ignoredOptions, optionsFromDocker } from "#engine-api/translate/network-options.ts";
 import { driverProperties } from "#net/model/drivers.ts";
 import { bridgeName } from "#net/model/ifname.ts";
+import { VNI } from "#net/model/option-values.ts";
 import type { NetworkView } from "#proto/gen/control.ts";
 import {
   type Network,
@@ -18,7 +21,7 @@ import {
 import { setEndpointOption } from "#specs/attachment-text.ts";
 import { containerId } from "#specs/container-id.ts";
 import { parseLinks } from "#specs/links.ts";
-import { scopeOf } from "#specs/network-scope.ts";
+import { dockerNetworkId, scopeOf } from "#specs/network-scope.ts";
 
 const BRIDGE = "com.docker.network.bridge.";
 
@@ -46,26 +49,34 @@ const optionsOf = ({ id, spec, predefined }: Network): Record<string, string> =>
       }
     : (spec?.options ?? {});
 
-/** A network as lists show it. Docker calls the driver of networks without interfaces "null". */
+/** Docker calls the driver of networks without interfaces "null". */
+export const driverToDocker = (driver = ""): string => (driver === "none" || driver === "" ? "null" : driver);
+
+/** A network as lists show it. */
 export const networkToDocker = (network: Network) => {
-  const { id, meta, subnets } = network;
+  const { meta, subnets, vni } = network;
   const spec = network.spec ?? NetworkSpec.fromPartial({});
+  const ignored = ignoredOptions(spec);
   return {
     Name: specName(spec),
-    Id: id,
+    Id: dockerNetworkId(network),
     Created: new Date(meta?.createdAt ?? 0).toISOString(),
     Scope: scopeOf(network),
-    Driver: spec.driver === "none" || spec.driver === "" ? "null" : spec.driver,
+    Driver: driverToDocker(spec.driver),
     EnableIPv4: spec.ipv4,
     EnableIPv6: spec.ipv6,
-    IPAM: { Driver: spec.ipamDriver || "default", Options: null, Config: subnets.map(subnetToDocker) },
+    IPAM: {
+      Driver: spec.ipamDriver || "default",
+      Options: Object.keys(ignored.ipam).length > 0 ? ignored.ipam : null,
+      Config: (spec.configOnly ? spec.ipam : subnets).map(subnetToDocker),
+    },
     Internal: spec.internal,
     Attachable: spec.attachable,
     Ingress: spec.ingress,
     ConfigFrom: { Network: spec.configFrom },
     ConfigOnly: spec.configOnly,
     Containers: {},
-    Options: optionsOf(network),
+    Options: { ...ignored.driver, ...optionsOf(network), ...(vni !== 0 && { [VNI]: String(vni) }) },
     Labels: spec.annotations?.labels ?? {},
   };
 };
@@ -170,7 +181,7 @@ export const networkFromDocker = (body: Record<string, unknown>, nodeId: string)
   return NetworkSpec.fromPartial({
     annotations: { name: fields.text("Name"), labels: fields.map("Labels") },
     driver: driver === "null" ? "none" : driver,
-    options: fields.map("Options"),
+    ...optionsFromDocker(fields, driver),
     internal: fields.flag("Internal"),
     attachable: fields.flag("Attachable"),
     ingress: fields.flag("Ingress"),
@@ -183,7 +194,6 @@ export const networkFromDocker = (body: Record<string, unknown>, nodeId: string)
       // docker-py sends an object without values for "any subnet".
       .filter(({ subnet, range, gateway }) => subnet !== "" || range !== "" || gateway !== ""),
     ipamDriver: ipamDriver === "default" ? "" : ipamDriver,
-    ipamOptions: ipam.map("Options"),
     configOnly,
     configFrom,
     node: isForCluster ? "" : nodeId,

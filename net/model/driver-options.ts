@@ -54,6 +54,15 @@ const REFUSED: Readonly<Record<string, readonly [reason: string, remedy: string]
 /** `parent@HOSTNAME` or `parent@LABEL:VALUE` */
 const isNodeParent = (option: string): boolean => /^parent@[^\s@]+$/.test(option) && !/^parent@(:|.*:$)/.test(option);
 
+/** Whether a driver has this option, or refuses it for a reason of its own. */
+export const isKnownOption = (driver: string, option: string): boolean => {
+  const readers = driverProperties(driver).options ?? {};
+  const name = ownValue(SHORT_OPTIONS, option) ?? option;
+  return (
+    Object.hasOwn(readers, name) || Object.hasOwn(REFUSED, name) || (PARENT in readers && name.startsWith(`${PARENT}@`))
+  );
+};
+
 /** The names of all options that a driver accepts for `--opt`. */
 export const knownOptions = (driver: string): string[] => {
   const known = Object.keys(driverProperties(driver).options ?? {});

@@ -275,10 +275,14 @@ export interface UpdateNetworkResponse {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
-/** `node`: keep the networks that belong to other nodes. */
+/**
+ * `node`: keep the networks that belong to other nodes.
+ * `only_of_node`: keep the networks of the cluster too.
+ */
 export interface PruneNetworksRequest {
   filters: Filter[];
   node?: string | undefined;
+  onlyOfNode?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1114,6 +1118,12 @@ export interface Event {
   serviceId: string;
   /** who has caused it, such as "eva@laptop", as tsctl names its user; may be empty */
   user: string;
+  /** of a network */
+  driver?:
+    | string
+    | undefined;
+  /** of a network: "local" or "swarm", as in Docker */
+  scope?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -3790,6 +3800,9 @@ export const PruneNetworksRequest: MessageFns<PruneNetworksRequest> = {
     if (message.node !== undefined) {
       writer.uint32(18).string(message.node);
     }
+    if (message.onlyOfNode !== undefined) {
+      writer.uint32(24).bool(message.onlyOfNode);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -3830,6 +3843,14 @@ export const PruneNetworksRequest: MessageFns<PruneNetworksRequest> = {
             message.node = reader.string();
             continue;
           }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.onlyOfNode = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3861,6 +3882,7 @@ export const PruneNetworksRequest: MessageFns<PruneNetworksRequest> = {
     const message = createBasePruneNetworksRequest();
     message.filters = object.filters?.map((e) => Filter.fromPartial(e)) || [];
     message.node = object.node ?? undefined;
+    message.onlyOfNode = object.onlyOfNode ?? undefined;
     return message;
   },
 };
@@ -14211,6 +14233,12 @@ export const Event: MessageFns<Event> = {
     if (message.user !== "") {
       writer.uint32(114).string(message.user);
     }
+    if (message.driver !== undefined) {
+      writer.uint32(122).string(message.driver);
+    }
+    if (message.scope !== undefined) {
+      writer.uint32(130).string(message.scope);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -14347,6 +14375,22 @@ export const Event: MessageFns<Event> = {
             message.user = reader.string();
             continue;
           }
+          case 15: {
+            if (tag !== 122) {
+              break;
+            }
+
+            message.driver = reader.string();
+            continue;
+          }
+          case 16: {
+            if (tag !== 130) {
+              break;
+            }
+
+            message.scope = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -14390,6 +14434,8 @@ export const Event: MessageFns<Event> = {
     message.exitCode = object.exitCode ?? undefined;
     message.serviceId = object.serviceId ?? "";
     message.user = object.user ?? "";
+    message.driver = object.driver ?? undefined;
+    message.scope = object.scope ?? undefined;
     return message;
   },
 };

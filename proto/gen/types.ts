@@ -466,6 +466,8 @@ export interface NetworkSpec {
   ipamDriver: string;
   /** id of the only node that has the network, as all networks of a Docker host. Empty: the network belongs to the cluster */
   node: string;
+  /** JSON: options of the driver and of IPAM that have no effect. Clients of the Engine API read them back */
+  dockerSettings?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -3656,6 +3658,9 @@ export const NetworkSpec: MessageFns<NetworkSpec> = {
     if (message.node !== "") {
       writer.uint32(114).string(message.node);
     }
+    if (message.dockerSettings !== undefined) {
+      writer.uint32(122).string(message.dockerSettings);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -3798,6 +3803,14 @@ export const NetworkSpec: MessageFns<NetworkSpec> = {
             message.node = reader.string();
             continue;
           }
+          case 15: {
+            if (tag !== 122) {
+              break;
+            }
+
+            message.dockerSettings = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3859,6 +3872,7 @@ export const NetworkSpec: MessageFns<NetworkSpec> = {
     );
     message.ipamDriver = object.ipamDriver ?? "";
     message.node = object.node ?? "";
+    message.dockerSettings = object.dockerSettings ?? undefined;
     return message;
   },
 };

@@ -44,6 +44,9 @@ describe("standalone containers on a worker", () => {
     expect(docker("network", "create", "lab").code).to.equal(0);
     expect(docker("run", "-d", "--name", "box", "--network", "lab", IMAGE, "sleep", "infinity").code).to.equal(0);
     expect(docker("run", "--rm", "--network", "lab", IMAGE, "ping", "-c", "1", "box").code).to.equal(0);
+    expect(docker("network", "connect", "bridge", "box")).to.deep.equal(done(""));
+    expect(docker("exec", "box", "ls", "/sys/class/net").out).to.contain("eth1");
+    expect(docker("network", "disconnect", "bridge", "box")).to.deep.equal(done(""));
     expect(docker("exec", "box", "echo", "in")).to.deep.equal(done("in"));
     for (const line of ["stop -t 0 box", "start box", "restart -t 0 box"])
       expect(docker(...line.split(" "))).to.deep.equal(done("box"));
