@@ -1,10 +1,16 @@
-// The events of this node: changes of its containers, and what clients of the Engine API do. Like Docker, it keeps the newest
+// The events of this node: changes of its containers and volumes, and what clients of the Engine API do. Like Docker, it keeps the newest
 // ones in memory.
 import { setTimeout as sleep } from "node:timers/promises";
 import { TswarmError } from "#base/errors.ts";
 import type { Logger } from "#base/log.ts";
 import { createQueue, type Queue } from "#base/queue.ts";
-import { changesOf, connectedNetworks, containerEvent, type DockerEvent } from "#engine-api/translate/events.ts";
+import {
+  changesOf,
+  connectedNetworks,
+  containerEvent,
+  type DockerEvent,
+  volumeEvent,
+} from "#engine-api/translate/events.ts";
 import type { NodeLocalDefinition } from "#proto/gen/node.ts";
 import type { Network, Task } from "#proto/gen/types.ts";
 import type { RpcClient } from "#proto/rpc/client.ts";
@@ -35,7 +41,7 @@ export const createEventLog = (local: RpcClient<NodeLocalDefinition>, logger: Lo
     }
   };
 
-  const watch = async (): Promise<void> => {
+  const watchContainers = async (): Promise<void> => {
     const known = new Map<string, Task>();
     const networks = new Map<string, Network>();
     /** Keeps the networks that are still in use, because the node forgets one before its last container has ended. */
@@ -56,12 +62,18 @@ export const createEventLog = (local: RpcClient<NodeLocalDefinition>, logger: Lo
       else known.set(task.id, task);
     }
   };
-  void (async () => {
+  const watchVolumes = async (): Promise<void> => {
+    for await (const { name, removed, at } of local.watchVolumes({}))
+      add(volumeEvent(removed ? "destroy" : "create", name, at));
+  };
+  const keepWatching = async (what: string, watch: () => Promise<void>): Promise<void> => {
     for (;;) {
-      await watch().catch((error) => logger.debug("lost the changes of containers", { error }));
+      await watch().catch((error) => logger.debug(`lost the changes of ${what}`, { error }));
       await sleep(RETRY_MS, undefined, { ref: false });
     }
-  })();
+  };
+  void keepWatching("containers", watchContainers);
+  void keepWatching("volumes", watchVolumes);
 
   return {
     add,

@@ -120,12 +120,15 @@ const createContainer = async (call: Call, api: Api): Promise<Answer> => {
     call.signal,
     (now) => (now.status?.state ?? 0) >= TaskState.TASK_READY || (now.nodeId === "" && now.status?.error !== ""),
   );
-  if (prepared !== undefined && dockerState(prepared) === "created" && prepared.status?.error) {
+  try {
+    if (prepared !== undefined && dockerState(prepared) === "created" && prepared.status?.error)
+      throw new TswarmError("invalid", prepared.status.error);
+    await createNamedVolumes(api, container);
+  } catch (error) {
     await removeTask(api, task!.id);
     await removeVolumes(api, volumes);
-    throw new TswarmError("invalid", prepared.status.error);
+    throw error;
   }
-  await createNamedVolumes(api, container);
   return { status: 201, body: { Id: containerId(task!.id), Warnings: [...createWarnings(body), ...warnings] } };
 };
 

@@ -3,9 +3,7 @@
 import { TswarmError } from "#base/errors.ts";
 import type { Api } from "#engine-api/http/route.ts";
 import { findContainer } from "#engine-api/routes/find-container.ts";
-import { volumeEvent } from "#engine-api/translate/events.ts";
 import type { Fields } from "#engine-api/translate/fields.ts";
-import type { CreateVolumeRequest, Volume } from "#proto/gen/control.ts";
 import type { ContainerSpec } from "#proto/gen/types.ts";
 import { containerId } from "#specs/container-id.ts";
 import { keepersOf, mountsFrom, parseVolumesFrom } from "#specs/container-volumes.ts";
@@ -19,24 +17,10 @@ export const addVolumesFrom = async (api: Api, container: ContainerSpec, body: F
   }
 };
 
-/** Creates a volume, or returns the existing one. Only a new one has an event. */
-export const createVolume = async ({ local, events }: Api, request: CreateVolumeRequest): Promise<Volume> => {
-  const before = Date.now();
-  const volume = (await local.createVolume(request)).volume!;
-  if (volume.createdAt >= before) events.add(volumeEvent("create", volume.name, volume.createdAt));
-  return volume;
-};
-
-/** Removes a volume. Throws `conflict` if a running container uses it, and `not_found`. */
-export const removeVolume = async ({ local, events }: Api, name: string): Promise<void> => {
-  await local.removeVolume({ name, node: "" });
-  events.add(volumeEvent("destroy", name, Date.now()));
-};
-
 /** Removes a volume unless it is gone, or a container has begun to use it. Returns whether it was removed. */
 export const removeUnused = async (api: Api, name: string): Promise<boolean> => {
   try {
-    await removeVolume(api, name);
+    await api.local.removeVolume({ name, node: "" });
     return true;
   } catch (error) {
     if (error instanceof TswarmError && ["conflict", "not_found"].includes(error.code)) return false;
@@ -46,10 +30,13 @@ export const removeUnused = async (api: Api, name: string): Promise<boolean> => 
 
 /** Creates the volumes that a new container names. As in Docker, clients can inspect them before its start. */
 export const createNamedVolumes = async (api: Api, { mounts }: ContainerSpec): Promise<void> => {
-  // The start creates the volume too, and reports what is wrong with it.
-  for (const { type, source, anonymous, driverOpts, labels } of mounts)
-    if (type === "volume" && !anonymous)
-      await createVolume(api, { node: "", name: source, driverOpts, labels }).catch(() => {});
+  for (const { type, source, anonymous, driverOpts, labels } of mounts) {
+    if (type !== "volume" || anonymous) continue;
+    await api.local.createVolume({ node: "", name: source, driverOpts, labels }).catch((error) => {
+      // A container can mount an existing volume with other options.
+      if (TswarmError.from(error).code !== "name_conflict") throw error;
+    });
+  }
 };
 
 /**
@@ -60,9 +47,13 @@ export const nameVolumes = async (api: Api, container: ContainerSpec): Promise<s
   const names: string[] = [];
   for (const mount of container.mounts) {
     if (mount.type !== "volume" || mount.source !== "") continue;
-    mount.source = (
-      await createVolume(api, { node: "", name: "", driverOpts: mount.driverOpts, labels: mount.labels })
-    ).name;
+    const { volume } = await api.local.createVolume({
+      node: "",
+      name: "",
+      driverOpts: mount.driverOpts,
+      labels: mount.labels,
+    });
+    mount.source = volume!.name;
     mount.anonymous = true;
     names.push(mount.source);
   }

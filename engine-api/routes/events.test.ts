@@ -13,7 +13,7 @@ describe("events", () => {
   it("are not kept without limit for a client that does not read", async () => {
     const stop = new AbortController();
     const never = { [Symbol.asyncIterator]: () => ({ next: () => new Promise<never>(() => {}) }) };
-    const local = { watchContainers: () => never } as unknown as Api["local"];
+    const local = { watchContainers: () => never, watchVolumes: () => never } as unknown as Api["local"];
     const events = createEventLog(local, silentLogger);
     const api = { local, events, control: { events: () => never } } as unknown as Api;
     const call = { query: new URLSearchParams(), signal: stop.signal } as unknown as Call;

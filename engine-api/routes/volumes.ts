@@ -2,7 +2,7 @@ import { TswarmError } from "#base/errors.ts";
 import { limitFilter } from "#engine-api/http/limit-filter.ts";
 import { type Filters, filtersOf, flagOf } from "#engine-api/http/query.ts";
 import type { Api, Route } from "#engine-api/http/route.ts";
-import { createVolume, readVolumeUsers, removeUnused, removeVolume } from "#engine-api/routes/container-volumes.ts";
+import { readVolumeUsers, removeUnused } from "#engine-api/routes/container-volumes.ts";
 import { pruneEvent } from "#engine-api/translate/events.ts";
 import { toFilters } from "#engine-api/translate/filters.ts";
 import { filterByName } from "#engine-api/translate/name-filter.ts";
@@ -57,8 +57,8 @@ export const volumeRoutes: readonly Route[] = [
     method: "POST",
     path: "/volumes/create",
     async handle(call, api) {
-      const volume = await createVolume(api, volumeFromDocker(await call.body()));
-      return { status: 201, body: volumeToDocker(volume) };
+      const { volume } = await api.local.createVolume(volumeFromDocker(await call.body()));
+      return { status: 201, body: volumeToDocker(volume!) };
     },
   },
   {
@@ -69,10 +69,11 @@ export const volumeRoutes: readonly Route[] = [
       try {
         const { tasks } = await findVolume(api, name);
         const usersOf = await readVolumeUsers(api);
-        const users = tasks.length > 0 ? tasks : usersOf(name);
+        // Only containers have ids here. The others are tasks of services.
+        const users = usersOf(name).length > 0 ? usersOf(name) : tasks;
         if (users.length > 0)
           throw new TswarmError("conflict", `remove ${name}: volume is in use - [${users.join(", ")}]`);
-        await removeVolume(api, name);
+        await api.local.removeVolume({ name, node: "" });
       } catch (error) {
         if (!(flagOf(query, "force") && error instanceof TswarmError && error.code === "not_found")) throw error;
       }

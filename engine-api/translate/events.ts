@@ -116,7 +116,10 @@ export const changesOf = (before: Task | undefined, task: Task, at: number, netw
   const disconnects = former.filter((id) => !present.includes(id)).map((id) => networkEvent("disconnect", id));
   const event = (action: string, more?: Readonly<Record<string, string>>): DockerEvent =>
     containerEvent(task, action, at, more);
-  if (before === undefined) return [event("create"), ...connects, ...(hasProcess(task) ? [event("start")] : [])];
+  if (before === undefined) {
+    const started = hasProcess(task) ? [...mountEvents("mount", task, at), event("start")] : [];
+    return [event("create"), ...connects, ...started];
+  }
   const events: DockerEvent[] = [];
   if (before.name !== task.name) events.push(event("rename", { oldName: `/${containerName(before)}` }));
   const [formerPid = 0, pid = 0] = [before.status?.pid, task.status?.pid];

@@ -35,7 +35,7 @@ export type LocalOptions = {
   readonly images: ImageStore;
   readonly registry: Registry;
   readonly builder: Builder;
-  readonly volumes: Pick<Volumes, "list" | "create" | "fill" | "remove">;
+  readonly volumes: Pick<Volumes, "list" | "create" | "fill" | "remove" | "watch">;
   readonly description: () => Promise<NodeDescription>;
   readonly tasks: Pick<TaskRunner, "running">;
   readonly containers: Pick<ContainerFeed, "list" | "watch">;
@@ -111,6 +111,7 @@ export const createLocalService = (
     checkVolume(request);
     return { volume: await volumes.create(request) };
   },
+  watchVolumes: (_request, { signal }) => volumes.watch(signal),
   async removeVolume({ name }) {
     await volumes.remove(name);
     return {};

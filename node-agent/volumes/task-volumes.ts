@@ -84,7 +84,11 @@ const hasSource = async ({ source, createSource }: Mount): Promise<boolean> => {
   throw fieldError("invalid", 'invalid mount config for type "bind"', reason, "Create it on the node, or use a volume");
 };
 
-export const createTaskVolumes = ({ dir, tasks, onChange, logger }: TaskVolumesOptions): TaskVolumes => {
+/** @param onCreated called with the name of each volume that is created for a task */
+export const createTaskVolumes = (
+  { dir, tasks, onChange, logger }: TaskVolumesOptions,
+  onCreated: (name: string) => void,
+): TaskVolumes => {
   releaseSubpaths(dir);
   /** By path of the files. Several tasks may need a volume at the same time, and all wait for the first one's work. */
   const opening = new Map<string, Promise<void>>();
@@ -116,12 +120,14 @@ export const createTaskVolumes = ({ dir, tasks, onChange, logger }: TaskVolumesO
       await checkFilesystem(name, path);
       await (hasOptions(driverOpts) ? mountVolume(path, driverOpts, image) : fillFolder(folder, image));
     };
+    const isFirst = !opening.has(path);
     const work = opening.get(path) ?? start().finally(() => opening.delete(path));
     opening.set(path, work);
     await work;
     if (existing === undefined) {
       const labels = stack === "" ? mount.labels : { ...mount.labels, [STACK_LABEL]: stack };
       writeSpec(folder, { driverOpts, labels, createdAt: Date.now() });
+      if (isFirst) onCreated(name);
       onChange();
     } else if (hasOptions(existing.driverOpts) && !isDeepStrictEqual(driverOpts, existing.driverOpts))
       // New options of a service apply to its new tasks and to later mounts without options. In Docker they would have

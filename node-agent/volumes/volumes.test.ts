@@ -100,6 +100,19 @@ describe("volumes", () => {
     rmSync(dir, { recursive: true, force: true });
   });
 
+  it("are reported once when they are created and removed, also those of tasks", async () => {
+    const watched = volumes.watch(new AbortController().signal);
+    await Promise.all(["t1", "t2"].map((id) => sourceOf({ source: "shared" }, id)));
+    for (const name of ["own", "own", "shared"]) await volumes.create({ name, driverOpts: {}, labels: {} });
+    await volumes.remove("own");
+    const reported: string[] = [];
+    for await (const { name, removed } of watched) {
+      reported.push(`${removed ? "-" : "+"}${name}`);
+      if (removed) break;
+    }
+    expect(reported).to.deep.equal(["+shared", "+own", "-own"]);
+  });
+
   it("remember when they were used last, and report it when a task is stopped", async () => {
     const task = taskWith({ source: "db" });
     await prepare(task);

@@ -1,6 +1,7 @@
 // The volumes of this node: files that outlive the tasks that use them, each volume in a folder `<dir>/<name>`.
+
 import { randomBytes } from "node:crypto";
-import { EventEmitter, once } from "node:events";
+import { EventEmitter, on, once } from "node:events";
 import { chmodSync, createReadStream, mkdirSync, mkdtempSync, readdirSync, realpathSync, renameSync } from "node:fs";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -34,6 +35,7 @@ import {
   type VolumeSpec,
 } from "#node-agent/volumes/volume-folder.ts";
 import { type CreateVolumeRequest, Volume } from "#proto/gen/control.ts";
+import type { WatchVolumesResponse } from "#proto/gen/node.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { isVolumeName } from "#specs/mount-text.ts";
 
@@ -70,6 +72,8 @@ export type Volumes = TaskVolumes & {
   fill(volume: Pick<Volume, "name" | "mountpoint">, filling: Filling): Promise<void>;
   /** Deletes a volume. Throws `conflict` if a task uses it. */
   remove(name: string): Promise<void>;
+  /** Reports each volume that is created or removed after this call. Ends with an error when `signal` is aborted. */
+  watch(signal: AbortSignal): AsyncIterable<WatchVolumesResponse>;
 };
 
 /** For a filesystem that was mounted for a volume before any task used it. */
@@ -136,15 +140,34 @@ const fillVolume = async (
   }
 };
 
+const createChanges = () => {
+  const emitter = new EventEmitter().setMaxListeners(0);
+  return {
+    report: (name: string, removed: boolean): void => void emitter.emit("change", { name, removed, at: Date.now() }),
+    watch(signal: AbortSignal): AsyncIterable<WatchVolumesResponse> {
+      // Listens at once. A generator would only begin with its first read.
+      const emitted = on(emitter, "change", { signal });
+      return (async function* () {
+        for await (const [change] of emitted) yield change;
+      })();
+    },
+  };
+};
+
+/** Creates the folder of all volumes. Returns its real path, by which the kernel lists mounts. */
+const prepareFolder = (dir: string): string => {
+  // Containers can create programs with set-user-ID bits in volumes, which other users of the host must not run.
+  mkdirSync(dir, { recursive: true });
+  chmodSync(dir, 0o700);
+  return realpathSync(dir);
+};
+
 export const openVolumes = (options: TaskVolumesOptions): Volumes => {
   const { tasks, hasEnded, onChange, logger } = options;
-  // Containers can create programs with set-user-ID bits in volumes, which other users of the host must not run.
-  mkdirSync(options.dir, { recursive: true });
-  chmodSync(options.dir, 0o700);
-  // The kernel lists mounts by their real paths.
-  const dir = realpathSync(options.dir);
+  const dir = prepareFolder(options.dir);
 
-  const ofTasks = createTaskVolumes({ ...options, dir });
+  const changes = createChanges();
+  const ofTasks = createTaskVolumes({ ...options, dir }, (name) => changes.report(name, false));
   /** Emits "release" when a task has released its volumes. */
   const releases = new EventEmitter();
   /** The names of the volumes that are being filled. */
@@ -198,6 +221,7 @@ export const openVolumes = (options: TaskVolumesOptions): Volumes => {
       releases.emit("release");
     },
     names,
+    watch: changes.watch,
     uses(all) {
       const mounted = new Set(mountPoints(`${dir}/`));
       const readable = all.filter((name) => !mounted.has(join(dir, name)));
@@ -218,6 +242,7 @@ export const openVolumes = (options: TaskVolumesOptions): Volumes => {
       if (existing === undefined) {
         const all = wanted === "" ? { ...labels, [ANONYMOUS]: "" } : labels;
         createVolume(folder, { driverOpts, labels: all, createdAt: Date.now() });
+        changes.report(name, false);
         onChange();
       } else if (hasOptions(driverOpts) && !isDeepStrictEqual(existing.driverOpts, driverOpts))
         throw fieldError("name_conflict", "volume", `${name} exists with other options`, "Choose another name");
@@ -245,6 +270,7 @@ export const openVolumes = (options: TaskVolumesOptions): Volumes => {
       refuseIfUsed(name, tasks());
       const removed = mkdtempSync(join(dir, REMOVED));
       renameSync(folder, join(removed, name));
+      changes.report(name, true);
       onChange();
       deleteFolder(removed, logger);
     },

@@ -199,6 +199,18 @@ export interface WatchContainersResponse {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
+export interface WatchVolumesRequest {
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** A volume was created or removed. `at`: ms. */
+export interface WatchVolumesResponse {
+  name: string;
+  removed: boolean;
+  at: number;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
 export interface LoadImageRequest {
   /** a Docker archive or an OCI layout as tar, optionally compressed with gzip or zstd, in pieces */
   data: Buffer;
@@ -2617,6 +2629,168 @@ export const WatchContainersResponse: MessageFns<WatchContainersResponse> = {
     message.task = (object.task !== undefined && object.task !== null) ? Task.fromPartial(object.task) : undefined;
     message.isFirst = object.isFirst ?? false;
     message.removed = object.removed ?? false;
+    return message;
+  },
+};
+
+function createBaseWatchVolumesRequest(): WatchVolumesRequest {
+  return {};
+}
+
+export const WatchVolumesRequest: MessageFns<WatchVolumesRequest> = {
+  encode(message: WatchVolumesRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): WatchVolumesRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseWatchVolumesRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<WatchVolumesRequest>): WatchVolumesRequest {
+    return WatchVolumesRequest.fromPartial(base ?? {});
+  },
+  fromPartial(_: DeepPartial<WatchVolumesRequest>): WatchVolumesRequest {
+    const message = createBaseWatchVolumesRequest();
+    return message;
+  },
+};
+
+function createBaseWatchVolumesResponse(): WatchVolumesResponse {
+  return { name: "", removed: false, at: 0 };
+}
+
+export const WatchVolumesResponse: MessageFns<WatchVolumesResponse> = {
+  encode(message: WatchVolumesResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.name !== "") {
+      writer.uint32(10).string(message.name);
+    }
+    if (message.removed !== false) {
+      writer.uint32(16).bool(message.removed);
+    }
+    if (message.at !== 0) {
+      writer.uint32(24).uint64(message.at);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): WatchVolumesResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseWatchVolumesResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.name = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.removed = reader.bool();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.at = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<WatchVolumesResponse>): WatchVolumesResponse {
+    return WatchVolumesResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<WatchVolumesResponse>): WatchVolumesResponse {
+    const message = createBaseWatchVolumesResponse();
+    message.name = object.name ?? "";
+    message.removed = object.removed ?? false;
+    message.at = object.at ?? 0;
     return message;
   },
 };
@@ -7228,6 +7402,14 @@ export const NodeLocalDefinition = {
       requestStream: false,
       responseType: RemoveVolumeResponse as typeof RemoveVolumeResponse,
       responseStream: false,
+      options: {},
+    },
+    watchVolumes: {
+      name: "WatchVolumes",
+      requestType: WatchVolumesRequest as typeof WatchVolumesRequest,
+      requestStream: false,
+      responseType: WatchVolumesResponse as typeof WatchVolumesResponse,
+      responseStream: true,
       options: {},
     },
     loadImage: {
