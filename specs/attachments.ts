@@ -76,6 +76,21 @@ const checkPinned = (issues: Issues, at: string, config: NetworkAttachmentConfig
     );
 };
 
+/** Each address is an element of a set in the node's firewall. */
+const MOST_LINK_LOCAL = 16;
+
+const checkLinkLocal = (issues: Issues, at: string, addresses: readonly string[]): void => {
+  const { length } = addresses;
+  issues.check(length <= MOST_LINK_LOCAL, at, `there are ${length} addresses`, `Use at most ${MOST_LINK_LOCAL}`);
+  for (const address of addresses)
+    issues.check(
+      address.startsWith("169.254.") && readAddress(address) === address,
+      at,
+      `${JSON.stringify(address)} is not a link-local IPv4 address`,
+      "Use an address in 169.254.0.0/16",
+    );
+};
+
 const checkMac = (issues: Issues, at: string, mac: string, replicas: number): void => {
   if (mac === "") return;
   const valid = MAC.test(mac) && mac !== "00:00:00:00:00:00" && (Number.parseInt(mac.slice(0, 2), 16) & 1) === 0;
@@ -94,6 +109,7 @@ const checkAttachment = (issues: Issues, at: string, config: NetworkAttachmentCo
     );
   checkAddresses(issues, `${at}.ipv4`, config.ipv4, 4);
   checkAddresses(issues, `${at}.ipv6`, config.ipv6, 6);
+  checkLinkLocal(issues, `${at}.linkLocal`, config.linkLocal);
   checkPinned(issues, at, config, spec);
   checkMac(issues, `${at}.mac`, config.mac, spec.replicas);
   const { interfaceName, gatewayPriority } = config;

@@ -192,6 +192,13 @@ export const connectNetwork = (
     target: network.id,
   });
   checkConfig(config);
+  if (task.serviceId !== "" && config.linkLocal.length > 0)
+    throw fieldError(
+      "invalid",
+      "linkLocal",
+      "only standalone containers can have link-local addresses",
+      "Leave them out",
+    );
   checkPinned("config", config, network);
   const networks = [...(task.spec?.networks ?? []), config];
   // Its networks change with its next run.

@@ -205,11 +205,11 @@ describe("the body of a request to create a container", () => {
     expect(create({ HostConfig: { Mounts } }).spec!.container!.mounts[0]!.tmpfsOptions).to.equal("mode=700,exec,uid=5");
   });
 
-  it("is refused with addresses that containers can't have", () => {
+  it("may have link-local addresses", () => {
     const EndpointsConfig = { back: { IPAMConfig: { LinkLocalIPs: ["169.254.1.1"] } } };
-    expect(() => create({ NetworkingConfig: { EndpointsConfig } })).to.throw(
-      "NetworkingConfig.EndpointsConfig.back.IPAMConfig.LinkLocalIPs: containers have one address of each family",
-    );
+    expect(create({ NetworkingConfig: { EndpointsConfig } }).spec!.networks[0]!.linkLocal).to.deep.equal([
+      "169.254.1.1",
+    ]);
   });
 
   it("may name what all containers have", () => {

@@ -1,6 +1,7 @@
 // The parts of a container that `docker ps` and `docker inspect` have in common.
 
 import type { ImageConfig } from "#engine-api/translate/image-config.ts";
+import { omitEmpty } from "#engine-api/translate/omit-empty.ts";
 import { contains } from "#net/model/cidr.ts";
 import {
   type ContainerSpec,
@@ -95,12 +96,16 @@ const addresses = ({ id }: Task, { network, config, attachment }: Endpoint) => {
 
 const endpointSettings = (task: Task, endpoint: Endpoint) => {
   const { network, config, attachment } = endpoint;
-  const pinned = { IPv4Address: config.ipv4[0], IPv6Address: config.ipv6[0] };
+  const pinned = omitEmpty({
+    IPv4Address: config.ipv4[0],
+    IPv6Address: config.ipv6[0],
+    LinkLocalIPs: config.linkLocal,
+  });
   const aliases = attachment?.aliases ?? config.aliases;
   const options = endpointOptions(config);
   return {
     ...addresses(task, endpoint),
-    IPAMConfig: pinned.IPv4Address || pinned.IPv6Address ? pinned : null,
+    IPAMConfig: Object.keys(pinned).length > 0 ? pinned : null,
     // Those of the default network are in HostConfig.
     Links: isDefaultNetwork(network)
       ? null

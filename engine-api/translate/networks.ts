@@ -1,6 +1,5 @@
 // Docker's networks: those of this node (scope "local"), and those of the cluster (scope "swarm").
 
-import { fieldError } from "#base/errors.ts";
 import { specName } from "#base/object-names.ts";
 import { containerName } from "#engine-api/translate/container-parts.ts";
 import { type Fields, fieldsOf } from "#engine-api/translate/fields.ts";
@@ -206,19 +205,13 @@ export const networkFromDocker = (body: Record<string, unknown>, nodeId: string)
  */
 export const attachmentFromDocker = (target: string, settings: Fields): NetworkAttachmentConfig => {
   const addresses = settings.object("IPAMConfig");
-  if (addresses.texts("LinkLocalIPs").length > 0)
-    throw fieldError(
-      "invalid",
-      addresses.path("LinkLocalIPs"),
-      "containers have one address of each family on a network",
-      "Leave it out, or connect the container to another network",
-    );
   const one = (name: string): string[] => [addresses.text(name)].filter((address) => address !== "");
   const config = NetworkAttachmentConfig.fromPartial({
     target,
     aliases: settings.texts("Aliases"),
     ipv4: one("IPv4Address"),
     ipv6: one("IPv6Address"),
+    linkLocal: addresses.texts("LinkLocalIPs"),
     mac: settings.text("MacAddress"),
     gatewayPriority: settings.integer("GwPriority"),
     links: parseLinks(settings.texts("Links")),

@@ -102,6 +102,8 @@ export type Attachment = {
   /** "address/length"; "" when the attachment has none of that family. */
   readonly ipv4: string;
   readonly ipv6: string;
+  /** More addresses, such as "169.254.1.1/16". Absent: none. */
+  readonly linkLocal?: readonly string[];
   readonly mac: string;
   /** The attachment with the highest priority has the default route; among equals, the first one. */
   readonly gatewayPriority: number;

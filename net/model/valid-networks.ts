@@ -171,6 +171,10 @@ const attachmentRules = (networks: Networks): Rules<Attachment> => ({
   ifname: { ...LINK, accepts: (text) => isLinkName(text) && /^[\w.-]+$/.test(text) },
   ipv4: prefix(4),
   ipv6: prefix(6),
+  linkLocal: {
+    expected: "link-local IPv4 addresses with their prefix length",
+    accepts: (prefixes = []) => prefixes.every((text) => text.startsWith("169.254.") && isPrefix(text)),
+  },
   mac: macOn(networks),
   lan: LAN,
   sysctls: {

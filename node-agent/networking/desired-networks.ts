@@ -154,6 +154,12 @@ export const netnsOf = (task: Task, networks: ReadonlyMap<string, Network>): str
 
 const NOTHING_LEASED: LanPlan = { settings: { routes: [], mtuBytes: 0, lost: [] }, ipv6: "" };
 
+/** Users choose these addresses, so they are only in the spec. */
+const linkLocalOf = ({ spec }: Task, networkId: string): Pick<Attachment, "linkLocal"> => {
+  const addresses = spec?.networks.find(({ target }) => target === networkId)?.linkLocal ?? [];
+  return addresses.length === 0 ? {} : { linkLocal: [...new Set(addresses)].map((address) => `${address}/16`) };
+};
+
 const containerOf = (task: Task, { networks, lanPlan }: NetworkView): LocalContainer => {
   const netns = netnsOf(task, networks);
   const attachments: Attachment[] = [];
@@ -161,7 +167,12 @@ const containerOf = (task: Task, { networks, lanPlan }: NetworkView): LocalConta
   for (const { networkId, interfaceName, aliases: _, clientId, ...rest } of netns === "" ? [] : task.attachments) {
     const spec = networks.get(networkId)?.spec;
     if (driverProperties(spec?.driver).interfaces !== "own") continue;
-    const attachment = { networkId, ifname: interfaceName || nextInterfaceName(names), ...rest };
+    const attachment = {
+      networkId,
+      ifname: interfaceName || nextInterfaceName(names),
+      ...rest,
+      ...linkLocalOf(task, networkId),
+    };
     if (clientId === "") attachments.push(attachment);
     else {
       const { settings, ipv6 } = lanPlan?.(task.id, networkId) ?? NOTHING_LEASED;

@@ -811,6 +811,8 @@ export interface NetworkAttachmentConfig {
   links: { [key: string]: string };
   /** options of Docker's clients that have no effect here; they read them back */
   driverOpts: { [key: string]: string };
+  /** more addresses of the interface, in 169.254.0.0/16 */
+  linkLocal: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -7240,6 +7242,7 @@ function createBaseNetworkAttachmentConfig(): NetworkAttachmentConfig {
     sysctls: {},
     links: {},
     driverOpts: {},
+    linkLocal: [],
   };
 }
 
@@ -7275,6 +7278,9 @@ export const NetworkAttachmentConfig: MessageFns<NetworkAttachmentConfig> = {
     globalThis.Object.entries(message.driverOpts).forEach(([key, value]: [string, string]) => {
       NetworkAttachmentConfig_DriverOptsEntry.encode({ key: key as any, value }, writer.uint32(82).fork()).join();
     });
+    for (const v of message.linkLocal) {
+      writer.uint32(90).string(v!);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -7388,6 +7394,14 @@ export const NetworkAttachmentConfig: MessageFns<NetworkAttachmentConfig> = {
             }
             continue;
           }
+          case 11: {
+            if (tag !== 90) {
+              break;
+            }
+
+            message.linkLocal.push(reader.string());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -7451,6 +7465,7 @@ export const NetworkAttachmentConfig: MessageFns<NetworkAttachmentConfig> = {
       },
       {},
     );
+    message.linkLocal = object.linkLocal?.map((e) => e) || [];
     return message;
   },
 };

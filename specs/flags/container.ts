@@ -21,6 +21,7 @@ export type RunFlags = Flags &
       | "label"
       | "labelFile"
       | "link"
+      | "linkLocalIp"
       | "networkAlias"
       | "publish"
       | "volumesFrom"]?: readonly string[];
@@ -29,12 +30,12 @@ export type RunFlags = Flags &
   } & { readonly [K in "detach" | "interactive" | "publishAll" | "quiet" | "rm"]?: boolean };
 
 /**
- * Applies --ip, --ip6, --mac-address, --network-alias and --link to the container's network. With several networks they are
- * invalid.
+ * Applies --ip, --ip6, --link-local-ip, --mac-address, --network-alias and --link to the container's network. With several
+ * networks they are invalid.
  */
 const ownAttachment = (flags: RunFlags, spec: ServiceSpec, issues: Issue[]): NetworkAttachmentConfig[] => {
   const networks = spec.task!.networks;
-  const given = (["ip", "ip6", "macAddress", "networkAlias", "link"] as const).filter(
+  const given = (["ip", "ip6", "linkLocalIp", "macAddress", "networkAlias", "link"] as const).filter(
     (key) => flags[key] !== undefined,
   );
   if (given.length === 0) return networks;
@@ -52,6 +53,7 @@ const ownAttachment = (flags: RunFlags, spec: ServiceSpec, issues: Issue[]): Net
     ...first,
     ipv4: flags.ip === undefined ? first.ipv4 : [flags.ip],
     ipv6: flags.ip6 === undefined ? first.ipv6 : [flags.ip6],
+    linkLocal: [...(flags.linkLocalIp ?? [])],
     mac: flags.macAddress ?? first.mac,
     aliases: [...first.aliases, ...(flags.networkAlias ?? [])],
     links: parseLinks(flags.link ?? []),

@@ -111,6 +111,18 @@ def links_are_in_the_hosts_file_and_follow_their_container():
     refused(lambda: api.remove_container("linking/db", link=True), "No such container")
 
 
+def has_link_local_addresses():
+    def at(address):
+        return api.create_networking_config({"bridge": api.create_endpoint_config(link_local_ips=[address])})
+
+    server = run("cat", stdin_open=True, networking_config=at("169.254.8.8"))
+    endpoint = api.inspect_container(server)["NetworkSettings"]["Networks"]["bridge"]
+    check(endpoint["IPAMConfig"], {"LinkLocalIPs": ["169.254.8.8"]})
+    code, output = finish("ping -c 1 169.254.8.8", networking_config=at("169.254.8.9"))
+    assert code == 0, output
+    refused(lambda: create("true", networking_config=at("10.0.0.1")), "is not a link-local IPv4 address")
+
+
 def knows_itself_by_its_short_id():
     log = docker.types.LogConfig(type="json-file", config={"labels": "b,a"})
     container = run("hostname", labels={"a": "x y", "b": "1"}, host={"log_config": log})

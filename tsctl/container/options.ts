@@ -51,6 +51,7 @@ export const runOptions = (command: Command, { isStarted }: { readonly isStarted
     .option("--restart <policy>", "no, on-failure[:attempts], always or unless-stopped (default: no)")
     .option("--ip <address>", "IPv4 address on the network")
     .option("--ip6 <address>", "IPv6 address on the network")
+    .option("--link-local-ip <address>", "add an address in 169.254.0.0/16 (repeatable)", collect)
     .option("--mac-address <mac>", "MAC address on the network")
     .option("--network-alias <name>", "add a DNS name on the network (repeatable)", collect)
     .option("--link <container>", "reach another container under an alias: NAME:ALIAS (repeatable)", collect)

@@ -7,12 +7,6 @@ const NO_DISK_WEIGHTS = {
   remedy: "Create the container with --device-read-bps or another limit",
 };
 
-export const LINK_LOCAL_IP: Refusal = {
-  flags: ["--link-local-ip <address>"],
-  reason: "containers have one address of each family on a network",
-  remedy: "Connect the container to another network",
-};
-
 export const UPDATE_REFUSALS: readonly Refusal[] = [
   { flags: ["--blkio-weight <weight>"], ...NO_DISK_WEIGHTS, usual: ["0"] },
   {
@@ -24,7 +18,6 @@ export const UPDATE_REFUSALS: readonly Refusal[] = [
 
 export const RUN_REFUSALS: readonly Refusal[] = [
   ...UPDATE_REFUSALS,
-  LINK_LOCAL_IP,
   { flags: ["--blkio-weight-device <limit>"], ...NO_DISK_WEIGHTS },
   { flags: ["--storage-opt <option>"], reason: "the files of a container have no limit of size" },
   {

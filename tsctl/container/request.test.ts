@@ -137,6 +137,11 @@ describe("flags of tsctl run and create that refer to something", () => {
     expect(await linked("--link db:sql --network a --network b")).to.deep.equal(["n1", { sql: "db" }]);
   });
 
+  it("--link-local-ip adds addresses on the network", async () => {
+    const { request } = await create("--link-local-ip 169.254.1.1 --link-local-ip 169.254.1.2 image");
+    expect(request!.spec!.networks[0]!.linkLocal).to.deep.equal(["169.254.1.1", "169.254.1.2"]);
+  });
+
   it("--cpu-quota, --domainname, -c and -h become settings", async () => {
     const { request } = await create("-q --cpu-quota 25000 --cpu-period 50000 --domainname lan -c 512 -h box image");
     const { limits, container } = request!.spec!;

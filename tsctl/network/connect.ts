@@ -4,8 +4,6 @@ import { OPTION_REMEDY, setEndpointOption } from "#specs/attachment-text.ts";
 import { parseLinks } from "#specs/links.ts";
 import { splitPair } from "#specs/quantities.ts";
 import type { Verb } from "#tsctl/cli.ts";
-import { LINK_LOCAL_IP } from "#tsctl/container/refusals.ts";
-import { refusedOptions } from "#tsctl/flags/refused-options.ts";
 import { collect } from "#tsctl/output/list.ts";
 
 type Flags = {
@@ -13,6 +11,7 @@ type Flags = {
   readonly ip6?: string;
   readonly alias: readonly string[];
   readonly link: readonly string[];
+  readonly linkLocalIp: readonly string[];
   readonly macAddress?: string;
   readonly interface?: string;
   readonly gwPriority?: string;
@@ -26,6 +25,7 @@ const attachment = (flags: Flags): NetworkAttachmentConfig => {
     ipv6: flags.ip6 === undefined ? [] : [flags.ip6],
     aliases: [...flags.alias],
     links: parseLinks(flags.link),
+    linkLocal: [...flags.linkLocalIp],
     mac: flags.macAddress ?? "",
     interfaceName: flags.interface ?? "",
   });
@@ -47,7 +47,8 @@ const attachment = (flags: Flags): NetworkAttachmentConfig => {
 };
 
 export const networkConnect: Verb = (noun, cli) =>
-  refusedOptions(noun.command("connect"), LINK_LOCAL_IP)
+  noun
+    .command("connect")
     .description("Connect a running container or task to a network")
     .argument("<network>", "name, id or unique prefix of an id")
     .argument("<container>", 'name such as "web.1", id or unique prefix of an id')
@@ -55,6 +56,7 @@ export const networkConnect: Verb = (noun, cli) =>
     .option("--ip6 <address>", "IPv6 address")
     .option("--alias <name>", "add a DNS name on this network (repeatable)", collect, [])
     .option("--link <container>", "reach another container under an alias: NAME:ALIAS (repeatable)", collect, [])
+    .option("--link-local-ip <address>", "add an address in 169.254.0.0/16 (repeatable)", collect, [])
     .option("--mac-address <mac>", "MAC address of the interface")
     .option("--interface <name>", "name of the interface (default: the first free name of eth0, eth1, …)")
     .option("--gw-priority <n>", "priority for the default route; the network with the highest wins (default: 0)")

@@ -63,6 +63,7 @@ export const planMacvlan: PlanNetwork = (on, target) => {
     });
     wantAddress(ns, ifname, ipv4);
     wantAddress(ns, ifname, ipv6);
+    for (const address of attachment.linkLocal ?? []) wantAddress(ns, ifname, address);
     for (const address of attachment.lan?.lost ?? [])
       ns.lostAddresses.set(addressKey({ link: ifname, address }), { link: ifname, address });
   }

@@ -45,4 +45,5 @@ export const wantVeth = (target: Target, { container, attachment }: LocalAttachm
   wantLink(inner, { name: ifname, kind: "veth", mac, mtuBytes, master: "", isolated: false, alias: mark(networkId) });
   wantAddress(inner, ifname, attachment.ipv4);
   wantAddress(inner, ifname, attachment.ipv6);
+  for (const address of attachment.linkLocal ?? []) wantAddress(inner, ifname, address);
 };

@@ -16,6 +16,15 @@ describe("senders of a port", () => {
     expect(elementsOf("p 02:00:0a:00:00:00 fd00::1").at(-1)).to.equal("p 02:00:0a:00:00:00 fe80::aff:fe00:0");
   });
 
+  it("include the link-local addresses that it was given, in any order", () => {
+    const sender = senderOf("tsvb", {
+      ...attach(overlayNetwork(1), 3),
+      linkLocal: ["169.254.9.9/16", "169.254.1.1/16"],
+    });
+    expect(sender).to.equal("tsvb 02:42:00:00:00:03 10.1.0.3 169.254.1.1 169.254.9.9 fd00:1::3");
+    expect(sendersWith(elementsOf(sender).reverse())).to.deep.equal(new Set([sender]));
+  });
+
   it("are read from their elements, unless one is missing or strange", () => {
     const elements = [both, ipv4].flatMap(elementsOf);
     expect(sendersWith(elements)).to.deep.equal(new Set([both, ipv4]));

@@ -33,10 +33,14 @@ export const SENDER_RULES: readonly string[] = [
   "drop",
 ];
 
+/** The kernel lists elements in any order, so senders have their own. */
+const inOrder = (addresses: readonly string[]): string[] =>
+  addresses.toSorted().sort((a, b) => familyOf(a) - familyOf(b));
+
 /** What may be sent through the port of an attachment, as "port MAC address…". */
-export const senderOf = (port: string, { mac, ipv4, ipv6 }: Attachment): string => {
-  const addresses = [ipv4, ipv6].filter((address) => address !== "").map((address) => address.split("/", 1)[0]);
-  return [port, mac, ...addresses].join(" ");
+export const senderOf = (port: string, { mac, ipv4, ipv6, linkLocal = [] }: Attachment): string => {
+  const prefixes = [ipv4, ipv6, ...linkLocal].filter((prefix) => prefix !== "");
+  return [port, mac, ...inOrder(prefixes.map((prefix) => prefix.split("/", 1)[0]!))].join(" ");
 };
 
 /**
@@ -47,7 +51,7 @@ export const elementsOf = (sender: string): string[] => {
   const [port, mac, ...addresses] = sender.split(" ") as [string, string, ...string[]];
   // Duplicate address detection sends from the unspecified address (RFC 5227, RFC 4862).
   const all = addresses.flatMap((ip) => (familyOf(ip) === 4 ? [ip, "0.0.0.0"] : [ip, "::", linkLocalOf(mac)]));
-  return all.map((address) => `${port} ${mac} ${address}`);
+  return [...new Set(all)].map((address) => `${port} ${mac} ${address}`);
 };
 
 /** The inverse of `elementsOf`, for all senders. Undefined when elements are missing or there are additional ones. */
@@ -56,9 +60,7 @@ export const sendersWith = (elements: readonly string[]): Senders | undefined =>
   const portOf = (element: string): string => element.slice(0, element.lastIndexOf(" "));
   const senders = new Set<string>();
   for (const [port, own] of Map.groupBy(given, portOf))
-    senders.add([port, ...own.map((element) => element.slice(port.length + 1))].join(" "));
-  // `expected` has the implicit addresses of a port once for each of its addresses in that family. The sets have them
-  // once.
+    senders.add([port, ...inOrder(own.map((element) => element.slice(port.length + 1)))].join(" "));
   const expected = [...senders].flatMap(elementsOf);
   const present = new Set(elements);
   return expected.length === present.size && expected.every((element) => present.has(element)) ? senders : undefined;
