@@ -194,8 +194,8 @@ export const allowMissingImages = (
     const answer = answers.get(image);
     if (typeof answer === "string" || isId(tx, image) || having(tx, image).length > 0) continue;
     answers.set(image, "");
-    const { message } = missing(image, "image", answer);
-    warnings.push(`image ${image} could not be accessed on a registry to record its digest. ${message}`);
+    const { reason, remedy } = missing(image, "image", answer).issues[0]!;
+    warnings.push(`image ${image} could not be accessed on a registry to record its digest: ${reason}. ${remedy}.`);
   }
   return { answers, warnings };
 };

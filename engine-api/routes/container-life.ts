@@ -27,7 +27,7 @@ import { createRequest, createWarnings, restartPolicy } from "#engine-api/transl
 import { filteredLabels } from "#engine-api/translate/container-filters.ts";
 import { dockerState } from "#engine-api/translate/container-state.ts";
 import { cpuUpdate } from "#engine-api/translate/docker-settings.ts";
-import { startFailureText } from "#engine-api/translate/docker-words.ts";
+import { inDockerWords, startFailureText } from "#engine-api/translate/docker-words.ts";
 import { containerEvent, pruneEvent } from "#engine-api/translate/events.ts";
 import { fieldsOf } from "#engine-api/translate/fields.ts";
 import { checkConflicts } from "#engine-api/translate/host-config-checks.ts";
@@ -69,7 +69,8 @@ const hasCode = (error: unknown, code: TswarmError["code"]): boolean =>
 
 /** Clients answer the status 404 with a pull of the image, so other missing objects have another one. */
 const isNotTheImage = (error: unknown): never => {
-  throw hasCode(error, "not_found") ? new TswarmError("invalid", (error as Error).message, { cause: error }) : error;
+  if (!hasCode(error, "not_found")) throw error;
+  throw new TswarmError("invalid", inDockerWords(error as TswarmError).message, { cause: error });
 };
 
 /** The managers don't know all names that Docker's clients have for containers, such as "/db" and "web.1.ID". */

@@ -14,7 +14,7 @@ import {
 } from "#engine-api/translate/services.ts";
 import { withTaskDefaults } from "#engine-api/translate/swarm.ts";
 import { taskToDocker } from "#engine-api/translate/tasks.ts";
-import type { Network, RegistryAuthList, Service, ServiceSpec } from "#proto/gen/types.ts";
+import type { Network, RegistryAuthList, Service, ServiceSpec, Task } from "#proto/gen/types.ts";
 import { registryOf } from "#specs/image-name.ts";
 
 const TASK_FILTERS = ["desired-state", "id", "label", "name", "node", "runtime", "service", "_up-to-date"];
@@ -22,6 +22,13 @@ const TASK_FILTERS = ["desired-state", "id", "label", "name", "node", "runtime",
 const networksById = async ({ control }: Api): Promise<ReadonlyMap<string, Network>> => {
   const { networks } = await control.listNetworks({ filters: [] });
   return new Map(networks.map((network) => [network.id, network]));
+};
+
+const describeTasks = async (api: Api, tasks: readonly Task[]): Promise<object[]> => {
+  const filters = [{ key: "mode", values: ["replicated-job", "global-job"] }];
+  const [{ services }, networks] = await Promise.all([api.control.listServices({ filters }), networksById(api)]);
+  const jobs = new Set(services.map(({ service }) => service!.id));
+  return tasks.map((task) => taskToDocker(task, networks, jobs.has(task.serviceId)));
 };
 
 const findService = (api: Api, ref: string): Promise<Service> =>
@@ -130,12 +137,9 @@ export const serviceRoutes: readonly Route[] = [
     path: "/tasks",
     isPolled: true,
     async handle({ query }, api) {
-      const [{ tasks }, networks] = await Promise.all([
-        api.control.listTasks({ filters: taskFilters(query) }),
-        networksById(api),
-      ]);
+      const { tasks } = await api.control.listTasks({ filters: taskFilters(query) });
       if (tasks.length === 0) await checkTaskFilters(api, query);
-      return { body: tasks.map((task) => taskToDocker(task, networks)) };
+      return { body: await describeTasks(api, tasks) };
     },
   },
   {
@@ -143,7 +147,8 @@ export const serviceRoutes: readonly Route[] = [
     path: "/tasks/{id}",
     async handle({ params }, api) {
       const { task } = await withObject("task", params.id!, () => api.control.getTask({ ref: params.id! }));
-      return { body: taskToDocker(task!, await networksById(api)) };
+      const [body] = await describeTasks(api, [task!]);
+      return { body };
     },
   },
 ];

@@ -45,12 +45,31 @@ const untilCurrent = async (change: () => Promise<unknown>): Promise<void> => {
   }
 };
 
+/**
+ * Answers `docker swarm init --force-new-cluster`: the manager continues as the only one, with the state and the settings of its
+ * swarm. Returns false if the node is no manager of a swarm. Throws `conflict` if other managers still have a quorum.
+ */
+const continueAlone = async (api: Api): Promise<boolean> => {
+  const { control, local } = api;
+  if ((await local.info({})).role !== NodeRole.MANAGER) return false;
+  try {
+    await local.recover({});
+  } catch (error) {
+    if (TswarmError.from(error).issues[0]?.field !== "quorum") throw error;
+    const { cluster, members } = (await control.getCluster({})).view!;
+    if (members.length > 1) throw error;
+    return !cluster!.private;
+  }
+  return true;
+};
+
 /** Creates a swarm, and returns the id of its node. */
 const init = async (api: Api, body: Record<string, unknown>): Promise<string> => {
   const { control, local } = api;
   const fields = fieldsOf(body);
   const request = initFromDocker(body);
   const availability = availabilityFromDocker(fields);
+  if (fields.flag("ForceNewCluster") && (await continueAlone(api))) return (await local.info({})).nodeId;
   await refuseMember(api);
   // Docker's API can't express this setting, and privileged containers must continue to work.
   request.spec!.allowPrivileged = (await readCluster(api)).spec!.allowPrivileged;

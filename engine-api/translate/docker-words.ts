@@ -44,6 +44,12 @@ const TRANSLATIONS: readonly Translation[] = [
   [/^annotations\.name: (service \S+ already exists)/, "name conflicts with an existing object: $1"],
   [/^annotations\.name: a (?:secret|config) can't be renamed/, "only updates to Labels are allowed"],
   [/^task\.container\.(secret|config)s.*: there is no \w+ "(.*)"/, "$1 not found: $2", "invalid"],
+  [/^(secret|config): (\S+) is used by services? (.*)/, "$1 '$2' is in use by the following service: $3", "invalid"],
+  [
+    /^ports\[\d+\]\.published: service (\S+) publishes \w+ port (\d+) in mode ingress/,
+    "port '$2' is already in use by service '$1'",
+    "invalid",
+  ],
   [/^rollback: there is no previous spec/, "service does not have a previous spec", "invalid"],
   [/^role: it is the last manager/, "attempting to demote the last manager of the swarm", "invalid"],
   [/^node: (\S+) is a manager/, "node $1 is a cluster manager and is a member of the raft cluster", "invalid"],

@@ -37,6 +37,20 @@ describe("the events of the managers", () => {
     expect(clusterEvents(events).map(({ Action }) => Action)).to.deep.equal(["destroy"]);
   });
 
+  it("are updates with Docker's attributes if a service or node has changed", () => {
+    const events = [
+      { type: "service", action: "update", reason: "image: web:1 -> web:2, deploy.replicas: 1 -> 3, environment" },
+      { type: "service", action: "pending" },
+      { type: "service", action: "update_completed" },
+      { type: "node", action: "down" },
+    ].map((event) => Event.fromPartial({ ...event, name: "a" }));
+    expect(clusterEvents(events).map(({ Action, Actor }) => [Action, Actor.Attributes])).to.deep.equal([
+      ["update", { name: "a", "image.old": "web:1", "image.new": "web:2", "replicas.old": "1", "replicas.new": "3" }],
+      ["update", { name: "a", "updatestate.new": "completed" }],
+      ["update", { name: "a", "state.new": "down", "state.old": "ready" }],
+    ]);
+  });
+
   it("show a network with its driver, and with the id and scope that it has in lists", () => {
     const shown = (driver: string, scope: string) => {
       const [event] = clusterEvents([

@@ -144,16 +144,44 @@ export const changesOf = (before: Task | undefined, task: Task, at: number, netw
 /** Types that the managers report. The node itself knows its containers and volumes better. */
 export const CLUSTER_TYPES: readonly string[] = ["config", "network", "node", "secret", "service"];
 
-/** Translates events of the managers. Connections to networks are left out, because `changesOf` has those of this node. */
+/** Docker has no such events. `changesOf` has the connections to networks on this node. */
+const OMITTED_ACTIONS = new Set(["connect", "disconnect", "pending", "degraded", "recovered"]);
+
+/** What Docker reports as an update with these attributes. */
+const UPDATES: Readonly<Record<string, Readonly<Record<string, string>>>> = {
+  update_started: { "updatestate.new": "updating" },
+  update_paused: { "updatestate.new": "paused" },
+  update_completed: { "updatestate.new": "completed" },
+  rollback_started: { "updatestate.new": "rollback_started" },
+  rollback_paused: { "updatestate.new": "rollback_paused" },
+  rollback_completed: { "updatestate.new": "rollback_completed" },
+  down: { "state.new": "down", "state.old": "ready" },
+  ready: { "state.new": "ready", "state.old": "down" },
+};
+
+/** Docker's attributes for the changes in the reason of an update, such as "deploy.replicas: 1 -> 2, environment". */
+const changedValues = (reason: string): Record<string, string> => {
+  const attributes: Record<string, string> = {};
+  for (const [, field, before, after] of reason.matchAll(/\b(image|replicas|role|availability): (\S+) -> ([^\s,]+)/g)) {
+    const name = field === "role" ? "desiredrole" : field;
+    Object.assign(attributes, { [`${name}.old`]: before, [`${name}.new`]: after });
+  }
+  return attributes;
+};
+
+const clusterEvent = ({ type, action, id, name, at, reason, driver, scope }: Event): DockerEvent => {
+  if (type === "network") {
+    const attributes = { name, type: driverToDocker(driver) };
+    if (scope === "swarm") return dockerEvent(type, action, id, attributes, at, scope);
+    return dockerEvent(type, action === "remove" ? "destroy" : action, containerId(id), attributes, at);
+  }
+  const changes = action === "update" ? changedValues(reason) : UPDATES[action];
+  return dockerEvent(type, changes === undefined ? action : "update", id, { name, ...changes }, at, "swarm");
+};
+
+/** Translates events of the managers. */
 export const clusterEvents = (events: readonly Event[]): DockerEvent[] =>
-  events
-    .filter(({ type, action }) => type !== "network" || !["connect", "disconnect"].includes(action))
-    .map(({ type, action, id, name, at, driver, scope }) => {
-      if (type !== "network") return dockerEvent(type, action, id, { name }, at, "swarm");
-      const attributes = { name, type: driverToDocker(driver) };
-      if (scope === "swarm") return dockerEvent(type, action, id, attributes, at, scope);
-      return dockerEvent(type, action === "remove" ? "destroy" : action, containerId(id), attributes, at);
-    });
+  events.filter(({ action }) => !OMITTED_ACTIONS.has(action)).map(clusterEvent);
 
 const hasLabel = (attributes: Readonly<Record<string, string>>, text: string): boolean => {
   const at = text.indexOf("=");

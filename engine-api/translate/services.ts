@@ -202,7 +202,12 @@ export const serviceToDocker = (
       ...omitEmpty({ Ports: service.ports.map(portToDocker), VirtualIPs: vipsToDocker(service, networks) }),
     },
     ...omitEmpty({ UpdateStatus: updateStatusToDocker(service) }),
-    ...(isJob(spec) && { JobStatus: { JobIteration: { Index: service.specVersion } } }),
+    ...(isJob(spec) && {
+      JobStatus: {
+        JobIteration: { Index: service.specVersion },
+        LastExecution: timeText(service.runs?.startedAt || (service.meta?.updatedAt ?? 0)),
+      },
+    }),
   };
 };
 

@@ -116,9 +116,17 @@ const serviceMountFromDocker = (fields: Fields): Mount => {
   const driver = fields.object("VolumeOptions").object("DriverConfig");
   const problem = driverProblem(driver.text("Name"));
   if (problem !== undefined) throw fieldError("invalid", driver.path("Name"), problem.reason, problem.remedy);
+  const bind = fields.object("BindOptions");
+  if (bind.flag("NonRecursive"))
+    throw fieldError(
+      "invalid",
+      bind.path("NonRecursive"),
+      "mounts of services include those below them",
+      "Leave it out",
+    );
   const mount = mountFromDocker(fields);
   const isBind = fields.text("Type") === "" && mount.source.startsWith("/");
-  const createSource = fields.object("BindOptions").flag("CreateMountpoint");
+  const createSource = bind.flag("CreateMountpoint");
   return { ...mount, type: isBind ? "bind" : mount.type, createSource };
 };
 

@@ -26,8 +26,12 @@ const attachmentToDocker = ({ networkId, ipv4, ipv6 }: NetworkAttachment, networ
   Addresses: [ipv4, ipv6].filter((address) => address !== ""),
 });
 
-/** Only tasks of services are tasks to Docker's clients. @param networks by id */
-export const taskToDocker = (task: Task, networks: ReadonlyMap<string, Network>): object => {
+/**
+ * Only tasks of services are tasks to Docker's clients.
+ * @param networks by id
+ * @param isOfJob clients follow a job by the iteration of its tasks, whose slots begin with 0
+ */
+export const taskToDocker = (task: Task, networks: ReadonlyMap<string, Network>, isOfJob = false): object => {
   const { status } = task;
   const state = status?.state ?? TaskState.TASK_NEW;
   return {
@@ -35,7 +39,8 @@ export const taskToDocker = (task: Task, networks: ReadonlyMap<string, Network>)
     Labels: {},
     Spec: taskSpecToDocker(task.spec ?? TaskSpec.fromPartial({})),
     ServiceID: task.serviceId,
-    ...omitEmpty({ Slot: task.slot, NodeID: task.nodeId }),
+    ...omitEmpty({ Slot: isOfJob ? Math.max(task.slot - 1, 0) : task.slot, NodeID: task.nodeId }),
+    ...(isOfJob && { JobIteration: { Index: task.specVersion } }),
     Status: {
       Timestamp: timeText(status?.at ?? 0),
       State: stateToDocker(state),

@@ -98,6 +98,7 @@ describe("the written forms of a service", () => {
     "only one service mode": { ...service(), Mode: { Global: {}, Replicated: {} } },
     "no runtime": service({}, { Runtime: "plugin" }),
     "no volume driver": service({ Mounts: [{ ...volume, VolumeOptions: { DriverConfig: { Name: "nfs" } } }] }),
+    NonRecursive: service({ Mounts: [{ ...bind, BindOptions: { NonRecursive: true } }] }),
     "seccomp=custom": service({ Privileges: { Seccomp: { Mode: "custom" } } }),
   }))
     it(`refuses a service with "${words}"`, () => {

@@ -9,6 +9,7 @@ import {
   type ResolvConfInput,
   resolvConfFile,
   rewriteHosts,
+  withLinkLines,
   writeEtcFiles,
 } from "#node-agent/reconcile/etc-files.ts";
 import { taskPaths } from "#node-agent/reconcile/task-files.ts";
@@ -17,6 +18,19 @@ import { Task } from "#proto/gen/types.ts";
 describe("files in a container's /etc", () => {
   const { attachments } = Task.fromPartial({
     attachments: [{ ipv4: "10.0.0.3/24", ipv6: "fd00::3/64" }, { ipv4: "10.1.0.3/24" }],
+  });
+
+  it("hosts: has the present address of each link before the container's own ones", () => {
+    const linked = withLinkLines(hostsFile({ hostname: "web", attachments: attachments.slice(1) }), "db", [
+      "10.1.0.4\tdb box",
+    ]);
+    const moved = withLinkLines(linked, "db", ["10.1.0.5\tdb box"]);
+    expect(moved.split("\n").slice(-4)).to.deep.equal([
+      "ff02::2\tip6-allrouters",
+      "10.1.0.5\tdb box",
+      "10.1.0.3\tweb",
+      "",
+    ]);
   });
 
   it("hosts: has loopback names, and the hostname for each address", () => {

@@ -131,11 +131,10 @@ export const rewriteHosts = (paths: TaskPaths, before: Task, after: Task): void 
     changedHosts(file, fullNameOf(after, { path: "" }), before.attachments, after.attachments),
   );
 
-/** Returns the text of /etc/hosts with new lines for the link of this alias. */
+/** Returns the text of /etc/hosts with new lines for the link of this alias. Scripts expect the container's own address last. */
 export const withLinkLines = (file: string, alias: string, wanted: readonly string[]): string => {
   const others = file.split("\n").filter((line) => !line.includes(`\t${alias} `));
-  if (others.at(-1) === "") others.pop();
-  return [...others, ...wanted, ""].join("\n");
+  return others.toSpliced(others.indexOf(LOOPBACK.at(-1)!) + 1, 0, ...wanted).join("\n");
 };
 
 /** Converts entries "name:address" to lines of /etc/hosts. An IPv6 address may be in brackets. */

@@ -91,6 +91,19 @@ describe("Docker's command line in a cluster", () => {
     expect(refused("node1", "network", "inspect", "back")).to.contain("No such network: back");
   });
 
+  it("waits for a job until it is complete, also on the network of the host", () => {
+    const flags = ["--name", "once", "--mode", "replicated-job", "--replicas", "2", "--network", "host"];
+    expect(docker("node1", "service", "create", ...flags, "localhost/tools:1", "true")).to.contain("job complete");
+    docker("node1", "service", "rm", "once");
+  });
+
+  it("creates a service with an image that nobody has", async () => {
+    docker("node1", "service", "create", "--detach", "--name", "lost", "localhost/nosuch:1");
+    const error = () => docker("node1", "service", "ps", "--no-trunc", "--format", "{{.Error}}", "lost");
+    await eventually("the task says why it can't run", 30_000, () => error().includes("nosuch:1 is missing"));
+    docker("node1", "service", "rm", "lost");
+  });
+
   it("shows the logs of a service", async () => {
     const command = ["sh", "-c", "echo ready; sleep 1d"];
     docker("node1", "service", "create", "--detach", "--name", "log", "localhost/tools:1", ...command);
@@ -170,6 +183,12 @@ describe("Docker's command line in a cluster", () => {
     const ids = ["node1", "node2"].map((node) => docker(node, "network", "create", "--subnet", subnet, "app_default"));
     expect(ids[0]).not.to.equal(ids[1]);
     expect(inspect("node2", "network", "app_default", ".Id")).to.equal(ids[1]);
+    expect(ids[1]).to.match(/^[0-9a-f]{64}$/);
+    const short = ids[1]!.slice(0, 12);
+    expect(docker("node2", "network", "ls", "--quiet", "--filter", `id=${short}`)).to.equal(short);
+    const user = docker("node2", "create", "--network", short, "localhost/tools:1");
+    expect(inspect("node2", "container", user, ".NetworkSettings.Networks.app_default.NetworkID")).to.equal(ids[1]);
+    docker("node2", "rm", user);
     expect(refused("node1", "network", "create", "app_default")).to.contain("name app_default already exists");
     docker("node1", "network", "rm", "app_default");
     expect(docker("node2", "network", "prune", "--force")).to.contain("app_default");
@@ -182,7 +201,20 @@ describe("Docker's command line in a cluster", () => {
     docker("node3", "network", "create", "own");
     expect([stateOf("node3"), stateOf("node1")]).to.deep.equal(["inactive", "active"]);
     expect(refused("node3", "node", "ls")).to.contain("This node is not a swarm manager");
-    docker("node3", "swarm", "init", "--advertise-addr", "127.0.0.1");
+    docker(
+      "node3",
+      "swarm",
+      "init",
+      "--advertise-addr",
+      "127.0.0.1",
+      "--task-history-limit",
+      "0",
+      "--max-snapshots",
+      "3",
+    );
+    const settings =
+      "{{.Swarm.Cluster.Spec.Orchestration.TaskHistoryRetentionLimit}} {{.Swarm.Cluster.Spec.Raft.KeepOldSnapshots}}";
+    expect(docker("node3", "info", "--format", settings)).to.equal("0 3");
     docker("node3", "rm", docker("node3", "create", "--privileged", "localhost/tools:1", "true"));
     docker("node3", "swarm", "leave", "--force");
     const token = docker("node1", "swarm", "join-token", "--quiet", "worker");

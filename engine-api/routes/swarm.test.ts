@@ -1,0 +1,53 @@
+import { expect } from "chai";
+import { fieldError, TswarmError } from "#base/errors.ts";
+import { ensureCluster } from "#engine-api/http/own-cluster.ts";
+import type { Api, Call } from "#engine-api/http/route.ts";
+import { swarmRoutes } from "#engine-api/routes/swarm.ts";
+import { NodeRole } from "#proto/gen/types.ts";
+
+/** Returns the body of the answer, or the code of the error. */
+const post = (path: string, body: object, api: object): Promise<unknown> =>
+  swarmRoutes
+    .find((route) => route.path === path)!
+    .handle({ body: async () => body } as Call, api as Api)
+    .then(
+      (answer) => answer.body,
+      (error) => error.code,
+    );
+
+describe("swarm init --force-new-cluster", () => {
+  const outcome = (managers: number, hasQuorum: boolean) => {
+    const local = {
+      info: async () => ({ role: NodeRole.MANAGER, nodeId: "n1" }),
+      async recover() {
+        if (hasQuorum) throw fieldError("conflict", "quorum", "it is not lost", "Demote lost managers");
+      },
+    };
+    const control = { getCluster: async () => ({ view: { cluster: { private: false }, members: Array(managers) } }) };
+    return post("/swarm/init", { ForceNewCluster: true }, { local, control });
+  };
+
+  it("leaves this manager as the only one, unless others have a quorum", async () => {
+    const outcomes = await Promise.all([outcome(3, false), outcome(1, true), outcome(3, true)]);
+    expect(outcomes).to.deep.equal(["n1", "n1", "conflict"]);
+  });
+});
+
+describe("a node that has failed to join", () => {
+  it("checks again whether it needs a private cluster", async () => {
+    let checks = 0;
+    const local = {
+      async info() {
+        checks++;
+        return { state: "active" };
+      },
+      join: () => Promise.reject(new TswarmError("invalid", "not a join token")),
+    };
+    const control = { getCluster: async () => ({ view: { cluster: { private: true } } }) };
+    const api = { local, control } as unknown as Api;
+    await ensureCluster(api);
+    expect(await post("/swarm/join", {}, api)).to.equal("invalid");
+    await ensureCluster(api);
+    expect(checks).to.equal(2);
+  });
+});
