@@ -178,12 +178,13 @@ describe("runs of standalone containers", () => {
 
   it("keep their links on the default network when a container is renamed, until a link is removed", () => {
     const state = cluster();
+    create(state, network("lab", { driver: "bridge" }));
     start(state, running("db"));
     const { id } = start(
       state,
       running(
         "web",
-        ["bridge", "back"].map((target) => ({ target, links: { sql: "db" } })),
+        ["bridge", "lab"].map((target) => ({ target, links: { sql: "db" } })),
       ),
     );
     const linksAfter = (ref: string, input: object) => {

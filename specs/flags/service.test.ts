@@ -113,7 +113,14 @@ describe("newServiceSpec", () => {
     ],
     [
       { constraint: ["node.role==worker"], placementPref: ["spread=node.labels.dc"], replicasMaxPerNode: "1" },
-      { placement: { constraints: ["node.role==worker"], spread: ["node.labels.dc"], maxReplicasPerNode: 1 } },
+      {
+        placement: {
+          constraints: ["node.role==worker"],
+          spread: ["node.labels.dc"],
+          maxReplicasPerNode: 1,
+          platforms: [],
+        },
+      },
     ],
     [
       { network: ["backend", "name=front,alias=a,alias=b"] },
@@ -299,7 +306,12 @@ describe("changedServiceSpec", () => {
       capDrop: ["CHOWN"],
     });
     expect(after.annotations!.labels).to.deep.equal({ b: "2", c: "" });
-    expect(after.task!.placement).to.deep.equal({ constraints: ["node.id==x"], spread: [], maxReplicasPerNode: 0 });
+    expect(after.task!.placement).to.deep.equal({
+      constraints: ["node.id==x"],
+      spread: [],
+      maxReplicasPerNode: 0,
+      platforms: [],
+    });
     expect(after.task!.networks).to.deep.equal([attached({ target: "front" })]);
     expect(after.task!.container).to.deep.include({
       env: { A: "9", C: "3" },

@@ -189,7 +189,12 @@ networks:
       limits: { nanoCpus: 5e8, memoryBytes: 64 << 20, pids: 100, generic: [] },
       reservations: { nanoCpus: 2.5e8, memoryBytes: 32 << 20, pids: 0, generic: [] },
       restart: { condition: RestartCondition.RESTART_ON_FAILURE, delayMs: 1_000, maxAttempts: 3, windowMs: 120_000 },
-      placement: { constraints: ["node.role==worker"], spread: ["node.labels.dc"], maxReplicasPerNode: 1 },
+      placement: {
+        constraints: ["node.role==worker"],
+        spread: ["node.labels.dc"],
+        maxReplicasPerNode: 1,
+        platforms: [],
+      },
       networks: [
         attached({ target: "s_front", aliases: ["db", "database"] }),
         attached({ target: "legacy", aliases: ["db"] }),
@@ -673,7 +678,7 @@ devices: ["/dev/sda:/dev/disk:r", { source: /dev/fuse }, { source: /dev/a, targe
     expect(services[0]!.task).to.deep.include({
       limits: { nanoCpus: 5e8, memoryBytes: 64 << 20, pids: 9, generic: [] },
       reservations: { nanoCpus: 0, memoryBytes: 32 << 20, pids: 0, generic: [] },
-      placement: { constraints: ["node.platform.arch==amd64"], spread: [], maxReplicasPerNode: 0 },
+      placement: { constraints: ["node.platform.arch==amd64"], spread: [], maxReplicasPerNode: 0, platforms: [] },
     });
     expect(parseStack(service("pids_limit: -1"), { name: "s" }).services[0]!.task!.limits).to.equal(undefined);
     expect(refusals(service("mem_limit: 1m"))[0]).to.contain("services.a.mem_limit, line 4: ");

@@ -98,7 +98,7 @@ describe("Docker's command line in a cluster", () => {
   });
 
   it("creates a service with an image that nobody has", async () => {
-    docker("node1", "service", "create", "--detach", "--name", "lost", "localhost/nosuch:1");
+    docker("node1", "service", "create", "--detach", "--no-resolve-image", "--name", "lost", "localhost/nosuch:1");
     const error = () => docker("node1", "service", "ps", "--no-trunc", "--format", "{{.Error}}", "lost");
     await eventually("the task says why it can't run", 30_000, () => error().includes("nosuch:1 is missing"));
     docker("node1", "service", "rm", "lost");

@@ -44,6 +44,7 @@ const VALUES: Readonly<Record<string, string>> = {
   "--ip": "10.9.0.5",
   "--ip-range": "10.9.0.128/25",
   "--ip6": "fd00::5",
+  "--link-local-ip": "169.254.1.1",
   "--ipam-opt": "a=b",
   "--link": "db:sql",
   "--mac-address": "02:42:00:00:00:01",

@@ -33,7 +33,11 @@ describe("senders of a port", () => {
       const left = sendersWith(elements.filter((other) => other !== element));
       expect(left?.has(both) && left.has(ipv4), element).not.to.equal(true);
     }
-    for (const strange of ["tsva 02:42:00:00:00:02 fd00:1::3", "tsvc 02:42:00:00:00:04 ::", "  "])
+    // An additional address makes it another sender, which is then replaced.
+    expect(sendersWith([...elements, "tsva 02:42:00:00:00:02 fd00:1::3"])).to.deep.equal(
+      new Set([`${both} fd00:1::3`, ipv4]),
+    );
+    for (const strange of ["tsvc 02:42:00:00:00:04 ::", "  "])
       expect(sendersWith([...elements, strange]), strange).to.equal(undefined);
   });
 });
