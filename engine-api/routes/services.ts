@@ -110,7 +110,8 @@ export const serviceRoutes: readonly Route[] = [
     async handle(call, api) {
       const { id, spec: stored } = await findService(api, call.params.id!);
       const body = await call.body();
-      const spec = keepingForms(updatedService(stored!, body), body);
+      const cluster = await readCluster(api);
+      const spec = withTaskDefaults(keepingForms(updatedService(stored!, body), body), cluster.spec!, stored);
       const request = {
         id,
         version: versionOf("service", call.query),

@@ -6,14 +6,15 @@ import { swarmRoutes } from "#engine-api/routes/swarm.ts";
 import { NodeRole } from "#proto/gen/types.ts";
 
 /** Returns the body of the answer, or the code of the error. */
-const post = (path: string, body: object, api: object): Promise<unknown> =>
-  swarmRoutes
-    .find((route) => route.path === path)!
-    .handle({ body: async () => body } as Call, api as Api)
-    .then(
-      (answer) => answer.body,
-      (error) => error.code,
-    );
+const post = async (path: string, body: object, api: object): Promise<unknown> => {
+  const { handle } = swarmRoutes.find((route) => route.path === path)!;
+  try {
+    const answer = await handle({ body: async () => body } as Call, api as Api);
+    return "body" in answer ? answer.body : undefined;
+  } catch (error) {
+    return TswarmError.from(error).code;
+  }
+};
 
 describe("swarm init --force-new-cluster", () => {
   const outcome = (managers: number, hasQuorum: boolean) => {

@@ -43,6 +43,12 @@ describe("the settings of a swarm", () => {
     expect([{}, { logging: { driver: "none" } }].map(driverOf)).to.deep.equal(["local", "none"]);
   });
 
+  it("don't change the log driver of a service that is deployed again", () => {
+    const plain = ServiceSpec.fromPartial({ task: { container: {} } });
+    for (const before of [plain, withTaskDefaults(plain, spec)])
+      expect(withTaskDefaults(plain, spec, before)).to.deep.equal(before);
+  });
+
   it("are refused if they would have no effect", () => {
     expect(() => clusterFromDocker({ CAConfig: { ExternalCAs: [{ URL: "https://ca" }] } })).to.throw("own CA");
     expect(() => clusterFromDocker({ TaskDefaults: { LogDriver: { Name: "x" } } })).to.throw("no log driver");

@@ -1,6 +1,7 @@
 // The cluster, which Docker calls a swarm.
 
 import { fieldError, throwIfInvalid } from "#base/errors.ts";
+import { sameData } from "#base/same-data.ts";
 import { type Fields, fieldsOf } from "#engine-api/translate/fields.ts";
 import { metaToDocker } from "#engine-api/translate/meta.ts";
 import { omitEmpty } from "#engine-api/translate/omit-empty.ts";
@@ -95,10 +96,15 @@ export const taskHistoryFromDocker = (spec: Fields): number | undefined => {
 export const asksForNewCa = (before: ClusterSpec, after: ClusterSpec): boolean =>
   settingsOf(before).forceRotate !== settingsOf(after).forceRotate;
 
-/** Gives a new service the default log driver of the swarm, unless it has its own. */
-export const withTaskDefaults = (spec: ServiceSpec, cluster: ClusterSpec): ServiceSpec => {
+/**
+ * Gives a service the default log driver of the swarm, unless it has its own.
+ * @param before for updates, which keep the default, but don't add it: that would replace the tasks
+ */
+export const withTaskDefaults = (spec: ServiceSpec, cluster: ClusterSpec, before?: ServiceSpec): ServiceSpec => {
   const container = spec.task!.container!;
-  const logging = container.logging ?? settingsOf(cluster).logging;
+  const usual = settingsOf(cluster).logging;
+  if (before !== undefined && !sameData(before.task?.container?.logging, usual)) return spec;
+  const logging = container.logging ?? usual;
   return { ...spec, task: { ...spec.task!, container: { ...container, logging } } };
 };
 
