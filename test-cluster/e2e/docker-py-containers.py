@@ -123,6 +123,16 @@ def has_link_local_addresses():
     refused(lambda: create("true", networking_config=at("10.0.0.1")), "is not a link-local IPv4 address")
 
 
+def reports_the_volume_of_a_container_that_removes_itself():
+    since = int(time.time())
+    container = run("cat", stdin_open=True, volumes=["/data"], host={"auto_remove": True})
+    name = api.inspect_container(container)["Mounts"][0]["Name"]
+    api.kill(container)
+    events = api.events(since=since, filters={"volume": name}, decode=True)
+    check({next(events)["Action"] for _ in range(4)}, {"create", "mount", "unmount", "destroy"})
+    events.close()
+
+
 def knows_itself_by_its_short_id():
     log = docker.types.LogConfig(type="json-file", config={"labels": "b,a"})
     container = run("hostname", labels={"a": "x y", "b": "1"}, host={"log_config": log})
