@@ -21,9 +21,6 @@ export const containerState = ({ status }: Pick<Task, "status">): ContainerState
 export const isAtRest = (task: Task): boolean =>
   isOnlyCreated(task) || (task.serviceId === "" && containerState(task) === "exited");
 
-/** Whether a security option turns off the seccomp filter. */
-export const isUnconfined = (option: string): boolean => /^seccomp[:=]unconfined$/.test(option);
-
 /** Whether a security option shows all of /proc and /sys, and makes them writable. */
 export const showsSystemPaths = (option: string): boolean => /^systempaths[:=]unconfined$/.test(option);
 

@@ -45,6 +45,8 @@ describe("privileged containers and devices", () => {
     for (const container of [
       { deviceRules: ["c 189:* rwm"] },
       { securityOpts: ["systempaths=unconfined"] },
+      { securityOpts: ['seccomp={"defaultAction":"SCMP_ACT_ALLOW"}'] },
+      { securityOpts: ["seccomp=builtin", "seccomp={}"] },
       { maskedPaths: { paths: ["/proc/kcore"] } },
       { readonlyPaths: { paths: [] } },
       { postStart: [hook] },

@@ -6,7 +6,8 @@ import { specName } from "#base/object-names.ts";
 import { hasEnded } from "#control-plane/state/keys.ts";
 import type { ReadTx, Tx } from "#control-plane/state/types.ts";
 import type { ContainerSpec, TaskSpec } from "#proto/gen/types.ts";
-import { isUnconfined, showsSystemPaths } from "#specs/standalone-container.ts";
+import { isOwnProfile, seccompSetting } from "#specs/seccomp-profile.ts";
+import { showsSystemPaths } from "#specs/standalone-container.ts";
 import { DEFAULT_PATHS, lacksDefault } from "#specs/system-paths.ts";
 
 /** The settings that need the permission, with what containers would do. */
@@ -18,7 +19,9 @@ const NEEDED: readonly (readonly [field: string, what: string, has: (spec: Conta
   ["preStop", "run privileged hooks", ({ preStop }) => preStop.some(({ privileged }) => privileged)],
   ["pidMode", "see the node's processes", (spec) => spec.pidMode === "host"],
   ["ipcMode", "share memory with the node", (spec) => spec.ipcMode === "host"],
-  ["securityOpts", "run without a seccomp filter", ({ securityOpts }) => securityOpts.some(isUnconfined)],
+  ["securityOpts", "run without a seccomp filter", ({ securityOpts }) => seccompSetting(securityOpts) === "unconfined"],
+  // A profile may allow everything.
+  ["securityOpts", "have their own seccomp profile", ({ securityOpts }) => isOwnProfile(seccompSetting(securityOpts))],
   ["securityOpts", "change the node's settings", ({ securityOpts }) => securityOpts.some(showsSystemPaths)],
   ["maskedPaths", "see hidden parts of /proc and /sys", (spec) => lacksDefault(spec.maskedPaths, DEFAULT_PATHS.masked)],
   ["readonlyPaths", "change the node's settings", (spec) => lacksDefault(spec.readonlyPaths, DEFAULT_PATHS.readOnly)],

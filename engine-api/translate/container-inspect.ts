@@ -188,7 +188,7 @@ const hostConfigOf = (task: Task, container: ContainerSpec, surroundings: Surrou
     Privileged: container.privileged,
     PublishAllPorts: false,
     ReadonlyRootfs: container.readOnly,
-    SecurityOpt: null,
+    SecurityOpt: orNull(container.securityOpts),
     ...(tmpfs.length > 0 && {
       Tmpfs: Object.fromEntries(
         tmpfs.map(({ target, tmpfsSizeBytes }) => [target, tmpfsSizeBytes === 0 ? "" : `size=${tmpfsSizeBytes}`]),

@@ -38,8 +38,8 @@ describe("container of a task", () => {
     expect(
       [make({ ipcMode: "host" }), make({ ipcMode: "none" }), make()].map((spec) => spec.sharedMemory),
     ).to.deep.equal(["/dev/shm", "none", undefined]);
-    const { noNewPrivileges, unconfined } = make({ securityOpts: ["no-new-privileges", "seccomp=unconfined"] });
-    expect([noNewPrivileges, unconfined]).to.deep.equal([true, true]);
+    const { noNewPrivileges, seccomp } = make({ securityOpts: ["no-new-privileges", "seccomp=unconfined"] });
+    expect([noNewPrivileges, seccomp]).to.deep.equal([true, "unconfined"]);
   });
 
   for (const [what, container, args] of [

@@ -7,8 +7,9 @@ import type { ContainerSpec } from "#node-agent/runtime/runtime.ts";
 import type { ContainerSpec as ContainerConfig, Task } from "#proto/gen/types.ts";
 import { resourceVariables } from "#specs/generic-resources.ts";
 import { logLimits } from "#specs/logging.ts";
+import { parseSeccompProfile, seccompSetting } from "#specs/seccomp-profile.ts";
 import { namespaceOwner } from "#specs/shared-namespaces.ts";
-import { forbidsNewPrivileges, isUnconfined } from "#specs/standalone-container.ts";
+import { forbidsNewPrivileges } from "#specs/standalone-container.ts";
 import { protectedPaths } from "#specs/system-paths.ts";
 
 /** The variables of the image and the container, as NAME=value. */
@@ -54,7 +55,12 @@ export const limitsOf = ({ spec }: Task): ContainerSpec["limits"] => ({
   cpusetMems: spec?.container?.cpusetMems ?? "",
 });
 
-type Isolation = Pick<ContainerSpec, "shared" | "sharedMemory" | "noNewPrivileges" | "unconfined" | "protectedPaths">;
+type Isolation = Pick<ContainerSpec, "shared" | "sharedMemory" | "noNewPrivileges" | "seccomp" | "protectedPaths">;
+
+const seccompOf = (setting: string): ContainerSpec["seccomp"] => {
+  if (setting === "builtin") return undefined;
+  return setting === "unconfined" ? setting : (parseSeccompProfile(setting) ?? "unconfined");
+};
 
 const isolationOf = (container: ContainerConfig, pidOf: ContainerInput["pidOf"]): Isolation => {
   const { pidMode, ipcMode, utsMode, cgroupMode, securityOpts } = container;
@@ -74,7 +80,7 @@ const isolationOf = (container: ContainerConfig, pidOf: ContainerInput["pidOf"])
     shared: Object.fromEntries(shared),
     ...(memory !== undefined && { sharedMemory: memory }),
     noNewPrivileges: securityOpts.some(forbidsNewPrivileges),
-    unconfined: securityOpts.some(isUnconfined),
+    seccomp: seccompOf(seccompSetting(securityOpts)),
     protectedPaths: protectedPaths(container),
   };
 };

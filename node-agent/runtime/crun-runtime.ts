@@ -46,6 +46,7 @@ import { grantedDevices } from "./devices.ts";
 import { withDiskLimits } from "./disk-limits.ts";
 import { entranceOf } from "./enter.ts";
 import { type ExecTarget, startExec } from "./exec.ts";
+import { createExecProbe } from "./exec-probe.ts";
 import { openExitDir, removeExitDir } from "./exit-dir.ts";
 import { runHook } from "./hook.ts";
 import { hostFacts } from "./host-facts.ts";
@@ -107,6 +108,7 @@ type ContainerRecord = {
   readonly labels: { readonly [name: string]: string };
   /** Missing in records of earlier versions. */
   readonly hasStartHooks?: boolean;
+  readonly hasOwnSeccomp?: boolean;
 };
 type Entry = ContainerRecord & {
   readonly id: string;
@@ -204,9 +206,11 @@ export class CrunRuntime implements Runtime {
         logLimits: spec.logLimits,
         labels: spec.labels,
         hasStartHooks: (config.hooks?.poststart?.length ?? 0) > 0,
+        hasOwnSeccomp: typeof spec.seccomp === "object",
       };
       writeFileSync(join(bundle, "record.json"), JSON.stringify(record));
-      this.#keepCompiledFilter(spec.id, config);
+      // Users could fill the memory with their own profiles.
+      if (!record.hasOwnSeccomp) this.#keepCompiledFilter(spec.id, config);
       this.#adopt(spec.id, record);
       return { pid };
     } catch (e) {
@@ -320,6 +324,7 @@ export class CrunRuntime implements Runtime {
   }
 
   probe(id: string, args: readonly string[]) {
+    if (this.#entries.get(id)?.hasOwnSeccomp) return createExecProbe(() => this.exec(id, { args }));
     const processes = () => cgroupProcesses(this.#cgroups, this.#cgroup(id));
     const entrance = () => {
       const entry = this.#running(id);

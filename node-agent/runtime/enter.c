@@ -63,7 +63,7 @@ static void set_groups(char *list) {
   check(setgroups(count, groups) == 0, "setgroups");
 }
 
-// Needs CAP_SYS_ADMIN. The filter allows everything that follows, because containers may do it too. For privileged
+// Needs CAP_SYS_ADMIN. The default filter allows everything that follows, because containers may do it too. For privileged
 // containers, which have no filter, the file is /dev/null.
 static void set_filter(void) {
   struct stat file;
@@ -111,17 +111,18 @@ static unsigned char run(char **program) {
 }
 
 int main(int argc, char **argv) {
-  if (argc < 10) return NOT_ENTERED;
+  if (argc < 11) return NOT_ENTERED;
   char *oom_score_adj = argv[1], *limits = argv[2], *directory = argv[3], *groups = argv[4];
   uid_t uid = strtoul(argv[5], NULL, 10);
   gid_t gid = strtoul(argv[6], NULL, 10);
   unsigned long long bounding = strtoull(argv[7], NULL, 16);
   unsigned long long held = strtoull(argv[8], NULL, 16);
+  int no_new_privileges = strcmp(argv[9], "1") == 0;
 
   // Other processes can neither trace this one nor open its files.
   check(prctl(PR_SET_DUMPABLE, 0, 0, 0, 0) == 0, "prctl");
   write_file("/proc/self/oom_score_adj", oom_score_adj);
-  char **next = argv + 9;
+  char **next = argv + 10;
   for (; *next && strcmp(*next, "--") != 0; next++) write_file(*next, "0");
   if (*next == NULL || next[1] == NULL) return NOT_ENTERED;
   char **program = next + 1;
@@ -131,6 +132,7 @@ int main(int argc, char **argv) {
   check(chdir(directory) == 0, directory);
   umask(022);
   set_limits(limits);
+  if (no_new_privileges) check(prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) == 0, "prctl");
   set_filter();
   drop_bounding(bounding);
   set_groups(groups);

@@ -34,7 +34,7 @@ export const entranceOf = (
   cgroupFiles: readonly string[],
   filterPath: string | undefined,
 ): Entrance => {
-  const { oomScoreAdj, rlimits, cwd, user, capabilities, env } = first;
+  const { oomScoreAdj, rlimits, cwd, user, capabilities, env, noNewPrivileges } = first;
   const limits = rlimits.map(
     ({ type, soft, hard }) => `${RESOURCES.indexOf(type.slice(7))}=${JSON.stringify(soft)}:${JSON.stringify(hard)}`,
   );
@@ -47,6 +47,7 @@ export const entranceOf = (
     `${user.gid}`,
     maskOf(capabilities.bounding),
     maskOf(capabilities.effective),
+    noNewPrivileges ? "1" : "0",
     ...cgroupFiles,
     "--",
   ];

@@ -1,5 +1,7 @@
 // Reads what this host can give to containers: capabilities, limits and an init program.
+
 import { existsSync, readFileSync } from "node:fs";
+import { release } from "node:os";
 import { TswarmError } from "#base/errors.ts";
 import { detectCgroups } from "./cgroup.ts";
 import type { HostFacts } from "./oci/bundle.ts";
@@ -18,6 +20,7 @@ export const hostFacts = (cgroupParent: string): HostFacts => {
   const ownScore = Number(readFileSync("/proc/self/oom_score_adj", "latin1"));
   return {
     arch,
+    kernel: release(),
     capabilities,
     // Every process may raise its score, but lowering it needs CAP_SYS_RESOURCE.
     minOomScoreAdj: capabilities.includes("CAP_SYS_RESOURCE") ? -1000 : ownScore,

@@ -5,6 +5,7 @@ import { mock } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { expect } from "chai";
+import { parseSeccompProfile } from "#specs/seccomp-profile.ts";
 import { type CrunRuntime, openRuntime } from "./crun-runtime.ts";
 import type { ContainerSpec } from "./runtime.ts";
 import { idleContainer } from "./testing/idle-container.ts";
@@ -57,6 +58,7 @@ describeWithCrun("probe", fileURLToPath(import.meta.url), () => {
     ["of root", {}],
     ["of another user", { user: "web:logs" }],
     ["with other limits and capabilities", { capAdd: ["NET_ADMIN"], capDrop: ["CHOWN"], oomScoreAdj: 300 }],
+    ["without new privileges", { noNewPrivileges: true }],
     ["without capabilities", { capDrop: ["ALL"], ulimits: [{ name: "core", soft: 0, hard: -1 }] }],
   ];
   for (const [i, [what, changes]] of kinds.entries())
@@ -74,6 +76,19 @@ describeWithCrun("probe", fileURLToPath(import.meta.url), () => {
       expect(output).to.match(/^Seccomp:\s+2$/m);
       expect(output).to.equal((await exec(id, `(${script}) 2>&1; true`)).slice(0, 4_096));
     });
+
+  it("has the container's own seccomp profile, even if that forbids new processes", async () => {
+    const syscalls = [
+      { names: ["mkdir", "mkdirat"], action: "SCMP_ACT_ERRNO", errnoRet: 28 },
+      { names: ["fork", "vfork", "clone", "clone3"], action: "SCMP_ACT_ERRNO" },
+    ];
+    const seccomp = parseSeccompProfile(JSON.stringify({ defaultAction: "SCMP_ACT_ALLOW", syscalls }));
+    const id = await run("own-profile", { seccomp });
+    const { code, output } = await probe(id, ["mkdir", "/tmp/new"]);
+    expect(code).to.equal(1);
+    expect(output).to.contain("No space left on device");
+    expect((await probe(id, ["sleep", "1000"], 1)).code).to.equal(undefined);
+  });
 
   it("has no seccomp filter in a privileged container", async () => {
     const id = await run("privileged", { privileged: true });

@@ -10,7 +10,7 @@ import type { Probe, ProbeResult } from "./runtime.ts";
 import type { Child } from "./spawn.ts";
 
 /** As in Docker, more output is ignored. */
-const MAX_OUTPUT = 4_096;
+export const MAX_PROBE_OUTPUT = 4_096;
 
 /** The exit code of `enter` when it can't enter the container. */
 const NOT_ENTERED = 125;
@@ -18,7 +18,7 @@ const NOT_ENTERED = 125;
 /** Keeps the start of what a program writes. */
 const keepStart = (stream: Socket) => {
   let chunks: Buffer[] = [];
-  let room = MAX_OUTPUT;
+  let room = MAX_PROBE_OUTPUT;
   let isSlow = true;
   stream.on("data", (chunk: Buffer) => {
     if (room > 0) chunks.push(chunk.subarray(0, room));
@@ -29,7 +29,7 @@ const keepStart = (stream: Socket) => {
     text: () => Buffer.concat(chunks).toString().trim(),
     clear() {
       chunks = [];
-      room = MAX_OUTPUT;
+      room = MAX_PROBE_OUTPUT;
     },
     /** Reads what is in the pipe now. */
     async drain() {

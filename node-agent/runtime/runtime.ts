@@ -4,6 +4,7 @@
 
 import type { Device, DiskLimits, Mount, Ulimit } from "#proto/gen/types.ts";
 import type { LogLimits } from "#specs/logging.ts";
+import type { SeccompProfile } from "#specs/seccomp-profile.ts";
 import type { ProtectedPaths } from "#specs/system-paths.ts";
 
 export type Limits = {
@@ -89,8 +90,8 @@ export type ContainerSpec = {
   /** The source of /dev/shm on the node. "none": the container has no shared memory. Undefined: its own. */
   readonly sharedMemory?: string;
   readonly noNewPrivileges?: boolean;
-  /** Without a seccomp filter. */
-  readonly unconfined?: boolean;
+  /** Undefined: the default filter, or none in a privileged container. */
+  readonly seccomp?: SeccompProfile | "unconfined" | undefined;
   /** The size that the terminal has at the start. */
   readonly consoleSize?: TerminalSize | undefined;
   /** Undefined: the defaults, or none in a privileged container. */

@@ -24,6 +24,7 @@ export type RunFlags = Flags &
       | "linkLocalIp"
       | "networkAlias"
       | "publish"
+      | "securityOpt"
       | "volumesFrom"]?: readonly string[];
   } & {
     readonly [K in "domainname" | "ip" | "ip6" | "macAddress" | "name" | "node" | "platform" | "restart"]?: string;

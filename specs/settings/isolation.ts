@@ -1,7 +1,9 @@
 // Settings for namespaces, security and CPUs. As in Docker, `service create` has no flags for them.
+
 import { checkDeviceRules } from "#specs/devices.ts";
 import { checkExposed } from "#specs/exposed-ports.ts";
 import type { Issues } from "#specs/issues.ts";
+import { profileProblem, seccompValue } from "#specs/seccomp-profile.ts";
 import { text as textOf } from "#specs/stack/reader.ts";
 import { texts } from "./lists.ts";
 import { count, size, text } from "./scalars.ts";
@@ -35,9 +37,17 @@ const cpuList = (issues: Issues, field: string, written: string): void => {
 
 /** AppArmor and SELinux are not used, so their options have no effect, as in Docker on hosts without them. */
 const SECURITY_OPT =
-  /^(no-new-privileges([:=](true|false))?|seccomp[:=]unconfined|systempaths[:=]unconfined|(apparmor|label)[:=].+|disable)$/;
+  /^(no-new-privileges([:=](true|false))?|seccomp[:=](unconfined|builtin)|systempaths[:=]unconfined|(apparmor|label)[:=].+|disable)$/;
 
-/** In stack files, options that are not supported, such as own seccomp profiles, are ignored with a warning. */
+const securityProblem = (option: string): ReturnType<typeof profileProblem> => {
+  if (SECURITY_OPT.test(option)) return undefined;
+  const profile = seccompValue(option);
+  if (profile !== undefined) return profileProblem(profile);
+  const remedy = "Use no-new-privileges, seccomp=FILE, seccomp=unconfined or systempaths=unconfined";
+  return { reason: `${JSON.stringify(option)} is not supported`, remedy };
+};
+
+/** In stack files, options that are not supported, and own seccomp profiles, are ignored with a warning. */
 const securityOptions: List<string[], string> = {
   ...texts("<option>"),
   fromStack: (written, scope) =>
@@ -91,17 +101,14 @@ export const isolation: readonly Setting[] = [
     run: "--security-opt",
     stack: "security_opt",
     title: "Security options",
-    text: "no-new-privileges, or seccomp=unconfined and systempaths=unconfined, which the cluster must allow",
+    text: "no-new-privileges, or seccomp=FILE, seccomp=unconfined and systempaths=unconfined, which the cluster must allow",
     example: "no-new-privileges",
     docker: "Docker Swarm ignores `security_opt`",
     check: (issues, field, options) => {
-      for (const option of options)
-        issues.check(
-          SECURITY_OPT.test(option),
-          field,
-          `${JSON.stringify(option)} is not supported`,
-          "Use no-new-privileges, seccomp=unconfined or systempaths=unconfined",
-        );
+      for (const option of options) {
+        const problem = securityProblem(option);
+        if (problem !== undefined) issues.add(field, problem.reason, problem.remedy);
+      }
     },
   }),
   setting("task.container.deviceRules", texts("<rule>"), {

@@ -31,6 +31,13 @@ describe("flags of tsctl run and create that refer to something", () => {
     expect((await create("--label-file none image")).err).to.contain("--label-file: can't read none");
   });
 
+  it("--security-opt reads a seccomp profile", async () => {
+    const files = { "own.json": '{\n  "defaultAction": "SCMP_ACT_LOG"\n}\n' };
+    const { request } = await create("--security-opt seccomp=own.json --security-opt seccomp=builtin image", { files });
+    const profile = 'seccomp={ "defaultAction": "SCMP_ACT_LOG" }';
+    expect(request!.spec!.container!.securityOpts).to.deep.equal([profile, "seccomp=builtin"]);
+  });
+
   describe("--cidfile", () => {
     it("gets the id without a line feed", async () => {
       const saved = new Map<string, Uint8Array>();

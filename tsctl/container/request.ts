@@ -1,17 +1,28 @@
 // Completes the request of `run` and `create` with what the flags refer to: files of this machine, the image, and other
 // containers.
+
 import { fieldError, TswarmError } from "#base/errors.ts";
 import type { RunContainerRequest, RunContainerResponse } from "#proto/gen/control.ts";
 import { type ContainerSpec, PullPolicy } from "#proto/gen/types.ts";
 import { publishOthers } from "#specs/exposed-ports.ts";
 import { type RunFlags, runRequest } from "#specs/flags/container.ts";
+import { isOwnProfile, seccompValue } from "#specs/seccomp-profile.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { useOtherContainers } from "#tsctl/container/other-containers.ts";
 import { readEnvFiles, readPairFiles } from "#tsctl/flags/env-file.ts";
 import { withIdFile } from "#tsctl/flags/id-file.ts";
+import { readTextOf } from "#tsctl/flags/read-file.ts";
 import { type ImagePorts, readImagePorts } from "#tsctl/image/image-ports.ts";
 import { pullImage } from "#tsctl/image/pull-image.ts";
 import { connectedNode } from "#tsctl/node/self.ts";
+
+/** Replaces the path of a seccomp profile by its content. */
+const withProfile = async (cli: Cli, option: string): Promise<string> => {
+  const path = seccompValue(option);
+  if (path === undefined || !isOwnProfile(path)) return option;
+  // JSON has no line breaks in strings, so this only removes the indentation.
+  return `seccomp=${(await readTextOf(cli, "--security-opt", path)).replace(/\r?\n\s*/g, " ").trim()}`;
+};
 
 /** Reads the files that the flags name, and converts the flags. Throws `invalid` naming every wrong flag. */
 export const readRequest = async (
@@ -22,7 +33,8 @@ export const readRequest = async (
 ): Promise<RunContainerRequest> => {
   const env = [...(await readEnvFiles(cli, given.envFile ?? [])), ...(given.env ?? [])];
   const label = [...(await readPairFiles(cli, "--label-file", given.labelFile ?? [])), ...(given.label ?? [])];
-  return runRequest(image, args, { ...given, env, label }, { env: cli.env, node: given.node ?? "" });
+  const securityOpt = await Promise.all((given.securityOpt ?? []).map((option) => withProfile(cli, option)));
+  return runRequest(image, args, { ...given, env, label, securityOpt }, { env: cli.env, node: given.node ?? "" });
 };
 
 /** Describes the image for this platform on the connected node, which pulls it if necessary, as Docker does. */

@@ -7,6 +7,7 @@ import { ALL_CAPABILITIES } from "./capabilities.ts";
 
 const host: HostFacts = {
   arch: "x64",
+  kernel: "6.1.0",
   capabilities: ALL_CAPABILITIES,
   maxOpenFiles: 4096,
   minOomScoreAdj: -1000,

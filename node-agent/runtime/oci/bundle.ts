@@ -7,11 +7,14 @@ import { parseDeviceRule } from "#specs/devices.ts";
 import { DEFAULT_PATHS } from "#specs/system-paths.ts";
 import type { ContainerSpec, Limits } from "../runtime.ts";
 import { containerCapabilities } from "./capabilities.ts";
+import { ownSeccomp } from "./own-seccomp.ts";
 import { defaultSeccomp, type Seccomp } from "./seccomp.ts";
 import type { ResolvedUser } from "./user.ts";
 
 export type HostFacts = {
   readonly arch: "x64" | "arm64";
+  /** The release of the kernel, as in `uname -r`. */
+  readonly kernel: string;
   /** The capabilities that the agent can give to containers. */
   readonly capabilities: readonly string[];
   /** The agent's own hard limit of open files. Without CAP_SYS_RESOURCE, it can't give more to a container. */
@@ -80,7 +83,7 @@ export type OciConfig = {
     maskedPaths: string[];
     readonlyPaths: string[];
     rootfsPropagation: "rprivate" | "rslave" | "rshared";
-    /** Absent for privileged containers. */
+    /** Absent for privileged and unconfined containers. */
     seccomp?: Seccomp;
   };
 };
@@ -281,6 +284,12 @@ const rlimits = (ulimits: ContainerSpec["ulimits"], openFiles: number): OciProce
   return hasFiles ? own : [{ type: "RLIMIT_NOFILE", soft: openFiles, hard: openFiles }, ...own];
 };
 
+const seccompOf = (spec: ContainerSpec, { arch, kernel }: HostFacts, capabilities: string[]): Seccomp | undefined => {
+  if (spec.seccomp === "unconfined") return undefined;
+  if (spec.seccomp !== undefined) return ownSeccomp(spec.seccomp, { arch, kernel, capabilities });
+  return spec.privileged ? undefined : defaultSeccomp(arch, capabilities);
+};
+
 /**
  * Returns the container's config.json. `devices` are those of the spec, and with `privileged` all of the node. Throws
  * `invalid` for unknown capabilities, and `unsupported` for capabilities and scores that the agent can't give.
@@ -294,6 +303,7 @@ export const ociConfig = (
 ): OciConfig => {
   const { privileged } = spec;
   const capabilities = containerCapabilities(spec.capAdd, spec.capDrop, host.capabilities, privileged);
+  const seccomp = seccompOf(spec, host, capabilities);
   const init = spec.init ? [{ ...bindReadOnly(host.initPath ?? ""), destination: INIT_TARGET }] : [];
   const files = spec.files.map((file) => ({
     destination: file.path,
@@ -358,7 +368,7 @@ export const ociConfig = (
       maskedPaths: [...(spec.protectedPaths?.masked ?? (privileged ? [] : DEFAULT_PATHS.masked))],
       readonlyPaths: [...(spec.protectedPaths?.readOnly ?? (privileged ? [] : DEFAULT_PATHS.readOnly))],
       rootfsPropagation: rootfsPropagation(spec.mounts),
-      ...(!privileged && !spec.unconfined && { seccomp: defaultSeccomp(host.arch, capabilities) }),
+      ...(seccomp && { seccomp }),
     },
   };
 };

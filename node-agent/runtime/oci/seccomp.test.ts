@@ -13,9 +13,9 @@ const actionOf = (capabilities: string[], name: string, args: number[] = []): st
       r.names.includes(name) &&
       (r.args ?? []).every(({ index, value, valueTwo, op }) => {
         const actual = args[index] ?? 0;
-        if (op === "SCMP_CMP_LT") return actual < value;
+        if (op === "SCMP_CMP_LT") return actual < Number(value);
         if (op === "SCMP_CMP_EQ") return actual === value;
-        return (actual & value) === valueTwo;
+        return (actual & Number(value)) === valueTwo;
       }),
   );
   return rule ? `${rule.action}${rule.errnoRet ?? ""}` : defaultAction;

@@ -7,6 +7,8 @@
 // release, run node-agent/runtime/testing/compare-seccomp.ts on it. It prints the differences and the fingerprint for
 // seccomp.test.ts.
 
+import type { Operand } from "#specs/seccomp-profile.ts";
+
 const PLAIN: Readonly<Record<string, string>> = {
   files: `access faccessat faccessat2 open openat openat2 creat close close_range read readv pread64 preadv preadv2 write writev
     pwrite64 pwritev pwritev2 lseek _llseek dup dup2 dup3 fcntl fcntl64 flock ftruncate ftruncate64 truncate truncate64 fallocate
@@ -72,11 +74,12 @@ const BY_CAPABILITY: Readonly<Record<string, string>> = {
   CAP_PERFMON: "perf_event_open",
 };
 
-type Condition = { index: number; value: number; valueTwo?: number; op: string };
+type Condition = { index: number; value: Operand; valueTwo?: Operand; op: string };
 export type SyscallRule = { names: string[]; action: string; errnoRet?: number; args?: Condition[] };
 export type Seccomp = {
   defaultAction: string;
-  defaultErrnoRet: number;
+  defaultErrnoRet?: number;
+  flags?: string[];
   architectures: string[];
   syscalls: SyscallRule[];
 };

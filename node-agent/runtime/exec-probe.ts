@@ -1,0 +1,26 @@
+// Runs the health check of a container with its own seccomp profile. `enter` (probe.ts) runs under the container's filter,
+// and such a profile may forbid what it needs, such as fork(2). So each check is an exec.
+import { finished } from "node:stream/promises";
+import { MAX_PROBE_OUTPUT } from "./probe.ts";
+import type { ExecHandle, Probe } from "./runtime.ts";
+
+/** @param exec starts the program of the check */
+export const createExecProbe = (exec: () => Promise<ExecHandle>): Probe => ({
+  close() {},
+  async run(timeoutMs) {
+    const handle = await exec();
+    handle.stdin.end();
+    let output = Buffer.alloc(0);
+    const keep = (chunk: Buffer): void => {
+      const room = MAX_PROBE_OUTPUT - output.length;
+      if (room > 0) output = Buffer.concat([output, chunk.subarray(0, room)]);
+    };
+    const outputs = [handle.stdout, handle.stderr].map((stream) => finished(stream.on("data", keep)));
+    const ended = Promise.all([handle.exit, ...outputs]).then(([code]) => code);
+    const late = Promise.withResolvers<undefined>();
+    const timer = setTimeout(() => late.resolve(undefined), timeoutMs);
+    const code = await Promise.race([ended, late.promise]).finally(() => clearTimeout(timer));
+    if (code === undefined) handle.kill();
+    return { code, output: output.toString().trim() };
+  },
+});
