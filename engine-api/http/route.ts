@@ -59,7 +59,13 @@ export type HijackAnswer = {
   readonly serve: (connection: Duplex) => Promise<void>;
 };
 
-export type Answer = JsonAnswer | StreamAnswer | HijackAnswer;
+/**
+ * Like a HijackAnswer, but each write is a binary message of a WebSocket. If the handshake fails, `serveMessages` is not called,
+ * and the signal of the call is aborted.
+ */
+export type WebSocketAnswer = { readonly serveMessages: (connection: Duplex) => Promise<void> };
+
+export type Answer = JsonAnswer | StreamAnswer | HijackAnswer | WebSocketAnswer;
 
 export type Method = "GET" | "HEAD" | "POST" | "PUT" | "DELETE";
 

@@ -12,9 +12,18 @@ import { parseBody, readBody, takeBody } from "#engine-api/http/body.ts";
 import { STATUS_OF_ERROR } from "#engine-api/http/errors.ts";
 import { ensureCluster, forgetCluster } from "#engine-api/http/own-cluster.ts";
 import { polledAnswers } from "#engine-api/http/polled-answers.ts";
-import type { Answer, Api, HijackAnswer, JsonAnswer, Route, StreamAnswer } from "#engine-api/http/route.ts";
+import type {
+  Answer,
+  Api,
+  HijackAnswer,
+  JsonAnswer,
+  Route,
+  StreamAnswer,
+  WebSocketAnswer,
+} from "#engine-api/http/route.ts";
 import { createRouter } from "#engine-api/http/router.ts";
 import { NEWEST_VERSION, splitVersion, versionText } from "#engine-api/http/versions.ts";
+import { serveWebSocket } from "#engine-api/http/websocket.ts";
 import { inDockerWords } from "#engine-api/translate/docker-words.ts";
 
 export type ServerOptions = {
@@ -155,14 +164,14 @@ export const createEngineServer = ({ api, routes, isReadOnly, logger, untilRead 
     request: IncomingMessage,
     response: ServerResponse,
     readBody: () => Promise<Buffer>,
-    hijack: (answer: HijackAnswer) => Promise<void>,
+    hijack: (answer: HijackAnswer | WebSocketAnswer) => Promise<void>,
   ): Promise<void> => {
     const gone = new AbortController();
     response.once("close", () => gone.abort());
     for (const [name, value] of Object.entries(COMMON_HEADERS)) response.setHeader(name, value);
     try {
       const answer = await answerOf(request, readBody, gone.signal);
-      if ("serve" in answer) await hijack(answer);
+      if ("serve" in answer || "serveMessages" in answer) await hijack(answer);
       else if ("stream" in answer) await sendStream(response, answer);
       else sendJson(response, answer);
     } catch (thrown) {
@@ -185,7 +194,10 @@ export const createEngineServer = ({ api, routes, isReadOnly, logger, untilRead 
       request,
       response,
       () => readBody(request),
-      (answer) => hijackResponse(request, response, answer),
+      async (answer) => {
+        if ("serve" in answer) return hijackResponse(request, response, answer);
+        throw new TswarmError("invalid", "this request needs a WebSocket. Send the headers Connection and Upgrade.");
+      },
     );
   });
   server.on("upgrade", (request, socket, head) => {
@@ -210,6 +222,7 @@ export const createEngineServer = ({ api, routes, isReadOnly, logger, untilRead 
       () => body,
       async (answer) => {
         await body;
+        if ("serveMessages" in answer) return serveWebSocket(request, socket, answer);
         response.detachSocket(socket as Socket);
         await hijackSocket(request, socket as Socket, answer, untilRead);
       },

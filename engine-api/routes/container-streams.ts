@@ -1,6 +1,7 @@
 // The output and input of containers: logs, attached clients, and the end.
 
 import { uptime } from "node:os";
+import type { Duplex } from "node:stream";
 import { TswarmError } from "#base/errors.ts";
 import { detachKeysOf } from "#engine-api/http/detach-keys.ts";
 import { frame, MULTIPLEXED_STREAM, RAW_STREAM } from "#engine-api/http/framing.ts";
@@ -27,13 +28,19 @@ const streamType = ({ version }: Call, tty: boolean): string => (tty || version 
 
 const isTty = ({ spec }: Task): boolean => spec?.container?.tty ?? false;
 
-async function* containerLog(call: Call, api: Api, task: Task, selection: LogSelection): AsyncGenerator<Uint8Array> {
+/** @param isRaw whether to leave out the frames that say which output a line is from */
+async function* containerLog(
+  call: Call,
+  api: Api,
+  task: Task,
+  selection: LogSelection,
+  isRaw: boolean,
+): AsyncGenerator<Uint8Array> {
   const { timestamps, ...request } = selection;
-  const tty = isTty(task);
   const details = flagOf(call.query, "details") ? detailsText(logAttributes(task.spec!.container!)) : "";
   for await (const line of readLogs(api, { ...request, ref: task.id }, call.signal)) {
     const text = logText(line, timestamps, details);
-    yield tty ? text : frame(text, line.stderr);
+    yield isRaw ? text : frame(text, line.stderr);
   }
 }
 
@@ -45,10 +52,19 @@ const containerLogs = async (call: Call, api: Api): Promise<Answer> => {
   const headers = { "Content-Type": streamType(call, isTty(task)) };
   // Docker does not wait for a start.
   const follow = selection.follow && dockerState(task) !== "created";
-  return { headers, stream: containerLog(call, api, task, { ...selection, follow }) };
+  return { headers, stream: containerLog(call, api, task, { ...selection, follow }, isTty(task)) };
 };
 
-const attach = async (call: Call, api: Api): Promise<Answer> => {
+type Streams = { readonly stdin: boolean; readonly stdout: boolean; readonly stderr: boolean };
+
+const streamsOf = ({ query }: Call): Streams => ({
+  stdin: flagOf(query, "stdin"),
+  stdout: flagOf(query, "stdout"),
+  stderr: flagOf(query, "stderr"),
+});
+
+/** Attaches to a container. The caller must `serve` the client, or `leave`. */
+const openAttachment = async (call: Call, api: Api, { stdin, stdout, stderr }: Streams, hasFrames: boolean) => {
   const { query } = call;
   const { task } = await findContainer(api, call.params.id!);
   const tty = isTty(task);
@@ -58,11 +74,7 @@ const attach = async (call: Call, api: Api): Promise<Answer> => {
       "conflict",
       `Container ${containerId(task.id)} is paused, unpause the container before attach.`,
     );
-  const [stdin, stdout, stderr] = ["stdin", "stdout", "stderr"].map((name) => flagOf(query, name)) as [
-    boolean,
-    boolean,
-    boolean,
-  ];
+  const isRaw = tty || !hasFrames;
   const earlier = { follow: false, tail: -1, since: 0, stdout, stderr, timestamps: false };
   const isStreaming = flagOf(query, "stream");
   const terminal = isStreaming
@@ -75,22 +87,38 @@ const attach = async (call: Call, api: Api): Promise<Answer> => {
         },
         open: (inputs, signal) => api.control.attach(inputs, { signal }),
         stdin,
-        isRaw: tty,
+        isRaw,
         detachKeys: tty ? detachKeys : undefined,
         onExit: () => {},
       })
     : undefined;
   await terminal?.started;
   api.events.add(containerEvent(task, "attach", Date.now()));
+  const leave = (): void => terminal?.leave();
   return {
-    contentType: streamType(call, tty),
-    async serve(connection) {
+    tty,
+    leave,
+    async serve(connection: Duplex): Promise<void> {
       if (flagOf(query, "logs"))
-        for await (const piece of containerLog(call, api, task, earlier)) connection.write(piece);
+        for await (const piece of containerLog(call, api, task, earlier, isRaw)) connection.write(piece);
       await terminal?.serve(connection);
-      terminal?.leave();
+      leave();
     },
   };
+};
+
+const attach = async (call: Call, api: Api): Promise<Answer> => {
+  const { tty, serve } = await openAttachment(call, api, streamsOf(call), true);
+  return { contentType: streamType(call, tty), serve };
+};
+
+const attachWebSocket = async (call: Call, api: Api): Promise<Answer> => {
+  // Before version 1.42, clients could not choose.
+  const streams = call.version < 42 ? { stdin: true, stdout: true, stderr: true } : streamsOf(call);
+  const { serve, leave } = await openAttachment(call, api, streams, false);
+  if (call.signal.aborted) leave();
+  call.signal.addEventListener("abort", leave);
+  return { serveMessages: serve };
 };
 
 const resize = async (call: Call, api: Api): Promise<Answer> => {
@@ -185,6 +213,8 @@ const stats = async (call: Call, api: Api): Promise<Answer> => {
 export const streamRoutes: readonly Route[] = [
   { method: "GET", path: "/containers/{id}/logs", handle: containerLogs },
   { method: "POST", path: "/containers/{id}/attach", handle: attach },
+  // Clients can type into the container.
+  { method: "GET", path: "/containers/{id}/attach/ws", isPrivileged: true, handle: attachWebSocket },
   { method: "POST", path: "/containers/{id}/resize", handle: resize },
   { method: "POST", path: "/containers/{id}/wait", handle: wait },
   {

@@ -31,6 +31,5 @@ export const unsupportedRoutes: readonly Route[] = [
   refuse("POST", "/plugins/pull", NO_PLUGINS),
   refuse("POST", "/plugins/create", NO_PLUGINS),
   refuse("GET", "/images/search", "tswarm can't search registries. Use the website of the registry."),
-  refuse("GET", "/containers/{id}/attach/ws", "tswarm has no WebSockets. Use POST /containers/{id}/attach."),
   refuse("PUT", "/volumes/{name}", "only cluster volumes can be updated, and tswarm has none. Create another volume."),
 ];

@@ -1,4 +1,5 @@
 // Clients of Docker against the containers of a node: the command line, Compose, docker-py, dockerode and testcontainers.
+
 import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
@@ -7,6 +8,7 @@ import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { expect } from "chai";
 import Docker from "dockerode";
+import { createWebSocketStream, WebSocket } from "ws";
 import { unpackPackage } from "#base/testing/debian-package.ts";
 import { conformanceProblems } from "#engine-api/testing/conformance.ts";
 import { type RecordingProxy, startRecordingProxy } from "#engine-api/testing/recording-proxy.ts";
@@ -190,6 +192,18 @@ describe("Docker's clients and the containers of a node", () => {
     typing.write("hello\n");
     expect(await outputs).to.deep.equal(["hello\r", "hello\r"]);
     await container.remove({ force: true });
+  });
+
+  it("attaches over a WebSocket, but not on the read-only socket", async () => {
+    await shell(`docker run -di --name echo ${TOOLS} sh -c 'read line; echo "got $line" >&2'`);
+    const path = "/containers/echo/attach/ws?stream=1&stdin=1&stderr=1";
+    const readOnly = new WebSocket(`ws+unix:${join(cluster.node("node1").dir, "run/docker-ro.sock")}:${path}`);
+    expect(String(await once(readOnly, "error"))).to.contain("403");
+    const webSocket = new WebSocket(`ws+unix:${socket}:${path}`);
+    const connection = createWebSocketStream(webSocket);
+    connection.write("hello\n");
+    expect(await text(connection)).to.equal("got hello\n");
+    await shell("docker rm -f echo");
   });
 
   it("starts containers for testcontainers", () => {

@@ -1,0 +1,22 @@
+// Serves a route over a WebSocket.
+import type { IncomingMessage } from "node:http";
+import type { Duplex } from "node:stream";
+import { createWebSocketStream, WebSocketServer } from "ws";
+import type { WebSocketAnswer } from "#engine-api/http/route.ts";
+
+/** A message is in memory until it is complete. */
+const MAX_MESSAGE_BYTES = 32 << 20;
+
+const handshakes = new WebSocketServer({ noServer: true, clientTracking: false, maxPayload: MAX_MESSAGE_BYTES });
+
+/** Answers the handshake, and serves the route. A wrong handshake gets the status 400, and its connection is closed. */
+export const serveWebSocket = (request: IncomingMessage, socket: Duplex, answer: WebSocketAnswer): Promise<void> =>
+  new Promise((resolve, reject) => {
+    socket.once("close", () => resolve());
+    handshakes.handleUpgrade(request, socket, Buffer.alloc(0), (webSocket) => {
+      const connection = createWebSocketStream(webSocket);
+      // The client may disconnect at any time. The route notices that the stream is closed.
+      connection.on("error", () => {});
+      answer.serveMessages(connection).then(() => void connection.end().resume(), reject);
+    });
+  });
