@@ -100,6 +100,7 @@ const createContainer = async (call: Call, api: Api): Promise<Answer> => {
   const request = createRequest(name, body, found.config);
   request.spec = await withOwnerIds(api, request.spec!).catch(isNotTheImage);
   const container = request.spec.container!;
+  if (call.version < 40) container.ipcMode ||= "shareable";
   const { entrypoint, args } = commandOf(container, found.config);
   if (entrypoint.length + args.length === 0) throw new TswarmError("invalid", "no command specified");
   container.imageDigest = found.digest;

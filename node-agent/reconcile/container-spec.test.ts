@@ -27,7 +27,7 @@ const make = (
     paths: taskPaths("/tasks", "t1"),
     mounts: [],
     shared: [],
-    pidOf: (name) => (name === "web" ? 7 : 0),
+    ownerOf: (name) => ({ id: `id-${name}`, pid: name === "web" ? 7 : 0 }),
   });
 
 describe("container of a task", () => {
@@ -37,7 +37,7 @@ describe("container of a task", () => {
     expect(shared).to.deep.equal({ pid: { path: "/proc/7/ns/pid" }, ipc: { path: "/proc/7/ns/ipc" }, uts: "host" });
     expect(
       [make({ ipcMode: "host" }), make({ ipcMode: "none" }), make()].map((spec) => spec.sharedMemory),
-    ).to.deep.equal(["/dev/shm", "none", undefined]);
+    ).to.deep.equal([{ mode: "host" }, { mode: "none" }, undefined]);
     const { noNewPrivileges, seccomp } = make({ securityOpts: ["no-new-privileges", "seccomp=unconfined"] });
     expect([noNewPrivileges, seccomp]).to.deep.equal([true, "unconfined"]);
   });

@@ -3,6 +3,7 @@
 import { fieldError } from "#base/errors.ts";
 import type { OciImageConfig } from "#node-agent/images/image-config.ts";
 import type { TaskPaths } from "#node-agent/reconcile/task-files.ts";
+import { SHARED_MEMORY } from "#node-agent/runtime/oci/bundle.ts";
 import type { ContainerSpec } from "#node-agent/runtime/runtime.ts";
 import type { ContainerSpec as ContainerConfig, Task } from "#proto/gen/types.ts";
 import { resourceVariables } from "#specs/generic-resources.ts";
@@ -55,34 +56,52 @@ export const limitsOf = ({ spec }: Task): ContainerSpec["limits"] => ({
   cpusetMems: spec?.container?.cpusetMems ?? "",
 });
 
-type Isolation = Pick<ContainerSpec, "shared" | "sharedMemory" | "noNewPrivileges" | "seccomp" | "protectedPaths">;
+type Isolation = Pick<ContainerSpec, "shared" | "noNewPrivileges" | "seccomp" | "protectedPaths">;
 
 const seccompOf = (setting: string): ContainerSpec["seccomp"] => {
   if (setting === "builtin") return undefined;
   return setting === "unconfined" ? setting : (parseSeccompProfile(setting) ?? "unconfined");
 };
 
-const isolationOf = (container: ContainerConfig, pidOf: ContainerInput["pidOf"]): Isolation => {
+const isolationOf = (container: ContainerConfig, ownerOf: ContainerInput["ownerOf"]): Isolation => {
   const { pidMode, ipcMode, utsMode, cgroupMode, securityOpts } = container;
   const namespace = (mode: string, type: string) => {
     if (mode === "host") return mode;
     const owner = namespaceOwner(mode);
-    return owner === undefined ? undefined : { path: `/proc/${pidOf(owner)}/ns/${type}` };
+    return owner === undefined ? undefined : { path: `/proc/${ownerOf(owner).pid}/ns/${type}` };
   };
   const modes = { pid: pidMode, ipc: ipcMode, uts: utsMode, cgroup: cgroupMode };
   const shared = Object.entries(modes).flatMap(([type, mode]) => {
     const found = namespace(mode, type);
     return found === undefined ? [] : [[type, found] as const];
   });
-  // The kernel does not allow to mount /dev/shm of another container.
-  const memory = { host: "/dev/shm", none: "none" }[ipcMode];
   return {
     shared: Object.fromEntries(shared),
-    ...(memory !== undefined && { sharedMemory: memory }),
     noNewPrivileges: securityOpts.some(forbidsNewPrivileges),
     seccomp: seccompOf(seccompSetting(securityOpts)),
     protectedPaths: protectedPaths(container),
   };
+};
+
+/** Docker's default. */
+const SHM_BYTES = 64 << 20;
+
+/** The setting shm-size is stored as such a mount. */
+const isShmSize = ({ type, target, readOnly, tmpfsOptions }: ContainerSpec["mounts"][number]): boolean =>
+  type === "tmpfs" && target === SHARED_MEMORY && !readOnly && tmpfsOptions === "";
+
+/** As in Docker, the size of /dev/shm only matters if it is the container's own. */
+const withSharedMemory = (
+  mode: string,
+  all: ContainerSpec["mounts"],
+  ownerOf: ContainerInput["ownerOf"],
+): Pick<ContainerSpec, "mounts" | "sharedMemory"> => {
+  const mounts = all.filter((mount) => !isShmSize(mount));
+  const owner = namespaceOwner(mode);
+  if (owner !== undefined) return { mounts, sharedMemory: { mode: "container", owner: ownerOf(owner).id } };
+  if (mode === "host" || mode === "none") return { mounts, sharedMemory: { mode } };
+  if (mode !== "shareable") return { mounts: all };
+  return { mounts, sharedMemory: { mode, sizeBytes: all.find(isShmSize)?.tmpfsSizeBytes || SHM_BYTES } };
 };
 
 export type ContainerInput = {
@@ -96,8 +115,8 @@ export type ContainerInput = {
   readonly mounts: ContainerSpec["mounts"];
   /** Secrets and configs. */
   readonly shared: ContainerSpec["files"];
-  /** The first process of another running container, for "container:NAME". Throws `conflict` if there is none. */
-  readonly pidOf: (name: string) => number;
+  /** Another running container and its first process, for "container:NAME". Throws `conflict` if there is none. */
+  readonly ownerOf: (name: string) => { readonly id: string; readonly pid: number };
 };
 
 /** Throws `invalid` when neither the service nor the image specifies a command. */
@@ -110,7 +129,7 @@ export const containerSpec = ({
   paths,
   mounts,
   shared,
-  pidOf,
+  ownerOf,
 }: ContainerInput): ContainerSpec => {
   const container = task.spec!.container!;
   const { entrypoint, command } = commandOf(container, image);
@@ -140,7 +159,7 @@ export const containerSpec = ({
     readOnly: container.readOnly,
     init: container.init,
     stopSignal: container.stopSignal || image.stopSignal || "SIGTERM",
-    mounts,
+    ...withSharedMemory(container.ipcMode, mounts, ownerOf),
     files: [
       ...[
         { path: "/etc/hosts", hostPath: paths.hosts },
@@ -159,7 +178,7 @@ export const containerSpec = ({
     deviceRules: container.deviceRules,
     ...(container.diskLimits && { diskLimits: container.diskLimits }),
     sysctls: container.sysctls,
-    ...isolationOf(container, pidOf),
+    ...isolationOf(container, ownerOf),
     labels: container.labels,
     logPath: paths.log,
     logLimits: logLimits(container),

@@ -174,7 +174,10 @@ export const createPreparation = ({
           paths,
           mounts: mountImages(mounts, paths.rootfs),
           shared,
-          pidOf: (ref: string) => pidOf(owners.running(ref)),
+          ownerOf(ref: string) {
+            const owner = owners.running(ref);
+            return { id: owner.task.id, pid: pidOf(owner) };
+          },
         };
         const created = await create(entry, containerSpec(input));
         if (created === undefined) return;

@@ -50,7 +50,7 @@ import { createExecProbe } from "./exec-probe.ts";
 import { openExitDir, removeExitDir } from "./exit-dir.ts";
 import { runHook } from "./hook.ts";
 import { hostFacts } from "./host-facts.ts";
-import { cgroupPathOf, type OciConfig, ociConfig, parseConfig } from "./oci/bundle.ts";
+import { cgroupPathOf, type OciConfig, ociConfig, parseConfig, SHARED_MEMORY } from "./oci/bundle.ts";
 import { resolveUser } from "./oci/user.ts";
 import { type MemoryOfContainer, ranOutOfMemory, watchOomKillsOfExec } from "./out-of-memory.ts";
 import {
@@ -76,6 +76,7 @@ import type {
   Limits,
   Runtime,
 } from "./runtime.ts";
+import { mountShareable, shareablePath, unmountShareable } from "./shared-memory.ts";
 
 export type CrunOptions = {
   /** An absolute path. It must be short, because the path of a Unix socket below it is limited to 107 bytes. */
@@ -109,6 +110,8 @@ type ContainerRecord = {
   /** Missing in records of earlier versions. */
   readonly hasStartHooks?: boolean;
   readonly hasOwnSeccomp?: boolean;
+  /** The folder of the node that is the container's /dev/shm. Empty or missing if there is none. */
+  readonly memoryPath?: string;
 };
 type Entry = ContainerRecord & {
   readonly id: string;
@@ -178,10 +181,13 @@ export class CrunRuntime implements Runtime {
     const read = (path: string) => readRootfsFile(spec.rootfs, path);
     const user = resolveUser(spec.user, read("/etc/passwd"), read("/etc/group"), spec.groups);
     const granted = grantedDevices({ privileged: spec.privileged, devices });
-    const config = withDiskLimits(withCdiEdits(ociConfig(spec, user, this.#host, granted), edits), spec.diskLimits);
+    const memoryPath = this.#memoryPath(spec);
+    const plain = ociConfig(spec, user, this.#host, granted, memoryPath);
+    const config = withDiskLimits(withCdiEdits(plain, edits), spec.diskLimits);
     this.#creating.add(spec.id);
     try {
       mkdirSync(bundle, { mode: 0o700 });
+      if (spec.sharedMemory?.mode === "shareable") mountShareable(bundle, spec.sharedMemory.sizeBytes);
       openExitDir(this.#options.exitDir);
       writeFileSync(join(bundle, "config.json"), JSON.stringify(this.#withCompiledFilter(config)));
       const { pid, conmon } = await createWithConmon({
@@ -207,6 +213,7 @@ export class CrunRuntime implements Runtime {
         labels: spec.labels,
         hasStartHooks: (config.hooks?.poststart?.length ?? 0) > 0,
         hasOwnSeccomp: typeof spec.seccomp === "object",
+        memoryPath,
       };
       writeFileSync(join(bundle, "record.json"), JSON.stringify(record));
       // Users could fill the memory with their own profiles.
@@ -219,6 +226,24 @@ export class CrunRuntime implements Runtime {
     } finally {
       this.#creating.delete(spec.id);
     }
+  }
+
+  /** The folder of the node that becomes /dev/shm, or "". Throws `conflict` if another container does not share its own. */
+  #memoryPath({ id, sharedMemory }: ContainerSpec): string {
+    if (sharedMemory?.mode === "host") return SHARED_MEMORY;
+    if (sharedMemory?.mode === "shareable") return shareablePath(this.#bundle(id));
+    if (sharedMemory?.mode !== "container") return "";
+    const { memoryPath = "" } = this.#running(sharedMemory.owner);
+    if (memoryPath === "")
+      throw fieldError(
+        "conflict",
+        "ipc",
+        "the other container has non-shareable IPC",
+        "Create it with --ipc shareable",
+      );
+    if (existsSync(memoryPath)) return memoryPath;
+    const reason = "the other container uses the memory of one that has ended";
+    throw fieldError("conflict", "ipc", reason, "Restart both");
   }
 
   /**
@@ -573,6 +598,7 @@ export class CrunRuntime implements Runtime {
     this.#rotations.get(id)?.close();
     this.#rotations.delete(id);
     rmSync(join(this.#options.exitDir, id), { force: true });
+    unmountShareable(this.#bundle(id));
     rmSync(this.#bundle(id), { recursive: true, force: true });
     this.#entries.delete(id);
   }

@@ -32,6 +32,13 @@ export type FileMount = {
   readonly readOnly?: boolean;
 };
 
+/** What a container has at /dev/shm, unless one of its mounts is there. */
+export type SharedMemory =
+  | { readonly mode: "none" | "host" }
+  | { readonly mode: "shareable"; readonly sizeBytes: number }
+  /** That of the running container with the id `owner`. */
+  | { readonly mode: "container"; readonly owner: string };
+
 export type ContainerSpec = {
   /** The task's id, which is also the container's id in the OCI runtime. */
   readonly id: string;
@@ -87,8 +94,8 @@ export type ContainerSpec = {
   readonly sysctls: Readonly<Record<string, string>>;
   /** Namespaces that are not the container's own: that of the node, or the one at a path. */
   readonly shared?: Readonly<Partial<Record<"pid" | "ipc" | "uts" | "cgroup", "host" | { readonly path: string }>>>;
-  /** The source of /dev/shm on the node. "none": the container has no shared memory. Undefined: its own. */
-  readonly sharedMemory?: string;
+  /** Undefined: a /dev/shm that only this container can use. */
+  readonly sharedMemory?: SharedMemory;
   readonly noNewPrivileges?: boolean;
   /** Undefined: the default filter, or none in a privileged container. */
   readonly seccomp?: SeccompProfile | "unconfined" | undefined;

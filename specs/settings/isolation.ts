@@ -74,10 +74,9 @@ export const isolation: readonly Setting[] = [
     run: "--ipc",
     stack: "ipc",
     title: "IPC namespace",
-    text: "share memory with the node (host) or another container (container:NAME), or have none",
+    text: "share memory with the node (host) or a container (container:NAME), let others join (shareable), or have none",
     preset: "private",
     example: "host",
-    docker: "containers don't share `/dev/shm` with each other",
     check: mode(["host", "none", "private", "shareable"], true),
   }),
   setting("task.container.utsMode", text("<mode>"), {

@@ -95,7 +95,7 @@ export const CPU_PERIOD_US = 100_000;
 /** Docker's soft and hard limit for open files. */
 const OPEN_FILES = 1_048_576;
 
-const SHARED_MEMORY = "/dev/shm";
+export const SHARED_MEMORY = "/dev/shm";
 
 const SYSTEM_MOUNTS: readonly OciMount[] = [
   { destination: "/proc", type: "proc", source: "proc", options: ["nosuid", "noexec", "nodev"] },
@@ -293,13 +293,14 @@ const seccompOf = (spec: ContainerSpec, { arch, kernel }: HostFacts, capabilitie
 /**
  * Returns the container's config.json. `devices` are those of the spec, and with `privileged` all of the node. Throws
  * `invalid` for unknown capabilities, and `unsupported` for capabilities and scores that the agent can't give.
- * If the spec requests an init, the caller must have checked that the host has one.
+ * `memoryPath` is the folder of the node for `spec.sharedMemory`. If the spec requests an init, the caller must have checked that the host has one.
  */
 export const ociConfig = (
   spec: ContainerSpec,
   user: ResolvedUser,
   host: HostFacts,
   devices: readonly GrantedDevice[] = [],
+  memoryPath = "",
 ): OciConfig => {
   const { privileged } = spec;
   const capabilities = containerCapabilities(spec.capAdd, spec.capDrop, host.capabilities, privileged);
@@ -312,15 +313,16 @@ export const ociConfig = (
     options: ["rbind", "rprivate", file.readOnly ? "ro" : "rw"],
   }));
   const overridden = new Set(spec.mounts.map((mount) => mount.target));
+  const hasMemory = memoryPath !== "" && !overridden.has(SHARED_MEMORY);
   if (spec.sharedMemory !== undefined) overridden.add(SHARED_MEMORY);
   const kept = SYSTEM_MOUNTS.filter((mount) => !overridden.has(mount.destination));
   const system = privileged ? kept.map(writable) : kept;
-  const hasMemory = spec.sharedMemory !== undefined && spec.sharedMemory !== "none";
   const memory = {
     destination: SHARED_MEMORY,
     type: "bind",
-    source: spec.sharedMemory ?? "",
-    options: ["rbind", "rw"],
+    source: memoryPath,
+    // crun clears the flags that are not named here.
+    options: ["rbind", "rprivate", "nosuid", "nodev", ...(spec.sharedMemory?.mode === "host" ? [] : ["noexec"])],
   };
   const own = [...(hasMemory ? [memory] : []), ...spec.mounts.map(userMount)];
   const added = [...files, ...init, ...own].toSorted(byDepth);
