@@ -1,5 +1,4 @@
 // The parts of standalone containers that managers, agents and clients must agree on.
-import { fieldError } from "#base/errors.ts";
 import { type Task, TaskState } from "#proto/gen/types.ts";
 
 /** The container was never started. It has files on its node, but no addresses, ports and processes. */
@@ -32,18 +31,3 @@ export const AUTO_REMOVE_LABEL = "tswarm.auto-remove";
 
 export const isAutoRemoved = (task: Pick<Task, "spec">): boolean =>
   task.spec?.container?.labels[AUTO_REMOVE_LABEL] === "true";
-
-/**
- * Throws `invalid` for a privileged command in a container that is not privileged: the command would have power over the node, which
- * the cluster has not allowed.
- * @param field what the user calls the setting
- */
-export const checkPrivilegedExec = ({ name, spec }: Pick<Task, "name" | "spec">, field: string): void => {
-  if (spec?.container?.privileged) return;
-  throw fieldError(
-    "invalid",
-    field,
-    `container ${name} is not privileged, so its commands can't be`,
-    "Create the container with --privileged, or leave it out",
-  );
-};

@@ -42,10 +42,9 @@ describe("flags of tsctl exec", () => {
     expect(sent[0]).to.have.nested.property("value.env").that.deep.equals({ A: "1", B: "3", USER: "eva" });
   });
 
-  it("--privileged needs a privileged container, as in Docker's API", async () => {
-    const { err, code, sent } = await exec("--privileged web.1 mount", []);
-    expect([code, sent]).to.deep.equal([1, []]);
-    expect(err).to.contain("--privileged: container web.1 is not privileged, so its commands can't be");
+  it("--privileged is passed on", async () => {
+    const { sent } = await exec("-d --privileged web.1 mount", [started]);
+    expect(sent[0]).to.have.nested.property("value.privileged", true);
   });
 
   it("--detach-keys are checked", async () => {

@@ -3,7 +3,6 @@ import { DETACH_KEYS } from "#base/detach-keys.ts";
 import { type Issue, throwIfInvalid } from "#base/errors.ts";
 import type { ExecInput, ExecStart } from "#proto/gen/control.ts";
 import { splitPair } from "#specs/quantities.ts";
-import { checkPrivilegedExec } from "#specs/standalone-container.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
 import { connectTerminal, needTerminal } from "#tsctl/connect-terminal.ts";
 import { checkKeys } from "#tsctl/container/detach-keys.ts";
@@ -66,7 +65,6 @@ const runExec = async (cli: Cli, ref: string, command: string[], options: Option
   if (tty && interactive) needTerminal(cli);
   await disableOptimizer();
   const control = await cli.control();
-  if (options.privileged) checkPrivilegedExec((await control.getTask({ ref })).task!, "--privileged");
   const start = {
     ref,
     command,
@@ -75,6 +73,7 @@ const runExec = async (cli: Cli, ref: string, command: string[], options: Option
     env,
     user: options.user ?? "",
     dir: options.workdir ?? "",
+    ...(options.privileged && { privileged: true }),
     size: tty ? cli.terminalSize() : undefined,
   };
   if (detach) return runDetached(cli, start);
@@ -106,7 +105,7 @@ export const exec: Verb = (program, cli) =>
       `keys that leave the command running and return, such as "${DETACH_KEYS}"`,
       checkKeys,
     )
-    .option("--privileged", "have all rights over the node; only in privileged containers")
+    .option("--privileged", "have all capabilities; the cluster must allow privileged containers")
     .passThroughOptions()
     .addHelpText("after", "\nExamples:\n  tsctl exec client.1 curl -s http://web/\n  tsctl exec -it client.1 sh")
     .action(async (ref: string, command: string[], options: Options) =>

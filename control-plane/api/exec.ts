@@ -1,6 +1,8 @@
 // `tsctl exec`: the manager opens a stream to the node that runs the task and connects it to the client's stream.
+
 import { fieldError, TswarmError } from "#base/errors.ts";
 import type { AgentStream, Broker } from "#control-plane/dispatcher/broker.ts";
+import { requirePrivileged } from "#control-plane/operations/privileged.ts";
 import { resolveTask } from "#control-plane/operations/references.ts";
 import { hasEnded, observed } from "#control-plane/state/task-life.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
@@ -10,7 +12,7 @@ import type { RpcContext } from "#proto/rpc/server.ts";
 
 /**
  * Runs a command in a running task and yields its output and exit code. The first input must be `start`. Throws
- * TswarmError: invalid, not_found, conflict (task not running), unavailable (node not connected).
+ * TswarmError: invalid, forbidden, not_found, conflict (task not running), unavailable (node not connected).
  */
 export async function* streamExec(
   state: ReadTx,
@@ -23,6 +25,7 @@ export async function* streamExec(
   const start = first.value;
   if (start.command.length === 0)
     throw fieldError("invalid", "command", "it is empty", "Name a program: tsctl exec TASK COMMAND");
+  if (start.privileged) requirePrivileged(state, "privileged", "run privileged commands");
   const task = resolveTask(state, start.ref);
   // The container of a starting task may already run, and wait for its first successful health check.
   if (observed(task) < TaskState.TASK_STARTING || hasEnded(task))

@@ -31,16 +31,21 @@ const neededBy = (task: TaskSpec | undefined) => NEEDED.find(([, , has]) => task
 
 const isPrivileged = (task: TaskSpec | undefined): boolean => neededBy(task) !== undefined;
 
+/** Throws TswarmError `forbidden` unless the cluster allows privileged containers. @param what what they would do */
+export const requirePrivileged = (tx: ReadTx, field: string, what: string): void => {
+  if (tx.cluster()?.spec?.allowPrivileged) return;
+  throw fieldError(
+    "forbidden",
+    field,
+    `the cluster's setting allow-privileged is off, so containers can't ${what}`,
+    "If they may control their node, turn it on with `tsctl cluster update --allow-privileged`",
+  );
+};
+
 /** Throws TswarmError `forbidden` if the containers would be privileged or have devices, and the cluster forbids it. */
 export const refusePrivileged = (tx: ReadTx, task: TaskSpec | undefined): void => {
   const needed = neededBy(task);
-  if (needed === undefined || tx.cluster()?.spec?.allowPrivileged) return;
-  throw fieldError(
-    "forbidden",
-    `task.container.${needed[0]}`,
-    `the cluster's setting allow-privileged is off, so containers can't ${needed[1]}`,
-    "If they may control their node, turn it on with `tsctl cluster update --allow-privileged`",
-  );
+  if (needed !== undefined) requirePrivileged(tx, `task.container.${needed[0]}`, needed[1]);
 };
 
 /** How many services and containers an error names. */

@@ -19,7 +19,6 @@ import { type Fields, fieldsOf } from "#engine-api/translate/fields.ts";
 import type { TerminalSize } from "#proto/gen/control.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { containerId } from "#specs/container-id.ts";
-import { checkPrivilegedExec } from "#specs/standalone-container.ts";
 
 type Exec = {
   readonly id: string;
@@ -75,7 +74,6 @@ const createExec = async (call: Call, api: Api): Promise<Answer> => {
   const { task } = await findContainer(api, call.params.id!);
   checkRunning(task);
   if ((config.command("Cmd") ?? []).length === 0) throw new TswarmError("invalid", "No exec command specified");
-  if (config.flag("Privileged")) checkPrivilegedExec(task, "Privileged");
   environment(config.texts("Env"));
   detachKeysOf(config.text("DetachKeys"));
   const id = randomBytes(32).toString("hex");
@@ -118,6 +116,7 @@ const startExec = async (call: Call, api: Api): Promise<Answer> => {
           env: environment(config.texts("Env")),
           user: config.text("User"),
           dir: config.text("WorkingDir"),
+          privileged: config.flag("Privileged"),
           size: consoleSizeOf(options) ?? consoleSizeOf(config),
         },
       },

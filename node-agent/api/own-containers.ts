@@ -93,6 +93,8 @@ export const ownContainerCalls = (
       const { input } = first as ExecInput;
       const taskId = input?.$case === "start" && input.value.command.length > 0 && idOf(input.value.ref);
       if (!taskId) return undefined;
+      // Only the managers know whether the cluster allows more rights than the container has.
+      if (input.value.privileged && !tasks.get(taskId)?.task.spec?.container?.privileged) return undefined;
       const request: Request = { $case: "exec", value: { taskId, start: input.value } };
       return (inputs: AsyncIterable<ExecInput>, { signal }) => program(inputs, request, signal);
     },

@@ -18,6 +18,7 @@ const execSpec = (start: ExecStart, { dir, groups }: ContainerSpec): ExecSpec =>
     env: Object.entries(start.env).map(([key, value]) => `${key}=${value}`),
     ...(cwd === "" ? {} : { cwd }),
     ...(start.user === "" ? {} : { user: start.user, groups }),
+    ...(start.privileged && { privileged: true }),
     tty: start.tty,
     ...(start.size ? { size: start.size } : {}),
   };

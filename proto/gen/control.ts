@@ -1191,7 +1191,11 @@ export interface ExecStart {
   env: { [key: string]: string };
   user: string;
   dir: string;
-  size: TerminalSize | undefined;
+  size:
+    | TerminalSize
+    | undefined;
+  /** with all capabilities; only in a privileged container, or if the cluster allows those */
+  privileged?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -15048,6 +15052,9 @@ export const ExecStart: MessageFns<ExecStart> = {
     if (message.size !== undefined) {
       TerminalSize.encode(message.size, writer.uint32(66).fork()).join();
     }
+    if (message.privileged !== undefined) {
+      writer.uint32(72).bool(message.privileged);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -15139,6 +15146,14 @@ export const ExecStart: MessageFns<ExecStart> = {
             message.size = TerminalSize.decode(reader, reader.uint32());
             continue;
           }
+          case 9: {
+            if (tag !== 72) {
+              break;
+            }
+
+            message.privileged = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -15186,6 +15201,7 @@ export const ExecStart: MessageFns<ExecStart> = {
     message.size = (object.size !== undefined && object.size !== null)
       ? TerminalSize.fromPartial(object.size)
       : undefined;
+    message.privileged = object.privileged ?? undefined;
     return message;
   },
 };

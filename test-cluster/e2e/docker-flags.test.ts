@@ -166,8 +166,18 @@ describe("flags of Docker", function () {
       for (const path of ["/left", "/shell"])
         await eventually(path, 10_000, () => at("exec", name, "ls", path) === `${path}\n`);
       expect(at("exec", name, "ps")).to.contain("sleep 54");
-      expect(refused(cluster, "node1", "exec", "--privileged", name, "true")).to.contain("is not privileged");
+      expect(refused(cluster, "node1", "exec", "--privileged", name, "true")).to.contain("allow-privileged is off");
     });
+
+  it("exec --privileged has more capabilities if the cluster allows it", () => {
+    at("cluster", "update", "--allow-privileged");
+    for (const name of ["near", "far"]) {
+      const changeLink = [name, "ip", "link", "set", "lo", "mtu", "9000"];
+      expect(refused(cluster, "node1", "exec", ...changeLink)).to.contain("not permitted");
+      at("exec", "--privileged", ...changeLink);
+    }
+    at("cluster", "update", "--allow-privileged=false");
+  });
 
   it("a terminal shows the bytes of the program unchanged", () => {
     const tsctl = `${join(ROOT, "bin/tsctl")} --host unix:${cluster.node("node1").socket}`;
