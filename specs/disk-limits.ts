@@ -15,10 +15,27 @@ export const parseDiskRate = (
 /** Linux refuses a limit of 1 with version 2 of control groups (tg_set_limit in block/blk-throttle.c). */
 const isRate = (rate: number): boolean => rate === 0 || rate >= 2;
 
+const checkPath = (issues: Issues, at: string, path: string): void => {
+  const remedy = "Use the path of a disk on the node, such as /dev/sda";
+  issues.check(path.startsWith("/dev/"), at, `${JSON.stringify(path)} is not in /dev`, remedy);
+};
+
 export const checkDiskRates = (issues: Issues, at: string, rates: readonly DiskRate[]): void => {
   for (const [i, { path, rate }] of rates.entries()) {
-    const remedy = "Use the path of a disk on the node, such as /dev/sda";
-    issues.check(path.startsWith("/dev/"), `${at}[${i}].path`, `${JSON.stringify(path)} is not in /dev`, remedy);
+    checkPath(issues, `${at}[${i}].path`, path);
     issues.check(isRate(rate), `${at}[${i}].rate`, `${rate} is too low`, "Use at least 2, or 0 for no limit");
+  }
+};
+
+/** 0 is the default of the kernel. */
+export const checkDiskWeight = (issues: Issues, at: string, weight: number): void => {
+  const isValid = weight === 0 || (weight >= 10 && weight <= 1000);
+  issues.check(isValid, at, `the range of blkio weight is from 10 to 1000, not ${weight}`, "Use a number in it");
+};
+
+export const checkDeviceWeights = (issues: Issues, at: string, weights: readonly DiskRate[]): void => {
+  for (const [i, { path, rate }] of weights.entries()) {
+    checkPath(issues, `${at}[${i}].path`, path);
+    checkDiskWeight(issues, `${at}[${i}].rate`, rate);
   }
 };

@@ -225,7 +225,8 @@ const handlersFor = (
       const answers = await answersFor([request.spec?.container], { runsOn, ...asking });
       const how = request.ports.length > 0 ? ALONE : {};
       const { value } = await write((tx, ctx) => ops.runContainer(tx, ctx, { ...request, byWorker }, answers), how);
-      return { task: current("task", value), warnings: ops.containerWarnings(state, value) };
+      const discarded = ops.discardWarnings(request.spec!.container!, value.spec!.container!);
+      return { task: current("task", value), warnings: [...discarded, ...ops.containerWarnings(state, value)] };
     },
     async startContainer(given, context) {
       const request = onOwnNode(given, context);
@@ -245,7 +246,7 @@ const handlersFor = (
     async updateContainer(given, context) {
       const request = onOwnNode(given, context);
       const { value } = await write((tx, ctx) => ops.updateContainer(tx, ctx, request));
-      return { task: current("task", value), warnings: [] };
+      return { task: current("task", value), warnings: ops.discardWarnings(request, value.spec!.container!) };
     },
     async killContainer(request) {
       await askContainer(state, broker, request.ref, { $case: "kill", value: request });

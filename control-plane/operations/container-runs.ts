@@ -18,6 +18,7 @@ import { containerRestart } from "#specs/policies.ts";
 import { checkServiceSpec } from "#specs/service.ts";
 import { isOnlyCreated } from "#specs/standalone-container.ts";
 import { checkFree, checkNode, nextRun, nodeName, place } from "./begin-run.ts";
+import { withoutUnsupported } from "./cgroup-features.ts";
 import { refuseTakenName } from "./containers.ts";
 import { followRename, withoutLink } from "./links.ts";
 import { resolveTask } from "./references.ts";
@@ -200,12 +201,14 @@ export const updateContainer = (tx: Tx, _ctx: WriteContext, input: UpdateContain
       ...container!,
       memorySwapBytes: input.memorySwapBytes ?? container!.memorySwapBytes,
       cpuShares: input.cpuShares ?? container!.cpuShares,
+      diskWeight: input.diskWeight ?? container!.diskWeight,
       cpusetCpus: input.cpusetCpus ?? container!.cpusetCpus,
       cpusetMems: input.cpusetMems ?? container!.cpusetMems,
       dockerSettings: input.dockerSettings ?? container!.dockerSettings,
     },
   };
   checkServiceSpec(ServiceSpec.fromPartial({ annotations: { name }, replicas: 1, task: spec }), "container");
+  spec.container = withoutUnsupported(spec.container, tx.get("node", task.nodeId));
   const next = { ...task, name, spec };
   if (task.byWorker) checkWorkerUpdate(next);
   if (name !== task.name) followRename(tx, task, name);

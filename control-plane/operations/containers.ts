@@ -14,6 +14,7 @@ import { containerRestart } from "#specs/policies.ts";
 import { checkServiceSpec } from "#specs/service.ts";
 import { withDigests } from "#specs/used-images.ts";
 import { checkFree, checkNode, nextRun, place } from "./begin-run.ts";
+import { withoutUnsupported } from "./cgroup-features.ts";
 import { generatedName } from "./generated-name.ts";
 import { pinImage, type RegistryAnswers } from "./images.ts";
 import { refusePrivileged } from "./privileged.ts";
@@ -88,7 +89,7 @@ export const runContainer = (
   refuseTakenName(tx, name, node?.id ?? "");
   if (node !== undefined) checkNode(node);
   const { spec, networkOwner } = resolveSharedNamespaces(tx, checked, node);
-  const container = spec.task!.container!;
+  const container = withoutUnsupported(spec.task!.container!, node);
   const networks = networkOwner === "" ? resolveNetworks(tx, spec.task!.networks, [], node?.id) : [];
   const constraints = node === undefined ? (given?.placement?.constraints ?? []) : [nodeConstraint(node.id)];
   const stored: ServiceSpec = {

@@ -1,4 +1,5 @@
 export { beginCaRotation, endCaRotation, listNodes, nodesToRenew } from "./ca-rotation.ts";
+export { discardWarnings } from "./cgroup-features.ts";
 export {
   closeCluster,
   existingCluster,

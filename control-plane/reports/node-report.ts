@@ -1,11 +1,13 @@
 // Validates what nodes report about themselves. A worker may be broken or compromised, so its reports must not be able
 // to stop other nodes, fill the replicated state, or send control sequences to an administrator's terminal. Invalid
 // items are dropped and listed for the user; the valid ones are kept.
+
 import { fieldError } from "#base/errors.ts";
 import { blockOf, formatBlock, readBlock } from "#net/ipam/prefix.ts";
 import { specialUse } from "#net/ipam/special-use.ts";
 import { canonicalAddress, familyOf, formatIpv4, parseAddress } from "#net/model/cidr.ts";
 import type { LanAddress, TaskStatusUpdate } from "#proto/gen/dispatcher.ts";
+import type { CgroupFeatures } from "#proto/gen/types.ts";
 import {
   type CommandResult,
   type EncryptionKey,
@@ -253,6 +255,12 @@ const readHostPort = ({ protocol, port, hostIp, owner }: HostPort): HostPort | u
   return { protocol, port, hostIp: address, owner: oneLine(owner, 256) };
 };
 
+const readFeatures = ({ oomKillDisable, diskWeight, deviceWeights }: CgroupFeatures): CgroupFeatures => ({
+  oomKillDisable,
+  diskWeight,
+  deviceWeights,
+});
+
 /** X25519 keys have 32 bytes, and agents use salts of 16 bytes. */
 const readKey = ({ epoch, publicKey, spiSalt, worn, behindNat }: EncryptionKey): EncryptionKey | undefined =>
   Number.isSafeInteger(epoch) && epoch > 0 && publicKey.length === 32 && spiSalt.length === 16
@@ -295,6 +303,7 @@ export const acceptDescription = (given: NodeDescription): AcceptedDescription =
     volumeUses: read.map("volumeUses", given.volumeUses, 1_000, time),
     componentErrors: read.list("componentErrors", given.componentErrors, 50, (error) => oneLine(error, 512)),
     encryptionKeys: read.list("encryptionKeys", given.encryptionKeys, 8, readKey),
+    ...(given.cgroupFeatures && { cgroupFeatures: readFeatures(given.cgroupFeatures) }),
   };
   return { description, refused: read.summary() };
 };

@@ -26,6 +26,7 @@ import { commandOf } from "#engine-api/translate/container-command.ts";
 import { createRequest, createWarnings, restartPolicy } from "#engine-api/translate/container-create.ts";
 import { filteredLabels } from "#engine-api/translate/container-filters.ts";
 import { dockerState } from "#engine-api/translate/container-state.ts";
+import { weightOf } from "#engine-api/translate/disk-limits.ts";
 import { cpuUpdate } from "#engine-api/translate/docker-settings.ts";
 import { inDockerWords, startFailureText } from "#engine-api/translate/docker-words.ts";
 import { containerEvent, pruneEvent } from "#engine-api/translate/events.ts";
@@ -268,9 +269,19 @@ const renameContainer = async (call: Call, api: Api): Promise<Answer> => {
 
 /** What `POST /containers/{id}/update` can change. */
 const updatableSettings = ({ spec }: Task) => {
-  const { memorySwapBytes, cpuShares, cpusetCpus, cpusetMems, dockerSettings } = spec!.container!;
+  const { memorySwapBytes, cpuShares, cpusetCpus, cpusetMems, diskWeight, dockerSettings } = spec!.container!;
   const { limits, reservations, restart } = spec!;
-  return { limits, reservations, restart, memorySwapBytes, cpuShares, cpusetCpus, cpusetMems, dockerSettings };
+  return {
+    limits,
+    reservations,
+    restart,
+    memorySwapBytes,
+    cpuShares,
+    cpusetCpus,
+    cpusetMems,
+    diskWeight,
+    dockerSettings,
+  };
 };
 
 const updateContainer = async (call: Call, api: Api): Promise<Answer> => {
@@ -295,6 +306,7 @@ const updateContainer = async (call: Call, api: Api): Promise<Answer> => {
     // Both 0 and -1 remove the limit.
     pids: body.has("PidsLimit") ? Math.max(0, body.integer("PidsLimit")) : undefined,
     cpuShares: given("CpuShares"),
+    diskWeight: weightOf(body, "BlkioWeight") || undefined,
     cpusetCpus: body.text("CpusetCpus") || undefined,
     cpusetMems: body.text("CpusetMems") || undefined,
     restart,

@@ -175,7 +175,6 @@ describe("the body of a request to create a container", () => {
   const unsupported: readonly [string, unknown, string][] = [
     ["Runtime", "kata", "crun"],
     ["UsernsMode", "private", "Use host"],
-    ["BlkioWeight", 300, "limits for disks"],
     ["CgroupParent", "/batch", "--cgroup-parent of tswarm-agent"],
   ];
   for (const [name, value, remedy] of unsupported)

@@ -2,7 +2,7 @@
 
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { consoleSizeOf } from "#engine-api/translate/console-size.ts";
-import { diskLimitsFromDocker } from "#engine-api/translate/disk-limits.ts";
+import { deviceWeightsFromDocker, diskLimitsFromDocker, weightOf } from "#engine-api/translate/disk-limits.ts";
 import { settingsToKeep } from "#engine-api/translate/docker-settings.ts";
 import { environment } from "#engine-api/translate/environment.ts";
 import { type Fields, fieldsOf } from "#engine-api/translate/fields.ts";
@@ -331,6 +331,10 @@ const containerSpec = (body: Fields, host: Fields, image: ImageConfig): Containe
     readonlyPaths: pathList(host, "ReadonlyPaths"),
     deviceRules: host.texts("DeviceCgroupRules"),
     diskLimits: diskLimitsFromDocker(host),
+    diskWeight: weightOf(host, "BlkioWeight"),
+    deviceWeights: deviceWeightsFromDocker(host),
+    oomKillDisable: host.flag("OomKillDisable"),
+    runtimeAnnotations: host.map("Annotations"),
     exposedPorts: exposedBy(body),
     cpuShares: host.integer("CpuShares"),
     cpusetCpus: host.text("CpusetCpus"),

@@ -30,3 +30,13 @@ export const diskLimitsToDocker = (limits: DiskLimits | undefined) => ({
   BlkioDeviceReadIOps: listed(limits?.readIops),
   BlkioDeviceWriteIOps: listed(limits?.writeIops),
 });
+
+/** Throws `invalid` unless it has 16 bits, as in Docker. The managers check the exact range. */
+export const weightOf = (json: Fields, name: string): number => {
+  const weight = json.integer(name);
+  if (weight >= 0 && weight < 2 ** 16) return weight;
+  throw fieldError("invalid", json.path(name), `${weight} is out of range`, "Use a number from 10 to 1000");
+};
+
+export const deviceWeightsFromDocker = (host: Fields): DiskRate[] =>
+  host.objects("BlkioWeightDevice").map((json) => ({ path: json.text("Path"), rate: weightOf(json, "Weight") }));

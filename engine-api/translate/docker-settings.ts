@@ -20,7 +20,7 @@ const NONE: DockerSettings = { host: {}, unsetEnv: [], volumes: [], flags: {} };
 
 /** These fields of HostConfig follow from the spec, which can change. */
 const LIVE = new Set(
-  "AutoRemove CapAdd CapDrop MemorySwappiness CpuShares CpusetCpus CpusetMems LogConfig MaskedPaths ReadonlyPaths Memory MemorySwap MemoryReservation NanoCpus PidsLimit RestartPolicy ContainerIDFile ConsoleSize SecurityOpt".split(
+  "AutoRemove CapAdd CapDrop MemorySwappiness CpuShares CpusetCpus CpusetMems LogConfig MaskedPaths ReadonlyPaths Memory MemorySwap MemoryReservation NanoCpus PidsLimit RestartPolicy ContainerIDFile ConsoleSize SecurityOpt Annotations BlkioWeight BlkioWeightDevice OomKillDisable".split(
     " ",
   ),
 );

@@ -70,7 +70,7 @@ export const engineInfo = (input: InfoInput) => {
     BridgeNfIp6tables: true,
     Debug: false,
     NFd: 0,
-    OomKillDisable: false,
+    OomKillDisable: description?.cgroupFeatures?.oomKillDisable ?? false,
     NGoroutines: 0,
     SystemTime: new Date(now).toISOString(),
     LoggingDriver: "json-file",

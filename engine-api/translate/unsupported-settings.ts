@@ -20,14 +20,10 @@ const USUAL: Readonly<Record<string, readonly string[]>> = {
   VolumeDriver: ["local"],
 };
 
-const NO_DISK_WEIGHTS = "Use BlkioDeviceReadBps and the other limits for disks";
 const ONLY_WINDOWS = "Leave it out: it is only for containers of Windows";
 
 /** What to do instead, by the name of the field. */
 const REMEDIES: Readonly<Record<string, string>> = {
-  Annotations: "Use labels",
-  BlkioWeight: NO_DISK_WEIGHTS,
-  BlkioWeightDevice: NO_DISK_WEIGHTS,
   Cgroup: "Use CgroupnsMode",
   CgroupParent: "Set --cgroup-parent of tswarm-agent, which applies to all containers of a node",
   CpuCount: ONLY_WINDOWS,
@@ -39,7 +35,6 @@ const REMEDIES: Readonly<Record<string, string>> = {
   Isolation: "Use default",
   KernelMemory: "Use Memory, which includes that of the kernel",
   KernelMemoryTCP: "Use Memory, which includes that of the kernel",
-  OomKillDisable: "Use OomScoreAdj",
   Runtime: "Leave it out: all containers run with crun",
   StorageOpt: "Leave it out: the files of a container have no limit of size",
   UsernsMode: "Use host: containers have the users of their node",
@@ -58,9 +53,16 @@ export const checkSupported = (host: Fields): void => {
   }
 };
 
-const FIXED = ["BlkioDeviceReadBps", "BlkioDeviceWriteBps", "BlkioDeviceReadIOps", "BlkioDeviceWriteIOps"];
+const FIXED = [
+  "BlkioDeviceReadBps",
+  "BlkioDeviceWriteBps",
+  "BlkioDeviceReadIOps",
+  "BlkioDeviceWriteIOps",
+  "BlkioWeightDevice",
+  "OomKillDisable",
+];
 
-/** Like `checkSupported`, for the body of an update. Limits for disks can only be set at creation. */
+/** Like `checkSupported`, for the body of an update. These limits can only be set at creation. */
 export const checkUpdatable = (body: Fields): void => {
   checkSupported(body);
   for (const name of FIXED)

@@ -1,4 +1,5 @@
 // The description of this node that its agent sends to the managers. The scheduler places tasks by it.
+
 import { arch, availableParallelism, release, totalmem } from "node:os";
 import { VERSION } from "#base/version.ts";
 import { listListeners } from "#net/kernel/listeners.ts";
@@ -7,6 +8,7 @@ import { hostRoutes } from "#node-agent/description/host-routes.ts";
 import { limitLists } from "#node-agent/description/limit-lists.ts";
 import type { ImageStore } from "#node-agent/images/store.ts";
 import type { Networking } from "#node-agent/networking/networking.ts";
+import { cgroupFeatures, detectCgroups } from "#node-agent/runtime/cgroup.ts";
 import type { Volumes } from "#node-agent/volumes/volumes.ts";
 import { type HostPort, type NodeDescription, PortProtocol } from "#proto/gen/types.ts";
 
@@ -71,5 +73,6 @@ export const describeNode = ({
     hostPorts: hostPorts(containers),
     portErrors: [...networking.portErrors()],
     encryptionKeys: networking.encryptionKeys(),
+    cgroupFeatures: cgroupFeatures(detectCgroups()),
   });
 };

@@ -54,6 +54,7 @@ export const limitsOf = ({ spec }: Task): ContainerSpec["limits"] => ({
   cpuShares: spec?.container?.cpuShares ?? 0,
   cpusetCpus: spec?.container?.cpusetCpus ?? "",
   cpusetMems: spec?.container?.cpusetMems ?? "",
+  diskWeight: spec?.container?.diskWeight ?? 0,
 });
 
 type Isolation = Pick<ContainerSpec, "shared" | "noNewPrivileges" | "seccomp" | "protectedPaths">;
@@ -177,6 +178,9 @@ export const containerSpec = ({
     devices: container.devices,
     deviceRules: container.deviceRules,
     ...(container.diskLimits && { diskLimits: container.diskLimits }),
+    deviceWeights: container.deviceWeights,
+    oomKillDisable: container.oomKillDisable,
+    annotations: container.runtimeAnnotations,
     sysctls: container.sysctls,
     ...isolationOf(container, ownerOf),
     labels: container.labels,

@@ -1,9 +1,11 @@
 // Reads and removes the control groups that the OCI runtime created. With cgroup v2 there is one hierarchy. With v1
 // there is one per controller. A host with v1 that also mounts a v2 hierarchy without controllers counts as v1.
+
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmdirSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { TswarmError } from "#base/errors.ts";
+import type { CgroupFeatures } from "#proto/gen/types.ts";
 import { CPU_PERIOD_US, cpuQuota } from "./oci/bundle.ts";
 import type { ContainerStats, Limits } from "./runtime.ts";
 
@@ -14,6 +16,21 @@ export const detectCgroups = (root = "/sys/fs/cgroup"): CgroupLayout => ({
   version: existsSync(join(root, "cgroup.controllers")) ? 2 : 1,
   root,
 });
+
+/**
+ * The root group has no files for weights. So this looks for other signs of the two parts of the kernel that have weights: the
+ * scheduler BFQ, and the controller iocost.
+ */
+export const cgroupFeatures = ({ version, root }: CgroupLayout, modules = "/sys/module"): CgroupFeatures => {
+  if (version === 1) {
+    const hasBfq = existsSync(join(root, "blkio/blkio.bfq.io_service_bytes"));
+    return { oomKillDisable: true, diskWeight: hasBfq, deviceWeights: hasBfq };
+  }
+  const hasIo = readFileSync(join(root, "cgroup.controllers"), "latin1").split(/\s/).includes("io");
+  const hasBfq = hasIo && existsSync(join(modules, "bfq"));
+  const hasCost = hasIo && existsSync(join(root, "io.cost.model"));
+  return { oomKillDisable: false, diskWeight: hasBfq || hasCost, deviceWeights: hasBfq };
+};
 
 /** The directories of a group such as "/tswarm/id", in every hierarchy that has it. */
 const foldersOf = (layout: CgroupLayout, path: string): string[] =>
@@ -105,6 +122,19 @@ export const setLimits = (layout: CgroupLayout, path: string, limits: Limits): v
   if (cpusetCpus !== "") set("cpuset", "cpuset.cpus", cpusetCpus);
   if (cpusetMems !== "") set("cpuset", "cpuset.mems", cpusetMems);
   set("pids", "pids.max", pids === 0 ? "max" : `${pids}`);
+  setDiskWeight(layout, path, limits.diskWeight ?? 0);
+};
+
+/** Sets a weight from 10 to 1000 for all schedulers of disks. Does nothing for 0. Throws `unsupported` if none has weights. */
+export const setDiskWeight = (layout: CgroupLayout, path: string, weight: number): void => {
+  if (weight === 0) return;
+  const files =
+    layout.version === 1
+      ? { "blkio.bfq.weight": weight }
+      : // The range of io.weight is 1 to 10000.
+        { "io.bfq.weight": weight, "io.weight": 1 + Math.floor(((weight - 10) * 9999) / 990) };
+  const written = Object.entries(files).filter(([file, value]) => write(layout, "blkio", path, file, `${value}`));
+  if (written.length === 0) throw new TswarmError("unsupported", "the kernel of this node has no weights for disks");
 };
 
 const write = (layout: CgroupLayout, controller: string, path: string, file: string, value: string): boolean => {

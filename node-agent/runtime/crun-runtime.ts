@@ -39,6 +39,7 @@ import {
   oomKills,
   removeEmptyCgroup,
   removeStrayFiles,
+  setDiskWeight,
   setLimits,
 } from "./cgroup.ts";
 import { createWithConmon, hasOpen, readExit, reopenLog } from "./conmon.ts";
@@ -183,7 +184,7 @@ export class CrunRuntime implements Runtime {
     const granted = grantedDevices({ privileged: spec.privileged, devices });
     const memoryPath = this.#memoryPath(spec);
     const plain = ociConfig(spec, user, this.#host, granted, memoryPath);
-    const config = withDiskLimits(withCdiEdits(plain, edits), spec.diskLimits);
+    const config = withDiskLimits(withCdiEdits(plain, edits), spec.diskLimits, spec.deviceWeights);
     this.#creating.add(spec.id);
     try {
       mkdirSync(bundle, { mode: 0o700 });
@@ -203,6 +204,7 @@ export class CrunRuntime implements Runtime {
         stdinOnce: spec.stdinOnce,
         limitMs: this.#options.limitMs,
       });
+      setDiskWeight(this.#cgroups, this.#cgroup(spec.id), spec.limits.diskWeight ?? 0);
       const record: ContainerRecord = {
         bootId: BOOT_ID,
         container: { pid, startTicks: startTicks(pid) ?? 0 },

@@ -16,16 +16,21 @@ const throttleOf = ({ path, rate }: DiskRate): OciThrottle => {
   return { major, minor, rate };
 };
 
-const throttlesOf = (rates: readonly DiskRate[]): OciThrottle[] => rates.filter(({ rate }) => rate > 0).map(throttleOf);
+const throttlesOf = (rates: readonly DiskRate[] = []): OciThrottle[] =>
+  rates.filter(({ rate }) => rate > 0).map(throttleOf);
 
 /** Adds the limits to a config.json. Throws TswarmError: not_found, invalid (not a disk). */
-export const withDiskLimits = (config: OciConfig, limits: DiskLimits | undefined): OciConfig => {
-  if (limits === undefined) return config;
+export const withDiskLimits = (
+  config: OciConfig,
+  limits: DiskLimits | undefined,
+  weights: readonly DiskRate[] = [],
+): OciConfig => {
   const lists = Object.entries({
-    throttleReadBpsDevice: throttlesOf(limits.readBps),
-    throttleWriteBpsDevice: throttlesOf(limits.writeBps),
-    throttleReadIOPSDevice: throttlesOf(limits.readIops),
-    throttleWriteIOPSDevice: throttlesOf(limits.writeIops),
+    throttleReadBpsDevice: throttlesOf(limits?.readBps),
+    throttleWriteBpsDevice: throttlesOf(limits?.writeBps),
+    throttleReadIOPSDevice: throttlesOf(limits?.readIops),
+    throttleWriteIOPSDevice: throttlesOf(limits?.writeIops),
+    weightDevice: throttlesOf(weights).map(({ major, minor, rate }) => ({ major, minor, weight: rate })),
   }).filter(([, list]) => list.length > 0);
   // crun needs the kernel's controller for disks as soon as there is such an object.
   if (lists.length === 0) return config;

@@ -2,7 +2,7 @@
 // transition. `CrunRuntime` runs real containers, `FakeRuntime` is for tests of the agent. Containers keep running when
 // the agent ends. `list` finds them again.
 
-import type { Device, DiskLimits, Mount, Ulimit } from "#proto/gen/types.ts";
+import type { Device, DiskLimits, DiskRate, Mount, Ulimit } from "#proto/gen/types.ts";
 import type { LogLimits } from "#specs/logging.ts";
 import type { SeccompProfile } from "#specs/seccomp-profile.ts";
 import type { ProtectedPaths } from "#specs/system-paths.ts";
@@ -23,6 +23,8 @@ export type Limits = {
   /** CPUs and memory nodes, such as "0-2,4". Empty: all. */
   readonly cpusetCpus?: string;
   readonly cpusetMems?: string;
+  /** From 10 to 1000: the share of busy disks. 0: the default of the kernel. */
+  readonly diskWeight?: number;
 };
 
 export type FileMount = {
@@ -91,6 +93,11 @@ export type ContainerSpec = {
   /** Other devices that the container may use, such as "c 189:* rwm". */
   readonly deviceRules?: readonly string[];
   readonly diskLimits?: DiskLimits | undefined;
+  /** The rates are weights. */
+  readonly deviceWeights?: readonly DiskRate[];
+  readonly oomKillDisable?: boolean;
+  /** For config.json. None may be one that the runtime acts on, see specs/runtime-annotations.ts. */
+  readonly annotations?: Readonly<Record<string, string>>;
   readonly sysctls: Readonly<Record<string, string>>;
   /** Namespaces that are not the container's own: that of the node, or the one at a path. */
   readonly shared?: Readonly<Partial<Record<"pid" | "ipc" | "uts" | "cgroup", "host" | { readonly path: string }>>>;

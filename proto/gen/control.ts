@@ -405,6 +405,7 @@ export interface UpdateContainerRequest {
     | undefined;
   /** the alias of a link on the default network */
   removeLink?: string | undefined;
+  diskWeight?: number | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -5233,6 +5234,9 @@ export const UpdateContainerRequest: MessageFns<UpdateContainerRequest> = {
     if (message.removeLink !== undefined) {
       writer.uint32(114).string(message.removeLink);
     }
+    if (message.diskWeight !== undefined) {
+      writer.uint32(120).uint32(message.diskWeight);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -5361,6 +5365,14 @@ export const UpdateContainerRequest: MessageFns<UpdateContainerRequest> = {
             message.removeLink = reader.string();
             continue;
           }
+          case 15: {
+            if (tag !== 120) {
+              break;
+            }
+
+            message.diskWeight = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5405,6 +5417,7 @@ export const UpdateContainerRequest: MessageFns<UpdateContainerRequest> = {
     message.memoryReservationBytes = object.memoryReservationBytes ?? undefined;
     message.dockerSettings = object.dockerSettings ?? undefined;
     message.removeLink = object.removeLink ?? undefined;
+    message.diskWeight = object.diskWeight ?? undefined;
     return message;
   },
 };

@@ -316,6 +316,7 @@ export interface NodeDescription {
   encryptionKeys: EncryptionKey[];
   /** volume -> when a task began or stopped to use it last (ms); several nodes may have different files of one volume */
   volumeUses: { [key: string]: number };
+  cgroupFeatures?: CgroupFeatures | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -334,6 +335,14 @@ export interface NodeDescription_CapabilitiesEntry {
 export interface NodeDescription_VolumeUsesEntry {
   key: string;
   value: number;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** The settings of control groups that only some kernels have. */
+export interface CgroupFeatures {
+  oomKillDisable: boolean;
+  diskWeight: boolean;
+  deviceWeights: boolean;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -769,6 +778,14 @@ export interface ContainerSpec {
   diskLimits:
     | DiskLimits
     | undefined;
+  /** The managers remove the next three from a new container if its node lacks the feature, see CgroupFeatures. */
+  oomKillDisable: boolean;
+  /** 10 to 1000: the share of busy disks; 0: the default of the kernel */
+  diskWeight: number;
+  /** `rate` is the weight on that disk */
+  deviceWeights: DiskRate[];
+  /** for the OCI runtime and its hooks */
+  runtimeAnnotations: { [key: string]: string };
   /** the settings of a client of the Engine API as JSON, because Docker's clients expect to read back what they wrote */
   dockerSettings: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
@@ -787,6 +804,12 @@ export interface ContainerSpec_LabelsEntry {
 }
 
 export interface ContainerSpec_SysctlsEntry {
+  key: string;
+  value: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface ContainerSpec_RuntimeAnnotationsEntry {
   key: string;
   value: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
@@ -2070,6 +2093,9 @@ export const NodeDescription: MessageFns<NodeDescription> = {
     globalThis.Object.entries(message.volumeUses).forEach(([key, value]: [string, number]) => {
       NodeDescription_VolumeUsesEntry.encode({ key: key as any, value }, writer.uint32(130).fork()).join();
     });
+    if (message.cgroupFeatures !== undefined) {
+      CgroupFeatures.encode(message.cgroupFeatures, writer.uint32(138).fork()).join();
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -2231,6 +2257,14 @@ export const NodeDescription: MessageFns<NodeDescription> = {
             }
             continue;
           }
+          case 17: {
+            if (tag !== 138) {
+              break;
+            }
+
+            message.cgroupFeatures = CgroupFeatures.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2302,6 +2336,9 @@ export const NodeDescription: MessageFns<NodeDescription> = {
       },
       {},
     );
+    message.cgroupFeatures = (object.cgroupFeatures !== undefined && object.cgroupFeatures !== null)
+      ? CgroupFeatures.fromPartial(object.cgroupFeatures)
+      : undefined;
     return message;
   },
 };
@@ -2563,6 +2600,105 @@ export const NodeDescription_VolumeUsesEntry: MessageFns<NodeDescription_VolumeU
     const message = createBaseNodeDescription_VolumeUsesEntry();
     message.key = object.key ?? "";
     message.value = object.value ?? 0;
+    return message;
+  },
+};
+
+function createBaseCgroupFeatures(): CgroupFeatures {
+  return { oomKillDisable: false, diskWeight: false, deviceWeights: false };
+}
+
+export const CgroupFeatures: MessageFns<CgroupFeatures> = {
+  encode(message: CgroupFeatures, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.oomKillDisable !== false) {
+      writer.uint32(8).bool(message.oomKillDisable);
+    }
+    if (message.diskWeight !== false) {
+      writer.uint32(16).bool(message.diskWeight);
+    }
+    if (message.deviceWeights !== false) {
+      writer.uint32(24).bool(message.deviceWeights);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CgroupFeatures {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCgroupFeatures();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.oomKillDisable = reader.bool();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.diskWeight = reader.bool();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.deviceWeights = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<CgroupFeatures>): CgroupFeatures {
+    return CgroupFeatures.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<CgroupFeatures>): CgroupFeatures {
+    const message = createBaseCgroupFeatures();
+    message.oomKillDisable = object.oomKillDisable ?? false;
+    message.diskWeight = object.diskWeight ?? false;
+    message.deviceWeights = object.deviceWeights ?? false;
     return message;
   },
 };
@@ -6211,6 +6347,10 @@ function createBaseContainerSpec(): ContainerSpec {
     deviceRules: [],
     exposedPorts: [],
     diskLimits: undefined,
+    oomKillDisable: false,
+    diskWeight: 0,
+    deviceWeights: [],
+    runtimeAnnotations: {},
     dockerSettings: "",
   };
 }
@@ -6376,6 +6516,18 @@ export const ContainerSpec: MessageFns<ContainerSpec> = {
     if (message.diskLimits !== undefined) {
       DiskLimits.encode(message.diskLimits, writer.uint32(426).fork()).join();
     }
+    if (message.oomKillDisable !== false) {
+      writer.uint32(432).bool(message.oomKillDisable);
+    }
+    if (message.diskWeight !== 0) {
+      writer.uint32(440).uint32(message.diskWeight);
+    }
+    for (const v of message.deviceWeights) {
+      DiskRate.encode(v!, writer.uint32(450).fork()).join();
+    }
+    globalThis.Object.entries(message.runtimeAnnotations).forEach(([key, value]: [string, string]) => {
+      ContainerSpec_RuntimeAnnotationsEntry.encode({ key: key as any, value }, writer.uint32(458).fork()).join();
+    });
     if (message.dockerSettings !== "") {
       writer.uint32(482).string(message.dockerSettings);
     }
@@ -6836,6 +6988,41 @@ export const ContainerSpec: MessageFns<ContainerSpec> = {
             message.diskLimits = DiskLimits.decode(reader, reader.uint32());
             continue;
           }
+          case 54: {
+            if (tag !== 432) {
+              break;
+            }
+
+            message.oomKillDisable = reader.bool();
+            continue;
+          }
+          case 55: {
+            if (tag !== 440) {
+              break;
+            }
+
+            message.diskWeight = reader.uint32();
+            continue;
+          }
+          case 56: {
+            if (tag !== 450) {
+              break;
+            }
+
+            message.deviceWeights.push(DiskRate.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 57: {
+            if (tag !== 458) {
+              break;
+            }
+
+            const entry57 = ContainerSpec_RuntimeAnnotationsEntry.decode(reader, reader.uint32());
+            if (entry57.value !== undefined) {
+              message.runtimeAnnotations[entry57.key] = entry57.value;
+            }
+            continue;
+          }
           case 60: {
             if (tag !== 482) {
               break;
@@ -6964,6 +7151,16 @@ export const ContainerSpec: MessageFns<ContainerSpec> = {
     message.diskLimits = (object.diskLimits !== undefined && object.diskLimits !== null)
       ? DiskLimits.fromPartial(object.diskLimits)
       : undefined;
+    message.oomKillDisable = object.oomKillDisable ?? false;
+    message.diskWeight = object.diskWeight ?? 0;
+    message.deviceWeights = object.deviceWeights?.map((e) => DiskRate.fromPartial(e)) || [];
+    message.runtimeAnnotations = (globalThis.Object.entries(object.runtimeAnnotations ?? {}) as [string, string][])
+      .reduce((acc: { [key: string]: string }, [key, value]: [string, string]) => {
+        if (value !== undefined) {
+          acc[key] = globalThis.String(value);
+        }
+        return acc;
+      }, {});
     message.dockerSettings = object.dockerSettings ?? "";
     return message;
   },
@@ -7224,6 +7421,93 @@ export const ContainerSpec_SysctlsEntry: MessageFns<ContainerSpec_SysctlsEntry> 
   },
   fromPartial(object: DeepPartial<ContainerSpec_SysctlsEntry>): ContainerSpec_SysctlsEntry {
     const message = createBaseContainerSpec_SysctlsEntry();
+    message.key = object.key ?? "";
+    message.value = object.value ?? "";
+    return message;
+  },
+};
+
+function createBaseContainerSpec_RuntimeAnnotationsEntry(): ContainerSpec_RuntimeAnnotationsEntry {
+  return { key: "", value: "" };
+}
+
+export const ContainerSpec_RuntimeAnnotationsEntry: MessageFns<ContainerSpec_RuntimeAnnotationsEntry> = {
+  encode(message: ContainerSpec_RuntimeAnnotationsEntry, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.key !== "") {
+      writer.uint32(10).string(message.key);
+    }
+    if (message.value !== "") {
+      writer.uint32(18).string(message.value);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ContainerSpec_RuntimeAnnotationsEntry {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseContainerSpec_RuntimeAnnotationsEntry();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.key = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.value = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ContainerSpec_RuntimeAnnotationsEntry>): ContainerSpec_RuntimeAnnotationsEntry {
+    return ContainerSpec_RuntimeAnnotationsEntry.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ContainerSpec_RuntimeAnnotationsEntry>): ContainerSpec_RuntimeAnnotationsEntry {
+    const message = createBaseContainerSpec_RuntimeAnnotationsEntry();
     message.key = object.key ?? "";
     message.value = object.value ?? "";
     return message;

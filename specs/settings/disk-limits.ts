@@ -1,9 +1,11 @@
 // Settings that limit the use of disks. As in Docker, `service create` has no flags for them.
+
 import type { DiskRate } from "#proto/gen/types.ts";
-import { checkDiskRates, parseDiskRate } from "#specs/disk-limits.ts";
+import { checkDeviceWeights, checkDiskRates, checkDiskWeight, parseDiskRate } from "#specs/disk-limits.ts";
 import { formatSize, parseInteger, parseSize } from "#specs/quantities.ts";
 import { DISK_RATE } from "#specs/stack/keys.ts";
 import { addIssue, fields, items, missing, text, type Value } from "#specs/stack/reader.ts";
+import { count } from "./scalars.ts";
 import { type List, type Placed, type Setting, setting } from "./setting.ts";
 
 type Unit = {
@@ -60,4 +62,23 @@ export const diskLimits: readonly Setting[] = [
   limit("writeBps", "write", BYTES),
   limit("readIops", "read", OPERATIONS),
   limit("writeIops", "write", OPERATIONS),
+  setting("task.container.diskWeight", count, {
+    run: "--blkio-weight",
+    title: "Disk weight",
+    text: "weight of the container when disks are busy, from 10 to 1000",
+    example: "300",
+    check: checkDiskWeight,
+  }),
+  setting(
+    "task.container.deviceWeights",
+    { ...rates(OPERATIONS), placeholder: "<path:weight>" },
+    {
+      run: "--blkio-weight-device",
+      title: "Weights on disks",
+      text: "a disk with the weight of the container on it",
+      hint: '"/dev/sda:300"',
+      example: "/dev/sda:300",
+      check: checkDeviceWeights,
+    },
+  ),
 ];

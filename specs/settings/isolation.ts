@@ -3,10 +3,11 @@
 import { checkDeviceRules } from "#specs/devices.ts";
 import { checkExposed } from "#specs/exposed-ports.ts";
 import type { Issues } from "#specs/issues.ts";
+import { checkRuntimeAnnotations } from "#specs/runtime-annotations.ts";
 import { profileProblem, seccompValue } from "#specs/seccomp-profile.ts";
 import { text as textOf } from "#specs/stack/reader.ts";
-import { texts } from "./lists.ts";
-import { count, size, text } from "./scalars.ts";
+import { mapping, texts } from "./lists.ts";
+import { count, size, text, toggle } from "./scalars.ts";
 import { type List, type Scalar, type Setting, setting } from "./setting.ts";
 
 /** In stack files, the namespaces of other services are ignored, because their tasks may be on other nodes. */
@@ -149,6 +150,20 @@ export const isolation: readonly Setting[] = [
     text: "NUMA nodes whose memory the container may use",
     example: "0",
     check: cpuList,
+  }),
+  setting("task.container.oomKillDisable", toggle, {
+    run: "--oom-kill-disable",
+    title: "OOM killer disabled",
+    text: "let processes wait at the memory limit instead of killing them; only with cgroup v1",
+    example: "true",
+  }),
+  setting("task.container.runtimeAnnotations", mapping("<key=value>"), {
+    run: "--annotation",
+    title: "Annotations",
+    text: "an annotation for the OCI runtime",
+    example: "com.example.tier=batch",
+    docker: "keys that control crun, such as `run.oci.*`, are refused",
+    check: checkRuntimeAnnotations,
   }),
   setting("task.reservations.memoryBytes", size, {
     run: "--memory-reservation",

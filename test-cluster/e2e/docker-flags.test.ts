@@ -179,6 +179,15 @@ describe("flags of Docker", function () {
     at("cluster", "update", "--allow-privileged=false");
   });
 
+  it("run --oom-kill-disable has an effect or a warning, and --annotation reaches the runtime", async () => {
+    const flags = ["--name", "noted", "-m", "32m", "--oom-kill-disable", "--annotation", "com.example.tier=batch"];
+    const { out, err } = await start(["run", "-d", ...flags, IMAGE]).ended;
+    const control = at("exec", "noted", "sh", "-c", "cat /sys/fs/cgroup/memory/memory.oom_control 2>&1 || true");
+    expect(control.includes("oom_kill_disable 1")).to.equal(!err.includes("discarded"));
+    const config = join(cluster.node("node1").dir, "data/containers", out.trim(), "config.json");
+    expect(JSON.parse(cluster.onHost("node1", "cat", config)).annotations).to.include({ "com.example.tier": "batch" });
+  });
+
   it("a terminal shows the bytes of the program unchanged", () => {
     const tsctl = `${join(ROOT, "bin/tsctl")} --host unix:${cluster.node("node1").socket}`;
     const command = `${tsctl} run -it --rm ${IMAGE} sh -c 'stty -onlcr; printf "a\\nb"'; printf "\\nc"`;

@@ -2,13 +2,7 @@
 import type { Refusal } from "#tsctl/flags/refused-options.ts";
 import { ONLY_WINDOWS } from "#tsctl/flags/windows-options.ts";
 
-const NO_DISK_WEIGHTS = {
-  reason: "containers have no weights on disks",
-  remedy: "Create the container with --device-read-bps or another limit",
-};
-
 export const UPDATE_REFUSALS: readonly Refusal[] = [
-  { flags: ["--blkio-weight <weight>"], ...NO_DISK_WEIGHTS, usual: ["0"] },
   {
     flags: ["--cpu-rt-period <us>", "--cpu-rt-runtime <us>"],
     reason: "containers get no real-time CPU time",
@@ -18,22 +12,15 @@ export const UPDATE_REFUSALS: readonly Refusal[] = [
 
 export const RUN_REFUSALS: readonly Refusal[] = [
   ...UPDATE_REFUSALS,
-  { flags: ["--blkio-weight-device <limit>"], ...NO_DISK_WEIGHTS },
   { flags: ["--storage-opt <option>"], reason: "the files of a container have no limit of size" },
   {
     flags: ["--cpu-count <n>", "--cpu-percent <n>", "--io-maxbandwidth <size>", "--io-maxiops <n>"],
     reason: ONLY_WINDOWS,
   },
-  { flags: ["--annotation <key=value>"], reason: "the runtime gets no annotations", remedy: "Use --label" },
   {
     flags: ["--cgroup-parent <path>"],
     reason: "all containers of a node have the same parent",
     remedy: "Set --cgroup-parent of tswarm-agent",
-  },
-  {
-    flags: ["--oom-kill-disable"],
-    reason: "the OOM killer can't be turned off",
-    remedy: "Use --oom-score-adj, or a higher --memory",
   },
   { flags: ["--runtime <name>"], reason: "all containers run with crun", usual: ["crun", "runc"] },
   {

@@ -7,10 +7,12 @@ import type { Verb } from "#tsctl/cli.ts";
 import { cpuQuotaOptions } from "#tsctl/container/options.ts";
 import { UPDATE_REFUSALS } from "#tsctl/container/refusals.ts";
 import { refusedOptions } from "#tsctl/flags/refused-options.ts";
+import { writeLine } from "#tsctl/output/control-characters.ts";
 import { forEachName } from "#tsctl/output/each.ts";
 
 type Options = CpuQuotaFlags & {
   readonly [K in
+    | "blkioWeight"
     | "memory"
     | "memoryReservation"
     | "memorySwap"
@@ -30,6 +32,7 @@ const changesOf = (options: Options): Omit<UpdateContainerRequest, "ref" | "name
     memoryReservationBytes: read.size("--memory-reservation", options.memoryReservation),
     nanoCpus: readCpuQuota(options, read) ?? read.cpus("--cpus", options.cpus),
     cpuShares: read.count("--cpu-shares", options.cpuShares),
+    diskWeight: read.count("--blkio-weight", options.blkioWeight) || undefined,
     cpusetCpus: options.cpusetCpus,
     cpusetMems: options.cpusetMems,
     pids: options.pidsLimit === "-1" ? 0 : read.count("--pids-limit", options.pidsLimit),
@@ -50,13 +53,15 @@ export const containerUpdate: Verb = (program, cli) =>
     .option("-c, --cpu-shares <n>", "weight of the container when the CPUs are busy; 1024 is usual")
     .option("--cpuset-cpus <cpus>", "CPUs that the container may use, for example 0-2")
     .option("--cpuset-mems <nodes>", "NUMA nodes whose memory the container may use, for example 0")
+    .option("--blkio-weight <n>", "weight of the container when disks are busy, from 10 to 1000")
     .option("--pids-limit <n>", "maximum number of processes; -1 means unlimited")
     .option("--restart <policy>", "no, on-failure[:attempts], always or unless-stopped")
     .action(async (refs: string[], options: Options) => {
       const changes = changesOf(options);
       const control = await cli.control();
       await forEachName(cli, refs, async (ref) => {
-        await control.updateContainer({ ...changes, ref, name: "" });
+        const { warnings } = await control.updateContainer({ ...changes, ref, name: "" });
+        for (const warning of warnings) writeLine(cli.err, `warning: ${warning}`);
         cli.out.write(`${ref}\n`);
       });
     });

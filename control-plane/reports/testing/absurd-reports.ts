@@ -28,6 +28,7 @@ export const HONEST: NodeDescription = {
   volumes: ["shop_db"],
   volumeUses: { shop_db: 1_800_000_000_000 },
   componentErrors: ["networking: EMFILE: too many open files"],
+  cgroupFeatures: { oomKillDisable: true, diskWeight: false, deviceWeights: false },
   encryptionKeys: [
     { epoch: 1, publicKey: Buffer.alloc(32, 7), spiSalt: Buffer.alloc(16, 9), worn: true, behindNat: true },
   ],

@@ -57,13 +57,14 @@ export type OciProcess = {
   noNewPrivileges: boolean;
 };
 export type OciThrottle = { major: number; minor: number; rate: number };
+type OciWeight = { major: number; minor: number; weight: number };
 export type OciResources = {
   devices: { allow: boolean; access: string; type?: string; major?: number; minor?: number }[];
-  memory?: { limit?: number; swap?: number; swappiness?: number };
+  memory?: { limit?: number; swap?: number; swappiness?: number; disableOOMKiller?: boolean };
   cpu?: { quota?: number; period?: number; shares?: number; cpus?: string; mems?: string };
   pids?: { limit: number };
   /** By name, such as "throttleReadBpsDevice". */
-  blockIO?: Record<string, OciThrottle[]>;
+  blockIO?: Record<string, (OciThrottle | OciWeight)[]>;
 };
 export type OciConfig = {
   ociVersion: string;
@@ -220,12 +221,14 @@ const resources = (limits: Limits, devices: OciResources["devices"]): OciResourc
   };
 };
 
-const withSwappiness = (
-  all: OciResources,
-  { memorySwappiness = -1 }: Limits,
-  { hasSwappiness }: HostFacts,
-): OciResources =>
-  hasSwappiness && memorySwappiness >= 0 ? { ...all, memory: { ...all.memory, swappiness: memorySwappiness } } : all;
+const withMemoryOptions = (all: OciResources, spec: ContainerSpec, { hasSwappiness }: HostFacts): OciResources => {
+  const { memorySwappiness = -1 } = spec.limits;
+  const options = {
+    ...(hasSwappiness && memorySwappiness >= 0 && { swappiness: memorySwappiness }),
+    ...(spec.oomKillDisable && { disableOOMKiller: true }),
+  };
+  return Object.keys(options).length === 0 ? all : { ...all, memory: { ...all.memory, ...options } };
+};
 
 /**
  * A user other than root starts without effective capabilities. A setuid program can regain those in the bounding set.
@@ -344,7 +347,7 @@ export const ociConfig = (
       noNewPrivileges: spec.noNewPrivileges ?? false,
     },
     mounts: [...system, ...added],
-    annotations: { "org.tswarm.task": spec.id, "org.tswarm.task.name": spec.taskName },
+    annotations: { ...spec.annotations, "org.tswarm.task": spec.id, "org.tswarm.task.name": spec.taskName },
     linux: {
       cgroupsPath: cgroupPathOf(host.cgroupParent, spec.id),
       namespaces: [
@@ -356,7 +359,7 @@ export const ociConfig = (
         ...(spec.netns === "host" ? [] : [{ type: "network", path: spec.netns.path }]),
       ],
       devices: devices.map(({ node }) => node),
-      resources: withSwappiness(resources(spec.limits, deviceRules(spec, devices)), spec.limits, host),
+      resources: withMemoryOptions(resources(spec.limits, deviceRules(spec, devices)), spec, host),
       sysctl: {
         // As in Docker since 20.10, a container with its own network namespace may bind low ports and ping without
         // capabilities.
