@@ -238,6 +238,7 @@ const main = async (): Promise<void> => {
   const containers = createContainerFeed(kept.current, {
     pathsOf: (id) => taskPaths(tasksDir, id),
     statuses: tasks.statuses,
+    healthLog: tasks.healthLog,
     has: (id) => tasks.get(id) !== undefined,
   });
 

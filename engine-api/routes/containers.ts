@@ -68,9 +68,9 @@ const sharedHostname = async (
 };
 
 const inspectContainer = async ({ params, query }: Call, api: Api) => {
-  const { task, networks, paths } = await findContainer(api, params.id!);
+  const { task, networks, paths, healthLog } = await findContainer(api, params.id!);
   const sizeOf = flagOf(query, "size") ? await readSizes(api) : () => ({});
-  const details = containerInspect(task, await readSurroundings(api, [task], networks), paths);
+  const details = containerInspect(task, await readSurroundings(api, [task], networks), paths, healthLog);
   const Config = {
     ...details.Config,
     Hostname: (await sharedHostname(api, task, details.HostConfig.NetworkMode)) ?? details.Config.Hostname,

@@ -17,10 +17,10 @@ const taskRef = (ref: string): string => ref.replace(/^\//, "").replace(/^.+\.([
 export const findContainer = async (
   { local }: Pick<Api, "local">,
   ref: string,
-): Promise<{ readonly task: Task } & Pick<ListContainersResponse, "networks" | "paths">> => {
+): Promise<{ readonly task: Task } & Pick<ListContainersResponse, "networks" | "paths" | "healthLog">> => {
   try {
-    const { tasks, networks, paths } = await local.listContainers({ ref: taskRef(ref) });
-    return { task: tasks[0]!, networks, paths };
+    const { tasks, networks, paths, healthLog } = await local.listContainers({ ref: taskRef(ref) });
+    return { task: tasks[0]!, networks, paths, healthLog };
   } catch (error) {
     throw error instanceof TswarmError && error.code === "not_found" ? noSuchContainer(ref) : error;
   }

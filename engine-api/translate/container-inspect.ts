@@ -22,7 +22,7 @@ import type { ImageConfig } from "#engine-api/translate/image-config.ts";
 import { mountToDocker } from "#engine-api/translate/mounts.ts";
 import { envToDocker, healthToDocker } from "#engine-api/translate/task-spec.ts";
 import { NEVER, stopTimeoutOf, timeText } from "#engine-api/translate/times.ts";
-import type { ContainerPaths } from "#proto/gen/node.ts";
+import type { ContainerPaths, HealthLog } from "#proto/gen/node.ts";
 import { type ContainerSpec, type Mount, RestartCondition, type Task, TaskState } from "#proto/gen/types.ts";
 import { DOMAIN_SYSCTL } from "#specs/container.ts";
 import { containerId, defaultHostname } from "#specs/container-id.ts";
@@ -31,21 +31,26 @@ import { defaultLinks, parseLinks } from "#specs/links.ts";
 import { isAutoRemoved } from "#specs/standalone-container.ts";
 import { protectedPaths } from "#specs/system-paths.ts";
 
-const healthLog = (task: Task) => {
-  const results = task.status?.health?.results ?? [];
-  const failures = results.length - 1 - results.findLastIndex(({ exitCode }) => exitCode === 0);
+/** A restarted agent only has the checks before the last change of the health. */
+const recordedLog = ({ status }: Task): HealthLog => {
+  const results = status?.health?.results ?? [];
   return {
-    // Docker calls every container unhealthy that has ended.
-    Status: dockerState(task) === "exited" ? "unhealthy" : dockerHealth(task),
-    FailingStreak: failures,
-    Log: results.map(({ at, exitCode, output }) => ({
-      Start: timeText(at),
-      End: timeText(at),
-      ExitCode: exitCode,
-      Output: output,
-    })),
+    entries: results.map(({ at, exitCode, output }) => ({ start: at, end: at, exitCode, output })),
+    failures: results.length - 1 - results.findLastIndex(({ exitCode }) => exitCode === 0),
   };
 };
+
+const healthOf = (task: Task, { entries, failures }: HealthLog) => ({
+  // Docker calls every container unhealthy that has ended.
+  Status: dockerState(task) === "exited" ? "unhealthy" : dockerHealth(task),
+  FailingStreak: failures,
+  Log: entries.map(({ start, end, exitCode, output }) => ({
+    Start: timeText(start),
+    End: timeText(end),
+    ExitCode: exitCode,
+    Output: output,
+  })),
+});
 
 /**
  * Whether the last run has ended and the next one has not begun. To Docker, a container runs while it is restarted. Compose
@@ -56,7 +61,7 @@ const isBetweenRuns = ({ run, desiredState, status }: Task): boolean =>
   desiredState === TaskState.TASK_RUNNING &&
   ((status?.run ?? 0) < run || (status?.state ?? 0) < TaskState.TASK_RUNNING);
 
-const stateOf = (task: Task) => {
+const stateOf = (task: Task, healthLog: HealthLog | undefined) => {
   const state = dockerState(task);
   const { pid = 0, exitCode = 0, error = "", startedAt = 0, at = 0, health } = task.status ?? {};
   const isUp = state === "running" || state === "paused";
@@ -73,7 +78,7 @@ const stateOf = (task: Task) => {
     Error: startedAt === 0 ? error : "",
     StartedAt: timeText(startedAt),
     FinishedAt: startedAt === 0 || isUp ? NEVER : timeText(at),
-    ...(health && { Health: healthLog(task) }),
+    ...(health && { Health: healthOf(task, healthLog ?? recordedLog(task)) }),
   };
 };
 
@@ -317,7 +322,12 @@ const NO_ENDPOINT = {
 };
 
 /** @param paths the files of the container on the node */
-export const containerInspect = (task: Task, surroundings: Surroundings, paths?: ContainerPaths) => {
+export const containerInspect = (
+  task: Task,
+  surroundings: Surroundings,
+  paths?: ContainerPaths,
+  healthLog?: HealthLog,
+) => {
   // They are written at the first start.
   const files = dockerState(task) === "created" ? undefined : paths;
   const container = task.spec!.container!;
@@ -329,7 +339,7 @@ export const containerInspect = (task: Task, surroundings: Surroundings, paths?:
     Created: timeText(task.meta?.createdAt ?? 0),
     Path: program,
     Args: args,
-    State: stateOf(task),
+    State: stateOf(task, healthLog),
     Image: container.imageDigest,
     ResolvConfPath: files?.resolvConf ?? "",
     HostnamePath: files?.hostname ?? "",

@@ -10,6 +10,7 @@ describe("the feed of a node's containers", () => {
     let tasks = new Map([[task.id, task]]);
     const runner = {
       statuses: () => [],
+      healthLog: () => undefined,
       has: (id: string) => left.has(id),
       pathsOf: () => ContainerPaths.fromPartial({}),
     };

@@ -6,7 +6,7 @@ import { createQueue, type Queue } from "#base/queue.ts";
 import { withPresentAddresses } from "#node-agent/networking/lan-addresses.ts";
 import type { View } from "#node-agent/session/view.ts";
 import type { TaskStatusUpdate } from "#proto/gen/dispatcher.ts";
-import type { ContainerPaths, ListContainersResponse, WatchContainersResponse } from "#proto/gen/node.ts";
+import type { ContainerPaths, HealthLog, ListContainersResponse, WatchContainersResponse } from "#proto/gen/node.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { isIdPrefix, taskIdOf } from "#specs/container-id.ts";
 
@@ -52,11 +52,12 @@ type Runner = {
   statuses(): readonly TaskStatusUpdate[];
   has(taskId: string): boolean;
   pathsOf(taskId: string): ContainerPaths;
+  healthLog(taskId: string): HealthLog | undefined;
 };
 
 export const createContainerFeed = (
   view: () => Pick<View, "tasks" | "networks">,
-  { statuses, has, pathsOf }: Runner,
+  { statuses, has, pathsOf, healthLog }: Runner,
 ): ContainerFeed => {
   const watchers = new Set<{ readonly id: string; readonly queue: Queue<WatchContainersResponse> }>();
   let seen: View["tasks"] = new Map();
@@ -79,6 +80,7 @@ export const createContainerFeed = (
       tasks: found.map((task) => withStatus(task, known.get(task.id))),
       networks: [...networks.values()],
       paths: ref === "" ? undefined : pathsOf(found[0]!.id),
+      healthLog: ref === "" ? undefined : healthLog(found[0]!.id),
     };
   };
 

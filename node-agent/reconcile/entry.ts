@@ -1,10 +1,12 @@
 // The state that the task runner keeps for each task.
+
 import type { Clock } from "#base/clock.ts";
 import { isSameName } from "#base/same-name.ts";
 import { type Changes, createChanges } from "#node-agent/reconcile/changes.ts";
 import type { ContainerSpec, ExitStatus } from "#node-agent/runtime/runtime.ts";
 import { isEnded, type Observed } from "#node-agent/task/step.ts";
 import type { Counters } from "#node-agent/usage/counters.ts";
+import type { HealthLog } from "#proto/gen/node.ts";
 import { type Task, TaskState, TaskStatus } from "#proto/gen/types.ts";
 
 /** The status message of a task that waits for its clients to disconnect before it stops. */
@@ -24,6 +26,8 @@ export type Entry = {
   drainingSince: number | undefined;
   /** Undefined for a container that an earlier agent process has created. */
   netns: ContainerSpec["netns"] | undefined;
+  /** The health checks that this agent process has run, also in earlier runs of the container. */
+  healthLog?: HealthLog | undefined;
   /** How often this agent has paused the container. */
   pauses: number;
   /** What the container had used when it ended. */

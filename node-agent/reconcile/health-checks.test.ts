@@ -57,6 +57,18 @@ describe("health checks", () => {
     expect(host.reports).to.have.length(reports);
   });
 
+  it("keeps the last five checks with their unchanged output", async () => {
+    const { runner } = await host.agent();
+    const output = `${"x".repeat(1_000)}\n`;
+    host.runtime.probes.set("a", { code: 1, output });
+    runner.assign(view(checked("a", "")));
+    await settle();
+    await pass(7);
+    const { entries, failures } = runner.healthLog("a")!;
+    expect(entries.map((entry) => entry.output)).to.deep.equal(Array(5).fill(output));
+    expect(failures).to.equal(7);
+  });
+
   it("stops an unhealthy container, and reports the output of the last check", async () => {
     const { runner } = await host.agent();
     runner.assign(view(checked("a")));
@@ -103,7 +115,7 @@ describe("health checks", () => {
     await pass(3);
     expect(last("a")).to.deep.include({
       state: TASK_FAILED,
-      error: "task: unhealthy container: the health check took longer than 30 s",
+      error: "task: unhealthy container: Health check exceeded timeout (30s)",
     });
   });
 

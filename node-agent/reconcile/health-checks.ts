@@ -1,4 +1,5 @@
 // Runs the health checks of all containers on this node.
+
 import type { Clock } from "#base/clock.ts";
 import { TswarmError } from "#base/errors.ts";
 import { createFairLimiter } from "#base/fair-limiter.ts";
@@ -8,7 +9,9 @@ import type { Preparation } from "#node-agent/reconcile/preparation.ts";
 import type { Statuses } from "#node-agent/reconcile/statuses.ts";
 import type { Probe, ProbeResult, Runtime } from "#node-agent/runtime/runtime.ts";
 import { afterCheck, type Check, checkOf, delayOf, firstProgress, type Progress } from "#node-agent/task/health.ts";
+import type { HealthLogEntry } from "#proto/gen/node.ts";
 import type { CommandResult } from "#proto/gen/types.ts";
+import { formatDuration } from "#specs/quantities.ts";
 
 const MAX_CONCURRENT_CHECKS = 16;
 /**
@@ -18,6 +21,8 @@ const MAX_CONCURRENT_CHECKS = 16;
 const BUSY_MS = 1_000;
 /** The error of a task, which is written to the replicated state, contains this part of the output. */
 const MAX_OUTPUT = 256;
+/** As in Docker. */
+const LOG_ENTRIES = 5;
 
 export type HealthChecksOptions = {
   readonly runtime: Pick<Runtime, "probe">;
@@ -44,11 +49,16 @@ type Checked = {
   cancel: () => void;
 };
 
-const resultOf = ({ code, output }: ProbeResult, at: number, { timeoutMs }: Check): CommandResult => {
-  const shown = output.length > MAX_OUTPUT ? `${output.slice(0, MAX_OUTPUT)}…` : output;
-  if (code !== undefined) return { at, exitCode: code, output: shown };
-  const late = `the health check took longer than ${timeoutMs / 1_000} s`;
-  return { at, exitCode: -1, output: shown === "" ? late : `${late}: ${shown}` };
+/** Tools look for Docker's words. */
+const logEntryOf = ({ code, output }: ProbeResult, start: number, end: number, check: Check): HealthLogEntry => {
+  if (code !== undefined) return { start, end, exitCode: code, output };
+  const late = `Health check exceeded timeout (${formatDuration(check.timeoutMs)})`;
+  return { start, end, exitCode: -1, output: output === "" ? late : `${late}: ${output}` };
+};
+
+const resultOf = ({ start, exitCode, output }: HealthLogEntry): CommandResult => {
+  const text = output.trim();
+  return { at: start, exitCode, output: text.length > MAX_OUTPUT ? `${text.slice(0, MAX_OUTPUT)}…` : text };
 };
 
 export const createHealthChecks = (options: HealthChecksOptions): HealthChecks => {
@@ -61,14 +71,14 @@ export const createHealthChecks = (options: HealthChecksOptions): HealthChecks =
     const { id, serviceId } = entry.task;
     let began = 0;
     let pauses = 0;
-    let result: CommandResult | undefined;
+    let result: HealthLogEntry | undefined;
     try {
       await limiter.run(serviceId || id, async () => {
         if (running.get(entry) !== checked || entry.status.paused) return;
         began = clock.monotonic();
         pauses = entry.pauses;
         const at = clock.now();
-        result = resultOf(await checked.probe.run(check.timeoutMs), at, check);
+        result = logEntryOf(await checked.probe.run(check.timeoutMs), at, clock.now(), check);
       });
     } catch (thrown) {
       // The agent could not start the program, for example for lack of file descriptors. This says nothing about the
@@ -80,7 +90,9 @@ export const createHealthChecks = (options: HealthChecksOptions): HealthChecks =
     // A pause freezes the check too, so it may have taken too long.
     if (result !== undefined && entry.pauses === pauses) {
       const before = checked.progress.health.state;
-      checked.progress = afterCheck(check, checked.progress, result, began - startedAt);
+      checked.progress = afterCheck(check, checked.progress, resultOf(result), began - startedAt);
+      const entries = [...(entry.healthLog?.entries ?? []), result].slice(-LOG_ENTRIES);
+      entry.healthLog = { entries, failures: checked.progress.failures };
       if (checked.progress.health.state !== before) statuses.setHealth(entry, checked.progress.health);
     }
     schedule(checked);
@@ -115,6 +127,7 @@ export const createHealthChecks = (options: HealthChecksOptions): HealthChecks =
       const probe = runtime.probe(task.id, check.args);
       const checked = { entry, check, probe, startedAt, progress: firstProgress(status.health), cancel: () => {} };
       running.set(entry, checked);
+      entry.healthLog &&= { ...entry.healthLog, failures: 0 };
       if (!isAdopted) statuses.setHealth(entry, checked.progress.health);
       // A restarted agent adopts all containers at once, and spreads their checks over the interval.
       schedule(checked, isAdopted ? Math.random() : 1);

@@ -39,6 +39,7 @@ import { isEnded } from "#node-agent/task/step.ts";
 import type { Counters } from "#node-agent/usage/counters.ts";
 import type { Volumes } from "#node-agent/volumes/volumes.ts";
 import type { TaskStatusUpdate } from "#proto/gen/dispatcher.ts";
+import type { HealthLog } from "#proto/gen/node.ts";
 import { type Task, TaskState } from "#proto/gen/types.ts";
 
 /** Creating and starting containers is limited by the CPU. More at a time would only need more memory. */
@@ -70,6 +71,7 @@ export type TaskRunner = {
   get(taskId: string): RunnerTask | undefined;
   /** The id of the task with this id, or of the standalone container with this name, if this node has it. */
   idOf(ref: string): string | undefined;
+  healthLog(taskId: string): HealthLog | undefined;
   /** Opens the files of a container, which need not run. Throws `not_found` if the task or its image is not on this node. */
   openFiles(taskId: string): Promise<OpenFiles>;
   readonly requests: ContainerRequests;
@@ -230,6 +232,7 @@ export const startTaskRunner = async (given: TaskRunnerOptions): Promise<TaskRun
         .map(statuses.updateOf),
     get: (taskId) => (entries.has(taskId) ? runnerTask(entries.get(taskId)!, tasksDir) : undefined),
     idOf: (ref) => (entries.has(ref) ? ref : containerNamed(entries.values(), ref)?.task.id),
+    healthLog: (taskId) => entries.get(taskId)?.healthLog,
     openFiles,
     running: () => [...entries.values()].filter((e) => e.container === "running").length,
     holders: () => [...entries.values()].filter((e) => e.holdsResources).map((e) => e.task),

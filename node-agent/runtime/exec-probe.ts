@@ -21,6 +21,6 @@ export const createExecProbe = (exec: () => Promise<ExecHandle>): Probe => ({
     const timer = setTimeout(() => late.resolve(undefined), timeoutMs);
     const code = await Promise.race([ended, late.promise]).finally(() => clearTimeout(timer));
     if (code === undefined) handle.kill();
-    return { code, output: output.toString().trim() };
+    return { code, output: output.toString() };
   },
 });

@@ -27,7 +27,8 @@ describeWithCrun("probe", fileURLToPath(import.meta.url), () => {
   };
   const probe = async (id: string, args: string[], timeoutMs = LIMIT_MS) => {
     const started = runtime.probe(id, args);
-    return started.run(timeoutMs).finally(started.close);
+    const { code, output } = await started.run(timeoutMs).finally(started.close);
+    return { code, output: output.trim() };
   };
   const sh = (id: string, script: string, timeoutMs?: number) => probe(id, ["sh", "-c", script], timeoutMs);
   const exec = async (id: string, script: string): Promise<string> => {
@@ -179,9 +180,9 @@ describeWithCrun("probe", fileURLToPath(import.meta.url), () => {
     const own = await runtime.pids(id);
     const script = "echo x >> /tmp/again; wc -l < /tmp/again; test $(wc -l < /tmp/again) != 2 || sleep 100";
     const repeated = runtime.probe(id, ["sh", "-c", script]);
-    expect(await repeated.run(LIMIT_MS)).to.deep.equal({ code: 0, output: "1" });
-    expect(await repeated.run(LATE_MS)).to.deep.equal({ code: undefined, output: "2" });
-    expect(await repeated.run(LIMIT_MS)).to.deep.equal({ code: 0, output: "3" });
+    expect(await repeated.run(LIMIT_MS)).to.deep.equal({ code: 0, output: "1\n" });
+    expect(await repeated.run(LATE_MS)).to.deep.equal({ code: undefined, output: "2\n" });
+    expect(await repeated.run(LIMIT_MS)).to.deep.equal({ code: 0, output: "3\n" });
     // The container's process need not have the lowest pid, because pids wrap around.
     for (const pid of await runtime.pids(id)) if (!own.includes(pid)) process.kill(pid, "SIGKILL");
     // Until the agent notices it, a run fails, or gets the exit code of a killed process.

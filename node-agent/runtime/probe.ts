@@ -26,7 +26,7 @@ const keepStart = (stream: Socket) => {
     if (room <= 0 && isSlow) readLater(stream);
   });
   return {
-    text: () => Buffer.concat(chunks).toString().trim(),
+    text: () => Buffer.concat(chunks).toString(),
     clear() {
       chunks = [];
       room = MAX_PROBE_OUTPUT;

@@ -172,7 +172,28 @@ export interface ListContainersRequest {
 export interface ListContainersResponse {
   tasks: Task[];
   networks: Network[];
-  paths?: ContainerPaths | undefined;
+  paths?:
+    | ContainerPaths
+    | undefined;
+  /** only for a single container */
+  healthLog?: HealthLog | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** The last health checks of a container, oldest first. Only its agent has them, in memory: managers only learn of changes. */
+export interface HealthLog {
+  entries: HealthLogEntry[];
+  /** successive failures that count */
+  failures: number;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** `start` and `end`: ms, clock of the agent. `output` is unchanged, up to 4 KiB. */
+export interface HealthLogEntry {
+  start: number;
+  end: number;
+  exitCode: number;
+  output: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -2262,6 +2283,9 @@ export const ListContainersResponse: MessageFns<ListContainersResponse> = {
     if (message.paths !== undefined) {
       ContainerPaths.encode(message.paths, writer.uint32(26).fork()).join();
     }
+    if (message.healthLog !== undefined) {
+      HealthLog.encode(message.healthLog, writer.uint32(34).fork()).join();
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -2310,6 +2334,14 @@ export const ListContainersResponse: MessageFns<ListContainersResponse> = {
             message.paths = ContainerPaths.decode(reader, reader.uint32());
             continue;
           }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.healthLog = HealthLog.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2344,6 +2376,207 @@ export const ListContainersResponse: MessageFns<ListContainersResponse> = {
     message.paths = (object.paths !== undefined && object.paths !== null)
       ? ContainerPaths.fromPartial(object.paths)
       : undefined;
+    message.healthLog = (object.healthLog !== undefined && object.healthLog !== null)
+      ? HealthLog.fromPartial(object.healthLog)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseHealthLog(): HealthLog {
+  return { entries: [], failures: 0 };
+}
+
+export const HealthLog: MessageFns<HealthLog> = {
+  encode(message: HealthLog, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.entries) {
+      HealthLogEntry.encode(v!, writer.uint32(10).fork()).join();
+    }
+    if (message.failures !== 0) {
+      writer.uint32(16).uint32(message.failures);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): HealthLog {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseHealthLog();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.entries.push(HealthLogEntry.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.failures = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<HealthLog>): HealthLog {
+    return HealthLog.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<HealthLog>): HealthLog {
+    const message = createBaseHealthLog();
+    message.entries = object.entries?.map((e) => HealthLogEntry.fromPartial(e)) || [];
+    message.failures = object.failures ?? 0;
+    return message;
+  },
+};
+
+function createBaseHealthLogEntry(): HealthLogEntry {
+  return { start: 0, end: 0, exitCode: 0, output: "" };
+}
+
+export const HealthLogEntry: MessageFns<HealthLogEntry> = {
+  encode(message: HealthLogEntry, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.start !== 0) {
+      writer.uint32(8).uint64(message.start);
+    }
+    if (message.end !== 0) {
+      writer.uint32(16).uint64(message.end);
+    }
+    if (message.exitCode !== 0) {
+      writer.uint32(24).int32(message.exitCode);
+    }
+    if (message.output !== "") {
+      writer.uint32(34).string(message.output);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): HealthLogEntry {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseHealthLogEntry();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.start = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.end = longToNumber(reader.uint64());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.exitCode = reader.int32();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.output = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<HealthLogEntry>): HealthLogEntry {
+    return HealthLogEntry.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<HealthLogEntry>): HealthLogEntry {
+    const message = createBaseHealthLogEntry();
+    message.start = object.start ?? 0;
+    message.end = object.end ?? 0;
+    message.exitCode = object.exitCode ?? 0;
+    message.output = object.output ?? "";
     return message;
   },
 };
