@@ -16,13 +16,13 @@ describe("resolveUser", () => {
     expect(resolve("33")).to.deep.equal(web);
   });
   it("uses a given group instead of the user's own groups", () => {
-    expect(resolve("web:logs")).to.deep.include({ uid: 33, gid: 50, additionalGids: [] });
-    expect(resolve("1000:70")).to.deep.equal({ uid: 1000, gid: 70, additionalGids: [], home: "/" });
+    expect(resolve("web:logs")).to.deep.include({ uid: 33, gid: 50, additionalGids: [50] });
+    expect(resolve("1000:70")).to.deep.equal({ uid: 1000, gid: 70, additionalGids: [70], home: "/" });
   });
   it("adds supplementary groups by name and number", () => {
     const withGroups = (user: string) => resolveUser(user, passwd, group, ["extra", "7"]);
     expect(withGroups("bare").additionalGids).to.deep.equal([6, 51, 7]);
-    expect(withGroups("web:logs").additionalGids).to.deep.equal([51, 7]);
+    expect(withGroups("web:logs").additionalGids).to.deep.equal([50, 51, 7]);
     expect(() => resolveUser("", passwd, group, ["audio"])).to.throw('groups: the image has no group "audio"');
   });
   it("accepts lines with missing fields", () => {

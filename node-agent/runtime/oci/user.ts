@@ -33,6 +33,8 @@ const groupId = (field: string, wanted: string, groups: readonly string[][]): nu
 /**
  * Behaves like Docker. A number that is not in /etc/passwd is accepted, with group 0. An unknown name is rejected.
  * Unless the user string names a group, the groups that list the user are added.
+ * The primary group is a supplementary one too. Otherwise a setgid program could drop it, and read files that deny access to
+ * that group (CVE-2022-36109).
  * @param more supplementary groups, as names or gids
  */
 export const resolveUser = (
@@ -57,8 +59,10 @@ export const resolveUser = (
   const resolvedUid = uid ?? Number(entry![2]);
   const added = more.map((name) => groupId("groups", name, groups));
 
-  if (wantedGroup !== "")
-    return { uid: resolvedUid, gid: groupId("user", wantedGroup, groups), additionalGids: added, home };
+  if (wantedGroup !== "") {
+    const gid = groupId("user", wantedGroup, groups);
+    return { uid: resolvedUid, gid, additionalGids: [...new Set([gid, ...added])], home };
+  }
   const gid = entry ? Number(entry[3]) : 0;
   const listed = groups.filter(([, , , members = ""]) => entry && members.split(",").includes(entry[0]!));
   const additionalGids = [gid, ...listed.map(([, , id]) => Number(id)), ...added].filter(Number.isInteger);
