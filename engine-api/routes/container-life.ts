@@ -32,6 +32,7 @@ import { inDockerWords, startFailureText } from "#engine-api/translate/docker-wo
 import { containerEvent, pruneEvent } from "#engine-api/translate/events.ts";
 import { fieldsOf } from "#engine-api/translate/fields.ts";
 import { checkConflicts } from "#engine-api/translate/host-config-checks.ts";
+import { checkResources } from "#engine-api/translate/resource-checks.ts";
 import { graceMsOf, timeFromDocker } from "#engine-api/translate/times.ts";
 import { checkUpdatable } from "#engine-api/translate/unsupported-settings.ts";
 import { RestartCondition, type Task, type TaskSpec, TaskState, type TaskStatus } from "#proto/gen/types.ts";
@@ -108,7 +109,9 @@ const createContainer = async (call: Call, api: Api): Promise<Answer> => {
   // The managers find the others.
   for (const mount of container.mounts)
     if (mount.type === "image") mount.imageDigest = (await readImage(api, mount.source))?.digest ?? "";
-  request.node = (await api.local.info({})).nodeId;
+  const info = await api.local.info({});
+  checkResources(body.object("HostConfig"), info);
+  request.node = info.nodeId;
   await addLinks(api, request.spec, body).catch(isNotTheImage);
   await addVolumesFrom(api, container, body).catch(isNotTheImage);
   const volumes = await nameVolumes(api, container);
@@ -288,6 +291,7 @@ const updateContainer = async (call: Call, api: Api): Promise<Answer> => {
   const body = fieldsOf(await call.body());
   checkUpdatable(body);
   checkConflicts(body);
+  checkResources(body, await api.local.info({}));
   const { task } = await findContainer(api, call.params.id!);
   const restart = body.object("RestartPolicy").text("Name") === "" ? undefined : restartPolicy(body);
   if (isAutoRemoved(task) && restart !== undefined && restart.condition !== RestartCondition.RESTART_NONE)

@@ -1,4 +1,5 @@
 // The requests that the agent serves itself: cluster membership, images and information about the node.
+
 import { createHash } from "node:crypto";
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -68,6 +69,12 @@ async function* pullImage(
   yield PullImageResponse.fromPartial(await pulled);
 }
 
+/** Kernels without NUMA have no list of nodes. */
+const listOnline = (kind: "cpu" | "node"): string => {
+  const path = `/sys/devices/system/${kind}/online`;
+  return existsSync(path) ? readFileSync(path, "latin1").trim() : "";
+};
+
 async function* bytesOf(requests: AsyncIterable<LoadImageRequest>): AsyncGenerator<Uint8Array> {
   for await (const { data } of requests) yield data;
 }
@@ -99,6 +106,8 @@ export const createLocalService = (
       operatingSystem: operatingSystem(),
       cgroupVersion: detectCgroups().version,
       dataDir,
+      onlineCpus: listOnline("cpu"),
+      onlineMems: listOnline("node"),
     };
   },
   listContainers: async ({ ref }) => containers.list(ref),

@@ -106,6 +106,10 @@ export interface InfoResponse {
   operatingSystem: string;
   cgroupVersion: number;
   dataDir: string;
+  /** "0-3,8"; empty if unknown */
+  onlineCpus: string;
+  /** NUMA nodes, in the same form */
+  onlineMems: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1290,6 +1294,8 @@ function createBaseInfoResponse(): InfoResponse {
     operatingSystem: "",
     cgroupVersion: 0,
     dataDir: "",
+    onlineCpus: "",
+    onlineMems: "",
   };
 }
 
@@ -1339,6 +1345,12 @@ export const InfoResponse: MessageFns<InfoResponse> = {
     }
     if (message.dataDir !== "") {
       writer.uint32(122).string(message.dataDir);
+    }
+    if (message.onlineCpus !== "") {
+      writer.uint32(130).string(message.onlineCpus);
+    }
+    if (message.onlineMems !== "") {
+      writer.uint32(138).string(message.onlineMems);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -1484,6 +1496,22 @@ export const InfoResponse: MessageFns<InfoResponse> = {
             message.dataDir = reader.string();
             continue;
           }
+          case 16: {
+            if (tag !== 130) {
+              break;
+            }
+
+            message.onlineCpus = reader.string();
+            continue;
+          }
+          case 17: {
+            if (tag !== 138) {
+              break;
+            }
+
+            message.onlineMems = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1530,6 +1558,8 @@ export const InfoResponse: MessageFns<InfoResponse> = {
     message.operatingSystem = object.operatingSystem ?? "";
     message.cgroupVersion = object.cgroupVersion ?? 0;
     message.dataDir = object.dataDir ?? "";
+    message.onlineCpus = object.onlineCpus ?? "";
+    message.onlineMems = object.onlineMems ?? "";
     return message;
   },
 };
