@@ -24,7 +24,8 @@ export const isAtRest = (task: Task): boolean =>
 export const showsSystemPaths = (option: string): boolean => /^systempaths[:=]unconfined$/.test(option);
 
 /** Whether a security option keeps processes from getting more rights, for example from setuid programs. */
-export const forbidsNewPrivileges = (option: string): boolean => /^no-new-privileges([:=]true)?$/.test(option);
+export const forbidsNewPrivileges = (option: string): boolean =>
+  /^no-new-privileges([:=](1|t|T|true|True|TRUE))?$/.test(option);
 
 /** Set by `tsctl run --rm`. The managers remove the container after it has ended. */
 export const AUTO_REMOVE_LABEL = "tswarm.auto-remove";

@@ -3,6 +3,7 @@ import { fieldError, TswarmError } from "#base/errors.ts";
 import type { Api, Call } from "#engine-api/http/route.ts";
 import { lifeRoutes } from "#engine-api/routes/container-life.ts";
 import type { DockerEvent } from "#engine-api/translate/events.ts";
+import { InfoResponse } from "#proto/gen/node.ts";
 import { Task, TaskState } from "#proto/gen/types.ts";
 
 const web = Task.fromPartial({
@@ -16,7 +17,7 @@ const ended = Task.fromPartial({ id: "t2", name: "ended", requestedPorts: [{ tar
 const createApi = (events: DockerEvent[]) => {
   const missing = (what: string) => new TswarmError("not_found", `${what} not found`);
   const local = {
-    info: async () => ({ state: "active", nodeId: "n1" }),
+    info: async () => InfoResponse.fromPartial({ state: "active", nodeId: "n1" }),
     inspectImage: async ({ ref, platform }: { ref: string; platform: string }) => {
       if (ref === "nosuch" || platform === "linux/s390x") throw missing(ref);
       return { digest: "sha256:1", config: JSON.stringify({ config: ref === "web" ? { Cmd: ["serve"] } : {} }) };
@@ -54,6 +55,7 @@ const send = async (
     params: { id },
     query: new URLSearchParams(query),
     signal: new AbortController().signal,
+    request: { headers: { "content-length": String(JSON.stringify(body).length) } },
     body: async () => body,
   };
   await handle(call as unknown as Call, createApi(events));
@@ -107,6 +109,11 @@ describe("a kill", () => {
 });
 
 describe("a start", () => {
+  it("refuses settings in its body", async () => {
+    const error = await send("/containers/{id}/start", { Binds: ["/a:/b"] }).catch((thrown) => thrown);
+    expect(error.message).to.contain("non-empty request body");
+  });
+
   it("fails with Docker's words if a port is in use", async () => {
     const error = await send("/containers/{id}/start", {}, { id: "ended" }).catch((thrown) => thrown);
     expect(error.message).to.equal(

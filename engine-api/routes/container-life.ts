@@ -16,6 +16,7 @@ import {
 } from "#engine-api/routes/container-volumes.ts";
 import {
   findContainer,
+  notRunning,
   readImage,
   readSurroundings,
   removeTask,
@@ -169,7 +170,16 @@ const explainPort =
     throw new TswarmError("exhausted", message, { cause: error });
   };
 
+/** Some clients send "{}" or "null". */
+const LONGEST_EMPTY_BODY = 7;
+
 const startContainer = async (call: Call, api: Api): Promise<Answer> => {
+  // Very old clients send HostConfig here. It would have no effect.
+  if (Number(call.request.headers["content-length"]) > LONGEST_EMPTY_BODY)
+    throw new TswarmError(
+      "invalid",
+      "starting container with non-empty request body was deprecated since API v1.22 and removed in v1.24",
+    );
   const { task } = await findContainer(api, call.params.id!);
   if (dockerState(task) === "paused")
     throw new TswarmError("conflict", "cannot start a paused container, try unpause instead");
@@ -188,12 +198,15 @@ const stopOptions = ({ query }: Call): { readonly graceMs: number | undefined; r
   return { graceMs, signal: query.get("signal") ?? "" };
 };
 
+const stopSignalOf = async (api: Api, task: Task, requested: string): Promise<number | undefined> => {
+  const { stopSignal = "", imageDigest = "" } = task.spec?.container ?? {};
+  return parseSignal(requested || stopSignal || (await readImage(api, imageDigest))?.config.StopSignal || "TERM");
+};
+
 /** Records the signal with which a container is asked to end. Monitors tell a stop from a crash by this event. */
 const recordStopSignal = async (api: Api, task: Task, requested: string): Promise<void> => {
   if (!isUp(task)) return;
-  const { stopSignal = "", imageDigest = "" } = task.spec?.container ?? {};
-  const name = requested || stopSignal || (await readImage(api, imageDigest))?.config.StopSignal || "TERM";
-  const signal = parseSignal(name);
+  const signal = await stopSignalOf(api, task, requested);
   if (signal !== undefined) api.events.add(containerEvent(task, "kill", Date.now(), { signal: String(signal) }));
 };
 
@@ -220,6 +233,17 @@ const restartContainer = async (call: Call, api: Api): Promise<Answer> => {
 
 const KILL_SIGNALS = new Set(["", "KILL", "SIGKILL", "9"]);
 
+/** Returns false if the container has no process, because it waits for its restart or has just ended. */
+const sendSignal = async (api: Api, task: Task, signal: string): Promise<boolean> => {
+  try {
+    await api.control.killContainer({ ref: task.id, signal });
+    return true;
+  } catch (error) {
+    if (hasCode(error, "conflict") && task.serviceId === "") return false;
+    throw error;
+  }
+};
+
 const killContainer = async (call: Call, api: Api): Promise<Answer> => {
   const { task } = await findContainer(api, call.params.id!);
   const signal = call.query.get("signal") ?? "";
@@ -231,7 +255,13 @@ const killContainer = async (call: Call, api: Api): Promise<Answer> => {
       "conflict",
       `Cannot kill container: ${call.params.id}: Container ${containerId(task.id)} is not running`,
     );
-  await api.control.killContainer({ ref: task.id, signal });
+  if (!(await sendSignal(api, task, signal))) {
+    // A signal that would have ended the container ends its restarts.
+    if (number !== parseSignal("KILL") && number !== (await stopSignalOf(api, task, ""))) return {};
+    await api.control.stopContainer({ ref: task.id, graceMs: 0, signal: "" });
+    await untilTask(api, task.id, call.signal, hasEnded);
+    return {};
+  }
   api.events.add(containerEvent(task, "kill", Date.now(), { signal: String(number) }));
   if (KILL_SIGNALS.has(signal.toUpperCase()))
     await untilTask(api, task.id, call.signal, (now) => hasEnded(now) || now.status?.pid !== task.status?.pid);
@@ -244,10 +274,9 @@ const pauseContainer =
     const { task } = await findContainer(api, call.params.id!);
     const state = dockerState(task);
     const id = containerId(task.id);
-    if (unpause ? state !== "paused" : state !== "running") {
-      const reason = state === "paused" ? "is already paused" : unpause ? "is not paused" : "is not running";
-      throw new TswarmError("conflict", `Container ${id} ${reason}`);
-    }
+    if (unpause !== (state === "paused"))
+      throw new TswarmError("conflict", `Container ${id} ${unpause ? "is not paused" : "is already paused"}`);
+    if (!unpause && state !== "running") throw notRunning(task);
     await api.control.pauseContainer({ ref: task.id, unpause });
     await untilTask(api, task.id, call.signal, (now) => now.status?.paused !== unpause || hasEnded(now));
     return {};

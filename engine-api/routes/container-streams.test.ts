@@ -116,7 +116,7 @@ describe("a client that waits for the end of a container", () => {
       };
       const events = { lastExitCode: () => 5 };
       const query = new URLSearchParams("condition=next-exit");
-      const call = { params: { id: "web" }, query, signal: new AbortController().signal };
+      const call = { params: { id: "web" }, query, version: 44, signal: new AbortController().signal };
       const answer = await route.handle(call as unknown as Call, { control, local, events } as unknown as Api);
       expect(await text((answer as StreamAnswer).stream)).to.equal(`{"StatusCode":${expected}}\n`);
     });
@@ -140,7 +140,7 @@ describe("a client that waits for the end of a container", () => {
       },
     };
     const query = new URLSearchParams("condition=removed");
-    const call = { params: { id: "web" }, query, signal: new AbortController().signal };
+    const call = { params: { id: "web" }, query, version: 44, signal: new AbortController().signal };
     const answer = await route.handle(call as unknown as Call, { control, local: released } as unknown as Api);
     await text((answer as StreamAnswer).stream);
     expect(order).to.deep.equal(["released"]);

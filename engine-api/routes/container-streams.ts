@@ -8,7 +8,7 @@ import { frame, MULTIPLEXED_STREAM, RAW_STREAM } from "#engine-api/http/framing.
 import { flagOf } from "#engine-api/http/query.ts";
 import type { Answer, Api, Call, Route } from "#engine-api/http/route.ts";
 import { sizeFrom } from "#engine-api/routes/exec.ts";
-import { findContainer, removeTask, untilGone } from "#engine-api/routes/find-container.ts";
+import { findContainer, notRunning, removeTask, untilGone } from "#engine-api/routes/find-container.ts";
 import { followTask } from "#engine-api/routes/follow-task.ts";
 import { beforeNextManager, isGone } from "#engine-api/routes/next-manager.ts";
 import { readLogs } from "#engine-api/routes/read-logs.ts";
@@ -124,8 +124,7 @@ const attachWebSocket = async (call: Call, api: Api): Promise<Answer> => {
 const resize = async (call: Call, api: Api): Promise<Answer> => {
   const size = sizeFrom(call.query);
   const { task } = await findContainer(api, call.params.id!);
-  if (!["running", "paused"].includes(dockerState(task)))
-    throw new TswarmError("conflict", `Container ${containerId(task.id)} is not running`);
+  if (!["running", "paused"].includes(dockerState(task))) throw notRunning(task);
   const start = { ref: task.id, nodeId: task.nodeId, stdin: false, stdout: false, stderr: false, size };
   const leave = new AbortController();
   const inputs = async function* () {
@@ -148,7 +147,8 @@ const resize = async (call: Call, api: Api): Promise<Answer> => {
  * answer begins.
  */
 const wait = async (call: Call, api: Api): Promise<Answer> => {
-  const condition = call.query.get("condition") || "not-running";
+  // Conditions came with version 1.30.
+  const condition = (call.version >= 30 && call.query.get("condition")) || "not-running";
   if (!isExitCondition(condition)) throw new TswarmError("invalid", `invalid condition: "${condition}"`);
   const { task } = await findContainer(api, call.params.id!);
   const states = followTask(api, task.id, call.signal);
@@ -172,8 +172,7 @@ const wait = async (call: Call, api: Api): Promise<Answer> => {
 
 const top = async ({ params, query }: Call, api: Api): Promise<Answer> => {
   const { task } = await findContainer(api, params.id!);
-  if (!["running", "paused"].includes(dockerState(task)))
-    throw new TswarmError("conflict", `Container ${containerId(task.id)} is not running`);
+  if (!["running", "paused"].includes(dockerState(task))) throw notRunning(task);
   const psArgs = (query.get("ps_args") ?? "").split(/\s+/).filter((word) => word !== "");
   const { titles, processes } = await api.control.processes({ ref: task.id, psArgs });
   return { body: { Titles: titles, Processes: processes.map(({ values }) => values) } };

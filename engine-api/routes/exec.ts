@@ -7,13 +7,13 @@ import { createLatch, type Latch } from "#base/latch.ts";
 import { detachKeysOf } from "#engine-api/http/detach-keys.ts";
 import { frame, MULTIPLEXED_STREAM, RAW_STREAM } from "#engine-api/http/framing.ts";
 import type { Answer, Api, Call, Route } from "#engine-api/http/route.ts";
-import { findContainer } from "#engine-api/routes/find-container.ts";
+import { findContainer, notRunning } from "#engine-api/routes/find-container.ts";
 import { isGone } from "#engine-api/routes/next-manager.ts";
 import { openTerminal, type Terminal } from "#engine-api/routes/terminal.ts";
 import { consoleSizeOf } from "#engine-api/translate/console-size.ts";
 import { dockerState } from "#engine-api/translate/container-state.ts";
 import { startFailureText } from "#engine-api/translate/docker-words.ts";
-import { environment } from "#engine-api/translate/environment.ts";
+import { setVariables } from "#engine-api/translate/environment.ts";
 import { containerEvent } from "#engine-api/translate/events.ts";
 import { type Fields, fieldsOf } from "#engine-api/translate/fields.ts";
 import type { TerminalSize } from "#proto/gen/control.ts";
@@ -66,7 +66,7 @@ const checkRunning = (task: Task): void => {
   const state = dockerState(task);
   if (state === "paused")
     throw new TswarmError("conflict", `Container ${task.name} is paused, unpause the container before exec`);
-  if (state !== "running") throw new TswarmError("conflict", `Container ${containerId(task.id)} is not running`);
+  if (state !== "running") throw notRunning(task);
 };
 
 const createExec = async (call: Call, api: Api): Promise<Answer> => {
@@ -74,13 +74,19 @@ const createExec = async (call: Call, api: Api): Promise<Answer> => {
   const { task } = await findContainer(api, call.params.id!);
   checkRunning(task);
   if ((config.command("Cmd") ?? []).length === 0) throw new TswarmError("invalid", "No exec command specified");
-  environment(config.texts("Env"));
+  setVariables(config.texts("Env"));
   detachKeysOf(config.text("DetachKeys"));
   const id = randomBytes(32).toString("hex");
   const action = `exec_create: ${config.command("Cmd")!.join(" ")}`;
   api.events.add(containerEvent(task, action, Date.now(), { execID: id }));
   remember({ id, task, config, state: "created", exitCode: null, pid: 0, hasPid: createLatch() });
   return { status: 201, body: { Id: id } };
+};
+
+/** crun writes this error to the output of the command. Clients look for Docker's words. */
+const explainMissingProgram = (output: Uint8Array): Uint8Array => {
+  const [, message, lineEnd] = /^(executable file `.*` not found.*)(\r?\n)$/.exec(Buffer.from(output).toString()) ?? [];
+  return message === undefined ? output : Buffer.from(`${startFailureText(message)}${lineEnd}`);
 };
 
 const startExec = async (call: Call, api: Api): Promise<Answer> => {
@@ -113,7 +119,7 @@ const startExec = async (call: Call, api: Api): Promise<Answer> => {
           command: config.command("Cmd")!,
           tty,
           stdin,
-          env: environment(config.texts("Env")),
+          env: setVariables(config.texts("Env")),
           user: config.text("User"),
           dir: config.text("WorkingDir"),
           privileged: config.flag("Privileged"),
@@ -129,6 +135,7 @@ const startExec = async (call: Call, api: Api): Promise<Answer> => {
     dropped: tty && dropped.length === 1 ? [] : dropped,
     // Nothing else would end the shell of a closed terminal.
     outlivesClient: !tty,
+    rewrite: (output) => (exec.pid === 0 ? explainMissingProgram(output) : output),
     onPid(pid) {
       exec.pid = pid;
       exec.hasPid.open();

@@ -2,13 +2,22 @@
 
 import { TswarmError } from "#base/errors.ts";
 import type { Api } from "#engine-api/http/route.ts";
+import { dockerState } from "#engine-api/translate/container-state.ts";
 import type { Surroundings } from "#engine-api/translate/container-summary.ts";
 import { type ImageConfig, parseImageConfig } from "#engine-api/translate/image-config.ts";
 import type { ListContainersResponse } from "#proto/gen/node.ts";
 import type { Network, Task } from "#proto/gen/types.ts";
+import { containerId } from "#specs/container-id.ts";
 
 /** The error that clients of Docker expect for a container that is not on this node. */
 export const noSuchContainer = (ref: string): TswarmError => new TswarmError("not_found", `No such container: ${ref}`);
+
+/** The error for a request that needs the process of a container. */
+export const notRunning = (task: Task): TswarmError => {
+  const state =
+    dockerState(task) === "restarting" ? "is restarting, wait until the container is running" : "is not running";
+  return new TswarmError("conflict", `Container ${containerId(task.id)} ${state}`);
+};
 
 /** "web.1.ID" is the name that Docker gives to the task of a service, and "/db" that of a container. */
 const taskRef = (ref: string): string => ref.replace(/^\//, "").replace(/^.+\.([0-9a-z]{25})$/, "$1");

@@ -38,6 +38,8 @@ export type TerminalOptions = {
   readonly dropped?: readonly ("stdout" | "stderr")[];
   /** A client that disconnects has detached: the input of the program ends, but the call does not. */
   readonly outlivesClient?: boolean;
+  /** Changes a piece of output before it is sent. */
+  readonly rewrite?: (output: Uint8Array) => Uint8Array;
   /** Called with the id of a command's process on the node. */
   readonly onPid?: (pid: number) => void;
   readonly onExit: (code: number) => void;
@@ -77,7 +79,10 @@ export const openTerminal = (options: TerminalOptions): Terminal => {
       else if (output.$case === "started") return Buffer.alloc(0);
       // The request that has started the container gets the error.
       else if (output.$case === "error" || dropped.includes(output.$case)) continue;
-      else return isRaw ? Buffer.from(output.value) : frame(output.value, output.$case === "stderr");
+      else {
+        const bytes = options.rewrite?.(output.value) ?? output.value;
+        return isRaw ? Buffer.from(bytes) : frame(bytes, output.$case === "stderr");
+      }
     }
   };
 

@@ -4,7 +4,7 @@ import { fieldError, TswarmError } from "#base/errors.ts";
 import { consoleSizeOf } from "#engine-api/translate/console-size.ts";
 import { deviceWeightsFromDocker, diskLimitsFromDocker, weightOf } from "#engine-api/translate/disk-limits.ts";
 import { settingsToKeep } from "#engine-api/translate/docker-settings.ts";
-import { environment } from "#engine-api/translate/environment.ts";
+import { setVariables } from "#engine-api/translate/environment.ts";
 import { type Fields, fieldsOf } from "#engine-api/translate/fields.ts";
 import { checkConflicts } from "#engine-api/translate/host-config-checks.ts";
 import type { ImageConfig } from "#engine-api/translate/image-config.ts";
@@ -289,7 +289,7 @@ const containerSpec = (body: Fields, host: Fields, image: ImageConfig): Containe
   return ContainerSpec.fromPartial({
     image: body.text("Image"),
     ...programOf(body, image),
-    env: environment(body.texts("Env").filter((line) => line.includes("=") || line === "")),
+    env: setVariables(body.texts("Env")),
     dir: cleanTarget(body.text("WorkingDir")),
     user: body.text("User"),
     hostname: body.text("Hostname"),

@@ -86,6 +86,8 @@ const TESTS: Readonly<Record<string, Test>> = {
     checkValue("is-task", value, ["true", "false", "1", "0"]);
     return isTrue(value) === (serviceId !== "");
   },
+  // Only containers of Windows have another one.
+  isolation: (_, value) => value.toLowerCase() === "default",
   label: (task, value, { images }) => hasLabel(filteredLabels(task, images), value),
   name: (task, pattern) => matchesName(containerName(task), pattern),
   network: ({ attachments, spec }, value, { networks }) => {

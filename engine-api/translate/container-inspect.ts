@@ -18,6 +18,7 @@ import { dockerHealth, dockerState, isOomKilled } from "#engine-api/translate/co
 import type { Surroundings } from "#engine-api/translate/container-summary.ts";
 import { diskLimitsToDocker } from "#engine-api/translate/disk-limits.ts";
 import { cpuLimit, keptSettings } from "#engine-api/translate/docker-settings.ts";
+import { startFailureText } from "#engine-api/translate/docker-words.ts";
 import type { ImageConfig } from "#engine-api/translate/image-config.ts";
 import { mountToDocker } from "#engine-api/translate/mounts.ts";
 import { envToDocker, healthToDocker } from "#engine-api/translate/task-spec.ts";
@@ -75,7 +76,7 @@ const stateOf = (task: Task, healthLog: HealthLog | undefined) => {
     Pid: isUp ? pid : 0,
     ExitCode: isUp ? 0 : exitCode,
     // The error of a container that has only ended with another code than 0 is empty in Docker.
-    Error: startedAt === 0 ? error : "",
+    Error: startedAt === 0 ? startFailureText(error) : "",
     StartedAt: timeText(startedAt),
     FinishedAt: startedAt === 0 || isUp ? NEVER : timeText(at),
     ...(health && { Health: healthOf(task, healthLog ?? recordedLog(task)) }),

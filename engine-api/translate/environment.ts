@@ -9,3 +9,7 @@ export const environment = (lines: readonly string[]): Record<string, string> =>
       return at < 0 ? [line, ""] : [line.slice(0, at), line.slice(at + 1)];
     }),
   );
+
+/** Like `environment`, without lines that are only a name. Clients send those for variables that their user has not set. */
+export const setVariables = (lines: readonly string[]): Record<string, string> =>
+  environment(lines.filter((line) => line.includes("=") || line === ""));

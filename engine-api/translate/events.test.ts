@@ -25,6 +25,12 @@ describe("the events of a container", () => {
     expect(actions(running, { ...running, attachments: [] })).to.deep.equal(["disconnect"]);
   });
 
+  it("have a stop when a user restarts it, but not when its restart policy does", () => {
+    const again = { ...running, status: { ...running.status!, pid: 8 } };
+    expect(actions(running, { ...again, run: 1 })).to.deep.equal(["die", "stop", "start"]);
+    expect(actions(running, again)).to.deep.equal(["die", "start"]);
+  });
+
   it("say that it ran out of memory", () => {
     const status = { state: TaskState.TASK_FAILED, startedAt: 1, exitCode: 137, error: "out of memory" };
     expect(actions(running, Task.fromPartial({ ...running, status }))).to.deep.equal(["oom", "die", "disconnect"]);

@@ -130,7 +130,10 @@ export const changesOf = (before: Task | undefined, task: Task, at: number, netw
     events.push(...mountEvents("unmount", task, at), event("die", { exitCode: String(task.status?.exitCode ?? 0) }));
   }
   events.push(...disconnects, ...connects);
-  if (hasProcess(before) && hasEnded(task) && task.desiredState >= TaskState.TASK_SHUTDOWN) events.push(event("stop"));
+  const isShutDown = hasEnded(task) && task.desiredState >= TaskState.TASK_SHUTDOWN;
+  // A user's restart begins a new run. A restart policy does not.
+  const isReplaced = task.run > (before.status?.run ?? 0) && (!hasProcess(task) || isRestarted);
+  if (hasProcess(before) && (isShutDown || isReplaced)) events.push(event("stop"));
   if (hasProcess(task) && (!hasProcess(before) || isRestarted))
     events.push(...mountEvents("mount", task, at), event("start"));
   const [was, is] = [before, task].map((each) => dockerState(each) === "paused");

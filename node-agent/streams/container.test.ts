@@ -16,6 +16,7 @@ www-data      70      69  0 10:01 ?        00:00:00 nginx: worker process
   it("can't be confused with others by the title of a column", () => {
     for (const args of [["-eo", "uid=PID,args"], ["-eouid=PID"], ["-o", "args,uid= PID"], ["o", "ppid=PID"]])
       expect(() => checkPsArgs(args), args.join(" ")).to.throw("names another column PID");
-    for (const args of [["aux"], ["-o", "pid,args"], ["-o", "pid=PID", "-o", "uid=USER"]]) checkPsArgs(args);
+    for (const args of [["aux"], ["-o", "pid,args"], ["-eo", "pid=PID,args"], ["-o", "pid=PID", "-o", "uid=USER"]])
+      checkPsArgs(args);
   });
 });

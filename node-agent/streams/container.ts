@@ -30,7 +30,7 @@ export const selectProcesses = (text: string, pids: ReadonlySet<number>): Proces
  * would be taken for those of the container.
  */
 export const checkPsArgs = (args: readonly string[]): void => {
-  const wrong = args.find((word) => /=\s*PID/.test(word.replace(/^(?:-?o)?pid=PID$/, "")));
+  const wrong = args.find((word) => /=\s*PID/.test(word.replace(/(?:^-?[A-Za-z]?o|^|,)pid=PID(?=,|$)/, "")));
   if (wrong !== undefined)
     throw fieldError("invalid", "ps options", `${wrong} names another column PID`, "Choose another title");
 };

@@ -38,7 +38,7 @@ const cpuList = (issues: Issues, field: string, written: string): void => {
 
 /** AppArmor and SELinux are not used, so their options have no effect, as in Docker on hosts without them. */
 const SECURITY_OPT =
-  /^(no-new-privileges([:=](true|false))?|seccomp[:=](unconfined|builtin)|systempaths[:=]unconfined|(apparmor|label)[:=].+|disable)$/;
+  /^(no-new-privileges([:=]([01tTfF]|[tT]rue|TRUE|[fF]alse|FALSE))?|seccomp[:=](unconfined|builtin)|systempaths[:=]unconfined|(apparmor|label)[:=].+|disable)$/;
 
 const securityProblem = (option: string): ReturnType<typeof profileProblem> => {
   if (SECURITY_OPT.test(option)) return undefined;

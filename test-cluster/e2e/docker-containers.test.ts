@@ -149,6 +149,30 @@ describe("Docker's clients and the containers of a node", () => {
     expect((await shell("docker diff site")).err).to.contain("No such container: site");
   });
 
+  it("shares /dev/shm with containers that join a shareable one", async () => {
+    await shell(`docker run -d --name owner --ipc shareable --shm-size 1m ${TOOLS}`);
+    await shell(
+      `docker run --rm --ipc container:owner --shm-size 2m ${TOOLS} sh -c 'grep shm /proc/mounts >/dev/shm/a'`,
+    );
+    expect((await shell("docker exec owner cat /dev/shm/a")).out).to.match(/nosuid,nodev,noexec.*size=1024k/);
+    await shell(`docker run -d --name private ${TOOLS}`);
+    expect((await shell(`docker run --rm --ipc container:private ${TOOLS} true`)).err).to.contain("non-shareable IPC");
+    expect((await shell("docker rm -f owner private")).code).to.equal(0);
+    expect(cluster.onHost("node1", "cat", "/proc/mounts")).not.to.match(/containers\/\w+\/shm/);
+  });
+
+  it("runs commands as Docker does, and kills a container between its restarts", async () => {
+    await shell(`docker run -d --name loop --restart always ${TOOLS} sh -c 'until test -e /end; do sleep 0.1; done'`);
+    expect((await shell("docker exec -e UNSET loop env")).out).not.to.contain("UNSET");
+    expect((await shell("docker exec loop nosuch")).err).to.contain('"nosuch": executable file not found in $PATH');
+    await shell("docker exec loop touch /end");
+    const state = async () => (await shell("docker inspect -f '{{.State.Status}}' loop")).out.trim();
+    await eventually("it waits for a restart", 60_000, async () => (await state()) === "restarting");
+    expect(await shell("docker kill loop")).to.include({ code: 0 });
+    await eventually("it has ended", 20_000, async () => (await state()) === "exited");
+    await shell("docker rm loop");
+  });
+
   it("shows events with the words of Docker", async () => {
     const since = Date.now() / 1_000;
     await shell(`docker run --name short ${TOOLS} sh -c 'exit 5'; docker rm short`);
