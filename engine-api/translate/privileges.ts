@@ -1,11 +1,25 @@
 // The `Privileges` of services. Containers have the same settings as security options.
 import type { Fields } from "#engine-api/translate/fields.ts";
 import { omitEmpty } from "#engine-api/translate/omit-empty.ts";
-import { forbidsNewPrivileges, isUnconfined } from "#specs/standalone-container.ts";
+import { isOwnProfile, seccompSetting } from "#specs/seccomp-profile.ts";
+import { forbidsNewPrivileges } from "#specs/standalone-container.ts";
 
 const SELINUX_PARTS = ["User", "Role", "Type", "Level"];
 
 const labelPrefix = (part: string): string => `label=${part.toLowerCase()}:`;
+
+/** Returns the value of the option for seccomp, or "" for the default. The managers refuse unknown modes. */
+const seccompFromDocker = (fields: Fields): string => {
+  const [mode, profile] = [fields.text("Mode"), fields.text("Profile")];
+  if (mode !== "custom" || profile === "") return mode === "default" ? "" : mode;
+  // Go's clients send Base64. The specification describes JSON.
+  return profile.includes("{") ? profile : Buffer.from(profile, "base64").toString();
+};
+
+const seccompToDocker = (value: string) => {
+  if (isOwnProfile(value)) return { Mode: "custom", Profile: Buffer.from(value).toString("base64") };
+  return value === "unconfined" && { Mode: value };
+};
 
 /** Returns the security options. Credential specs are left out: Docker only uses them on Windows. */
 export const privilegesFromDocker = (fields: Fields): string[] => {
@@ -13,9 +27,8 @@ export const privilegesFromDocker = (fields: Fields): string[] => {
   const context = fields.object("SELinuxContext");
   if (context.flag("Disable")) options.push("label=disable");
   for (const part of SELINUX_PARTS) if (context.text(part) !== "") options.push(labelPrefix(part) + context.text(part));
-  const seccomp = fields.object("Seccomp").text("Mode");
-  // The managers refuse other modes than "unconfined".
-  if (seccomp !== "" && seccomp !== "default") options.push(`seccomp=${seccomp}`);
+  const seccomp = seccompFromDocker(fields.object("Seccomp"));
+  if (seccomp !== "") options.push(`seccomp=${seccomp}`);
   if (fields.object("AppArmor").text("Mode") === "disabled") options.push("apparmor=unconfined");
   if (fields.flag("NoNewPrivileges")) options.push("no-new-privileges");
   return options;
@@ -31,7 +44,7 @@ export const privilegesToDocker = (options: readonly string[]): Record<string, u
   };
   return omitEmpty({
     SELinuxContext: Object.values(context).some(Boolean) && context,
-    Seccomp: options.some(isUnconfined) && { Mode: "unconfined" },
+    Seccomp: seccompToDocker(seccompSetting(options)),
     AppArmor: options.includes("apparmor=unconfined") && { Mode: "disabled" },
     NoNewPrivileges: options.some(forbidsNewPrivileges),
   });

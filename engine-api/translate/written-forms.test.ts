@@ -99,7 +99,7 @@ describe("the written forms of a service", () => {
     "no runtime": service({}, { Runtime: "plugin" }),
     "no volume driver": service({ Mounts: [{ ...volume, VolumeOptions: { DriverConfig: { Name: "nfs" } } }] }),
     NonRecursive: service({ Mounts: [{ ...bind, BindOptions: { NonRecursive: true } }] }),
-    "seccomp=custom": service({ Privileges: { Seccomp: { Mode: "custom" } } }),
+    "invalid seccomp profile": service({ Privileges: { Seccomp: { Mode: "custom" } } }),
   }))
     it(`refuses a service with "${words}"`, () => {
       expect(() => stored(body)).to.throw(words);
