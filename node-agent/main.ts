@@ -166,6 +166,14 @@ const flowMeterFor = (
     clock: realClock,
   });
 
+const containerFeedFor = (kept: ViewStore, tasks: TaskRunner, tasksDir: string) =>
+  createContainerFeed(kept.current, {
+    pathsOf: (id) => taskPaths(tasksDir, id),
+    statuses: tasks.statuses,
+    healthLog: tasks.healthLog,
+    has: (id) => tasks.get(id) !== undefined,
+  });
+
 /** Creates what measures containers. */
 const createMeasuring = (
   tasks: TaskRunner,
@@ -235,12 +243,7 @@ const main = async (): Promise<void> => {
     tasks.assign(view);
     containers.viewChanged();
   });
-  const containers = createContainerFeed(kept.current, {
-    pathsOf: (id) => taskPaths(tasksDir, id),
-    statuses: tasks.statuses,
-    healthLog: tasks.healthLog,
-    has: (id) => tasks.get(id) !== undefined,
-  });
+  const containers = containerFeedFor(kept, tasks, tasksDir);
 
   const described = watchDescription({
     clock: realClock,

@@ -69,6 +69,14 @@ export type PreparationOptions = {
   readonly create: (entry: Entry, spec: ContainerSpec) => Promise<{ readonly pid: number } | undefined>;
 };
 
+/** For the metrics of services. Without them, short containers would not count. */
+const lastCounters = async (runtime: Runtime, clock: Clock, { task, netns }: Entry): Promise<Counters | undefined> => {
+  if (task.serviceId === "" || netns === undefined) return undefined;
+  const path = netns === "host" ? "/proc/self/ns/net" : netns.path;
+  const counters = await readCounters({ runtime, clock }, task.id, { path }).catch(() => undefined);
+  return counters && { ...counters, memoryBytes: 0 };
+};
+
 export const createPreparation = ({
   tasksDir,
   runtime,
@@ -116,14 +124,6 @@ export const createPreparation = ({
     const image = find(used);
     if (image !== undefined) return image;
     throw new TswarmError("internal", `${used.image} was transferred, but this node can't read its files`);
-  };
-
-  /** For the metrics of services. Without them, short containers would not count. */
-  const lastCounters = async ({ task, netns }: Entry): Promise<Counters | undefined> => {
-    if (task.serviceId === "" || netns === undefined) return undefined;
-    const path = netns === "host" ? "/proc/self/ns/net" : netns.path;
-    const counters = await readCounters({ runtime, clock }, task.id, { path }).catch(() => undefined);
-    return counters && { ...counters, memoryBytes: 0 };
   };
 
   return {
@@ -190,7 +190,7 @@ export const createPreparation = ({
 
     async release(entry: Entry): Promise<void> {
       const { id } = entry.task;
-      if (entry.container === "exited") entry.used = await lastCounters(entry);
+      if (entry.container === "exited") entry.used = await lastCounters(runtime, clock, entry);
       entry.container = "none";
       await runtime.remove(id);
       await networking.detach(id, owners.isNetworkJoined(id));
