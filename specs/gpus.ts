@@ -4,11 +4,11 @@ import type { Device } from "#proto/gen/types.ts";
 import { ALL_PERMISSIONS, isCdiName } from "./devices.ts";
 
 /** The vendors of CDI devices, by the names of drivers that Docker has. */
-const VENDORS: Readonly<Record<string, string>> = { "": "nvidia.com", nvidia: "nvidia.com", amd: "amd.com" };
+const VENDORS = new Map(Object.entries({ "": "nvidia.com", nvidia: "nvidia.com", amd: "amd.com" }));
 
 /** `ids`: their numbers or UUIDs, or complete names of CDI devices. Undefined if the driver is unknown. */
 export const gpuDevices = (ids: readonly string[], driver = ""): Device[] | undefined => {
-  const vendor = VENDORS[driver === "cdi" ? "" : driver];
+  const vendor = VENDORS.get(driver === "cdi" ? "" : driver);
   if (vendor === undefined) return undefined;
   return ids.map((id) => {
     const name = isCdiName(id) ? id : `${vendor}/gpu=${id}`;

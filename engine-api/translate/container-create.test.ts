@@ -161,7 +161,13 @@ describe("the body of a request to create a container", () => {
     expect(devices({ Driver: "cdi", DeviceIDs: [name] })).to.deep.equal([
       { source: name, target: name, permissions: "rwm" },
     ]);
-    expect(() => devices({ Count: -1, Capabilities: [["gpu"]] })).to.throw("--device nvidia.com/gpu=all");
+    const sources = (request: object) => devices({ Capabilities: [["gpu"]], ...request })?.map(({ source }) => source);
+    expect(sources({ Count: -1 })).to.deep.equal([name]);
+    expect(sources({ Driver: "amd", Count: 2 })).to.deep.equal(["amd.com/gpu=0", "amd.com/gpu=1"]);
+    expect(sources({ Driver: "nvidia", DeviceIDs: ["3"] })).to.deep.equal(["nvidia.com/gpu=3"]);
+    expect(() => sources({ Count: -2 })).to.throw("-2 is not a number of GPUs");
+    for (const Driver of ["tpu", "constructor"])
+      expect(() => sources({ Driver, Count: 1 })).to.throw("could not select device driver");
   });
 
   it("has limits for disks", () => {

@@ -28,6 +28,7 @@ import {
 import { DOMAIN_SYSCTL } from "#specs/container.ts";
 import { ALL_PERMISSIONS } from "#specs/devices.ts";
 import { publishOthers } from "#specs/exposed-ports.ts";
+import { gpuDevices, gpuIds } from "#specs/gpus.ts";
 import { parseLinks } from "#specs/links.ts";
 import { isLogDriver } from "#specs/logging.ts";
 import { MOUNT_TYPES, parseTmpfs, parseVolumeFlag } from "#specs/mount-text.ts";
@@ -246,16 +247,22 @@ const logDriver = (log: Fields): string => {
   return driver;
 };
 
-/** Docker's command line sends CDI devices, such as "nvidia.com/gpu=all", as requests to a driver. */
-const cdiDevices = (request: Fields): Device[] => {
-  if (request.text("Driver") !== "cdi")
+/** Clients send GPUs and CDI devices, such as "nvidia.com/gpu=all", as requests to a driver. */
+const requestedDevices = (request: Fields): Device[] => {
+  const [driver, named, count] = [request.text("Driver"), request.texts("DeviceIDs"), request.integer("Count")];
+  if (named.length === 0 && count === 0) return [];
+  const ids = named.length > 0 ? named : gpuIds(String(count));
+  if (ids === undefined)
     throw fieldError(
       "invalid",
-      request.path("Driver"),
-      "devices can only be requested by their CDI names",
-      "Use --device nvidia.com/gpu=all instead of --gpus all",
+      request.path("Count"),
+      `${count} is not a number of GPUs`,
+      "Use 1 to 99, or -1 for all",
     );
-  return request.texts("DeviceIDs").map((name) => ({ source: name, target: name, permissions: ALL_PERMISSIONS }));
+  const devices = gpuDevices(ids, driver);
+  if (devices !== undefined) return devices;
+  const reason = `could not select device driver ${JSON.stringify(driver)}`;
+  throw fieldError("invalid", request.path("Driver"), reason, "Use nvidia, amd or cdi");
 };
 
 const deviceOf = (json: Fields): Device => ({
@@ -319,7 +326,7 @@ const containerSpec = (body: Fields, host: Fields, image: ImageConfig): Containe
     oomScoreAdj: host.integer("OomScoreAdj"),
     health: healthCheck(body),
     groups: host.texts("GroupAdd"),
-    devices: [...host.objects("Devices").map(deviceOf), ...host.objects("DeviceRequests").flatMap(cdiDevices)],
+    devices: [...host.objects("Devices").map(deviceOf), ...host.objects("DeviceRequests").flatMap(requestedDevices)],
     privileged: host.flag("Privileged"),
     memorySwapBytes: host.integer("MemorySwap"),
     pidMode: host.text("PidMode"),
