@@ -90,8 +90,10 @@ export const download = async (
   const { layout, blobs } = folders;
   const total = missingBytes(listed, blobs);
   const { bfree, bsize } = statfsSync(blobs);
-  if (total > bfree * bsize)
-    throw fieldError("exhausted", "image", `${image} needs ${total} bytes, and ${bfree * bsize} are free`, FREE_SPACE);
+  if (total > bfree * bsize) {
+    const reason = `no space left on the disk: ${image} needs ${total} bytes, and ${bfree * bsize} are free`;
+    throw fieldError("exhausted", "image", reason, FREE_SPACE);
+  }
   const flags = ["--preserve-digests", "--dest-oci-accept-uncompressed-layers", "--dest-shared-blob-dir", blobs];
   const places = [`docker://${image}`, `oci:${layout}`];
   const args = (connection: readonly string[]) => ["copy", "-q", ...connection, ...flags, ...places];

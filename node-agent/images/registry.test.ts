@@ -202,7 +202,9 @@ describe("registry", () => {
     it("can't fill the disk", async () => {
       const tooMuch = await pull(10, (response) => response.write(Buffer.alloc(1 << 20)));
       expect(tooMuch).to.match(/^invalid .*sends more than the \d+ bytes that the manifest lists/);
-      expect(await pull(2 ** 52, (response) => response.end())).to.match(/^exhausted .*needs \d+ bytes/);
+      expect(await pull(2 ** 52, (response) => response.end())).to.match(
+        /^exhausted .*no space left .*needs \d+ bytes/,
+      );
     });
 
     it("can't keep a pull waiting", async () => {
