@@ -196,7 +196,7 @@ describe("what others change", () => {
     {
       ns: "o-4097",
       command: `nft add element bridge tswarm senders6 { "${outer}" . ${macOf(2)} . 0x3 }`,
-      found: /o-4097: nftables .*something else/,
+      found: /o-4097: nftables senders /,
     },
     { ns: "o-4097", command: "ip neigh flush dev vxlan0 nud permanent", found: /neighbour 10\.1\.0\.9 .*missing/ },
     { ns: "o-4097", command: `ip link set dev ${outer} nomaster`, found: /port of none instead of port of br0/ },

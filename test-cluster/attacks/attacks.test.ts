@@ -106,11 +106,12 @@ describe("unauthorized calls", () => {
     const ofDispatcher = ["Dispatcher/Session", "Dispatcher/Serve", "Dispatcher/FindServiceImages"];
     expect(paths).to.have.members(["Ca/GetRootCa", "Ca/IssueCertificate", ...ofDispatcher]);
     const missing = ["StartContainer", "StopContainer", "RestartContainer", "UpdateContainer", "RemoveContainer"];
-    missing.push("GetTask", "GetNetwork", "RemoveNetwork");
+    missing.push("GetTask", "GetNetwork", "RemoveNetwork", "ConnectNetwork", "DisconnectNetwork");
     expect(ofControl).to.have.members([
       ...missing.map((method) => `Control/${method}: not_found`),
       "Control/RunContainer: invalid",
       `Control/ListNetworks: ${LET_IN}`,
+      `Control/PruneNetworks: ${LET_IN}`,
     ]);
   });
 
