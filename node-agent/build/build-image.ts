@@ -157,7 +157,7 @@ export const createBuilder = (options: BuilderOptions): Builder => {
     const text = start.dockerfileText || readDockerfile(context, path);
     const predefined = platformVariables(architectureOf(start.platform), nodeArchitecture);
     const dockerfile = parseDockerfile(text, start.args, start.target, { predefined, isClassic: start.isClassic });
-    const flags = [...flagsOf(start), ...hostFlags(start.hosts, networks.hostGateway())];
+    const flags = flagsOf(start);
     const args = buildArguments(start.args);
     const names = start.names.map((name) => requireName("names", name));
     const bases = new Map<string, BaseImage>();
@@ -184,15 +184,17 @@ export const createBuilder = (options: BuilderOptions): Builder => {
     const sshFlags = await client.forwardSsh(dockerfile.sshAgents, work);
     const access = [...secretFlags(secrets, dockerfile.secretVariables, work), ...sshFlags];
     // Not with --iidfile: buildah would not print the line that ends each step.
-    const commandFor = (network: StepNetwork): string[] => [
+    const commandFor = (network: StepNetwork, hostGateway: string): string[] => [
       ...["buildah", ...store.flags, "build", ...fixed, ...isolation, ...flags, ...args.flags, ...access],
-      ...[...networkFlags(network), ...contexts, "--ignorefile", ignoreFile, "--file", file, INSIDE.context],
+      ...[...networkFlags(network), ...hostFlags(start.hosts, hostGateway)],
+      ...[...contexts, "--ignorefile", ignoreFile, "--file", file, INSIDE.context],
     ];
     // crun keeps the state of its containers in XDG_RUNTIME_DIR, and the runtime finds the secrets there.
     const env = [...store.env, `XDG_RUNTIME_DIR=${work}`, ...args.env];
-    const code = await networks.withNetwork(start, work, signal, (network) => {
+    const code = await networks.withNetwork(start, work, signal, (network, hostGateway) => {
       const netns = typeof network === "string" ? undefined : network.path;
-      const sandboxed = inSandbox({ ...workspace, netns }, store, BUILD_RUNTIME, { command: commandFor(network), env });
+      const command = commandFor(network, hostGateway);
+      const sandboxed = inSandbox({ ...workspace, netns }, store, BUILD_RUNTIME, { command, env });
       return followProgram(sandboxed.command, { env: sandboxed.env, signal }, (line, isStderr) => {
         output.add(line, isStderr);
         return responses.waitForRoom(MAX_WAITING_BYTES);

@@ -23,21 +23,20 @@ export type BuildNetworks = {
   /**
    * Calls `use` while the build is connected to a network.
    * @param work the folder of the build in memory
+   * @param use gets the address for which "host-gateway" stands too
    */
   withNetwork<T>(
     start: Pick<BuildStart, "network" | "hosts">,
     work: string,
     signal: AbortSignal,
-    use: (network: StepNetwork) => Promise<T>,
+    use: (network: StepNetwork, hostGateway: string) => Promise<T>,
   ): Promise<T>;
-  /** The address for which "host-gateway" stands. */
-  hostGateway(): string;
 };
 
 export type BuildNetworkOptions = {
   readonly images: Pick<ImageStore, "receive" | "remove">;
   readonly containers: Pick<ContainerFeed, "list" | "watch">;
-  readonly networking: Pick<Networking, "namespaceOf" | "address">;
+  readonly networking: Pick<Networking, "namespaceOf" | "hostGateway">;
   readonly nodeId: () => string;
   /** The connection to a manager that knows the present images of this node. */
   readonly manager: () => Promise<Parameters<typeof createClient>[1]>;
@@ -100,8 +99,7 @@ export const createBuildNetworks = (options: BuildNetworkOptions): BuildNetworks
     throw fieldError("invalid", "network", `failed to connect the build: ${problem}`, "Use another network");
   };
 
-  const networkOf = (task: Task): StepNetwork => {
-    const owner = task.networkOwner === "" ? task : containers.list(task.networkOwner).tasks[0]!;
+  const networkOf = (owner: Task): StepNetwork => {
     const netns = networking.namespaceOf(owner);
     return netns === "host" ? netns : { path: netns.path };
   };
@@ -114,11 +112,10 @@ export const createBuildNetworks = (options: BuildNetworkOptions): BuildNetworks
   };
 
   return {
-    hostGateway: () => networking.address(),
     async withNetwork({ network: name, hosts }, work, signal, use) {
-      if (name === "" || name === "host") return use("host");
+      if (name === "" || name === "host") return use("host", networking.hostGateway());
       // With its own option for that, buildah writes no /etc/hosts.
-      if (name === "none" && hosts.length === 0) return use("none");
+      if (name === "none" && hosts.length === 0) return use("none", networking.hostGateway());
       await using undo = new AsyncDisposableStack();
       const image = await createEmptyImage(images, name);
       undo.defer(() => images.remove(image, { force: true, inUse: () => false }).then(ignore, ignore));
@@ -128,7 +125,9 @@ export const createBuildNetworks = (options: BuildNetworkOptions): BuildNetworks
       const request = containerRequest(name, options.nodeId(), image, fifo, basename(work).toLowerCase());
       const { id } = (await (await control()).runContainer(request)).task!;
       undo.defer(() => removeContainer(id, signal).catch(ignore));
-      return await use(networkOf(await untilRunning(id, signal)));
+      const task = await untilRunning(id, signal);
+      const owner = task.networkOwner === "" ? task : containers.list(task.networkOwner).tasks[0]!;
+      return await use(networkOf(owner), networking.hostGateway(owner));
     },
   };
 };

@@ -21,6 +21,7 @@ import type { FailedLookup } from "#node-agent/flows/failed-lookups.ts";
 import { hostPortOf, type Self, usesNodeInterfaces } from "#node-agent/networking/desired-networks.ts";
 import { createDnsServers, type DnsServers } from "#node-agent/networking/dns-servers.ts";
 import type { Doctor } from "#node-agent/networking/doctor.ts";
+import { hostGatewayOf } from "#node-agent/networking/host-gateway.ts";
 import { type HostReconciler, startHostReconciler } from "#node-agent/networking/host-reconciler.ts";
 import { createLanAddresses } from "#node-agent/networking/lan-addresses.ts";
 import { type PathProbes, startPathProbes } from "#node-agent/networking/path-probes.ts";
@@ -72,8 +73,8 @@ export type Networking = {
   lanAddresses(taskId: string): LanAddress[];
   /** Why a task lacks an address of the LAN, or may lose it. "" if all is well. */
   lanProblem(taskId: string): string;
-  /** The address of this node for containers. Empty if the node is not in a cluster. */
-  address(): string;
+  /** The address at which a container reaches this node. Without a task, that for the node's own network. */
+  hostGateway(task?: Task): string;
   setDataPathPort(port: number): void;
   /** Returns a message for each published port that is not available on this host. */
   portErrors(): readonly string[];
@@ -311,7 +312,7 @@ export const startNetworking = (options: NetworkingOptions): Networking => {
     failedLookups: dnsServers.failedLookups,
     lanAddresses: lan.of,
     lanProblem: lan.problemOf,
-    address: () => inputs.self.ownVtep,
+    hostGateway: (task) => hostGatewayOf(task, inputs.view.networks, inputs.self.ownVtep),
     ...selfSetters(host),
     async removeAll() {
       applyRunner.cancelDelayedBackends();

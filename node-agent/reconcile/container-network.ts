@@ -24,6 +24,6 @@ export const connectContainer = async (
   }
   const netns = await networking.attach(task);
   entry.task = withPresentAddresses(entry.task, networking.lanAddresses(task.id));
-  writeEtcFiles({ task: entry.task, netns, paths, hostGateway: networking.address() });
+  writeEtcFiles({ task: entry.task, netns, paths, hostGateway: networking.hostGateway(task) });
   return { netns, hostname: hostnameOf(task, netns) };
 };

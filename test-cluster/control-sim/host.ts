@@ -282,7 +282,7 @@ export class SimHost {
     const { time } = this.#world;
     const random = fork(this.#random);
     let waiting: (() => void) | undefined;
-    type Used = "attach" | "adopt" | "detach" | "update" | "address" | "lanAddresses" | "lanProblem";
+    type Used = "attach" | "adopt" | "detach" | "update" | "hostGateway" | "lanAddresses" | "lanProblem";
     const networking: Pick<Networking, Used> = {
       lanAddresses: () => [],
       lanProblem: () => "",
@@ -313,7 +313,7 @@ export class SimHost {
           });
         waiting = applied;
       },
-      address: () => this.address,
+      hostGateway: () => this.address,
     };
     return networking as Networking;
   }
