@@ -27,6 +27,7 @@ import { contextDigests } from "./context-digest.ts";
 import { readContextFile } from "./context-file.ts";
 import { EMPTY_FOLDER, type ParsedDockerfile, parseDockerfile } from "./dockerfile.ts";
 import { INLINE_FILES, type InlineFile } from "./heredocs.ts";
+import { labelSteps } from "./label-steps.ts";
 import { hostFlags, networkFlags, type StepNetwork } from "./network-flags.ts";
 import { INSIDE, inSandbox } from "./sandbox.ts";
 import { openWorkspaces, type Workspace, type WorkspaceOptions } from "./workspaces.ts";
@@ -96,15 +97,10 @@ const readIgnored = (context: string, dockerfile: string): string =>
   "";
 
 const flagsOf = (start: BuildStart): string[] => {
-  const each = (flag: string, values: readonly string[]): string[] => values.flatMap((value) => [flag, value]);
-  const pairs = (record: Readonly<Record<string, string>>): string[] =>
-    Object.entries(record).map(([name, value]) => `${name}=${value}`);
   const ifSet = (flag: string, value: string | number): string[] => (value ? [flag, `${value}`] : []);
   const { memoryBytes, memorySwapBytes } = start;
   return [
-    // Each label is a step. Some clients send them in a random order, and would get another image each time.
-    ...each("--label", pairs(start.labels).sort()),
-    ...each("--ulimit", start.ulimits.map(renderUlimit)),
+    ...start.ulimits.flatMap((ulimit) => ["--ulimit", renderUlimit(ulimit)]),
     ...(start.target === "" ? [] : ["--target", start.target.toLowerCase()]),
     ...(start.isClassic ? ["--skip-unused-stages=false"] : []),
     ...(start.platform === "" ? [] : ["--platform", `linux/${architectureOf(start.platform)}`]),
@@ -166,7 +162,7 @@ export const createBuilder = (options: BuilderOptions): Builder => {
     const file = join(work, "Dockerfile");
     const digests = await contextDigests(context, dockerfile.mountedPaths, signal);
     const nameOf = (image: string): string => bases.get(image)!.name;
-    writeFileSync(file, dockerfile.rewrite(nameOf, digests));
+    writeFileSync(file, dockerfile.rewrite(nameOf, digests, labelSteps(start.labels)));
     const inlineFiles = dockerfile.inlineFiles((image) => bases.get(image)?.env ?? []);
     const contexts = writeInlineFiles(inlineFiles, join(work, "heredocs"));
     const ignoreFile = join(work, "dockerignore");

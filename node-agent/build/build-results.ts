@@ -23,7 +23,8 @@ export const storeResults = async (
 ): Promise<{ readonly image: string; readonly earlier: readonly string[] }> => {
   const take = (id: string, stage: number, names: readonly string[]): Promise<string> => {
     const shells = dockerfile.commandShells((image) => bases.get(image)?.shell, stage);
-    return store.takeImage(id, names, [...bases.values()], shells);
+    const labels = stage === stages.length - 1 ? start.labels : {};
+    return store.takeImage(id, names, [...bases.values()], { shells, labels });
   };
   /** The base of a stage that has only FROM. */
   const unchangedBase = ({ base, steps }: StagePlan): string => (steps.length === 1 ? base : "");

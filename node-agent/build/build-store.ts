@@ -21,6 +21,7 @@ type Settings = Commands & {
   readonly Shell?: readonly string[] | string | null;
   readonly OnBuild?: readonly string[] | null;
   readonly ExposedPorts?: object | null;
+  readonly Labels?: object | null;
 };
 type Configuration = {
   readonly config?: Settings;
@@ -43,6 +44,9 @@ export type BaseImage = {
   readonly shell: readonly string[] | undefined;
 };
 
+/** What buildah does not write as Docker does. See shell-commands.ts and label-steps.ts. */
+type Corrections = { readonly shells: CommandShells; readonly labels: Readonly<Record<string, string>> };
+
 export type BuildStore = {
   readonly dir: string;
   /** The folder for its locks and mounts. */
@@ -56,7 +60,12 @@ export type BuildStore = {
   /** Makes an image of the image store available to buildah. */
   addBase(digest: string): Promise<BaseImage>;
   /** Adds an image that buildah has made to the image store, and returns its digest. */
-  takeImage(id: string, names: readonly string[], bases: readonly BaseImage[], shells: CommandShells): Promise<string>;
+  takeImage(
+    id: string,
+    names: readonly string[],
+    bases: readonly BaseImage[],
+    corrections: Corrections,
+  ): Promise<string>;
   /** The whole id of an image, if buildah still has it. */
   completeId(prefix: string): string | undefined;
   bytes(): Promise<number>;
@@ -90,7 +99,8 @@ const withHistory = (configuration: Configuration): Configuration => {
 };
 
 /** Corrects the settings that buildah writes differently from Docker. It keeps the words of EXPOSE as they were written. */
-const asInDocker = (settings: Settings, shells: CommandShells): Settings => {
+const asInDocker = (built: Settings, { shells, labels }: Corrections): Settings => {
+  const settings = Object.keys(labels).length === 0 ? built : { ...built, Labels: { ...built.Labels, ...labels } };
   const words = Object.keys(settings.ExposedPorts ?? {}).filter((word) => word !== SPARE_PORT);
   const { ExposedPorts: _, ...others } = withShells(settings, shells);
   return words.length === 0 ? others : { ...others, ExposedPorts: exposedPorts(words) };
@@ -118,12 +128,12 @@ export const openBuildStore = (dir: string, runDir: string, tmp: string, images:
   };
 
   /** skopeo leaves out what only Docker has, such as the health check. */
-  const configurationOf = async (id: string, shells: CommandShells): Promise<object> => {
+  const configurationOf = async (id: string, corrections: Corrections): Promise<object> => {
     const command = ["buildah", ...flags, "inspect", "--type", "image", "--format", "{{.Config}}", id];
     const { code, stdout, stderr } = await captureProgram(command, { env });
     if (code !== 0) throw new TswarmError("internal", `failed to read the settings of an image: ${stderr.trim()}`);
     const configuration = JSON.parse(stdout.toString()) as Configuration;
-    const config = asInDocker(configuration.config ?? {}, shells);
+    const config = asInDocker(configuration.config ?? {}, corrections);
     // An image without files has null here.
     return { ...configuration, config, rootfs: { type: "layers", diff_ids: configuration.rootfs?.diff_ids ?? [] } };
   };
@@ -182,7 +192,7 @@ export const openBuildStore = (dir: string, runDir: string, tmp: string, images:
         return base;
       }),
 
-    async takeImage(id, names, bases, shells) {
+    async takeImage(id, names, bases, corrections) {
       const known = new Map(bases.flatMap(({ layers }) => [...layers]));
       const { digest } = await images.receive({ digest: "", names, isPulled: false }, async ({ layout, blobs }) => {
         const built = join(layout, "built");
@@ -198,7 +208,7 @@ export const openBuildStore = (dir: string, runDir: string, tmp: string, images:
           if (!known.has(digest)) renameSync(blobIn(copied, digest), blobIn(blobs, digest));
         const changed = {
           ...manifest,
-          config: { ...manifest.config, ...writeBlob(blobs, await configurationOf(id, shells)) },
+          config: { ...manifest.config, ...writeBlob(blobs, await configurationOf(id, corrections)) },
           layers: manifest.layers.map((layer) => known.get(layer.digest) ?? layer),
         };
         const { mediaType } = entry!;

@@ -43,8 +43,9 @@ export type ParsedDockerfile = {
   /**
    * Returns the text for buildah: with other names for the images, and without what the buildah of Debian 12 refuses.
    * @param digests of `mountedPaths`, see context-digest.ts
+   * @param ending instructions that follow those of the target stage
    */
-  rewrite(nameOf: (image: string) => string, digests: ReadonlyMap<string, string>): string;
+  rewrite(nameOf: (image: string) => string, digests: ReadonlyMap<string, string>, ending?: readonly string[]): string;
   /** The files that this text needs, see heredocs.ts. @param envOf returns the lines NAME=VALUE of a base image */
   inlineFiles(envOf: (image: string) => readonly string[]): InlineFile[];
   /** See shell-commands.ts. @param stage its index; default: the last one */
@@ -156,6 +157,18 @@ const withMountsForBuildah = (text: string): string => {
 const appended = (instruction: Instruction, written: string): Change => {
   const { end } = instruction.getRange();
   return { range: { start: end, end }, written };
+};
+
+const appendedLines = (instruction: Instruction, lines: readonly string[]): Change =>
+  appended(instruction, lines.map((line) => `\n${line}`).join(""));
+
+/** The last instruction may end with the escape character, and would then continue in a line that is added. */
+const withoutLastContinuation = (text: string, escapeCharacter: string): Change[] => {
+  const lines = text.split("\n").map((line) => line.trimEnd());
+  const line = lines.findLastIndex((other) => other !== "" && !other.trimStart().startsWith("#"));
+  if (!lines[line]!.endsWith(escapeCharacter)) return [];
+  const character = lines[line]!.length;
+  return [{ range: { start: { line, character: character - 1 }, end: { line, character } }, written: "" }];
 };
 
 /** buildah refuses EXPOSE if all its variables are empty. So it gets this word too, and build-store.ts removes it from the image. */
@@ -281,7 +294,7 @@ const parse = (
     ...stages.map(([from], i) => [from!, inherited[i]!] as const),
     ...workdirs.map((workdir) => [workdir, [CREATE_WORKDIR]] as const),
   ]);
-  const addedLines = [...added].map(([before, lines]) => appended(before, lines.map((line) => `\n${line}`).join("")));
+  const addedLines = [...added].map(([before, lines]) => appendedLines(before, lines));
   const ofType = (type: string) => mounts.filter((mount) => mount.get("type") === type);
   return {
     secrets: [...new Set(ofType("secret").map(secretId))],
@@ -294,13 +307,16 @@ const parse = (
       planStages(stages, { expand, triggersOf, addedAfter: (step) => added.get(step)?.length ?? 0 }),
     images: [...images],
     mountedPaths: [...new Set(binds.flatMap(({ path }) => path ?? []))],
-    rewrite(nameOf, digests) {
+    rewrite(nameOf, digests, ending = []) {
       const inputs = JSON.stringify([[...images].map(nameOf), Object.entries(args).sort()]);
       const marked = ({ end, path, earlier }: BindMount): Change => {
         const digest = hash("sha256", `${path === undefined ? "" : digests.get(path)} ${earlier} ${earlier && inputs}`);
         return { range: { start: end, end }, written: BIND_OPTIONS + digest };
       };
       const renamed = changed(text, [
+        // Of changes at the same place, the first one ends up last.
+        appendedLines(stages.flat().at(-1)!, ending),
+        ...(ending.length > 0 ? withoutLastContinuation(text, dockerfile.getEscapeCharacter()) : []),
         ...references.map(({ image, range }) => ({ range, written: nameOf(image) })),
         ...dockerfile.getInstructions().flatMap(needlessFlags),
         ...binds.map(marked),
@@ -348,7 +364,7 @@ export const parseDockerfile = (
   const parsed = limited(() => parse(text, args, target, options));
   return {
     ...parsed,
-    rewrite: (nameOf, digests) => limited(() => parsed.rewrite(nameOf, digests)),
+    rewrite: (nameOf, digests, ending) => limited(() => parsed.rewrite(nameOf, digests, ending)),
     commandShells: (shellOf, stage) => limited(() => parsed.commandShells(shellOf, stage)),
     stages: (triggersOf) => limited(() => parsed.stages(triggersOf)),
     inlineFiles: (envOf) => limited(() => parsed.inlineFiles(envOf)),

@@ -34,6 +34,9 @@ results["layers"] = [layers("build2"), layers("squashed")]
 build("FROM scratch\nARG test\nUSER $test\n", tag="user", buildargs={"test": "OK"}, labels={"a": "b"})
 config = api.inspect_image("user")["Config"]
 results["config"] = [config["User"], config["Labels"], config["OnBuild"]]
+for tag, labels in [("labelled", {"a": "$b\n"}), ("plain", None)]:
+    build(BASE + "ENV labels=1\n", tag=tag, labels=labels)
+results["labels"] = [client.images.get(tag).labels.get("a") for tag in ["labelled", "plain"]]
 results["stderr"] = [line["stream"] for line in build(BASE + "RUN echo oops >&2\n", nocache=True) if "\x1b" in line.get("stream", "")]
 results["failed"] = build(BASE + "RUN ping -c1 192.0.2.1\n", network_mode="none", nocache=True)[-1]["errorDetail"]["code"]
 hosts = build(BASE + "RUN cat /etc/hosts\n", extra_hosts={"a.test": "127.0.0.1"}, nocache=True)

@@ -326,6 +326,7 @@ CMD ["cat", "/x", "/files/one"]
       cached: [3, 0],
       layers: [3, 2],
       config: ["OK", { a: "b" }, []],
+      labels: ["$b\n", null],
       stderr: ["\u001b[91moops\n\u001b[0m"],
       failed: 1,
       hosts: true,
