@@ -1,5 +1,11 @@
 import { expect } from "chai";
-import { networkDetails, networkFromDocker, networkToDocker } from "#engine-api/translate/networks.ts";
+import { fieldsOf } from "#engine-api/translate/fields.ts";
+import {
+  attachmentFromDocker,
+  networkDetails,
+  networkFromDocker,
+  networkToDocker,
+} from "#engine-api/translate/networks.ts";
 import { NetworkView } from "#proto/gen/control.ts";
 import { Network, type NetworkSpec, Node, TaskState } from "#proto/gen/types.ts";
 import { containerId } from "#specs/container-id.ts";
@@ -116,5 +122,15 @@ describe("networks for Docker's clients", () => {
     ]);
     const { VIP, Tasks } = (shown.Services as Record<string, { VIP: string; Tasks: object[] }>).web!;
     expect([VIP, Tasks.length]).to.deep.equal(["10.0.1.2", 2]);
+  });
+});
+
+describe("endpoints of Docker's clients", () => {
+  it("keep a MAC that the user has chosen, and not the generated one of an inspected container", () => {
+    const macOf = (settings: object): string => attachmentFromDocker("n1", fieldsOf({ ...settings })).mac;
+    const MacAddress = "02:42:0a:00:01:03";
+    expect(macOf({ MacAddress })).to.equal(MacAddress);
+    expect(macOf({ MacAddress, IPAddress: "10.0.1.4" })).to.equal(MacAddress);
+    expect(macOf({ MacAddress, IPAddress: "10.0.1.3" })).to.equal("");
   });
 });

@@ -6,6 +6,7 @@ import { type Fields, fieldsOf } from "#engine-api/translate/fields.ts";
 import { ignoredOptions, optionsFromDocker } from "#engine-api/translate/network-options.ts";
 import { driverProperties } from "#net/model/drivers.ts";
 import { bridgeName } from "#net/model/ifname.ts";
+import { addressMac } from "#net/model/mac.ts";
 import { VNI } from "#net/model/option-values.ts";
 import type { NetworkView } from "#proto/gen/control.ts";
 import {
@@ -200,6 +201,15 @@ export const networkFromDocker = (body: Record<string, unknown>, nodeId: string)
 };
 
 /**
+ * Programs such as Portainer copy a container by sending what they have inspected. A MAC that follows from the inspected address was
+ * not chosen by the user. The copy gets another address, and must not have the MAC of the original.
+ */
+const chosenMac = (settings: Fields): string => {
+  const [mac, inspected] = [settings.text("MacAddress"), settings.text("IPAddress")];
+  return mac === addressMac(inspected) ? "" : mac;
+};
+
+/**
  * Reads the `EndpointSettings` with which a container is connected to a network.
  * @param target id or name of the network
  */
@@ -212,7 +222,7 @@ export const attachmentFromDocker = (target: string, settings: Fields): NetworkA
     ipv4: one("IPv4Address"),
     ipv6: one("IPv6Address"),
     linkLocal: addresses.texts("LinkLocalIPs"),
-    mac: settings.text("MacAddress"),
+    mac: chosenMac(settings),
     gatewayPriority: settings.integer("GwPriority"),
     links: parseLinks(settings.texts("Links")),
   });
