@@ -179,11 +179,13 @@ export const checkOnNetworks = (tx: ReadTx, spec: ServiceSpec): void => {
 
 /**
  * The spec of tasks without what does not concern running containers: how their image was pulled, the labels of new
- * volumes, and aliases, which the nodes take from the service.
+ * volumes, the order of mounts, and aliases, which the nodes take from the service.
  */
 const concerningRunning = (task: TaskSpec | undefined): TaskSpec | undefined => {
   if (task?.container === undefined) return task;
-  const mounts = task.container.mounts.map((mount) => ({ ...mount, labels: {} }));
+  // `docker service update` sorts the mounts, and `docker stack deploy` does not.
+  const sorted = task.container.mounts.toSorted((a, b) => (a.target < b.target ? -1 : 1));
+  const mounts = sorted.map((mount) => ({ ...mount, labels: {} }));
   const container = { ...task.container, mounts, pullPolicy: PullPolicy.PULL_MISSING, registryAuth: undefined };
   return { ...task, container, networks: task.networks.map((network) => ({ ...network, aliases: [] })) };
 };

@@ -321,6 +321,17 @@ describe("deployment of a stack", () => {
     expect(run(state, { services: [web({ task })] })[1]).to.equal("update s_web");
   });
 
+  it("keeps the tasks if only the order of mounts changes", () => {
+    const state = cluster();
+    const mounts = ["/b", "/a"].map((target) => ({ type: "tmpfs", target }));
+    const withMounts = (list: typeof mounts) => {
+      const task = { container: { image: "localhost/web:1", mounts: list }, networks: [{ target: "s_net" }] };
+      return { services: [web({ task })] };
+    };
+    run(state, withMounts(mounts));
+    expect(run(state, withMounts(mounts.toReversed()))[1]).to.equal("update s_web");
+  });
+
   it("lets services exchange their published ports, and a new service take over one", () => {
     const state = cluster();
     const published = (name: string, number: number) =>
