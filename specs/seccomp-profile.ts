@@ -26,9 +26,9 @@ export type SeccompProfile = {
   readonly syscalls: ProfileRule[];
 };
 
-/** The value of the last option for seccomp: "unconfined", "builtin" or a profile. */
-export const seccompSetting = (securityOpts: readonly string[]): string =>
-  securityOpts.map(seccompValue).findLast((value) => value !== undefined) ?? "builtin";
+/** The value of the last option for seccomp: "unconfined", "builtin" or a profile. Without such an option it is `fallback`. */
+export const seccompSetting = (securityOpts: readonly string[], fallback = "builtin"): string =>
+  securityOpts.map(seccompValue).findLast((value) => value !== undefined) ?? fallback;
 
 /** Undefined for other security options. */
 export const seccompValue = (option: string): string | undefined => /^seccomp[:=](.+)$/s.exec(option)?.[1];

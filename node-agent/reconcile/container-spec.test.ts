@@ -40,6 +40,7 @@ describe("container of a task", () => {
     ).to.deep.equal([{ mode: "host" }, { mode: "none" }, undefined]);
     const { noNewPrivileges, seccomp } = make({ securityOpts: ["no-new-privileges", "seccomp=unconfined"] });
     expect([noNewPrivileges, seccomp]).to.deep.equal([true, "unconfined"]);
+    expect(make({ securityOpts: ["seccomp=builtin"] }).seccomp).to.equal("builtin");
   });
 
   for (const [what, container, args] of [

@@ -60,8 +60,8 @@ export const limitsOf = ({ spec }: Task): ContainerSpec["limits"] => ({
 type Isolation = Pick<ContainerSpec, "shared" | "noNewPrivileges" | "seccomp" | "protectedPaths">;
 
 const seccompOf = (setting: string): ContainerSpec["seccomp"] => {
-  if (setting === "builtin") return undefined;
-  return setting === "unconfined" ? setting : (parseSeccompProfile(setting) ?? "unconfined");
+  if (setting === "") return undefined;
+  return setting === "unconfined" || setting === "builtin" ? setting : (parseSeccompProfile(setting) ?? "unconfined");
 };
 
 const isolationOf = (container: ContainerConfig, ownerOf: ContainerInput["ownerOf"]): Isolation => {
@@ -79,7 +79,7 @@ const isolationOf = (container: ContainerConfig, ownerOf: ContainerInput["ownerO
   return {
     shared: Object.fromEntries(shared),
     noNewPrivileges: securityOpts.some(forbidsNewPrivileges),
-    seccomp: seccompOf(seccompSetting(securityOpts)),
+    seccomp: seccompOf(seccompSetting(securityOpts, "")),
     protectedPaths: protectedPaths(container),
   };
 };

@@ -104,8 +104,8 @@ export type ContainerSpec = {
   /** Undefined: a /dev/shm that only this container can use. */
   readonly sharedMemory?: SharedMemory;
   readonly noNewPrivileges?: boolean;
-  /** Undefined: the default filter, or none in a privileged container. */
-  readonly seccomp?: SeccompProfile | "unconfined" | undefined;
+  /** Undefined: the default filter, or none in a privileged container. "builtin": the default filter there too. */
+  readonly seccomp?: SeccompProfile | "unconfined" | "builtin" | undefined;
   /** The size that the terminal has at the start. */
   readonly consoleSize?: TerminalSize | undefined;
   /** Undefined: the defaults, or none in a privileged container. */

@@ -110,6 +110,7 @@ describe("ociConfig", () => {
     const privileged = ociConfig(spec({ privileged: true }), root, host, devices);
     expect(privileged.linux).to.deep.include({ maskedPaths: [], readonlyPaths: [], devices: [node] });
     expect(privileged.linux).not.to.have.property("seccomp");
+    expect(ociConfig(spec({ privileged: true, seccomp: "builtin" }), root, host).linux).to.have.property("seccomp");
     expect(privileged.linux.resources.devices).to.deep.equal([{ allow: true, access: "rwm" }]);
     expect(privileged.process.capabilities.effective).to.deep.equal(ALL_CAPABILITIES);
     expect(privileged.mounts.filter(({ options }) => options.includes("ro"))).to.deep.equal([]);

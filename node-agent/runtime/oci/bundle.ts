@@ -289,8 +289,8 @@ const rlimits = (ulimits: ContainerSpec["ulimits"], openFiles: number): OciProce
 
 const seccompOf = (spec: ContainerSpec, { arch, kernel }: HostFacts, capabilities: string[]): Seccomp | undefined => {
   if (spec.seccomp === "unconfined") return undefined;
-  if (spec.seccomp !== undefined) return ownSeccomp(spec.seccomp, { arch, kernel, capabilities });
-  return spec.privileged ? undefined : defaultSeccomp(arch, capabilities);
+  if (typeof spec.seccomp === "object") return ownSeccomp(spec.seccomp, { arch, kernel, capabilities });
+  return spec.privileged && spec.seccomp === undefined ? undefined : defaultSeccomp(arch, capabilities);
 };
 
 /**
