@@ -215,7 +215,7 @@ export class CrunRuntime implements Runtime {
         labels: spec.labels,
         hasStartHooks: (config.hooks?.poststart?.length ?? 0) > 0,
         hasOwnSeccomp: typeof spec.seccomp === "object",
-        memoryPath,
+        memoryPath: spec.mounts.some(({ target }) => target === SHARED_MEMORY) ? "" : memoryPath,
       };
       writeFileSync(join(bundle, "record.json"), JSON.stringify(record));
       // Users could fill the memory with their own profiles.
@@ -241,7 +241,7 @@ export class CrunRuntime implements Runtime {
         "conflict",
         "ipc",
         "the other container has non-shareable IPC",
-        "Create it with --ipc shareable",
+        "Create it with --ipc shareable, and without a mount at /dev/shm",
       );
     if (existsSync(memoryPath)) return memoryPath;
     const reason = "the other container uses the memory of one that has ended";
