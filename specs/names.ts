@@ -7,21 +7,22 @@ const OBJECT_NAME = /^[a-zA-Z0-9][a-zA-Z0-9_.-]*$/;
 const SERVICE_NAME = /^[a-zA-Z0-9](?:[a-zA-Z0-9_-]*[a-zA-Z0-9])?$/;
 /** Like Docker, hosts accept any name for their own networks: no part of it becomes a DNS name. */
 const LOCAL_NAME = /^[^\s\p{C}]([^\p{C}]*[^\s\p{C}])?$/u;
-const MAX_NAME = 63;
+/** Docker has no limit for containers and local networks. Compose and CI runners generate long names for them. */
+const MAX_LENGTHS = { service: 63, object: 63, container: 255, local: 255 };
 
 export const checkName = (
   issues: Issues,
   annotations: Annotations | undefined,
-  kind: "service" | "object" | "local",
+  kind: keyof typeof MAX_LENGTHS,
 ): void => {
   const field = "annotations.name";
   const name = annotations?.name ?? "";
   if (!issues.check(name !== "", field, "it is empty", "Specify a name")) return;
   issues.check(
-    name.length <= MAX_NAME,
+    name.length <= MAX_LENGTHS[kind],
     field,
     `${JSON.stringify(name)} has ${name.length} characters`,
-    `Use at most ${MAX_NAME}`,
+    `Use at most ${MAX_LENGTHS[kind]}`,
   );
   if (kind === "service")
     issues.check(

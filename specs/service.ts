@@ -125,7 +125,7 @@ export const checkServiceSpec = (
   checkAllFields(what, base);
   const spec = withDefaults(base);
   const issues = new Issues();
-  checkName(issues, spec.annotations, kind === "service" ? "service" : "object");
+  checkName(issues, spec.annotations, kind);
   const templates = new Issues();
   const container = kind === "service" ? checkTemplates(templates, spec) : spec.task!.container!;
   const filledIn = { ...spec, task: { ...spec.task!, container } };
