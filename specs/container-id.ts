@@ -24,6 +24,18 @@ export const isIdPrefix = (text: string, taskId: string): boolean =>
 /** The id that `docker ps` shows. */
 export const shortContainerId = (taskId: string): string => containerId(taskId).slice(0, SHORT);
 
+/** Their ASCII codes contain a letter. */
+const WITH_LETTER = "jklmoz";
+
+/**
+ * Changes the first character of a new task's id if its short id would have only digits. That becomes a hostname, and the C library
+ * takes such a name for an address, without looking in /etc/hosts.
+ */
+export const withLetterInShortId = (taskId: string): string => {
+  if (/[a-f]/.test(shortContainerId(taskId))) return taskId;
+  return WITH_LETTER[taskId.charCodeAt(0) % WITH_LETTER.length] + taskId.slice(1);
+};
+
 /** The hostname of a container that has chosen none: its short id, as the client that has created it shows that. */
 export const defaultHostname = ({ id, spec }: Pick<Task, "id" | "spec">): string =>
   spec?.container?.dockerSettings ? shortContainerId(id) : id.slice(0, SHORT);

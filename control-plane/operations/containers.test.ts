@@ -13,6 +13,7 @@ import {
   type Task,
   TaskState,
 } from "#proto/gen/types.ts";
+import { defaultHostname } from "#specs/container-id.ts";
 import { AUTO_REMOVE_LABEL } from "#specs/standalone-container.ts";
 import * as ops from "./index.ts";
 import { refused, report, running, start } from "./testing/container-fixture.ts";
@@ -23,6 +24,12 @@ const orchestrated = (state: State) => commit(state, (tx) => orchestrate(tx, ctx
 describe("standalone containers", () => {
   const run = (state: State, request: RunContainerRequest) =>
     refused(() => ops.runContainer(state.begin(), ctx, request));
+
+  it("of Docker's clients never get a hostname with only digits", () => {
+    const request = running("box", []);
+    request.spec!.container!.dockerSettings = "{}";
+    expect(defaultHostname(start(cluster(), request))).to.match(/[a-f]/);
+  });
 
   it("are tasks without a service on the given node, with addresses, interfaces and names", () => {
     const state = cluster();

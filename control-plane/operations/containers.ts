@@ -10,6 +10,7 @@ import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import { driverProperties } from "#net/model/drivers.ts";
 import type { RunContainerRequest } from "#proto/gen/control.ts";
 import { PortMode, ServiceSpec, Task, TaskState, TaskStatus } from "#proto/gen/types.ts";
+import { withLetterInShortId } from "#specs/container-id.ts";
 import { containerRestart } from "#specs/policies.ts";
 import { checkServiceSpec } from "#specs/service.ts";
 import { withDigests } from "#specs/used-images.ts";
@@ -68,7 +69,7 @@ export const runContainer = (
   answers?: RegistryAnswers,
 ): Task => {
   const given = input.spec;
-  const id = ctx.newId();
+  const id = given?.container?.dockerSettings ? withLetterInShortId(ctx.newId()) : ctx.newId();
   const name = input.name || generatedName(given?.container?.image ?? "", id);
   const ports = input.ports.map((port) => ({ ...port, mode: port.mode || PortMode.HOST }));
   const ingress = ports.findIndex((port) => port.mode === PortMode.INGRESS);
