@@ -156,9 +156,11 @@ describe("Docker's clients and the containers of a node", () => {
     );
     expect((await shell("docker exec owner cat /dev/shm/a")).out).to.match(/nosuid,nodev,noexec.*size=1024k/);
     await shell(`docker run -d --name private ${TOOLS}`);
-    expect((await shell(`docker run --rm --ipc container:private ${TOOLS} true`)).err).to.contain("non-shareable IPC");
     await shell(`docker run -d --name mounted --ipc shareable --tmpfs /dev/shm:exec ${TOOLS}`);
-    expect((await shell(`docker run --rm --ipc container:mounted ${TOOLS} true`)).err).to.contain("non-shareable IPC");
+    for (const name of ["private", "mounted"]) {
+      const { err } = await shell(`docker run --name joins --ipc container:${name} ${TOOLS} true; docker rm joins`);
+      expect(err).to.contain("non-shareable IPC");
+    }
     expect((await shell("docker rm -f owner private mounted")).code).to.equal(0);
     expect(cluster.onHost("node1", "cat", "/proc/mounts")).not.to.match(/containers\/\w+\/shm/);
   });
