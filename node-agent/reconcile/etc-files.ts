@@ -2,11 +2,12 @@
 // are written before the container is created, and bind-mounted into it. The container may change them. While it runs,
 // only the lines with its own addresses and those of its links are updated.
 
-import { linkSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { linkSync, readFileSync, rmSync, statSync } from "node:fs";
 import { hostname as hostsName } from "node:os";
 import { TswarmError } from "#base/errors.ts";
 import { parseResolvConf } from "#net/dns/resolv-conf.ts";
 import type { TaskPaths } from "#node-agent/reconcile/task-files.ts";
+import { readContainerFile, writeContainerFile } from "#node-agent/runtime/container-file.ts";
 import type { ContainerSpec } from "#node-agent/runtime/runtime.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { DOMAIN_SYSCTL } from "#specs/container.ts";
@@ -49,17 +50,20 @@ export const writeEtcFiles = ({ task, netns, paths, hostGateway }: EtcInput): vo
   const { hosts = [], dns = [], dnsSearch: search = [], dnsOptions: options = [] } = task.spec?.container ?? {};
   const { attachments } = task;
   const extra = extraHosts(hosts, hostGateway);
-  writeFileSync(
+  writeContainerFile(
     paths.hosts,
     netns === "host"
       ? `${readIfExists(HOSTS)}${extra}`
       : `${hostsFile({ hostname: fullNameOf(task, netns), attachments })}${extra}`,
   );
-  writeFileSync(paths.hostname, `${hostname}\n`);
+  writeContainerFile(paths.hostname, `${hostname}\n`);
   const hasNames = attachments.some((a) => a.ipv4 !== "" || a.ipv6 !== "");
   const ownNetwork = hasNames ? "clusterDns" : "none";
   const network = netns === "host" ? "host" : ownNetwork;
-  writeFileSync(paths.resolvConf, resolvConfFile({ network, dns, search, options, host: readIfExists(RESOLV_CONF) }));
+  writeContainerFile(
+    paths.resolvConf,
+    resolvConfFile({ network, dns, search, options, host: readIfExists(RESOLV_CONF) }),
+  );
 };
 
 /** Gives a container the files of the one whose network it uses. They are hard links, so both see all changes. */
@@ -120,9 +124,9 @@ const MOST_BYTES = 1 << 20;
 export const editHosts = (paths: TaskPaths, edit: (file: string) => string): void => {
   const size = statSync(paths.hosts, { throwIfNoEntry: false })?.size ?? 0;
   if (size > MOST_BYTES) throw new TswarmError("conflict", `the container's /etc/hosts has ${size} bytes`);
-  const file = readIfExists(paths.hosts);
+  const file = size === 0 ? "" : readContainerFile(paths.hosts, MOST_BYTES).toString();
   const next = edit(file);
-  if (next !== file) writeFileSync(paths.hosts, next);
+  if (next !== file) writeContainerFile(paths.hosts, next);
 };
 
 /** Updates the lines with the container's own addresses. */

@@ -2,9 +2,11 @@
 // DHCP client or a VPN replaces that file, which a bind mount would not follow. When the host's file has changed, the
 // copies are updated in place, except those that were edited. The text that was copied last is kept on disk, because
 // the host's file may change while no agent runs.
-import { readFileSync, statSync, writeFileSync } from "node:fs";
+import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import type { Clock } from "#base/clock.ts";
+import { TswarmError } from "#base/errors.ts";
 import type { Logger } from "#base/log.ts";
+import { readContainerFile, writeContainerFile } from "#node-agent/runtime/container-file.ts";
 
 const PERIOD_MS = 5_000;
 
@@ -22,13 +24,22 @@ export type ResolvConfCopies = {
 export const followResolvConf = ({ clock, logger, hostPath, seenPath, copies }: ResolvConfCopies): (() => void) => {
   let seen = textOf(seenPath);
   let cancel = (): void => {};
+  const update = (copy: string, before: string, now: string): void => {
+    try {
+      if (hasText(copy, before)) writeContainerFile(copy, now);
+    } catch (error) {
+      // A lease of one container must not keep the others from their update.
+      if (TswarmError.from(error).code !== "conflict") throw error;
+      logger.warn("failed to update resolv.conf of a container", { path: copy, error });
+    }
+  };
   const check = (): void => {
     cancel = clock.after(PERIOD_MS, check);
     try {
       const now = textOf(hostPath);
       // Ignore an empty or missing file: another program may be writing it.
       if (now === undefined || now.trim() === "" || now === seen) return;
-      for (const copy of copies()) if (seen !== undefined && hasText(copy, seen)) writeFileSync(copy, now);
+      for (const copy of copies()) if (seen !== undefined) update(copy, seen, now);
       writeFileSync(seenPath, now);
       seen = now;
     } catch (error) {
@@ -39,9 +50,9 @@ export const followResolvConf = ({ clock, logger, hostPath, seenPath, copies }: 
   return () => cancel();
 };
 
-/** Reads only files of the right size, because a container can fill its file. */
+/** Reads only the beginning, because a container can fill its file. */
 const hasText = (path: string, text: string): boolean =>
-  statSync(path, { throwIfNoEntry: false })?.size === Buffer.byteLength(text) && textOf(path) === text;
+  existsSync(path) && readContainerFile(path, Buffer.byteLength(text) + 1).toString() === text;
 
 const textOf = (path: string): string | undefined => {
   try {

@@ -1,8 +1,9 @@
 // Gives containers their secrets and configs as files, which are bind-mounted read-only. They are kept in memory: the
 // folder is on a tmpfs, and the saved node view has no data of files.
-import { chmodSync, chownSync, existsSync, mkdirSync, readFileSync, rmSync, statfsSync, writeFileSync } from "node:fs";
+import { chmodSync, chownSync, existsSync, mkdirSync, rmSync, statfsSync } from "node:fs";
 import { join } from "node:path";
 import { fieldError } from "#base/errors.ts";
+import { readContainerFile, writeContainerFile } from "#node-agent/runtime/container-file.ts";
 import { MS_NODEV, MS_NOEXEC, MS_NOSUID, mount } from "#node-agent/runtime/mount.ts";
 import type { FileMount } from "#node-agent/runtime/runtime.ts";
 import type { View } from "#node-agent/session/view.ts";
@@ -66,8 +67,8 @@ export const openSharedFiles = (dir: string): SharedFiles => {
         const hostPath = join(folder, `${kind}${index}`);
         const content = Buffer.from(contentOf(task, file, files));
         // A program that reads an unchanged file must not see it empty.
-        if (!existsSync(hostPath) || !readFileSync(hostPath).equals(content))
-          writeFileSync(hostPath, content, { mode: 0o600 });
+        if (!existsSync(hostPath) || !readContainerFile(hostPath, content.length + 1).equals(content))
+          writeContainerFile(hostPath, content, 0o600);
         chownSync(hostPath, uid, gid);
         chmodSync(hostPath, mode);
         return { path: target.startsWith("/") ? target : `${base}${target}`, hostPath, readOnly: true };

@@ -1,6 +1,7 @@
 // Reads files of an image or container safely: its symbolic links can't lead to files of the host.
-import { closeSync, fstatSync, openSync, readFileSync } from "node:fs";
+import { closeSync, fstatSync, openSync } from "node:fs";
 import { fieldError } from "#base/errors.ts";
+import { readContainerFile } from "./container-file.ts";
 import { closeFd, openInRoot, SyscallError } from "./libc.ts";
 
 const MAX_BYTES = 4 << 20;
@@ -23,7 +24,7 @@ export const readRootfsFile = (root: string, path: string): string => {
         `its ${path} has ${size} bytes`,
         `Use an image where it has at most ${MAX_BYTES}`,
       );
-    return readFileSync(`/proc/self/fd/${fd}`, "utf8");
+    return readContainerFile(`/proc/self/fd/${fd}`, MAX_BYTES).toString();
   } catch (e) {
     if (e instanceof SyscallError && ["ENOENT", "ENOTDIR", "ELOOP"].includes(e.code)) return "";
     throw e;
