@@ -238,7 +238,6 @@ const requireInside = (name: string): string => {
   if (name.startsWith("/")) throw fieldError("invalid", name, "the layer has an entry with an absolute path", REMEDY);
   if (name.split("/").includes(".."))
     throw fieldError("invalid", name, "the layer has an entry with .. in its path", REMEDY);
-  if (name.includes("\0")) throw fieldError("invalid", "layer", "an entry's name has a zero byte", REMEDY);
   const normal = posix.normalize(name).replace(/\/$/, "");
   return normal === "." ? "" : normal;
 };

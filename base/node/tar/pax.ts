@@ -18,14 +18,15 @@ export const paxRecord = (name: string, value: Uint8Array): Buffer => {
 /** The value is latin1 text, so that it keeps its bytes. */
 export type PaxRecord = readonly [name: string, value: string];
 
-/** Decodes the records of a pax header. Ends at a damaged one. */
+/** Decodes the records of a pax header. Throws if one is damaged, because programs disagree about the rest. */
 export const paxRecords = (header: Buffer): PaxRecord[] => {
   const found: PaxRecord[] = [];
   for (let at = 0; at < header.length; ) {
     const space = header.indexOf(0x20, at);
     const separator = header.indexOf(0x3d, space);
     const end = at + Number(header.toString("latin1", at, space));
-    if (space < 0 || separator < 0 || !Number.isInteger(end) || end <= separator || end > header.length) break;
+    if (space < 0 || separator < 0 || !Number.isInteger(end) || end <= separator || end > header.length)
+      throw new Error("a header is wrong");
     found.push([header.toString("utf8", space + 1, separator), header.toString("latin1", separator + 1, end - 1)]);
     at = end;
   }

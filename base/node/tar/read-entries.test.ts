@@ -16,6 +16,7 @@ import { buffer } from "node:stream/consumers";
 import { expect } from "chai";
 import { plainTarEntries } from "./read-entries.ts";
 import { fillHoles } from "./sparse.ts";
+import { tarEnd, tarHeader } from "./write-header.ts";
 
 const messageOf = (work: Promise<unknown>): Promise<string> => work.then(String, (error) => error.message);
 
@@ -62,6 +63,28 @@ describe("plainTarEntries", () => {
       expect(file).to.deep.include({ name: long, uid: 3_000_000, mtime: new Date(-5_000), size: 4 });
       expect(link).to.include({ type: "link", linkname: long });
     });
+
+  const fileHeader = (name: string, size = 0): Uint8Array =>
+    tarHeader({ type: "file", name, size, mode: 0o600, uid: 0, gid: 0, mtime: new Date(0) });
+
+  it("finds no entries that GNU tar does not list", async () => {
+    const hidden = [fileHeader("hidden"), tarEnd()];
+    const afterEnd = await headersOf(Buffer.concat([fileHeader("listed"), tarEnd(), ...hidden]));
+    expect(afterEnd.map(({ name }) => name)).to.deep.equal(["listed"]);
+    for (const before of [Buffer.alloc(512), fileHeader("folder/", 512)])
+      expect(await messageOf(headersOf(Buffer.concat([before, ...hidden])))).to.equal("a header is wrong");
+  });
+
+  it("refuses damaged pax records", async () => {
+    const archive = Buffer.concat([fileHeader("n".repeat(200)), tarEnd()]);
+    archive.write("x", 512);
+    expect(await messageOf(headersOf(archive))).to.equal("a header is wrong");
+  });
+
+  it("refuses names with a zero byte", async () => {
+    const archive = Buffer.concat([fileHeader(`..\0/${"n".repeat(200)}`), tarEnd()]);
+    expect(await messageOf(headersOf(archive))).to.equal("a name has a zero byte");
+  });
 
   it("refuses damaged and truncated archives", async () => {
     const archive = execFileSync("tar", ["-c", "next"], { cwd: dir });

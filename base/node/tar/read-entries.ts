@@ -41,15 +41,26 @@ async function* bytesUpTo(reader: ByteReader, end: number): AsyncGenerator<Uint8
   while (reader.position() < end) yield await reader.some(end - reader.position());
 }
 
+/**
+ * Reads what follows the first block of zeros, because callers hash the whole stream. Other programs don't see entries there, so
+ * unpacking them would let an image hide files from those who check it.
+ */
+const skipRest = async (reader: ByteReader): Promise<void> => {
+  const end = reader.position() + BLOCK;
+  while (!(await reader.isAtEnd())) {
+    const isMark = reader.position() < end;
+    const piece = await reader.some(isMark ? end - reader.position() : Number.MAX_SAFE_INTEGER);
+    if (isMark && piece.some((byte) => byte !== 0)) throw new Error("a header is wrong");
+  }
+};
+
 async function* entriesOf(reader: ByteReader, needsEnd: boolean): AsyncGenerator<TarEntry> {
   /** By type flag, so that an endless row of them takes no more memory. */
   const extensions = new Map<string, PaxRecord[]>();
-  let hasEnd = false;
   while (!(await reader.isAtEnd())) {
     const block = await reader.exactly(BLOCK);
     const flag = flagOf(block);
-    hasEnd = flag === undefined;
-    if (flag === undefined) continue;
+    if (flag === undefined) return skipRest(reader);
     const decode = EXTENSIONS.get(flag);
     if (decode !== undefined) {
       extensions.set(flag, decode(await readExtension(reader, sizeOf(block))));
@@ -65,7 +76,7 @@ async function* entriesOf(reader: ByteReader, needsEnd: boolean): AsyncGenerator
     else yield { header: { ...header, size: holes.size }, content: fillHoles(content, holes) };
     await skipTo(reader, end);
   }
-  if (needsEnd && !hasEnd) throw new Error("its end is missing");
+  if (needsEnd) throw new Error("its end is missing");
 }
 
 /**

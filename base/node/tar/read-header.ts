@@ -85,6 +85,10 @@ export const decodeHeader = (block: Buffer, flag: string, pax: TarHeader["pax"])
     const reason = "its entry in the archive has an unknown format";
     throw fieldError("invalid", name, reason, "Create the archive with tar --format=posix");
   }
+  // The kernel would read "..\0" as "..", which the checks of names don't expect.
+  if (`${name}${linkname}`.includes("\0")) throw new Error("a name has a zero byte");
+  // Other programs skip the content, so it must not be read as further entries.
+  if (type === "directory" && flag === "0" && wholeNumber(pax.get("size") || sizeOf(block)) > 0) throw damaged();
   if ((type === "link" || type === "symlink") && linkname === "") throw new Error("a link has no target");
   const mtime = new Date(Number(pax.get("mtime") || numberAt(block, 136, 12)) * 1_000);
   if (Number.isNaN(mtime.getTime())) throw damaged();
