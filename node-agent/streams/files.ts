@@ -10,6 +10,7 @@ import { mountPointsOf } from "#node-agent/container-files/mount-points.ts";
 import { packFiles } from "#node-agent/container-files/pack-files.ts";
 import { openFolder, withPlace } from "#node-agent/container-files/places.ts";
 import { unpackFiles } from "#node-agent/container-files/unpack-files.ts";
+import { createWriteGuard } from "#node-agent/images/write-guard.ts";
 import type { OpenFiles } from "#node-agent/reconcile/open-files.ts";
 import type { TaskRunner } from "#node-agent/reconcile/task-runner.ts";
 import { closeFd } from "#node-agent/runtime/libc.ts";
@@ -51,8 +52,13 @@ const ownerOf = ({ task, image, merged }: OpenFiles): { readonly uid: number; re
   return resolveUser(user, readRootfsFile(merged, "/etc/passwd"), readRootfsFile(merged, "/etc/group"));
 };
 
-const write = async (files: OpenFiles, request: WriteFiles, archive: AsyncIterable<Uint8Array>): Promise<void> => {
-  const { root, task } = files;
+const write = async (
+  files: OpenFiles,
+  request: WriteFiles,
+  archive: AsyncIterable<Uint8Array>,
+  signal: AbortSignal,
+): Promise<void> => {
+  const { root, upper, task } = files;
   const { path, keepKinds, containerOwner } = request;
   const folder = openFolder(root, path);
   try {
@@ -64,7 +70,7 @@ const write = async (files: OpenFiles, request: WriteFiles, archive: AsyncIterab
     closeFd(folder);
   }
   const owner = containerOwner ? ownerOf(files) : undefined;
-  await unpackFiles(root, path, archive, { keepsKinds: keepKinds, owner });
+  await unpackFiles(root, path, archive, { keepsKinds: keepKinds, owner, guard: createWriteGuard(upper, signal) });
 };
 
 /** The container may have ended, or somebody else has continued it. Otherwise the client must know that it is still paused. */
@@ -130,7 +136,7 @@ const serveVolume = async (
     );
   if (request.$case !== "write") throw new TswarmError("unsupported", "volumes can only be read and written");
   const { path, keepKinds, onlyEmpty } = request.value;
-  const options = { keepsKinds: keepKinds, needsEnd: true, ownsFolder: true };
+  const options = { keepsKinds: keepKinds, needsEnd: true, ownsFolder: true, guard: createWriteGuard(mountpoint) };
   const unpack = (folder: string, source: AsyncIterable<Uint8Array>): Promise<void> =>
     withFolder(folder, (root) => unpackFiles(root, path, source, options));
   return volumes.fill({ name, mountpoint }, { archive: verifyChecksum(archive), unpack, force: !onlyEmpty });
@@ -168,7 +174,7 @@ export const serveFiles = async (
         return await withPlace(root, path, (place) => sendArchive(packFiles(place, name)));
       }
       case "write":
-        return await write(files, request.value, archiveFrom(input));
+        return await write(files, request.value, archiveFrom(input), signal);
       case "export":
         return await sendArchive(packFiles(merged, "", { isOneFilesystem: true }));
       case "changes": {
