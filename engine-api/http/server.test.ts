@@ -185,6 +185,19 @@ describe("server of the Engine API", () => {
     expect(await ask("/keys")).to.include({ status: 200 });
   });
 
+  it("keeps no body of an upgrade on the read-only socket", async () => {
+    const accepted = once(readOnly, "connection");
+    const client = connect({ port: portOf(readOnly), host: "127.0.0.1", allowHalfOpen: true });
+    const headers = "Host: x\r\nConnection: Upgrade\r\nUpgrade: tcp\r\nContent-Length: 4000000";
+    const sent = `GET /things/x HTTP/1.1\r\n${headers}\r\n\r\n${"x".repeat(1 << 20)}`;
+    client.write(sent);
+    const [socket] = (await accepted) as [Socket];
+    while (socket.bytesRead < sent.length) await new Promise((resolve) => setImmediate(resolve));
+    const kept = socket.readableLength;
+    client.destroy();
+    expect(kept).to.equal(0);
+  });
+
   const hijack = (upgrade: string): Socket => {
     const socket = connect({ port: portOf(full), host: "127.0.0.1", allowHalfOpen: true });
     socket.write(`POST /shout HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\n${upgrade}`);

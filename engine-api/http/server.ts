@@ -213,7 +213,9 @@ export const createEngineServer = ({ api, routes, isReadOnly, logger, untilRead 
       return;
     }
     response.once("finish", () => socket.end());
-    const body = takeBody(request, socket, head);
+    // Those who may only read need no body. With one on each connection, they could fill the memory.
+    if (isReadOnly) socket.resume();
+    const body = isReadOnly ? Promise.resolve(Buffer.alloc(0)) : takeBody(request, socket, head);
     // Routes that don't read the body never see its error, which would end the process.
     body.catch(() => {});
     void serve(
