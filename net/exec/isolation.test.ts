@@ -19,6 +19,7 @@ type Side = 0 | 1;
 const VTEPS = ["192.0.2.1", "192.0.2.2"] as const;
 const MANAGER = 2377;
 const UDP = 9999;
+const METADATA = "169.254.169.254";
 const shop = overlayNetwork(1);
 const bank = overlayNetwork(2);
 const bridge: HostNetwork = bridgeNetwork(1, {
@@ -36,7 +37,8 @@ const desired = (side: Side): HostNetworks => ({
     side === 0
       ? [
           ...[2, 3, 4].map((n) => container(`shop${n}`, attach(shop, n))),
-          ...[2, 3, 4].map((n) => container(`bridge${n}`, attach(bridge, n))),
+          ...[2, 3].map((n) => container(`bridge${n}`, attach(bridge, n))),
+          container("bridge4", { ...attach(bridge, 4), linkLocal: [`${METADATA}/16`] }),
           container("bank2", attach(bank, 2)),
         ]
       : [container("shop9", attach(shop, 9)), container("bank9", attach(bank, 9))],
@@ -151,6 +153,22 @@ describe("isolation of containers", () => {
         () => datagram("bank2", "10.2.0.2", UDP, Buffer.from("last")),
       );
       expect(near, `${task} to its own host`).to.deep.equal(["last"]);
+    }
+  });
+
+  it("keeps packets from link-local addresses of containers away from the node and its LAN", async () => {
+    for (const [side, host] of hosts.entries()) {
+      host.netns.exec("sysctl", "-w", "net.ipv4.conf.all.rp_filter=0");
+      const receiver = spawnProcess("nsenter", [`--net=${host.netns.path}`, process.execPath, "-e", RECEIVER]);
+      children.push(receiver);
+      await once(receiver.stdout, "data");
+      const first = once(receiver.stdout, "data");
+      const send = `s.send("forged", ${UDP}, "${VTEPS[side]}", () => process.exit())`;
+      const script = `const s = require("dgram").createSocket("udp4"); s.bind(0, "${METADATA}", () => ${send})`;
+      hosts[0]!.inside("c-bridge4", process.execPath, "-e", script);
+      datagram("bridge4", VTEPS[side]!, UDP, Buffer.from("last"));
+      expect(String(await first), VTEPS[side]).to.equal("last\n");
+      receiver.kill();
     }
   });
 

@@ -60,7 +60,11 @@ export const hostRuleset = (
   const all = anyOf(quoted(gatewayLinks.map(({ link }) => link)));
   const internal = anyOf(quoted(internalLinks.map(({ link }) => link)));
   const routed = gatewayLinks.flatMap(({ prefixes }) => prefixes.filter((p) => p.routed).map(({ prefix }) => prefix));
+  // Containers choose these addresses freely, and clouds have their metadata and DNS there. They are not masqueraded, so a container
+  // could pose as these services to the node and its LAN.
+  const fromLinkLocal = `ip saddr 169.254.0.0/16 iifname ${all}`;
   const forward = [
+    `${fromLinkLocal} jump between`,
     ...publish.forward,
     `iifname ${all} oifname ${all} jump between`,
     ...closedBeyond(all, node),
@@ -82,7 +86,7 @@ export const hostRuleset = (
     ...publish.chains,
     { name: "between", rules: [...between, "drop"] },
     { name: "forward", hook: "filter hook forward priority 0", rules: forward },
-    { name: "input", hook: "filter hook input priority 0", rules: closedHere(all, node) },
+    { name: "input", hook: "filter hook input priority 0", rules: [`${fromLinkLocal} drop`, ...closedHere(all, node)] },
     {
       name: "postrouting",
       hook: "nat hook postrouting priority 100",
