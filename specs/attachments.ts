@@ -14,6 +14,8 @@ const ALIAS = /^[a-zA-Z0-9]([a-zA-Z0-9_.-]{0,253}[a-zA-Z0-9])?$/;
 const INTERFACE = /^(?!\.{1,2}$)[a-zA-Z0-9_.-]{1,15}$/;
 const MAC = /^[0-9a-f]{2}(:[0-9a-f]{2}){5}$/;
 const SYSCTL = /^net[./](ipv4|ipv6|mpls)[./](conf|neigh)[./]IFNAME[./][a-z0-9_]+$/;
+/** With these, the alias of a link could add other names or lines to /etc/hosts. */
+const ENDS_HOST_NAME = /[\s#\p{Cc}]/u;
 const INT32 = 2 ** 31;
 
 const readAddress = (text: string): string | undefined => {
@@ -106,6 +108,13 @@ const checkAttachment = (issues: Issues, at: string, config: NetworkAttachmentCo
       ALIAS.test(alias),
       `${at}.aliases`,
       `${JSON.stringify(alias)} is not a DNS name`,
+      "Use letters, digits, - and _",
+    );
+  for (const alias of Object.keys(config.links))
+    issues.check(
+      !ENDS_HOST_NAME.test(alias),
+      `${at}.links`,
+      `${JSON.stringify(alias)} is not a name for a link`,
       "Use letters, digits, - and _",
     );
   checkAddresses(issues, `${at}.ipv4`, config.ipv4, 4);

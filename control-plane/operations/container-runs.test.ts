@@ -195,6 +195,13 @@ describe("runs of standalone containers", () => {
     expect(linksAfter("web", { removeLink: "sql" })).to.deep.equal([{}, { sql: "db" }]);
   });
 
+  it("can't have links that add lines or names to /etc/hosts", () => {
+    for (const alias of ["sql\n192.0.2.1", "sql bank.example"]) {
+      const request = running("web", [{ target: "bridge", links: { [alias]: "db" } }]);
+      expect(refused(() => start(cluster(), request)).field).to.equal("task.networks[0].links");
+    }
+  });
+
   it("can reserve more memory while their node has it", () => {
     const state = cluster();
     const node = state.get("node", "node1")!;
