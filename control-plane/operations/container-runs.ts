@@ -21,6 +21,7 @@ import { checkFree, checkNode, nextRun, nodeName, place } from "./begin-run.ts";
 import { withoutUnsupported } from "./cgroup-features.ts";
 import { refuseTakenName } from "./containers.ts";
 import { followRename, withoutLink } from "./links.ts";
+import { refusePrivileged } from "./privileged.ts";
 import { resolveTask } from "./references.ts";
 import { checkAddressShare, checkWorkerUpdate } from "./worker-limits.ts";
 
@@ -55,7 +56,7 @@ const refuseRemoved = (task: Task): void => {
 /**
  * Begins a run of a container that has ended, was only created, or is being stopped. Does nothing if it runs. Throws
  * TswarmError: not_found, conflict (address or port in use, node accepts no tasks, being removed), unavailable (node not
- * ready).
+ * ready), forbidden (needs allow-privileged).
  */
 export const startContainer = (
   tx: Tx,
@@ -82,6 +83,8 @@ const startOnNode = (tx: Tx, ctx: WriteContext, stopped: Task): Task => {
   // No program is left that knows peers on former networks.
   const task = { ...stopped, formerEncryptedSubnets: [] };
   const { nodeId, requestedPorts, spec, id } = task;
+  // The cluster may have stopped allowing its settings while it did not run.
+  refusePrivileged(tx, spec);
   if (task.byWorker) checkAddressShare(tx, task);
   if (nodeId === "") {
     tx.put("task", task);

@@ -93,6 +93,18 @@ describe("privileged containers and devices", () => {
     expect(state.cluster()!.spec!.allowPrivileged).to.equal(false);
   });
 
+  it("do not start again after the cluster has stopped allowing them", () => {
+    const state = cluster();
+    allow(state, true);
+    report(state, start(state, run({ privileged: true })), TaskState.TASK_COMPLETE);
+    allow(state, false);
+    for (const operation of [ops.startContainer, ops.restartContainer])
+      expect(refused(() => operation(state.begin(), ctx, { ref: "box", awaitAttach: false, signal: "" }))).to.include({
+        code: "forbidden",
+        field: "task.container.privileged",
+      });
+  });
+
   it("do not come back with a rollback after the cluster has stopped allowing them", () => {
     const state = cluster();
     allow(state, true);
