@@ -18,6 +18,8 @@ const withContainer = (container: object): Given => ({ spec: { container: { imag
 const network = (name: string, more: Parameters<typeof NetworkSpec.fromPartial>[0] = {}) =>
   NetworkSpec.fromPartial({ annotations: { name }, driver: "bridge", ipv4: true, ...more });
 
+const LAN = { options: { parent: "eth0" }, ipam: [{ subnet: "192.0.2.0/24" }] };
+
 /** What workers may call. Everything else must be refused before the request is read. */
 const ALLOWED = [
   ...["runContainer", "startContainer", "stopContainer", "restartContainer", "updateContainer", "removeContainer"],
@@ -176,8 +178,10 @@ describe("the Control API for workers", () => {
       expect(await outcome(worker.connectNetwork({ network, task, config: undefined })), task).to.equal(expected);
       expect(await outcome(worker.disconnectNetwork({ network, task, force: false })), task).to.equal(expected);
     }
+    await control.createNetwork({ spec: network("lan", { node: "w1", driver: "macvlan", ...LAN }) });
     const { removed } = await worker.pruneNetworks({ filters: [], node: "w2" });
     expect(removed.map(({ spec }) => spec!.annotations!.name)).to.deep.equal(["near"]);
+    await control.removeNetwork({ ref: "lan" });
   });
 
   it("changes and reads only standalone containers of the worker's own node", async () => {
@@ -279,5 +283,15 @@ describe("the Control API for workers", () => {
     expect(
       value!.events.map(({ object }: { object: { object: { value: { id: string } } } }) => object.object.value.id),
     ).to.deep.equal([mine.id]);
+  });
+
+  // This uses up the calls of the other worker, so it comes last.
+  it("counts the containers that a rename would change against the worker's limit", async () => {
+    const env = Object.fromEntries([...Array(12).keys()].map((i) => [`V${i}`, "x".repeat(60_000)]));
+    const spec = { container: { image: IMAGE, env }, networks: [{ target: "bridge", links: { db: "foreign" } }] };
+    for (let i = 0; i < 40; i++) await control.runContainer(request(`l${i}`, { node: "w2", noStart: true, spec }));
+    const rename = () => other.updateContainer(UpdateContainerRequest.fromPartial({ ref: foreign.id, name: "new" }));
+    await outcome(rename());
+    expect(await outcome(rename())).to.equal("unavailable node");
   });
 });

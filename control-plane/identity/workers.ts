@@ -8,18 +8,18 @@ import { specName } from "#base/object-names.ts";
 import { isSameName } from "#base/same-name.ts";
 import { createCallLimit } from "#control-plane/identity/call-limit.ts";
 import type { ReplicatedState } from "#control-plane/manager/replicated-state.ts";
-import { checkAddressShare, checkWorkerNetwork, checkWorkerUpdate } from "#control-plane/operations/worker-limits.ts";
+import { linkingTo } from "#control-plane/operations/links.ts";
+import {
+  checkAddressShare,
+  checkWorkerNetwork,
+  checkWorkerUpdate,
+  isBridge,
+} from "#control-plane/operations/worker-limits.ts";
 import { homeOf } from "#control-plane/state/keys.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { driverProperties } from "#net/model/drivers.ts";
 import { ControlDefinition, type Filter, type WatchEvent, type WatchSelector } from "#proto/gen/control.ts";
-import {
-  type ContainerSpec,
-  type Network,
-  NetworkAttachmentConfig,
-  type NetworkSpec,
-  type Task,
-} from "#proto/gen/types.ts";
+import { type ContainerSpec, type Network, NetworkAttachmentConfig, type Task } from "#proto/gen/types.ts";
 import type { Handlers, RpcContext } from "#proto/rpc/server.ts";
 import { isDefaultNetwork } from "#specs/links.ts";
 
@@ -69,9 +69,6 @@ const findNetwork = (state: ReadTx, ref: string, own: string): Network => {
   const [found] = [ofNode, named].filter((networks) => networks.length > 0);
   return only("network", ref, found ?? usable.filter(startsWith(ref)));
 };
-
-const isBridge = ({ driver, ingress, configOnly, configFrom }: NetworkSpec): boolean =>
-  driver === "bridge" && !ingress && !configOnly && configFrom === "";
 
 /** Returns the node's id if `ref` names the node itself. Throws `forbidden` for all others. */
 const ownNode = (state: ReadTx, ref: string, own: string): string => {
@@ -150,7 +147,14 @@ export const controlForWorkers = (
     startContainer: async (request, context) => control.startContainer(await changeOf(request, context), context),
     stopContainer: async (request, context) => control.stopContainer(await changeOf(request, context), context),
     restartContainer: async (request, context) => control.restartContainer(await changeOf(request, context), context),
-    updateContainer: async (request, context) => control.updateContainer(await changeOf(request, context), context),
+    async updateContainer(given, context) {
+      const request = await changeOf(given, context);
+      const task = state.get("task", request.ref);
+      // A new name is written to all containers with a link, so a small request can cause a large entry in the log.
+      const linking = task === undefined || request.name === "" ? [] : linkingTo(state, task);
+      if (linking.length > 0) await admit(linking, context);
+      return control.updateContainer(request, context);
+    },
     removeContainer: async (request, context) => control.removeContainer(await changeOf(request, context), context),
     getTask: async (request, context) => control.getTask(await withId(request, context), context),
 

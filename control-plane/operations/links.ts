@@ -3,6 +3,7 @@ import { homeOf } from "#control-plane/state/keys.ts";
 import type { ReadTx, Tx } from "#control-plane/state/types.ts";
 import type { NetworkAttachmentConfig, Task } from "#proto/gen/types.ts";
 import { isDefaultNetwork } from "#specs/links.ts";
+import { checkWorkerUpdate } from "./worker-limits.ts";
 
 type Links = readonly (readonly [alias: string, name: string])[];
 
@@ -17,12 +18,19 @@ const withLinks = (tx: ReadTx, { spec }: Task, change: (links: Links) => Links):
 export const withoutLink = (tx: ReadTx, task: Task, removed: string): NetworkAttachmentConfig[] =>
   withLinks(tx, task, (links) => links.filter(([alias]) => alias !== removed));
 
+/** The other standalone containers of its node that have a link to a container. */
+export const linkingTo = (tx: ReadTx, linked: Task): Task[] =>
+  tx.tasksOfNode(homeOf(linked)).filter(({ id, serviceId, spec }) => {
+    const hasLink = spec?.networks.some(({ links }) => Object.values(links).includes(linked.name));
+    return hasLink && serviceId === "" && id !== linked.id;
+  });
+
 /** Gives the links that other containers of its node have to a container its new name. */
 export const followRename = (tx: Tx, renamed: Task, newName: string): void => {
   const follow = (links: Links): Links => links.map(([alias, name]) => [alias, name === renamed.name ? newName : name]);
-  for (const task of tx.tasksOfNode(homeOf(renamed))) {
-    const hasLink = task.spec?.networks.some(({ links }) => Object.values(links).includes(renamed.name));
-    if (hasLink && task.serviceId === "" && task.id !== renamed.id)
-      tx.put("task", { ...task, spec: { ...task.spec!, networks: withLinks(tx, task, follow) } });
+  for (const task of linkingTo(tx, renamed)) {
+    const next = { ...task, spec: { ...task.spec!, networks: withLinks(tx, task, follow) } };
+    if (task.byWorker) checkWorkerUpdate(next);
+    tx.put("task", next);
   }
 };

@@ -19,6 +19,7 @@ import { applyConfigFrom, checkNetworkSpec } from "#specs/network.ts";
 import { isOnlyCreated } from "#specs/standalone-container.ts";
 import { checkVersion } from "./nodes.ts";
 import { resolveNetwork, resolveNode } from "./references.ts";
+import { isBridge } from "./worker-limits.ts";
 
 /**
  * The spec as it is stored: validated, and merged with the config-only network that it names. Throws TswarmError:
@@ -355,7 +356,7 @@ const prunable = (network: Network, filters: readonly Filter[]): boolean =>
 /**
  * Removes unused networks that users created. Keeps the ingress network and config-only networks.
  * @param input.node keep the networks of all other nodes; empty: of none
- * @param input.onlyOfNode keep those of the cluster too
+ * @param input.onlyOfNode keep those of the cluster too, and all that a worker may not remove
  */
 export const pruneNetworks = (
   tx: Tx,
@@ -385,7 +386,7 @@ export const pruneNetworks = (
   const isElsewhere = (node = ""): boolean =>
     only !== "" && node !== only && (node !== "" || input.onlyOfNode === true);
   for (const network of [...tx.all("network")]) {
-    if (isElsewhere(network.spec?.node)) continue;
+    if (isElsewhere(network.spec?.node) || (input.onlyOfNode && !isBridge(network.spec!))) continue;
     if (network.predefined || network.spec?.ingress || network.spec?.configOnly) continue;
     if (!prunable(network, input.filters) || usersOf(tx, network).length > 0) continue;
     if (leavingTasks(tx, network).length > 0) continue;

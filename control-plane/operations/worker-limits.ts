@@ -21,6 +21,10 @@ export const WORKER_LIMITS = {
   bytes: 64 << 10,
 } as const;
 
+/** Whether a network is of the kind that workers may create and remove. */
+export const isBridge = ({ driver, ingress, configOnly, configFrom }: NetworkSpec): boolean =>
+  driver === "bridge" && !ingress && !configOnly && configFrom === "";
+
 const refuseCount = (field: string, count: number, most: number): void => {
   if (count < most) return;
   const reason = `this worker has ${count} ${field}s already`;
