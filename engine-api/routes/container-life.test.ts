@@ -5,6 +5,7 @@ import { lifeRoutes } from "#engine-api/routes/container-life.ts";
 import type { DockerEvent } from "#engine-api/translate/events.ts";
 import { InfoResponse } from "#proto/gen/node.ts";
 import { Task, TaskState } from "#proto/gen/types.ts";
+import { AUTO_REMOVE_LABEL } from "#specs/standalone-container.ts";
 
 const web = Task.fromPartial({
   id: "t1",
@@ -112,6 +113,30 @@ describe("a start", () => {
   it("refuses settings in its body", async () => {
     const error = await send("/containers/{id}/start", { Binds: ["/a:/b"] }).catch((thrown) => thrown);
     expect(error.message).to.contain("non-empty request body");
+  });
+
+  it("fails with the reason, also if the managers delete the container at once because of --rm", async () => {
+    const created = Task.fromPartial({ id: "t3", spec: { container: { labels: { [AUTO_REMOVE_LABEL]: "true" } } } });
+    const status = { run: 1, state: TaskState.TASK_REJECTED, error: "no disk" };
+    const value = Task.fromPartial({ ...created, run: 1, status });
+    let isDeleted = false;
+    const control = {
+      getTask: async () => ({ task: isDeleted ? undefined : created }),
+      async startContainer() {
+        isDeleted = true;
+        return { task: { ...created, run: 1 } };
+      },
+      removeContainer: async () => ({}),
+      watch: () => [
+        { events: [] },
+        { events: [{ action: "update", object: { object: { $case: "task", value } } }, { action: "remove" }] },
+      ],
+    };
+    const local = { listContainers: async () => ({ tasks: [created], networks: [] }) };
+    const { handle } = lifeRoutes.find(({ path }) => path === "/containers/{id}/start")!;
+    const call = { params: { id: "t3" }, request: { headers: {} }, signal: new AbortController().signal };
+    const answer = Promise.resolve(handle(call as unknown as Call, { local, control } as unknown as Api));
+    expect(await answer.catch(String)).to.contain("failed to start the container: no disk");
   });
 
   it("fails with Docker's words if a port is in use", async () => {

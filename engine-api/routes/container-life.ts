@@ -22,7 +22,7 @@ import {
   removeTask,
   untilGone,
 } from "#engine-api/routes/find-container.ts";
-import { untilTask } from "#engine-api/routes/follow-task.ts";
+import { followTask, untilTask } from "#engine-api/routes/follow-task.ts";
 import { commandOf } from "#engine-api/translate/container-command.ts";
 import { createRequest, createWarnings, restartPolicy } from "#engine-api/translate/container-create.ts";
 import { filteredLabels } from "#engine-api/translate/container-filters.ts";
@@ -150,12 +150,21 @@ const startError = ({ error = "", exitCode = 0 }: Partial<TaskStatus>): TswarmEr
 /** The exit code of shells for a program that they can't execute. */
 const CANNOT_EXECUTE = 126;
 
-/** Waits until the present run has a process, or has ended. Throws if the program could not be started. */
-const untilStarted = async (call: Call, api: Api, { id }: Task): Promise<void> => {
-  const task = await untilTask(api, id, call.signal, (now) => isCurrent(now) && (isUp(now) || hasEnded(now)));
-  if (task === undefined || dockerState(task) !== "created") return;
-  if (isAutoRemoved(task)) await removeTask(api, id);
-  throw startError(task.status ?? {});
+/**
+ * Begins a run, and waits until it has a process or has ended. Throws if the program could not be started.
+ * @param begin asks the managers for the run
+ */
+const startRun = async (call: Call, api: Api, task: Task, begin: () => Promise<{ task?: Task }>): Promise<void> => {
+  const states = followTask(api, task.id, call.signal);
+  // The managers delete such a container as soon as its start has failed. Only those who already follow it learn the reason.
+  if (isAutoRemoved(task)) await states.next();
+  const { run } = (await begin().catch(explainPort(task))).task!;
+  for await (const now of states) {
+    if (now.run < run || !isCurrent(now) || !(isUp(now) || hasEnded(now))) continue;
+    if (dockerState(now) !== "created") return;
+    if (isAutoRemoved(now)) await removeTask(api, task.id);
+    throw startError(now.status ?? {});
+  }
 };
 
 /** Clients look for Docker's words if a port is in use. */
@@ -185,9 +194,7 @@ const startContainer = async (call: Call, api: Api): Promise<Answer> => {
     throw new TswarmError("conflict", "cannot start a paused container, try unpause instead");
   if (isUp(task)) return NOT_MODIFIED;
   await checkLinks(api, task);
-  const request = { ref: task.id, awaitAttach: false };
-  const started = await api.control.startContainer(request).catch(explainPort(task));
-  await untilStarted(call, api, started.task!);
+  await startRun(call, api, task, () => api.control.startContainer({ ref: task.id, awaitAttach: false }));
   return {};
 };
 
@@ -225,8 +232,7 @@ const restartContainer = async (call: Call, api: Api): Promise<Answer> => {
   const request = { ref: task.id, ...stopOptions(call) };
   await checkLinks(api, task);
   await recordStopSignal(api, task, request.signal);
-  const restarted = await api.control.restartContainer(request).catch(explainPort(task));
-  await untilStarted(call, api, restarted.task!);
+  await startRun(call, api, task, () => api.control.restartContainer(request));
   api.events.add(containerEvent(task, "restart", Date.now()));
   return {};
 };

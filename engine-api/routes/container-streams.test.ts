@@ -121,6 +121,14 @@ describe("a client that waits for the end of a container", () => {
       expect(await text((answer as StreamAnswer).stream)).to.equal(`{"StatusCode":${expected}}\n`);
     });
 
+  it("gets the reason of a failed start, and a code that is no success", async () => {
+    const rejected = Task.fromPartial({ ...task, status: { state: TaskState.TASK_REJECTED, error: "no disk" } });
+    const control = { getTask: async () => ({ task: rejected }), watch: () => [{ events: [] }] };
+    const call = { params: { id: "web" }, query: new URLSearchParams(), signal: new AbortController().signal };
+    const answer = await route.handle(call as unknown as Call, { control, local } as unknown as Api);
+    expect(await text((answer as StreamAnswer).stream)).to.equal('{"StatusCode":128,"Error":{"Message":"no disk"}}\n');
+  });
+
   it("gets the answer to `--rm` when the node has released the container's volumes", async () => {
     const order: string[] = [];
     const control = {

@@ -13,7 +13,7 @@ import { followTask } from "#engine-api/routes/follow-task.ts";
 import { beforeNextManager, isGone } from "#engine-api/routes/next-manager.ts";
 import { readLogs } from "#engine-api/routes/read-logs.ts";
 import { openTerminal } from "#engine-api/routes/terminal.ts";
-import { dockerState } from "#engine-api/translate/container-state.ts";
+import { dockerState, startFailure } from "#engine-api/translate/container-state.ts";
 import { containerEvent } from "#engine-api/translate/events.ts";
 import { detailsText, type LogSelection, logSelection, logText } from "#engine-api/translate/logs.ts";
 import { containerStats, NO_EARLIER_READING } from "#engine-api/translate/stats.ts";
@@ -154,9 +154,11 @@ const wait = async (call: Call, api: Api): Promise<Answer> => {
   const states = followTask(api, task.id, call.signal);
   const first = await states.next();
   const exits = createExitWatch(condition, first.value ?? task);
-  const result = (StatusCode: number) => `${JSON.stringify({ StatusCode })}\n`;
+  const result = (StatusCode: number, Message = ""): string =>
+    `${JSON.stringify(Message === "" ? { StatusCode } : { StatusCode, Error: { Message } })}\n`;
   const stream = async function* (): AsyncGenerator<string> {
-    if (first.done || exits.code !== undefined) return yield result(exits.code ?? exits.last);
+    if (first.done) return yield result(exits.last);
+    if (exits.code !== undefined) return yield result(exits.code, startFailure(first.value));
     for await (const state of states) {
       exits.see(state);
       if (exits.code !== undefined) return yield result(exits.code);

@@ -14,11 +14,16 @@ import {
   orNull,
   usualMode,
 } from "#engine-api/translate/container-parts.ts";
-import { dockerHealth, dockerState, isOomKilled } from "#engine-api/translate/container-state.ts";
+import {
+  dockerExitCode,
+  dockerHealth,
+  dockerState,
+  isOomKilled,
+  startFailure,
+} from "#engine-api/translate/container-state.ts";
 import type { Surroundings } from "#engine-api/translate/container-summary.ts";
 import { diskLimitsToDocker } from "#engine-api/translate/disk-limits.ts";
 import { cpuLimit, keptSettings } from "#engine-api/translate/docker-settings.ts";
-import { startFailureText } from "#engine-api/translate/docker-words.ts";
 import type { ImageConfig } from "#engine-api/translate/image-config.ts";
 import { mountToDocker } from "#engine-api/translate/mounts.ts";
 import { envToDocker, healthToDocker } from "#engine-api/translate/task-spec.ts";
@@ -64,7 +69,7 @@ const isBetweenRuns = ({ run, desiredState, status }: Task): boolean =>
 
 const stateOf = (task: Task, healthLog: HealthLog | undefined) => {
   const state = dockerState(task);
-  const { pid = 0, exitCode = 0, error = "", startedAt = 0, at = 0, health } = task.status ?? {};
+  const { pid = 0, startedAt = 0, at = 0, health } = task.status ?? {};
   const isUp = state === "running" || state === "paused";
   return {
     Status: state,
@@ -74,9 +79,8 @@ const stateOf = (task: Task, healthLog: HealthLog | undefined) => {
     OOMKilled: isOomKilled(task),
     Dead: state === "dead",
     Pid: isUp ? pid : 0,
-    ExitCode: isUp ? 0 : exitCode,
-    // The error of a container that has only ended with another code than 0 is empty in Docker.
-    Error: startedAt === 0 ? startFailureText(error) : "",
+    ExitCode: isUp ? 0 : dockerExitCode(task),
+    Error: startFailure(task),
     StartedAt: timeText(startedAt),
     FinishedAt: startedAt === 0 || isUp ? NEVER : timeText(at),
     ...(health && { Health: healthOf(task, healthLog ?? recordedLog(task)) }),

@@ -1,5 +1,6 @@
 // The state of a container in Docker's words.
 import { humanDuration } from "#base/human-duration.ts";
+import { startFailureText } from "#engine-api/translate/docker-words.ts";
 import { HealthState, type Task, TaskState } from "#proto/gen/types.ts";
 
 /** Docker's names for the states of a container. */
@@ -19,6 +20,18 @@ export const dockerState = (task: Task): DockerState => {
   if (state < TASK_COMPLETE || (startedAt === 0 && state < TASK_REMOVE)) return "created";
   if (state === TASK_REMOVE) return "removing";
   return state === TASK_ORPHANED ? "dead" : "exited";
+};
+
+/** Why the program could not be started, or "". A program that has only ended with another code than 0 has no error in Docker. */
+export const startFailure = ({ status }: Task): string =>
+  status?.startedAt === 0 ? startFailureText(status.error) : "";
+
+/** Docker's code for a failed start, unless the program is missing (127) or can't be executed (126). */
+const START_FAILED = 128;
+
+export const dockerExitCode = (task: Task): number => {
+  const { state = TaskState.TASK_NEW, exitCode = 0 } = task.status ?? {};
+  return exitCode === 0 && state >= TASK_COMPLETE && startFailure(task) !== "" ? START_FAILED : exitCode;
 };
 
 /** Whether the kernel has killed a process of the container for lack of memory. */

@@ -1,5 +1,5 @@
 // Decides when a client that waits for the end of a container gets its answer.
-import { dockerState } from "#engine-api/translate/container-state.ts";
+import { dockerExitCode, dockerState } from "#engine-api/translate/container-state.ts";
 import { type Task, TaskState } from "#proto/gen/types.ts";
 
 const CONDITIONS = ["not-running", "next-exit", "removed"] as const;
@@ -24,13 +24,12 @@ const isRunning = (task: Task): boolean => ["running", "paused", "restarting"].i
 
 /** @param first the container when the client began to wait */
 export const createExitWatch = (condition: ExitCondition, first: Task): ExitWatch => {
-  const exitCode = ({ status }: Task): number => status?.exitCode ?? 0;
   /** The container has had this many processes that have ended. It can be restarted before anybody sees its end. */
   const exitsOf = ({ status }: Task): string =>
     `${status?.run ?? 0}/${status?.restarts ?? 0}/${status?.startedAt ?? 0}`;
   const begun = exitsOf(first);
   const wasEnded = hasEnded(first);
-  let code = condition === "not-running" && !isRunning(first) ? exitCode(first) : undefined;
+  let code = condition === "not-running" && !isRunning(first) ? dockerExitCode(first) : undefined;
   let last = first;
   /** The last run that had a process, or 0. */
   let runningRun = isRunning(first) ? (first.status?.run ?? 0) : 0;
@@ -43,7 +42,7 @@ export const createExitWatch = (condition: ExitCondition, first: Task): ExitWatc
       return code;
     },
     get last() {
-      return exitCode(last);
+      return dockerExitCode(last);
     },
     get hasEnded() {
       return hasEnded(last) && (!wasEnded || exitsOf(last) !== begun);
@@ -58,7 +57,7 @@ export const createExitWatch = (condition: ExitCondition, first: Task): ExitWatc
       }
       const isExit = hasEnded(task) ? !wasEnded || exitsOf(task) !== begun : isRestartedByPolicy;
       // A container that is restarted has ended too.
-      if (condition !== "removed" && isExit) code = exitCode(task);
+      if (condition !== "removed" && isExit) code = dockerExitCode(task);
     },
   };
 };
