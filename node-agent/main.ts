@@ -92,13 +92,14 @@ const openAgentRuntime = (
 
 /** @param runner returns the task runner, which needs the volumes itself */
 const openAgentVolumes = (
-  { dataDir }: AgentConfig,
+  { dataDir, runDir }: AgentConfig,
   logger: Logger,
   runner: () => TaskRunner,
   onChange: () => void,
 ): ReturnType<typeof openVolumes> =>
   openVolumes({
     dir: join(dataDir, "volumes"),
+    runDir,
     tasks: () => runner().holders(),
     hasEnded: (taskId) => runner().get(taskId)?.ended.aborted ?? true,
     onChange,

@@ -166,6 +166,7 @@ describe("logs and exec from client to container", () => {
   const volumes = () =>
     openVolumes({
       dir: join(dir, "volumes"),
+      runDir: join(dir, "run"),
       tasks: () => [user],
       hasEnded: () => false,
       onChange: () => {},

@@ -29,6 +29,7 @@ import {
   writeSpec,
 } from "#node-agent/volumes/volume-folder.ts";
 import type { Mount, Task } from "#proto/gen/types.ts";
+import { ownSocketFor } from "./api-sockets.ts";
 
 export type PreparedMounts = {
   /** The sources of volumes are paths on the node. */
@@ -55,6 +56,8 @@ export type TaskVolumes = {
 export type TaskVolumesOptions = {
   /** The folder of all volumes. */
   readonly dir: string;
+  /** The folder of the agent's sockets. */
+  readonly runDir: string;
   /** The tasks that hold resources of this node. Their containers may use volumes. */
   readonly tasks: () => readonly Task[];
   /** Whether a task has ended. If it is still one of `tasks`, it is about to release its volumes. */
@@ -86,7 +89,7 @@ const hasSource = async ({ source, createSource }: Mount): Promise<boolean> => {
 
 /** @param onCreated called with the name of each volume that is created for a task */
 export const createTaskVolumes = (
-  { dir, tasks, onChange, logger }: TaskVolumesOptions,
+  { dir, runDir, tasks, onChange, logger }: TaskVolumesOptions,
   onCreated: (name: string) => void,
 ): TaskVolumes => {
   releaseSubpaths(dir);
@@ -140,7 +143,8 @@ export const createTaskVolumes = (
   return {
     async check({ spec }) {
       for (const mount of spec!.container!.mounts)
-        if (mount.type === "bind" && !mount.createSource) await hasSource(mount);
+        if (mount.type === "bind" && !mount.createSource && ownSocketFor(mount.source, runDir) === undefined)
+          await hasSource(mount);
     },
     async prepare(task, taskDir, rootfs) {
       const parts: { unmount(): void }[] = [];
@@ -162,6 +166,8 @@ export const createTaskVolumes = (
       const mounts = task.spec!.container!.mounts.map(async (mount, i) => {
         if (mount.type === "volume") return { ...mount, type: "bind", source: await source(mount, i) };
         if (mount.type !== "bind") return mount;
+        const socket = ownSocketFor(mount.source, runDir);
+        if (socket !== undefined) return { ...mount, source: socket };
         if (!(await hasSource(mount))) mkdirSync(mount.source, { recursive: true });
         return mount;
       });

@@ -61,6 +61,7 @@ describe("volumes", () => {
   const open = (): Volumes =>
     openVolumes({
       dir: join(dir, "volumes"),
+      runDir: join(dir, "run"),
       tasks: () => tasks,
       hasEnded: (taskId) => taskId === "ended",
       onChange: () => changes++,

@@ -56,6 +56,11 @@ The cluster is up. Look at it in a browser on this machine: ${dashboard}
   ./bin/tsctl exec client.1 curl -s http://web/
   ./bin/tsctl service logs -f web
 
+Docker's clients work too (see docs/reference/docker.md):
+
+  export DOCKER_HOST=unix://${join(cluster.layout.nodes[0]!.dir, "run/docker.sock")}
+  docker service ls
+
 To see what happens when a node fails, run one of these, then \`./bin/tsctl node ls\` and \`./bin/tsctl service ps web\`:
 
   make node-kill NODE=${nodes}       # simulate a power failure; \`make node-start NODE=${nodes}\` starts the node again
