@@ -128,7 +128,9 @@ export const serveEngineApi = async (
   const local = { ...createClient(NodeLocalDefinition, channel), listContainers };
   const api: Api = { control: createClient(ControlDefinition, channel), local, events: createEventLog(local, logger) };
   const server = createEngineServer({ api, routes: ROUTES, isReadOnly: false, logger, untilRead });
-  const reader = createEngineServer({ api, routes: ROUTES, isReadOnly: true, logger });
+  // Otherwise clients that may only read could push all other events out of the log.
+  const readerApi: Api = { ...api, events: { ...api.events, add: () => {} } };
+  const reader = createEngineServer({ api: readerApi, routes: ROUTES, isReadOnly: true, logger });
   const dockerSocket = join(runDir, "docker.sock");
   await listenLocally(httpListen(server), dockerSocket);
   await listenLocally(httpListen(reader, MAX_CONNECTIONS), join(runDir, "docker-ro.sock"));

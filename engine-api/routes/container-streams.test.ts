@@ -37,6 +37,18 @@ describe("logs of a container", () => {
   });
 });
 
+describe("a list of the processes of a container", () => {
+  it("is an event", async () => {
+    const actions: string[] = [];
+    const control = { processes: async () => ({ titles: [], processes: [] }) };
+    const events = { add: ({ Action }: { Action: string }) => actions.push(Action) };
+    const { handle } = streamRoutes.find(({ path }) => path === "/containers/{id}/top")!;
+    const call = { params: { id: "web" }, query: new URLSearchParams() };
+    await handle(call as unknown as Call, { control, local, events } as unknown as Api);
+    expect(actions).to.deep.equal(["top"]);
+  });
+});
+
 describe("streams when the leader changes", () => {
   const LOST = new TswarmError("unavailable", "the leader has changed");
   const GONE = new TswarmError("not_found", "there is no such container");

@@ -13,6 +13,7 @@ import { followTask } from "#engine-api/routes/follow-task.ts";
 import { beforeNextManager, isGone } from "#engine-api/routes/next-manager.ts";
 import { readLogs } from "#engine-api/routes/read-logs.ts";
 import { openTerminal } from "#engine-api/routes/terminal.ts";
+import { networkMode } from "#engine-api/translate/container-parts.ts";
 import { dockerState, startFailure } from "#engine-api/translate/container-state.ts";
 import { containerEvent } from "#engine-api/translate/events.ts";
 import { detailsText, type LogSelection, logSelection, logText } from "#engine-api/translate/logs.ts";
@@ -177,14 +178,16 @@ const top = async ({ params, query }: Call, api: Api): Promise<Answer> => {
   if (!["running", "paused"].includes(dockerState(task))) throw notRunning(task);
   const psArgs = (query.get("ps_args") ?? "").split(/\s+/).filter((word) => word !== "");
   const { titles, processes } = await api.control.processes({ ref: task.id, psArgs });
+  api.events.add(containerEvent(task, "top", Date.now()));
   return { body: { Titles: titles, Processes: processes.map(({ values }) => values) } };
 };
 
-/** Measures once, or every second until the client leaves or the container is removed. */
+/** Measures once, or every second until the client leaves or the container is removed. `mode` is its NetworkMode. */
 async function* readStats(
   { query, signal }: Call,
   { control }: Api,
   task: Task,
+  mode: string,
   watch: boolean,
 ): AsyncGenerator<string> {
   const request = { refs: [task.id], nodes: [], hosts: false, all: true, watch };
@@ -192,7 +195,7 @@ async function* readStats(
     try {
       for await (const { containers } of control.stats(request, { signal })) {
         const usage = containers.find(({ taskId }) => taskId === task.id)?.usage;
-        const reading = containerStats(task, usage, Date.now(), uptime() * 1_000);
+        const reading = containerStats(task, mode, usage, Date.now(), uptime() * 1_000);
         yield `${JSON.stringify(flagOf(query, "one-shot") ? { ...reading, ...NO_EARLIER_READING } : reading)}\n`;
       }
       return;
@@ -204,11 +207,12 @@ async function* readStats(
 }
 
 const stats = async (call: Call, api: Api): Promise<Answer> => {
-  const { task } = await findContainer(api, call.params.id!);
+  const { task, networks } = await findContainer(api, call.params.id!);
+  const mode = networkMode(task, new Map(networks.map((network) => [network.id, network])));
   const isStream = flagOf(call.query, "stream", true);
   if (isStream && flagOf(call.query, "one-shot"))
     throw new TswarmError("invalid", "cannot have stream=true and one-shot=true");
-  return { headers: { "Content-Type": "application/json" }, stream: readStats(call, api, task, isStream) };
+  return { headers: { "Content-Type": "application/json" }, stream: readStats(call, api, task, mode, isStream) };
 };
 
 export const streamRoutes: readonly Route[] = [

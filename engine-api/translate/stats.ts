@@ -33,12 +33,28 @@ const traffic = (rx: number, tx: number) => ({
   tx_dropped: 0,
 });
 
+/** Clients subtract the counter of inactive files from `usage`. */
+const memoryStats = ({ memoryBytes, memoryLimitBytes: limit, memoryDetails }: Usage) => {
+  if (memoryDetails === undefined) return { usage: memoryBytes, limit, stats: {} };
+  const { totalBytes, peakBytes, limitHits, counters } = memoryDetails;
+  return { usage: totalBytes, max_usage: peakBytes, failcnt: limitHits, limit, stats: counters };
+};
+
+const WITHOUT_INTERFACES = ["none", "host"];
+
 /**
+ * @param networkMode as in HostConfig
  * @param usage absent while the container does not run
  * @param now ms since the epoch
  * @param uptimeMs of the node
  */
-export const containerStats = (task: Task, usage: Usage | undefined, now: number, uptimeMs: number) => {
+export const containerStats = (
+  task: Task,
+  networkMode: string,
+  usage: Usage | undefined,
+  now: number,
+  uptimeMs: number,
+) => {
   const about = { name: `/${task.name}`, id: containerId(task.id), num_procs: 0, storage_stats: {} };
   if (usage === undefined)
     return {
@@ -51,6 +67,7 @@ export const containerStats = (task: Task, usage: Usage | undefined, now: number
       precpu_stats: NO_CPU,
       memory_stats: {},
     };
+  const networks = { eth0: traffic(usage.receivedBytes, usage.sentBytes) };
   const { cpus, cpuUs, nanoCpus } = usage;
   const [containerNs, systemNs] = [cpuUs * NS_PER_US, Math.round(uptimeMs * 1e6) * cpus];
   return {
@@ -64,7 +81,7 @@ export const containerStats = (task: Task, usage: Usage | undefined, now: number
     cpu_stats: cpuStats(containerNs, systemNs, cpus),
     // The usage is that of the last second.
     precpu_stats: cpuStats(Math.max(0, containerNs - nanoCpus), systemNs - cpus * NS_PER_S, cpus),
-    memory_stats: { usage: usage.memoryBytes, limit: usage.memoryLimitBytes, stats: { inactive_file: 0 } },
-    networks: { eth0: traffic(usage.receivedBytes, usage.sentBytes) },
+    memory_stats: memoryStats(usage),
+    ...(!WITHOUT_INTERFACES.includes(networkMode) && { networks }),
   };
 };

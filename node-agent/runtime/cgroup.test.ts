@@ -1,7 +1,15 @@
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "chai";
-import { cgroupProcesses, cgroupStats, detectCgroups, exhaustedLimit, oomKills, removeEmptyCgroup } from "./cgroup.ts";
+import {
+  cgroupProcesses,
+  cgroupStats,
+  detectCgroups,
+  exhaustedLimit,
+  memoryDetails,
+  oomKills,
+  removeEmptyCgroup,
+} from "./cgroup.ts";
 
 // The texts are those of Linux 6.1. limits.test.ts tests the kernel's behaviour.
 describe("cgroup v2", () => {
@@ -70,6 +78,23 @@ describe("cgroup v2", () => {
       pids: 3,
     });
   });
+
+  for (const [version, files] of [
+    [1, { "memory.usage_in_bytes": "30", "memory.max_usage_in_bytes": "40", "memory.failcnt": "2" }],
+    [2, { "memory.current": "30", "memory.peak": "40", "memory.events": "high 0\nmax 2" }],
+  ] as const)
+    it(`returns the details of memory with cgroup v${version}`, () => {
+      const folder = join(root, version === 1 ? "memory" : "", group);
+      mkdirSync(folder, { recursive: true });
+      for (const [name, text] of Object.entries({ ...files, "memory.stat": "anon 20\ninactive_file 10" }))
+        writeFileSync(join(folder, name), `${text}\n`);
+      expect(memoryDetails({ version, root }, group)).to.deep.equal({
+        totalBytes: 30,
+        peakBytes: 40,
+        limitHits: 2,
+        counters: { anon: 20, inactive_file: 10 },
+      });
+    });
 
   it("says which limit leaves no room for another container, also in a parent group", () => {
     const layout = detectCgroups(root);

@@ -5,6 +5,7 @@ import { existsSync, mkdirSync, readdirSync, readFileSync, rmdirSync, rmSync, wr
 import { dirname, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { TswarmError } from "#base/errors.ts";
+import type { MemoryDetails } from "#proto/gen/control.ts";
 import type { CgroupFeatures } from "#proto/gen/types.ts";
 import { CPU_PERIOD_US, cpuQuota } from "./oci/bundle.ts";
 import type { ContainerStats, Limits } from "./runtime.ts";
@@ -179,6 +180,19 @@ export const cgroupStats = (layout: CgroupLayout, path: string): ContainerStats 
     readBytes: sum(io, / Read (\d+)/g),
     writtenBytes: sum(io, / Write (\d+)/g),
     pids: number("pids", "pids.current"),
+  };
+};
+
+/** What the kernel knows about the memory of a group. The names of the counters depend on the version of cgroups. */
+export const memoryDetails = (layout: CgroupLayout, path: string): MemoryDetails => {
+  const text = (file: string): string => read(layout, "memory", path, file) ?? "";
+  const lines = [...text("memory.stat").matchAll(/^(\w+) (\d+)$/gm)];
+  const isV2 = layout.version === 2;
+  return {
+    totalBytes: Number(text(isV2 ? "memory.current" : "memory.usage_in_bytes")),
+    peakBytes: Number(text(isV2 ? "memory.peak" : "memory.max_usage_in_bytes")),
+    limitHits: isV2 ? field(text("memory.events"), "max") : Number(text("memory.failcnt")),
+    counters: Object.fromEntries(lines.map(([, name, value]) => [name, Number(value)])),
   };
 };
 

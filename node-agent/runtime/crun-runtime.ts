@@ -36,6 +36,7 @@ import {
   endCgroup,
   freeze,
   joinFiles,
+  memoryDetails,
   oomKills,
   removeEmptyCgroup,
   removeStrayFiles,
@@ -368,9 +369,10 @@ export class CrunRuntime implements Runtime {
     return cgroupProcesses(this.#cgroups, this.#cgroup(id));
   }
 
-  async stats(id: string) {
+  async stats(id: string, withDetails = false) {
     this.#entry(id);
-    return cgroupStats(this.#cgroups, this.#cgroup(id));
+    const stats = cgroupStats(this.#cgroups, this.#cgroup(id));
+    return withDetails ? { ...stats, memoryDetails: memoryDetails(this.#cgroups, this.#cgroup(id)) } : stats;
   }
 
   /** Gives containers the current sockets of `folder`, if they have mounted former ones. Logs failures. */

@@ -2,6 +2,7 @@
 // transition. `CrunRuntime` runs real containers, `FakeRuntime` is for tests of the agent. Containers keep running when
 // the agent ends. `list` finds them again.
 
+import type { MemoryDetails } from "#proto/gen/control.ts";
 import type { Device, DiskLimits, DiskRate, Mount, Ulimit } from "#proto/gen/types.ts";
 import type { LogLimits } from "#specs/logging.ts";
 import type { SeccompProfile } from "#specs/seccomp-profile.ts";
@@ -224,6 +225,8 @@ export type ContainerStats = {
   readonly readBytes: number;
   readonly writtenBytes: number;
   readonly pids: number;
+  /** Only if they were requested. */
+  readonly memoryDetails?: MemoryDetails;
 };
 
 /** Methods other than `create`, `remove`, `list` and `close` fail with `not_found` when there is no container `id`. */
@@ -269,7 +272,7 @@ export type Runtime = {
   probe(id: string, args: readonly string[]): Probe;
   /** The container's processes, as pids of the host. */
   pids(id: string): Promise<number[]>;
-  stats(id: string): Promise<ContainerStats>;
+  stats(id: string, withDetails?: boolean): Promise<ContainerStats>;
   /** Stops watching the containers. They keep running. */
   close(): void;
 };

@@ -22,9 +22,14 @@ const trafficIn = (netns: Netns): Traffic => {
 };
 
 /** With the path of its namespace, this works until the container is removed, also after it has ended. */
-export const readCounters = async ({ runtime, clock }: CounterSource, id: string, netns: Netns): Promise<Counters> => {
+export const readCounters = async (
+  { runtime, clock }: CounterSource,
+  id: string,
+  netns: Netns,
+  withDetails = false,
+): Promise<Counters> => {
   const transferred = trafficIn(netns);
-  const stats = await runtime.stats(id);
+  const stats = await runtime.stats(id, withDetails);
   const memoryLimitBytes = Math.min(stats.memoryLimitBytes || Number.POSITIVE_INFINITY, totalmem());
   return { ...stats, ...transferred, memoryLimitBytes, at: clock.monotonic() };
 };

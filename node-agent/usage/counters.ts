@@ -1,5 +1,5 @@
 // Usage of CPUs, memory, network and disks, computed from the counters that the kernel keeps.
-import { Usage } from "#proto/gen/control.ts";
+import { type MemoryDetails, Usage } from "#proto/gen/control.ts";
 
 /** The counters of a container or of the host at one moment. */
 export type Counters = {
@@ -13,6 +13,7 @@ export type Counters = {
   readonly readBytes: number;
   readonly writtenBytes: number;
   readonly pids: number;
+  readonly memoryDetails?: MemoryDetails;
 };
 
 /**

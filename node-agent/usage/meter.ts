@@ -60,11 +60,11 @@ export const createMeter = ({ tasks, tasksDir, runtime, clock, logger }: MeterOp
   };
 
   /** Returns undefined if the container has ended. The runner learns that later, when its output is complete. */
-  const readContainer = async ({ task, pid }: RunnerTask): Promise<Counters | undefined> => {
+  const readContainer = async ({ task, pid }: RunnerTask, withDetails = false): Promise<Counters | undefined> => {
     const thread = runningThread(pid);
     if (thread === undefined) return undefined;
     try {
-      return await readCounters({ runtime, clock }, task.id, { thread });
+      return await readCounters({ runtime, clock }, task.id, { thread }, withDetails);
     } catch (error) {
       if (tasks.get(task.id)?.pid !== pid || runningThread(pid) !== thread) return undefined;
       throw error;
@@ -76,7 +76,7 @@ export const createMeter = ({ tasks, tasksDir, runtime, clock, logger }: MeterOp
     if (request.hosts) return { at, counters: new Map([["", { ...readHost(), at }]]) };
     const counters = new Map<string, Counters>();
     for (const task of selected(request)) {
-      const read = await readContainer(task);
+      const read = await readContainer(task, request.taskIds.includes(task.task.id));
       if (read !== undefined) counters.set(task.task.id, read);
       // Reading hundreds of containers takes a while, and the agent has other work.
       await nextTurn();

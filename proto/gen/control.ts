@@ -1415,6 +1415,26 @@ export interface Usage {
   cpus: number;
   /** CPU time since the start of the container or node, in microseconds */
   cpuUs: number;
+  /** only of containers that the request names one by one */
+  memoryDetails?: MemoryDetails | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface MemoryDetails {
+  /** with all cached files */
+  totalBytes: number;
+  /** 0 if the kernel does not record it */
+  peakBytes: number;
+  /** how often the usage has reached the limit */
+  limitHits: number;
+  /** memory.stat of the control group. Its "no limit" is no safe integer */
+  counters: { [key: string]: number };
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface MemoryDetails_CountersEntry {
+  key: string;
+  value: number;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -17216,6 +17236,9 @@ export const Usage: MessageFns<Usage> = {
     if (message.cpuUs !== 0) {
       writer.uint32(80).uint64(message.cpuUs);
     }
+    if (message.memoryDetails !== undefined) {
+      MemoryDetails.encode(message.memoryDetails, writer.uint32(90).fork()).join();
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -17320,6 +17343,14 @@ export const Usage: MessageFns<Usage> = {
             message.cpuUs = longToNumber(reader.uint64());
             continue;
           }
+          case 11: {
+            if (tag !== 90) {
+              break;
+            }
+
+            message.memoryDetails = MemoryDetails.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -17359,6 +17390,218 @@ export const Usage: MessageFns<Usage> = {
     message.pids = object.pids ?? 0;
     message.cpus = object.cpus ?? 0;
     message.cpuUs = object.cpuUs ?? 0;
+    message.memoryDetails = (object.memoryDetails !== undefined && object.memoryDetails !== null)
+      ? MemoryDetails.fromPartial(object.memoryDetails)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseMemoryDetails(): MemoryDetails {
+  return { totalBytes: 0, peakBytes: 0, limitHits: 0, counters: {} };
+}
+
+export const MemoryDetails: MessageFns<MemoryDetails> = {
+  encode(message: MemoryDetails, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.totalBytes !== 0) {
+      writer.uint32(8).uint64(message.totalBytes);
+    }
+    if (message.peakBytes !== 0) {
+      writer.uint32(16).uint64(message.peakBytes);
+    }
+    if (message.limitHits !== 0) {
+      writer.uint32(24).uint64(message.limitHits);
+    }
+    globalThis.Object.entries(message.counters).forEach(([key, value]: [string, number]) => {
+      MemoryDetails_CountersEntry.encode({ key: key as any, value }, writer.uint32(34).fork()).join();
+    });
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): MemoryDetails {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseMemoryDetails();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.totalBytes = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.peakBytes = longToNumber(reader.uint64());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.limitHits = longToNumber(reader.uint64());
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            const entry4 = MemoryDetails_CountersEntry.decode(reader, reader.uint32());
+            if (entry4.value !== undefined) {
+              message.counters[entry4.key] = entry4.value;
+            }
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<MemoryDetails>): MemoryDetails {
+    return MemoryDetails.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<MemoryDetails>): MemoryDetails {
+    const message = createBaseMemoryDetails();
+    message.totalBytes = object.totalBytes ?? 0;
+    message.peakBytes = object.peakBytes ?? 0;
+    message.limitHits = object.limitHits ?? 0;
+    message.counters = (globalThis.Object.entries(object.counters ?? {}) as [string, number][]).reduce(
+      (acc: { [key: string]: number }, [key, value]: [string, number]) => {
+        if (value !== undefined) {
+          acc[key] = globalThis.Number(value);
+        }
+        return acc;
+      },
+      {},
+    );
+    return message;
+  },
+};
+
+function createBaseMemoryDetails_CountersEntry(): MemoryDetails_CountersEntry {
+  return { key: "", value: 0 };
+}
+
+export const MemoryDetails_CountersEntry: MessageFns<MemoryDetails_CountersEntry> = {
+  encode(message: MemoryDetails_CountersEntry, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.key !== "") {
+      writer.uint32(10).string(message.key);
+    }
+    if (message.value !== 0) {
+      writer.uint32(17).double(message.value);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): MemoryDetails_CountersEntry {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseMemoryDetails_CountersEntry();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.key = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 17) {
+              break;
+            }
+
+            message.value = reader.double();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<MemoryDetails_CountersEntry>): MemoryDetails_CountersEntry {
+    return MemoryDetails_CountersEntry.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<MemoryDetails_CountersEntry>): MemoryDetails_CountersEntry {
+    const message = createBaseMemoryDetails_CountersEntry();
+    message.key = object.key ?? "";
+    message.value = object.value ?? 0;
     return message;
   },
 };

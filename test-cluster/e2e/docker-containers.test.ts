@@ -142,6 +142,10 @@ describe("Docker's clients and the containers of a node", () => {
     expect((await shell("docker stats --no-stream --format '{{.Name}} {{.MemUsage}}'")).out).to.match(
       /^web .* \/ 64MiB/,
     );
+    const stats = await shell(
+      `curl -s --unix-socket ${cluster.node("node1").dir}/run/docker.sock http://node/containers/web/stats?stream=0`,
+    );
+    expect(JSON.parse(stats.out).memory_stats.stats).to.include.keys("active_anon", "pgfault");
     expect((await shell("docker update -m 128m web && docker rename web site && docker pause site")).code).to.equal(0);
     expect((await shell("docker ps --format '{{.Names}} {{.Status}}'")).out).to.match(/^site Up .*\(Paused\)/);
     expect((await shell("docker unpause site && docker restart -t 1 site && docker stop -t 1 site")).code).to.equal(0);
