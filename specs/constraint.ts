@@ -5,6 +5,7 @@ import { ownValue } from "#base/own-value.ts";
 import { canonicalAddress, contains } from "#net/model/cidr.ts";
 import type { Node, Placement, Platform } from "#proto/gen/types.ts";
 import { NodeRole } from "#proto/gen/types.ts";
+import { renderPlatform } from "#specs/platforms.ts";
 import { imageArchitecture } from "./architecture.ts";
 import type { Issues } from "./issues.ts";
 
@@ -138,8 +139,7 @@ export const matchesPlatforms = ({ description }: Node, platforms: readonly Plat
   );
 
 /** Such as "linux/amd64 or linux/arm64". */
-export const platformsText = (platforms: readonly Platform[]): string =>
-  platforms.map(({ os, architecture }) => `${os || "any"}/${architecture || "any"}`).join(" or ");
+export const platformsText = (platforms: readonly Platform[]): string => platforms.map(renderPlatform).join(" or ");
 
 /** Whether the node satisfies the constraints and has one of the platforms. */
 export const matchesPlacement = (node: Node, placement: Placement | undefined): boolean =>

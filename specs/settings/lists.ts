@@ -7,6 +7,7 @@ import {
   type Hook,
   Mount,
   type NetworkAttachmentConfig,
+  type Platform,
   type PortConfig,
   type Ulimit,
 } from "#proto/gen/types.ts";
@@ -21,6 +22,7 @@ import { changePorts, matchesPort, parsePublish, renderPublish } from "#specs/fl
 import { parseReservation, renderGenericResource } from "#specs/generic-resources.ts";
 import { parseGpus, renderGpu } from "#specs/gpus.ts";
 import { parseHook, renderHook } from "#specs/hooks.ts";
+import { isSamePlatform, parsePlatform, renderPlatform } from "#specs/platforms.ts";
 import { formatSize, splitPair } from "#specs/quantities.ts";
 import { hostEntry } from "#specs/resolver.ts";
 import { attachments } from "#specs/stack/attachments.ts";
@@ -95,6 +97,28 @@ export const spread: List<string[], string> = {
   },
   fromStack: preferences,
   render: (item) => `spread=${item}`,
+};
+
+const platformOf = ({ issues }: FlagReader, flag: string, written: string): Platform[] => {
+  const platform = parsePlatform(written);
+  if (platform !== undefined) return [platform];
+  issues.push({ field: flag, reason: `"${written}" is not os/architecture`, remedy: 'Write it like "linux/arm64"' });
+  return [];
+};
+
+const isAmong = (list: readonly Platform[]) => (item: Platform) => list.some((other) => isSamePlatform(item, other));
+
+/** Stack files have no such list: their key `platform` is a constraint. */
+export const platforms: List<Platform[], Platform> = {
+  shape: "list",
+  placeholder: "<os/arch>",
+  key: "<os/arch>",
+  ...arrayOf(),
+  fromFlag: platformOf,
+  add: (current, added) => [...current.filter((item) => !isAmong(added)(item)), ...added],
+  removes: (read, flag, written) => isAmong(platformOf(read, flag, written)),
+  fromStack: () => [],
+  render: renderPlatform,
 };
 
 export const hosts: List<string[], string> = {

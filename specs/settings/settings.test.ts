@@ -168,6 +168,13 @@ describe("settings", () => {
       ));
   }
 
+  it("can remove the platforms that Docker's clients have set", () => {
+    const platforms = [{ os: "linux", architecture: "x86_64" }, { os: "linux" }];
+    const spec = ServiceSpec.fromPartial({ task: { placement: { platforms } } });
+    const changed = changedServiceSpec(spec, { platformRm: ["linux/amd64", "linux/any"] }, { env: {} });
+    expect(changed.task!.placement!.platforms).to.deep.equal([]);
+  });
+
   it("have examples that differ from the default", () => {
     for (const setting of SETTINGS) {
       const preset = valueAt(newServiceSpec("i", [], {}, { env: {} }), setting.field);

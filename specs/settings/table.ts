@@ -52,6 +52,7 @@ import {
   mapping,
   mounts,
   networks,
+  platforms,
   published,
   secrets,
   shmSize,
@@ -754,6 +755,15 @@ const scheduling: readonly Setting[] = [
     hint: '"node.labels.rack==a" or "node.role!=manager"',
     example: "node.id==a",
     check: checkConstraints,
+  }),
+  setting("task.placement.platforms", platforms, {
+    service: "--platform",
+    title: "Platforms",
+    text: "a platform of nodes that may run the tasks",
+    hint: '"linux/arm64"',
+    preset: "all",
+    example: "linux/arm64",
+    docker: "has no flag. Its command line sets the platforms of the image",
   }),
   setting("task.placement.spread", spread, {
     service: "--placement-pref",
