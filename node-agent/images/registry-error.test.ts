@@ -18,7 +18,7 @@ describe("errors of registries", () => {
       "initializing source docker://a/b:1: reading manifest 1 in a/b: errors:\ndenied: no access\nunauthorized: no login\n",
       "forbidden",
       "image: b:1: reading manifest 1 in a/b: errors:; denied: no access; unauthorized: no login. " +
-        "Check the name, and log in on the node: tsctl login -u USER a.",
+        "Check the name, and log in with docker login, or on the node: tsctl login -u USER a.",
     ],
     [
       'Get "https://a/v2/": http: server gave HTTP response to HTTPS client',

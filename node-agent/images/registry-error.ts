@@ -45,7 +45,8 @@ const KINDS: readonly Kind[] = [
   {
     pattern: /unauthorized|denied|authentication required|invalid username/i,
     code: "forbidden",
-    remedy: (registry) => `Check the name, and log in on the node: tsctl login -u USER ${registry}`,
+    remedy: (registry) =>
+      `Check the name, and log in with docker login, or on the node: tsctl login -u USER ${registry}`,
   },
   {
     pattern: /x509|certificate/i,

@@ -240,6 +240,7 @@ describe("registry", () => {
     );
     expect(await failure(() => registry.pull("A B", ""))).to.match(/^invalid image: "A B" is not the name/);
     expect(await failure(() => registry.pull("localhost/web:1", ""))).to.match(/^not_found .*tsctl image load/);
+    expect(await failure(() => registry.push("localhost/web:1"))).to.contain("Tag it with the name of a registry");
     expect(images.list()).to.deep.equal([]);
   });
 

@@ -71,7 +71,11 @@ export type Registry = {
 
 export type RegistryOptions = SkopeoOptions & Pick<Download, "maxSilenceMs"> & { readonly images: ImageStore };
 
-const requireReference = (image: string): RemoteReference => {
+const LOAD_INSTEAD = "Load it: tsctl image load. For a registry on this host, add the port";
+const TAG_FIRST = "Tag it with the name of a registry, such as localhost:5000/NAME, and push that";
+
+/** @param ifLocal the remedy for a name that begins with localhost/ */
+const requireReference = (image: string, ifLocal = LOAD_INSTEAD): RemoteReference => {
   const reference = remoteReference(image);
   if (reference === undefined)
     throw fieldError(
@@ -82,12 +86,7 @@ const requireReference = (image: string): RemoteReference => {
     );
   if (reference.registry !== "localhost") return reference;
   const reason = `${image} is not from a registry: the prefix localhost/ is for images that were loaded`;
-  throw fieldError(
-    "not_found",
-    "image",
-    reason,
-    "Load it: tsctl image load. For a registry on this host, add the port",
-  );
+  throw fieldError("not_found", "image", reason, ifLocal);
 };
 
 const requireRepository = (name: string): RemoteReference => {
@@ -227,7 +226,7 @@ export const createRegistry = ({ images, maxSilenceMs, ...options }: RegistryOpt
     },
 
     async push(image, { auth, signal } = {}) {
-      const reference = requireReference(image);
+      const reference = requireReference(image, TAG_FIRST);
       const own = images.inspect(image).digest;
       const digest = await images.withLayout(own, async ({ layout, blobs }) => {
         const digestFile = join(layout, "digest");
