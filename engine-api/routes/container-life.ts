@@ -156,14 +156,20 @@ const CANNOT_EXECUTE = 126;
  */
 const startRun = async (call: Call, api: Api, task: Task, begin: () => Promise<{ task?: Task }>): Promise<void> => {
   const states = followTask(api, task.id, call.signal);
-  // The managers delete such a container as soon as its start has failed. Only those who already follow it learn the reason.
-  if (isAutoRemoved(task)) await states.next();
-  const { run } = (await begin().catch(explainPort(task))).task!;
-  for await (const now of states) {
-    if (now.run < run || !isCurrent(now) || !(isUp(now) || hasEnded(now))) continue;
+  try {
+    // The managers delete such a container as soon as its start has failed. Only those who already follow it learn the reason.
+    let now: Task | undefined = isAutoRemoved(task) ? (await states.next()).value : undefined;
+    const { run } = (await begin().catch(explainPort(task))).task!;
+    // Another client may have begun this run, so that it has no further change.
+    while (now === undefined || now.run < run || !isCurrent(now) || !(isUp(now) || hasEnded(now))) {
+      now = (await states.next()).value;
+      if (now === undefined) return;
+    }
     if (dockerState(now) !== "created") return;
     if (isAutoRemoved(now)) await removeTask(api, task.id);
     throw startError(now.status ?? {});
+  } finally {
+    await states.return(undefined);
   }
 };
 
