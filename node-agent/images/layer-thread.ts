@@ -1,5 +1,6 @@
 // The agent's side of the worker thread that unpacks and removes layers. The thread only runs while images are changed,
 // because an idle thread costs as much memory as a small container.
+import { availableParallelism } from "node:os";
 import { createThread } from "#base/node/thread.ts";
 import type { UnpackedLayer } from "./unpack-layer.ts";
 
@@ -49,4 +50,29 @@ export const withLayerThread = async <T>(
     signal?.removeEventListener("abort", cancel);
     await end();
   }
+};
+
+/** `bytes`: the size of the archive that it reads. */
+export type LayerJob = { readonly bytes: number; readonly run: (thread: LayerThread) => Promise<void> };
+
+/** A thread takes some time and memory to start, which only pays for this much of an archive. */
+const BYTES_FOR_THREAD = 8 << 20;
+const MAX_THREADS = 4;
+
+/** Runs the jobs, large ones on several threads. The first failure cancels the others, and is thrown when all have ended. */
+export const runLayerJobs = async (jobs: readonly LayerJob[], signal?: AbortSignal): Promise<void> => {
+  const large = jobs.filter(({ bytes }) => bytes >= BYTES_FOR_THREAD).length;
+  const threads = Math.max(1, Math.min(large, availableParallelism(), MAX_THREADS));
+  const failed = new AbortController();
+  const ending = signal === undefined ? failed.signal : AbortSignal.any([signal, failed.signal]);
+  const waiting = [...jobs];
+  const work = async (thread: LayerThread): Promise<void> => {
+    try {
+      while (waiting.length > 0 && !failed.signal.aborted) await waiting.shift()!.run(thread);
+    } catch (error) {
+      failed.abort(error);
+    }
+  };
+  await Promise.all(Array.from({ length: threads }, () => withLayerThread(work, ending)));
+  failed.signal.throwIfAborted();
 };

@@ -41,7 +41,7 @@ import {
   withoutImage,
   writeIndex,
 } from "./image-index.ts";
-import { withLayerThread } from "./layer-thread.ts";
+import { type LayerJob, runLayerJobs, withLayerThread } from "./layer-thread.ts";
 import { layersInUse } from "./layers-in-use.ts";
 import {
   type DockerEntry,
@@ -719,34 +719,33 @@ const unpackMissing = async (
   signal: AbortSignal | undefined,
 ) => {
   const fresh = new Map<string, { path: string; sizeBytes: number }>();
-  const created: string[] = [];
-  /** The diff ID of each archive that has been checked. */
+  /** The diff ID of each archive that has been checked, or will be. */
   const checked = new Map(index.images.flatMap(({ blobs, layers }) => blobs.map((blob, i) => [blob, layers[i]!])));
-  await withLayerThread(async (thread) => {
-    try {
-      for (const layer of images.flatMap((image) => image.layers)) {
-        const isPresent = index.layers[layer.diffId] !== undefined && existsSync(layerPath(paths, layer.diffId));
-        if (isPresent || fresh.has(layer.diffId)) {
-          // The archive is kept all the same, for builds and for other nodes.
-          const isChecked = layer.digest === layer.diffId || checked.get(layer.digest) === layer.diffId;
-          if (!isChecked) requireDiffId(layer, await thread.diffId(layer.path));
-          checked.set(layer.digest, layer.diffId);
-          continue;
-        }
-        const path = join(tmp, `layer-${fresh.size}`);
-        mkdirSync(path);
-        created.push(path);
-        const unpacked = await thread.unpack(layer.path, path);
-        requireDiffId(layer, unpacked.digest);
-        checked.set(layer.digest, layer.diffId);
-        fresh.set(layer.diffId, { path, sizeBytes: unpacked.sizeBytes });
-      }
-    } catch (thrown) {
-      // These may be many files, so remove them on the thread. If that fails, the caller removes them with `tmp`.
-      await thread.remove(created).catch(() => {});
-      throw thrown;
-    }
-  }, signal);
+  const jobs: LayerJob[] = [];
+  for (const layer of images.flatMap((image) => image.layers)) {
+    const isPresent = index.layers[layer.diffId] !== undefined && existsSync(layerPath(paths, layer.diffId));
+    const add = (run: LayerJob["run"]) => jobs.push({ bytes: statSync(layer.path).size, run });
+    if (!isPresent && !fresh.has(layer.diffId)) {
+      const folder = { path: join(tmp, `layer-${fresh.size}`), sizeBytes: 0 };
+      mkdirSync(folder.path);
+      fresh.set(layer.diffId, folder);
+      add(async (thread) => {
+        const { digest, sizeBytes } = await thread.unpack(layer.path, folder.path);
+        requireDiffId(layer, digest);
+        folder.sizeBytes = sizeBytes;
+      });
+    } else if (layer.digest !== layer.diffId && checked.get(layer.digest) !== layer.diffId)
+      // The archive is kept all the same, for builds and for other nodes.
+      add(async (thread) => requireDiffId(layer, await thread.diffId(layer.path)));
+    checked.set(layer.digest, layer.diffId);
+  }
+  try {
+    await runLayerJobs(jobs, signal);
+  } catch (thrown) {
+    // These may be many files, so remove them on a thread. If that fails, the caller removes them with `tmp`.
+    await withLayerThread((thread) => thread.remove([...fresh.values()].map(({ path }) => path))).catch(() => {});
+    throw thrown;
+  }
   return fresh;
 };
 
