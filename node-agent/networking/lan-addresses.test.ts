@@ -160,6 +160,16 @@ describe("addresses from the LAN", () => {
     expect(await run(taskOf("t3", "02:00:00:00:00:08"))).to.not.equal(address);
   });
 
+  it("are released before the interface is removed, if the task and its network vanish from the view", async () => {
+    await segment.start(...RANGE);
+    await run(taskOf("t1"));
+    host.inputs.view = emptyView;
+    lan.update(emptyView);
+    await host.apply();
+    await remove("t1");
+    await until("release", () => segment.messages().includes("DHCPRELEASE"));
+  });
+
   it("are renewed, also by the next process of the agent", async () => {
     await segment.start(...RANGE);
     const address = await run(taskOf("t1"));

@@ -95,16 +95,22 @@ export const createLanAddresses = (options: LanAddressesOptions): LanAddresses =
     onChange(taskId);
   };
 
+  /** Releases the addresses on all other networks. */
+  const keepOnly = (taskId: string, isKept: (networkId: string) => boolean): void => {
+    const attached = tasks.get(taskId);
+    for (const [networkId, former] of attached ?? [])
+      if (!isKept(networkId)) {
+        former.release();
+        attached!.delete(networkId);
+        save(taskId);
+      }
+  };
+
   const follow: LanAddresses["follow"] = (task, networks) => {
     followed.add(task.id);
     const wanted = task.attachments.filter(({ clientId }) => clientId !== "");
     const attached = tasks.get(task.id) ?? new Map<string, LanAttachment>();
-    for (const [networkId, former] of attached)
-      if (!wanted.some((attachment) => attachment.networkId === networkId)) {
-        former.release();
-        attached.delete(networkId);
-        save(task.id);
-      }
+    keepOnly(task.id, (id) => wanted.some(({ networkId }) => networkId === id));
     const added = wanted.filter(({ networkId }) => !attached.has(networkId) && networks.has(networkId));
     if (added.length === 0) return;
     tasks.set(task.id, attached);
@@ -124,6 +130,8 @@ export const createLanAddresses = (options: LanAddressesOptions): LanAddresses =
       for (const taskId of followed) {
         const task = view.tasks.get(taskId);
         if (task !== undefined) follow(task, view.networks);
+        // The interfaces on vanished networks are removed before the container ends. A release needs them.
+        else keepOnly(taskId, (networkId) => view.networks.has(networkId));
       }
     },
     adopt(taskId) {
