@@ -78,6 +78,29 @@ describe("ports of a host", () => {
     }
   });
 
+  it("get a new owner when a program leaves its socket to a child", async () => {
+    const script = `
+import os, socket, sys
+server = socket.create_server(("127.0.0.1", 8083))
+print("ready", flush=True)
+sys.stdin.readline()
+if os.fork() > 0: server.close(); print("closed", flush=True)
+sys.stdin.read()`;
+    const parent = spawn("nsenter", [`--net=${netns.path}`, "python3", "-c", script]);
+    const ownerPid = (): number =>
+      Number(/pid (\d+)/.exec(listListeners(netns.path).find(({ port }) => port === 8083)!.owner)![1]);
+    try {
+      await once(parent.stdout, "data");
+      expect([ownerPid(), ownerPid()]).to.deep.equal([parent.pid, parent.pid]);
+      parent.stdin.write("\n");
+      await once(parent.stdout, "data");
+      expect(ownerPid()).to.not.equal(parent.pid);
+    } finally {
+      parent.stdin.end();
+      await once(parent, "close");
+    }
+  });
+
   it("that are taken can't be listened on by others, until they are given back", async () => {
     const fd = takePort(netns.path, { protocol: "tcp", port: 9090, hostIp: "" })!;
     expect(await listen(9090, "127.0.0.1")).to.equal("EADDRINUSE");

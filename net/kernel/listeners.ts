@@ -74,13 +74,29 @@ const readIfThere = (path: string): string => {
 
 type Owner = { readonly pid: number; readonly name: string };
 
+/**
+ * The processes that had the sockets of the last call, by inode. Undefined for sockets of the kernel, such as that of VXLAN.
+ * Reading the descriptors of all processes takes half a second with 1,000 containers, so it is only done for new sockets.
+ */
+let lastHolders = new Map<string, string | undefined>();
+
 const socketOwners = (inodes: ReadonlySet<string>): ReadonlyMap<string, Owner> => {
-  const owners = new Map<string, Owner>();
-  if (inodes.size === 0) return owners;
-  for (const pid of readdirSync("/proc").filter((name) => /^\d+$/.test(name)))
-    for (const inode of socketsOf(pid))
-      if (inodes.has(inode) && !owners.has(inode)) owners.set(inode, { pid: Number(pid), name: programOf(pid) });
-  return owners;
+  const holders = new Map<string, string | undefined>();
+  const search = (pids: Iterable<string>): void => {
+    for (const pid of pids) {
+      if (holders.size === inodes.size) return;
+      for (const inode of socketsOf(pid)) if (inodes.has(inode) && !holders.has(inode)) holders.set(inode, pid);
+    }
+  };
+  for (const [inode, pid] of lastHolders) if (pid === undefined && inodes.has(inode)) holders.set(inode, undefined);
+  search(new Set([...lastHolders.values()].filter((pid) => pid !== undefined)));
+  if (holders.size < inodes.size) search(readdirSync("/proc").filter((name) => /^\d+$/.test(name)));
+  lastHolders = new Map([...inodes].map((inode) => [inode, holders.get(inode)]));
+  return new Map(
+    [...holders].flatMap(([inode, pid]) =>
+      pid === undefined ? [] : [[inode, { pid: Number(pid), name: programOf(pid) }]],
+    ),
+  );
 };
 
 /**
