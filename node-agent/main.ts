@@ -170,7 +170,7 @@ const flowMeterFor = (
 const containerFeedFor = (kept: ViewStore, tasks: TaskRunner, tasksDir: string) =>
   createContainerFeed(kept.current, {
     pathsOf: (id) => taskPaths(tasksDir, id),
-    statuses: tasks.statuses,
+    statusOf: tasks.statusOf,
     healthLog: tasks.healthLog,
     has: (id) => tasks.get(id) !== undefined,
   });

@@ -37,8 +37,14 @@ export type Call = {
 
 export type Headers = Readonly<Record<string, string>>;
 
-/** An answer with JSON. Without `body`, it is empty, and the default status is 204. */
-export type JsonAnswer = { readonly status?: number; readonly headers?: Headers; readonly body?: unknown };
+/** An answer with JSON. Without `body` and `json`, it is empty, and the default status is 204. */
+export type JsonAnswer = {
+  readonly status?: number;
+  readonly headers?: Headers;
+  readonly body?: unknown;
+  /** A body that is already encoded. */
+  readonly json?: string;
+};
 
 /**
  * An answer that is sent in pieces. The headers are sent immediately, before the first piece. An error in the stream breaks

@@ -49,14 +49,15 @@ const COMMON_HEADERS = {
 const isReading = ({ method, isPrivileged = false }: Route, query: URLSearchParams): boolean =>
   (method === "GET" || method === "HEAD") && !(typeof isPrivileged === "function" ? isPrivileged(query) : isPrivileged);
 
-const sendJson = (response: ServerResponse, { status, headers, body }: JsonAnswer): void => {
-  if (body === undefined) {
+const sendJson = (response: ServerResponse, answer: JsonAnswer): void => {
+  const { status, headers, body, json = JSON.stringify(body) } = answer;
+  if (json === undefined) {
     response.writeHead(status ?? 204, headers).end();
     return;
   }
-  const text = `${JSON.stringify(body)}\n`;
-  const type = { "Content-Type": "application/json", "Content-Length": Buffer.byteLength(text) };
-  response.writeHead(status ?? 200, { ...type, ...headers }).end(text);
+  const bytes = Buffer.from(`${json}\n`);
+  const type = { "Content-Type": "application/json", "Content-Length": bytes.length };
+  response.writeHead(status ?? 200, { ...type, ...headers }).end(bytes);
 };
 
 const sendStream = async (response: ServerResponse, { status, headers, stream }: StreamAnswer): Promise<void> => {

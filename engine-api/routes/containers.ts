@@ -6,6 +6,7 @@ import type { Api, Call, Route } from "#engine-api/http/route.ts";
 import { execIdsOf } from "#engine-api/routes/exec.ts";
 import { findContainer, readImage, readSurroundings } from "#engine-api/routes/find-container.ts";
 import { isGone } from "#engine-api/routes/next-manager.ts";
+import { createSummaryCache } from "#engine-api/routes/summary-cache.ts";
 import { CONTAINER_FILTERS, filterContainers, isListed, newestFirst } from "#engine-api/translate/container-filters.ts";
 import { containerInspect } from "#engine-api/translate/container-inspect.ts";
 import { orNull } from "#engine-api/translate/container-parts.ts";
@@ -22,6 +23,8 @@ const readSizes = async ({ local }: Api) => {
   const [{ images }, { containers }] = await Promise.all([local.listImages({}), local.diskUsage({})]);
   return containerSizes(images, containers);
 };
+
+const encodeSummaries = createSummaryCache();
 
 const listContainers = async ({ query }: Call, api: Api) => {
   const filters = filtersOf(query, CONTAINER_FILTERS);
@@ -45,8 +48,9 @@ const listContainers = async ({ query }: Call, api: Api) => {
     .filter((task) => isAll || isListed(task, filters))
     .sort(newestFirst);
   const selected = limit > 0 ? found.slice(0, limit) : found;
-  const sizeOf = flagOf(query, "size") ? await readSizes(api) : () => ({});
   const names = linkNames(tasks, surroundings.networks);
+  if (!flagOf(query, "size")) return { json: encodeSummaries(selected, surroundings, names) };
+  const sizeOf = await readSizes(api);
   return {
     body: selected.map((task) => ({ ...containerSummary(task, surroundings, names.get(task.name)), ...sizeOf(task) })),
   };

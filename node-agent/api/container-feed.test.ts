@@ -1,15 +1,31 @@
 import { expect } from "chai";
 import { ContainerPaths } from "#proto/gen/node.ts";
-import { Task } from "#proto/gen/types.ts";
+import { Task, TaskState, TaskStatus } from "#proto/gen/types.ts";
 import { createContainerFeed } from "./container-feed.ts";
 
 describe("the feed of a node's containers", () => {
+  it("lists a container as the same object until its status changes", () => {
+    const task = Task.fromPartial({ id: "t1" });
+    let status = TaskStatus.fromPartial({ state: TaskState.TASK_STARTING });
+    const feed = createContainerFeed(() => ({ tasks: new Map([[task.id, task]]), networks: new Map() }), {
+      statusOf: (taskId) => ({ taskId, status, addresses: [] }),
+      healthLog: () => undefined,
+      has: () => true,
+      pathsOf: () => ContainerPaths.fromPartial({}),
+    });
+    const [first] = feed.list("").tasks;
+    expect(feed.list("").tasks[0]).to.equal(first);
+    status = { ...status, state: TaskState.TASK_RUNNING };
+    expect(feed.list("").tasks[0]).to.not.equal(first);
+    expect(feed.list("").tasks).to.deep.equal([{ ...task, status }]);
+  });
+
   it("says that a container is removed when nothing of it is left", async () => {
     const task = Task.fromPartial({ id: "t1", name: "db" });
     const left = new Set([task.id]);
     let tasks = new Map([[task.id, task]]);
     const runner = {
-      statuses: () => [],
+      statusOf: () => undefined,
       healthLog: () => undefined,
       has: (id: string) => left.has(id),
       pathsOf: () => ContainerPaths.fromPartial({}),

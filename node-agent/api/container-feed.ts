@@ -43,13 +43,9 @@ const findTask = (tasks: View["tasks"], ref: string): Task => {
   return task;
 };
 
-/** The view has the statuses that the managers know. */
-const withStatus = (task: Task, update: TaskStatusUpdate | undefined): Task =>
-  update === undefined ? task : { ...withPresentAddresses(task, update.addresses), status: update.status };
-
 /** `has`: something of a task is still on this node. */
 type Runner = {
-  statuses(): readonly TaskStatusUpdate[];
+  statusOf(taskId: string): TaskStatusUpdate | undefined;
   has(taskId: string): boolean;
   pathsOf(taskId: string): ContainerPaths;
   healthLog(taskId: string): HealthLog | undefined;
@@ -57,10 +53,22 @@ type Runner = {
 
 export const createContainerFeed = (
   view: () => Pick<View, "tasks" | "networks">,
-  { statuses, has, pathsOf, healthLog }: Runner,
+  { statusOf, has, pathsOf, healthLog }: Runner,
 ): ContainerFeed => {
   const watchers = new Set<{ readonly id: string; readonly queue: Queue<WatchContainersResponse> }>();
   let seen: View["tasks"] = new Map();
+  const merged = new WeakMap<Task, Task>();
+
+  /** The view has the statuses that the managers know. Returns the same object until something changes. */
+  const withStatus = (task: Task, update: TaskStatusUpdate | undefined): Task => {
+    if (update === undefined) return task;
+    const { attachments } = withPresentAddresses(task, update.addresses);
+    const last = merged.get(task);
+    if (last?.attachments === attachments && last.status === update.status) return last;
+    const next = { ...task, attachments, status: update.status };
+    merged.set(task, next);
+    return next;
+  };
 
   const send = (task: Task, removed: boolean): void => {
     for (const watcher of watchers) {
@@ -75,9 +83,8 @@ export const createContainerFeed = (
   const list = (ref: string): ListContainersResponse => {
     const { tasks, networks } = view();
     const found = ref === "" ? [...tasks.values()] : [findTask(tasks, ref)];
-    const known = new Map(statuses().map((update) => [update.taskId, update]));
     return {
-      tasks: found.map((task) => withStatus(task, known.get(task.id))),
+      tasks: found.map((task) => withStatus(task, statusOf(task.id))),
       networks: [...networks.values()],
       paths: ref === "" ? undefined : pathsOf(found[0]!.id),
       healthLog: ref === "" ? undefined : healthLog(found[0]!.id),
@@ -108,8 +115,7 @@ export const createContainerFeed = (
       const before = seen;
       seen = tasks;
       if (tasks === before) return;
-      const known = new Map(statuses().map((update) => [update.taskId, update]));
-      for (const [id, task] of tasks) if (before.get(id) !== task) send(withStatus(task, known.get(id)), false);
+      for (const [id, task] of tasks) if (before.get(id) !== task) send(withStatus(task, statusOf(id)), false);
       for (const [id, task] of before) if (!tasks.has(id) && !has(id)) send(task, true);
     },
     reported(update) {

@@ -59,6 +59,7 @@ export type LanAddressesOptions = {
 
 /** The task with its present addresses of the LAN. In the node view they may be missing or old. */
 export const withPresentAddresses = (task: Task, addresses: readonly LanAddress[]): Task => {
+  if (task.attachments.every(({ clientId }) => clientId === "")) return task;
   const attachments = withLanAddresses(task.attachments, addresses);
   return isDeepStrictEqual(attachments, task.attachments) ? task : { ...task, attachments };
 };

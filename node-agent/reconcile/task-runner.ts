@@ -61,6 +61,8 @@ export type RunnerTask = {
   readonly hookError?: string | undefined;
 };
 
+const isAccepted = ({ assigned, status }: Entry): boolean => assigned && status.state > TaskState.TASK_ASSIGNED;
+
 export type TaskRunner = {
   /** Sets the tasks of this node. Stops and removes all others. */
   assign(view: AssignedView): void;
@@ -68,6 +70,8 @@ export type TaskRunner = {
   addressesChanged(taskId: string): void;
   /** The status of each assigned task that this node has accepted. */
   statuses(): TaskStatusUpdate[];
+  /** The one of `statuses` that belongs to this task. */
+  statusOf(taskId: string): TaskStatusUpdate | undefined;
   get(taskId: string): RunnerTask | undefined;
   /** The id of the task with this id, or of the standalone container with this name, if this node has it. */
   idOf(ref: string): string | undefined;
@@ -224,12 +228,13 @@ export const startTaskRunner = async (given: TaskRunnerOptions): Promise<TaskRun
       update(entry, withPresentAddresses(entry.task, networking.lanAddresses(taskId)));
       if (entry.status.state === TaskState.TASK_RUNNING)
         entry.status = { ...entry.status, error: networking.lanProblem(taskId) };
-      if (entry.assigned && entry.status.state > TaskState.TASK_ASSIGNED) options.report(statuses.updateOf(entry));
+      if (isAccepted(entry)) options.report(statuses.updateOf(entry));
     },
-    statuses: () =>
-      [...entries.values()]
-        .filter((e) => e.assigned && e.status.state > TaskState.TASK_ASSIGNED)
-        .map(statuses.updateOf),
+    statuses: () => [...entries.values()].filter(isAccepted).map(statuses.updateOf),
+    statusOf(taskId) {
+      const entry = entries.get(taskId);
+      return entry !== undefined && isAccepted(entry) ? statuses.updateOf(entry) : undefined;
+    },
     get: (taskId) => (entries.has(taskId) ? runnerTask(entries.get(taskId)!, tasksDir) : undefined),
     idOf: (ref) => (entries.has(ref) ? ref : containerNamed(entries.values(), ref)?.task.id),
     healthLog: (taskId) => entries.get(taskId)?.healthLog,
