@@ -2,7 +2,7 @@
 import { resolve } from "node:path";
 import { usualArchives } from "#test-cluster/images/images.ts";
 import { createCluster, findCluster, scaleTimeout, type TestCluster, tsctl } from "#test-cluster/netns/cluster.ts";
-import { formCluster, loadImages } from "#test-cluster/netns/form.ts";
+import { formCluster } from "#test-cluster/netns/form.ts";
 import { sleep } from "#test-cluster/netns/system.ts";
 
 export type Row = Readonly<Record<string, string>>;
@@ -23,7 +23,6 @@ export const startCluster = async (
     if (family === 6)
       for (const node of cluster.layout.nodes) cluster.onHost(node.name, "ip", "-4", "addr", "flush", "dev", "eth0");
     await formCluster(cluster, managers, flags, family);
-    loadImages(cluster, images);
   } catch (error) {
     await cluster.down();
     throw error;

@@ -55,7 +55,7 @@ export type ClusterOptions = {
   readonly logLevel?: string;
   /** The default is what the environment says. */
   readonly kind?: HostKind;
-  /** Archives of the images that machines have from the start. For namespaces use `loadImages`, which is fast there. */
+  /** Archives of the images that all nodes have from the start. */
   readonly images?: readonly string[];
 };
 

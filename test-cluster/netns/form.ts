@@ -42,9 +42,8 @@ export const formCluster = async (
   }
 };
 
-/** Loads the images on all nodes, except on machines: they are created with them. */
+/** Loads images on all nodes. The option `images` of `createCluster` is faster. */
 export const loadImages = (cluster: TestCluster, archives: readonly string[]): void => {
-  if (cluster.kind === "machines") return;
   for (const node of cluster.layout.nodes)
     for (const archive of archives) tsctl(node, "image", "load", "--quiet", "--input", archive);
 };

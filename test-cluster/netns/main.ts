@@ -6,7 +6,7 @@ import { parseArgs } from "node:util";
 import { usualArchives } from "#test-cluster/images/images.ts";
 import { createCluster, findCluster, ROOT, type TestCluster, tsctl } from "#test-cluster/netns/cluster.ts";
 import { startDashboard } from "#test-cluster/netns/dashboard.ts";
-import { formCluster, loadImages } from "#test-cluster/netns/form.ts";
+import { formCluster } from "#test-cluster/netns/form.ts";
 
 const NAME = "tswarm";
 const NUMBER = 50;
@@ -29,8 +29,6 @@ const up = async (nodes: number, managers: number): Promise<void> => {
     const [first] = cluster.layout.nodes;
     mkdirSync(dirname(CONTEXT), { recursive: true });
     writeFileSync(CONTEXT, `${JSON.stringify({ host: `unix:${first!.socket}` })}\n`);
-    print("loading the images on all nodes");
-    loadImages(cluster, images);
     print("deploying deploy/stacks/demo.yaml");
     tsctl(first!, "stack", "deploy", "-c", join(ROOT, "deploy/stacks/demo.yaml"), "demo");
     for (const list of [
