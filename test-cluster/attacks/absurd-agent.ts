@@ -1,6 +1,8 @@
 // Runs on a worker's host in place of its agent. Repeatedly opens sessions with the node's own certificate and reports
 // absurd values in each field. When its standard input ends, it prints the number of reports.
+import { setTimeout as sleep } from "node:timers/promises";
 import fc from "fast-check";
+import { TswarmError } from "#base/errors.ts";
 import { loadIdentity } from "#base/node/identity-files.ts";
 import { createQueue } from "#base/queue.ts";
 import { absurdIn, FIELDS, HONEST } from "#control-plane/reports/testing/absurd-reports.ts";
@@ -11,7 +13,8 @@ import { clientCredentials } from "#proto/rpc/security.ts";
 
 const [identityDir = "", manager = "", ownAddress = ""] = process.argv.slice(2);
 const ADDRESSES = ["garbage", "not an address; drop", "127.0.0.1", "224.0.0.1", "", manager.replace(/:\d+$/, "")];
-const ANSWER_MS = 150;
+const SESSION_MS = 150;
+const RETRY_MS = 100;
 
 /** The total length of all strings, counted until it exceeds `most`. Nested lists can have gigabytes. */
 const sizeOf = (value: unknown, most: number): number => {
@@ -36,21 +39,40 @@ const absurdDescription = (n: number): NodeDescription | undefined => {
 const status = TaskStatus.fromPartial({ state: 9_999 as never, error: "\u001b[31m".repeat(10_000) });
 const addresses = [{ networkId: "n", ipv4: "\u001b[31m", ipv6: "::".repeat(10_000) }];
 
-const channel = openChannel(manager, clientCredentials(loadIdentity(identityDir)!));
-const report = async (addr: string, description: NodeDescription): Promise<void> => {
+const credentials = clientCredentials(loadIdentity(identityDir)!);
+let channel = openChannel(manager, credentials);
+
+/** Opens a session and keeps it for a moment. Throws if it is refused. */
+const openSession = async (addr: string, description: NodeDescription): Promise<void> => {
   const queue = createQueue<AgentMessage>();
   queue.push({
     message: { $case: "start", value: { description, addr, statuses: [{ taskId: "t", status, addresses }] } },
   });
   queue.push({ message: { $case: "description", value: description } });
   const ending = new AbortController();
-  const timer = setTimeout(() => ending.abort(), ANSWER_MS);
+  let timer: NodeJS.Timeout | undefined;
   try {
-    for await (const _ of createClient(DispatcherDefinition, channel).session(queue, { signal: ending.signal }));
-  } catch {
-    // The session was refused, or ended by the timer.
+    for await (const _ of createClient(DispatcherDefinition, channel).session(queue, { signal: ending.signal }))
+      timer ??= setTimeout(() => ending.abort(), SESSION_MS);
   } finally {
     clearTimeout(timer);
+  }
+};
+
+/** Returns when the leader has seen the report, whether it has accepted it or not. */
+const report = async (addr: string, description: NodeDescription): Promise<void> => {
+  while (!stopped) {
+    try {
+      return await openSession(addr, description);
+    } catch (error) {
+      const { code, leaderAddr } = TswarmError.from(error);
+      if (code !== "not_leader" && code !== "unavailable") return;
+      if (leaderAddr !== undefined) {
+        channel.close();
+        channel = openChannel(leaderAddr, credentials);
+      }
+      await sleep(RETRY_MS);
+    }
   }
 };
 

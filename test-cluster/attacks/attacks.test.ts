@@ -31,7 +31,13 @@ describe("unauthorized calls", () => {
   };
   before(async () => {
     await findCluster("attacks")?.down();
-    cluster = await createCluster({ name: "attacks", number: 61, nodes: 6 });
+    const used = (await ensureImages()).images.filter(({ name }) => /busybox|web:1/.test(name));
+    cluster = await createCluster({
+      name: "attacks",
+      number: 61,
+      nodes: 6,
+      images: used.map(({ archive }) => archive),
+    });
     await formCluster(cluster, 4);
     const node1 = cluster.node("node1");
     const former = { "demoted manager": identityOf("node3"), "removed manager": identityOf("node4") };
@@ -124,10 +130,6 @@ describe("unauthorized calls", () => {
   });
 
   it("a worker that reports absurd values does not affect other nodes", async () => {
-    const { images } = await ensureImages();
-    for (const node of ["node1", "node2"])
-      for (const { name, archive } of images)
-        if (/busybox|web:1/.test(name)) tsctl(cluster.node(node), "image", "load", "--quiet", "--input", archive);
     const node1 = cluster.node("node1");
     tsctl(node1, "network", "create", "--driver", "overlay", "--attachable", "between");
     const service = [
@@ -143,9 +145,11 @@ describe("unauthorized calls", () => {
 
     process.kill(cluster.agentPid("node5"));
     const { netns, dir, ipv4 } = cluster.node("node5");
+    // Usually a follower, so that the agent has to find the leader.
+    const manager = `${cluster.node("node2").ipv4}:2377`;
     const absurdAgent = spawn("ip", [
       ...["netns", "exec", netns, process.execPath, join(ROOT, "test-cluster/attacks/absurd-agent.ts")],
-      ...[join(dir, "data/identity"), `${node1.ipv4}:2377`, ipv4],
+      ...[join(dir, "data/identity"), manager, ipv4],
     ]);
     let output = "";
     let errors = "";
