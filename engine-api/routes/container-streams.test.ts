@@ -1,8 +1,9 @@
+import { Duplex } from "node:stream";
 import { text } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect } from "chai";
 import { TswarmError } from "#base/errors.ts";
-import type { Api, Call, Route, StreamAnswer } from "#engine-api/http/route.ts";
+import type { Api, Call, HijackAnswer, Route, StreamAnswer } from "#engine-api/http/route.ts";
 import { streamRoutes } from "#engine-api/routes/container-streams.ts";
 import { serviceLogRoutes } from "#engine-api/routes/service-logs.ts";
 import type { LogsRequest } from "#proto/gen/control.ts";
@@ -34,6 +35,34 @@ describe("logs of a container", () => {
     expect(requests).to.deep.equal([
       { ref: "t1", follow: true, tail: 3, ...times, stdout: true, stderr: false, seen: {} },
     ]);
+  });
+});
+
+describe("a client that attaches and asks for the earlier output", () => {
+  it("gets it as fast as it reads, and may leave before the end", async () => {
+    let sent = 0;
+    let isClosed = false;
+    const control = {
+      async *logs() {
+        try {
+          while (++sent < 1_000) yield { lines: [{ atUs: sent, data: Buffer.alloc(1 << 16), partial: false }] };
+        } finally {
+          isClosed = true;
+        }
+      },
+    };
+    const { handle } = streamRoutes.find(({ path }) => path === "/containers/{id}/attach")!;
+    const query = new URLSearchParams("logs=1&stdout=1");
+    const call = { params: { id: "web" }, query, version: 44, signal: new AbortController().signal };
+    const api = { control, local, events: { add() {} } };
+    const { serve } = (await handle(call as unknown as Call, api as unknown as Api)) as HijackAnswer;
+    const stalled = new Duplex({ read() {}, write() {} });
+    const served = serve(stalled);
+    await sleep(0);
+    stalled.destroy();
+    await served;
+    expect(sent).to.be.below(5);
+    expect(isClosed).to.equal(true);
   });
 });
 

@@ -12,7 +12,7 @@ import { findContainer, notRunning, removeTask, untilGone } from "#engine-api/ro
 import { followTask } from "#engine-api/routes/follow-task.ts";
 import { beforeNextManager, isGone } from "#engine-api/routes/next-manager.ts";
 import { readLogs } from "#engine-api/routes/read-logs.ts";
-import { openTerminal } from "#engine-api/routes/terminal.ts";
+import { openTerminal, untilDrained } from "#engine-api/routes/terminal.ts";
 import { networkMode } from "#engine-api/translate/container-parts.ts";
 import { dockerState, startFailure } from "#engine-api/translate/container-state.ts";
 import { containerEvent } from "#engine-api/translate/events.ts";
@@ -100,10 +100,16 @@ const openAttachment = async (call: Call, api: Api, { stdin, stdout, stderr }: S
     tty,
     leave,
     async serve(connection: Duplex): Promise<void> {
-      if (flagOf(query, "logs"))
-        for await (const piece of containerLog(call, api, task, earlier, isRaw)) connection.write(piece);
-      await terminal?.serve(connection);
-      leave();
+      try {
+        if (flagOf(query, "logs"))
+          for await (const piece of containerLog(call, api, task, earlier, isRaw)) {
+            if (connection.destroyed) return;
+            if (!connection.write(piece)) await untilDrained(connection);
+          }
+        await terminal?.serve(connection);
+      } finally {
+        leave();
+      }
     },
   };
 };

@@ -46,8 +46,9 @@ export type TerminalOptions = {
 };
 
 /** Resolves when the client has read what was written, or has gone. Leaves no listeners, because it may be attached for months. */
-const untilDrained = (connection: Duplex): Promise<void> =>
+export const untilDrained = (connection: Duplex): Promise<void> =>
   new Promise((resolve) => {
+    if (connection.destroyed) return resolve();
     const done = (): void => {
       connection.off("drain", done).off("close", done);
       resolve();
@@ -122,7 +123,8 @@ export const openTerminal = (options: TerminalOptions): Terminal => {
           detached.open();
         } else leave();
       };
-      connection.once("close", onClose);
+      if (connection.destroyed) onClose();
+      else connection.once("close", onClose);
       if (stdin) sendInput(connection, detached.open).catch(onClose);
       else connection.resume();
       try {
