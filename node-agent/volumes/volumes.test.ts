@@ -23,6 +23,7 @@ import { expect } from "chai";
 import { silentLogger } from "#base/log.ts";
 import { unpackFiles } from "#node-agent/container-files/unpack-files.ts";
 import { inPieces, tar } from "#node-agent/images/testing/testdata-archives.ts";
+import { createChanges } from "#node-agent/volumes/changes.ts";
 import type { Volume } from "#proto/gen/control.ts";
 import { type Mount, Task } from "#proto/gen/types.ts";
 import { isMounted } from "./filesystem.ts";
@@ -112,6 +113,14 @@ describe("volumes", () => {
       if (removed) break;
     }
     expect(reported).to.deep.equal(["+shared", "+own", "-own"]);
+  });
+
+  it("end the watch of a client that does not read", async () => {
+    const changes = createChanges();
+    const watched = changes.watch(new AbortController().signal);
+    for (let i = 0; i < 20_000; i++) changes.report(`v${i}`, false);
+    const first = watched[Symbol.asyncIterator]().next();
+    expect(await first.catch(String)).to.contain("has not read");
   });
 
   it("remember when they were used last, and report it when a task is stopped", async () => {

@@ -1,7 +1,7 @@
 // The volumes of this node: files that outlive the tasks that use them, each volume in a folder `<dir>/<name>`.
 
 import { randomBytes } from "node:crypto";
-import { EventEmitter, on, once } from "node:events";
+import { EventEmitter, once } from "node:events";
 import { chmodSync, createReadStream, mkdirSync, mkdtempSync, readdirSync, realpathSync, renameSync } from "node:fs";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -14,6 +14,7 @@ import { exchangePaths } from "#node-agent/runtime/libc.ts";
 import { syncFilesystem } from "#node-agent/runtime/overlay-whiteout.ts";
 import { runProgram } from "#node-agent/runtime/program.ts";
 import { removeFolders } from "#node-agent/runtime/remove-folders.ts";
+import { createChanges } from "#node-agent/volumes/changes.ts";
 import { checkFilesystem, isMounted, mountPoints, unmountFilesystem } from "#node-agent/volumes/filesystem.ts";
 import {
   createTaskVolumes,
@@ -138,20 +139,6 @@ const fillVolume = async (
   } finally {
     deleteFolder(spare, logger);
   }
-};
-
-const createChanges = () => {
-  const emitter = new EventEmitter().setMaxListeners(0);
-  return {
-    report: (name: string, removed: boolean): void => void emitter.emit("change", { name, removed, at: Date.now() }),
-    watch(signal: AbortSignal): AsyncIterable<WatchVolumesResponse> {
-      // Listens at once. A generator would only begin with its first read.
-      const emitted = on(emitter, "change", { signal });
-      return (async function* () {
-        for await (const [change] of emitted) yield change;
-      })();
-    },
-  };
 };
 
 /** Creates the folder of all volumes. Returns its real path, by which the kernel lists mounts. */
