@@ -2,6 +2,7 @@
 // and such a profile may forbid what it needs, such as fork(2). So each check is an exec.
 import { finished } from "node:stream/promises";
 import { MAX_PROBE_OUTPUT } from "./probe.ts";
+import { readLater } from "./program-output.ts";
 import type { ExecHandle, Probe } from "./runtime.ts";
 
 /** @param exec starts the program of the check */
@@ -11,11 +12,15 @@ export const createExecProbe = (exec: () => Promise<ExecHandle>): Probe => ({
     const handle = await exec();
     handle.stdin.end();
     let output = Buffer.alloc(0);
-    const keep = (chunk: Buffer): void => {
-      const room = MAX_PROBE_OUTPUT - output.length;
-      if (room > 0) output = Buffer.concat([output, chunk.subarray(0, room)]);
+    const keepStart = (stream: NodeJS.ReadableStream): Promise<void> => {
+      stream.on("data", (chunk: Buffer) => {
+        const room = MAX_PROBE_OUTPUT - output.length;
+        if (room > 0) output = Buffer.concat([output, chunk.subarray(0, room)]);
+        else readLater(stream);
+      });
+      return finished(stream);
     };
-    const outputs = [handle.stdout, handle.stderr].map((stream) => finished(stream.on("data", keep)));
+    const outputs = [handle.stdout, handle.stderr].map(keepStart);
     const ended = Promise.all([handle.exit, ...outputs]).then(([code]) => code);
     const late = Promise.withResolvers<undefined>();
     const timer = setTimeout(() => late.resolve(undefined), timeoutMs);

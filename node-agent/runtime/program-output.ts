@@ -14,7 +14,7 @@ const LATE_OUTPUT_MS = 1_000;
 const PAUSE_MS = 5;
 
 /** Pauses a stream for a moment. Call it for each piece of data that is discarded. */
-export const readLater = (stream: Socket): void => {
+export const readLater = (stream: NodeJS.ReadableStream): void => {
   stream.pause();
   setTimeout(() => stream.resume(), PAUSE_MS).unref();
 };
