@@ -68,8 +68,10 @@ export const createEventLog = (local: RpcClient<NodeLocalDefinition>, logger: Lo
   };
   const keepWatching = async (what: string, watch: () => Promise<void>): Promise<void> => {
     for (;;) {
-      await watch().catch((error) => logger.debug(`lost the changes of ${what}`, { error }));
+      const error = await watch().catch((thrown: unknown) => thrown);
       await sleep(RETRY_MS, undefined, { ref: false });
+      // Only now, because an agent that stops also ends the watch.
+      logger.warn(`events of ${what} may be missing`, { error });
     }
   };
   void keepWatching("containers", watchContainers);

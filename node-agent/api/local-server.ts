@@ -13,6 +13,7 @@ import { addService } from "#proto/rpc/server.ts";
 
 export type LocalServerOptions = LocalOptions & {
   readonly networking: BuildNetworkOptions["networking"];
+  readonly logger: BuildNetworkOptions["logger"];
   readonly streams: StreamContext;
   /** Resolves when the managers know the present images of this node. */
   readonly imagesReported: () => Promise<void>;

@@ -47,6 +47,7 @@ export const serveClients = async (config: AgentConfig, parts: ClientParts, logg
     ...parts,
     description: async () => described.latest(),
     dataDir: config.dataDir,
+    logger,
     streams: { ...parts, nodeId: node.info().nodeId },
   });
   await listenLocally(grpcListen(server), config.socket);

@@ -4,6 +4,7 @@ import { closeSync, constants, existsSync, openSync } from "node:fs";
 import { basename, join } from "node:path";
 import { Readable } from "node:stream";
 import { fieldError, TswarmError } from "#base/errors.ts";
+import type { Logger } from "#base/log.ts";
 import { tarEnd } from "#base/node/tar/write-header.ts";
 import type { ContainerFeed } from "#node-agent/api/container-feed.ts";
 import { createImage } from "#node-agent/images/create-image.ts";
@@ -38,6 +39,7 @@ export type BuildNetworkOptions = {
   readonly containers: Pick<ContainerFeed, "list" | "watch">;
   readonly networking: Pick<Networking, "namespaceOf" | "hostGateway">;
   readonly nodeId: () => string;
+  readonly logger: Logger;
   /** The connection to a manager that knows the present images of this node. */
   readonly manager: () => Promise<Parameters<typeof createClient>[1]>;
 };
@@ -82,7 +84,9 @@ const createEmptyImage = (images: BuildNetworkOptions["images"], network: string
   });
 
 export const createBuildNetworks = (options: BuildNetworkOptions): BuildNetworks => {
-  const { images, containers, networking } = options;
+  const { images, containers, networking, logger } = options;
+  /** What could not be removed is no reason to fail the build. `tsctl system prune` removes it. */
+  const warn = (error: unknown): void => logger.warn("failed to clean up after the network of a build", { error });
   const control = async () => createClient(ControlDefinition, await options.manager());
 
   const untilRunning = async (id: string, signal: AbortSignal): Promise<Task> => {
@@ -118,19 +122,16 @@ export const createBuildNetworks = (options: BuildNetworkOptions): BuildNetworks
       if (name === "none" && hosts.length === 0) return use("none", networking.hostGateway());
       await using undo = new AsyncDisposableStack();
       const image = await createEmptyImage(images, name);
-      undo.defer(() => images.remove(image, { force: true, inUse: () => false }).then(ignore, ignore));
+      undo.defer(() => images.remove(image, { force: true, inUse: () => false }).then(() => {}, warn));
       const fifo = join(work, "network.fifo");
       makeNode(fifo, constants.S_IFIFO | 0o600, 0, 0);
       undo.adopt(openSync(fifo, constants.O_RDWR), closeSync);
       const request = containerRequest(name, options.nodeId(), image, fifo, basename(work).toLowerCase());
       const { id } = (await (await control()).runContainer(request)).task!;
-      undo.defer(() => removeContainer(id, signal).catch(ignore));
+      undo.defer(() => removeContainer(id, signal).catch(warn));
       const task = await untilRunning(id, signal);
       const owner = task.networkOwner === "" ? task : containers.list(task.networkOwner).tasks[0]!;
       return await use(networkOf(owner), networking.hostGateway(owner));
     },
   };
 };
-
-/** What could not be removed is no reason to fail the build. `tsctl system prune` removes it. */
-const ignore = (): void => {};
