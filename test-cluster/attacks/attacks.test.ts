@@ -70,6 +70,7 @@ describe("unauthorized calls", () => {
         ...former,
         "current manager": identityOf("node1"),
       },
+      allowed: { "current manager": "/", worker: "/tswarm.v1.Dispatcher/" },
       forged: JSON.stringify(manager),
     };
     const file = join(cluster.layout.dir, "attack.json");

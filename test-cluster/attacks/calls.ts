@@ -57,20 +57,21 @@ const outcomeOf = (error: ServiceError): ErrorCode => {
   return message.startsWith("the leader refused the manager") ? "forbidden" : code;
 };
 
-const PATIENCE_MS = 1_500;
 const raw = (bytes: Buffer): Buffer => bytes;
 
+/** @param patienceMs after this time without an answer, the stream counts as open */
 export const attempt = (
   channel: Client,
   method: Method,
   header: string | undefined,
   fields: object,
+  patienceMs: number,
 ): Promise<Outcome> =>
   new Promise((resolve) => {
     const metadata = new Metadata();
     if (header !== undefined) metadata.set("tswarm-forwarded", header);
     const call = channel.makeBidiStreamRequest(method.path, raw, raw, metadata);
-    const timer = setTimeout(() => done(LET_IN), PATIENCE_MS);
+    const timer = setTimeout(() => done(LET_IN), patienceMs);
     const done = (outcome: Outcome) => {
       clearTimeout(timer);
       resolve(outcome);

@@ -67,7 +67,11 @@ describe("autolock", () => {
       ...["service", "create", "--name", "tools", "--replicas", "3", "--label", `secret=${LABEL}`],
       ...["localhost/tools:1", "sleep", "infinity"],
     );
-    await eventually("one container on each node", 30_000, () => liveContainers(cluster).length === MANAGERS.length);
+    await eventually(
+      "one container on each node",
+      30_000,
+      () => new Set(liveContainers(cluster).map(({ node }) => node)).size === MANAGERS.length,
+    );
   });
   after(async () => {
     await cluster?.down();

@@ -130,13 +130,13 @@ describe("flags of Docker", function () {
       IMAGE,
       "sh",
       "-c",
-      "echo up; sleep 99",
+      "while sleep 0.5; do echo up; done",
     ]);
-    await eventually("it runs", 20_000, () => printed.out === "up\n");
+    await eventually("it runs", 20_000, () => printed.out.startsWith("up\n"));
     child.kill("SIGINT");
     expect((await ended).code).to.equal(130);
     const attached = start(["attach", "--sig-proxy=false", "stays"]);
-    await sleep(1_000);
+    await eventually("it is attached", 20_000, () => attached.printed.out !== "");
     attached.child.kill("SIGTERM");
     expect((await attached.ended).code).to.equal(130);
     expect(JSON.parse(at("inspect", "stays"))[0].status.state).to.equal("running");
@@ -203,7 +203,7 @@ describe("flags of Docker", function () {
   });
 
   it("logs --until ends in the past and in the future", async () => {
-    at("run", "-d", "--name", "talks", IMAGE, "sh", "-c", "echo one; sleep 3; echo two; sleep 3; echo three; sleep 99");
+    at("run", "-d", "--name", "talks", IMAGE, "sh", "-c", "echo one; sleep 3; echo two; sleep 9999");
     const [first = ""] = await eventually("two lines", 20_000, () => {
       const lines = at("logs", "-t", "talks").split("\n");
       return lines.length > 2 && lines;
@@ -212,6 +212,7 @@ describe("flags of Docker", function () {
     expect(at("logs", "--tail", "1", "--until", between, "talks")).to.equal("one\n");
     const soon = new Date(Date.now() + 1_000).toISOString();
     expect(at("logs", "-f", "--until", soon, "talks")).to.equal("one\ntwo\n");
+    expect(Date.now()).to.be.at.least(Date.parse(soon));
   });
 
   it("rm --volumes removes the volumes that docker run has created without a name", () => {

@@ -40,17 +40,23 @@ export const list = (cluster: TestCluster, node: string, ...args: string[]): Row
 /** On a busy machine, everything takes several times as long. */
 const BUSY = 4;
 
+type Answer<T> = T | undefined | false;
+
 /**
  * Polls `ask` until it returns a value other than false or undefined. Use it for effects outside of tswarm's control.
  * Errors count as "not yet".
  * @param usualMs it takes at most this long on an idle machine; the limit is higher
  */
-export const eventually = async <T>(what: string, usualMs: number, ask: () => T | undefined | false): Promise<T> => {
+export const eventually = async <T>(
+  what: string,
+  usualMs: number,
+  ask: () => Answer<T> | Promise<Answer<T>>,
+): Promise<T> => {
   let last: unknown;
   const limitMs = scaleTimeout(BUSY * usualMs);
   for (const deadline = Date.now() + limitMs; ; await sleep(100)) {
     try {
-      const answer = ask();
+      const answer = await ask();
       if (answer !== undefined && answer !== false) return answer;
     } catch (error) {
       last = error;

@@ -1,9 +1,33 @@
-// Turns hosts into a cluster: starts agents, initializes the cluster, joins the nodes and loads images.
-import { type TestCluster, tsctl } from "#test-cluster/netns/cluster.ts";
+// Turns hosts into a cluster: starts agents, initializes the cluster, joins the nodes, and can load images.
+import { scaleTimeout, type TestCluster, tsctl } from "#test-cluster/netns/cluster.ts";
 import type { NodeLayout } from "#test-cluster/netns/layout.ts";
+import { sleep } from "#test-cluster/netns/system.ts";
 
 const token = (cluster: TestCluster, role: "manager" | "worker"): string =>
   tsctl(cluster.layout.nodes[0]!, "cluster", "join-token", "--quiet", role).trim();
+
+const READY_MS = 120_000;
+
+/** `init` and `join` return before the node has reported to the leader, and before a manager may vote. */
+const untilReady = async ({ layout: { nodes }, kind }: TestCluster, managers: number): Promise<void> => {
+  const ask = (...args: string[]): string => {
+    try {
+      return tsctl(nodes[0]!, ...args).trim();
+    } catch (error) {
+      return String(error);
+    }
+  };
+  const ready = nodes.map(() => "Ready").join("\n");
+  const deadline = Date.now() + scaleTimeout(READY_MS, kind);
+  for (const [wanted, args] of [
+    [ready, ["node", "ls", "--format", "{{.Status}}"]],
+    [String(managers), ["cluster", "status", "--format", "{{.ReachableVoters}}"]],
+  ] as const)
+    for (let answer = ask(...args); answer !== wanted; answer = ask(...args)) {
+      if (Date.now() > deadline) throw new Error(`the new cluster is not ready. tsctl ${args.join(" ")}: ${answer}`);
+      await sleep(100);
+    }
+};
 
 const ATTEMPTS = 10;
 
@@ -23,7 +47,7 @@ const join = (node: NodeLayout, ...args: string[]): void => {
 
 /**
  * Initializes the cluster on the first node and joins the others. The first `managers` nodes become managers. Nodes
- * communicate only over the address `family`.
+ * communicate only over the address `family`. Returns when all are ready.
  */
 export const formCluster = async (
   cluster: TestCluster,
@@ -40,6 +64,7 @@ export const formCluster = async (
     const secret = token(cluster, i + 1 < managers ? "manager" : "worker");
     join(node, "--advertise-addr", address(node), "--token", secret, manager);
   }
+  await untilReady(cluster, managers);
 };
 
 /** Loads images on all nodes. The option `images` of `createCluster` is faster. */
