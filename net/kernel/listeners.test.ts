@@ -101,6 +101,33 @@ sys.stdin.read()`;
     }
   });
 
+  it("get their owner although one search has missed it", async () => {
+    // While the descriptor is on its way through a socket, no process has it.
+    const script = `
+import socket, sys
+server = socket.create_server(("127.0.0.1", 8084))
+sender, receiver = socket.socketpair()
+socket.send_fds(sender, [b"."], [server.fileno()])
+server.close()
+print("hidden", flush=True)
+sys.stdin.readline()
+socket.recv_fds(receiver, 1, 1)
+print("back", flush=True)
+sys.stdin.read()`;
+    const child = spawn("nsenter", [`--net=${netns.path}`, "python3", "-c", script]);
+    const owner = (): string => listListeners(netns.path).find(({ port }) => port === 8084)!.owner;
+    try {
+      await once(child.stdout, "data");
+      expect(owner()).to.equal("");
+      child.stdin.write("\n");
+      await once(child.stdout, "data");
+      expect(owner()).to.contain(`(pid ${child.pid})`);
+    } finally {
+      child.stdin.end();
+      await once(child, "close");
+    }
+  });
+
   it("that are taken can't be listened on by others, until they are given back", async () => {
     const fd = takePort(netns.path, { protocol: "tcp", port: 9090, hostIp: "" })!;
     expect(await listen(9090, "127.0.0.1")).to.equal("EADDRINUSE");

@@ -75,28 +75,32 @@ const readIfThere = (path: string): string => {
 type Owner = { readonly pid: number; readonly name: string };
 
 /**
- * The processes that had the sockets of the last call, by inode. Undefined for sockets of the kernel, such as that of VXLAN.
- * Reading the descriptors of all processes takes half a second with 1,000 containers, so it is only done for new sockets.
+ * A socket that was not found this often belongs to the kernel, as that of VXLAN does. One search can miss a program that moves
+ * to the background.
  */
-let lastHolders = new Map<string, string | undefined>();
+const SEARCHES = 3;
+
+/**
+ * By inode, the processes that had the sockets of the last call, and how often the others were not found. Reading the descriptors
+ * of all processes takes half a second with 1,000 containers, so it is only done for new sockets.
+ */
+let last = { holders: new Map<string, string>(), misses: new Map<string, number>() };
 
 const socketOwners = (inodes: ReadonlySet<string>): ReadonlyMap<string, Owner> => {
-  const holders = new Map<string, string | undefined>();
+  const missesOf = (inode: string): number => last.misses.get(inode) ?? 0;
+  const wanted = new Set([...inodes].filter((inode) => missesOf(inode) < SEARCHES));
+  const holders = new Map<string, string>();
   const search = (pids: Iterable<string>): void => {
     for (const pid of pids) {
-      if (holders.size === inodes.size) return;
-      for (const inode of socketsOf(pid)) if (inodes.has(inode) && !holders.has(inode)) holders.set(inode, pid);
+      if (wanted.size === 0) return;
+      for (const inode of socketsOf(pid)) if (wanted.delete(inode)) holders.set(inode, pid);
     }
   };
-  for (const [inode, pid] of lastHolders) if (pid === undefined && inodes.has(inode)) holders.set(inode, undefined);
-  search(new Set([...lastHolders.values()].filter((pid) => pid !== undefined)));
-  if (holders.size < inodes.size) search(readdirSync("/proc").filter((name) => /^\d+$/.test(name)));
-  lastHolders = new Map([...inodes].map((inode) => [inode, holders.get(inode)]));
-  return new Map(
-    [...holders].flatMap(([inode, pid]) =>
-      pid === undefined ? [] : [[inode, { pid: Number(pid), name: programOf(pid) }]],
-    ),
-  );
+  search(new Set(last.holders.values()));
+  if (wanted.size > 0) search(readdirSync("/proc").filter((name) => /^\d+$/.test(name)));
+  const missing = [...inodes].filter((inode) => !holders.has(inode));
+  last = { holders, misses: new Map(missing.map((inode) => [inode, missesOf(inode) + 1])) };
+  return new Map([...holders].map(([inode, pid]) => [inode, { pid: Number(pid), name: programOf(pid) }]));
 };
 
 /**
