@@ -133,7 +133,7 @@ describe("replicated state", () => {
     expect(log.entries).to.have.length(0);
   });
 
-  it("repeats an operation after a conflict, and gives up after several conflicts", async () => {
+  it("repeats an operation after a conflict, and runs it alone after several conflicts", async () => {
     const { replicated, log } = setup();
     const other = (): void => {
       void replicated.write(count);
@@ -144,9 +144,8 @@ describe("replicated state", () => {
       log.beforeCommit(other);
       return count(tx);
     });
-    const error = await unlucky.catch((e: unknown) => e);
-    expect(error).to.have.property("code", "conflict");
-    expect((error as TswarmError).issues[0]).to.include.keys("field", "reason", "remedy");
+    // Two writes before, eight of the others, and its own.
+    expect((await unlucky).value).to.equal(11);
   });
 
   it("never repeats an operation that may have been committed", async () => {

@@ -17,8 +17,8 @@ import { type Change, Command } from "#proto/gen/store.ts";
 import { encodeMessage } from "#proto/rpc/encode.ts";
 
 /**
- * Attempts per write. Conflicts with concurrent writers are rare, and each attempt sees the changes that the last one
- * met.
+ * Attempts per write, before it runs alone. Conflicts with concurrent writers are rare, and each attempt sees the changes
+ * that the last one met.
  */
 const MAX_TRIES = 8;
 
@@ -69,7 +69,7 @@ export type ReplicatedState = {
    * log index. The operation can throw to refuse the request; nothing is written then.
    *
    * This is optimistic concurrency control. If another writer changed the same objects in the meantime, the operation
-   * runs again. Conflicts are detected for written objects only. An operation that relies on objects which it only
+   * runs again, and in the end alone. Conflicts are detected for written objects only. An operation that relies on objects which it only
    * reads must run `alone`, that is without concurrent writes. An example is the removal of an object that others may
    * start to refer to.
    */
@@ -202,8 +202,9 @@ export const createReplicatedState = (
 
   const tryToWrite = async <T>(
     operation: (tx: Tx, context: WriteContext) => T | Promise<T>,
-    { alone: mayPass = false, isPlan = false, isDivisible = false, user = "" }: WriteOptions,
-  ) => {
+    how: WriteOptions,
+  ): Promise<{ value: T; index: number }> => {
+    const { alone: mayPass = false, isPlan = false, isDivisible = false, user = "" } = how;
     for (let tries = 0; ; tries++) {
       while (gate && !mayPass) await gate;
       const tx = state.begin();
@@ -215,13 +216,14 @@ export const createReplicatedState = (
       const parts = isDivisible ? splitChanges(changes, MOST_CHANGES, (all) => bundlesOf(all, state)) : [changes];
       const { index, refusal } = await proposeAll(parts.map((part) => commandOf(part, ctx, user)));
       if (refusal === undefined) return { value, index };
-      if (tries + 1 === MAX_TRIES)
-        throw fieldError(
-          "conflict",
-          `${refusal.table} ${refusal.id}`,
-          refusal.reason,
-          "Other requests are changing it at the same time. Try again",
-        );
+      if (tries + 1 < MAX_TRIES) continue;
+      if (!mayPass) return writeAlone(operation, how);
+      throw fieldError(
+        "conflict",
+        `${refusal.table} ${refusal.id}`,
+        refusal.reason,
+        "Other requests are changing it at the same time. Try again",
+      );
     }
   };
 
