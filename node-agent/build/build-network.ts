@@ -83,6 +83,9 @@ const createEmptyImage = (images: BuildNetworkOptions["images"], network: string
     createdBy: "",
   });
 
+const notConnected = (problem: string): TswarmError =>
+  fieldError("invalid", "network", `failed to connect the build: ${problem.replace(/\.$/, "")}`, "Use another network");
+
 export const createBuildNetworks = (options: BuildNetworkOptions): BuildNetworks => {
   const { images, containers, networking, logger } = options;
   /** What could not be removed is no reason to fail the build. `tsctl system prune` removes it. */
@@ -100,7 +103,7 @@ export const createBuildNetworks = (options: BuildNetworkOptions): BuildNetworks
       if (removed || state > TaskState.TASK_RUNNING) break;
     }
     if (signal.aborted) throw new TswarmError("cancelled", "the build was cancelled");
-    throw fieldError("invalid", "network", `failed to connect the build: ${problem}`, "Use another network");
+    throw notConnected(problem);
   };
 
   const networkOf = (owner: Task): StepNetwork => {
@@ -127,8 +130,10 @@ export const createBuildNetworks = (options: BuildNetworkOptions): BuildNetworks
       makeNode(fifo, constants.S_IFIFO | 0o600, 0, 0);
       undo.adopt(openSync(fifo, constants.O_RDWR), closeSync);
       const request = containerRequest(name, options.nodeId(), image, fifo, basename(work).toLowerCase());
-      const { id } = (await (await control()).runContainer(request)).task!;
+      const { id, nodeId, status } = (await (await control()).runContainer(request)).task!;
       undo.defer(() => removeContainer(id, signal).catch(warn));
+      // For example, the network has no free address. The node does not learn of such a container.
+      if (nodeId === "" && status?.error) throw notConnected(status.error);
       const task = await untilRunning(id, signal);
       const owner = task.networkOwner === "" ? task : containers.list(task.networkOwner).tasks[0]!;
       return await use(networkOf(owner), networking.hostGateway(owner));

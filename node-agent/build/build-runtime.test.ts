@@ -102,14 +102,19 @@ describe("the runtime of builds", () => {
     const capabilities = {
       bounding: [raw, kill],
       effective: [kill, raw],
-      permitted: [kill, raw, kill],
+      permitted: [raw, kill, raw, raw, kill],
       ambient: [raw],
     };
     const allowed = (...namespaces: readonly object[]): unknown => {
-      const config = { process: { env: ['{"type":"network"}'], capabilities }, linux: { namespaces } };
+      const config = {
+        process: { args: [kill, raw], env: ['{"type":"network"}'], capabilities },
+        linux: { namespaces },
+      };
       writeFileSync(join(dir, "config.json"), JSON.stringify(config));
       run("create", "--bundle", dir, "id");
-      return JSON.parse(readFileSync(join(dir, "config.json"), "utf8")).process.capabilities;
+      const changed = JSON.parse(readFileSync(join(dir, "config.json"), "utf8")).process;
+      expect(changed.args).to.deep.equal([kill, raw]);
+      return changed.capabilities;
     };
     expect(allowed({ type: "network" })).to.deep.equal(capabilities);
     expect(allowed({ type: "network", path: "/netns" })).to.deep.equal(capabilities);

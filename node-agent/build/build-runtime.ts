@@ -59,11 +59,19 @@ const FORGED_OVERLAY = String.raw`"options":\["lowerdir=${TEXT}(\\\\|"(,"${TEXT}
 /** For sed(1). buildah lets programs write to their control group, where they could remove their limits. */
 const PROTECT_CGROUP = String.raw`s/("type":"cgroup2?",[^]]*)"rw"/\1"ro"/`;
 
+/** The beginning of a set of capabilities. */
+const CAPABILITIES = String.raw`"(bounding|effective|permitted|inheritable|ambient)":\[`;
+
 /**
  * For sed(1). On the node's network, raw sockets could read the traffic of all containers. Each step is checked, because an
  * instruction can choose its own network. Quotes in the strings of JSON are escaped, so a string can't look like a namespace.
  */
-const LIMIT_RAW_SOCKETS = String.raw`/\{"type":"network"[,}]/!{s/([[,])"CAP_NET_RAW",/\1/g;s/,"CAP_NET_RAW"\]/]/g;s/\["CAP_NET_RAW"\]/[]/g}`;
+const LIMIT_RAW_SOCKETS = String.raw`/\{"type":"network"[,}]/!{:again
+s/(${CAPABILITIES}("\w+",)*)"CAP_NET_RAW",/\1/g
+s/(${CAPABILITIES}("\w+",)*"\w+"),"CAP_NET_RAW"\]/\1]/g
+s/(${CAPABILITIES})"CAP_NET_RAW"\]/\1]/g
+t again
+}`;
 
 /** A shell script. buildah calls it with `create --bundle FOLDER …`. */
 export const BUILD_RUNTIME = `#!/bin/sh

@@ -236,7 +236,11 @@ CMD ["cat", "/x", "/files/one"]
     docker("network", "connect", "lab", "box");
     expect(build("lab", "ping -c 1 box")).to.contain("1 packets received");
     docker("network", "disconnect", "lab", "box");
-    docker("network", "rm", "lab");
+    docker("network", "create", "--subnet", "10.99.0.0/29", "--ip-range", "10.99.0.4/32", "full");
+    docker("network", "connect", "full", "box");
+    expect(() => build("full", "true")).to.throw(/failed to connect the build: .*address/);
+    docker("network", "disconnect", "full", "box");
+    docker("network", "rm", "lab", "full");
     expect(docker("ps", "-a", "--format", "{{.Names}}")).to.equal("box\n");
     const [, bits] = /CapBnd:\s(\w+)/.exec(build("host", "cat /proc/self/status"))!;
     const CAP_NET_RAW = 1 << 13;
