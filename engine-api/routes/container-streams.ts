@@ -19,6 +19,7 @@ import { containerEvent } from "#engine-api/translate/events.ts";
 import { detailsText, type LogSelection, logSelection, logText } from "#engine-api/translate/logs.ts";
 import { containerStats, NO_EARLIER_READING } from "#engine-api/translate/stats.ts";
 import { createExitWatch, isExitCondition } from "#engine-api/translate/wait.ts";
+import type { Usage } from "#proto/gen/control.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { containerId } from "#specs/container-id.ts";
 import { logAttributes } from "#specs/logging.ts";
@@ -197,11 +198,13 @@ async function* readStats(
   watch: boolean,
 ): AsyncGenerator<string> {
   const request = { refs: [task.id], nodes: [], hosts: false, all: true, watch };
+  let earlier: Usage | undefined;
   while (!signal.aborted)
     try {
       for await (const { containers } of control.stats(request, { signal })) {
         const usage = containers.find(({ taskId }) => taskId === task.id)?.usage;
-        const reading = containerStats(task, mode, usage, Date.now(), uptime() * 1_000);
+        const reading = containerStats(task, mode, usage, Date.now(), uptime() * 1_000, earlier);
+        earlier = usage;
         yield `${JSON.stringify(flagOf(query, "one-shot") ? { ...reading, ...NO_EARLIER_READING } : reading)}\n`;
       }
       return;

@@ -1,6 +1,6 @@
 // Translates the resource usage of a container. Docker's clients compute percentages from the difference of two readings.
 import { NEVER } from "#engine-api/translate/times.ts";
-import type { Usage } from "#proto/gen/control.ts";
+import { CpuDetails, type InterfaceUsage, PacketCounters, type Usage } from "#proto/gen/control.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { containerId } from "#specs/container-id.ts";
 
@@ -13,25 +13,38 @@ const NO_CPU = { cpu_usage: { total_usage: 0, usage_in_kernelmode: 0, usage_in_u
 export const NO_EARLIER_READING = { preread: NEVER, precpu_stats: NO_CPU };
 
 /** @param systemNs the time of all CPUs since the start of the node, also that in which they were idle */
-const cpuStats = (containerNs: number, systemNs: number, cpus: number) => ({
-  cpu_usage: { total_usage: containerNs, usage_in_kernelmode: 0, usage_in_usermode: containerNs },
-  system_cpu_usage: systemNs,
-  online_cpus: cpus,
-  throttling_data: { periods: 0, throttled_periods: 0, throttled_time: 0 },
-});
+const cpuStats = (containerNs: number, systemNs: number, { cpus, cpuDetails }: Usage) => {
+  const { userUs, systemUs, periods, throttledPeriods, throttledUs } = cpuDetails ?? CpuDetails.fromPartial({});
+  return {
+    cpu_usage: {
+      total_usage: containerNs,
+      usage_in_kernelmode: systemUs * NS_PER_US,
+      usage_in_usermode: userUs * NS_PER_US,
+    },
+    system_cpu_usage: systemNs,
+    online_cpus: cpus,
+    throttling_data: { periods, throttled_periods: throttledPeriods, throttled_time: throttledUs * NS_PER_US },
+  };
+};
 
 const transferred = (bytes: number, op: "read" | "write") => ({ major: 0, minor: 0, op, value: bytes });
 
-const traffic = (rx: number, tx: number) => ({
-  rx_bytes: rx,
-  rx_packets: 0,
-  rx_errors: 0,
-  rx_dropped: 0,
-  tx_bytes: tx,
-  tx_packets: 0,
-  tx_errors: 0,
-  tx_dropped: 0,
+const NO_PACKETS = PacketCounters.fromPartial({});
+
+const traffic = ({ received = NO_PACKETS, sent = NO_PACKETS }: InterfaceUsage) => ({
+  rx_bytes: received.bytes,
+  rx_packets: received.packets,
+  rx_errors: received.errors,
+  rx_dropped: received.dropped,
+  tx_bytes: sent.bytes,
+  tx_packets: sent.packets,
+  tx_errors: sent.errors,
+  tx_dropped: sent.dropped,
 });
+
+/** Some kernels create unused tunnels, such as sit0, in every namespace. */
+const isShown = ({ name, received, sent }: InterfaceUsage): boolean =>
+  name.startsWith("eth") || Boolean(received?.packets || sent?.packets);
 
 /** Clients subtract the counter of inactive files from `usage`. */
 const memoryStats = ({ memoryBytes, memoryLimitBytes: limit, memoryDetails }: Usage) => {
@@ -47,6 +60,7 @@ const WITHOUT_INTERFACES = ["none", "host"];
  * @param usage absent while the container does not run
  * @param now ms since the epoch
  * @param uptimeMs of the node
+ * @param earlier the reading of a second ago, if there is one
  */
 export const containerStats = (
   task: Task,
@@ -54,6 +68,7 @@ export const containerStats = (
   usage: Usage | undefined,
   now: number,
   uptimeMs: number,
+  earlier?: Usage,
 ) => {
   const about = { name: `/${task.name}`, id: containerId(task.id), num_procs: 0, storage_stats: {} };
   if (usage === undefined)
@@ -67,7 +82,7 @@ export const containerStats = (
       precpu_stats: NO_CPU,
       memory_stats: {},
     };
-  const networks = { eth0: traffic(usage.receivedBytes, usage.sentBytes) };
+  const networks = Object.fromEntries(usage.interfaces.filter(isShown).map((each) => [each.name, traffic(each)]));
   const { cpus, cpuUs, nanoCpus } = usage;
   const [containerNs, systemNs] = [cpuUs * NS_PER_US, Math.round(uptimeMs * 1e6) * cpus];
   return {
@@ -78,9 +93,9 @@ export const containerStats = (
     blkio_stats: {
       io_service_bytes_recursive: [transferred(usage.readBytes, "read"), transferred(usage.writtenBytes, "write")],
     },
-    cpu_stats: cpuStats(containerNs, systemNs, cpus),
+    cpu_stats: cpuStats(containerNs, systemNs, usage),
     // The usage is that of the last second.
-    precpu_stats: cpuStats(Math.max(0, containerNs - nanoCpus), systemNs - cpus * NS_PER_S, cpus),
+    precpu_stats: cpuStats(Math.max(0, containerNs - nanoCpus), systemNs - cpus * NS_PER_S, earlier ?? usage),
     memory_stats: memoryStats(usage),
     ...(!WITHOUT_INTERFACES.includes(networkMode) && { networks }),
   };

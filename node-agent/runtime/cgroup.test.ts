@@ -4,6 +4,7 @@ import { expect } from "chai";
 import {
   cgroupProcesses,
   cgroupStats,
+  cpuDetails,
   detectCgroups,
   exhaustedLimit,
   memoryDetails,
@@ -93,6 +94,26 @@ describe("cgroup v2", () => {
         peakBytes: 40,
         limitHits: 2,
         counters: { anon: 20, inactive_file: 10 },
+      });
+    });
+
+  const PERIODS = "nr_periods 9\nnr_throttled 4\n";
+  for (const [version, files] of [
+    [1, { "cpu/cpu.stat": `${PERIODS}throttled_time 6000\n`, "cpuacct/cpuacct.stat": "user 3\nsystem 2\n" }],
+    [2, { "/cpu.stat": `usage_usec 50000\nuser_usec 30000\nsystem_usec 20000\n${PERIODS}throttled_usec 6\n` }],
+  ] as const)
+    it(`returns the details of CPU time with cgroup v${version}`, () => {
+      for (const [path, text] of Object.entries(files)) {
+        const [controller, file] = path.split("/") as [string, string];
+        mkdirSync(join(root, controller, group), { recursive: true });
+        writeFileSync(join(root, controller, group, file), text);
+      }
+      expect(cpuDetails({ version, root }, group)).to.deep.equal({
+        userUs: 30_000,
+        systemUs: 20_000,
+        periods: 9,
+        throttledPeriods: 4,
+        throttledUs: 6,
       });
     });
 

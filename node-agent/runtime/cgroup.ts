@@ -5,7 +5,7 @@ import { existsSync, mkdirSync, readdirSync, readFileSync, rmdirSync, rmSync, wr
 import { dirname, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { TswarmError } from "#base/errors.ts";
-import type { MemoryDetails } from "#proto/gen/control.ts";
+import type { CpuDetails, MemoryDetails } from "#proto/gen/control.ts";
 import type { CgroupFeatures } from "#proto/gen/types.ts";
 import { CPU_PERIOD_US, cpuQuota } from "./oci/bundle.ts";
 import type { ContainerStats, Limits } from "./runtime.ts";
@@ -193,6 +193,29 @@ export const memoryDetails = (layout: CgroupLayout, path: string): MemoryDetails
     peakBytes: Number(text(isV2 ? "memory.peak" : "memory.max_usage_in_bytes")),
     limitHits: isV2 ? field(text("memory.events"), "max") : Number(text("memory.failcnt")),
     counters: Object.fromEntries(lines.map(([, name, value]) => [name, Number(value)])),
+  };
+};
+
+/** cgroup v1 counts the times of user and system in ticks of USER_HZ, which is 100 on all supported architectures. */
+const TICK_US = 10_000;
+
+/** How a group has spent its CPU time, and how often its limit has stopped it (Documentation/scheduler/sched-bwc.rst). */
+export const cpuDetails = (layout: CgroupLayout, path: string): CpuDetails => {
+  const cpu = read(layout, "cpu", path, "cpu.stat");
+  const periods = { periods: field(cpu, "nr_periods"), throttledPeriods: field(cpu, "nr_throttled") };
+  if (layout.version === 2)
+    return {
+      userUs: field(cpu, "user_usec"),
+      systemUs: field(cpu, "system_usec"),
+      throttledUs: field(cpu, "throttled_usec"),
+      ...periods,
+    };
+  const ticks = read(layout, "cpuacct", path, "cpuacct.stat");
+  return {
+    userUs: field(ticks, "user") * TICK_US,
+    systemUs: field(ticks, "system") * TICK_US,
+    throttledUs: Math.round(field(cpu, "throttled_time") / 1_000),
+    ...periods,
   };
 };
 

@@ -32,6 +32,7 @@ import { resolveCdi, withCdiEdits } from "./cdi.ts";
 import {
   cgroupProcesses,
   cgroupStats,
+  cpuDetails,
   detectCgroups,
   endCgroup,
   freeze,
@@ -372,7 +373,9 @@ export class CrunRuntime implements Runtime {
   async stats(id: string, withDetails = false) {
     this.#entry(id);
     const stats = cgroupStats(this.#cgroups, this.#cgroup(id));
-    return withDetails ? { ...stats, memoryDetails: memoryDetails(this.#cgroups, this.#cgroup(id)) } : stats;
+    if (!withDetails) return stats;
+    const group = [this.#cgroups, this.#cgroup(id)] as const;
+    return { ...stats, memoryDetails: memoryDetails(...group), cpuDetails: cpuDetails(...group) };
   }
 
   /** Gives containers the current sockets of `folder`, if they have mounted former ones. Logs failures. */

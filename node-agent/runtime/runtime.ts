@@ -2,7 +2,7 @@
 // transition. `CrunRuntime` runs real containers, `FakeRuntime` is for tests of the agent. Containers keep running when
 // the agent ends. `list` finds them again.
 
-import type { MemoryDetails } from "#proto/gen/control.ts";
+import type { CpuDetails, MemoryDetails } from "#proto/gen/control.ts";
 import type { Device, DiskLimits, DiskRate, Mount, Ulimit } from "#proto/gen/types.ts";
 import type { LogLimits } from "#specs/logging.ts";
 import type { SeccompProfile } from "#specs/seccomp-profile.ts";
@@ -227,6 +227,7 @@ export type ContainerStats = {
   readonly pids: number;
   /** Only if they were requested. */
   readonly memoryDetails?: MemoryDetails;
+  readonly cpuDetails?: CpuDetails;
 };
 
 /** Methods other than `create`, `remove`, `list` and `close` fail with `not_found` when there is no container `id`. */

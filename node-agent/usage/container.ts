@@ -5,7 +5,7 @@ import type { Clock } from "#base/clock.ts";
 import type { Traffic } from "#net/codec/link.ts";
 import type { Runtime } from "#node-agent/runtime/runtime.ts";
 import type { Counters } from "#node-agent/usage/counters.ts";
-import { containerTraffic, threadTraffic } from "#node-agent/usage/traffic.ts";
+import { containerTraffic, threadInterfaces, totalTraffic } from "#node-agent/usage/traffic.ts";
 
 export type CounterSource = { readonly runtime: Pick<Runtime, "stats">; readonly clock: Clock };
 
@@ -16,9 +16,14 @@ const isHostNetwork = (netnsPath: string): boolean => statSync(netnsPath).ino ==
 /** A container's network namespace: the path of its file, or a thread that runs in it. The thread is cheaper to read. */
 export type Netns = { readonly path: string } | { readonly thread: number };
 
-const trafficIn = (netns: Netns): Traffic => {
+/** A container that may create links could make each reading as large as it likes. */
+const MOST_INTERFACES = 64;
+
+const trafficIn = (netns: Netns, withDetails: boolean): Traffic & Pick<Counters, "interfaces"> => {
   if ("path" in netns) return isHostNetwork(netns.path) ? NO_TRAFFIC : containerTraffic(netns.path);
-  return isHostNetwork(`/proc/${netns.thread}/ns/net`) ? NO_TRAFFIC : threadTraffic(netns.thread);
+  if (isHostNetwork(`/proc/${netns.thread}/ns/net`)) return NO_TRAFFIC;
+  const interfaces = threadInterfaces(netns.thread);
+  return { ...totalTraffic(interfaces), ...(withDetails && { interfaces: interfaces.slice(0, MOST_INTERFACES) }) };
 };
 
 /** With the path of its namespace, this works until the container is removed, also after it has ended. */
@@ -28,7 +33,7 @@ export const readCounters = async (
   netns: Netns,
   withDetails = false,
 ): Promise<Counters> => {
-  const transferred = trafficIn(netns);
+  const transferred = trafficIn(netns, withDetails);
   const stats = await runtime.stats(id, withDetails);
   const memoryLimitBytes = Math.min(stats.memoryLimitBytes || Number.POSITIVE_INFINITY, totalmem());
   return { ...stats, ...transferred, memoryLimitBytes, at: clock.monotonic() };

@@ -1,5 +1,5 @@
 // Usage of CPUs, memory, network and disks, computed from the counters that the kernel keeps.
-import { type MemoryDetails, Usage } from "#proto/gen/control.ts";
+import { type CpuDetails, type InterfaceUsage, type MemoryDetails, Usage } from "#proto/gen/control.ts";
 
 /** The counters of a container or of the host at one moment. */
 export type Counters = {
@@ -14,6 +14,8 @@ export type Counters = {
   readonly writtenBytes: number;
   readonly pids: number;
   readonly memoryDetails?: MemoryDetails;
+  readonly cpuDetails?: CpuDetails;
+  readonly interfaces?: InterfaceUsage[];
 };
 
 /**

@@ -3,6 +3,7 @@ import { readFileSync } from "node:fs";
 import type { Link, Traffic } from "#net/codec/link.ts";
 import { Rtnl } from "#net/kernel/rtnl.ts";
 import { LINK_GROUP, MARK } from "#net/model/ifname.ts";
+import type { PacketCounters } from "#proto/gen/control.ts";
 
 /** Adds the traffic of all links in the namespace that `isCounted` selects. The loopback link never counts. */
 const trafficOf = (netnsPath: string | null, isCounted: (link: Link) => boolean): Traffic => {
@@ -21,18 +22,34 @@ const trafficOf = (netnsPath: string | null, isCounted: (link: Link) => boolean)
 /** What a container has received and sent on all its networks. `netnsPath`: its network namespace. */
 export const containerTraffic = (netnsPath: string): Traffic => trafficOf(netnsPath, () => true);
 
-/** The same for the namespace of a running thread. It takes a quarter of the time, because it opens no netlink socket. */
-export const threadTraffic = (thread: number): Traffic => {
-  const traffic = { receivedBytes: 0, sentBytes: 0 };
-  // After two lines of headings, each link has 8 counters for receiving and 8 for sending. Both begin with the bytes.
-  for (const line of readFileSync(`/proc/${thread}/net/dev`, "utf8").trim().split("\n").slice(2)) {
-    const [name, ...counters] = line.trim().split(/[: ]+/);
-    if (name === "lo") continue;
-    traffic.receivedBytes += Number(counters[0]);
-    traffic.sentBytes += Number(counters[8]);
-  }
-  return traffic;
-};
+type Interface = { readonly name: string; readonly received: PacketCounters; readonly sent: PacketCounters };
+
+const packetCounters = ([bytes = 0, packets = 0, errors = 0, dropped = 0]: readonly number[]): PacketCounters => ({
+  bytes,
+  packets,
+  errors,
+  dropped,
+});
+
+/** The counters of the links in the namespace of a running thread, without the loopback link (proc_net(5), /proc/net/dev). */
+export const threadInterfaces = (thread: number): Interface[] =>
+  readFileSync(`/proc/${thread}/net/dev`, "utf8")
+    .trim()
+    .split("\n")
+    // After two lines of headings, each link has 8 counters for receiving and 8 for sending.
+    .slice(2)
+    .map((line) => {
+      const [name = "", ...words] = line.trim().split(/[: ]+/);
+      const counters = words.map(Number);
+      return { name, received: packetCounters(counters), sent: packetCounters(counters.slice(8)) };
+    })
+    .filter(({ name }) => name !== "lo");
+
+/** `containerTraffic` from `threadInterfaces`. That takes a quarter of the time, because it opens no netlink socket. */
+export const totalTraffic = (interfaces: readonly Interface[]): Traffic => ({
+  receivedBytes: interfaces.reduce((total, { received }) => total + received.bytes, 0),
+  sentBytes: interfaces.reduce((total, { sent }) => total + sent.bytes, 0),
+});
 
 /**
  * Whether a link connects the host with others. Packets of containers pass through several links of the host, so only

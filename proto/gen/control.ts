@@ -1415,8 +1415,36 @@ export interface Usage {
   cpus: number;
   /** CPU time since the start of the container or node, in microseconds */
   cpuUs: number;
-  /** only of containers that the request names one by one */
+  /** The following only of containers that the request names one by one. */
   memoryDetails?: MemoryDetails | undefined;
+  cpuDetails?: CpuDetails | undefined;
+  interfaces: InterfaceUsage[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface CpuDetails {
+  userUs: number;
+  systemUs: number;
+  /** of the CPU limit, in which the container has run */
+  periods: number;
+  /** in which it has reached the limit */
+  throttledPeriods: number;
+  throttledUs: number;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface InterfaceUsage {
+  name: string;
+  received: PacketCounters | undefined;
+  sent: PacketCounters | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface PacketCounters {
+  bytes: number;
+  packets: number;
+  errors: number;
+  dropped: number;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -17201,6 +17229,7 @@ function createBaseUsage(): Usage {
     pids: 0,
     cpus: 0,
     cpuUs: 0,
+    interfaces: [],
   };
 }
 
@@ -17238,6 +17267,12 @@ export const Usage: MessageFns<Usage> = {
     }
     if (message.memoryDetails !== undefined) {
       MemoryDetails.encode(message.memoryDetails, writer.uint32(90).fork()).join();
+    }
+    if (message.cpuDetails !== undefined) {
+      CpuDetails.encode(message.cpuDetails, writer.uint32(98).fork()).join();
+    }
+    for (const v of message.interfaces) {
+      InterfaceUsage.encode(v!, writer.uint32(106).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -17351,6 +17386,22 @@ export const Usage: MessageFns<Usage> = {
             message.memoryDetails = MemoryDetails.decode(reader, reader.uint32());
             continue;
           }
+          case 12: {
+            if (tag !== 98) {
+              break;
+            }
+
+            message.cpuDetails = CpuDetails.decode(reader, reader.uint32());
+            continue;
+          }
+          case 13: {
+            if (tag !== 106) {
+              break;
+            }
+
+            message.interfaces.push(InterfaceUsage.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -17393,6 +17444,347 @@ export const Usage: MessageFns<Usage> = {
     message.memoryDetails = (object.memoryDetails !== undefined && object.memoryDetails !== null)
       ? MemoryDetails.fromPartial(object.memoryDetails)
       : undefined;
+    message.cpuDetails = (object.cpuDetails !== undefined && object.cpuDetails !== null)
+      ? CpuDetails.fromPartial(object.cpuDetails)
+      : undefined;
+    message.interfaces = object.interfaces?.map((e) => InterfaceUsage.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseCpuDetails(): CpuDetails {
+  return { userUs: 0, systemUs: 0, periods: 0, throttledPeriods: 0, throttledUs: 0 };
+}
+
+export const CpuDetails: MessageFns<CpuDetails> = {
+  encode(message: CpuDetails, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.userUs !== 0) {
+      writer.uint32(8).uint64(message.userUs);
+    }
+    if (message.systemUs !== 0) {
+      writer.uint32(16).uint64(message.systemUs);
+    }
+    if (message.periods !== 0) {
+      writer.uint32(24).uint64(message.periods);
+    }
+    if (message.throttledPeriods !== 0) {
+      writer.uint32(32).uint64(message.throttledPeriods);
+    }
+    if (message.throttledUs !== 0) {
+      writer.uint32(40).uint64(message.throttledUs);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CpuDetails {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCpuDetails();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.userUs = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.systemUs = longToNumber(reader.uint64());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.periods = longToNumber(reader.uint64());
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.throttledPeriods = longToNumber(reader.uint64());
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.throttledUs = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<CpuDetails>): CpuDetails {
+    return CpuDetails.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<CpuDetails>): CpuDetails {
+    const message = createBaseCpuDetails();
+    message.userUs = object.userUs ?? 0;
+    message.systemUs = object.systemUs ?? 0;
+    message.periods = object.periods ?? 0;
+    message.throttledPeriods = object.throttledPeriods ?? 0;
+    message.throttledUs = object.throttledUs ?? 0;
+    return message;
+  },
+};
+
+function createBaseInterfaceUsage(): InterfaceUsage {
+  return { name: "", received: undefined, sent: undefined };
+}
+
+export const InterfaceUsage: MessageFns<InterfaceUsage> = {
+  encode(message: InterfaceUsage, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.name !== "") {
+      writer.uint32(10).string(message.name);
+    }
+    if (message.received !== undefined) {
+      PacketCounters.encode(message.received, writer.uint32(18).fork()).join();
+    }
+    if (message.sent !== undefined) {
+      PacketCounters.encode(message.sent, writer.uint32(26).fork()).join();
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): InterfaceUsage {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseInterfaceUsage();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.name = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.received = PacketCounters.decode(reader, reader.uint32());
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.sent = PacketCounters.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<InterfaceUsage>): InterfaceUsage {
+    return InterfaceUsage.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<InterfaceUsage>): InterfaceUsage {
+    const message = createBaseInterfaceUsage();
+    message.name = object.name ?? "";
+    message.received = (object.received !== undefined && object.received !== null)
+      ? PacketCounters.fromPartial(object.received)
+      : undefined;
+    message.sent = (object.sent !== undefined && object.sent !== null)
+      ? PacketCounters.fromPartial(object.sent)
+      : undefined;
+    return message;
+  },
+};
+
+function createBasePacketCounters(): PacketCounters {
+  return { bytes: 0, packets: 0, errors: 0, dropped: 0 };
+}
+
+export const PacketCounters: MessageFns<PacketCounters> = {
+  encode(message: PacketCounters, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.bytes !== 0) {
+      writer.uint32(8).uint64(message.bytes);
+    }
+    if (message.packets !== 0) {
+      writer.uint32(16).uint64(message.packets);
+    }
+    if (message.errors !== 0) {
+      writer.uint32(24).uint64(message.errors);
+    }
+    if (message.dropped !== 0) {
+      writer.uint32(32).uint64(message.dropped);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PacketCounters {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePacketCounters();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.bytes = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.packets = longToNumber(reader.uint64());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.errors = longToNumber(reader.uint64());
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.dropped = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<PacketCounters>): PacketCounters {
+    return PacketCounters.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<PacketCounters>): PacketCounters {
+    const message = createBasePacketCounters();
+    message.bytes = object.bytes ?? 0;
+    message.packets = object.packets ?? 0;
+    message.errors = object.errors ?? 0;
+    message.dropped = object.dropped ?? 0;
     return message;
   },
 };

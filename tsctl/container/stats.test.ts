@@ -15,6 +15,7 @@ const usage = {
   pids: 2,
   cpus: 4,
   cpuUs: 9_000,
+  interfaces: [],
 };
 const container = (taskName: string, more = {}) => ({ taskId: `${taskName}-0123456789abcdef`, taskName, ...more });
 const answers = [
