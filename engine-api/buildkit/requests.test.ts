@@ -43,7 +43,7 @@ describe("requests of BuildKit's clients", () => {
   };
 
   before(async () => {
-    const api = { local: { info: async () => ({ state: "active" }), buildImage } } as unknown as Api;
+    const api = { control: {}, local: { info: async () => ({ state: "active" }), buildImage } } as unknown as Api;
     const server = createEngineServer({ api, routes: buildRoutes, isReadOnly: false, logger: silentLogger });
     listener = createServer({ allowHalfOpen: true }, (socket) => server.emit("connection", socket));
     listener.on("connection", (socket) => sockets.push(socket));

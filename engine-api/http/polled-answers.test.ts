@@ -2,13 +2,24 @@ import { expect } from "chai";
 import { createQueue } from "#base/queue.ts";
 import { polledAnswers } from "#engine-api/http/polled-answers.ts";
 import type { Api } from "#engine-api/http/route.ts";
+import type { WatchRequest } from "#proto/gen/control.ts";
 
 describe("answers to clients that poll", () => {
+  it("follow the cluster's settings too, because nodes are listed with its CA", async () => {
+    const tables: string[] = [];
+    const watch = ({ selectors }: WatchRequest) => {
+      tables.push(...selectors.map(({ table }) => table));
+      return [];
+    };
+    await polledAnswers({ control: { watch } } as unknown as Api).get("/nodes", () => ({}));
+    expect(tables).to.include.members(["cluster", "node"]);
+  });
+
   it("are kept until the cluster changes", async () => {
     const changes = createQueue<object>(() => 1);
     const api = { control: { watch: () => changes } } as unknown as Api;
     const answers = polledAnswers(api);
-    expect(polledAnswers(api)).to.equal(answers);
+    expect(polledAnswers({ ...api })).to.equal(answers);
     let asked = 0;
     const poll = async () => (await answers.get("/tasks", () => ({ body: ++asked }))) as { body: number };
     const settle = () => new Promise((resolve) => setImmediate(resolve));

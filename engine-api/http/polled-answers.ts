@@ -3,7 +3,7 @@
 import type { Answer, Api } from "#engine-api/http/route.ts";
 import type { WatchSelector } from "#proto/gen/control.ts";
 
-const SELECTORS: readonly WatchSelector[] = ["node", "network", "service", "task"].map((table) => ({
+const SELECTORS: readonly WatchSelector[] = ["cluster", "node", "network", "service", "task"].map((table) => ({
   table,
   id: "",
   serviceId: "",
@@ -71,11 +71,11 @@ const createPolledAnswers = ({ control }: Api): PolledAnswers => {
   };
 };
 
-const all = new WeakMap<Api, PolledAnswers>();
+const all = new WeakMap<Api["control"], PolledAnswers>();
 
-/** The answers that all servers of this API share. */
+/** The answers that all servers with this connection to the managers share. */
 export const polledAnswers = (api: Api): PolledAnswers => {
-  const known = all.get(api) ?? createPolledAnswers(api);
-  all.set(api, known);
+  const known = all.get(api.control) ?? createPolledAnswers(api);
+  all.set(api.control, known);
   return known;
 };

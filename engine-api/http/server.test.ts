@@ -78,7 +78,7 @@ const routes: readonly Route[] = [
   },
 ];
 
-const api = { local: { info: async () => ({ state: "active" }) } } as unknown as Api;
+const api = { control: {}, local: { info: async () => ({ state: "active" }) } } as unknown as Api;
 
 describe("server of the Engine API", () => {
   const createEngine = (isReadOnly: boolean) => createEngineServer({ api, routes, isReadOnly, logger: silentLogger });
@@ -166,7 +166,12 @@ describe("server of the Engine API", () => {
       },
     };
     const ofLoneNode = async (isReadOnly: boolean): Promise<number> => {
-      const server = createEngineServer({ api: { local } as unknown as Api, routes, isReadOnly, logger: silentLogger });
+      const server = createEngineServer({
+        api: { control: {}, local } as unknown as Api,
+        routes,
+        isReadOnly,
+        logger: silentLogger,
+      });
       await once(server.listen(0, "127.0.0.1"), "listening");
       const { status } = await ask("/things/x", {}, server);
       server.close();

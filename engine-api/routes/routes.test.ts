@@ -20,7 +20,7 @@ describe("routes", () => {
 
 describe("read-only socket", () => {
   it("refuses requests whose answers may contain secrets", async () => {
-    const api = { local: { info: async () => ({ state: "active" }) } } as unknown as Api;
+    const api = { control: {}, local: { info: async () => ({ state: "active" }) } } as unknown as Api;
     const server = createEngineServer({ api, routes: ROUTES, isReadOnly: true, logger: silentLogger });
     const listener = createServer((socket) => server.emit("connection", socket));
     await once(listener.listen(0, "127.0.0.1"), "listening");
