@@ -1,7 +1,7 @@
 import { text } from "node:stream/consumers";
 import { expect } from "chai";
 import type { Api, Call } from "#engine-api/http/route.ts";
-import { imageRoutes } from "#engine-api/routes/images.ts";
+import { imageRoutes, withTag } from "#engine-api/routes/images.ts";
 import type { DockerEvent } from "#engine-api/translate/events.ts";
 import { Image } from "#proto/gen/node.ts";
 
@@ -38,6 +38,13 @@ describe("POST /images/{name}/push", () => {
     const { body } = await send("POST", "/images/{name}/push");
     expect(body).to.contain(`3: digest: ${image.digest} size: 528`).and.contain('"Size":528');
   });
+});
+
+describe("the parameter `tag`", () => {
+  const [one, other] = ["a", "b"].map((digit) => `sha256:${digit.repeat(64)}`);
+  it("does not undo the digest in a name", () =>
+    expect(withTag(`alpine:3@${one}`, "latest")).to.equal(`alpine:latest@${one}`));
+  it("can be another digest", () => expect(withTag(`alpine:3@${one}`, other!)).to.equal(`alpine@${other}`));
 });
 
 describe("GET /images/json", () => {

@@ -41,11 +41,13 @@ const findImage = async ({ local }: Api, ref: string): Promise<{ image: Image; c
   return { image, configuration: JSON.parse(config) };
 };
 
-/** Docker's clients send the tag separately, or a digest instead. It replaces one in the name. */
+/** Docker's clients send the tag separately, or a digest instead. It replaces one of its kind in the name. */
 export const withTag = (name: string, tag: string | null): string => {
   if (!tag) return name;
-  const { repository } = splitName(name.split("@", 1)[0]!);
-  return tag.includes(":") ? `${repository}@${tag}` : `${repository}:${tag}`;
+  const [named, digest] = name.split("@");
+  const { repository } = splitName(named!);
+  if (tag.includes(":")) return `${repository}@${tag}`;
+  return digest === undefined ? `${repository}:${tag}` : `${repository}:${tag}@${digest}`;
 };
 
 /** The instructions of `commit` and `import`. Each parameter may have several lines. */
