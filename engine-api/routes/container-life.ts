@@ -1,6 +1,5 @@
 // Creates, starts, stops and removes the containers of this node.
 
-import { isDeepStrictEqual } from "node:util";
 import { TswarmError } from "#base/errors.ts";
 import { parseSignal } from "#base/signal.ts";
 import { ensureCluster } from "#engine-api/http/own-cluster.ts";
@@ -21,6 +20,7 @@ import {
   readSurroundings,
   removeTask,
   untilGone,
+  untilKnown,
 } from "#engine-api/routes/find-container.ts";
 import { followTask, untilTask } from "#engine-api/routes/follow-task.ts";
 import { commandOf } from "#engine-api/translate/container-command.ts";
@@ -301,13 +301,11 @@ const renameContainer = async (call: Call, api: Api): Promise<Answer> => {
   const { task } = await findContainer(api, call.params.id!);
   if (name === task.name)
     throw new TswarmError("invalid", "Renaming a container with the same name as its current name");
-  await api.control.updateContainer({ ref: task.id, name, restart: undefined }).catch((error) => {
+  const renamed = await api.control.updateContainer({ ref: task.id, name, restart: undefined }).catch((error) => {
     if (hasCode(error, "name_conflict")) return nameConflict(api, name, error);
     throw error;
   });
-  // The next request may have the new name, and goes to the agent.
-  for await (const change of api.local.watchContainers({ id: task.id }, { signal: call.signal }))
-    if (change.task?.name === name) break;
+  await untilKnown(api, renamed.task!, (known) => known.name, call.signal);
   return {};
 };
 
@@ -356,10 +354,7 @@ const updateContainer = async (call: Call, api: Api): Promise<Answer> => {
     cpusetMems: body.text("CpusetMems") || undefined,
     restart,
   });
-  // The next request may read the settings, and goes to the agent.
-  const wanted = updatableSettings(updated!);
-  for await (const change of api.local.watchContainers({ id: task.id }, { signal: call.signal }))
-    if (change.task !== undefined && isDeepStrictEqual(updatableSettings(change.task), wanted)) break;
+  await untilKnown(api, updated!, updatableSettings, call.signal);
   api.events.add(containerEvent(task, "update", Date.now()));
   return { body: { Warnings: warnings } };
 };

@@ -1,4 +1,5 @@
 import { expect } from "chai";
+import { TswarmError } from "#base/errors.ts";
 import type { Api } from "#engine-api/http/route.ts";
 import { addLinks, checkLinks } from "#engine-api/routes/container-links.ts";
 import { fieldsOf } from "#engine-api/translate/fields.ts";
@@ -18,6 +19,17 @@ describe("a link", () => {
     const spec = TaskSpec.fromPartial({ networks: [{ target: "bridge" }] });
     await addLinks(apiWith(TaskState.TASK_READY), spec, fieldsOf({ HostConfig: { Links: ["6162:my-db"] } }));
     expect(spec.networks[0]!.links).to.deep.equal({ "my-db": "cache" });
+  });
+
+  it("to a container that does not exist yet is only refused on the default network", async () => {
+    const local = { listContainers: () => Promise.reject(new TswarmError("not_found", "no such container")) };
+    const linksOn = async (target: string) => {
+      const spec = TaskSpec.fromPartial({ networks: [{ target }] });
+      await addLinks({ local } as unknown as Api, spec, fieldsOf({ HostConfig: { Links: ["later:db"] } }));
+      return spec.networks[0]!.links;
+    };
+    expect(await linksOn("back")).to.deep.equal({ db: "later" });
+    expect(await linksOn("bridge").catch(String)).to.contain("could not get container for later");
   });
 
   it("to a running container needs no manager at the start", () => checkLinks(apiWith(TaskState.TASK_RUNNING), web));

@@ -1,19 +1,24 @@
 import { TswarmError } from "#base/errors.ts";
 import type { Answer, Api, Call } from "#engine-api/http/route.ts";
-import { findContainer, noSuchContainer } from "#engine-api/routes/find-container.ts";
+import { findContainer, noSuchContainer, untilKnown } from "#engine-api/routes/find-container.ts";
 import type { Fields } from "#engine-api/translate/fields.ts";
 import type { Task, TaskSpec } from "#proto/gen/types.ts";
 import { checkLinkedRuns, isDefaultNetwork, parseLinks } from "#specs/links.ts";
 import { containerState } from "#specs/standalone-container.ts";
 
-/** Adds the links in HostConfig of `POST /containers/create` to a container. */
+/**
+ * Adds the links in HostConfig of `POST /containers/create` to a container. As in Docker, the linked containers only have to exist
+ * on the default network. On others, a link is a name in the DNS that works as soon as they do.
+ */
 export const addLinks = async (api: Api, spec: TaskSpec, body: Fields): Promise<void> => {
   for (const [alias, name] of Object.entries(parseLinks(body.object("HostConfig").texts("Links")))) {
-    const { task } = await findContainer(api, name).catch((cause) => {
+    const { target, links } = spec.networks[0]!;
+    const found = await findContainer(api, name).catch((cause) => {
       const { code, message } = TswarmError.from(cause);
+      if (code === "not_found" && target !== "bridge") return undefined;
       throw new TswarmError(code, `could not get container for ${name}: ${message}`, { cause });
     });
-    spec.networks[0]!.links[alias] = task.name;
+    links[alias] = found?.task.name ?? name;
   }
 };
 
@@ -54,10 +59,7 @@ export const removeLink = async ({ params, signal }: Call, api: Api): Promise<An
       `Conflict, cannot remove the default link name of the container. Use ${name}/ALIAS.`,
     );
   const updated = await api.control.updateContainer({ ref: task.id, name: "", restart: undefined, removeLink: alias });
-  const remaining = linkCount(updated.task!, alias);
-  if (remaining === linkCount(task, alias)) throw noSuchContainer(params.id!);
-  // The next request may read the links, and goes to the agent.
-  for await (const change of api.local.watchContainers({ id: task.id }, { signal }))
-    if (change.task !== undefined && linkCount(change.task, alias) === remaining) break;
+  if (linkCount(updated.task!, alias) === linkCount(task, alias)) throw noSuchContainer(params.id!);
+  await untilKnown(api, updated.task!, (known) => linkCount(known, alias), signal);
   return {};
 };

@@ -1,5 +1,6 @@
 // Finds containers of this node, and what their descriptions refer to.
 
+import { isDeepStrictEqual } from "node:util";
 import { TswarmError } from "#base/errors.ts";
 import type { Api } from "#engine-api/http/route.ts";
 import { dockerState } from "#engine-api/translate/container-state.ts";
@@ -86,6 +87,23 @@ export const removeTask = async ({ control }: Pick<Api, "control">, id: string):
   } catch (error) {
     if (!(error instanceof TswarmError) || error.code !== "not_found") throw error;
   }
+};
+
+/**
+ * Waits until this node knows a change of a container, or a later one. The client's next request may depend on it, and goes to the
+ * agent.
+ * @param changed the container that the managers have returned
+ * @param partOf what was changed. The node gets no newer version if that was so before
+ */
+export const untilKnown = async (
+  { local }: Pick<Api, "local">,
+  changed: Task,
+  partOf: (task: Task) => unknown,
+  signal: AbortSignal,
+): Promise<void> => {
+  for await (const { task } of local.watchContainers({ id: changed.id }, { signal }))
+    if (task && (task.meta!.version >= changed.meta!.version || isDeepStrictEqual(partOf(task), partOf(changed))))
+      return;
 };
 
 /** Waits until this node has removed a container, so that others can use its name, its ports and its volumes. */

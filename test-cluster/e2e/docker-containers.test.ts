@@ -142,10 +142,13 @@ describe("Docker's clients and the containers of a node", () => {
     expect((await shell("docker stats --no-stream --format '{{.Name}} {{.MemUsage}}'")).out).to.match(
       /^web .* \/ 64MiB/,
     );
+    await eventually("it answers", 20_000, () => cluster.onHost("node1", "curl", "-sf", "http://127.0.0.1:8085/"));
     const stats = await shell(
       `curl -s --unix-socket ${cluster.node("node1").dir}/run/docker.sock http://node/containers/web/stats?stream=0`,
     );
-    expect(JSON.parse(stats.out).memory_stats.stats).to.include.keys("active_anon", "pgfault");
+    const { memory_stats, networks } = JSON.parse(stats.out);
+    expect(memory_stats.stats).to.include.keys("active_anon", "pgfault");
+    expect(networks.eth0.rx_packets).to.be.within(1, networks.eth0.rx_bytes);
     expect((await shell("docker update -m 128m web && docker rename web site && docker pause site")).code).to.equal(0);
     expect((await shell("docker ps --format '{{.Names}} {{.Status}}'")).out).to.match(/^site Up .*\(Paused\)/);
     expect((await shell("docker unpause site && docker restart -t 1 site && docker stop -t 1 site")).code).to.equal(0);
@@ -179,6 +182,24 @@ describe("Docker's clients and the containers of a node", () => {
     expect(await shell("docker kill loop")).to.include({ code: 0 });
     await eventually("it has ended", 20_000, async () => (await state()) === "exited");
     await shell("docker rm loop");
+  });
+
+  it("answers all clients that update a container at the same time", async () => {
+    await shell(`docker run -d --name contended ${TOOLS} sleep infinity`);
+    const container = new Docker({ socketPath: socket }).getContainer("contended");
+    const shares = Array.from({ length: 20 }, (_, i) => 100 + i);
+    await Promise.all(shares.map((CpuShares) => container.update({ CpuShares })));
+    expect((await container.inspect()).HostConfig.CpuShares).to.be.oneOf(shares);
+    await container.remove({ force: true });
+  });
+
+  it("finds a linked container that is created later on its network", async () => {
+    await shell("docker network create linked");
+    const onNetwork = "docker run -d --network linked";
+    expect(await shell(`${onNetwork} --name early --link late:db ${TOOLS} sleep infinity`)).to.include({ code: 0 });
+    await shell(`${onNetwork} --name late ${TOOLS} sleep infinity`);
+    await eventually("the name works", 10_000, async () => (await shell("docker exec early ping -c 1 db")).code === 0);
+    await shell("docker rm -f early late; docker network rm linked");
   });
 
   it("shows events with the words of Docker", async () => {
