@@ -138,8 +138,11 @@ describeWithCrun("container limits", fileURLToPath(import.meta.url), () => {
     if (v2) expect(group(id, "", "", "cpu.max")).to.equal("20000 100000");
     else expect(group(id, "cpu", "cpu.cfs_quota_us", "")).to.equal("20000");
     const throttled = () => Number(/^nr_throttled (\d+)$/m.exec(group(id, "cpu", "cpu.stat", "cpu.stat"))?.[1]);
-    while (throttled() === 0) await new Promise((next) => setTimeout(next, 20));
-    const { cpuUsageUs, memoryLimitBytes } = await runtime.stats(id);
+    while (throttled() < 5) await new Promise((next) => setTimeout(next, 20));
+    const { cpuUsageUs, memoryLimitBytes, cpuDetails } = await runtime.stats(id, true);
+    const { userUs, systemUs, periods, throttledPeriods, throttledUs } = cpuDetails!;
+    expect(throttledPeriods).to.be.within(5, periods);
+    expect(Math.min(throttledUs, userUs + systemUs)).to.be.greaterThan(0);
     expect(cpuUsageUs).to.be.greaterThan(10_000);
     expect(memoryLimitBytes).to.equal(0);
   });
