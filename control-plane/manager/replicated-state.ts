@@ -69,9 +69,9 @@ export type ReplicatedState = {
    * log index. The operation can throw to refuse the request; nothing is written then.
    *
    * This is optimistic concurrency control. If another writer changed the same objects in the meantime, the operation
-   * runs again, and in the end alone. Conflicts are detected for written objects only. An operation that relies on objects which it only
-   * reads must run `alone`, that is without concurrent writes. An example is the removal of an object that others may
-   * start to refer to.
+   * runs again, and in the end alone. Conflicts are detected for written objects only. An operation that relies on objects
+   * which it only reads must run `alone`, that is without concurrent writes. An example is the removal of an object that
+   * others may start to refer to.
    */
   write<T>(operation: (tx: Tx, context: WriteContext) => T, how?: WriteOptions): Promise<{ value: T; index: number }>;
   /**

@@ -43,7 +43,7 @@ describe("POST /images/{name}/push", () => {
 describe("the parameter `tag`", () => {
   const [one, other] = ["a", "b"].map((digit) => `sha256:${digit.repeat(64)}`);
   it("does not undo the digest in a name", () =>
-    expect(withTag(`alpine:3@${one}`, "latest")).to.equal(`alpine:latest@${one}`));
+    expect(withTag(`alpine:3@${one}`, "latest")).to.equal(`alpine@${one}`));
   it("can be another digest", () => expect(withTag(`alpine:3@${one}`, other!)).to.equal(`alpine@${other}`));
 });
 

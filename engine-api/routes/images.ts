@@ -41,13 +41,13 @@ const findImage = async ({ local }: Api, ref: string): Promise<{ image: Image; c
   return { image, configuration: JSON.parse(config) };
 };
 
-/** Docker's clients send the tag separately, or a digest instead. It replaces one of its kind in the name. */
+/** Docker's clients send the tag separately, or a digest instead. It replaces one in the name, but no tag replaces a digest. */
 export const withTag = (name: string, tag: string | null): string => {
   if (!tag) return name;
   const [named, digest] = name.split("@");
   const { repository } = splitName(named!);
-  if (tag.includes(":")) return `${repository}@${tag}`;
-  return digest === undefined ? `${repository}:${tag}` : `${repository}:${tag}@${digest}`;
+  const pinned = tag.includes(":") ? tag : digest;
+  return pinned === undefined ? `${repository}:${tag}` : `${repository}@${pinned}`;
 };
 
 /** The instructions of `commit` and `import`. Each parameter may have several lines. */
