@@ -1,7 +1,7 @@
 // Two hosts, each in its own namespace, joined by a bridge in a third one. tswarm sets up their networking, and
 // iproute2, nft and ping check it.
 
-import { type ChildProcess, execFileSync } from "node:child_process";
+import { type ChildProcess, execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
 import { expect } from "chai";
 import { netnsPathOf } from "#net/exec/kernel.ts";
@@ -235,8 +235,12 @@ describe("networking of two hosts", () => {
     expect(ping(host, "t2", "10.1.0.3")).to.match(/1 received/);
   });
 
-  it("repairs an overlay whose namespace someone removed", () => {
+  it("repairs an overlay whose namespace someone removed, even if a copy of its mount remains", async () => {
     const host = hosts[0]!;
+    // Each new mount namespace gets copies of all mounts. They keep the network namespace, and so the overlay's VNI.
+    const copy = spawn("unshare", ["--mount", "sh", "-c", "echo ready; read line"]);
+    children.push(copy);
+    await once(copy.stdout, "data");
     execFileSync("umount", [netnsPathOf(host.place.runDir, "o-4097")]);
     done(host.reconciler.repair(desired(0)));
     expect(done(host.reconciler.repair(desired(0))).drift).to.deep.equal([]);

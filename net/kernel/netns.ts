@@ -66,11 +66,14 @@ export function withFreshNetns<T>(fn: () => T extends PromiseLike<unknown> ? nev
 
 /**
  * Creates a namespace and keeps it alive by a bind mount at `path`. Throws (EEXIST) when a namespace is already there.
- * A plain file left from earlier is reused.
+ * A plain file left from earlier is replaced.
  */
 export const createNetns = (path: string): void => {
   mkdirSync(dirname(path), { recursive: true });
   if (netnsExists(path)) throw systemError(constants.errno.EEXIST, `create network namespace ${path}`);
+  // Other mount namespaces may have copies of its former mount, which keep that network namespace and its VXLAN device. The kernel
+  // removes them with the file (mount_namespaces(7)).
+  deleteNetns(path);
   closeSync(openSync(path, "a", 0o444));
   try {
     call("unshare the network namespace", libc.unshare(CLONE_NEWNET));
