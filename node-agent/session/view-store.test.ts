@@ -69,6 +69,13 @@ describe("kept view", () => {
     expect(openViewStore(path, clock).current()).to.deep.equal(kept.current());
   });
 
+  it("saves another run of a container immediately, because a new agent would stop the one that it does not know", () => {
+    const kept = openViewStore(path, clock);
+    kept.apply(message(0, { kind: Assignments_Kind.COMPLETE, put: [task("a")] }));
+    kept.apply(message(1, { put: [{ key: "task/a", item: { $case: "task", value: { id: "a", run: 1 } } }] }));
+    expect(loadView(path).tasks.get("a")!.run).to.equal(1);
+  });
+
   it("retries a failed write, and applies further changes meanwhile", () => {
     const kept = openViewStore(path, clock);
     kept.apply(message(0, { kind: Assignments_Kind.COMPLETE, put: [task("a")] }));

@@ -1,13 +1,13 @@
-// The node view in memory and on disk. When the set of tasks changes, the view is saved before the agent acts on it. So
-// a restarted agent neither stops a task that it was just assigned nor runs one that was just removed. Other changes
-// are saved with a short delay. They may get lost, because the next session begins with a complete view. If the disk is
-// full, the agent continues with the view in memory and saves it later.
+// The node view in memory and on disk. When the set of tasks changes, or a container gets another run, the view is saved
+// before the agent acts on it. So a restarted agent neither stops a task that it has just started nor runs one that was
+// just removed. Other changes are saved with a short delay. They may get lost, because the next session begins with a
+// complete view. If the disk is full, the agent continues with the view in memory and saves it later.
 import type { Clock } from "#base/clock.ts";
 import { removeReplacedFile } from "#base/node/replaced-file.ts";
 import { applyAssignments, emptyView, loadView, saveView, type View } from "#node-agent/session/view.ts";
 import type { Assignments } from "#proto/gen/dispatcher.ts";
 
-/** The delay for changes other than those of the set of tasks. It combines a burst of assignments into one write. */
+/** The delay for changes that may get lost. It combines a burst of assignments into one write. */
 const SAVE_VIEW_MS = 1_000;
 /** The delay after a failed write, such as on a full disk. */
 const RETRY_MS = 5_000;
@@ -22,8 +22,8 @@ export type ViewStore = {
   forget(): void;
 };
 
-const sameTasks = (a: View, b: View): boolean =>
-  a.tasks.size === b.tasks.size && [...a.tasks.keys()].every((id) => b.tasks.has(id));
+const sameRuns = (a: View, b: View): boolean =>
+  a.tasks.size === b.tasks.size && [...a.tasks].every(([id, { run }]) => b.tasks.get(id)?.run === run);
 
 /** Loads the view from `path`. It is `unknownView` if the file is missing or damaged. */
 export const openViewStore = (path: string, clock: Clock): ViewStore => {
@@ -52,7 +52,7 @@ export const openViewStore = (path: string, clock: Clock): ViewStore => {
     apply(message) {
       const previous = view;
       view = applyAssignments(previous, message);
-      if (!sameTasks(previous, view)) trySave();
+      if (!sameRuns(previous, view)) trySave();
       else saveLater(SAVE_VIEW_MS);
       return view;
     },
