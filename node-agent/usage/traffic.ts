@@ -31,7 +31,10 @@ const packetCounters = ([bytes = 0, packets = 0, errors = 0, dropped = 0]: reado
   dropped,
 });
 
-/** The counters of the links in the namespace of a running thread, without the loopback link (proc_net(5), /proc/net/dev). */
+/**
+ * The counters of the links in the namespace of a running thread, without the loopback link (proc_net(5), /proc/net/dev). Faster
+ * than `containerTraffic`, because it opens no netlink socket.
+ */
 export const threadInterfaces = (thread: number): Interface[] =>
   readFileSync(`/proc/${thread}/net/dev`, "utf8")
     .trim()
@@ -45,7 +48,7 @@ export const threadInterfaces = (thread: number): Interface[] =>
     })
     .filter(({ name }) => name !== "lo");
 
-/** `containerTraffic` from `threadInterfaces`. That takes a quarter of the time, because it opens no netlink socket. */
+/** Adds up the bytes of all interfaces. */
 export const totalTraffic = (interfaces: readonly Interface[]): Traffic => ({
   receivedBytes: interfaces.reduce((total, { received }) => total + received.bytes, 0),
   sentBytes: interfaces.reduce((total, { sent }) => total + sent.bytes, 0),
