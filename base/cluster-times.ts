@@ -4,7 +4,7 @@ import type { Issue } from "#base/errors.ts";
 
 const HOUR = 3_600_000;
 
-const LIMITS = [
+export const LIMITS = [
   { field: "heartbeatMs", min: 500, max: HOUR, range: "500ms to 1h" },
   { field: "certValidityMs", min: HOUR, max: 10 * 365 * 24 * HOUR, range: "1h to 87600h" },
 ] as const;

@@ -2,7 +2,7 @@
 // in the templates.
 
 /** The limit for a DNS label (RFC 1035 section 2.3.4). sethostname(2) accepts 64 characters. */
-const MAX_LENGTH = 63;
+export const MAX_LENGTH = 63;
 const HOSTNAME = /^[a-zA-Z0-9](?:[a-zA-Z0-9._-]*[a-zA-Z0-9])?$/;
 
 /** Returns undefined if the hostname is valid. */

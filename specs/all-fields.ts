@@ -2,15 +2,15 @@
 import { throwIfInvalid } from "#base/errors.ts";
 import { Issues } from "./issues.ts";
 
-const MAX_ENTRIES = 1_000;
+export const MAX_ENTRIES = 1_000;
 /** A service may have a pinned address for each of its up to 10,000 slots. */
 const MORE_ENTRIES: Readonly<Record<string, number>> = { ipv4: 10_000, ipv6: 10_000 };
-const MAX_TEXT = 64 << 10;
-const MAX_NAME = 1_000;
+export const MAX_TEXT = 64 << 10;
+export const MAX_NAME = 1_000;
 /** Delays are added to the current time. A sum above 2^53 could be written to the log, but not read back. */
 const MAX_NUMBER = 2 ** 52;
 /** An entry of the replicated log has at most 2 MiB, and a service is stored with its current and its previous spec. */
-const MAX_BYTES = 768 << 10;
+export const MAX_BYTES = 768 << 10;
 
 /** The kernel ends texts at a zero byte. The rest of a command or variable would be missing without an error. */
 const checkZero = (issues: Issues, path: string, what: string, text: string): void => {

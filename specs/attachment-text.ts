@@ -3,7 +3,7 @@ import { formatAddress } from "#net/ipam/prefix.ts";
 import { familyOf, parseAddress } from "#net/model/cidr.ts";
 import type { NetworkAttachmentConfig } from "#proto/gen/types.ts";
 
-const MAX_ADDRESSES = 10_000;
+export const MAX_ADDRESSES = 10_000;
 
 /**
  * Parses an address or a range of addresses of either family, such as "10.0.0.10-10.0.0.19" for the slots 1 to 10.

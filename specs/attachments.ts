@@ -80,7 +80,7 @@ const checkPinned = (issues: Issues, at: string, config: NetworkAttachmentConfig
 };
 
 /** Each address is an element of a set in the node's firewall. */
-const MOST_LINK_LOCAL = 16;
+export const MOST_LINK_LOCAL = 16;
 
 const checkLinkLocal = (issues: Issues, at: string, addresses: readonly string[]): void => {
   const { length } = addresses;

@@ -8,7 +8,7 @@ import { splitPair } from "./quantities.ts";
 
 const KIND = /^[A-Za-z0-9][A-Za-z0-9_.-]{0,63}$/;
 const NAME = /^[^\s,=\p{Cc}]{1,128}$/u;
-const MOST_UNITS = 1_000_000;
+export const MOST_UNITS = 1_000_000;
 
 const isCount = (text: string): boolean => /^\d{1,9}$/.test(text);
 

@@ -135,7 +135,7 @@ export type LogLimits = {
   readonly files: number;
 };
 
-const DEFAULT_LIMITS: LogLimits = { maxBytes: 10_000_000, files: 3 };
+export const DEFAULT_LIMITS: LogLimits = { maxBytes: 10_000_000, files: 3 };
 
 /** Undefined if no log is written. */
 export const logLimits = ({ logging }: Pick<ContainerSpec, "logging">): LogLimits | undefined => {

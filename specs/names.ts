@@ -8,7 +8,7 @@ const SERVICE_NAME = /^[a-zA-Z0-9](?:[a-zA-Z0-9_-]*[a-zA-Z0-9])?$/;
 /** Like Docker, hosts accept any name for their own networks: no part of it becomes a DNS name. */
 const LOCAL_NAME = /^[^\s\p{C}]([^\p{C}]*[^\s\p{C}])?$/u;
 /** Docker has no limit for containers and local networks. Compose and CI runners generate long names for them. */
-const MAX_LENGTHS = { service: 63, object: 63, container: 255, local: 255 };
+export const MAX_LENGTHS = { service: 63, object: 63, container: 255, local: 255 };
 
 export const checkName = (
   issues: Issues,

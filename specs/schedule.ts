@@ -7,7 +7,7 @@ import type { Issues } from "./issues.ts";
 const FIVE_FIELDS = /^\s*(@\w+|\S+(\s+\S+){4})\s*$/;
 
 /** Longer lists could keep the leader busy. */
-const MAX_LENGTH = 200;
+export const MAX_LENGTH = 200;
 
 /**
  * The first scheduled time after `after`, both in ms since the epoch. 0 if there is none. Throws if the schedule is

@@ -31,7 +31,7 @@ const RESTART_DELAY_MS = 5_000;
 const MONITOR_MS = 5_000;
 
 /** An update creates as many tasks again, and a list of them has to fit into a response of 64 MiB. */
-const MAX_TASKS_BYTES = 32 << 20;
+export const MAX_TASKS_BYTES = 32 << 20;
 
 const updateDefaults = (given: UpdateConfig | undefined): UpdateConfig => {
   const config = given ?? UpdateConfig.fromPartial({ parallelism: 1 });

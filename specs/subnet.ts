@@ -5,6 +5,8 @@ import { canonicalAddress, type Family, parseAddress } from "#net/model/cidr.ts"
 import type { IpamConfig } from "#proto/gen/types.ts";
 import type { Issues } from "./issues.ts";
 
+export const PREFIX_LENGTHS = { 4: { shortest: 8, longest: 29 }, 6: { shortest: 16, longest: 125 } } as const;
+
 const parses = (read: () => unknown): boolean => {
   try {
     read();
@@ -56,9 +58,8 @@ export const checkIpam = (issues: Issues, path: string, config: IpamConfig): Fam
     return undefined;
   const block = blockOf(subnet);
   issues.check(!hasHostBits(subnet), field, `${subnet} has host bits set`, `Write ${canonicalPrefix(subnet)}`);
-  const longest = block.family === 4 ? 29 : 125;
+  const { shortest, longest } = PREFIX_LENGTHS[block.family];
   issues.check(block.length <= longest, field, `${subnet} is too small`, `Use /${longest} or larger`);
-  const shortest = block.family === 4 ? 8 : 16;
   issues.check(block.length >= shortest, field, `${subnet} is too large`, `Use /${shortest} or smaller`);
   for (const [prefix, what] of SPECIAL)
     issues.check(

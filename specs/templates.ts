@@ -51,7 +51,7 @@ const fieldOf = (value: unknown, name: string): unknown => {
   throw new Error(`there is no field .${name}`);
 };
 
-const MAX_LENGTH = 1 << 20;
+export const MAX_LENGTH = 1 << 20;
 
 /** In services, `join` begins with the separator. In `--format` it ends with it. */
 const join: TemplateFunction = (given, ...texts) => {

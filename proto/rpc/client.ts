@@ -42,7 +42,7 @@ type ClientMethod<M extends MethodDefinition> = M["requestStream"] extends true
 export type RpcClient<D extends RpcDefinition> = { readonly [K in keyof D["methods"]]: ClientMethod<D["methods"][K]> };
 
 /** Large enough for a list of all objects in a large cluster. */
-const MAX_RESPONSE_BYTES = 64 << 20;
+export const MAX_RESPONSE_BYTES = 64 << 20;
 
 /**
  * A channel to `address`: "unix:/path", "host:port" or "[v6]:port". It connects when it is first used. The caller must

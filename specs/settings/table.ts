@@ -81,9 +81,9 @@ import {
 } from "./scalars.ts";
 import { type Setting, setting } from "./setting.ts";
 
-const DAY_MS = 24 * 3600 * 1000;
-const MAX_REPLICAS = 10_000;
-const MIN_MEMORY = 6 * 1024 * 1024;
+export const DAY_MS = 24 * 3600 * 1000;
+export const MAX_REPLICAS = 10_000;
+export const MIN_MEMORY = 6 * 1024 * 1024;
 const MAX_OOM_SCORE = 1_000;
 /** Many stack files have the words of `restart` in `restart_policy`. */
 const COMPOSE_CONDITIONS = { always: RestartCondition.RESTART_ANY, "unless-stopped": RestartCondition.RESTART_ANY };

@@ -43,9 +43,9 @@ type Scope = {
 };
 
 /** Thirty small files that each include the next one twice would be read a billion times. */
-const MAX_INCLUDED = 1_000;
+export const MAX_INCLUDED = 1_000;
 /** Each service of a chain merges all those before it again. */
-const MAX_EXTENDED = 50;
+export const MAX_EXTENDED = 50;
 
 const EMPTY: MapNode = { kind: "mapping", entries: new Map() };
 

@@ -4,7 +4,7 @@ import { interpolate, nesting, type Variables } from "#specs/stack/interpolate.t
 import type { Child, Node, TextNode } from "#specs/stack/yaml.ts";
 
 /** Each level is parsed again for every level around it, so deep nesting would take too long. */
-const MAX_NESTING = 20;
+export const MAX_NESTING = 20;
 
 const withValues = (node: TextNode, variables: Variables): TextNode => {
   if (!node.text.includes("$")) return node;

@@ -2,8 +2,8 @@
 import type { ServiceRollout } from "#proto/gen/control.ts";
 
 /** Many programs fail until another service is ready, such as a database that first creates its files. */
-const PATIENCE_MS = 60_000;
-const MIN_FAILURES = 3;
+export const PATIENCE_MS = 60_000;
+export const MIN_FAILURES = 3;
 
 type Unfinished = { readonly rollout?: ServiceRollout };
 

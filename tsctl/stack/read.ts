@@ -18,7 +18,7 @@ export const stackFileOptions = (command: Command): Command =>
     .option("--profile <name>", "also use services with this profile (repeatable)", collect);
 
 /** Much more than a stack can have. Devices such as /dev/zero have no end. */
-const MAX_FILE_BYTES = 16 << 20;
+export const MAX_FILE_BYTES = 16 << 20;
 
 const readLimited = (path: string): Buffer => {
   const file = openSync(path, "r");
