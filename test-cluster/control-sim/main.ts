@@ -11,6 +11,7 @@
 import { parseArgs } from "node:util";
 import { MUTANTS } from "#test-cluster/control-sim/mutants.ts";
 import type { Run } from "#test-cluster/control-sim/simulate.ts";
+import { positiveNumber } from "#test-cluster/sim-kit/arguments.ts";
 import { installMutations } from "#test-cluster/sim-kit/mutation.ts";
 
 const { values } = parseArgs({
@@ -25,9 +26,10 @@ const { values } = parseArgs({
     mutant: { type: "string" },
   },
 });
-const seconds = Number(values.seconds);
+const seconds = positiveNumber("--seconds", values.seconds);
+const step = positiveNumber("--step", values.step);
 const first = Number(values.seed ?? values.first);
-const count = values.seed === undefined ? Number(values.seeds) : 1;
+const count = values.seed === undefined ? positiveNumber("--seeds", values.seeds) : 1;
 const mutant = MUTANTS.find(({ name }) => name === values.mutant);
 if (values.mutant !== undefined && mutant === undefined) throw new Error(`no such mutant: ${values.mutant}`);
 if (mutant !== undefined) installMutations([mutant]);
@@ -51,7 +53,7 @@ const begin = process.cpuUsage();
 const total = { seeds: 0, ms: 0, commits: 0, acknowledged: 0, refused: 0, starts: 0, viewsCompared: 0, roleChanges: 0 };
 for (let i = 0; i < count; i++) {
   const run = await simulate({
-    seed: first + i * Number(values.step),
+    seed: first + i * step,
     seconds,
     ...(mutant?.faults && { faults: mutant.faults }),
     ...(values.trace && { onEvent: console.log }),

@@ -72,7 +72,7 @@ const VIEWS_EVERY_MS = 300;
 const SESSION = "/tswarm.v1.Dispatcher/Session";
 
 class Simulation {
-  readonly time = new VirtualTime();
+  readonly time = new VirtualTime((property, detail) => this.violate(property, detail));
   readonly trace: Trace;
   readonly world: World;
   readonly managers: SimManager[] = [];

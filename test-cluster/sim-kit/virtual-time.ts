@@ -11,7 +11,12 @@ export type Actor = { readonly name: string; dead: boolean; pausedUntil: number 
 const TURN_MS = 0.01;
 /** How often events of a paused actor check whether the pause is over. */
 const PAUSE_LOOK_MS = 25;
+/** Code that keeps scheduling work without waiting exceeds this: a loop of `setImmediate` takes twice as many steps. */
+const MAX_STEPS_PER_SECOND = 50_000;
 const realImmediate = globalThis.setImmediate;
+
+/** The property that a run violates when it exceeds the step limit. */
+export const STEP_LIMIT = "the run stays within the step limit";
 
 /**
  * Runs all pending promise callbacks now, as Node does between two callbacks of its event loop. Waiting for a real turn
@@ -28,6 +33,15 @@ export class VirtualTime {
   current: Actor = this.world;
   #heap = new EventHeap();
   #running = false;
+  /** The simulated second in which `#steps` events have run. */
+  #second = 0;
+  #steps = 0;
+  readonly #violate: (property: string, detail: string) => void;
+
+  /** `violate` is called if too many events run within one simulated second. `run` then returns early. */
+  constructor(violate: (property: string, detail: string) => void) {
+    this.#violate = violate;
+  }
 
   /**
    * Calls `run` after `ms`, later if the actor is paused, never if it is dead. Returns a function that cancels the
@@ -76,6 +90,16 @@ export class VirtualTime {
     });
   }
 
+  /** Returns the number of steps in the current simulated second, including this one. */
+  #countStep(): number {
+    const second = Math.floor(this.now / 1000);
+    if (second !== this.#second) {
+      this.#second = second;
+      this.#steps = 0;
+    }
+    return ++this.#steps;
+  }
+
   #run(end: number, step: (actor: Actor) => boolean): void {
     globalThis.setImmediate = ((callback: (...args: unknown[]) => void, ...args: unknown[]) =>
       this.after(TURN_MS, this.current, () => callback(...args))) as unknown as typeof setImmediate;
@@ -91,6 +115,10 @@ export class VirtualTime {
           event.time = Math.min(actor.pausedUntil, this.now + PAUSE_LOOK_MS);
           this.#heap.push(event);
           continue;
+        }
+        if (this.#countStep() > MAX_STEPS_PER_SECOND) {
+          this.#violate(STEP_LIMIT, `over ${MAX_STEPS_PER_SECOND} events in one second, the last of ${actor.name}`);
+          return;
         }
         this.current = actor;
         run();

@@ -44,35 +44,18 @@ export const runFleet = async ({ jobs, forMs, ...order }: FleetOptions): Promise
     try {
       while (next < last && failures.length === 0 && Date.now() < end) {
         const first = next;
-        const count = Math.min(CHUNK, last - first);
+        const count = Math.min(CHUNK, Math.ceil(order.count / jobs), last - first);
         next += count;
         const outcome = await runBatch(worker, { ...order, first, count });
         totals = addTotals(totals, outcome.totals);
         if (outcome.failure !== null) failures.push(outcome.failure);
       }
     } finally {
-      worker.disconnect();
+      if (worker.connected) worker.disconnect();
     }
   };
   await Promise.all(Array.from({ length: jobs }, serve));
+  if (totals.seeds === 0) throw new Error("no seed was run");
   failures.sort((a, b) => a.seed - b.seed);
   return { totals, failure: failures[0] ?? null };
-};
-
-/**
- * Runs seeds against the named mutant until one detects it. A mutant may also hang: after `killAfterMs` the worker is
- * killed, which counts as detected.
- */
-export const runMutant = async (name: string, order: SeedBatch, killAfterMs: number): Promise<Outcome> => {
-  const worker = fork(WORKER, [name], { stdio: ["ignore", "inherit", "inherit", "ipc"] });
-  const kill = setTimeout(() => worker.kill("SIGKILL"), killAfterMs);
-  try {
-    return await runBatch(worker, order);
-  } catch (error) {
-    if (!worker.killed) throw error;
-    return { totals: emptyTotals, failure: { seed: order.first, property: "the run ends", text: "" } };
-  } finally {
-    clearTimeout(kill);
-    if (worker.connected) worker.disconnect();
-  }
 };

@@ -12,6 +12,7 @@ import { runFleet } from "#test-cluster/sim/fleet.ts";
 import { mutants } from "#test-cluster/sim/mutants/mutants.ts";
 import type { Totals } from "#test-cluster/sim/run-seeds.ts";
 import { searchMutants } from "#test-cluster/sim/search-mutants.ts";
+import { positiveNumber } from "#test-cluster/sim-kit/arguments.ts";
 import { installMutations } from "#test-cluster/sim-kit/mutation.ts";
 
 const { values } = parseArgs({
@@ -51,16 +52,16 @@ const printTotals = ({
 
 if (values.mutants) {
   const options = {
-    seeds: Number(values.seeds || 2000),
-    seconds: Number(values.seconds || 20),
-    jobs: Number(values.jobs),
+    seeds: positiveNumber("--seeds", values.seeds || "2000"),
+    seconds: positiveNumber("--seconds", values.seconds || "20"),
+    jobs: positiveNumber("--jobs", values.jobs),
   };
   process.exitCode = (await searchMutants(mutant === undefined ? mutants : [mutant], options)) ? 0 : 1;
 } else if (values.seed !== undefined) {
   if (mutant !== undefined) installMutations(mutant.edits);
   const { simulate } = await import("#test-cluster/sim/simulate.ts");
   const { failureText } = await import("#test-cluster/sim/run-seeds.ts");
-  const seconds = Number(values.seconds || 60);
+  const seconds = positiveNumber("--seconds", values.seconds || "60");
   const run = await simulate({
     seed: Number(values.seed),
     seconds,
@@ -72,15 +73,16 @@ if (values.mutants) {
   console.log(`trace ${run.hash}`);
   if (run.violation !== null) process.exitCode = 1;
 } else {
-  const minutes = values.minutes === undefined ? undefined : Number(values.minutes);
+  if (mutant !== undefined) throw new Error("--mutant needs --seed or --mutants");
+  const minutes = values.minutes === undefined ? undefined : positiveNumber("--minutes", values.minutes);
   const first = Number(values.first ?? Math.floor(Date.now() / 1000));
   console.log(`starting with seed ${first}`);
   const defaultCount = minutes === undefined ? 1000 : Number.POSITIVE_INFINITY;
   const { totals, failure } = await runFleet({
     first,
-    count: values.seeds === "" ? defaultCount : Number(values.seeds),
-    seconds: Number(values.seconds || 60),
-    jobs: Number(values.jobs),
+    count: values.seeds === "" ? defaultCount : positiveNumber("--seeds", values.seeds),
+    seconds: positiveNumber("--seconds", values.seconds || "60"),
+    jobs: positiveNumber("--jobs", values.jobs),
     ...(minutes !== undefined && { forMs: minutes * 60_000 }),
   });
   if (failure !== null) console.log(failure.text);

@@ -1,12 +1,10 @@
 // Runs many seeds in sequence until one fails.
-import type { FaultMix } from "#test-cluster/sim/fault-mix.ts";
 import { type Run, simulate } from "#test-cluster/sim/simulate.ts";
 
 export type SeedBatch = {
   readonly first: number;
   readonly count: number;
   readonly seconds: number;
-  readonly faults?: Partial<FaultMix>;
 };
 
 export const emptyTotals = {
@@ -42,12 +40,12 @@ export const failureText = ({ violation, seed, lastEvents, mix }: Run, seconds: 
         `to repeat: node test-cluster/sim/main.ts --seed ${seed} --seconds ${seconds}`,
       ].join("\n");
 
-export const runSeeds = async ({ first, count, seconds, faults }: SeedBatch): Promise<Outcome> => {
+export const runSeeds = async ({ first, count, seconds }: SeedBatch): Promise<Outcome> => {
   const begin = process.cpuUsage();
   const totals = { ...emptyTotals };
   let failure: Failure | null = null;
   for (let seed = first; seed < first + count && failure === null; seed++) {
-    const run = await simulate({ seed, seconds, ...(faults && { faults }) });
+    const run = await simulate({ seed, seconds });
     totals.seeds++;
     for (const key of ["simulatedMs", "elections", "commits", "acknowledged", "checked", "events", "lost"] as const)
       totals[key] += run[key];

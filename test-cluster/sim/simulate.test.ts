@@ -3,12 +3,11 @@ import { runFleet } from "#test-cluster/sim/fleet.ts";
 import { simulate } from "#test-cluster/sim/simulate.ts";
 
 /** `make verify` runs more seeds. */
-const SEEDS = 300;
+const SEEDS = 30;
 const SECONDS = 60;
 
 describe("simulated raft cluster", () => {
-  it(`violates no property in ${SEEDS} seeds of ${SECONDS} s`, async function () {
-    this.timeout(900_000);
+  it(`violates no property in ${SEEDS} seeds of ${SECONDS} s`, async () => {
     const { totals, failure } = await runFleet({ first: 1, count: SEEDS, seconds: SECONDS, jobs: 2 });
     expect(failure?.text ?? "").equal("");
     // Make sure that the runs were busy enough to prove something.

@@ -56,7 +56,7 @@ export type RunOptions = {
 const HEAL_TIMEOUTS = 10;
 
 class Cluster {
-  readonly time = new VirtualTime();
+  readonly time = new VirtualTime((property, detail) => this.violate(property, detail));
   readonly trace: Trace;
   readonly members = new Map<number, SimMember>();
   readonly mix: FaultMix;
@@ -219,9 +219,10 @@ class Cluster {
     await this.time.run(this.time.now + 4 * this.mix.tickMs, this.#step);
     const instances = this.#currentMembers();
     const last = instances[0]?.state;
+    if (last === undefined) return false;
     return instances.every(
       ({ state }) =>
-        state.index >= this.states.lastAcknowledged && state.index === last?.index && state.hash === last.hash,
+        state.index >= this.states.lastAcknowledged && state.index === last.index && state.hash === last.hash,
     );
   }
 
@@ -234,7 +235,7 @@ class Cluster {
       });
     }
     await this.time.run(this.time.now + 4 * this.mix.tickMs, this.#step);
-    return passed === instances.length;
+    return passed > 0 && passed === instances.length;
   }
 
   #describe(): string {

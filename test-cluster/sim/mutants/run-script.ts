@@ -1,20 +1,22 @@
 // Runs the golden scripts of the raft core against a mutant.
-import { execFile } from "node:child_process";
-import path from "node:path";
+import { runMutated } from "#test-cluster/sim-kit/mutated-process.ts";
+import type { Edit } from "#test-cluster/sim-kit/mutation.ts";
 
-const ROOT = path.join(import.meta.dirname, "../../..");
+/** Without a timeout, because mocha would report a slow script as a failed one. */
+const MOCHA = ["node_modules/mocha/bin/mocha.js", "--no-config", "--timeout", "0", "--reporter", "json"];
 
-/** Returns whether the named script of control-plane/raft/testdata fails with this mutant. */
-export const scriptDetects = (mutant: string, script: string): Promise<boolean> =>
-  new Promise((resolve, reject) => {
-    const args = ["--import", "./test-cluster/sim/mutants/preload.ts", "node_modules/mocha/bin/mocha.js"];
-    const tests = ["--reporter", "min", "--fgrep", `raft scripts ${script}.txt`, "control-plane/raft/scripts.test.ts"];
-    const env = { ...process.env, SIM_MUTANT: mutant };
-    execFile(process.execPath, [...args, ...tests], { cwd: ROOT, env }, (_error, stdout, stderr) => {
-      const passing = / (\d+) passing/.exec(stdout)?.[1];
-      const failing = / (\d+) failing/.exec(stdout)?.[1];
-      if (passing === undefined) reject(new Error(`script ${script}: ${stdout}${stderr}`));
-      else if (Number(passing) + Number(failing ?? 0) === 0) reject(new Error(`no such script: ${script}`));
-      else resolve(Number(failing ?? 0) > 0);
-    });
-  });
+const scriptFails = async (edits: readonly Edit[], script: string): Promise<boolean> => {
+  const tests = ["--fgrep", `raft scripts ${script}.txt`, "control-plane/raft/scripts.test.ts"];
+  const { code, stdout, stderr } = await runMutated(edits, [...MOCHA, ...tests]);
+  if (!stdout.startsWith("{")) throw new Error(`mocha exited with code ${code}\n${stdout}${stderr}`);
+  const { passes, failures } = JSON.parse(stdout).stats;
+  if (passes + failures !== 1) throw new Error(`no such script: ${script}`);
+  return failures === 1;
+};
+
+/** Returns whether the named script of control-plane/raft/testdata fails with the edits. It must pass without them. */
+export const scriptDetects = async (edits: readonly Edit[], script: string): Promise<boolean> => {
+  if (!(await scriptFails(edits, script))) return false;
+  if (await scriptFails([], script)) throw new Error(`script ${script} fails without the mutant`);
+  return true;
+};
