@@ -42,6 +42,11 @@ describe("a host over SSH", () => {
     await remote.close();
   });
 
+  it("closes the connection if ssh misses the signal", async () => {
+    program("ssh", `trap "" TERM; ${SSH}`);
+    await (await openRemoteHost(HOST)).close();
+  });
+
   it("says why it can't log in", async () => {
     program("ssh", `printf 'admin@192.0.2.1: Permission denied (publickey).\\r\\n' >&2; exit 255`);
     expect(await messageOf(openRemoteHost(HOST))).to.equal(

@@ -89,6 +89,8 @@ export const openRemoteHost = async (host: string): Promise<RemoteHost> => {
   const close = async (): Promise<void> => {
     for (const connection of connections) connection.close();
     main.kill();
+    // `ssh` misses a signal that arrives just before it waits for input. The end of its input wakes it.
+    main.stdin!.destroy();
     await ended;
     await rm(folder, { recursive: true, force: true });
   };
