@@ -1,58 +1,34 @@
-// Fuzzes every decoder of external data. A broken input must lead to a clear error or a result, and quickly. The tests
-// share FUZZ_SECONDS (default 60) of CPU time. FUZZ_TARGET selects one decoder. The same FUZZ_SEED gives the same inputs:
-// `make test` finds what a change broke, and `make verify` searches with a new seed each time.
-import { Worker } from "node:worker_threads";
+// Fuzzes every decoder of external data. A broken input must lead to a clear error or a result, and quickly.
+// FUZZ_SECONDS (default 60) scales the number of inputs: it is roughly the CPU time that they take, and no clock
+// ends a run. FUZZ_SEED (default 1) selects the inputs, and FUZZ_TARGET one decoder.
 import { expect } from "chai";
 import { targets } from "#test-cluster/fuzz/targets.ts";
-import type { Job, Report } from "#test-cluster/fuzz/worker.ts";
+import { runWatched } from "#test-cluster/fuzz/watch-worker.ts";
+import { positiveNumber } from "#test-cluster/sim-kit/arguments.ts";
 
-const seconds = Number(process.env.FUZZ_SECONDS ?? 60);
+const seconds = positiveNumber("FUZZ_SECONDS", process.env.FUZZ_SECONDS ?? "60");
 const seed = Number(process.env.FUZZ_SEED ?? 1);
 const only = process.env.FUZZ_TARGET;
-
-const MAX_INPUT = 1 << 16;
-/** An input that takes longer than this counts as a hang, even on a slow machine. */
-const HANG_MS = 30_000;
-const MEMORY_MIB = 512;
-
-const fuzz = (target: string, cpuMs: number): Promise<Report> =>
-  new Promise((resolve) => {
-    const current = new SharedArrayBuffer(4 + MAX_INPUT);
-    const input = () => Buffer.from(new Uint8Array(current, 4, new Int32Array(current, 0, 1)[0])).toString("hex");
-    const worker = new Worker(new URL("worker.ts", import.meta.url), {
-      workerData: { target, seed, cpuMs, current } satisfies Job,
-      resourceLimits: { maxOldGenerationSizeMb: MEMORY_MIB },
-    });
-    let last = "";
-    const watch = setInterval(() => {
-      const now = input();
-      if (now === last) end("the decoder hangs");
-      last = now;
-    }, HANG_MS);
-    const end = (what: string) => {
-      clearInterval(watch);
-      void worker.terminate();
-      resolve({ inputs: 0, refused: 0, finding: { input: input(), what } });
-    };
-    worker.once("message", (report: Report) => {
-      clearInterval(watch);
-      resolve(report);
-    });
-    worker.once("error", (error) => end(`the decoder crashed its thread: ${(error as Error).stack}`));
-    worker.once("exit", () => end("the decoder ended its thread"));
-  });
+const module = "#test-cluster/fuzz/targets.ts";
 
 describe("fuzzed decoders", function () {
   this.timeout(0);
   const chosen = targets.filter(({ name }) => only === undefined || name === only);
-  const share = (seconds * 1000) / chosen.reduce((sum, { weight = 1 }) => sum + weight, 0);
-  for (const { name, weight = 1 } of chosen)
-    it(name, async () => {
-      const { inputs, refused, finding } = await fuzz(name, share * weight);
-      const command = `FUZZ_SEED=${seed} FUZZ_SECONDS=${seconds} FUZZ_TARGET='${name}' npx mocha test-cluster/fuzz/decoders.test.ts`;
+
+  it("are selected", () => {
+    expect(chosen, `targets for FUZZ_TARGET=${only ?? ""}`).not.to.be.empty;
+    expect(new Set(targets.map(({ name }) => name)).size, "distinct names").to.equal(targets.length);
+    expect(Number.isInteger(seed), "FUZZ_SEED is an integer").to.equal(true);
+  });
+
+  for (const target of chosen)
+    it(target.name, async () => {
+      const mutations = Math.max(Math.ceil((target.inputs * seconds) / 60), 10);
+      const { inputs, refused, finding } = await runWatched({ module, target: target.name, seed, mutations });
+      const command = `FUZZ_SEED=${seed} FUZZ_SECONDS=${seconds} FUZZ_TARGET='${target.name}' npx mocha test-cluster/fuzz/decoders.test.ts`;
       if (finding)
         throw new Error(`${finding.what}\nafter ${inputs} inputs, with ${finding.input}\nto repeat: ${command}`);
-      expect(inputs, "inputs").to.be.greaterThan(10);
+      expect(inputs, "inputs").to.be.greaterThan(mutations);
       if (process.env.FUZZ_VERBOSE) console.log(`      ${inputs} inputs, ${refused} refused`);
     });
 });

@@ -3,8 +3,8 @@ import { TswarmError } from "#base/errors.ts";
 
 export type Target = {
   readonly name: string;
-  /** The target's share of the time, relative to the others. Default: 1. */
-  readonly weight?: number;
+  /** The number of mutated inputs with FUZZ_SECONDS=60. Choose it so that they take a few seconds. */
+  readonly inputs: number;
   /** Set to false if the decoder may reject the samples, because they only serve as a starting point. */
   readonly strict?: false;
   /** Typical parts of its inputs, for text formats. */

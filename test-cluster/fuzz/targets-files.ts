@@ -186,12 +186,13 @@ const bootstrap = {
 export const fileTargets: readonly Target[] = [
   {
     name: "join token",
+    inputs: 40_000,
     ...text(["TSWTKN-1-", "-", digest], [newJoinToken(digest, seededRandom(1))], parseJoinToken),
   },
-  { name: "unlock key", ...text(["TSWKEY-1-", "-"], [newUnlockKey(seededRandom(1))], parseUnlockKey) },
+  { name: "unlock key", inputs: 50_000, ...text(["TSWKEY-1-", "-"], [newUnlockKey(seededRandom(1))], parseUnlockKey) },
   {
     name: "stack file",
-    weight: 3,
+    inputs: 800,
     // The input is merged with another file, and can include and extend that.
     ...text(STACK_DICTIONARY, [stackFile, service], (input) => {
       const files = [input, service].map((content, i) => ({ name: String(i), text: content }));
@@ -202,6 +203,7 @@ export const fileTargets: readonly Target[] = [
   },
   {
     name: "resolv.conf",
+    inputs: 100_000,
     ...text(
       ["nameserver ", "search ", "options ", "::1", "\n"],
       ["nameserver 192.0.2.1\nsearch a b\noptions ndots:1\n"],
@@ -210,6 +212,7 @@ export const fileTargets: readonly Target[] = [
   },
   {
     name: "key file",
+    inputs: 20_000,
     dictionary: JSON_DICTIONARY,
     open: async () => {
       const disk = memoryDisk();
@@ -222,6 +225,7 @@ export const fileTargets: readonly Target[] = [
   },
   {
     name: "identity file",
+    inputs: 4_000,
     dictionary: JSON_DICTIONARY,
     open: async () => {
       const dir = mkdtempSync(join(tmpdir(), "tswarm-fuzz-"));
@@ -244,6 +248,7 @@ export const fileTargets: readonly Target[] = [
   },
   {
     name: "bootstrap file",
+    inputs: 2_000,
     dictionary: JSON_DICTIONARY,
     open: async () => {
       const dir = mkdtempSync(join(tmpdir(), "tswarm-fuzz-"));
@@ -263,6 +268,7 @@ export const fileTargets: readonly Target[] = [
   },
   {
     name: "kept view",
+    inputs: 2_000,
     open: inFile(
       () => [
         Assignments.encode(
@@ -285,6 +291,7 @@ export const fileTargets: readonly Target[] = [
   },
   {
     name: "last record",
+    inputs: 4_000,
     open: inFile((dir) => {
       const path = join(dir, "sample");
       for (const data of ["a", "bb", "c".repeat(300)]) appendRecord(path, Buffer.from(data));
@@ -293,6 +300,7 @@ export const fileTargets: readonly Target[] = [
   },
   {
     name: "DNS message",
+    inputs: 20_000,
     open: async () => ({
       samples: [dnsQuery, dnsAnswer],
       run: (input) => {

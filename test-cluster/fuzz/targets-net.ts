@@ -40,6 +40,7 @@ advertise.set([546 >> 8, 546 & 0xff], 56);
 export const netTargets: readonly Target[] = [
   {
     name: "DHCP messages",
+    inputs: 50_000,
     open: async () => ({
       samples: [
         offer,
@@ -53,6 +54,7 @@ export const netTargets: readonly Target[] = [
   },
   {
     name: "DHCP messages for IPv6",
+    inputs: 60_000,
     open: async () => ({
       samples: [advertise],
       run: (input) => client6.onFrame(asking6.state, input, moment),

@@ -79,20 +79,23 @@ const joined = (list: readonly Uint8Array[]): Buffer =>
 export const raftTargets: readonly Target[] = [
   {
     name: "raft message",
+    inputs: 30_000,
     open: async () => ({ samples: messages.map(encodeMessage), run: decodeMessage }),
   },
   {
     name: "raft frame",
+    inputs: 60_000,
     open: async () => ({
       samples: [encodeFrame({ clusterId: "abc", from: 1, to: 300, messages: messages.map(encodeMessage) })],
       run: decodeFrame,
     }),
   },
-  { name: "membership change", open: async () => ({ samples: [change], run: decodeConfChange }) },
-  { name: "members", open: async () => ({ samples: [peers], run: decodePeers }) },
-  { name: "log record", open: async () => ({ samples: records.map(encodeRecord), run: decodeRecord }) },
+  { name: "membership change", inputs: 60_000, open: async () => ({ samples: [change], run: decodeConfChange }) },
+  { name: "members", inputs: 40_000, open: async () => ({ samples: [peers], run: decodePeers }) },
+  { name: "log record", inputs: 70_000, open: async () => ({ samples: records.map(encodeRecord), run: decodeRecord }) },
   {
     name: "log segment",
+    inputs: 10_000,
     open: async () => {
       const disk = memoryDisk();
       const options = { dir: "/w", disk, segmentBytes: 1024, logger: silentLogger, keys: testKeys() };
@@ -109,6 +112,7 @@ export const raftTargets: readonly Target[] = [
   {
     // Records with valid checksums and encryption, as a faulty writer could have left them.
     name: "log records in a sealed segment",
+    inputs: 3_000,
     strict: false,
     open: async () => ({
       samples: [joined(records.map(encodeRecord)), joined(records.slice(2).map(encodeRecord))],
@@ -124,6 +128,7 @@ export const raftTargets: readonly Target[] = [
   },
   {
     name: "snapshot file",
+    inputs: 7_000,
     open: async () => {
       const disk = memoryDisk();
       await writeSealed(disk, "/s", header, [Buffer.from("hello"), Buffer.alloc(300, 7)], testKeys());
@@ -135,6 +140,7 @@ export const raftTargets: readonly Target[] = [
   },
   {
     name: "snapshot header",
+    inputs: 10_000,
     open: async () => ({
       samples: [encodeHeader(header)],
       run: async (input) => {

@@ -22,8 +22,11 @@ import { parseStack } from "#specs/stack/parse.ts";
 import type { Target } from "#test-cluster/fuzz/target.ts";
 
 const raw = (bytes: Buffer): Buffer => bytes;
-/** Streams don't end by themselves and are cancelled after this time. */
-const PATIENCE_MS = 20;
+/**
+ * Streams don't end by themselves and are cancelled after this many turns of the event loop, 1 ms apart. The server
+ * shares the loop, so it gets its turns on a slow machine too.
+ */
+const PATIENCE_TURNS = 20;
 
 type Method = { readonly path: string; readonly method: MethodDefinition };
 const methodsOf = (definition: RpcDefinition): Method[] =>
@@ -33,9 +36,13 @@ const methodsOf = (definition: RpcDefinition): Method[] =>
 const call = (channel: Client, path: string, streams: boolean, bytes: Buffer): Promise<ServiceError | undefined> =>
   new Promise((resolve) => {
     const stream = channel.makeBidiStreamRequest(path, raw, raw);
-    const timer = streams ? setTimeout(() => stream.cancel(), PATIENCE_MS) : undefined;
+    let turns = 0;
+    const countTurn = (): void => {
+      if (++turns === PATIENCE_TURNS) stream.cancel();
+    };
+    const timer = streams ? setInterval(countTurn, 1) : undefined;
     const end = (error?: ServiceError) => {
-      clearTimeout(timer);
+      clearInterval(timer);
       resolve(error);
     };
     stream.on("data", () => {});
@@ -88,7 +95,7 @@ const filled = ({ name, requestType }: MethodDefinition): unknown =>
 
 const rpcTarget = (name: string, definition: RpcDefinition, role: "manager" | "worker"): Target => ({
   name,
-  weight: 3,
+  inputs: 1_000,
   strict: false,
   open: async () => {
     const manager = await startTestManager();
@@ -121,7 +128,7 @@ export const rpcTargets: readonly Target[] = [
   rpcTarget("CA requests", CaDefinition, "worker"),
   {
     name: "raft service",
-    weight: 3,
+    inputs: 2_000,
     strict: false,
     open: async () => {
       const server = new Server();

@@ -36,6 +36,7 @@ const readBackup = async (bytes: Uint8Array): Promise<unknown> =>
 export const stateTargets: readonly Target[] = [
   {
     name: "command",
+    inputs: 1_000,
     open: async () => ({
       samples: commands,
       run: (input) => {
@@ -50,7 +51,7 @@ export const stateTargets: readonly Target[] = [
   },
   {
     name: "state snapshot",
-    weight: 2,
+    inputs: 20_000,
     open: async () => ({
       samples: [snapshot, Buffer.concat([...oldState().snapshot()])],
       run: (input) => {
@@ -62,6 +63,7 @@ export const stateTargets: readonly Target[] = [
   },
   {
     name: "snapshot chunk",
+    inputs: 20_000,
     open: async () => ({
       samples: [
         SnapshotChunk.encode(SnapshotChunk.fromPartial({ chunk: { $case: "header", value: { format: 1 } } })).finish(),
@@ -69,9 +71,10 @@ export const stateTargets: readonly Target[] = [
       run: (input) => createState().restore(1, [Buffer.from([input.length & 127]), input.subarray(0, 127)]),
     }),
   },
-  { name: "backup", open: async () => ({ samples: backups, run: readBackup }) },
+  { name: "backup", inputs: 30_000, open: async () => ({ samples: backups, run: readBackup }) },
   {
     name: "backup with a valid checksum",
+    inputs: 8_000,
     open: async () => ({
       samples: backups.map((backup) => backup.subarray(0, -32)),
       run: (input) => readBackup(Buffer.concat([input, createHash("sha256").update(input).digest()])),
