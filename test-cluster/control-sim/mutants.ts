@@ -6,8 +6,6 @@ export type Mutant = Edit & {
   readonly name: string;
   /** Overrides parts of the fault mix, so that the faults that this mutant depends on are frequent. */
   readonly faults?: Partial<FaultMix>;
-  /** A seed that detected the mutant late in the search. The gate tries it first, which only saves time. */
-  readonly firstSeed?: number;
 };
 
 export const MUTANTS: readonly Mutant[] = [

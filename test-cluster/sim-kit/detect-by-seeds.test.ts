@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import { detectBySeeds, seedsUpTo } from "./detect-by-seeds.ts";
+import { detectBySeeds } from "./detect-by-seeds.ts";
 import { runGate } from "./gate.ts";
 import { runMutated } from "./mutated-process.ts";
 
@@ -40,10 +40,6 @@ describe("verdict on a mutant", () => {
 
   it("is an error without seeds", async () => {
     expect(await rejection(detect(from, { seeds: [] }))).equal("no seeds to run");
-  });
-
-  it("comes from all seeds, whichever is tried first", () => {
-    expect(seedsUpTo(4, 3)).deep.equal([3, 1, 2, 4]);
   });
 });
 

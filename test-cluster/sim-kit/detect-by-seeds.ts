@@ -17,11 +17,7 @@ export type SeedSearch = {
 
 export type Detection = { readonly seed: number; readonly property: string; readonly detail: string };
 
-/** The seeds from 1 to `count`, after `firstSeed` if there is one. */
-export const seedsUpTo = (count: number, firstSeed?: number): number[] => {
-  const seeds = Array.from({ length: count }, (_, i) => i + 1);
-  return firstSeed === undefined ? seeds : [firstSeed, ...seeds.filter((seed) => seed !== firstSeed)];
-};
+export const seedsUpTo = (count: number): number[] => Array.from({ length: count }, (_, i) => i + 1);
 
 const firstViolation = async (edits: readonly Edit[], search: SeedSearch): Promise<Detection | null> => {
   const { code, stdout, stderr } = await runMutated(edits, [WORKER, JSON.stringify(search)]);

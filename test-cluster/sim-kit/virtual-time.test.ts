@@ -16,6 +16,6 @@ describe("virtual time", () => {
   });
 
   it("does not limit the length of a run", async () => {
-    expect(await repeatEvery(1, 100_000)).deep.equal([]);
+    expect(await repeatEvery(0.1, 60_000)).deep.equal([]);
   });
 });

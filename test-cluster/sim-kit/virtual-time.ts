@@ -11,8 +11,12 @@ export type Actor = { readonly name: string; dead: boolean; pausedUntil: number 
 const TURN_MS = 0.01;
 /** How often events of a paused actor check whether the pause is over. */
 const PAUSE_LOOK_MS = 25;
-/** Code that keeps scheduling work without waiting exceeds this: a loop of `setImmediate` takes twice as many steps. */
-const MAX_STEPS_PER_SECOND = 50_000;
+/**
+ * The step limit: the number of events in each period of simulated time. A loop of `setImmediate` takes twice as many.
+ * The period is long, so that the bursts of correct code stay far below the limit.
+ */
+const MAX_STEPS = 500_000;
+const PERIOD_MS = 10_000;
 const realImmediate = globalThis.setImmediate;
 
 /** The property that a run violates when it exceeds the step limit. */
@@ -33,12 +37,12 @@ export class VirtualTime {
   current: Actor = this.world;
   #heap = new EventHeap();
   #running = false;
-  /** The simulated second in which `#steps` events have run. */
-  #second = 0;
+  /** The period in which `#steps` events have run. */
+  #period = 0;
   #steps = 0;
   readonly #violate: (property: string, detail: string) => void;
 
-  /** `violate` is called if too many events run within one simulated second. `run` then returns early. */
+  /** `violate` is called if the events exceed the step limit. `run` then returns early. */
   constructor(violate: (property: string, detail: string) => void) {
     this.#violate = violate;
   }
@@ -90,11 +94,11 @@ export class VirtualTime {
     });
   }
 
-  /** Returns the number of steps in the current simulated second, including this one. */
+  /** Returns the number of steps in the current period, including this one. */
   #countStep(): number {
-    const second = Math.floor(this.now / 1000);
-    if (second !== this.#second) {
-      this.#second = second;
+    const period = Math.floor(this.now / PERIOD_MS);
+    if (period !== this.#period) {
+      this.#period = period;
       this.#steps = 0;
     }
     return ++this.#steps;
@@ -116,8 +120,8 @@ export class VirtualTime {
           this.#heap.push(event);
           continue;
         }
-        if (this.#countStep() > MAX_STEPS_PER_SECOND) {
-          this.#violate(STEP_LIMIT, `over ${MAX_STEPS_PER_SECOND} events in one second, the last of ${actor.name}`);
+        if (this.#countStep() > MAX_STEPS) {
+          this.#violate(STEP_LIMIT, `over ${MAX_STEPS} events in ${PERIOD_MS} ms, the last of ${actor.name}`);
           return;
         }
         this.current = actor;

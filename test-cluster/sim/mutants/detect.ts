@@ -4,18 +4,18 @@ import { scriptDetects } from "#test-cluster/sim/mutants/run-script.ts";
 import { detectBySeeds, seedsUpTo } from "#test-cluster/sim-kit/detect-by-seeds.ts";
 
 const SIMULATOR = "#test-cluster/sim/simulate.ts";
-/** Several times the number that each mutant needs, so that a change of the code does not easily let one survive. */
+/** More than twice the number that any mutant needs, so that a change of the code does not easily let one survive. */
 const SEEDS = 400;
 const SECONDS = 20;
 
 export const detectBySimulator = async (
-  { edits, faults, firstSeed }: Mutant,
+  { edits, faults }: Mutant,
   count: number = SEEDS,
   seconds: number = SECONDS,
 ): Promise<string | null> => {
   const found = await detectBySeeds(edits, {
     simulator: SIMULATOR,
-    seeds: seedsUpTo(count, firstSeed),
+    seeds: seedsUpTo(count),
     seconds,
     faults,
   });

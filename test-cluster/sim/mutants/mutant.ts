@@ -6,8 +6,6 @@ export type Mutant = {
   readonly edits: readonly Edit[];
   /** Overrides parts of the fault mix, so that the faults that this mutant depends on are frequent. */
   readonly faults?: Partial<FaultMix>;
-  /** A seed that detected the mutant late in the search. The gate tries it first, which only saves time. */
-  readonly firstSeed?: number;
   /** The script in control-plane/raft/testdata that detects the mutant, if simulated runs rarely do. */
   readonly script?: string;
 };
