@@ -26,6 +26,9 @@ type Output = BuildImageResponse["output"];
 /** What the builder does after it has received the files. */
 type Script = (next: () => Promise<BuildImageRequest["input"]>, signal: AbortSignal) => AsyncGenerator<Output>;
 
+/** An empty SETTINGS frame, with which a server of HTTP/2 begins. */
+const SETTINGS: Buffer = Buffer.of(0, 0, 0, 4, 0, 0, 0, 0, 0);
+
 describe("requests of BuildKit's clients", () => {
   let listener: Server;
   let port: number;
@@ -180,8 +183,23 @@ describe("requests of BuildKit's clients", () => {
     expect(await build((await openSession(folder, session.id)).id)).to.contain("moby.image.id");
   });
 
+  it("refuses a build only when the client serves its session", async () => {
+    const outputs = `&outputs=${encodeURIComponent('[{"Type":"local"}]')}`;
+    let isAnswered = false;
+    const output = build("late", outputs).finally(() => {
+      isAnswered = true;
+    });
+    const socket = await upgrade("/session", { "X-Docker-Expose-Session-Uuid": "late" });
+    // A later request, which has no session to wait for.
+    expect(await post(`/build?version=2${outputs}`)).to.contain("has no output of the type");
+    expect(isAnswered).to.equal(false);
+    socket.write(SETTINGS);
+    expect(await output).to.contain("has no output of the type");
+  });
+
   it("fails if the session is not HTTP/2", async () => {
     const socket = await upgrade("/session", { "X-Docker-Expose-Session-Uuid": "garbage" });
+    socket.write(SETTINGS);
     const output = build("garbage");
     // Not before the build has found the session: wait for the end of the header of a HEADERS frame, for stream 1.
     let received = "";

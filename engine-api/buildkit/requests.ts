@@ -63,12 +63,13 @@ async function* uploadedFiles(buildId: string, signal: AbortSignal): AsyncGenera
 }
 
 const buildOf = async ({ query, request }: Call, signal: AbortSignal): Promise<Build> => {
+  // This comes before all checks. Docker 20.10 hangs if its build ends before it has begun to serve its session.
+  const id = query.get("session");
+  const session = id ? await findSession(id, signal) : undefined;
   checkOutputs(outputTypes(query));
   const credentials = request.headers["x-registry-config"]?.toString();
   const start = { ...buildStart(query, credentials), noCache: flagOf(query, "nocache") };
   const remote = query.get("remote") ?? "";
-  const id = query.get("session");
-  const session = id ? await findSession(id, signal) : undefined;
   if (remote === "client-session") {
     if (session !== undefined) return { start, session, dockerfile: session, context: session };
     throw fieldError("invalid", "session", "it is missing", "Name the session that has the files");

@@ -115,8 +115,11 @@ const sessionOf = (http2: ClientHttp2Session, signal: AbortSignal): Session => {
   };
 };
 
-/** Begins HTTP/2 on a connection that the client has opened. It ends when `transport` is destroyed. */
-export const connectSession = (transport: Duplex): SessionConnection => {
+/**
+ * Begins HTTP/2 on a connection that the client has opened. It ends when `transport` is destroyed. Resolves when the client has
+ * sent its settings, which may never happen.
+ */
+export const connectSession = (transport: Duplex): Promise<SessionConnection> => {
   const http2 = connect("http://localhost", {
     createConnection: () => transport,
     maxSendHeaderBlockLength: MAX_HEADER_BYTES,
@@ -125,5 +128,6 @@ export const connectSession = (transport: Duplex): SessionConnection => {
   // The calls in progress report the error.
   http2.on("error", () => {});
   http2.once("connect", () => http2.destroyed || http2.setLocalWindowSize(WINDOW_BYTES));
-  return (signal) => sessionOf(http2, signal);
+  const connection: SessionConnection = (signal) => sessionOf(http2, signal);
+  return new Promise((resolve) => http2.once("remoteSettings", () => resolve(connection)));
 };

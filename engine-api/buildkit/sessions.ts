@@ -9,10 +9,12 @@ export const SESSION_HEADER = "x-docker-expose-session-uuid";
 
 const sessions = createRendezvous<SessionConnection>("session");
 
-/** Makes a session available to builds. Resolves when its connection has closed. */
+/** Makes a session available to builds as soon as the client serves it. Resolves when its connection has closed. */
 export const serveSession = async (id: string, connection: Duplex): Promise<void> => {
   const { stream, closed } = transportOver(connection);
-  const withdraw = sessions.offer(id, connectSession(stream));
+  const session = await Promise.race([connectSession(stream), closed]);
+  if (session === undefined) return;
+  const withdraw = sessions.offer(id, session);
   await closed.finally(withdraw);
 };
 
