@@ -170,6 +170,16 @@ describe("addresses from the LAN", () => {
     await until("release", () => segment.messages().includes("DHCPRELEASE"));
   });
 
+  it("are released before the interface is removed, if the ended task stays in the view without its network", async () => {
+    await segment.start(...RANGE);
+    await run(taskOf("t1"));
+    host.inputs.view = { ...emptyView, tasks: new Map([["t1", taskOf("t1")]]) };
+    lan.update(host.inputs.view);
+    await host.apply();
+    await remove("t1");
+    await until("release", () => segment.messages().includes("DHCPRELEASE"));
+  });
+
   it("are renewed, also by the next process of the agent", async () => {
     await segment.start(...RANGE);
     const address = await run(taskOf("t1"));

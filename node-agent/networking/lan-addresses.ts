@@ -129,10 +129,11 @@ export const createLanAddresses = (options: LanAddressesOptions): LanAddresses =
     follow,
     update(view) {
       for (const taskId of followed) {
+        // A release needs the interface, and those on vanished networks are removed before the task is detached. A network
+        // also vanishes when its last task on this node has ended, although that task stays in the view.
+        keepOnly(taskId, (networkId) => view.networks.has(networkId));
         const task = view.tasks.get(taskId);
         if (task !== undefined) follow(task, view.networks);
-        // The interfaces on vanished networks are removed before the container ends. A release needs them.
-        else keepOnly(taskId, (networkId) => view.networks.has(networkId));
       }
     },
     adopt(taskId) {
