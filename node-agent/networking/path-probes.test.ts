@@ -64,7 +64,11 @@ const setup = (...others: string[]) => {
   const remove = (name: string): void => {
     view = { ...view, endpoints: mapOf([...view.endpoints.values()].filter(({ taskName }) => taskName !== name)) };
   };
-  return { clock, pings, fault, probes, objects, cost, remove };
+  /** Gives all containers back that were removed. */
+  const restore = (): void => {
+    view = { ...view, endpoints: mapOf(endpoints) };
+  };
+  return { clock, pings, fault, probes, objects, cost, remove, restore, tasks };
 };
 
 describe("the pings between nodes", () => {
@@ -86,6 +90,31 @@ describe("the pings between nodes", () => {
     pings.length = 0;
     await clock.pass(60_000);
     expect([objects(), new Set(pings), cost.walks]).to.deep.equal([[], new Set(["db.1"]), 1]);
+  });
+
+  it("are not sent from a new container, which other nodes may not know yet", async () => {
+    const { clock, fault, tasks } = setup("db.1 back 2");
+    const senders: Set<string> = new Set();
+    fault.outcomeOf = (_container, taskId) => {
+      senders.add(taskId);
+      return "answered";
+    };
+    tasks.push({ ...tasks[0]!, id: "new" });
+    await clock.pass(9_000);
+    expect([...senders]).to.deep.equal(["t1"]);
+    await clock.pass(20_000);
+    expect([...senders]).to.deep.equal(["t1", "new"]);
+  });
+
+  it("are not sent to a new container, which this node's kernel may not know yet", async () => {
+    const { clock, pings, remove, restore } = setup("db.1 back 2", "db.2 back 2");
+    remove("db.2");
+    await clock.pass(5_000);
+    restore();
+    await clock.pass(9_000);
+    expect(pings).to.include("db.1").and.not.include("db.2");
+    await clock.pass(20_000);
+    expect(pings).to.include("db.2");
   });
 
   it("report a node once, whatever the number of its containers and networks", async () => {

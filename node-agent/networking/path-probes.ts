@@ -22,6 +22,12 @@ const ROUNDS = 5;
 const MAX_PATHS = 20;
 /** Containers that are tried again in each round, when one of the same path does not answer. */
 const MAX_SUSPECTS = 3;
+/**
+ * New containers neither send nor get pings for this long, because a slow node may not have applied their endpoints yet. There,
+ * a ping or its answer would make a container ask for the new MAC in vain. The kernel asks three times and gives up a second
+ * later. Connections that begin in this second fail with EHOSTUNREACH, even if the endpoint has been applied meanwhile.
+ */
+const SETTLE_MS = 10_000;
 
 export type PathProbes = {
   readonly problems: () => readonly PathProblem[];
@@ -54,16 +60,24 @@ type Known = {
   readonly paths: readonly (readonly PathTarget[])[];
   /** By the key of each target. */
   readonly pathOf: ReadonlyMap<string, readonly PathTarget[]>;
+  /** The monotonic time from which a container takes part, by task or by the key of a target. */
+  readonly settledAt: ReadonlyMap<Task | string, number>;
 };
 
 const keyOf = ({ networkId, address }: PathTarget): string => `${networkId} ${address}`;
 
-const knownOf = (view: View, address: string, tasks: readonly Task[]): Known => {
+const knownOf = (
+  view: View,
+  address: string,
+  tasks: readonly Task[],
+  settledAtOf: (container: Task | string) => number,
+): Known => {
   const sources = sourcesOf(tasks);
   const targets = targetsOf(view, sources, address);
   const paths = [...Map.groupBy(targets, ({ networkId, node }) => `${networkId} ${node}`).values()];
   const pathOf = new Map(paths.flatMap((path) => path.map((target) => [keyOf(target), path] as const)));
-  return { endpoints: view.endpoints, address, tasks, sources, targets, paths, pathOf };
+  const settledAt: Known["settledAt"] = new Map([...tasks, ...pathOf.keys()].map((key) => [key, settledAtOf(key)]));
+  return { endpoints: view.endpoints, address, tasks, sources, targets, paths, pathOf, settledAt };
 };
 
 const isCurrent = (known: Known, { endpoints }: View, address: string, tasks: readonly Task[]): boolean =>
@@ -78,7 +92,7 @@ export const startPathProbes = (options: PathProbesOptions): PathProbes => {
   const states = new Map<string, PathState>();
   /** The keys of the containers that did not answer the latest ping. */
   const suspects = new Set<string>();
-  let known = knownOf(view(), nodeAddress(), [...tasks()]);
+  let known = knownOf(view(), nodeAddress(), [...tasks()], () => clock.monotonic());
   let round = 0;
   /** The next path, by its position in the list of all. */
   let next = 0;
@@ -86,7 +100,8 @@ export const startPathProbes = (options: PathProbesOptions): PathProbes => {
   const read = (): Known => {
     const current = [view(), nodeAddress(), [...tasks()]] as const;
     if (isCurrent(known, ...current)) return known;
-    known = knownOf(...current);
+    const before: Known["settledAt"] = known.settledAt;
+    known = knownOf(...current, (container) => before.get(container) ?? clock.monotonic() + SETTLE_MS);
     for (const key of states.keys())
       if (!known.pathOf.has(key)) {
         states.delete(key);
@@ -95,10 +110,12 @@ export const startPathProbes = (options: PathProbesOptions): PathProbes => {
     return known;
   };
   const isSuspect = (target: PathTarget): boolean => suspects.has(keyOf(target));
+  const isSettled = (container: Task | string): boolean => known.settledAt.get(container)! <= clock.monotonic();
 
   const probe = async (targets: readonly PathTarget[], sources: Known["sources"]) => {
     const test = async (target: PathTarget): Promise<void> => {
-      const from = sources.get(target.networkId)!;
+      const from = sources.get(target.networkId)!.filter(isSettled);
+      if (from.length === 0 || !isSettled(keyOf(target))) return;
       // Each time from another container: one of them may have a firewall.
       const { outcome } = await ping(from[round % from.length]!.id, target.address, TIMEOUT_MS);
       // The packet has not left the container.
