@@ -11,9 +11,6 @@ import { enterOwnNamespace, inSandbox } from "./measure/sandbox.ts";
 const BASE = 2100;
 const RETRY_MS = 5;
 
-/** The median time of etcd 3.4 on a similar machine, in ms. */
-const ETCD = { SIGKILL: 1575, SIGSTOP: 1065, SIGTERM: 16 } as const;
-
 /** Waits until all members follow one leader and have applied its log. Returns the leader. */
 const waitUntilSynced = async (members: readonly PutMember[]): Promise<PutMember> => {
   for (;;) {
@@ -65,6 +62,6 @@ await inSandbox(async ({ dir, children }) => {
         members = [...others, await start(leader.raftId)];
       }
     }
-    printFigures(`${signal} of the leader → first write`, took, `ms (etcd ${ETCD[signal]})`, 0);
+    printFigures(`${signal} of the leader → first write`, took, "ms", 0);
   }
 });
