@@ -1,198 +1,125 @@
-// Measures how long operations on a cluster take: starting an agent, `cluster init`, `join` and `leave`, and creating
-// and removing an overlay network. Also measures the loss of a host with the default heartbeat: from the moment it is
-// disconnected until its node is down, and until all replicas run elsewhere.
-// Usage, as root: node bench/lifecycle.ts [runs = 5] [host losses of each kind = 2]
-import { ControlDefinition } from "#proto/gen/control.ts";
-import { NodeLocalDefinition } from "#proto/gen/node.ts";
-import { NetworkSpec, NodeState, TaskState } from "#proto/gen/types.ts";
-import { createClient, openChannel } from "#proto/rpc/client.ts";
-import { type TestCluster, tsctl } from "#test-cluster/netns/cluster.ts";
-import { formCluster } from "#test-cluster/netns/form.ts";
-import { isAlive, sleep } from "#test-cluster/netns/system.ts";
-import { type Control, loadBenchImages, withHosts } from "./measure/cluster.ts";
-import { printFigures } from "./measure/figures.ts";
-import { createOverlay, idleService } from "./measure/tasks.ts";
+// Compares how long operations on a cluster take with tswarm and Docker Swarm: starting a daemon, init, join and leave,
+// and creating and removing an overlay network. Also compares the loss of a host with the default heartbeat: from the
+// moment it is disconnected until its node is down, and until all replicas run elsewhere. The cluster has three managers
+// and a worker.
+// Usage, as root: node bench/lifecycle.ts [--rounds 5] [--losses 2] [--replicas 12]
+// --losses is the number of rounds that lose a worker and then the leader. --replicas is the size of their service.
+import { parseArgs } from "node:util";
+import { tsctl } from "#test-cluster/netns/cluster.ts";
+import type { NodeLayout } from "#test-cluster/netns/layout.ts";
+import { sleep } from "#test-cluster/netns/system.ts";
+import { parseCount } from "./measure/arguments.ts";
+import { engineClient } from "./measure/engine-client.ts";
+import {
+  findNode,
+  initCluster,
+  joinCluster,
+  listNodes,
+  MANAGERS,
+  roleOf,
+  startCluster,
+  untilReady,
+} from "./measure/engine-nodes.ts";
+import { createOverlay, isRunning, listTasks, runService, untilRunning } from "./measure/engine-services.ts";
+import { TSWARM } from "./measure/orchestrators.ts";
+import { compareSystems, prepareSystems, type Turn } from "./measure/side-by-side.ts";
+import { secondsFor, secondsSince, until } from "./measure/timing.ts";
 
-const MANAGERS = ["node1", "node2", "node3"] as const;
-const WORKER = "node4";
-const NODES = 4;
-const REPLICAS = 12;
-const POLL_MS = 25;
-const LIMIT_MS = 120_000;
-/** Docker Swarm needed 17 to 20 s. */
-const SWARM_LOSS = 18.5;
+const NODES = MANAGERS + 1;
+const NETWORKS = 10;
+/** The default of both systems. */
+const HEARTBEAT_MS = 5_000;
 
-const seconds = async (work: () => unknown): Promise<number> => {
-  const at = performance.now();
-  await work();
-  return (performance.now() - at) / 1000;
+const measureOperations = async ({ system, hosts, record }: Turn): Promise<void> => {
+  const { nodes } = hosts.layout;
+  const first = nodes[0]!;
+  for (const node of nodes) record("daemon start → API answers", await system.start(hosts, node), "s");
+  record("swarm init → node ready", await secondsFor(() => initCluster(first)), "s");
+  for (const node of nodes.slice(1)) {
+    const role = roleOf(hosts, node);
+    const seconds = await secondsFor(() => joinCluster(node, first, role));
+    record(`swarm join → ${role.toLowerCase()} ready`, seconds, "s");
+  }
+  const manager = engineClient(first);
+  for (let i = 0; i < NETWORKS; i++) {
+    const start = performance.now();
+    const id = await createOverlay(manager, `bench${i}`);
+    record("network create, overlay", 1000 * secondsSince(start), "ms");
+    record("network rm, overlay", 1000 * (await secondsFor(() => manager.delete(`/networks/${id}`))), "ms");
+  }
+  const leaving = engineClient(nodes[1]!);
+  record("swarm leave --force, manager", await secondsFor(() => leaving.post("/swarm/leave?force=1")), "s");
 };
 
-/** Polls until `holds` returns true, and returns the time. Ignores errors, for example while there is no leader. */
-const until = async (what: string, holds: () => Promise<boolean>): Promise<number> => {
-  for (const began = performance.now(); performance.now() - began < LIMIT_MS; await sleep(POLL_MS))
-    if (await holds().catch(() => false)) return performance.now();
-  throw new Error(`not within ${LIMIT_MS} ms: ${what}`);
-};
-
-const withControl = async <T>(hosts: TestCluster, name: string, work: (control: Control) => Promise<T>): Promise<T> => {
-  const channel = openChannel(`unix:${hosts.node(name).socket}`);
-  try {
-    return await work(createClient(ControlDefinition, channel));
-  } finally {
-    channel.close();
+/** The Engine API of tswarm creates a private cluster before it initializes or joins one. `tsctl` skips that step. */
+const measureTsctl = async ({ system, hosts, record }: Turn): Promise<void> => {
+  const { nodes } = hosts.layout;
+  const first = nodes[0]!;
+  const secondsToReady = (node: NodeLayout, ...args: string[]): Promise<number> =>
+    secondsFor(() => {
+      tsctl(node, "cluster", ...args, "--advertise-addr", node.ipv4);
+      return untilReady(engineClient(first), node, roleOf(hosts, node));
+    });
+  for (const node of nodes) await system.start(hosts, node);
+  record("tsctl cluster init → node ready", await secondsToReady(first, "init"), "s");
+  for (const node of nodes.slice(1)) {
+    const role = roleOf(hosts, node).toLowerCase();
+    const token = tsctl(first, "cluster", "join-token", "--quiet", role).trim();
+    const seconds = await secondsToReady(node, "join", "--token", token, `${first.ipv4}:2377`);
+    record(`tsctl cluster join → ${role} ready`, seconds, "s");
   }
 };
 
-const stopAgent = async (hosts: TestCluster, name: string): Promise<void> => {
-  const pid = hosts.agentPid(name);
-  process.kill(pid, "SIGTERM");
-  await until("the agent ends", async () => !isAlive(pid));
+type Loss = {
+  readonly role: string;
+  readonly victim: NodeLayout;
+  readonly replicas: number;
+  /** The ids of the nodes that were lost before. */
+  readonly lostIds: readonly string[];
 };
 
-const callAgent = async (hosts: TestCluster, name: string): Promise<void> => {
-  const channel = openChannel(`unix:${hosts.node(name).socket}`);
-  await createClient(NodeLocalDefinition, channel)
-    .info({})
-    .finally(() => channel.close());
+/** Disconnects a host for good, and measures the effects from another manager. Returns the id of its node. */
+const measureLoss = async ({ hosts, record }: Turn, { role, victim, replicas, lostIds }: Loss): Promise<string> => {
+  const manager = engineClient(hosts.layout.nodes.find((node) => node !== victim)!);
+  const { ID } = (await findNode(manager, victim))!;
+  if (!(await listTasks(manager)).some((task) => task.NodeID === ID && isRunning(task)))
+    throw new Error(`no replica runs on ${victim.name}, so its loss can't be measured`);
+  // Disconnect it at a random moment between two heartbeats.
+  await sleep(HEARTBEAT_MS * (1 + Math.random()));
+  hosts.setLink(victim.name, false);
+  const start = performance.now();
+  await until("the node is down", async () => (await findNode(manager, victim))?.Status.State === "down");
+  record(`${role}'s host lost → node down`, secondsSince(start), "s");
+  await untilRunning(manager, replicas, [...lostIds, ID]);
+  record(`${role}'s host lost → replicas run elsewhere`, secondsSince(start), "s");
+  await hosts.kill(victim.name);
+  return ID;
 };
 
-const measureStarts = async (hosts: TestCluster, runs: number): Promise<void> => {
-  const took: number[] = [];
-  for (let run = 0; run < runs; run++) {
-    took.push(await seconds(() => hosts.startAgent("node1").then(() => callAgent(hosts, "node1"))));
-    await stopAgent(hosts, "node1");
-  }
-  printFigures("agent start → ready", took, "s", 2, 0.83);
+const measureLosses = async (turn: Turn, replicas: number): Promise<void> => {
+  const { system, hosts } = turn;
+  const manager = await startCluster(system, hosts);
+  await runService(manager, await createOverlay(manager, "bench"), replicas);
+  const worker = hosts.layout.nodes.at(-1)!;
+  const workerId = await measureLoss(turn, { role: "worker", victim: worker, replicas, lostIds: [] });
+  const { Description } = (await listNodes(manager)).find(({ ManagerStatus }) => ManagerStatus?.Leader)!;
+  const leader = hosts.node(Description!.Hostname!);
+  await measureLoss(turn, { role: "leader", victim: leader, replicas, lostIds: [workerId] });
 };
 
-const nodesAre = async (control: Control, state: NodeState, ids: number): Promise<boolean> =>
-  (await control.listNodes({ filters: [] }, { deadlineMs: 1_000 })).nodes.filter((n) => n.node?.status?.state === state)
-    .length === ids;
-
-const measureJoins = async (hosts: TestCluster, runs: number): Promise<void> => {
-  const init: number[] = [];
-  const join = { manager: [] as number[], worker: [] as number[] };
-  const ready: number[] = [];
-  const leave: number[] = [];
-  const at = (name: string, ...args: string[]) => tsctl(hosts.node(name), "cluster", ...args);
-  const enter = (name: string, role: "manager" | "worker"): Promise<number> => {
-    const token = at("node1", "join-token", "--quiet", role).trim();
-    const { ipv4 } = hosts.node(name);
-    const first = `${hosts.node("node1").ipv4}:2377`;
-    return seconds(() => at(name, "join", "--advertise-addr", ipv4, "--token", token, first));
-  };
-  for (let run = 0; run < runs; run++) {
-    init.push(await seconds(() => at("node1", "init", "--advertise-addr", hosts.node("node1").ipv4)));
-    join.manager.push(await enter("node2", "manager"));
-    join.worker.push(await enter(WORKER, "worker"));
-    ready.push(
-      await seconds(() =>
-        withControl(hosts, "node1", (c) => until("all ready", () => nodesAre(c, NodeState.NODE_READY, 3))),
-      ),
-    );
-    leave.push(await seconds(() => at("node2", "leave", "--force")));
-    at(WORKER, "leave");
-    at("node1", "leave", "--force");
-  }
-  printFigures("cluster init", init, "s", 2, 0.16);
-  printFigures("cluster join, manager", join.manager, "s", 2, 0.62);
-  printFigures("cluster join, worker", join.worker, "s", 2, 0.62);
-  printFigures("  join → all nodes ready", ready, "s");
-  printFigures("cluster leave --force, manager of two", leave, "s");
-};
-
-const measureNetworks = async (control: Control, runs: number): Promise<void> => {
-  const created: number[] = [];
-  const removed: number[] = [];
-  for (let run = 0; run < 4 * runs; run++) {
-    const spec = NetworkSpec.fromPartial({ annotations: { name: `n${run}` }, driver: "overlay", ipv4: true });
-    created.push(1000 * (await seconds(() => control.createNetwork({ spec }))));
-    removed.push(1000 * (await seconds(() => control.removeNetwork({ ref: `n${run}` }))));
-  }
-  printFigures("network create, overlay", created, "ms", 1, 8);
-  printFigures("network rm, overlay", removed, "ms", 1, 7);
-};
-
-type Loss = { readonly down: number; readonly replaced: number };
-
-/** Disconnects a host while a service runs on all hosts, and measures the effects from another manager. */
-const loseHost = async (hosts: TestCluster, victim: string, run: string): Promise<Loss> => {
-  const asked = MANAGERS.find((name) => name !== victim)!;
-  return withControl(hosts, asked, async (control) => {
-    const network = await createOverlay(control, run);
-    const { service } = await control.createService({ spec: idleService(run, network, REPLICAS) });
-    const { nodes } = await control.listNodes({ filters: [] });
-    const { id } = nodes.find(({ node }) => node?.description?.hostname === victim)!.node!;
-    const running = async (without: string): Promise<boolean> => {
-      const { tasks } = await control.listTasks({ filters: [] }, { deadlineMs: 1_000 });
-      const mine = tasks.filter((t) => t.serviceId === service!.id && t.nodeId !== without);
-      return mine.filter((t) => t.status?.state === TaskState.TASK_RUNNING).length === REPLICAS;
-    };
-    await until("the service runs", () => running(""));
-    // Disconnect it at a random moment between two heartbeats.
-    await sleep(5_000 * (1 + Math.random()));
-    const cut = performance.now();
-    hosts.setLink(victim, false);
-    try {
-      const down = await until("the node is down", async () => {
-        const { node } = await control.getNode({ ref: id }, { deadlineMs: 1_000 });
-        return node!.node?.status?.state === NodeState.NODE_DOWN;
-      });
-      const replaced = await until("all replicas run elsewhere", () => running(id));
-      return { down: (down - cut) / 1000, replaced: (replaced - cut) / 1000 };
-    } finally {
-      hosts.setLink(victim, true);
-      await until("the node is back", () => nodesAre(control, NodeState.NODE_READY, NODES));
-      await control.removeService({ ref: service!.id });
-      await until("the service is gone", async () =>
-        (await control.listTasks({ filters: [] })).tasks.every((t) => t.serviceId !== service!.id),
-      );
-      await control.removeNetwork({ ref: network });
-    }
-  });
-};
-
-const leaderOf = async (hosts: TestCluster): Promise<string> =>
-  withControl(hosts, MANAGERS[0], async (control) => {
-    const { view } = await control.getCluster({});
-    const { addr } = view!.members.find((m) => m.leader)!;
-    return hosts.layout.nodes.find((n) => addr.startsWith(`${n.ipv4}:`))!.name;
-  });
-
-const measureHostLosses = async (hosts: TestCluster, runs: number): Promise<void> => {
-  for (const [what, victim] of [
-    ["worker", async () => WORKER],
-    ["leader", () => leaderOf(hosts)],
-  ] as const) {
-    const all: Loss[] = [];
-    for (let run = 0; run < runs; run++) all.push(await loseHost(hosts, await victim(), `${what}${run}`));
-    const figures = (of: (loss: Loss) => number) => all.map(of);
-    printFigures(
-      `${what}'s host lost → replicas run elsewhere`,
-      figures((l) => l.replaced),
-      "s",
-      1,
-      SWARM_LOSS,
-    );
-    printFigures(
-      "  host lost → node down",
-      figures((l) => l.down),
-      "s",
-      1,
-    );
-  }
-};
-
-const runs = Number(process.argv[2] ?? 5);
-const lost = Number(process.argv[3] ?? 2);
-await withHosts(NODES, async (hosts) => {
-  await measureStarts(hosts, runs);
-  for (const name of ["node1", "node2", WORKER]) await hosts.startAgent(name);
-  await measureJoins(hosts, runs);
-  for (const name of ["node1", "node2", WORKER]) await stopAgent(hosts, name);
-  await formCluster(hosts, MANAGERS.length);
-  await loadBenchImages(hosts);
-  await withControl(hosts, "node1", (control) => measureNetworks(control, runs));
-  if (lost > 0) await measureHostLosses(hosts, lost);
+const { values: flags } = parseArgs({
+  options: {
+    rounds: { type: "string", default: "5" },
+    losses: { type: "string", default: "2" },
+    replicas: { type: "string", default: "12" },
+  },
 });
+const rounds = parseCount("rounds", flags.rounds, 0);
+const losses = parseCount("losses", flags.losses, 0);
+// Every host needs a replica that it can lose.
+const replicas = parseCount("replicas", flags.replicas, NODES);
+
+const systems = await prepareSystems();
+await compareSystems(systems, { nodes: NODES, rounds }, measureOperations);
+await compareSystems([TSWARM], { nodes: NODES, rounds }, measureTsctl);
+await compareSystems(systems, { nodes: NODES, rounds: losses }, (turn) => measureLosses(turn, replicas));

@@ -1,16 +1,20 @@
-// Measures the memory of the agent, the manager and all processes of a node, which include a conmon for each container.
-// Measures idle nodes, and three nodes with 50 containers each. RSS counts shared pages in every process, PSS divides
-// them among the processes.
-// Usage, as root: node bench/memory.ts
+// Compares the memory of a node with tswarm and Docker Swarm, without that of the containers' own processes. tswarm has an
+// agent, a manager and a conmon for each container. Swarm has dockerd, containerd and a shim for each container.
+// Measures three managers, idle and with containers. RSS counts shared pages in every process, PSS divides them among
+// the processes, including those of the other two nodes.
+// Usage, as root: node bench/memory.ts [--rounds 3] [--containers 50]
+// --containers is the number on each node.
 import { readFileSync } from "node:fs";
-import type { TestCluster } from "#test-cluster/netns/cluster.ts";
+import { join } from "node:path";
+import { parseArgs } from "node:util";
+import type { NodeLayout } from "#test-cluster/netns/layout.ts";
 import { cgroupProcesses, sleep } from "#test-cluster/netns/system.ts";
-import { withCluster } from "./measure/cluster.ts";
-import { printFigures } from "./measure/figures.ts";
-import { createOverlay, idleService, isRunning, watchTasks } from "./measure/tasks.ts";
+import { parseCount } from "./measure/arguments.ts";
+import { MANAGERS, startCluster } from "./measure/engine-nodes.ts";
+import { createOverlay, runService } from "./measure/engine-services.ts";
+import { TSWARM } from "./measure/orchestrators.ts";
+import { compareSystems, prepareSystems, type Turn } from "./measure/side-by-side.ts";
 
-const NODES = 3;
-const CONTAINERS = 50;
 const SETTLE_MS = 5_000;
 
 type Memory = { readonly rss: number; readonly pss: number };
@@ -27,42 +31,36 @@ const memoryOf = (pids: readonly number[]): Memory => {
   return { rss, pss };
 };
 
-/** `peer` is the memory of dockerd, containerd and its shims on one node. */
-const printMemory = (cluster: TestCluster, when: string, peer: Memory | undefined): void => {
-  const { nodes } = cluster.layout;
-  const parts: [string, (name: string, cgroup: string) => number[], Memory | undefined][] = [
-    ["agent", (name) => [cluster.agentPid(name)], undefined],
-    ["manager", (name) => [cluster.managerPid(name)], undefined],
-    ["agent, manager, conmons of a node", (_, cgroup) => cgroupProcesses(`${cgroup}/host`), peer],
-  ];
-  for (const [what, pids, peerMemory] of parts) {
-    const measured = nodes.map(({ name, cgroup }) => memoryOf(pids(name, cgroup)));
-    printFigures(
-      `${when}: ${what}, RSS`,
-      measured.map((m) => m.rss),
-      "MiB",
-      0,
-      peerMemory?.rss,
-    );
-    printFigures(
-      `${when}: ${what}, PSS`,
-      measured.map((m) => m.pss),
-      "MiB",
-      0,
-      peerMemory?.pss || undefined,
-    );
+/** The processes of a host, except for its containers and the process that keeps its namespaces alive. */
+const daemonsOf = (node: NodeLayout): number[] => {
+  const holder = Number(readFileSync(join(node.dir, "holder.pid"), "utf8"));
+  return cgroupProcesses(`${node.cgroup}/host`).filter((pid) => pid !== holder);
+};
+
+const measureMemory = async ({ system, hosts, record }: Turn, when: string): Promise<void> => {
+  await sleep(SETTLE_MS);
+  const recordMemory = (what: string, pids: readonly number[]): void => {
+    const { rss, pss } = memoryOf(pids);
+    record(`${when}: ${what}, RSS`, rss, "MiB");
+    record(`${when}: ${what}, PSS`, pss, "MiB");
+  };
+  for (const node of hosts.layout.nodes) {
+    recordMemory("all processes of a node", daemonsOf(node));
+    if (system !== TSWARM) continue;
+    recordMemory("agent", [hosts.agentPid(node.name)]);
+    recordMemory("manager", [hosts.managerPid(node.name)]);
   }
 };
 
-await withCluster(NODES, async (cluster, control) => {
-  await sleep(SETTLE_MS);
-  printMemory(cluster, "idle", { rss: 133, pss: 0 });
-  const watch = await watchTasks(control);
-  const network = await createOverlay(control, "bench");
-  const { service } = await control.createService({ spec: idleService("bench", network, NODES * CONTAINERS) });
-  const id = service!.id;
-  await watch.until("all running", (tasks) => tasks.filter(isRunning).length === NODES * CONTAINERS, id);
-  await sleep(SETTLE_MS);
-  printMemory(cluster, `${CONTAINERS} containers`, { rss: 840, pss: 270 });
-  watch.close();
+const { values: flags } = parseArgs({
+  options: { rounds: { type: "string", default: "3" }, containers: { type: "string", default: "50" } },
+});
+const rounds = parseCount("rounds", flags.rounds);
+const containers = parseCount("containers", flags.containers);
+
+await compareSystems(await prepareSystems(), { nodes: MANAGERS, rounds }, async (turn) => {
+  const manager = await startCluster(turn.system, turn.hosts);
+  await measureMemory(turn, "idle");
+  await runService(manager, await createOverlay(manager, "bench"), MANAGERS * containers);
+  await measureMemory(turn, `${containers} per node`);
 });

@@ -1,148 +1,108 @@
-// Measures how long it takes to create, scale and remove services, as a client sees it on the watch stream, and the CPU
-// time per replica. The cluster has three nodes, which are all managers. The containers run busybox `sleep` on one
-// overlay network. Docker Swarm's figures were measured in the same way. The largest size is also deployed as a stack.
-// Usage, as root: node bench/services.ts [maximum replicas = 300]
+// Compares how long tswarm and Docker Swarm take to create, scale and remove services, and their CPU time per replica.
+// The cluster has three nodes, which are all managers. The containers run busybox `sleep` on one overlay network.
+// tswarm is also compared with `crun run` alone, for services and for stacks.
+// Usage, as root: node bench/services.ts [--rounds 3] [--replicas 1,10,50,100,300] [--scale 50] [--stack 300]
+// --scale is the size to which a service grows from a fifth of it, --stack the number of tasks in a stack. 0 skips them.
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { type TestCluster, tsctl } from "#test-cluster/netns/cluster.ts";
-import { type Control, cpuSeconds, withCluster } from "./measure/cluster.ts";
+import { parseArgs } from "node:util";
+import { tsctl } from "#test-cluster/netns/cluster.ts";
+import { parseCount } from "./measure/arguments.ts";
+import { cpuSeconds } from "./measure/cluster.ts";
+import { type NextStarts, watchContainerStarts } from "./measure/container-starts.ts";
 import { startWithCrun } from "./measure/crun.ts";
-import { printFigures } from "./measure/figures.ts";
-import {
-  createOverlay,
-  hasEnded,
-  idleService,
-  idleStack,
-  isRunning,
-  type TaskWatch,
-  watchTasks,
-} from "./measure/tasks.ts";
+import type { EngineClient } from "./measure/engine-client.ts";
+import { MANAGERS, startCluster } from "./measure/engine-nodes.ts";
+import { createOverlay, runService, scaleService, untilRemoved, untilRunning } from "./measure/engine-services.ts";
+import { TSWARM } from "./measure/orchestrators.ts";
+import { compareSystems, prepareSystems, type Turn } from "./measure/side-by-side.ts";
+import { idleStack } from "./measure/tasks.ts";
+import { secondsFor, secondsSince } from "./measure/timing.ts";
 
-const NODES = 3;
-/** `create` and `remove` are Docker Swarm's times in seconds. */
-const SIZES: readonly { replicas: number; runs: number; create?: number; remove?: number }[] = [
-  { replicas: 1, runs: 7, create: 1.08, remove: 5.8 },
-  { replicas: 10, runs: 5, create: 3.39 },
-  { replicas: 50, runs: 3, create: 14.1 },
-  { replicas: 100, runs: 3, create: 24.7, remove: 15.2 },
-  { replicas: 300, runs: 2 },
-];
-const SCALE_RUNS = 3;
-const STACK = { tasks: 300, services: [1, 10], runs: 3 };
-const SWARM_CPU = 0.42;
+const STACK_SERVICES = [1, 10];
 
-type Bench = {
-  readonly cluster: TestCluster;
-  readonly control: Control;
-  readonly watch: TaskWatch;
-  readonly network: string;
+type Bench = Turn & { readonly manager: EngineClient; readonly network: string; readonly nextStarts: NextStarts };
+
+const removeService = async ({ hosts, manager }: Bench, id: string): Promise<void> => {
+  await manager.delete(`/services/${id}`);
+  await untilRemoved(hosts, 0);
 };
 
-const create = async ({ control, watch, network }: Bench, replicas: number): Promise<{ id: string; s: number }> => {
-  const at = performance.now();
-  const { service } = await control.createService({ spec: idleService("bench", network, replicas) });
-  const id = service!.id;
-  const all = await watch.until(`${replicas} running`, (t) => t.filter(isRunning).length === replicas, id);
-  return { id, s: (all - at) / 1000 };
+const measureService = async (bench: Bench, replicas: number): Promise<void> => {
+  const { system, hosts, record, manager, network, nextStarts } = bench;
+  const cpuBefore = cpuSeconds(hosts);
+  const start = performance.now();
+  const id = await runService(manager, network, replicas, nextStarts(replicas));
+  const seconds = secondsSince(start);
+  const cpu = cpuSeconds(hosts) - cpuBefore;
+  const size = `service of ${replicas}`;
+  record(`${size}: create → all running`, seconds, "s");
+  record(`${size}: CPU time of all nodes per replica`, (1000 * cpu) / replicas, "ms");
+  record(`${size}: remove → tasks and containers removed`, await secondsFor(() => removeService(bench, id)), "s");
+  if (system !== TSWARM) return;
+  const floor = await startWithCrun(replicas);
+  record(`${size}: time to create, as a multiple of that of \`crun run\``, seconds / floor.s, "×");
+  // Other processes on the machine influence this one less.
+  record(`${size}: CPU time, as a multiple of that of \`crun run\``, cpu / floor.cpu, "×");
 };
 
-const remove = async ({ control, watch }: Bench, id: string): Promise<number> => {
-  const at = performance.now();
-  await control.removeService({ ref: id });
-  return ((await watch.until("removed", (t) => t.length === 0, id)) - at) / 1000;
+const measureScaling = async (bench: Bench, large: number): Promise<void> => {
+  const { hosts, record, manager, network, nextStarts } = bench;
+  const small = Math.floor(large / 5) || 1;
+  const id = await runService(manager, network, small, nextStarts(small));
+  const growing = await secondsFor(() => scaleService(manager, id, large, nextStarts(large - small)));
+  record(`scale ${small} → ${large}: all running`, growing, "s");
+  const start = performance.now();
+  await scaleService(manager, id, small);
+  record(`scale ${large} → ${small}: tasks stopped`, secondsSince(start), "s");
+  await untilRemoved(hosts, small);
+  record(`scale ${large} → ${small}: tasks and containers removed`, secondsSince(start), "s");
+  await removeService(bench, id);
 };
 
-const scale = async (
-  { control, watch }: Bench,
-  id: string,
-  replicas: number,
-): Promise<{ s: number; removed: number }> => {
-  const { service } = await control.getService({ ref: id });
-  const spec = { ...service!.spec!, replicas };
-  const at = performance.now();
-  await control.updateService({ id, version: service!.meta!.version, spec, rollback: false });
-  const settled = await watch.until(
-    `${replicas} running`,
-    (t) => t.every((x) => isRunning(x) || hasEnded(x)) && t.filter(isRunning).length === replicas,
-    id,
-  );
-  const removed = await watch.until("records removed", (t) => t.length === replicas, id);
-  return { s: (settled - at) / 1000, removed: (removed - at) / 1000 };
-};
-
-/** The seconds from the start of `tsctl stack deploy` until all tasks run. Removes the stack afterwards. */
-const deployStack = async ({ cluster, watch }: Bench, services: number): Promise<number> => {
-  const node = cluster.layout.nodes[0]!;
+const measureStack = async (bench: Bench, services: number, tasks: number): Promise<void> => {
+  const { hosts, record, manager, nextStarts } = bench;
+  const node = hosts.layout.nodes[0]!;
+  const replicas = Math.floor(tasks / services);
   const file = join(node.dir, "stack.json");
-  writeFileSync(file, JSON.stringify(idleStack(services, STACK.tasks / services)));
-  const at = performance.now();
+  writeFileSync(file, JSON.stringify(idleStack(services, replicas)));
+  const floor = await startWithCrun(services * replicas);
+  const start = performance.now();
+  const started = nextStarts(services * replicas);
   tsctl(node, "stack", "deploy", "--detach", "-c", file, "bench");
-  const all = await watch.until("the stack runs", (t) => t.filter(isRunning).length === STACK.tasks);
+  await started;
+  await untilRunning(manager, services * replicas);
+  const seconds = secondsSince(start);
+  const size = `stack of ${services} × ${replicas}`;
+  record(`${size}: tsctl stack deploy → all running`, seconds, "s");
+  record(`${size}: time, as a multiple of that of \`crun run\``, seconds / floor.s, "×");
   tsctl(node, "stack", "rm", "bench");
-  await watch.until("removed", (t) => t.length === 0);
-  return (all - at) / 1000;
+  await untilRemoved(hosts, 0);
 };
 
-const benchStack = async (bench: Bench, services: number): Promise<void> => {
-  const times: number[] = [];
-  const ratios: number[] = [];
-  for (let run = 0; run < STACK.runs; run++) {
-    const floor = await startWithCrun(STACK.tasks);
-    times.push(await deployStack(bench, services));
-    ratios.push(times.at(-1)! / floor.s);
-  }
-  printFigures(`stack deploy → all running, ${services} × ${STACK.tasks / services} tasks`, times, "s", 2);
-  printFigures("  time, as a multiple of that of `crun run`", ratios, "×", 2);
-};
+const { values: flags } = parseArgs({
+  options: {
+    rounds: { type: "string", default: "3" },
+    replicas: { type: "string", default: "1,10,50,100,300" },
+    scale: { type: "string", default: "50" },
+    stack: { type: "string", default: "300" },
+  },
+});
+const rounds = parseCount("rounds", flags.rounds);
+const sizes = flags.replicas.split(",").map((size) => parseCount("replicas", size));
+const scaledSize = flags.scale === "0" ? 0 : parseCount("scale", flags.scale, 2);
+const stackTasks = parseCount("stack", flags.stack, 0);
 
-const maxReplicas = Number(process.argv[2] ?? 300);
-await withCluster(NODES, async (cluster, control) => {
-  const watch = await watchTasks(control);
-  const bench = { cluster, control, watch, network: await createOverlay(control, "bench") };
-  // Warm up: the first container on a node compiles the seccomp filter, and the first one on an overlay creates its
-  // namespace.
-  await remove(bench, (await create(bench, NODES)).id);
-  for (const size of SIZES.filter((s) => s.replicas <= maxReplicas)) {
-    const created: number[] = [];
-    const removed: number[] = [];
-    const cpu: number[] = [];
-    const ratios: number[] = [];
-    const cpuRatios: number[] = [];
-    for (let run = 0; run < size.runs; run++) {
-      const floor = await startWithCrun(size.replicas);
-      const before = cpuSeconds(cluster);
-      const { id, s } = await create(bench, size.replicas);
-      created.push(s);
-      const used = cpuSeconds(cluster) - before;
-      cpu.push(used / size.replicas);
-      ratios.push(s / floor.s);
-      cpuRatios.push(used / floor.cpu);
-      removed.push(await remove(bench, id));
-    }
-    printFigures(`create → all running, ${size.replicas} replicas`, created, "s", 2, size.create);
-    printFigures("  CPU time of all nodes per replica", cpu, "s", 3, SWARM_CPU);
-    printFigures("  time, as a multiple of that of `crun run`", ratios, "×", 2);
-    // Other processes on the machine influence this one less.
-    printFigures("  CPU time, as a multiple of that of `crun run`", cpuRatios, "×", 2);
-    printFigures("  remove → all removed", removed, "s", 2, size.remove);
-  }
-  if (maxReplicas >= 50) {
-    const { id } = await create(bench, 10);
-    const up: number[] = [];
-    const down: number[] = [];
-    const removed: number[] = [];
-    for (let run = 0; run < SCALE_RUNS; run++) {
-      up.push((await scale(bench, id, 50)).s);
-      const less = await scale(bench, id, 10);
-      down.push(less.s);
-      removed.push(less.removed);
-    }
-    printFigures("scale 10 → 50", up, "s", 2, 9.7);
-    printFigures("scale 50 → 10, containers stopped", down, "s", 2, 4.3);
-    printFigures("  task records removed", removed, "s", 2, 9.2);
-    await remove(bench, id);
-  }
-  await control.removeNetwork({ ref: bench.network });
-  if (maxReplicas >= STACK.tasks) for (const services of STACK.services) await benchStack(bench, services);
-  watch.close();
+await compareSystems(await prepareSystems(), { nodes: MANAGERS, rounds }, async (turn) => {
+  const manager = await startCluster(turn.system, turn.hosts);
+  const network = await createOverlay(manager, "bench");
+  const bench = { ...turn, manager, network, nextStarts: await watchContainerStarts(turn.hosts) };
+  // Warm up: the first container on a node has one-time costs, such as compiling the seccomp filter.
+  await removeService(bench, await runService(manager, network, MANAGERS));
+  for (const replicas of sizes) await measureService(bench, replicas);
+  if (scaledSize > 0) await measureScaling(bench, scaledSize);
+  if (turn.system !== TSWARM) return;
+  // The network of the stack has the same subnet.
+  await manager.delete(`/networks/${network}`);
+  for (const services of STACK_SERVICES) if (services <= stackTasks) await measureStack(bench, services, stackTasks);
 });

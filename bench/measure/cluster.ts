@@ -3,31 +3,50 @@
 import { ControlDefinition } from "#proto/gen/control.ts";
 import { createClient, openChannel, type RpcClient } from "#proto/rpc/client.ts";
 import { ensureImages } from "#test-cluster/images/images.ts";
-import { createCluster, findCluster, type TestCluster } from "#test-cluster/netns/cluster.ts";
+import { type ClusterOptions, createCluster, findCluster, type TestCluster } from "#test-cluster/netns/cluster.ts";
 import { formCluster, loadImages } from "#test-cluster/netns/form.ts";
+import { sleep } from "#test-cluster/netns/system.ts";
 import { cpuSecondsOf } from "./cpu-time.ts";
 
-const NAME = "tswbench";
-const NUMBER = 81;
+const DEFAULT_IDENTITY = { name: "tswbench", number: 81 };
+const SIGNALS = ["SIGINT", "SIGTERM", "SIGHUP"] as const;
+/** How long an interrupted benchmark may take to notice that its hosts are gone. */
+const GRACE_MS = 3_000;
 
 export type Control = RpcClient<ControlDefinition>;
 
-/** Runs `bench` with new hosts on which no agent runs yet, and removes them. */
-export const withHosts = async (nodes: number, bench: (hosts: TestCluster) => Promise<void>): Promise<void> => {
-  await findCluster(NAME)?.down();
-  const cluster = await createCluster({ name: NAME, number: NUMBER, nodes });
-  const stop = (): void => void cluster.down().finally(() => process.exit(1));
-  process.once("SIGINT", stop).once("SIGTERM", stop);
+/** Runs `bench` with new hosts on which no agent runs yet, and removes them. After a signal it then ends the process. */
+export const withHosts = async (
+  nodes: number,
+  bench: (hosts: TestCluster) => Promise<void>,
+  identity: Pick<ClusterOptions, "name" | "number"> = DEFAULT_IDENTITY,
+): Promise<void> => {
+  const interruption = Promise.withResolvers<void>();
+  let isInterrupted = false;
+  const interrupt = (): void => {
+    isInterrupted = true;
+    interruption.resolve();
+  };
+  for (const signal of SIGNALS) process.on(signal, interrupt);
+  await findCluster(identity.name)?.down();
+  const finished = createCluster({ ...identity, nodes }).then(bench);
   try {
-    await bench(cluster);
+    await Promise.race([finished, interruption.promise]);
   } finally {
-    await cluster.down();
-    process.off("SIGINT", stop).off("SIGTERM", stop);
+    const cluster = findCluster(identity.name);
+    await cluster?.down();
+    if (isInterrupted) {
+      // The benchmark was still running, and may have started something during the removal.
+      await Promise.race([finished.catch(() => {}), sleep(GRACE_MS)]);
+      await cluster?.down();
+      process.exit(1);
+    }
+    for (const signal of SIGNALS) process.off(signal, interrupt);
   }
 };
 
 /** Loads the images for the containers of benchmarks on all nodes. */
-export const loadBenchImages = async (cluster: TestCluster): Promise<void> => {
+const loadBenchImages = async (cluster: TestCluster): Promise<void> => {
   const { images } = await ensureImages();
   loadImages(
     cluster,

@@ -1,4 +1,4 @@
-// Prints the results of several runs as minimum, median and maximum, with Docker Swarm's figure for comparison.
+// Prints the results of several runs as minimum, median and maximum.
 
 export type Spread = { readonly min: number; readonly median: number; readonly max: number };
 
@@ -11,16 +11,9 @@ export const spread = (values: readonly number[]): Spread => {
   return { min: sorted[0]!, median, max: sorted.at(-1)! };
 };
 
-/** Prints min / median / max of `values`, and Swarm's figure as a multiple of the median. */
-export const printFigures = (
-  what: string,
-  values: readonly number[],
-  unit: string,
-  digits = 2,
-  swarm?: number,
-): void => {
+/** Prints min / median / max of `values`. */
+export const printFigures = (what: string, values: readonly number[], unit: string, digits = 2): void => {
   const { min, median, max } = spread(values);
   const figures = [min, median, max].map((v) => v.toFixed(digits)).join(" / ");
-  const comparison = swarm === undefined ? "" : `   Swarm: ${swarm} ${unit} (${(swarm / median).toFixed(1)} ×)`;
-  console.log(`${what.padEnd(44)} ${figures.padStart(24)} ${unit}${comparison}`);
+  console.log(`${what.padEnd(44)} ${figures.padStart(24)} ${unit}`);
 };

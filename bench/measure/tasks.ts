@@ -6,12 +6,12 @@ import type { Control } from "./cluster.ts";
 const LIMIT_MS = 180_000;
 
 /** Large enough for 300 tasks and those that they replace. */
-const SUBNET = "10.77.0.0/20";
+export const SUBNET = "10.77.0.0/20";
 
-const IMAGE = "localhost/busybox:1";
-const COMMAND = ["sleep", "infinity"];
+export const IMAGE = "localhost/busybox:1";
+export const COMMAND = ["sleep", "infinity"];
 /** `sleep` ignores SIGTERM, because it is the first process of its PID namespace. */
-const STOP_SIGNAL = "SIGKILL";
+export const STOP_SIGNAL = "SIGKILL";
 
 export type TaskWatch = {
   /** Waits until the condition holds for the service's tasks (default: all), and returns the time (performance.now). */
@@ -20,7 +20,6 @@ export type TaskWatch = {
 };
 
 export const isRunning = (task: Task): boolean => task.status?.state === TaskState.TASK_RUNNING;
-export const hasEnded = (task: Task): boolean => (task.status?.state ?? 0) > TaskState.TASK_RUNNING;
 
 export const watchTasks = async (control: Control): Promise<TaskWatch> => {
   const tasks = new Map<string, Task>();
