@@ -5,9 +5,11 @@ NODES ?= 3
 MANAGERS ?= $(if $(filter 1 2,$(NODES)),1,3)
 NODEJS := node_modules/node/bin/node
 MOCHA := $(NODEJS) node_modules/mocha/bin/mocha.js
+TESTS := $(NODEJS) test-cluster/runner/main.ts
 PACKAGES := crun conmon nftables libnftables1 iproute2 iputils-ping tcpdump dnsutils dnsmasq-base curl iperf3 busybox-static conntrack jq protobuf-compiler procps util-linux tini openssh-client dropbear-bin man-db skopeo xz-utils bzip2 buildah python3-docker ca-certificates openssl
 # To compile the C programs in node-agent/runtime
 BUILD_PACKAGES := gcc libc6-dev
+TEST_PACKAGES := chromium
 VM_PACKAGES := qemu-system-x86 nbdkit socat openssh-client erofs-utils e2fsprogs mmdebstrap
 # From conda-forge, because Debian has no such packages, or old ones
 DOCKER_CLIENTS := docker-cli=29.5.2 docker-compose=5.5.1 docker-buildx=0.34.1 traefik=3.7.1
@@ -22,10 +24,10 @@ missing=; for p in $(1); do dpkg-query -W -f '$${Status}' $$p 2>/dev/null | grep
 endef
 
 .PHONY: help install build deb up down node-kill node-start node-cut node-heal node-run vm-up vm-down vm-packages vagrant-box images unit test \
-	docker-clients verify vm-test install-test check bench sim nemesis nemesis-agents clean root
+	test-packages test-clients docker-clients verify vm-test install-test check bench sim nemesis nemesis-agents clean root
 
 help: ## List all targets
-	@grep -hE '^[a-z-]+:.*##' Makefile | sed 's/:.*##/\t/' | expand -t 16
+	@grep -hE '^[a-z-]+:.*##' Makefile | sed 's/:.*##/\t/' | expand -t 22
 
 root:
 	@[ "$$(id -u)" = 0 ] || { echo "tswarm needs root to create namespaces, links and mounts. Run: sudo make $(MAKECMDGOALS)"; exit 1; }
@@ -82,9 +84,9 @@ vm-down: down ## Like `make down`
 vm-packages: root install
 	@$(call apt_install,$(VM_PACKAGES))
 
-docker-clients: ## Install docker, Compose, buildx and Traefik for the tests in build/docker-clients (needs micromamba)
+docker-clients: ## Install docker, Compose, buildx and Traefik for test-clients in build/docker-clients (needs micromamba)
 	@[ "$$(cat build/docker-clients/.installed 2>/dev/null)" != "$(DOCKER_CLIENTS)" ] || exit 0; \
-	command -v micromamba >/dev/null || { echo "micromamba is missing. The tests need it to install Docker's clients from conda-forge." \
+	command -v micromamba >/dev/null || { echo "micromamba is missing. make test-clients needs it to install Docker's newest clients from conda-forge." \
 	  "Install it: https://mamba.readthedocs.io/en/latest/installation/micromamba-installation.html" >&2; exit 1; }; \
 	rm -rf build/docker-clients && \
 	micromamba create --yes --quiet --prefix "$(CURDIR)/build/docker-clients" --override-channels --channel conda-forge $(DOCKER_CLIENTS) && \
@@ -99,36 +101,18 @@ check: build ## Check types, style, import rules, generated files, and links and
 	@$(NODEJS) scripts/proto.ts --check
 	@$(NODEJS) scripts/references.ts --check
 
-# The tests in these folders need neither root nor a cluster, except for the ignored files. These need root, or several
-# seconds because they start processes and servers.
-UNIT := "{base,proto,specs,control-plane,dashboard,engine-api,tsctl,scripts}/**/*.test.ts" "net/{model,ipam,plan,codec}/**/*.test.ts" net/flows/counts.test.ts "test-cluster/**/mutants.test.ts" \
-	"node-agent/{flows,logs,membership/state,runtime/oci,session,task}/**/*.test.ts" node-agent/reconcile/container-spec.test.ts \
-	--ignore base/node/last-record.test.ts --ignore scripts/test-watchdog.test.ts --ignore "control-plane/{raft-host/raft-log,recovery/main}.test.ts" \
-	--ignore "node-agent/{logs/{forward-log,rotate,tcp-connection},session/session}.test.ts" --ignore "proto/rpc/{listener,security}.test.ts"
+unit: install ## Run the tests of pure code, without root
+	@$(TESTS) unit
 
-unit: install ## Run the tests of pure code, without root (about 30 seconds on two cores)
-	@$(MOCHA) --parallel --jobs 3 $(UNIT)
+test-packages: root build
+	@$(call apt_install,$(TEST_PACKAGES))
+	@$(NODEJS) test-cluster/runner/prepare.ts
 
-# Tests of whole clusters take longest, and mostly wait. So the others run beside them: first those of components, and then,
-# with low priority, those that compute all the time (simulations with their own clock, and an emulated machine).
-COMPUTING := test-cluster/{{sim,control-sim,fuzz}/**/*,vm/encrypted-overlay}.test
+test: root test-packages check ## Run all checks, and the tests that every change must pass
+	@$(TESTS) unit simulators components clusters
 
-test: vm-packages docker-clients check ## Run all checks and tests
-	@$(call apt_install,chromium)
-	@mkdir -p build
-	@{ $(MOCHA) --ignore "test-cluster/**"; status=$$?; nice -n 19 $(MOCHA) "$(COMPUTING).ts" && exit $$status; } >build/beside.log 2>&1 & \
-	$(MOCHA) "test-cluster/**/*.test.ts" --ignore "test-cluster/machines/**" --ignore "$(COMPUTING).ts"; status=$$?; \
-	wait $$! || status=1; cat build/beside.log; exit $$status
-
-VM_TESTS = $(wildcard node-agent/runtime/*.test.ts net/kernel/*.test.ts net/exec/*.vm.test.ts test-cluster/machines/*.test.ts) \
-	net/flows/counter.test.ts net/exec/encrypted-overlay.test.ts net/exec/nat-overlay.test.ts node-agent/networking/encrypted-networks.test.ts
-
-vm-test: vm-packages build ## Run the tests that need Debian's kernel or cgroup v2, or FILES, in virtual machines
-	@$(NODEJS) test-cluster/vm/main.ts test $(or $(FILES),$(VM_TESTS))
-	@[ -n "$(FILES)" ] || $(MAKE) install-test
-
-install-test: vm-packages deb ## Install, upgrade and remove the Debian package in a virtual machine with systemd. Part of vm-test
-	@$(MOCHA) --no-config --timeout 1200000 test-cluster/install/machine.ts
+test-clients: root test-packages docker-clients ## Test with the newest docker, Compose, buildx and Traefik (needs micromamba)
+	@$(TESTS) clients
 
 bench: root build ## Run all benchmarks
 	@$(call apt_install,chromium iptables)
@@ -148,18 +132,54 @@ part = $(shell expr \( $(1) \* $(PERCENT) + 99 \) / 100)
 
 CORES = $(shell nproc)
 
-verify: root build ## Run simulations, fuzzing and fault injection for about an hour, or for PERCENT of that time
-	@$(call apt_install,strace)
-	@THOROUGH=1 $(MAKE) unit
+VERIFY := $(addprefix verify-,mutants raft control properties fuzz network scale faults interruptions clusters install vm)
+.PHONY: $(VERIFY)
+
+verify: root ## Run all targets verify-*. PERCENT (100) shortens those that repeat something
+	@failed=; for target in $(VERIFY); do echo "==== $$target"; $(MAKE) --no-print-directory $$target || failed="$$failed $$target"; done; \
+	[ -z "$$failed" ] || { echo "failed:$$failed"; exit 1; }
+
+verify-mutants: install ## Check that the simulators find bugs that are planted in raft and the control plane
+	@$(TESTS) mutants
+
+verify-raft: install ## Simulate raft with 3,000 seeds
 	@$(NODEJS) test-cluster/sim/main.ts --first 1 --seeds $(call part,3000)
-	@$(NODEJS) test-cluster/sim/main.ts --mutants
-	@THOROUGH=1 $(MOCHA) --timeout 0 -g mutants test-cluster/control-sim/control-sim.test.ts
+
+verify-control: install ## Simulate the control plane with 1,000 seeds
 	@seq $(CORES) | xargs -P $(CORES) -I {} \
 		$(NODEJS) test-cluster/control-sim/main.ts --first {} --step $(CORES) --seeds $(call part,1000 / $(CORES))
-	@FUZZ_SECONDS=$(call part,300) FUZZ_SEED=$$(date +%s) $(MOCHA) --timeout 0 test-cluster/fuzz/decoders.test.ts
+
+verify-properties: install ## Run the unit tests with five times as many random cases
+	@THOROUGH=1 $(TESTS) unit
+
+verify-fuzz: install ## Fuzz all decoders
+	@FUZZ_SECONDS=$(call part,300) $(TESTS) fuzz
+
+verify-network: root build ## Damage the kernel's networking at random, and check its repair
 	@ROUNDS=$(call part,100) STRIDE=1 $(MOCHA) --timeout 0 net/exec/random-damage.test.ts net/exec/backend-sets.test.ts
+
+verify-scale: test-packages ## Test large services, many nodes and large streams
+	@$(TESTS) scale
+
+verify-faults: test-packages ## Inject faults into managers and agents
+	@$(TESTS) faults
+	@$(MAKE) --no-print-directory nemesis nemesis-agents MINUTES=$(call part,8)
+
+verify-interruptions: test-packages ## Kill clients and the agent at each step of a request, and look for leftovers
+	@$(call apt_install,strace)
 	@$(NODEJS) test-cluster/interruptions/main.ts --steps $(PERCENT) --kills $(call part,12) --containers $(call part,500)
-	@$(MAKE) nemesis nemesis-agents MINUTES=$(call part,8)
+
+verify-clusters: test-packages ## Run the tests of clusters with the default timers and all repetitions
+	@THOROUGH=1 $(TESTS) clusters
+
+verify-install: test-packages vm-packages deb ## Install, upgrade and remove the Debian package, also in machines with systemd
+	@$(TESTS) install
+
+verify-vm: test-packages vm-packages ## Run the tests that need Debian's kernel or cgroup v2, or FILES, in virtual machines
+	@$(NODEJS) test-cluster/vm/main.ts test $(or $(FILES),$$($(TESTS) --list vm))
+
+install-test: verify-install
+vm-test: verify-vm $(if $(FILES),,verify-install)
 
 clean: down ## Stop the cluster, and remove the build and node_modules
 	rm -rf dist build node_modules

@@ -99,6 +99,7 @@ const ALLOWED: Readonly<Record<string, readonly string[]>> = {
     "test-cluster",
   ],
   scripts: [
+    "test-cluster/runner/results.ts",
     "base",
     "proto",
     "specs",

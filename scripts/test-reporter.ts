@@ -1,34 +1,41 @@
-// Mocha's reporter for all tests: dots, each failure as soon as it happens, and the slowest files at the end. A failure's
-// first line begins with "FAILED", so that `.ci/run` can repeat it at the end of a long log.
+// Mocha's reporter for all tests: dots, and each failure as soon as it happens. With the option `results=FILE`, it also
+// writes the results for test-cluster/runner.
+import { writeFileSync } from "node:fs";
 import { relative } from "node:path";
+import { inspect } from "node:util";
 import { type MochaOptions, Runner, reporters, type Test } from "mocha";
+import type { Failure, TestResults } from "#test-cluster/runner/results.ts";
 import { watchTests } from "./test-watchdog.ts";
 
-const { EVENT_HOOK_END, EVENT_RUN_END, EVENT_TEST_END, EVENT_TEST_FAIL } = Runner.constants;
-const SLOW_SECONDS = 30;
+const { EVENT_RUN_END, EVENT_TEST_FAIL, EVENT_TEST_PASS } = Runner.constants;
+
+const fileOf = ({ file, parent }: Test): string | undefined => {
+  const path = file ?? parent?.file;
+  return path ? relative(process.cwd(), path) : undefined;
+};
+
+const describeError = (error: Error): string =>
+  `${error.stack ?? error}${error.cause === undefined ? "" : `\n    caused by ${inspect(error.cause, { depth: 0 })}`}`;
 
 export default class TestReporter extends reporters.Dot {
   constructor(runner: Runner, options: MochaOptions) {
     super(runner, options);
     // In parallel mode, tests run in other processes.
     if (!options.parallel) watchTests(runner);
-    const secondsOf = new Map<string, number>();
-    let last = Date.now();
-    const count = ({ file, parent }: Pick<Test, "file" | "parent">): void => {
-      const name = relative(process.cwd(), file ?? parent?.file ?? "");
-      const now = Date.now();
-      secondsOf.set(name, (secondsOf.get(name) ?? 0) + (now - last) / 1000);
-      last = now;
-    };
-    runner.on(EVENT_TEST_END, count);
-    runner.on(EVENT_HOOK_END, count);
+    const passed: Record<string, number> = {};
+    const failures: Failure[] = [];
+    runner.on(EVENT_TEST_PASS, (test) => {
+      const file = fileOf(test) ?? "";
+      passed[file] = (passed[file] ?? 0) + 1;
+    });
     runner.on(EVENT_TEST_FAIL, (test, error) => {
-      process.stdout.write(`\nFAILED at ${new Date().toISOString()} ${test.fullTitle()}: ${error.stack ?? error}\n`);
+      const failure = { file: fileOf(test), title: test.fullTitle(), error: describeError(error) };
+      failures.push(failure);
+      process.stdout.write(`\nFAILED at ${new Date().toISOString()} ${failure.title}: ${failure.error}\n`);
     });
     runner.once(EVENT_RUN_END, () => {
-      const slow = [...secondsOf].filter(([, seconds]) => seconds >= SLOW_SECONDS).sort(([, a], [, b]) => b - a);
-      if (slow.length > 0) process.stdout.write("  Slowest files, in seconds:\n");
-      for (const [name, seconds] of slow) process.stdout.write(`  ${seconds.toFixed(0).padStart(5)} ${name}\n`);
+      const path: string | undefined = options.reporterOptions?.results;
+      if (path !== undefined) writeFileSync(path, JSON.stringify({ passed, failures } satisfies TestResults));
     });
   }
 }

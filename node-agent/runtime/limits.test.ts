@@ -1,5 +1,5 @@
 // Tests how the kernel enforces a container's limits. They run with the host's version of cgroups, and with v2 in `make
-// vm-test`.
+// verify-vm`.
 
 import { execFileSync } from "node:child_process";
 import { existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";

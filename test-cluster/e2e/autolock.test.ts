@@ -3,8 +3,8 @@
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "chai";
-import { eventually, list, ROOT, refused, startCluster } from "#test-cluster/e2e/fixture.ts";
-import { findCluster, type TestCluster, tsctl } from "#test-cluster/netns/cluster.ts";
+import { eventually, list, ROOT, refused, startCluster, tsctl } from "#test-cluster/e2e/fixture.ts";
+import { findCluster, type TestCluster } from "#test-cluster/netns/cluster.ts";
 import { type LiveContainer, liveContainers } from "#test-cluster/netns/containers.ts";
 import { type Footprint, footprint } from "#test-cluster/netns/footprint.ts";
 import { run } from "#test-cluster/netns/system.ts";

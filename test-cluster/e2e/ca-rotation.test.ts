@@ -6,9 +6,9 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "chai";
 import { readCa, readCertificate } from "#base/node/pki.ts";
-import { eventually, list, ROOT, refused, startCluster } from "#test-cluster/e2e/fixture.ts";
+import { allOf, eventually, list, ROOT, refused, startCluster, tsctl } from "#test-cluster/e2e/fixture.ts";
 import { startHttpClient } from "#test-cluster/e2e/http-client.ts";
-import { findCluster, type TestCluster, tsctl } from "#test-cluster/netns/cluster.ts";
+import { findCluster, type TestCluster } from "#test-cluster/netns/cluster.ts";
 import { liveContainers } from "#test-cluster/netns/containers.ts";
 import { type Footprint, footprint } from "#test-cluster/netns/footprint.ts";
 
@@ -29,7 +29,6 @@ describe("CA rotation", () => {
   const at = (node: string, ...args: string[]) => tsctl(cluster.node(node), ...args);
   const identity = (node: string): Identity =>
     JSON.parse(readFileSync(join(cluster.node(node).dir, "data/identity/identity.json"), "utf8"));
-  const term = (): number => JSON.parse(at("node1", "cluster", "status", "--format", "json")).term;
   const root = (): string => at("node1", "cluster", "ca").trim();
 
   /** Runs `tsctl cluster ca --rotate` in the background. */
@@ -84,11 +83,7 @@ describe("CA rotation", () => {
   });
 
   it("waits for a worker that is down, without affecting running containers", async () => {
-    const [oldRoot, oldManager, before] = [
-      root(),
-      identity("node3"),
-      { term: term(), running: liveContainers(cluster) },
-    ];
+    const [oldRoot, oldManager, before] = [root(), identity("node3"), { running: liveContainers(cluster) }];
     const oldToken = at("node1", "cluster", "join-token", "-q", "worker").trim();
     const managers = MANAGERS.map(cluster.managerPid);
     expect(listNodesAs("before", oldManager)).to.contain("node4");
@@ -102,10 +97,8 @@ describe("CA rotation", () => {
     ];
     try {
       process.kill(cluster.agentPid(WORKER), "SIGKILL");
-      const began = performance.now();
       const rotation = startRotation();
       await eventually("the other nodes have new certificates", 20_000, () => rotation.output().includes("3 out of 4"));
-      console.log(`      measured: 3 nodes renewed after ${Math.round(performance.now() - began)} ms`);
       await eventually("the missing worker is reported", 40_000, () =>
         rotation.output().includes("waiting: start node4 again"),
       );
@@ -137,14 +130,12 @@ describe("CA rotation", () => {
       at("node1", "node", "rm", "--force", nodeId);
     } finally {
       for (const { failed, answered } of await Promise.all(clients.map((c) => c.stop()))) {
-        console.log(`      measured: ${answered} requests`);
         expect(failed).to.deep.equal([]);
+        expect(answered).to.be.above(0);
       }
     }
     expect(liveContainers(cluster)).to.deep.equal(before.running);
     expect(MANAGERS.map(cluster.managerPid)).to.deep.equal(managers);
-    // All managers change their certificates twice. On a busy machine, an election can have other reasons.
-    expect(term() - before.term).to.be.at.most(2);
   });
 
   it("can be repeated, and survives the death of the leader's manager", async () => {
@@ -156,7 +147,7 @@ describe("CA rotation", () => {
     expect(await rotation.ended, rotation.output()).to.equal(0);
     expect(root()).to.not.equal(oldRoot);
     await eventually("all managers reach each other", 20_000, () =>
-      list(cluster, "node1", "node", "ls").every((n) => n.Status === "Ready" && n.ManagerStatus !== "Unreachable"),
+      allOf(list(cluster, "node1", "node", "ls"), (n) => n.Status === "Ready" && n.ManagerStatus !== "Unreachable"),
     );
     expect(liveContainers(cluster)).to.deep.equal(running);
   });

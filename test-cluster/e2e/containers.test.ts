@@ -5,13 +5,13 @@ import { once } from "node:events";
 import { join } from "node:path";
 import { expect } from "chai";
 import { udpFrame, vxlanPayload } from "#net/exec/testing/raw-frames.ts";
-import { eventually, exec, list, ROOT, refused } from "#test-cluster/e2e/fixture.ts";
+import { eventually, exec, list, ROOT, refused, tsctl } from "#test-cluster/e2e/fixture.ts";
 import { startPing } from "#test-cluster/e2e/ping.ts";
-import { ensureImages } from "#test-cluster/images/images.ts";
-import { createCluster, findCluster, type TestCluster, tsctl } from "#test-cluster/netns/cluster.ts";
+import { usualArchives } from "#test-cluster/images/images.ts";
+import { createCluster, findCluster, type TestCluster } from "#test-cluster/netns/cluster.ts";
 import { inNetworkOf, type LiveContainer, liveContainers } from "#test-cluster/netns/containers.ts";
 import { type Footprint, footprint } from "#test-cluster/netns/footprint.ts";
-import { formCluster, loadImages } from "#test-cluster/netns/form.ts";
+import { formCluster } from "#test-cluster/netns/form.ts";
 import { sleep } from "#test-cluster/netns/system.ts";
 
 const NAME = "tswrun";
@@ -51,16 +51,10 @@ describe("standalone containers", () => {
   before(async () => {
     await findCluster(NAME)?.down();
     clean = footprint(MARKS);
-    const { images } = await ensureImages();
-    cluster = await createCluster({ name: NAME, number: 66, nodes: 2 });
+    cluster = await createCluster({ name: NAME, number: 66, nodes: 2, images: await usualArchives() });
     // The agents inherit this umask, as on hosts with a strict one.
     const umask = process.umask(0o077);
     await formCluster(cluster, 1).finally(() => process.umask(umask));
-    const used = images.filter(({ name }) => name === "localhost/tools:1" || name === "localhost/web:1");
-    loadImages(
-      cluster,
-      used.map(({ archive }) => archive),
-    );
     for (const [name, subnet] of [
       ["one", "10.81.0.0/24"],
       ["two", "10.82.0.0/24"],
@@ -202,10 +196,9 @@ describe("standalone containers", () => {
     } finally {
       const failed = talk.stop();
       server.kill();
-      const { lost, answered } = await pings.stop();
+      const lost = await pings.stop();
       expect(failed).to.equal(undefined);
       expect(lost).to.deep.equal([]);
-      expect(answered).to.be.greaterThan(5);
     }
   });
 

@@ -8,8 +8,8 @@ import { unpackPackage } from "#base/testing/debian-package.ts";
 import { freePort } from "#base/testing/free-port.ts";
 import { conformanceProblems } from "#engine-api/testing/conformance.ts";
 import { type RecordingProxy, startRecordingProxy } from "#engine-api/testing/recording-proxy.ts";
-import { eventually, startCluster } from "#test-cluster/e2e/fixture.ts";
-import { type TestCluster, tsctl } from "#test-cluster/netns/cluster.ts";
+import { eventually, startCluster, tsctl } from "#test-cluster/e2e/fixture.ts";
+import type { TestCluster } from "#test-cluster/netns/cluster.ts";
 
 const STACK = `
 services:

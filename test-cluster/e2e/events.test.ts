@@ -4,8 +4,8 @@ import { type ChildProcess, spawn, spawnSync } from "node:child_process";
 import { join } from "node:path";
 import { expect } from "chai";
 import { type Dashboard, openDashboard } from "#test-cluster/e2e/browser.ts";
-import { eventually, list, ROOT, startCluster } from "#test-cluster/e2e/fixture.ts";
-import { type TestCluster, tsctl } from "#test-cluster/netns/cluster.ts";
+import { eventually, list, ROOT, startCluster, tsctl } from "#test-cluster/e2e/fixture.ts";
+import type { TestCluster } from "#test-cluster/netns/cluster.ts";
 
 const NAME = "tswevents";
 const LIMIT_MS = 60_000;

@@ -4,9 +4,9 @@ import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "chai";
 import { splitCommand } from "#specs/quantities.ts";
-import { eventually, exec, list, ROOT, startCluster } from "#test-cluster/e2e/fixture.ts";
+import { eventually, exec, list, ROOT, startCluster, tsctl } from "#test-cluster/e2e/fixture.ts";
 import { testImages } from "#test-cluster/images/images.ts";
-import { type TestCluster, tsctl } from "#test-cluster/netns/cluster.ts";
+import type { TestCluster } from "#test-cluster/netns/cluster.ts";
 import { loadImages } from "#test-cluster/netns/form.ts";
 import { cgroupRoots, run } from "#test-cluster/netns/system.ts";
 

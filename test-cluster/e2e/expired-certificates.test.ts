@@ -3,9 +3,9 @@ import { expect } from "chai";
 import { loadIdentity, saveIdentity } from "#base/node/identity-files.ts";
 import { readCertificate } from "#base/node/pki.ts";
 import { createKeyAndRequest, issueCertificate } from "#base/node/x509.ts";
-import { eventually, list, startCluster } from "#test-cluster/e2e/fixture.ts";
+import { eventually, list, startCluster, tsctl } from "#test-cluster/e2e/fixture.ts";
 import { caOfCluster } from "#test-cluster/netns/ca.ts";
-import { type TestCluster, tsctl } from "#test-cluster/netns/cluster.ts";
+import type { TestCluster } from "#test-cluster/netns/cluster.ts";
 import { isAlive, sleep } from "#test-cluster/netns/system.ts";
 
 describe("nodes with expired certificates", () => {

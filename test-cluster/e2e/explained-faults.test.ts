@@ -3,8 +3,8 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "chai";
-import { eventually, list, startCluster } from "#test-cluster/e2e/fixture.ts";
-import { type TestCluster, tsctl } from "#test-cluster/netns/cluster.ts";
+import { allOf, eventually, list, startCluster, tsctl } from "#test-cluster/e2e/fixture.ts";
+import type { TestCluster } from "#test-cluster/netns/cluster.ts";
 import { inNetworkOf, liveContainers } from "#test-cluster/netns/containers.ts";
 import { run } from "#test-cluster/netns/system.ts";
 
@@ -76,7 +76,8 @@ describe("tsctl net explains", () => {
     writeFileSync(file, STACK);
     tsctl(cluster.node("node1"), "stack", "deploy", "-d", "-c", file, "n");
     await eventually("the services run", 60_000, () =>
-      list(cluster, "node1", "service", "ls").every(
+      allOf(
+        list(cluster, "node1", "service", "ls"),
         ({ Name, Replicas }) => /^(\d)\/\1\b/.test(Replicas!) || Name === "n_broken",
       ),
     );

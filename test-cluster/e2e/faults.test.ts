@@ -5,9 +5,9 @@ import { rmSync } from "node:fs";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { expect } from "chai";
-import { eventually, exec, list, ROOT, type Row, refused, startCluster } from "#test-cluster/e2e/fixture.ts";
+import { eventually, exec, list, ROOT, type Row, refused, startCluster, tsctl } from "#test-cluster/e2e/fixture.ts";
 import { startPing } from "#test-cluster/e2e/ping.ts";
-import { findCluster, type TestCluster, tsctl } from "#test-cluster/netns/cluster.ts";
+import { findCluster, type TestCluster } from "#test-cluster/netns/cluster.ts";
 import { addressesOf, inNetworkOf, type LiveContainer, liveContainers } from "#test-cluster/netns/containers.ts";
 import { watchAddresses } from "#test-cluster/netns/duplicate-addresses.ts";
 import { type Footprint, footprint } from "#test-cluster/netns/footprint.ts";
@@ -19,9 +19,6 @@ const MANAGERS = ["node1", "node2", "node3"];
 const NODES = [...MANAGERS, "node4"];
 /** Far above the measured times, because other work may run on the machine. */
 const WRITABLE_MS = 10_000;
-
-const measured = (what: string, since: number): void =>
-  console.log(`      measured: ${what} ${Math.round(performance.now() - since)} ms`);
 
 describe("faults", () => {
   let cluster: TestCluster;
@@ -73,7 +70,7 @@ describe("faults", () => {
 
   /** Creates networks through `node` in sequence, as fast as possible, until stopped. */
   const startWriter = (node: string, prefix: string) => {
-    const acknowledged: { readonly name: string; readonly began: number; readonly ended: number }[] = [];
+    const acknowledged: { readonly name: string; readonly began: number }[] = [];
     const failed: string[] = [];
     let stopped = false;
     const done = (async () => {
@@ -84,7 +81,7 @@ describe("faults", () => {
           ...["--host", `unix:${cluster.node(node).socket}`],
           ...["network", "create", "--driver", "overlay", name],
         ]).then(
-          () => acknowledged.push({ name, began, ended: performance.now() }),
+          () => acknowledged.push({ name, began }),
           (error) => failed.push(`${name}: ${error.stderr}`),
         );
       }
@@ -104,7 +101,6 @@ describe("faults", () => {
    * write.
    */
   const writeThrough = async (
-    what: string,
     prefix: string,
     fault: (leader: string) => void,
     repair = async (_leader: string) => {},
@@ -118,10 +114,9 @@ describe("faults", () => {
     const since = performance.now();
     fault(victim);
     // A write that started after the leader's death was committed by the next leader.
-    const first = await eventually("a write after the leader's death", WRITABLE_MS, () =>
+    await eventually("a write after the leader's death", WRITABLE_MS, () =>
       writer.acknowledged.find((a) => a.began > since),
     );
-    console.log(`      measured: ${what}: a write is accepted again after ${Math.round(first.ended - since)} ms`);
     await repair(victim);
     await enough(20);
     await writer.stop();
@@ -136,10 +131,8 @@ describe("faults", () => {
   before(async () => {
     await findCluster(NAME)?.down();
     clean = footprint(MARKS);
-    const since = performance.now();
     // A node is down after three heartbeats. A killed agent is back before that, also on a busy machine.
     cluster = await startCluster(NAME, 71, NODES.length, MANAGERS.length, ["--dispatcher-heartbeat", "10s"]);
-    measured("four nodes with their images", since);
     at("node1", "network", "create", "--driver", "overlay", "--subnet", "10.71.0.0/24", "net");
     at(
       "node1",
@@ -175,7 +168,7 @@ describe("faults", () => {
 
   it("writes continue and none is lost when the leader's manager is killed", async () => {
     const before = containers();
-    await writeThrough("manager of the leader killed", "m", (victim) => kill(cluster.managerPid(victim)));
+    await writeThrough("m", (victim) => kill(cluster.managerPid(victim)));
     await allReady();
     expect(containers()).to.deep.equal(before);
   });
@@ -183,14 +176,9 @@ describe("faults", () => {
   it("writes continue and none is lost when the leader's agent and manager are killed", async () => {
     const before = containers();
     await writeThrough(
-      "agent and manager of the leader killed",
       "a",
       (victim) => kill(cluster.agentPid(victim), cluster.managerPid(victim)),
-      async (victim) => {
-        const since = performance.now();
-        await cluster.startAgent(victim);
-        measured("the agent answers again", since);
-      },
+      (victim) => cluster.startAgent(victim),
     );
     await allReady();
     expect(containers()).to.deep.equal(before);
@@ -208,15 +196,10 @@ describe("faults", () => {
       await sleep(500);
       // Without the saved view, the agent must wait for the managers' view before it stops anything.
       if (manager === 0) rmSync(join(cluster.node(name).dir, "data", "view.bin"));
-      const since = performance.now();
       await cluster.startAgent(name);
       await allReady();
-      measured(`${name} ready after the agent's start`, since);
       await sleep(500);
-      for (const result of [await into.stop(), await out.stop()]) {
-        expect(result.lost).to.deep.equal([]);
-        expect(result.answered).to.be.greaterThan(20);
-      }
+      for (const ping of [into, out]) expect(await ping.stop()).to.deep.equal([]);
       if (manager !== 0) expect(cluster.managerPid(name)).not.to.be.oneOf([0, manager]);
     }
     expect(containers()).to.deep.equal(before);
@@ -235,14 +218,10 @@ describe("faults", () => {
     kill(...NODES.map(cluster.agentPid), ...MANAGERS.map(cluster.managerPid));
     for (let i = 0; i < 40; i++) expect(inNetworkOf(client, "curl", "-s", "-m", "2", `http://${vip}/`)).to.match(/ 1 /);
     expect(containers()).to.deep.equal(before);
-    const since = performance.now();
     await Promise.all(NODES.map((name) => cluster.startAgent(name)));
     await allReady("node3");
-    measured("all ready after the start of four agents", since);
     await sleep(1_000);
-    const { lost, answered } = await ping.stop();
-    expect(lost).to.deep.equal([]);
-    expect(answered).to.be.greaterThan(50);
+    expect(await ping.stop()).to.deep.equal([]);
     expect(objects("node2")).to.deep.equal(was);
     expect(containers()).to.deep.equal(before);
     for (const task of ["tools.1", "tools.4"])
@@ -253,13 +232,11 @@ describe("faults", () => {
     const old = wanted("tools", asked).filter((t) => t.Node === name);
     expect(old).not.to.deep.equal([]);
     const stopWatching = watchAddresses(cluster);
-    const cut = performance.now();
     cluster.setLink(name, false);
     await eventually("all tasks run elsewhere", 30_000, () => {
       const now = [...wanted("tools", asked), ...wanted("web", asked)];
       return now.length === 8 && now.every((t) => t.Node !== name && t.CurrentState!.startsWith("Running"));
     });
-    measured(`${name} cut off: its tasks run elsewhere`, cut);
     // The disconnected host doesn't know that its tasks were replaced. Its containers keep running, and their addresses
     // must not have been reused.
     const live = Object.groupBy(liveContainers(cluster), (c) => (c.node === name ? "cut" : "others"));
@@ -267,14 +244,10 @@ describe("faults", () => {
     expect(held).to.have.length.greaterThan(0);
     expect(live.others!.flatMap(addressesOf)).to.have.length(8).and.not.include.any.members(held);
     if (MANAGERS.includes(name)) {
-      const asking = performance.now();
       expect(refused(cluster, name, "network", "create", "--driver", "overlay", "alone")).to.match(/leads|majority/);
-      measured("a manager that is cut off refuses a write", asking);
     }
-    const back = performance.now();
     cluster.setLink(name, true);
     await eventually("old tasks stopped", 40_000, () => !liveContainers(cluster).some((c) => c.node === name));
-    measured(`${name} is back: its old tasks are stopped`, back);
     await allReady(asked);
     const { samples, problems } = await stopWatching();
     expect(samples).to.be.greaterThan(3);

@@ -7,11 +7,10 @@ import { unpackPackage } from "#base/testing/debian-package.ts";
 import { conformanceProblems } from "#engine-api/testing/conformance.ts";
 import { type RecordingProxy, startRecordingProxy } from "#engine-api/testing/recording-proxy.ts";
 import { type RegistryServer, startRegistry } from "#node-agent/images/testing/registry-server.ts";
-import { buildKitTests } from "#test-cluster/e2e/buildkit-clients.ts";
-import { eventually, refused } from "#test-cluster/e2e/fixture.ts";
+import { eventually, refused, tsctl } from "#test-cluster/e2e/fixture.ts";
 import { ensureImages } from "#test-cluster/images/images.ts";
 import { inventory } from "#test-cluster/interruptions/inventory.ts";
-import { createCluster, findCluster, type TestCluster, tsctl } from "#test-cluster/netns/cluster.ts";
+import { createCluster, findCluster, type TestCluster } from "#test-cluster/netns/cluster.ts";
 import { formCluster, loadImages } from "#test-cluster/netns/form.ts";
 
 describe("files, images and builds", () => {
@@ -246,8 +245,6 @@ CMD ["cat", "/x", "/files/one"]
     const CAP_NET_RAW = 1 << 13;
     expect(Number.parseInt(bits!, 16) & CAP_NET_RAW).to.equal(0);
   });
-
-  buildKitTests(() => ({ cluster, dir, registry }));
 
   it("a build can't mount files of the node", () => {
     const context = join(dir, "link");

@@ -1,11 +1,24 @@
-// Helpers for end-to-end tests: a cluster for each test file, and functions to query it.
+// Helpers for end-to-end tests: clusters, and functions to query them.
 import { resolve } from "node:path";
+import { withShortTimers } from "#test-cluster/e2e/short-timers.ts";
 import { usualArchives } from "#test-cluster/images/images.ts";
-import { createCluster, findCluster, scaleTimeout, type TestCluster, tsctl } from "#test-cluster/netns/cluster.ts";
+import {
+  createCluster,
+  findCluster,
+  polling,
+  scaleTimeout,
+  type TestCluster,
+  tsctl as tsctlWithDefaults,
+} from "#test-cluster/netns/cluster.ts";
 import { formCluster } from "#test-cluster/netns/form.ts";
+import type { NodeLayout } from "#test-cluster/netns/layout.ts";
 import { sleep } from "#test-cluster/netns/system.ts";
 
 export type Row = Readonly<Record<string, string>>;
+
+/** Runs `tsctl` against one node and returns its output. Services get short timers, except with THOROUGH=1. */
+export const tsctl = (node: NodeLayout, ...args: string[]): string =>
+  tsctlWithDefaults(node, ...(process.env.THOROUGH === "1" ? args : withShortTimers(args)));
 
 export const startCluster = async (
   name: string,
@@ -37,14 +50,18 @@ export const list = (cluster: TestCluster, node: string, ...args: string[]): Row
     .filter((l) => l !== "")
     .map((l) => JSON.parse(l));
 
+/** Like `every`, but false for an empty list: a wait must not end because nothing exists yet. */
+export const allOf = <T>(items: readonly T[], test: (item: T) => boolean): boolean =>
+  items.length > 0 && items.every(test);
+
 /** On a busy machine, everything takes several times as long. */
 const BUSY = 4;
 
 type Answer<T> = T | undefined | false;
 
 /**
- * Polls `ask` until it returns a value other than false or undefined. Use it for effects outside of tswarm's control.
- * Errors count as "not yet".
+ * Polls `ask` until it returns a value other than false or undefined. Errors count as "not yet".
+ * `tsctl` and `list` start no process in `ask`: they call the node over gRPC.
  * @param usualMs it takes at most this long on an idle machine; the limit is higher
  */
 export const eventually = async <T>(
@@ -56,7 +73,7 @@ export const eventually = async <T>(
   const limitMs = scaleTimeout(BUSY * usualMs);
   for (const deadline = Date.now() + limitMs; ; await sleep(100)) {
     try {
-      const answer = await ask();
+      const answer = await polling(ask);
       if (answer !== undefined && answer !== false) return answer;
     } catch (error) {
       last = error;

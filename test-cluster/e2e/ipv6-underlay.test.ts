@@ -1,7 +1,7 @@
 // A cluster whose nodes have only IPv6 addresses: joining, raft, agents, VXLAN and published ports.
 import { expect } from "chai";
-import { eventually, exec, list, startCluster } from "#test-cluster/e2e/fixture.ts";
-import { type TestCluster, tsctl } from "#test-cluster/netns/cluster.ts";
+import { allOf, eventually, exec, list, startCluster, tsctl } from "#test-cluster/e2e/fixture.ts";
+import type { TestCluster } from "#test-cluster/netns/cluster.ts";
 
 const NAME = "tswsix";
 const NUMBER = 69;
@@ -17,7 +17,7 @@ describe("cluster with an IPv6 underlay", () => {
     at("node1", "service", "create", "--name", "web", "-p", "8080:80", ...common, "localhost/web:1");
     at("node2", "service", "create", "--name", "client", ...common, "localhost/tools:1");
     await eventually("all tasks run", 30_000, () =>
-      list(cluster, "node3", "service", "ls").every(({ Replicas }) => Replicas === "3/3"),
+      allOf(list(cluster, "node3", "service", "ls"), ({ Replicas }) => Replicas === "3/3"),
     );
   });
   after(() => cluster?.down());

@@ -1,8 +1,8 @@
 // A cluster whose containers get their addresses from the DHCP server of the LAN that connects its nodes.
 import { expect } from "chai";
 import { createDnsmasq, type Dnsmasq } from "#node-agent/networking/testing/dnsmasq.ts";
-import { eventually, exec, list, refused, startCluster } from "#test-cluster/e2e/fixture.ts";
-import { type TestCluster, tsctl } from "#test-cluster/netns/cluster.ts";
+import { allOf, eventually, exec, list, refused, startCluster, tsctl } from "#test-cluster/e2e/fixture.ts";
+import type { TestCluster } from "#test-cluster/netns/cluster.ts";
 import { run } from "#test-cluster/netns/system.ts";
 
 const ROUTER = "192.168.77.1";
@@ -40,7 +40,7 @@ describe("addresses from the LAN in a cluster", () => {
   it("belong to the names of services, on every node", () => {
     ctl("service", "create", "--name", "web", "--replicas", "2", "--network", "lan", "localhost/web:1");
     expect(addresses()).to.have.length(2);
-    expect(addresses().every((address) => /^192\.168\.77\.1\d\d$/.test(address))).to.equal(true);
+    expect(allOf(addresses(), (address) => /^192\.168\.77\.1\d\d$/.test(address))).to.equal(true);
     expect(resolved()).to.deep.equal(addresses());
     for (const address of addresses())
       expect(exec(cluster, "web.1", "ping", "-c1", "-W2", address)).to.contain(" 0% packet loss");
@@ -50,7 +50,7 @@ describe("addresses from the LAN in a cluster", () => {
     ctl("run", "-d", "--name", "box", "localhost/web:1");
     const before = addresses();
     ctl("network", "connect", "lan", "box");
-    await eventually("address", 20_000, () => addresses().every((address) => address !== ""));
+    await eventually("address", 20_000, () => allOf(addresses(), (address) => address !== ""));
     const own = addresses().find((address) => !before.includes(address))!;
     expect(exec(cluster, "box", "ip", "addr")).to.contain(`inet ${own}/24`);
     expect(exec(cluster, "box", "cat", "/etc/hosts")).to.contain(own);

@@ -1,5 +1,5 @@
 // The main use case on three hosts: real containers on an overlay network, from the first command to a complete
-// cleanup.
+// cleanup. All timers have their defaults.
 import { type ChildProcess, spawn, spawnSync } from "node:child_process";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";

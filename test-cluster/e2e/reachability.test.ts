@@ -3,7 +3,7 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "chai";
-import { eventually, exec, list, refused, startCluster } from "#test-cluster/e2e/fixture.ts";
+import { allOf, eventually, exec, list, refused, startCluster, tsctl } from "#test-cluster/e2e/fixture.ts";
 import { FINDINGS, kindsStack, MAC, PINNED, ROUTED } from "#test-cluster/e2e/reachability-kinds.ts";
 import {
   expectedSource,
@@ -23,7 +23,7 @@ import {
   reachabilityStack,
   serverOn,
 } from "#test-cluster/e2e/reachability-stack.ts";
-import { ROOT, type TestCluster, tsctl } from "#test-cluster/netns/cluster.ts";
+import { ROOT, type TestCluster } from "#test-cluster/netns/cluster.ts";
 import { liveContainers } from "#test-cluster/netns/containers.ts";
 import { run } from "#test-cluster/netns/system.ts";
 
@@ -36,7 +36,7 @@ describe("reachability", () => {
   const at = (node: string, ...args: string[]) => tsctl(cluster.node(node), ...args);
 
   before(async () => {
-    cluster = await startCluster(NAME, NUMBER);
+    cluster = await startCluster(NAME, NUMBER, 3, 1);
     const ns = cluster.layout.switchNetns;
     run("ip", ["-n", ns, "addr", "add", `${outside(NUMBER)[4]}/24`, "dev", "br0"]);
     run("ip", ["-n", ns, "addr", "add", `${outside(NUMBER)[6]}/64`, "dev", "br0", "nodad"]);
@@ -44,7 +44,7 @@ describe("reachability", () => {
     writeFileSync(file, reachabilityStack(NUMBER));
     at("node1", "stack", "deploy", "-d", "-c", file, "r");
     await eventually("all services run", 60_000, () =>
-      list(cluster, "node1", "service", "ls").every(({ Replicas }) => Replicas === "1/1"),
+      allOf(list(cluster, "node1", "service", "ls"), ({ Replicas }) => Replicas === "1/1"),
     );
   });
   after(() => cluster?.down());
@@ -166,7 +166,7 @@ describe("reachability", () => {
     const insideOf = (service: string): string[] => [...inside(service).slice(0, -1), `k_${service}.1`];
     const allRun = (stack: string) =>
       eventually(`${stack} runs`, 60_000, () =>
-        list(cluster, "node1", "stack", "services", stack).every(({ Replicas }) => /^(\d+)\/\1$/.test(Replicas!)),
+        allOf(list(cluster, "node1", "stack", "services", stack), ({ Replicas }) => /^(\d+)\/\1$/.test(Replicas!)),
       );
 
     before(async () => {

@@ -1,7 +1,7 @@
 // Rebalancing after a node came back, and a job that runs on its schedule, in a real cluster.
 import { expect } from "chai";
-import { eventually, list, startCluster } from "#test-cluster/e2e/fixture.ts";
-import { type TestCluster, tsctl } from "#test-cluster/netns/cluster.ts";
+import { eventually, list, startCluster, tsctl } from "#test-cluster/e2e/fixture.ts";
+import type { TestCluster } from "#test-cluster/netns/cluster.ts";
 import { type Footprint, footprint } from "#test-cluster/netns/footprint.ts";
 
 const NAME = "tswbalance";

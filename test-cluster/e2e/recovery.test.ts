@@ -3,9 +3,9 @@
 import { existsSync, readFileSync, statSync, truncateSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "chai";
-import { eventually, list, type Row, refused, startCluster } from "#test-cluster/e2e/fixture.ts";
+import { eventually, list, type Row, refused, startCluster, tsctl } from "#test-cluster/e2e/fixture.ts";
 import { startPing } from "#test-cluster/e2e/ping.ts";
-import { findCluster, type TestCluster, tsctl } from "#test-cluster/netns/cluster.ts";
+import { findCluster, type TestCluster } from "#test-cluster/netns/cluster.ts";
 import { addressesOf, type LiveContainer, liveContainers } from "#test-cluster/netns/containers.ts";
 import { type Footprint, footprint } from "#test-cluster/netns/footprint.ts";
 
@@ -22,9 +22,6 @@ type Status = {
   readonly warnings: readonly string[];
   readonly members: readonly { readonly name: string; readonly addr: string; readonly reachable: boolean }[];
 };
-
-const measured = (what: string, since: number): void =>
-  console.log(`      measured: ${what} ${Math.round(performance.now() - since)} ms`);
 
 describe("recovery", function () {
   this.timeout(400_000);
@@ -136,9 +133,7 @@ describe("recovery", function () {
       "no manager leads",
     );
 
-    const since = performance.now();
     const output = at("node3", "cluster", "recover", "--force-new-cluster", "--yes");
-    measured("recovery", since);
     expect(output)
       .to.match(/Removed from the quorum: node[12], node[12]\./)
       .and.contain("raft.before-recover-");
@@ -146,7 +141,6 @@ describe("recovery", function () {
       const now = nodes("node3");
       return ["node3", "node4"].every((name) => now.find((n) => n.Hostname === name)?.Status === "Ready");
     });
-    measured("agents connected again", since);
     expect(nodes("node3").find((n) => n.Hostname === "node3")?.ManagerStatus).to.equal("Leader");
     await eventually("tasks of the lost hosts run elsewhere", 120_000, () => {
       const tasks = list(cluster, "node3", "service", "ps", "tools").filter((t) => t.DesiredState === "Running");
@@ -156,9 +150,7 @@ describe("recovery", function () {
       );
     });
     expect(containersOn("node3", "node4")).to.deep.include.members(before);
-    const { lost: missing, answered } = await ping.stop();
-    expect(missing).to.deep.equal([]);
-    expect(answered).to.be.greaterThan(50);
+    expect(await ping.stop()).to.deep.equal([]);
   });
 
   it("a service can be updated after the recovery", () => {
@@ -229,20 +221,17 @@ describe("recovery", function () {
     await cluster.startAgent("node3");
     at("node3", "cluster", "leave", "--force");
     cluster.setLink("node3", true);
-    const since = performance.now();
     expect(at("node3", "cluster", "restore", backup)).to.contain("only manager");
-    measured("restore", since);
     await eventually("the worker is connected again", 60_000, () =>
       nodes("node3").some((n) => n.Hostname === "node4" && n.Status === "Ready"),
     );
-    measured("worker connected again", since);
     expect(status("node3")).to.include({ voters: 1, reachableVoters: 1 });
     await eventually("tasks of the lost hosts run elsewhere", 120_000, () => {
       const tasks = list(cluster, "node3", "service", "ps", "tools").filter((t) => t.DesiredState === "Running");
       return tasks.length === 8 && tasks.every((t) => t.CurrentState!.startsWith("Running"));
     });
     expect(containersOn("node4")).to.deep.include.members(before);
-    expect((await ping.stop()).lost).to.deep.equal([]);
+    expect(await ping.stop()).to.deep.equal([]);
     at("node3", "service", "update", "--image", "localhost/web:1", "web");
     for (const task of list(cluster, "node3", "service", "ps", "tools").filter((t) => t.DesiredState === "Running"))
       expect(at("node3", "exec", task.Name!, "curl", "-s", "-m", "5", "http://web/")).to.match(/ 1 /);

@@ -4,9 +4,9 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
 import { type RegistryServer, startRegistry } from "#node-agent/images/testing/registry-server.ts";
-import { eventually, list, refused } from "#test-cluster/e2e/fixture.ts";
+import { eventually, list, refused, tsctl } from "#test-cluster/e2e/fixture.ts";
 import { ensureImages } from "#test-cluster/images/images.ts";
-import { createCluster, findCluster, type TestCluster, tsctl } from "#test-cluster/netns/cluster.ts";
+import { createCluster, findCluster, type TestCluster } from "#test-cluster/netns/cluster.ts";
 import { formCluster } from "#test-cluster/netns/form.ts";
 import { run } from "#test-cluster/netns/system.ts";
 

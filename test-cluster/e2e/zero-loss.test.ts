@@ -2,6 +2,7 @@
 // published port during updates and drains. A UDP client, which has no connections, must move to another backend when
 // its own is removed.
 import { expect } from "chai";
+import { repetitions } from "#base/testing/repetitions.ts";
 import { eventually, list, startCluster } from "#test-cluster/e2e/fixture.ts";
 import { type HttpResult, startHttpClient } from "#test-cluster/e2e/http-client.ts";
 import { startUdpClient, startUdpServer } from "#test-cluster/e2e/udp.ts";
@@ -11,7 +12,7 @@ import { type Footprint, footprint } from "#test-cluster/netns/footprint.ts";
 
 const NAME = "tswzero";
 const MARKS = [NAME];
-const UPDATES = 20;
+const UPDATES = repetitions(20);
 const PUBLISHED = 8080;
 /**
  * The pause between two requests of a loop. At full speed, the clients would take the CPU time that the cluster needs
@@ -33,7 +34,7 @@ describe("zero loss", () => {
   before(async () => {
     await findCluster(NAME)?.down();
     clean = footprint(MARKS);
-    cluster = await startCluster(NAME, 65);
+    cluster = await startCluster(NAME, 65, 3, 1);
     at("node1", "network", "create", "--driver", "overlay", "net");
     const web = ["--replicas", "3", "--update-order", "start-first", "--update-monitor", "1ms", "localhost/web:1"];
     at("node1", "service", "create", "--name", "web", "--network", "net", "--publish", `${PUBLISHED}:80`, ...web);
@@ -67,24 +68,19 @@ describe("zero loss", () => {
     ];
     const results: HttpResult[] = [];
     try {
-      let began = performance.now();
       for (let i = 0; i < UPDATES; i++) {
         at("node1", "service", "update", "--detach", "--force", "--update-parallelism", String(1 + (i % 3)), "web");
         await updated();
       }
-      console.log(`      measured: ${UPDATES} updates ${Math.round(performance.now() - began)} ms`);
-      began = performance.now();
       for (const node of ["node3", "node2", "node3", "node2"]) {
         at("node1", "node", "update", "--availability", "drain", node);
         await leftNode(node);
         at("node1", "node", "update", "--availability", "active", node);
       }
-      console.log(`      measured: 4 drains ${Math.round(performance.now() - began)} ms`);
     } finally {
       for (const client of clients) results.push(await client.stop());
     }
-    for (const { answered, servers, failed } of results) {
-      console.log(`      measured: ${answered} requests to ${servers.length} tasks`);
+    for (const { servers, failed } of results) {
       expect(failed).to.deep.equal([]);
       expect(servers.length).to.be.greaterThan(UPDATES);
     }
@@ -112,13 +108,11 @@ describe("zero loss", () => {
     try {
       const first = client.last().from;
       at("node1", "node", "update", "--availability", "drain", first);
-      const began = performance.now();
       const { from } = await eventually(
         "another backend answers",
         10_000,
         () => client.last().from !== first && client.last(),
       );
-      console.log(`      measured: another backend answers after ${Math.round(performance.now() - began)} ms`);
       expect(["node2", "node3"].filter((node) => node !== first)).to.deep.equal([from]);
       at("node1", "node", "update", "--availability", "active", first);
     } finally {

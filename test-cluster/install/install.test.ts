@@ -1,5 +1,5 @@
 // The Debian package on two hosts, and the commands that reach them over SSH. Installation on hosts with systemd is
-// tested by `make vm-test`.
+// tested in machine.test.ts.
 import { execFileSync, spawnSync } from "node:child_process";
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";

@@ -1,11 +1,13 @@
 // A test cluster on one machine. Each host runs the real agent with the same flags as on a real machine. A bridge in a
 // network namespace connects the hosts. They are either namespaces, which start immediately and share the kernel, or
 // virtual machines with Debian's kernel, which can do and show more. Set TSWARM_TEST_CLUSTER=machines to use those.
-import { existsSync, mkdirSync, readdirSync, readFileSync, rmdirSync, rmSync, writeFileSync } from "node:fs";
+import { AsyncLocalStorage } from "node:async_hooks";
+import { appendFileSync, existsSync, mkdirSync, readFileSync, rmdirSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { type ClusterLayout, layout, type NodeLayout } from "#test-cluster/netns/layout.ts";
 import { namespaceHosts } from "#test-cluster/netns/namespace-hosts.ts";
 import { killCgroup, removeCgroup, run } from "#test-cluster/netns/system.ts";
+import { runInThread } from "#test-cluster/netns/tsctl-thread.ts";
 import { isEmulated } from "#test-cluster/vm/accelerator.ts";
 import { machineHosts } from "#test-cluster/vm/machine-hosts.ts";
 
@@ -44,7 +46,14 @@ export const scaleTimeout = (timeoutMs: number, kind = kindFromEnvironment()): n
   kind === "machines" && isEmulated() ? 10 * timeoutMs : timeoutMs;
 
 /** The saved state with which another process can continue to use the cluster. */
-type Saved = { readonly name: string; readonly number: number; readonly count: number; readonly kind: HostKind };
+type Saved = {
+  readonly name: string;
+  readonly number: number;
+  readonly count: number;
+  readonly kind: HostKind;
+  /** The folder that gets the logs of the nodes when the cluster is removed. */
+  readonly logs?: string | undefined;
+};
 
 const statePath = (dir: string): string => join(dir, "cluster.json");
 
@@ -88,6 +97,22 @@ const makeSwitch = ({ switchNetns: ns }: ClusterLayout): void => {
   run("ip", ["netns", "add", ns]);
   run("ip", ["-n", ns, "link", "add", "br0", "type", "bridge", "forward_delay", "0", "mcast_snooping", "0"]);
   run("ip", ["-n", ns, "link", "set", "br0", "up"]);
+};
+
+const keepLogs = ({ nodes }: ClusterLayout, folder: string): void => {
+  for (const { name, dir } of nodes) {
+    const log = join(dir, "agent.log");
+    if (existsSync(log) && existsSync(folder)) appendFileSync(join(folder, `${name}.log`), readFileSync(log));
+  }
+};
+
+/** Other processes create and remove clusters in `folder` at the same time. */
+const removeIfEmpty = (folder: string): void => {
+  try {
+    rmdirSync(folder);
+  } catch (error) {
+    if (!["ENOTEMPTY", "ENOENT"].includes((error as NodeJS.ErrnoException).code ?? "")) throw error;
+  }
 };
 
 const attach = (saved: Saved, logLevel: string): TestCluster => {
@@ -139,9 +164,9 @@ const attach = (saved: Saved, logLevel: string): TestCluster => {
       );
       for (const ns of [...cluster.nodes.map((n) => n.netns), cluster.switchNetns])
         if (existing.has(ns)) run("ip", ["netns", "del", ns]);
+      if (saved.logs !== undefined) keepLogs(cluster, saved.logs);
       rmSync(cluster.dir, { recursive: true, force: true });
-      const folder = dirname(cluster.dir);
-      if (existsSync(folder) && readdirSync(folder).length === 0) rmdirSync(folder);
+      removeIfEmpty(dirname(cluster.dir));
     },
   };
 };
@@ -163,7 +188,9 @@ export const createCluster = async ({
   }
   mkdirSync(cluster.dir, { recursive: true });
   // Save this first, so that `down` can clean up whatever is created from here on.
-  const saved = { name, number, count: nodes, kind, root: ROOT };
+  const logs = process.env.TSWARM_TEST_LOGS ? join(process.env.TSWARM_TEST_LOGS, name) : undefined;
+  if (logs !== undefined) mkdirSync(logs, { recursive: true });
+  const saved = { name, number, count: nodes, kind, root: ROOT, logs };
   writeFileSync(statePath(cluster.dir), JSON.stringify(saved));
   makeSwitch(cluster);
   const hosts = KINDS[kind];
@@ -179,6 +206,14 @@ export const findCluster = (name: string, logLevel = "info"): TestCluster | unde
   return existsSync(path) ? attach(JSON.parse(readFileSync(path, "utf8")), logLevel) : undefined;
 };
 
+const isPolling = new AsyncLocalStorage<true>();
+
+/** While `ask` runs, `tsctl` makes its gRPC calls from this process. Polls would otherwise take most of the CPU time. */
+export const polling = <T>(ask: () => T): T => isPolling.run(true, ask);
+
 /** Runs `tsctl` against one node and returns its output. */
-export const tsctl = (node: NodeLayout, ...args: string[]): string =>
-  run(join(ROOT, "bin/tsctl"), ["--host", `unix:${node.socket}`, ...args], { timeout: scaleTimeout(180_000) });
+export const tsctl = ({ socket }: NodeLayout, ...args: string[]): string => {
+  const timeout = scaleTimeout(180_000);
+  if (isPolling.getStore()) return runInThread({ socket, args }, timeout);
+  return run(join(ROOT, "bin/tsctl"), ["--host", `unix:${socket}`, ...args], { timeout });
+};

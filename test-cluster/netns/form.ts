@@ -1,5 +1,5 @@
 // Turns hosts into a cluster: starts agents, initializes the cluster, joins the nodes, and can load images.
-import { scaleTimeout, type TestCluster, tsctl } from "#test-cluster/netns/cluster.ts";
+import { polling, scaleTimeout, type TestCluster, tsctl } from "#test-cluster/netns/cluster.ts";
 import type { NodeLayout } from "#test-cluster/netns/layout.ts";
 import { sleep } from "#test-cluster/netns/system.ts";
 
@@ -12,7 +12,7 @@ const READY_MS = 120_000;
 const untilReady = async ({ layout: { nodes }, kind }: TestCluster, managers: number): Promise<void> => {
   const ask = (...args: string[]): string => {
     try {
-      return tsctl(nodes[0]!, ...args).trim();
+      return polling(() => tsctl(nodes[0]!, ...args)).trim();
     } catch (error) {
       return String(error);
     }

@@ -1,8 +1,8 @@
 // Hosts of a test cluster that consist of a network, mount and UTS namespace with an own directory and cgroup.
 import { type ChildProcess, spawn } from "node:child_process";
-import { closeSync, existsSync, mkdirSync, openSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { closeSync, existsSync, mkdirSync, openSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { createImageStore } from "#test-cluster/images/image-store.ts";
+import { imageStore } from "#test-cluster/images/image-store.ts";
 import type { Hosts } from "#test-cluster/netns/cluster.ts";
 import type { ClusterLayout, NodeLayout } from "#test-cluster/netns/layout.ts";
 import { isAlive, joinCgroup, killCgroup, run, sleep } from "#test-cluster/netns/system.ts";
@@ -90,14 +90,13 @@ export const startInNode = (node: NodeLayout, words: readonly string[], logName:
 export const namespaceHosts: Hosts = {
   async prepare(cluster, images) {
     if (images.length === 0) return;
-    const store = join(cluster.dir, "images");
-    await createImageStore(store, images);
+    const store = await imageStore(images);
+    // An agent replaces and removes the files of its store, but never writes to them. So nodes can share them.
+    const link = statSync(store).dev === statSync(cluster.dir).dev ? ["--link"] : [];
     for (const node of cluster.nodes) {
       mkdirSync(join(node.dir, "data"), { recursive: true });
-      // An agent replaces and removes the files of its store, but never writes to them. So nodes can share them.
-      run("cp", ["--archive", "--link", store, join(node.dir, "data/images")]);
+      run("cp", ["--archive", ...link, store, join(node.dir, "data/images")]);
     }
-    rmSync(store, { recursive: true });
   },
   async start(cluster, node) {
     mkdirSync(join(node.dir, "data"), { recursive: true });

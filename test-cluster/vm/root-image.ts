@@ -4,8 +4,8 @@
 import { createHash } from "node:crypto";
 import { cpSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
+import { buildOnce } from "#test-cluster/images/build-once.ts";
 import { run } from "#test-cluster/netns/system.ts";
-import { buildOnce } from "#test-cluster/vm/build-once.ts";
 
 export type BootFiles = { readonly kernel: string; readonly initrd: string; readonly root: string };
 

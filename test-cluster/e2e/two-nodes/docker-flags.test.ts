@@ -6,8 +6,9 @@ import { createServer } from "node:net";
 import { join } from "node:path";
 import { expect } from "chai";
 import { unpackPackage } from "#base/testing/debian-package.ts";
-import { eventually, list, ROOT, refused, startCluster } from "#test-cluster/e2e/fixture.ts";
-import { type TestCluster, tsctl } from "#test-cluster/netns/cluster.ts";
+import { eventually, list, ROOT, refused, tsctl } from "#test-cluster/e2e/fixture.ts";
+import { sharedCluster } from "#test-cluster/e2e/shared-cluster.ts";
+import type { TestCluster } from "#test-cluster/netns/cluster.ts";
 import { sleep } from "#test-cluster/netns/system.ts";
 
 const IMAGE = "localhost/tools:1";
@@ -45,13 +46,12 @@ describe("flags of Docker", function () {
 
   before(async () => {
     dir = mkdtempSync("/tmp/tswarm-flags-");
-    cluster = await startCluster("tswflg", 85, 2, 1);
+    cluster = await sharedCluster(2);
     const script = "echo x > /files/a; sleep infinity";
     at("run", "-d", "--name", "far", "--node", "node2", "-v", "files:/files", IMAGE, "sh", "-c", script);
     at("run", "-d", "--name", "near", IMAGE);
   });
-  after(async () => {
-    await cluster?.down();
+  after(() => {
     if (dir) rmSync(dir, { recursive: true, force: true });
   });
 

@@ -5,8 +5,9 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
 import { unpackPackage } from "#base/testing/debian-package.ts";
-import { list, refused, startCluster } from "#test-cluster/e2e/fixture.ts";
-import { type TestCluster, tsctl } from "#test-cluster/netns/cluster.ts";
+import { list, refused, tsctl } from "#test-cluster/e2e/fixture.ts";
+import { sharedCluster } from "#test-cluster/e2e/shared-cluster.ts";
+import type { TestCluster } from "#test-cluster/netns/cluster.ts";
 
 const IMAGE = "localhost/busybox:1";
 
@@ -28,15 +29,14 @@ describe("standalone containers on a worker", () => {
   before(async () => {
     program = join(unpackPackage("docker.io"), "usr/bin/docker");
     home = mkdtempSync(join(tmpdir(), "tswarm-docker-"));
-    cluster = await startCluster("tswwork", 83, 2, 1);
+    cluster = await sharedCluster(2);
     manager("run", "-d", "--name", "foreign", IMAGE, "sleep", "infinity");
     manager("service", "create", "--name", "web", "--constraint", "node.hostname==node2", "localhost/web:1");
     manager("network", "create", "--attachable", "--subnet", "10.88.0.0/24", "open");
     manager("network", "create", "closed");
   });
-  after(async () => {
+  after(() => {
     if (home) rmSync(home, { recursive: true, force: true });
-    await cluster?.down();
   });
 
   it("docker run and its relatives work, also with networks", () => {

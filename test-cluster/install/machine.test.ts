@@ -1,4 +1,4 @@
-// Installs, upgrades and removes tswarm on a Debian with systemd. Part of `make vm-test`. It takes several minutes,
+// Installs, upgrades and removes tswarm on a Debian with systemd. It takes several minutes,
 // because the machine is emulated.
 import { spawnSync } from "node:child_process";
 import { mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";

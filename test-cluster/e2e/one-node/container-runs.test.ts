@@ -3,12 +3,10 @@
 import { spawnSync } from "node:child_process";
 import { join } from "node:path";
 import { expect } from "chai";
-import { eventually, list, ROOT, refused } from "#test-cluster/e2e/fixture.ts";
-import { ensureImages } from "#test-cluster/images/images.ts";
-import { createCluster, findCluster, type TestCluster, tsctl } from "#test-cluster/netns/cluster.ts";
-import { formCluster, loadImages } from "#test-cluster/netns/form.ts";
+import { eventually, list, ROOT, refused, tsctl } from "#test-cluster/e2e/fixture.ts";
+import { sharedCluster } from "#test-cluster/e2e/shared-cluster.ts";
+import type { TestCluster } from "#test-cluster/netns/cluster.ts";
 
-const NAME = "tswlif";
 const IMAGE = "localhost/busybox:1";
 
 describe("the life of standalone containers", () => {
@@ -23,19 +21,16 @@ describe("the life of standalone containers", () => {
   };
 
   before(async () => {
-    await findCluster(NAME)?.down();
-    cluster = await createCluster({ name: NAME, number: 79, nodes: 1 });
-    await formCluster(cluster, 1);
-    const { images } = await ensureImages();
-    loadImages(cluster, [images.find(({ name }) => name === IMAGE)!.archive]);
+    cluster = await sharedCluster(1);
   });
-  after(() => cluster?.down());
 
-  it("begins without a start, and continues with the same files, address and log", () => {
+  it("begins without a start, and continues with the same files, address and log", async () => {
     at("create", "--name", "box", IMAGE, "sh", "-c", "echo run >> /runs; cat /runs; sleep infinity");
-    expect(list(cluster, "node1", "ps", "-a").map(({ Names, Status }) => [Names, Status])).to.deep.equal([
-      ["box", "Created"],
-    ]);
+    await eventually("the node has created it", 20_000, () =>
+      expect(list(cluster, "node1", "ps", "-a").map(({ Names, Status }) => [Names, Status])).to.deep.equal([
+        ["box", "Created"],
+      ]),
+    );
     const address = () => JSON.parse(at("inspect", "box"))[0].attachments[0]?.ipv4;
     expect(address()).to.equal(undefined);
     at("start", "box");

@@ -4,8 +4,9 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
-import { eventually, list, refused, startCluster } from "#test-cluster/e2e/fixture.ts";
-import { type TestCluster, tsctl } from "#test-cluster/netns/cluster.ts";
+import { allOf, eventually, list, refused, tsctl } from "#test-cluster/e2e/fixture.ts";
+import { sharedCluster } from "#test-cluster/e2e/shared-cluster.ts";
+import type { TestCluster } from "#test-cluster/netns/cluster.ts";
 
 const STACK = `
 services:
@@ -33,10 +34,9 @@ describe("volumes", () => {
 
   before(async () => {
     dir = mkdtempSync(join(tmpdir(), "tswarm-stack-"));
-    cluster = await startCluster("tswvol", 80, 2, 1);
+    cluster = await sharedCluster(2);
   });
-  after(async () => {
-    await cluster?.down();
+  after(() => {
     rmSync(dir, { recursive: true, force: true });
   });
 
@@ -54,7 +54,7 @@ describe("volumes", () => {
     ]);
     expect(refused(cluster, "node1", "volume", "rm", "shop_data")).to.contain("shop_data is in use by shop_");
     at("stack", "rm", "shop");
-    await eventually("the volumes are unused", 20_000, () => volumes().every(([, , tasks]) => tasks === ""));
+    await eventually("the volumes are unused", 20_000, () => allOf(volumes(), ([, , tasks]) => tasks === ""));
 
     // A container runs where the data is, also if it uses only a part.
     const mount = "source=shop_data,target=/d,volume-subpath=sub";

@@ -35,8 +35,11 @@ describe("the counter of flows", () => {
     socket.end(Buffer.alloc(bytes));
     await once(socket.resume(), "close");
   };
-  const countsOf = (port: number): { client: FlowCount; server: FlowCount | undefined } => {
-    const found = counter.take().filter((count) => count.port === port);
+  /** Other tests use the same ports in their namespaces, with other addresses. */
+  const isTo = (address: string, port: number) => (count: FlowCount) =>
+    count.port === port && count.remote === addressKey(address);
+  const countsOf = (port: number, address = "127.0.0.1"): { client: FlowCount; server: FlowCount | undefined } => {
+    const found = counter.take().filter(isTo(address, port));
     expect(found.length).to.be.within(1, 2);
     return { client: found.find(({ serves }) => !serves)!, server: found.find(({ serves }) => serves) };
   };
@@ -51,7 +54,7 @@ describe("the counter of flows", () => {
       const port = await listen(address, await portOf());
       await exchange(address, port, 10_000);
       await exchange(address, port, 10_000);
-      const { client, server } = countsOf(port);
+      const { client, server } = countsOf(port, address);
       for (const count of [client, server!]) {
         expect(count).to.include({ local: addressKey(address), remote: addressKey(address), protocol: 6 });
         expect(count).to.include({ connections: 2, refused: 0, unanswered: 0 });
@@ -88,10 +91,10 @@ describe("the counter of flows", () => {
       netns.ip("neighbour", "add", "192.0.2.2", "lladdr", "02:00:00:00:00:02", "dev", "eth0");
       const attempt = "net.connect(81, '192.0.2.2'); setTimeout(process.exit, 1500)";
       netns.exec(process.execPath, "-e", attempt);
-      const unanswered = counter.takeUnanswered().filter(({ port }) => port === 81);
+      const unanswered = counter.takeUnanswered().filter(isTo("192.0.2.2", 81));
       expect(unanswered).to.have.length(1);
       expect(unanswered[0]).to.include({ unanswered: 1, serves: false, remote: addressKey("192.0.2.2") });
-      const { client } = countsOf(81);
+      const { client } = countsOf(81, "192.0.2.2");
       expect(client).to.include({ connections: 0, refused: 0, unanswered: 0 });
       expect(client.out.packets).to.be.above(1);
     } finally {

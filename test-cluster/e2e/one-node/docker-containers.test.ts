@@ -12,27 +12,12 @@ import { createWebSocketStream, WebSocket } from "ws";
 import { unpackPackage } from "#base/testing/debian-package.ts";
 import { conformanceProblems } from "#engine-api/testing/conformance.ts";
 import { type RecordingProxy, startRecordingProxy } from "#engine-api/testing/recording-proxy.ts";
-import { eventually, startCluster } from "#test-cluster/e2e/fixture.ts";
+import { COMPOSE_PACKAGES } from "#test-cluster/e2e/compose-packages.ts";
+import { eventually } from "#test-cluster/e2e/fixture.ts";
+import { sharedCluster } from "#test-cluster/e2e/shared-cluster.ts";
 import type { TestCluster } from "#test-cluster/netns/cluster.ts";
 
 const TOOLS = "localhost/tools:1";
-
-/** Compose, and the libraries that it needs besides docker-py. */
-const COMPOSE_PACKAGES = [
-  "docker-compose",
-  ...[
-    "attr",
-    "distro",
-    "distutils",
-    "dockerpty",
-    "docopt",
-    "dotenv",
-    "jsonschema",
-    "pyrsistent",
-    "texttable",
-    "yaml",
-  ].map((name) => `python3-${name}`),
-];
 
 const PROJECT = `
 services:
@@ -78,7 +63,7 @@ describe("Docker's clients and the containers of a node", () => {
   before(async () => {
     program = join(unpackPackage("docker.io"), "usr/bin/docker");
     home = mkdtempSync(join(tmpdir(), "tswarm-docker-"));
-    cluster = await startCluster("tswdockc", 82, 1, 1);
+    cluster = await sharedCluster(1);
     proxy = await startRecordingProxy(join(cluster.node("node1").dir, "run/docker.sock"));
     socket = proxy.socket;
     env = { ...process.env, HOME: home, DOCKER_HOST: `unix://${socket}` };
@@ -86,7 +71,6 @@ describe("Docker's clients and the containers of a node", () => {
   after(async () => {
     if (home) rmSync(home, { recursive: true, force: true });
     await proxy?.close();
-    await cluster?.down();
   });
 
   /** Runs a command line in a shell, with `docker` in its PATH. Returns its output and exit code. */

@@ -1,12 +1,10 @@
 // Tests health checks and hooks of real services: who gets connections, when a task is replaced, and when an update
 // continues.
 import { expect } from "chai";
-import { eventually, exec, list, type Row, refused } from "#test-cluster/e2e/fixture.ts";
-import { ensureImages } from "#test-cluster/images/images.ts";
-import { createCluster, findCluster, type TestCluster, tsctl } from "#test-cluster/netns/cluster.ts";
-import { formCluster, loadImages } from "#test-cluster/netns/form.ts";
+import { eventually, exec, list, type Row, refused, tsctl } from "#test-cluster/e2e/fixture.ts";
+import { sharedCluster } from "#test-cluster/e2e/shared-cluster.ts";
+import type { TestCluster } from "#test-cluster/netns/cluster.ts";
 
-const NAME = "tswhealth";
 const LIMIT_MS = 60_000;
 const REQUESTS = 20;
 /** A container is healthy when it has this file. */
@@ -33,19 +31,10 @@ describe("health checks", () => {
     eventually("the healthy task gets all connections", LIMIT_MS, () => servers().join() === ID!.slice(0, 12));
 
   before(async () => {
-    await findCluster(NAME)?.down();
-    const { images } = await ensureImages();
-    cluster = await createCluster({ name: NAME, number: 76, nodes: 1 });
-    await formCluster(cluster, 1);
-    const used = images.filter(({ name }) => name === "localhost/tools:1" || name === "localhost/web:1");
-    loadImages(
-      cluster,
-      used.map(({ archive }) => archive),
-    );
+    cluster = await sharedCluster(1);
     at("network", "create", "--attachable", "back");
     at("run", "-d", "--name", "client", "--network", "back", "localhost/tools:1");
   });
-  after(() => cluster?.down());
 
   it("only healthy tasks get connections", async () => {
     const check = ["--health-cmd", `test -e ${MARK} || { echo not ready; false; }`, "--health-interval", "300ms"];

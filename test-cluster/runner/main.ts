@@ -1,0 +1,67 @@
+// Runs suites of tests, one after the other, and ends with "N passed, N failed".
+//   node test-cluster/runner/main.ts SUITE...
+//   node test-cluster/runner/main.ts --list SUITE    prints its files; "vm" lists those for virtual machines
+import { globSync, statSync } from "node:fs";
+import { dirname, join } from "node:path";
+import { parseArgs } from "node:util";
+import { ROOT } from "#test-cluster/netns/cluster.ts";
+import { type Outcome, runBatch } from "#test-cluster/runner/run-batch.ts";
+import { batchesOf, runsInMachine, SUITES, type Suite, type SuiteName, suiteOf } from "#test-cluster/runner/suites.ts";
+
+const SLOW_SECONDS = 20;
+const LOGS = join(ROOT, "build/test-logs", new Date().toISOString().replaceAll(":", ""));
+
+const testFiles = globSync("**/*.test.ts", { cwd: ROOT, exclude: ["node_modules", "build", "dist"] }).sort();
+const filesOf = (name: string): string[] =>
+  testFiles.filter((file) => (name === "vm" ? runsInMachine(file) : suiteOf(file) === name));
+
+const bytesOf = (files: readonly string[]): number =>
+  files.reduce((sum, file) => sum + statSync(join(ROOT, file)).size, 0);
+const secondsSince = (start: number): number => Math.round((performance.now() - start) / 1000);
+
+const runSuite = async (name: SuiteName, signal: AbortSignal): Promise<Outcome[]> => {
+  const suite: Suite = SUITES[name];
+  // Large files tend to take longest, and should not be the last to start.
+  const waiting = batchesOf(filesOf(name), suite).sort((a, b) => bytesOf(b) - bytesOf(a));
+  if (waiting.length === 0) throw new Error(`the suite ${name} has no test files`);
+  console.log(`== ${name}`);
+  const began = performance.now();
+  const outcomes: Outcome[] = [];
+  const work = async (): Promise<void> => {
+    for (let files = waiting.shift(); files !== undefined && !signal.aborted; files = waiting.shift()) {
+      const start = performance.now();
+      const logs = join(LOGS, files[0]!.replaceAll("/", "_"));
+      const outcome = await runBatch({ files, logs, timeoutMs: suite.timeoutMs, signal }, suite.isRetried);
+      outcomes.push(outcome);
+      const what = files.length === 1 ? files[0] : `${files.length} files in ${dirname(files[0]!)}`;
+      if (secondsSince(start) >= SLOW_SECONDS) console.log(`${String(secondsSince(start)).padStart(6)} s  ${what}`);
+      for (const text of outcome.reports) console.log(text);
+    }
+  };
+  await Promise.all(Array.from({ length: suite.jobs }, work));
+  console.log(`${String(secondsSince(began)).padStart(6)} s  in all, for ${total(outcomes, "passed")} tests that pass`);
+  return outcomes;
+};
+
+const total = (outcomes: readonly Outcome[], key: "passed" | "failed"): number =>
+  outcomes.reduce((sum, outcome) => sum + outcome[key], 0);
+
+const runSuites = async (names: readonly SuiteName[]): Promise<number> => {
+  const interruption = new AbortController();
+  for (const name of ["SIGINT", "SIGTERM"] as const) process.on(name, () => interruption.abort());
+  const outcomes: Outcome[] = [];
+  for (const name of names) outcomes.push(...(await runSuite(name, interruption.signal)));
+  if (interruption.signal.aborted) return 130;
+  // The end of a long log has the first line of each report.
+  for (const { reports } of outcomes) for (const text of reports) console.log(text.split("\n", 1)[0]!.slice(0, 1000));
+  console.log(`${total(outcomes, "passed")} passed, ${total(outcomes, "failed")} failed`);
+  return total(outcomes, "failed") === 0 ? 0 : 1;
+};
+
+const { values, positionals } = parseArgs({ allowPositionals: true, options: { list: { type: "boolean" } } });
+const known = [...Object.keys(SUITES), ...(values.list ? ["vm"] : [])];
+if (positionals.length === 0 || !positionals.every((name) => known.includes(name))) {
+  console.error(`usage: runner/main.ts [--list] SUITE...\nThe suites are ${known.join(", ")}.`);
+  process.exitCode = 2;
+} else if (values.list) console.log(positionals.flatMap(filesOf).join("\n"));
+else process.exitCode = await runSuites(positionals as SuiteName[]);

@@ -1,0 +1,75 @@
+// Which suite a test file belongs to, and how the files of each suite are run. The folder or the suffix decides.
+import { dirname, matchesGlob } from "node:path";
+
+export type Suite = {
+  /** How many batches run at the same time. */
+  readonly jobs: number;
+  /** How many files of one folder share a process. Loading the sources takes longer than most small files. */
+  readonly batchSize: number;
+  /** Whether a file that fails gets a second run. For tests that depend on the kernel and on real time. */
+  readonly isRetried: boolean;
+  /** Mocha's timeout for a test, if it is not the one of .mocharc.mjs. 0 is none. */
+  readonly timeoutMs?: number;
+};
+
+const ALONE = { jobs: 1, batchSize: 1, isRetried: false };
+
+export const SUITES = {
+  unit: { jobs: 3, batchSize: 60, isRetried: false },
+  simulators: { jobs: 2, batchSize: 1, isRetried: false },
+  components: { jobs: 5, batchSize: 5, isRetried: true },
+  clusters: { jobs: 4, batchSize: 1, isRetried: true },
+  clients: { jobs: 2, batchSize: 1, isRetried: true },
+  mutants: { ...ALONE, timeoutMs: 0 },
+  fuzz: { ...ALONE, timeoutMs: 0 },
+  scale: ALONE,
+  faults: ALONE,
+  install: { ...ALONE, timeoutMs: 1_200_000 },
+} as const satisfies Record<string, Suite>;
+
+export type SuiteName = keyof typeof SUITES;
+
+/** The files of "vm" need Debian's kernel. `test-cluster/vm/main.ts` runs them. */
+type Home = SuiteName | "vm";
+
+/** The first rule that matches decides. */
+const RULES: readonly (readonly [pattern: string, home: Home])[] = [
+  ["**/*.vm.test.ts", "vm"],
+  ["**/*.{system,kernel}.test.ts", "components"],
+  ["test-cluster/{machines,vm}/**", "vm"],
+  ["test-cluster/{sim,sim-kit,control-sim,linearizability}/**", "simulators"],
+  ["test-cluster/{e2e,attacks}/**", "clusters"],
+  ["test-cluster/clients/**", "clients"],
+  ["test-cluster/mutation-gate/**", "mutants"],
+  ["test-cluster/fuzz/**", "fuzz"],
+  ["test-cluster/scale/**", "scale"],
+  ["test-cluster/nemesis/**", "faults"],
+  ["test-cluster/install/**", "install"],
+  ["test-cluster/runner/**", "unit"],
+  ["{base,proto,specs,control-plane,dashboard,engine-api,tsctl,scripts}/**", "unit"],
+  ["net/{model,ipam,plan,codec,flows}/**", "unit"],
+  ["node-agent/{flows,logs,membership/state,runtime/oci,session,task}/**", "unit"],
+  ["{net,node-agent,test-cluster/images}/**", "components"],
+];
+
+/** @throws if no suite would run the file */
+export const suiteOf = (file: string): Home => {
+  const rule = RULES.find(([pattern]) => matchesGlob(file, pattern));
+  if (rule === undefined)
+    throw new Error(`${file} belongs to no suite: move it, or add its folder to test-cluster/runner/suites.ts`);
+  return rule[1];
+};
+
+/** Tests of components whose result depends on the kernel also run in a virtual machine. */
+export const runsInMachine = (file: string): boolean =>
+  suiteOf(file) === "vm" || matchesGlob(file, "{**/*.kernel.test.ts,net/kernel/*,node-agent/runtime/*}");
+
+/** The files in each of these folders share one cluster, and therefore one process. */
+const SHARED_CLUSTERS = "test-cluster/e2e/*";
+
+/** Splits the files of a suite into batches. Each batch is run by one process. */
+export const batchesOf = (files: readonly string[], { batchSize }: Suite): string[][] =>
+  [...Map.groupBy(files, dirname)].flatMap(([folder, all]) => {
+    const count = matchesGlob(folder, SHARED_CLUSTERS) ? 1 : Math.ceil(all.length / batchSize);
+    return Array.from({ length: count }, (_, batch) => all.filter((_, i) => i % count === batch));
+  });
