@@ -15,7 +15,7 @@ import type { NodeLocalDefinition } from "#proto/gen/node.ts";
 import type { Network, Task } from "#proto/gen/types.ts";
 import type { RpcClient } from "#proto/rpc/client.ts";
 
-const MOST_EVENTS = 256;
+export const MOST_EVENTS = 256;
 const MOST_UNREAD = 10_000;
 const RETRY_MS = 1_000;
 

@@ -23,7 +23,7 @@ const DOCKER_SOCKET = "/var/run/docker.sock";
  * Connections of clients that may not control the node: those of the read-only socket, and of the network before they have shown
  * a certificate. Each takes a file descriptor and memory of the agent, and may stay open without a request.
  */
-const MAX_CONNECTIONS = 1_000;
+export const MAX_CONNECTIONS = 1_000;
 const HANDSHAKE_MS = 10_000;
 
 const httpListen =

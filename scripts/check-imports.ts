@@ -98,6 +98,18 @@ const ALLOWED: Readonly<Record<string, readonly string[]>> = {
     "tsctl",
     "test-cluster",
   ],
+  // The page of limits imports the constants that enforce them.
+  "scripts/reference/limits.ts": [
+    "base",
+    "proto",
+    "net",
+    "specs",
+    "control-plane",
+    "node-agent",
+    "engine-api",
+    "dashboard",
+    "tsctl",
+  ],
   scripts: [
     "test-cluster/runner/results.ts",
     "base",

@@ -26,8 +26,8 @@ import { hostPorts, ingressPorts, portsConflict, portText, protocolName, samePor
 import { isOnlyCreated } from "#specs/standalone-container.ts";
 
 /** The range for ingress ports without a number, as in Swarm (manager/allocator/portallocator.go). */
-const FIRST_DYNAMIC = 30_000;
-const LAST_DYNAMIC = 32_767;
+export const FIRST_DYNAMIC = 30_000;
+export const LAST_DYNAMIC = 32_767;
 
 /** The ingress network gets the default route unless the user gave another network a priority of 1 or more. */
 const INGRESS_PRIORITY = 1;

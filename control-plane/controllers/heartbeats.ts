@@ -8,14 +8,14 @@ const DEFAULT_PERIOD_MS = 5_000;
  * The period is at least this long for each node of the cluster. The leader needs some 0.4 ms for a heartbeat, so all of
  * them take no more than 4 % of a core, however many nodes there are.
  */
-const PERIOD_MS_PER_NODE = 10;
+export const PERIOD_MS_PER_NODE = 10;
 
 /** Returns the cluster's current heartbeat period: the configured one, or a longer one in a large cluster. */
 export const heartbeatPeriodMs = (state: Pick<State, "cluster" | "count">): number =>
   Math.max(state.cluster()?.spec?.heartbeatMs || DEFAULT_PERIOD_MS, state.count("node") * PERIOD_MS_PER_NODE);
 
 /** A node is down after this many heartbeat periods without a message. */
-const MISSED_PERIODS = 3;
+export const MISSED_PERIODS = 3;
 /**
  * The node of the former leader gets less time, because it was already silent during the election. If it is up, its
  * agent learns of the new leader early: a manager that crashes or steps down ends the session immediately, and the

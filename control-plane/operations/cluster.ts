@@ -24,7 +24,7 @@ export type InitCluster = {
 };
 
 /** The defaults of Docker Swarm. 4789 is the port that IANA assigned to VXLAN. */
-const CLUSTER_DEFAULTS = {
+export const CLUSTER_DEFAULTS = {
   heartbeatMs: 5_000,
   taskHistory: 5,
   dataPathPort: 4789,

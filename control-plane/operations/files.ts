@@ -12,7 +12,7 @@ import { checkName } from "#specs/names.ts";
 import { checkVersion } from "./nodes.ts";
 
 /** Docker's limits. */
-const MOST_BYTES: Readonly<Record<FileKind, number>> = { secret: 500 << 10, config: 1000 << 10 };
+export const MOST_BYTES: Readonly<Record<FileKind, number>> = { secret: 500 << 10, config: 1000 << 10 };
 
 const checkSpec = (spec: SharedFileSpec | undefined): SharedFileSpec => {
   const issues = new Issues();

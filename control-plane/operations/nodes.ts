@@ -183,7 +183,7 @@ export const applyTaskStatuses = (
 
 const managersOf = (tx: ReadTx): Node[] => [...tx.all("node")].filter((n) => n.spec?.role === NodeRole.MANAGER);
 
-const MAX_DRAIN_MS = 366 * 24 * 3_600_000;
+export const MAX_DRAIN_MS = 366 * 24 * 3_600_000;
 
 /** The node's drain deadline after an update. Only drained nodes have one. */
 const nextDrainDeadline = (node: Node, spec: NodeSpec, now: number, afterMs: number | undefined): number => {

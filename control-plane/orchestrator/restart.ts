@@ -20,7 +20,7 @@ import { yieldsTo } from "./takeover.ts";
 import { createTask, endTask } from "./write-task.ts";
 
 /** The restart delay grows up to this time while a task is rejected again and again. */
-const MAX_BACKOFF_MS = 5 * 60_000;
+export const MAX_BACKOFF_MS = 5 * 60_000;
 
 /** A task on a node that is down for this long becomes ORPHANED and its addresses are released. Swarm uses 24 h too. */
 export const ORPHAN_AFTER_MS = 24 * 3_600_000;

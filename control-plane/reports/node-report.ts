@@ -31,6 +31,7 @@ import { isVolumeName } from "#specs/mount-text.ts";
  */
 const LIST_BYTES = 128 << 10;
 const MOST_REFUSED = 20;
+export const MAX_REPORTED = { images: 2_000, volumes: 1_000 } as const;
 /**
  * The maximum number of statuses in a message. Agents send fewer, because they limit a message to 1 MiB of memory and a
  * status without texts takes about 140 bytes.
@@ -294,12 +295,14 @@ export const acceptDescription = (given: NodeDescription): AcceptedDescription =
     engineVersion: read.text("engineVersion", given.engineVersion, WORD, 128),
     kernel: read.text("kernel", given.kernel, WORD, 128),
     engineLabels: read.map("engineLabels", given.engineLabels, 256, (value) => oneLine(value, 1 << 10)),
-    images: read.list("images", given.images, 2_000, readImage),
+    images: read.list("images", given.images, MAX_REPORTED.images, readImage),
     routes: read.list("routes", given.routes, 1_000, readRoute).filter((route) => !isDefaultRoute(route)),
     capabilities: read.map("capabilities", given.capabilities, 256, (reason) => oneLine(reason, 512)),
     hostPorts: read.list("hostPorts", given.hostPorts, 1_000, readHostPort),
     portErrors: read.list("portErrors", given.portErrors, 200, (error) => oneLine(error, 512)),
-    volumes: read.list("volumes", given.volumes, 1_000, (name) => (isVolumeName(name) ? name : undefined)),
+    volumes: read.list("volumes", given.volumes, MAX_REPORTED.volumes, (name) =>
+      isVolumeName(name) ? name : undefined,
+    ),
     volumeUses: read.map("volumeUses", given.volumeUses, 1_000, time),
     componentErrors: read.list("componentErrors", given.componentErrors, 50, (error) => oneLine(error, 512)),
     encryptionKeys: read.list("encryptionKeys", given.encryptionKeys, 8, readKey),

@@ -5,7 +5,7 @@ import type { Node, PortConfig, PortProtocol, PortRange, Task } from "#proto/gen
 import { hostPorts, portText } from "#specs/ports.ts";
 
 /** Linux's default ip_local_port_range. Docker allocates published ports from it too. */
-const DYNAMIC: PortRange = { first: 32_768, last: 60_999 };
+export const DYNAMIC: PortRange = { first: 32_768, last: 60_999 };
 
 type UsedPort = Pick<PortConfig, "protocol" | "published" | "hostIp">;
 /** Checks whether the routing mesh publishes this port on all nodes. */

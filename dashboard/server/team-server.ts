@@ -26,9 +26,9 @@ export type TeamOptions = {
   readonly onRefused: (address: string) => void;
 };
 
-const MAX_CONNECTIONS = 500;
+export const MAX_CONNECTIONS = 500;
 /** Of one client, with or without a token. A browser has up to 6. */
-const MAX_OF_CLIENT = 100;
+export const MAX_OF_CLIENT = 100;
 const HANDSHAKE_MS = 10_000;
 
 /** Of the token, or else of the client's certificate. TLS has proved that the client has its private key. */

@@ -9,8 +9,8 @@ import type { Selection, Session } from "#engine-api/buildkit/session.ts";
 import { ignorePatterns } from "#engine-api/translate/buildkit.ts";
 
 /** The Dockerfile must fit into the first message of the build. */
-const MAX_TEXT_BYTES = 2 << 20;
-const MAX_CONTEXT_BYTES = 64 * 2 ** 30;
+export const MAX_TEXT_BYTES = 2 << 20;
+export const MAX_CONTEXT_BYTES = 64 * 2 ** 30;
 /** The part of the archive that the builder has not received yet. */
 const MAX_WAITING_BYTES = 1 << 20;
 const JOINED_BYTES = 192 << 10;

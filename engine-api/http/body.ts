@@ -3,7 +3,7 @@ import type { IncomingMessage } from "node:http";
 import type { Duplex, Readable } from "node:stream";
 import { TswarmError } from "#base/errors.ts";
 
-const MAX_JSON_BYTES = 4 << 20;
+export const MAX_JSON_BYTES = 4 << 20;
 
 const EVENTS = ["readable", "end", "close"] as const;
 

@@ -4,7 +4,7 @@ import { closeSync, constants, fstatSync, openSync, readFileSync } from "node:fs
 import { fieldError } from "#base/errors.ts";
 import { closeFd, openInRoot, SyscallError } from "#node-agent/runtime/libc.ts";
 
-const MAX_BYTES = 4 << 20;
+export const MAX_BYTES = 4 << 20;
 
 /** Returns undefined if the context has no such file. Throws `invalid` if it is larger than 4 MiB. */
 export const readContextFile = (context: string, path: string): string | undefined => {

@@ -85,7 +85,7 @@ const CONFIGURATION = fields({
 });
 
 /** overlayfs can't mount more (OVL_MAX_STACK), and buildah needs minutes for thousands. */
-const MAX_LAYERS = 500;
+export const MAX_LAYERS = 500;
 
 /** Throws `invalid` for the field `where` if a value has the wrong type, or if there are too many layers. */
 export const checkImageConfig = (bytes: Uint8Array, where: string): void => {

@@ -9,10 +9,10 @@ import type { Call, Skopeo } from "./skopeo.ts";
 import type { ReceivingFolders } from "./store.ts";
 
 /** How often a pull is tried if its connections break. The default of dockerd's --max-download-attempts. */
-const MAX_ATTEMPTS = 5;
+export const MAX_ATTEMPTS = 5;
 const WATCH_MS = 1_000;
 /** As in containerd. A mirror may send nothing until it has a whole layer itself. */
-const MAX_SILENCE_MS = 300_000;
+export const MAX_SILENCE_MS = 300_000;
 
 export type Download = {
   readonly registry: string;

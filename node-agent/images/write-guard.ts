@@ -13,8 +13,8 @@ export const ENTRY_BYTES = 4 << 10;
 /** The disk is checked after this much. So small images can be added to a disk that is almost full. */
 const CHECK_BYTES = 16 << 20;
 /** This part of the disk stays free, up to the following amounts. */
-const RESERVED_SHARE = 0.05;
-const MAX_RESERVED_BYTES = 256 << 20;
+export const RESERVED_SHARE = 0.05;
+export const MAX_RESERVED_BYTES = 256 << 20;
 const MAX_RESERVED_FILES = 20_000;
 
 const diskFull = (kept: string): TswarmError =>

@@ -23,7 +23,7 @@ const STALLED_MS = 15_000;
 /** How often the position is written to disk. After a crash, the agent repeats the lines of this time. */
 const SAVE_MS = 1_000;
 /** Longer lines are sent in parts, as in Docker. */
-const MAX_BYTES = 16 << 10;
+export const MAX_BYTES = 16 << 10;
 /** How much may wait while the receiver is slow, and how much is sent at once. */
 const BATCH_BYTES = 64 << 10;
 /** About what a line takes besides its text. */

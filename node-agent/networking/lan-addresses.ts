@@ -13,7 +13,7 @@ import type { Task } from "#proto/gen/types.ts";
 import { withLanAddresses } from "#specs/lan-addresses.ts";
 
 /** A server may check for some seconds that nobody uses an address before it offers it. */
-const ANSWER_LIMIT_MS = 15_000;
+export const ANSWER_LIMIT_MS = 15_000;
 
 export type LanProblem = { readonly taskId: string; readonly network: string; readonly text: string };
 

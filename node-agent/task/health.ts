@@ -15,7 +15,7 @@ export type Check = {
 };
 
 /** With shorter intervals, a few containers would keep the agent busy. */
-const MIN_INTERVAL_MS = 100;
+export const MIN_INTERVAL_MS = 100;
 /** The managers accept no longer durations, but images may have any. */
 const MAX_MS = 24 * 3_600_000;
 

@@ -7,7 +7,7 @@ import { runProgram } from "#node-agent/runtime/program.ts";
 import type { DriverOptions } from "#node-agent/volumes/volume-folder.ts";
 
 /** A server that answers at all mounts a filesystem within this time. */
-const LIMIT_MS = 30_000;
+export const LIMIT_MS = 30_000;
 /** How long to wait for the server of a mounted filesystem. */
 const ANSWER_LIMIT_MS = 10_000;
 /** Types whose server the kernel only finds by its address, in the option "addr". */

@@ -53,7 +53,7 @@ const MOUNT = "mount-";
 /** How long to wait for a network filesystem whose server may be down. */
 const ANSWER_LIMIT_MS = 10_000;
 /** Copying the files of an image may take this long. */
-const COPY_LIMIT_MS = 600_000;
+export const COPY_LIMIT_MS = 600_000;
 
 export const checkVolumeName = (name: string): void => {
   if (!isVolumeName(name))

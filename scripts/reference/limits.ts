@@ -2,6 +2,37 @@
 import { LIMITS as CLUSTER_TIMES } from "#base/cluster-times.ts";
 import { MAX_LENGTH as MAX_HOSTNAME } from "#base/hostname.ts";
 import { MANAGER_PORT } from "#base/manager-port.ts";
+import { FIRST_DYNAMIC, LAST_DYNAMIC } from "#control-plane/allocator/ports.ts";
+import { MISSED_PERIODS, PERIOD_MS_PER_NODE } from "#control-plane/controllers/heartbeats.ts";
+import { KEPT_EVENTS } from "#control-plane/events/event-log.ts";
+import { CLUSTER_DEFAULTS } from "#control-plane/operations/cluster.ts";
+import { MOST_BYTES as MAX_FILE_SIZES } from "#control-plane/operations/files.ts";
+import { MAX_DRAIN_MS } from "#control-plane/operations/nodes.ts";
+import { WORKER_LIMITS } from "#control-plane/operations/worker-limits.ts";
+import { MAX_BACKOFF_MS, ORPHAN_AFTER_MS } from "#control-plane/orchestrator/restart.ts";
+import { MAX_PROPOSAL_BYTES } from "#control-plane/raft-host/loop.ts";
+import { MAX_REPORTED } from "#control-plane/reports/node-report.ts";
+import { DYNAMIC as HOST_PORTS } from "#control-plane/scheduler/host-ports.ts";
+import { ADDRESS_QUARANTINE_MS } from "#control-plane/state/apply.ts";
+import { MAX_OF_CLIENT, MAX_CONNECTIONS as MAX_VIEWER_CONNECTIONS } from "#dashboard/server/team-server.ts";
+import { MAX_CONTEXT_BYTES, MAX_TEXT_BYTES } from "#engine-api/buildkit/client-files.ts";
+import { MOST_EVENTS } from "#engine-api/event-log.ts";
+import { MAX_JSON_BYTES } from "#engine-api/http/body.ts";
+import { NEWEST_VERSION, OLDEST_VERSION, versionText } from "#engine-api/http/versions.ts";
+import { MAX_CONNECTIONS as MAX_DOCKER_CONNECTIONS } from "#engine-api/serve.ts";
+import { MAX_IN_FLIGHT } from "#net/dns/forwarder.ts";
+import { MAX_FORWARDED } from "#net/dns/server.ts";
+import { overlayPorts } from "#net/model/encryption.ts";
+import { MAX_IFNAME_BYTES } from "#net/model/ifname.ts";
+import { MAX_BYTES as MAX_DOCKERFILE_BYTES } from "#node-agent/build/context-file.ts";
+import { MAX_LAYERS } from "#node-agent/images/check-config.ts";
+import { MAX_ATTEMPTS, MAX_SILENCE_MS } from "#node-agent/images/download.ts";
+import { MAX_RESERVED_BYTES, RESERVED_SHARE } from "#node-agent/images/write-guard.ts";
+import { MAX_BYTES as MAX_FORWARDED_LINE } from "#node-agent/logs/forward-log.ts";
+import { ANSWER_LIMIT_MS as DHCP_LIMIT_MS } from "#node-agent/networking/lan-addresses.ts";
+import { MIN_INTERVAL_MS } from "#node-agent/task/health.ts";
+import { LIMIT_MS as MOUNT_LIMIT_MS } from "#node-agent/volumes/filesystem.ts";
+import { COPY_LIMIT_MS } from "#node-agent/volumes/volume-folder.ts";
 import { MAX_RESPONSE_BYTES } from "#proto/rpc/client.ts";
 import { MAX_REQUEST_BYTES } from "#proto/rpc/request.ts";
 import { MAX_ENTRIES, MAX_NAME, MAX_BYTES as MAX_SPEC_BYTES, MAX_TEXT } from "#specs/all-fields.ts";
@@ -76,6 +107,7 @@ ${HEAD}
 | name of a standalone container | ${count(MAX_LENGTHS.container)} characters | |
 | name of a [network of one node](networks.md#networks-of-one-node) | ${count(MAX_LENGTHS.local)} characters | |
 | hostname of a container | ${count(MAX_HOSTNAME)} characters | after templates are expanded |
+| name of a network interface or a bridge | ${count(MAX_IFNAME_BYTES)} characters | |
 | key of a label | ${count(MAX_NAME)} characters | |
 
 ## Services and containers
@@ -92,7 +124,16 @@ ${HEAD}
 | [hooks](hooks.md) of each kind | ${count(MOST_HOOKS)} | |
 | [schedule](jobs.md#schedules) of a job | ${count(MAX_SCHEDULE)} characters | |
 | stop grace period, drain timeout, and each duration of a health check | ${duration(DAY_MS)} | |
+| interval of a [health check](health-checks.md) | at least ${duration(MIN_INTERVAL_MS)} | shorter intervals are raised to it |
+| growth of the restart delay while tasks are rejected | up to ${duration(MAX_BACKOFF_MS)} | a longer \`--restart-delay\` still applies |
 | time for which \`tsctl\` [waits for a failing service](updates.md#waiting-for-the-end) | ${duration(PATIENCE_MS)}, and at least ${count(MIN_FAILURES)} failures | \`--timeout\` changes it |
+| ended tasks that are kept for each slot | ${count(CLUSTER_DEFAULTS.taskHistory)} by default | \`tsctl cluster update --task-history-limit\` changes it |
+
+## Secrets and configs
+
+${HEAD}
+| content of a secret | ${size(MAX_FILE_SIZES.secret)} | |
+| content of a config | ${size(MAX_FILE_SIZES.config)} | |
 
 ## Stack files
 
@@ -108,25 +149,59 @@ ${HEAD}
 | prefix length of a subnet | IPv4: ${prefixRange(4)}. IPv6: ${prefixRange(6)} | \`tsctl network update --subnet-add\` adds a subnet to a full network |
 | range of [pinned addresses](ports.md#attachments) | ${count(MAX_ADDRESSES)} addresses | |
 | link-local addresses of a container on a network | ${count(MOST_LINK_LOCAL)} | |
+| quarantine of a released address | ${duration(ADDRESS_QUARANTINE_MS)} | |
+| ports that are chosen in mode \`ingress\` | ${FIRST_DYNAMIC} to ${LAST_DYNAMIC} | a port that you name can be outside of the range |
+| ports that are chosen in mode \`host\` | ${HOST_PORTS.first} to ${HOST_PORTS.last} | a port that you name can be outside of the range |
 | TCP port that can't be published | ${MANAGER_PORT} | the managers listen on it |
+| UDP ports that can't be published | ${overlayPorts(CLUSTER_DEFAULTS.dataPathPort).join(", ")} | \`tsctl cluster init --data-path-port\` moves them |
+| forwarded DNS queries in flight | ${count(MAX_IN_FLIGHT)} per node, ${count(MAX_FORWARDED)} per container | see [names](names.md#other-names) |
+| wait for a [DHCP server](networks.md#addresses-from-the-lan) | ${duration(DHCP_LIMIT_MS)} | then the task fails |
 | [flows](flows.md) that a node reports | ${count(MAX_FLOWS)} per second | further flows are left out |
+
+## Images, builds and volumes
+
+${HEAD}
+| layers of an image | ${count(MAX_LAYERS)} | |
+| attempts of a pull whose connection breaks | ${count(MAX_ATTEMPTS)} | |
+| silence of a registry during a pull | ${duration(MAX_SILENCE_MS)} | then the pull fails |
+| disk space that unpacking leaves free | ${size(MAX_RESERVED_BYTES)}, or ${RESERVED_SHARE * 100}% of the disk if that is less | |
+| size of a Dockerfile or \`.dockerignore\` | ${size(MAX_DOCKERFILE_BYTES)}, with BuildKit's protocol ${size(MAX_TEXT_BYTES)} | |
+| build context with BuildKit's protocol | ${size(MAX_CONTEXT_BYTES)} | |
+| time to mount [another filesystem](volumes.md#other-filesystems) | ${duration(MOUNT_LIMIT_MS)} | then the task is rejected |
+| time to copy the files of an image into a new volume | ${duration(COPY_LIMIT_MS)} | \`volume-nocopy\` skips the copy |
+| images and volumes of a node that the managers know | ${count(MAX_REPORTED.images)} images and ${count(MAX_REPORTED.volumes)} volumes, fewer if their descriptions are long | the scheduler doesn't know the others. \`tsctl node inspect --pretty\` reports that under \`Not accepted\` |
 
 ## Logs and events
 
 ${HEAD}
 | [log](logs.md) of a container on its node | ${count(LOG_LIMITS.files)} files of ${size(LOG_LIMITS.maxBytes)} by default | \`--log-opt max-file\` and \`max-size\` change it |
+| line that a log driver sends | ${size(MAX_FORWARDED_LINE)} | longer lines are sent in parts |
+| [events](events.md) that the managers keep | ${count(KEPT_EVENTS)} or more | |
+| past events that a node keeps for \`docker events\` | ${count(MOST_EVENTS)} | |
 
 ## Nodes
 
 ${HEAD}
 | heartbeat period | ${timeRange("heartbeatMs")} | \`tsctl cluster update --dispatcher-heartbeat\` sets it |
+| heartbeat period in a large cluster | at least ${duration(PERIOD_MS_PER_NODE)} for each node | |
+| silence after which a node is [down](node-states.md) | ${count(MISSED_PERIODS)} heartbeat periods, ${duration(MISSED_PERIODS * CLUSTER_DEFAULTS.heartbeatMs)} by default | |
+| time after which the tasks of a down node are orphaned | ${duration(ORPHAN_AFTER_MS)} | their addresses are released then |
 | validity of a node's certificate | ${timeRange("certValidityMs")} | \`tsctl cluster update --cert-expiry\` sets it |
+| deadline of a drain | ${duration(MAX_DRAIN_MS)} | \`tsctl node update --deadline\` sets it |
+| standalone containers that a [worker](containers.md#on-workers) can create | ${count(WORKER_LIMITS.containers)} | they can use half of the addresses of a shared network |
+| networks that a worker can create | ${count(WORKER_LIMITS.networks)}, each with ${count(WORKER_LIMITS.subnets)} subnets | |
+| settings of a container or network that a worker creates | ${size(WORKER_LIMITS.bytes)} | |
 
 ## Requests
 
 ${HEAD}
 | request to the gRPC API | ${size(MAX_REQUEST_BYTES)} | |
 | response of the gRPC API | ${size(MAX_RESPONSE_BYTES)} | |
+| cluster state that one request changes | ${size(MAX_PROPOSAL_BYTES)} | a stack is deployed in one request, with its secrets and configs |
+| versions of the [Engine API](docker.md) | ${versionText(OLDEST_VERSION)} to ${versionText(NEWEST_VERSION)} | |
+| JSON body of a request to the Engine API | ${size(MAX_JSON_BYTES)} | |
+| connections to \`docker-ro.sock\`, and to \`--docker-addr\` | ${count(MAX_DOCKER_CONNECTIONS)} each | |
+| connections to a [dashboard for a team](dashboard.md#for-a-team) | ${count(MAX_VIEWER_CONNECTIONS)}, and ${count(MAX_OF_CLIENT)} per client | |
 
 ## Known limitations
 
