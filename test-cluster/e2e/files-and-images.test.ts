@@ -26,7 +26,7 @@ describe("files, images and builds", () => {
   const docker = (...args: string[]): string => execFileSync(program, args, { env, encoding: "utf8" });
   const refusedByDocker = (...args: string[]): string => {
     const { status, stderr } = spawnSync(program, args, { env, encoding: "utf8" });
-    expect(status, args.join(" ")).not.to.equal(0);
+    expect(status, args.join(" ")).to.be.above(0);
     return stderr;
   };
 

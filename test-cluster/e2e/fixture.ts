@@ -87,7 +87,10 @@ export const refused = (cluster: TestCluster, node: string, ...args: string[]): 
   try {
     tsctl(cluster.node(node), ...args);
   } catch (error) {
-    return (error as { stderr: string }).stderr;
+    const { status, stderr } = error as { status?: number | null; stderr: string };
+    // A timeout or a missing program is no refusal.
+    if (typeof status !== "number") throw error;
+    return stderr;
   }
   throw new Error(`tsctl ${args.join(" ")} was not refused`);
 };

@@ -205,8 +205,10 @@ describe("services on an overlay network", function () {
     await eventually("the program reads the new settings", 30_000, seen);
     expect(at("node1", "service", "ps", "-q", "--filter", "desired-state=running", "app")).to.equal(id);
     // The data is in memory only.
-    const grep = ["grep", "-rlF", "correct-horse-battery", ...cluster.layout.nodes.map(({ dir }) => join(dir, "data"))];
-    expect(spawnSync(grep[0]!, grep.slice(1), { encoding: "utf8" }).stdout).to.equal("");
+    const folders = cluster.layout.nodes.map(({ dir }) => join(dir, "data"));
+    const filesWith = (text: string) => spawnSync("grep", ["-rlF", text, ...folders], { encoding: "utf8" }).stdout;
+    expect(filesWith("correct-horse-battery")).to.equal("");
+    expect(filesWith("BEGIN CERTIFICATE")).not.to.equal("");
     at("node1", "service", "rm", "app");
   });
 

@@ -2,7 +2,7 @@
 //   node test-cluster/runner/main.ts SUITE...
 //   node test-cluster/runner/main.ts --list SUITE    prints its files; "vm" lists those for virtual machines
 import { globSync, statSync } from "node:fs";
-import { dirname, join } from "node:path";
+import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { ROOT } from "#test-cluster/netns/cluster.ts";
 import { type Outcome, runBatch } from "#test-cluster/runner/run-batch.ts";
@@ -32,8 +32,9 @@ const runSuite = async (name: SuiteName, signal: AbortSignal): Promise<Outcome[]
       const start = performance.now();
       const logs = join(LOGS, files[0]!.replaceAll("/", "_"));
       const outcome = await runBatch({ files, logs, timeoutMs: suite.timeoutMs, signal }, suite.isRetried);
+      if (signal.aborted) return;
       outcomes.push(outcome);
-      const what = files.length === 1 ? files[0] : `${files.length} files in ${dirname(files[0]!)}`;
+      const what = files.length === 1 ? files[0] : `${files[0]} and ${files.length - 1} more`;
       if (secondsSince(start) >= SLOW_SECONDS) console.log(`${String(secondsSince(start)).padStart(6)} s  ${what}`);
       for (const text of outcome.reports) console.log(text);
     }
@@ -48,10 +49,12 @@ const total = (outcomes: readonly Outcome[], key: "passed" | "failed"): number =
 
 const runSuites = async (names: readonly SuiteName[]): Promise<number> => {
   const interruption = new AbortController();
-  for (const name of ["SIGINT", "SIGTERM"] as const) process.on(name, () => interruption.abort());
+  for (const name of ["SIGHUP", "SIGINT", "SIGTERM"] as const) process.on(name, () => interruption.abort());
   const outcomes: Outcome[] = [];
-  for (const name of names) outcomes.push(...(await runSuite(name, interruption.signal)));
-  if (interruption.signal.aborted) return 130;
+  for (const name of names) {
+    outcomes.push(...(await runSuite(name, interruption.signal)));
+    if (interruption.signal.aborted) return 130;
+  }
   // The end of a long log has the first line of each report.
   for (const { reports } of outcomes) for (const text of reports) console.log(text.split("\n", 1)[0]!.slice(0, 1000));
   console.log(`${total(outcomes, "passed")} passed, ${total(outcomes, "failed")} failed`);

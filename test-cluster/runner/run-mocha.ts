@@ -1,8 +1,9 @@
-// Runs test files in one process of mocha, and removes the clusters that the process leaves behind.
+// Runs test files in one process of mocha, and removes the processes, clusters and namespaces that it leaves behind.
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { closeSync, existsSync, mkdirSync, openSync, readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
+import { removeScratchNetns } from "#net/kernel/testing/scratch-netns.ts";
 import { findCluster, ROOT } from "#test-cluster/netns/cluster.ts";
 import type { Failure, TestResults } from "#test-cluster/runner/results.ts";
 
@@ -16,6 +17,14 @@ export type MochaRun = {
 
 const readResults = (path: string): TestResults | undefined =>
   existsSync(path) ? JSON.parse(readFileSync(path, "utf8")) : undefined;
+
+const killGroup = (id: number): void => {
+  try {
+    process.kill(-id, "SIGKILL");
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code !== "ESRCH") throw error;
+  }
+};
 
 /** Each cluster has a folder with its name for its logs. */
 const removeClusters = async (logs: string): Promise<void> => {
@@ -33,15 +42,19 @@ export const runMocha = async ({ files, logs, timeoutMs, signal }: MochaRun): Pr
   const output = openSync(outputPath, "w");
   const child = spawn(process.execPath, ["node_modules/mocha/bin/mocha.js", ...args, ...files], {
     cwd: ROOT,
+    // In a process group of its own.
+    detached: true,
     stdio: ["ignore", output, output],
     env: { NODE_COMPILE_CACHE: join(ROOT, "build/compile-cache"), ...process.env, TSWARM_TEST_LOGS: logs },
   });
   closeSync(output);
-  const stop = (): void => void child.kill("SIGKILL");
+  const stop = (): void => killGroup(child.pid!);
   signal.addEventListener("abort", stop);
   const [code, signalName] = await once(child, "exit");
   signal.removeEventListener("abort", stop);
+  stop();
   await removeClusters(logs);
+  removeScratchNetns(child.pid!);
 
   const results = readResults(resultsPath);
   if (results === undefined || (code !== 0 && results.failures.length === 0)) {

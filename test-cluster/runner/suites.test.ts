@@ -28,7 +28,7 @@ describe("suites of tests", () => {
     expect([...inMachine, ...others].filter(runsInMachine)).to.deep.equal(inMachine);
   });
 
-  it("put each file into one batch, with files of its folder", () => {
+  it("put each file into one batch, with files of its top-level folder", () => {
     const batches = batchesOf(["a/1", "a/2", "b/1", "a/3"], { ...SUITES.unit, batchSize: 2 });
     expect(batches).to.deep.equal([["a/1", "a/3"], ["a/2"], ["b/1"]]);
   });

@@ -4,7 +4,7 @@ import { dirname, matchesGlob } from "node:path";
 export type Suite = {
   /** How many batches run at the same time. */
   readonly jobs: number;
-  /** How many files of one folder share a process. Loading the sources takes longer than most small files. */
+  /** How many files of one top-level folder share a process. Loading the sources takes longer than most small files. */
   readonly batchSize: number;
   /** Whether a file that fails gets a second run. For tests that depend on the kernel and on real time. */
   readonly isRetried: boolean;
@@ -15,9 +15,9 @@ export type Suite = {
 const ALONE = { jobs: 1, batchSize: 1, isRetried: false };
 
 export const SUITES = {
-  unit: { jobs: 3, batchSize: 60, isRetried: false },
+  unit: { jobs: 3, batchSize: 40, isRetried: false },
   simulators: { jobs: 2, batchSize: 1, isRetried: false },
-  components: { jobs: 5, batchSize: 5, isRetried: true },
+  components: { jobs: 5, batchSize: 6, isRetried: true },
   clusters: { jobs: 4, batchSize: 1, isRetried: true },
   clients: { jobs: 2, batchSize: 1, isRetried: true },
   mutants: { ...ALONE, timeoutMs: 0 },
@@ -67,9 +67,13 @@ export const runsInMachine = (file: string): boolean =>
 /** The files in each of these folders share one cluster, and therefore one process. */
 const SHARED_CLUSTERS = "test-cluster/e2e/*";
 
+const sharesCluster = (file: string): boolean => matchesGlob(dirname(file), SHARED_CLUSTERS);
+
 /** Splits the files of a suite into batches. Each batch is run by one process. */
-export const batchesOf = (files: readonly string[], { batchSize }: Suite): string[][] =>
-  [...Map.groupBy(files, dirname)].flatMap(([folder, all]) => {
-    const count = matchesGlob(folder, SHARED_CLUSTERS) ? 1 : Math.ceil(all.length / batchSize);
-    return Array.from({ length: count }, (_, batch) => all.filter((_, i) => i % count === batch));
+export const batchesOf = (files: readonly string[], { batchSize }: Suite): string[][] => {
+  const groups = Map.groupBy(files, (file) => (sharesCluster(file) ? dirname(file) : file.split("/", 1)[0]));
+  return [...groups.values()].flatMap((group) => {
+    const count = sharesCluster(group[0]!) ? 1 : Math.ceil(group.length / batchSize);
+    return Array.from({ length: count }, (_, batch) => group.filter((_, i) => i % count === batch));
   });
+};

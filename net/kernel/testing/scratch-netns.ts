@@ -1,6 +1,7 @@
 // For tests: temporary namespaces that `ip -n NAME` finds too, so that iproute2 and nft can check the results
 // independently.
 import { execFileSync } from "node:child_process";
+import { globSync } from "node:fs";
 import { createNetns, deleteNetns } from "../netns.ts";
 
 export type ScratchNetns = {
@@ -17,9 +18,17 @@ export type ScratchNetns = {
 
 let count = 0;
 
+const FOLDER = "/run/netns";
+const prefixOf = (pid: number): string => `tswt-${pid}-`;
+
+/** Removes the namespaces that a process has left behind. */
+export const removeScratchNetns = (pid: number): void => {
+  for (const path of globSync(`${FOLDER}/${prefixOf(pid)}*`)) deleteNetns(path);
+};
+
 export const scratchNetns = (): ScratchNetns => {
-  const name = `tswt-${process.pid}-${++count}`;
-  const path = `/run/netns/${name}`;
+  const name = `${prefixOf(process.pid)}${++count}`;
+  const path = `${FOLDER}/${name}`;
   createNetns(path);
   const json = (program: string, args: string[]) =>
     JSON.parse(execFileSync(program, ["-n", name, "-j", "-d", ...args], { encoding: "utf8" }) || "[]");
