@@ -88,7 +88,7 @@ describe("three members over gRPC", () => {
 
   it("always reports members that answer as reachable", async () => {
     // On a busy machine, this process can stand still for some hundred milliseconds. The members get 2 s to answer.
-    await begin(3, { tickMs: 100 });
+    await begin(3, { tickMs: 100, electionTicks: 10 });
     const leader = await cluster.leader();
     await proposeMany(leader, 0, 10);
     const missed = new Set<number>();
@@ -189,19 +189,22 @@ describe("three members over gRPC", () => {
 
   it("starts an election without waiting for the timeout when the connection to the leader breaks", async () => {
     let tickMs = 2;
-    const clock: Clock = { ...realClock, after: (ms, run) => realClock.after(ms === 2 ? tickMs : ms, run) };
+    let ticks = 0;
+    const after: Clock["after"] = (ms, run) => {
+      if (ms === 2) ticks++;
+      return realClock.after(ms === 2 ? tickMs : ms, run);
+    };
+    const clock: Clock = { ...realClock, after };
     await begin(3, { clock, tickMs: 2, electionTicks: 400, heartbeatTicks: 1 });
     await cluster.leader();
-    // From here on, the election timeout is longer than that of this test.
     tickMs = 100;
     const first = await cluster.leader();
     await proposeMany(first, 0, 10);
     await sameState(10);
-    const before = first.log.status().term;
+    ticks = 0;
     cluster.kill(first);
-    const second = await cluster.leader();
-    await second.log.propose(bytes("after"));
-    expect(second.log.status().term).to.equal(before + 1);
+    await cluster.leader();
+    expect(ticks, "the ticks of both members together").to.be.below(400);
   });
 
   it("transfers leadership", async () => {
@@ -335,7 +338,7 @@ describe("three members over gRPC", () => {
         return { ...real, sync: () => new Promise((resolve) => setTimeout(resolve, 100)).then(real.sync) };
       },
     };
-    await begin(3, { disk });
+    await begin(3, { disk, electionTicks: 100 });
     const leader = await cluster.leader();
     const victim = cluster.members.find((m) => m !== leader)!;
     await leader.log.removeMember(victim.raftId);

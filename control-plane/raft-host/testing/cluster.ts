@@ -1,7 +1,6 @@
 // A raft cluster in one process for tests, with gRPC on loopback and files in a temporary folder. Its state machine is
 // a list of lines.
 import fs from "node:fs";
-import os from "node:os";
 import path from "node:path";
 import * as grpc from "@grpc/grpc-js";
 import { silentLogger } from "#base/log.ts";
@@ -77,7 +76,8 @@ export const waitFor = async (what: string, condition: () => boolean): Promise<v
 };
 
 export class TestCluster {
-  readonly root = fs.mkdtempSync(path.join(os.tmpdir(), "tswarm-raft-"));
+  /** In memory: while other tests write to the disk, a sync can take longer than the election timeout. */
+  readonly root = fs.mkdtempSync("/dev/shm/tswarm-raft-");
   readonly members: Member[] = [];
   #overrides: Partial<RaftLogOptions>;
   #authorityOf: (log: RaftLog) => RaftAuthority<unknown>;
@@ -121,6 +121,7 @@ export class TestCluster {
       random: systemRandom,
       logger: silentLogger,
       tickMs: 20,
+      electionTicks: 25,
       segmentBytes: 1 << 20,
       keys: testKeys(++lives),
       onFatal: (error) => {
