@@ -1,29 +1,16 @@
-// Builds with the clients of BuildKit: Docker 20.10, buildx and Compose.
+// Builds with the clients of BuildKit: the newest buildx and Compose.
 import { spawn, spawnSync } from "node:child_process";
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
-import { dirname, join } from "node:path";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
 import { expect } from "chai";
-import { unpackPackage } from "#base/testing/debian-package.ts";
 import { dockerEnvironment, installDockerClients } from "#base/testing/docker-clients.ts";
 import { type RegistryServer, startRegistry } from "#node-agent/images/testing/registry-server.ts";
+import { BASE, SECRET, writeApp } from "#test-cluster/e2e/buildkit-app.ts";
 import { eventually, startCluster } from "#test-cluster/e2e/fixture.ts";
 import { inventory } from "#test-cluster/interruptions/inventory.ts";
 import type { TestCluster } from "#test-cluster/netns/cluster.ts";
 
-const BASE = "localhost/busybox:1";
-const SECRET = "open sesame";
-
 const FILES = {
-  token: SECRET,
-  "app/.dockerignore": "ignored\n",
-  "app/ignored": "",
-  "app/kept": "",
-  "app/Dockerfile": `FROM ${BASE} AS first
-ARG X
-RUN --mount=type=secret,id=t,uid=7 --mount=type=bind,target=/src echo $X $(ls /src) $(stat -c %u /run/secrets/t) $(cat /run/secrets/t) | tee /x
-FROM first
-RUN exit 3
-`,
   "other/Own": `FROM ${BASE}\nRUN --mount=type=bind,target=/src echo $(ls /src)\n`,
   "other/Own.dockerignore": "kept\n",
   "other/Slow": `FROM ${BASE}\nRUN --mount=type=secret,id=t echo begun; sleep 54322\n`,
@@ -79,23 +66,17 @@ describe("clients of BuildKit", () => {
   let registry: RegistryServer;
   let cwd: string;
   let env: NodeJS.ProcessEnv;
-  let oldDocker: string;
 
   before(async () => {
     dir = mkdtempSync("/tmp/tswarm-buildkit-");
     cluster = await startCluster("tswbkit", 121, 1, 1);
     registry = await startRegistry(join(dir, "registry"), { netns: cluster.node("node1").netns });
     cwd = join(dir, "buildkit");
-    for (const [path, text] of Object.entries(FILES)) {
-      mkdirSync(dirname(join(cwd, path)), { recursive: true });
-      writeFileSync(join(cwd, path), text);
-    }
-    symlinkSync("/", join(cwd, "app/link"));
+    writeApp(cwd, FILES);
     const socket = join(cluster.node("node1").dir, "run/docker.sock");
     env = { ...dockerEnvironment(join(cwd, "config"), socket, ["compose"]), DOCKER_BUILDKIT: "1" };
     const plugin = pluginWithVersion(join(installDockerClients(), "docker-buildx"));
     writeFileSync(join(cwd, "config/cli-plugins/docker-buildx"), plugin, { mode: 0o755 });
-    oldDocker = join(unpackPackage("docker.io"), "usr/bin/docker");
   });
   after(async () => {
     registry?.close();
@@ -109,16 +90,6 @@ describe("clients of BuildKit", () => {
     expect(status, stdout).to.equal(code);
     return stdout;
   };
-
-  it("Docker 20.10 builds with secrets, arguments, a target and .dockerignore", () => {
-    const build = `${oldDocker} build --secret id=t,src=token --build-arg X=old`;
-    const output = run(`${build} --target first --iidfile id -t old app`);
-    expect(output).to.contain(`old Dockerfile kept link 7 ${SECRET}\n`);
-    expect(run("docker image inspect -f {{.Id}} old").trim()).to.equal(readFileSync(join(cwd, "id"), "utf8"));
-    expect(run(`${build} app`, 1))
-      .to.contain("CACHED")
-      .and.contain("'/bin/sh -c exit 3' returned a non-zero code: 3");
-  });
 
   it("buildx builds with a Dockerfile outside of the context, and with an archive", () => {
     expect(run("docker build -f other/Own app")).to.contain("Dockerfile ignored link\n");

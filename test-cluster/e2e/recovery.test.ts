@@ -238,6 +238,8 @@ describe("recovery", function () {
   });
 
   it("a worker joins a cluster restored at an unknown address again and keeps its containers", async () => {
+    // The worker must not count as down while it looks for its managers.
+    at("node3", "cluster", "update", "--dispatcher-heartbeat", "60s");
     const backup = join(cluster.layout.dir, "again");
     const secret = join(cluster.layout.dir, "secret");
     writeFileSync(secret, "correct horse");
@@ -258,7 +260,8 @@ describe("recovery", function () {
     await eventually("the worker is connected again", 60_000, () =>
       nodes("node3").some((n) => n.Hostname === "node4" && n.Status === "Ready"),
     );
-    expect(containersOn("node4")).to.deep.equal(before);
+    // It may also get the tasks that ended when node3 left.
+    expect(containersOn("node4")).to.deep.include.members(before);
     expect(refused(cluster, "node4", "cluster", "join", "--token", token, `${address}:2377`)).to.contain(
       "already part",
     );

@@ -7,14 +7,14 @@ export type Result = { readonly status: number; readonly stdout: string; readonl
 
 const startThread = () => {
   const { port1: port, port2 } = new MessageChannel();
-  /** The thread sets it to 1 when it has sent a result. */
-  const isDone = new Int32Array(new SharedArrayBuffer(4));
+  /** The number of results that the thread has sent. */
+  const results = new Int32Array(new SharedArrayBuffer(4));
   const worker = new Worker(new URL("./tsctl-worker.ts", import.meta.url), {
-    workerData: { port: port2, isDone },
+    workerData: { port: port2, results },
     transferList: [port2],
   });
   worker.unref();
-  return { worker, port, isDone };
+  return { worker, port, results };
 };
 
 let thread: ReturnType<typeof startThread> | undefined;
@@ -22,15 +22,17 @@ let thread: ReturnType<typeof startThread> | undefined;
 /** Returns the output. A command that fails throws an error with the fields of `Result`, like `execFileSync`. */
 export const runInThread = (request: Request, timeoutMs: number): string => {
   thread ??= startThread();
-  const { worker, port, isDone } = thread;
+  const { worker, port, results } = thread;
   const command = `tsctl ${request.args.join(" ")}`;
-  Atomics.store(isDone, 0, 0);
+  const before = Atomics.load(results, 0);
   port.postMessage(request);
-  if (Atomics.wait(isDone, 0, 0, timeoutMs) === "timed-out") {
-    thread = undefined;
-    void worker.terminate();
-    throw new Error(`${command} did not end within ${timeoutMs} ms`);
-  }
+  // The notification of the previous result can come late.
+  while (Atomics.load(results, 0) === before)
+    if (Atomics.wait(results, 0, before, timeoutMs) === "timed-out") {
+      thread = undefined;
+      void worker.terminate();
+      throw new Error(`${command} did not end within ${timeoutMs} ms`);
+    }
   const result: Result = receiveMessageOnPort(port)!.message;
   if (result.status !== 0) throw Object.assign(new Error(`Command failed: ${command}\n${result.stderr}`), result);
   return result.stdout;

@@ -6,7 +6,7 @@ import type { Cli, Output } from "#tsctl/cli.ts";
 import { processCli } from "#tsctl/process.ts";
 import { run } from "#tsctl/run.ts";
 
-const { port, isDone }: { port: MessagePort; isDone: Int32Array } = workerData;
+const { port, results }: { port: MessagePort; results: Int32Array } = workerData;
 const ROOT = resolve(import.meta.dirname, "../..");
 
 /** By socket. Each keeps its connection, and connects again after it was lost. */
@@ -46,6 +46,6 @@ const execute = async ({ socket, args }: Request): Promise<Result> => {
 
 port.on("message", async (request: Request) => {
   port.postMessage(await execute(request));
-  Atomics.store(isDone, 0, 1);
-  Atomics.notify(isDone, 0);
+  Atomics.add(results, 0, 1);
+  Atomics.notify(results, 0);
 });

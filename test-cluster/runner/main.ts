@@ -1,7 +1,8 @@
 // Runs suites of tests, one after the other, and ends with "N passed, N failed".
 //   node test-cluster/runner/main.ts SUITE...
 //   node test-cluster/runner/main.ts --list SUITE    prints its files; "vm" lists those for virtual machines
-import { globSync, statSync } from "node:fs";
+import { globSync, rmSync, statSync } from "node:fs";
+import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { ROOT } from "#test-cluster/netns/cluster.ts";
@@ -9,7 +10,9 @@ import { type Outcome, runBatch } from "#test-cluster/runner/run-batch.ts";
 import { batchesOf, runsInMachine, SUITES, type Suite, type SuiteName, suiteOf } from "#test-cluster/runner/suites.ts";
 
 const SLOW_SECONDS = 20;
-const LOGS = join(ROOT, "build/test-logs", new Date().toISOString().replaceAll(":", ""));
+/** After a run as root, other users can't write to build/. */
+const LOG_PREFIX = process.getuid?.() === 0 ? join(ROOT, "build/test-logs/") : join(tmpdir(), "tswarm-test-logs-");
+const LOGS = `${LOG_PREFIX}${new Date().toISOString().replaceAll(":", "")}`;
 
 const testFiles = globSync("**/*.test.ts", { cwd: ROOT, exclude: ["node_modules", "build", "dist"] }).sort();
 const filesOf = (name: string): string[] =>
@@ -55,6 +58,7 @@ const runSuites = async (names: readonly SuiteName[]): Promise<number> => {
     outcomes.push(...(await runSuite(name, interruption.signal)));
     if (interruption.signal.aborted) return 130;
   }
+  if (outcomes.every(({ reports }) => reports.length === 0)) rmSync(LOGS, { recursive: true });
   // The end of a long log has the first line of each report.
   for (const { reports } of outcomes) for (const text of reports) console.log(text.split("\n", 1)[0]!.slice(0, 1000));
   console.log(`${total(outcomes, "passed")} passed, ${total(outcomes, "failed")} failed`);

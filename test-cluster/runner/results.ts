@@ -10,10 +10,3 @@ export type TestResults = {
 };
 
 export const countPassed = ({ passed }: TestResults): number => Object.values(passed).reduce((sum, n) => sum + n, 0);
-
-/** The files that have failed or, because of a failure, have not run. */
-export const filesToRepeat = (files: readonly string[], { passed, failures }: TestResults): readonly string[] => {
-  const failed = new Set(failures.map(({ file }) => file));
-  const isWholeProcess = [...failed].some((file) => file === undefined || !files.includes(file));
-  return files.filter((file) => isWholeProcess || failed.has(file) || passed[file] === undefined);
-};

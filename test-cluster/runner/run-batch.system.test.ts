@@ -39,9 +39,10 @@ describe("a batch of test files", () => {
   });
 
   it("is flaky if a file passes in its second run, and counts each test once", async () => {
-    const { reports, ...counts } = await run([PASSES, FAILS_ONCE]);
-    expect(counts).to.deep.equal({ passed: 3, failed: 0 });
-    expect(reports.join()).to.match(/^FLAKY \S+1\.test\.ts: fails once: Error: first error/);
+    const { reports, ...counts } = await run([PASSES, FAILS_ONCE, FAILS_ONCE]);
+    expect(counts).to.deep.equal({ passed: 5, failed: 0 });
+    for (const i of [1, 2])
+      expect(reports[i - 1]).to.match(new RegExp(`^FLAKY \\S+${i}.test.ts: fails once: Error: first error`));
     expect(readFileSync(join(logs, "output.log"), "utf8")).to.contain("first error");
   });
 
@@ -50,6 +51,11 @@ describe("a batch of test files", () => {
     expect(counts).to.deep.equal({ passed: 1, failed: 1 });
     expect(reports.join()).to.match(/^FAILED .*wrong sum/);
     expect(await run([FAILS_ONCE], false)).to.include({ passed: 1, failed: 1 });
+  });
+
+  it("fails if one file always breaks the next", async () => {
+    const victim = `it("needs a clean state", () => { if (globalThis.isDirty) throw new Error("dirty"); });`;
+    expect(await run([`it("soils", () => { globalThis.isDirty = true; });`, victim])).to.include({ failed: 1 });
   });
 
   const withoutResult = {

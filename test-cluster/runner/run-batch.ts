@@ -1,6 +1,6 @@
-// Runs one batch of test files, repeats those that fail, and keeps the logs of each run that has failed.
+// Runs one batch of test files, repeats it if it fails, and keeps the logs of each run that has failed.
 import { rmSync } from "node:fs";
-import { countPassed, type Failure, filesToRepeat } from "#test-cluster/runner/results.ts";
+import { countPassed, type Failure, type TestResults } from "#test-cluster/runner/results.ts";
 import { type MochaRun, runMocha } from "#test-cluster/runner/run-mocha.ts";
 
 export type Outcome = {
@@ -13,23 +13,20 @@ export type Outcome = {
 const report = (word: "FAILED" | "FLAKY", logs: string, { file, title, error }: Failure): string =>
   `${word} ${file === undefined ? "" : `${file}: `}${title}: ${error}\n    logs: ${logs}`;
 
+const outcomeOf = (results: TestResults, logs: string): Outcome => {
+  if (results.failures.length === 0) rmSync(logs, { recursive: true });
+  const reports = results.failures.map((failure) => report("FAILED", logs, failure));
+  return { passed: countPassed(results), failed: reports.length, reports };
+};
+
+/** The second run has all files of the batch, so that a file that always breaks the next one is not called flaky. */
 export const runBatch = async (run: MochaRun, isRetried: boolean): Promise<Outcome> => {
   const first = await runMocha(run);
-  if (first.failures.length === 0) rmSync(run.logs, { recursive: true });
-  if (first.failures.length === 0 || !isRetried || run.signal.aborted) {
-    const reports = first.failures.map((failure) => report("FAILED", run.logs, failure));
-    return { passed: countPassed(first), failed: reports.length, reports };
-  }
+  if (first.failures.length === 0 || !isRetried || run.signal.aborted) return outcomeOf(first, run.logs);
 
   const logs = `${run.logs}.again`;
-  const files = filesToRepeat(run.files, first);
-  const second = await runMocha({ ...run, files, logs });
-  const kept = Object.entries(first.passed).filter(([file]) => !files.includes(file));
-  const passed = countPassed({ ...second, passed: { ...Object.fromEntries(kept), ...second.passed } });
-  if (second.failures.length > 0) {
-    const reports = second.failures.map((failure) => report("FAILED", logs, failure));
-    return { passed, failed: reports.length, reports };
-  }
-  rmSync(logs, { recursive: true });
-  return { passed, failed: 0, reports: [report("FLAKY", run.logs, first.failures[0]!)] };
+  const second = outcomeOf(await runMocha({ ...run, logs }), logs);
+  if (second.failed > 0) return second;
+  const byFile = Map.groupBy(first.failures, ({ file }) => file);
+  return { ...second, reports: [...byFile.values()].map(([failure]) => report("FLAKY", run.logs, failure!)) };
 };

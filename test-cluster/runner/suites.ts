@@ -6,7 +6,7 @@ export type Suite = {
   readonly jobs: number;
   /** How many files of one top-level folder share a process. Loading the sources takes longer than most small files. */
   readonly batchSize: number;
-  /** Whether a file that fails gets a second run. For tests that depend on the kernel and on real time. */
+  /** Whether a batch that fails gets a second run. For tests that depend on the kernel and on real time. */
   readonly isRetried: boolean;
   /** Mocha's timeout for a test, if it is not the one of .mocharc.mjs. 0 is none. */
   readonly timeoutMs?: number;

@@ -10,7 +10,14 @@ import { layout } from "#test-cluster/netns/layout.ts";
 import { isAlive } from "#test-cluster/netns/system.ts";
 
 const PREFIX = "vm-";
-const MOCHA = ["node_modules/node/bin/node", "node_modules/mocha/bin/mocha.js", "--reporter", "spec"];
+const MOCHA = [
+  "node_modules/node/bin/node",
+  "node_modules/mocha/bin/mocha.js",
+  "--reporter",
+  "spec",
+  "--forbid-only",
+  "--forbid-pending",
+];
 
 const run = async (words: readonly string[]): Promise<number> => {
   const [program, ...args] = words;
