@@ -1,5 +1,6 @@
 // Tests the other firewalls of a host with packets. A packet has to pass the chains of every table, so no rule of ours can accept
 // what another table drops.
+
 import { existsSync, readFileSync } from "node:fs";
 import { resolve } from "node:path";
 import { TswarmError } from "#base/errors.ts";
@@ -8,6 +9,7 @@ import { type FirewallFinding, judge } from "#net/firewall/judge.ts";
 import { chooseProbes, type HostRoutes, subnetOf } from "#net/firewall/probes.ts";
 import { isCustomLink, type RemedyContext } from "#net/firewall/remedies.ts";
 import { sendProbes } from "#net/firewall/send.ts";
+import { errnoOf } from "#net/kernel/errno.ts";
 import { withNetns } from "#net/kernel/netns.ts";
 import { NftSession } from "#net/kernel/nft.ts";
 import { Rtnl } from "#net/kernel/rtnl.ts";
@@ -44,8 +46,9 @@ const readRoutes = (rtnl: Rtnl, links: readonly Link[]): HostRoutes => {
       try {
         const { type, linkIndex = 0 } = rtnl.routeGet(address);
         return type === "unicast" ? names.get(linkIndex) : undefined;
-      } catch {
+      } catch (error) {
         // The kernel has several errors for an address without a route.
+        if (errnoOf(error) === undefined) throw error;
         return undefined;
       }
     },
