@@ -180,6 +180,17 @@ describe("published ports in the state", () => {
       expect(refusal(state, [port])).to.equal("");
     });
 
+  it("allocates a port without reading all tasks and services", () => {
+    const state = withState(service("web", [mesh(8080), host(30_000)]));
+    commit(state, (tx) => tx.put("node", node("n", [])));
+    const tx = state.begin();
+    const all = tx.all.bind(tx);
+    tx.all = (table) => (table === "task" || table === "service" ? expect.fail(`read all of ${table}`) : all(table));
+    tx.tasksOfNode = () => expect.fail("read all tasks of a node");
+    const ports = allocatePorts(tx, { ports: [mesh(9090), mesh(0), host(9091)] }, [], "new");
+    expect(ports.map(({ published }) => published)).to.deep.equal([9090, 30_001, 9091]);
+  });
+
   it("checks only the ports that a service does not have yet", () => {
     const state = withState(service("web", [mesh(8080)]));
     commit(state, (tx) =>

@@ -6,7 +6,7 @@ import { fieldError } from "#base/errors.ts";
 import { MANAGER_PORT } from "#base/manager-port.ts";
 import { objectName } from "#base/object-names.ts";
 import { countsForCluster } from "#control-plane/reports/counts-for-cluster.ts";
-import { hasEnded, meshPorts, portKey } from "#control-plane/state/keys.ts";
+import { meshPorts, portKey } from "#control-plane/state/keys.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { driverProperties } from "#net/model/drivers.ts";
 import { overlayPorts } from "#net/model/encryption.ts";
@@ -61,49 +61,51 @@ const checkRange = (tx: ReadTx, port: PortConfig, field: string): void => {
 
 type Listening = { readonly node: Node; readonly text: string };
 
-/** The standalone containers of a node that may publish ports. Each of them concerns only its own node. */
-const containersOn = (tx: ReadTx, { id }: Node): Task[] =>
-  tx.tasksOfNode(id).filter((task) => task.serviceId === "" && task.ports.length > 0 && !hasEnded(task));
-
 type Port = Pick<PortConfig, "protocol" | "published" | "hostIp">;
-type Use<O> = readonly [port: Port, owner: O];
+/** `user` is a standalone container, or the name of a program. */
+type Use = { readonly port: Port; readonly node: Node; readonly user: Task | string };
 
 /**
- * Returns a function that finds the uses that conflict with a port. `list` is called once, when it is first needed: a service
- * can publish a thousand ports, and the state is too large to search it for each of them.
+ * Returns a function that lists the programs and standalone containers with a port number, on any address. The nodes are read
+ * once, when they are first needed: a service can publish a thousand ports.
  */
-const conflictsIn = <O>(list: () => Iterable<Use<O>>): ((port: Port) => Use<O>[]) => {
-  let byNumber: ReadonlyMap<number, Use<O>[]> | undefined;
-  return (port) => {
-    byNumber ??= Map.groupBy(list(), ([{ published }]) => published);
-    return (byNumber.get(port.published) ?? []).filter(([used]) => portsConflict(used, port));
+const usesIn = (tx: ReadTx): ((protocol: PortProtocol, published: number) => Use[]) => {
+  function* ofPrograms(): Generator<Use> {
+    for (const node of tx.all("node"))
+      for (const { protocol, port, hostIp, owner } of node.description?.hostPorts ?? [])
+        yield { port: { protocol, published: port, hostIp }, node, user: owner };
+  }
+  let programs: ReadonlyMap<string, Use[]> | undefined;
+  return (protocol, published) => {
+    programs ??= Map.groupBy(ofPrograms(), ({ port }) => portKey(port.protocol, port.published));
+    const uses = [...(programs.get(portKey(protocol, published)) ?? [])];
+    for (const user of tx.tasksByPort(protocol, published)) {
+      const node = user.serviceId === "" ? tx.get("node", user.nodeId) : undefined;
+      if (node === undefined) continue;
+      for (const port of user.ports)
+        if (port.protocol === protocol && port.published === published) uses.push({ port, node, user });
+    }
+    return uses;
   };
 };
-
-/** The ports of programs and of standalone containers on a node. `user` is the container, or the name of the program. */
-function* usesOn(tx: ReadTx, node: Node): Generator<Use<{ readonly node: Node; readonly user: Task | string }>> {
-  for (const { protocol, port, hostIp, owner } of node.description?.hostPorts ?? [])
-    yield [
-      { protocol, published: port, hostIp },
-      { node, user: owner },
-    ];
-  for (const user of containersOn(tx, node)) for (const port of user.ports) yield [port, { node, user }];
-}
 
 /**
  * Returns a function that finds programs and standalone containers on ready nodes that use a port, one for each node. These
  * nodes don't accept connections for the published port, but the others do.
  */
 export const listenersIn = (tx: ReadTx): ((port: PortConfig) => Listening[]) => {
-  const conflicts = conflictsIn(function* () {
-    for (const node of tx.all("node")) if (node.status?.state === NodeState.NODE_READY) yield* usesOn(tx, node);
-  });
+  const usesOf = usesIn(tx);
   // A node without the address gets no connections for the service anyway.
-  const relevant = (port: PortConfig) =>
-    conflicts(port).filter(([, { node }]) => hasAddress(node.description?.addresses, port.hostIp));
+  const relevant = (port: PortConfig): Use[] =>
+    usesOf(port.protocol, port.published).filter(
+      ({ port: used, node }) =>
+        portsConflict(used, port) &&
+        node.status?.state === NodeState.NODE_READY &&
+        hasAddress(node.description?.addresses, port.hostIp),
+    );
   return (port) =>
-    [...Map.groupBy(relevant(port), ([, { node }]) => node).values()].map((uses) => {
-      const [used, { node, user }] = uses[0]!;
+    [...Map.groupBy(relevant(port), ({ node }) => node).values()].map((uses) => {
+      const { port: used, node, user } = uses[0]!;
       const name = node.description?.hostname || node.id;
       if (typeof user === "string")
         return { node, text: `${user || "a program"} on node ${name} listens on ${portText(used)}` };
@@ -119,11 +121,6 @@ type FindOwner = (port: PortConfig) => Owner | undefined;
  */
 const ownersOnNodes = (tx: ReadTx, serviceId: string): FindOwner => {
   const listenersOn = listenersIn(tx);
-  const ofTasks = conflictsIn(function* () {
-    for (const task of tx.all("task"))
-      if (!["", serviceId].includes(task.serviceId) && !hasEnded(task))
-        for (const port of task.ports) yield [port, task] as const;
-  });
   return (port) => {
     const listening = listenersOn(port);
     if (listening.length > 0) {
@@ -132,7 +129,11 @@ const ownersOnNodes = (tx: ReadTx, serviceId: string): FindOwner => {
       if (isDecisive(listening.map(({ node }) => node)))
         return { reason: first.text, remedy: "Stop it there, or publish another port" };
     }
-    const [[, task] = []] = ofTasks(port);
+    const task = tx
+      .tasksByPort(port.protocol, port.published)
+      .find(
+        (task) => !["", serviceId].includes(task.serviceId) && task.ports.some((used) => portsConflict(used, port)),
+      );
     return (
       task && {
         reason: `task ${task.name} publishes ${portText(port)} on its node in mode host`,
@@ -143,13 +144,9 @@ const ownersOnNodes = (tx: ReadTx, serviceId: string): FindOwner => {
 };
 
 /** Finds out whether another service publishes a port, even if that service currently has no tasks. */
-const ownersInServices = (tx: ReadTx, serviceId: string): FindOwner => {
-  const inModeHost = conflictsIn(function* () {
-    for (const service of tx.all("service"))
-      if (service.id !== serviceId && !service.pendingDelete)
-        for (const port of hostPorts(service.ports)) yield [port, service] as const;
-  });
-  return (port) => {
+const ownersInServices =
+  (tx: ReadTx, serviceId: string): FindOwner =>
+  (port) => {
     const found = (service: Service, used: Port, mode: string): Owner => {
       const portName = `${protocolName(port.protocol)} port ${port.published}`;
       const where = used.hostIp === "" ? "" : ` on ${used.hostIp}`;
@@ -167,10 +164,14 @@ const ownersInServices = (tx: ReadTx, serviceId: string): FindOwner => {
       const used = holder.id === serviceId ? undefined : meshPorts(holder).find((other) => portsConflict(other, port));
       if (used !== undefined) return found(holder, used, "ingress");
     }
-    const [use] = port.mode === PortMode.INGRESS ? inModeHost(port) : [];
-    return use && found(use[1], use[0], "host");
+    if (port.mode !== PortMode.INGRESS) return undefined;
+    for (const holder of tx.servicesByHostPort(port.protocol, port.published)) {
+      if (holder.id === serviceId || holder.pendingDelete) continue;
+      const used = hostPorts(holder.ports).find((other) => portsConflict(other, port));
+      if (used !== undefined) return found(holder, used, "host");
+    }
+    return undefined;
   };
-};
 
 const isKept = (current: readonly PortConfig[], port: PortConfig): boolean =>
   current.some((known) => known.mode === port.mode && known.hostIp === port.hostIp && portsConflict(known, port));
@@ -198,14 +199,16 @@ function* freeNumbers(
   protocol: PortProtocol,
   used: ReadonlySet<number>,
 ): Generator<number, never> {
-  const taken = takenNumbers(tx, serviceId, protocol);
-  const nodes = [...tx.all("node")];
-  for (const avoided of [nodes, nodes.filter((node) => node.spec?.role === NodeRole.MANAGER)]) {
-    const unavailable = [used, taken, numbersOn(tx, avoided, protocol)];
+  const usesOf = usesIn(tx);
+  const isTaken = (published: number): boolean =>
+    used.has(published) ||
+    tx.serviceByPort(protocol, published) !== undefined ||
+    tx.tasksByPort(protocol, published).some((task) => task.serviceId !== "") ||
+    tx.servicesByHostPort(protocol, published).some(({ id }) => id !== serviceId);
+  const isOnManager = ({ node }: Use): boolean => node.spec?.role === NodeRole.MANAGER;
+  for (const isAvoided of [() => true, isOnManager])
     for (let published = FIRST_DYNAMIC; published <= LAST_DYNAMIC; published++)
-      if (!unavailable.some((numbers) => numbers.has(published)) && !tx.serviceByPort(protocol, published))
-        yield published;
-  }
+      if (!isTaken(published) && !usesOf(protocol, published).some(isAvoided)) yield published;
   throw fieldError(
     "exhausted",
     "ports",
@@ -213,26 +216,6 @@ function* freeNumbers(
     "Remove published ports, or name a published port outside of that range",
   );
 }
-
-/** The ports of programs and standalone containers on these nodes. */
-const numbersOn = (tx: ReadTx, nodes: readonly Node[], protocol: PortProtocol): Set<number> => {
-  const numbers = new Set<number>();
-  for (const node of nodes)
-    for (const [port] of usesOn(tx, node)) if (port.protocol === protocol) numbers.add(port.published);
-  return numbers;
-};
-
-/** Numbers of all host ports of services and their tasks, regardless of their address. */
-const takenNumbers = (tx: ReadTx, serviceId: string, protocol: PortProtocol): Set<number> => {
-  const taken = new Set<number>();
-  const add = (ports: readonly PortConfig[]): void => {
-    for (const port of ports) if (port.protocol === protocol) taken.add(port.published);
-  };
-  for (const task of tx.all("task"))
-    if (task.serviceId !== "" && task.ports.length > 0 && !hasEnded(task)) add(task.ports);
-  for (const service of tx.all("service")) if (service.id !== serviceId) add(hostPorts(service.ports));
-  return taken;
-};
 
 /**
  * Allocates the ports of a valid spec, in its order. Host ports without a number keep 0, because the scheduler chooses

@@ -36,6 +36,9 @@ export const groupKey = {
   publishedServices: "services//published",
   /** The services that claim a port for single addresses. */
   servicesByPort: (protocol: PortProtocol, port: number): string => `services//port/${portKey(protocol, port)}`,
+  servicesByHostPort: (protocol: PortProtocol, port: number): string =>
+    `services//host-port/${portKey(protocol, port)}`,
+  tasksByPort: (protocol: PortProtocol, port: number): string => `port/${portKey(protocol, port)}`,
   newTasks: "new",
   nodesByAddress: (address: string): string => `nodes/address/${address}`,
   /** Doesn't collide with the keys above, which have one more part. */
@@ -185,6 +188,8 @@ const taskGroups = (task: Task): string[] => {
   for (const { target } of task.spec?.networks ?? []) keys.push(groupKey.networkTasks(target));
   if ((task.status?.state ?? TaskState.TASK_NEW) === TaskState.TASK_NEW) keys.push(groupKey.newTasks);
   if (task.serviceId === "" && task.name !== "") keys.push(groupKey.containersByName(task.name));
+  if (!hasEnded(task))
+    for (const { protocol, published } of task.ports) keys.push(groupKey.tasksByPort(protocol, published));
   return keys;
 };
 
@@ -198,6 +203,8 @@ const serviceGroups = (service: Service): string[] => {
   if (meshPorts(service).length > 0) keys.push(groupKey.publishedServices);
   for (const { protocol, published } of portsOnAddresses(service))
     keys.push(groupKey.servicesByPort(protocol, published));
+  for (const { mode, protocol, published } of service.ports)
+    if (mode === PortMode.HOST) keys.push(groupKey.servicesByHostPort(protocol, published));
   return keys;
 };
 

@@ -63,6 +63,14 @@ export class TableReader implements ReadTx {
     return holder === undefined ? others : [holder, ...others];
   }
 
+  servicesByHostPort(protocol: PortProtocol, port: number): readonly Service[] {
+    return this.group<Service>(groupKey.servicesByHostPort(protocol, port));
+  }
+
+  tasksByPort(protocol: PortProtocol, port: number): readonly Task[] {
+    return this.group<Task>(groupKey.tasksByPort(protocol, port));
+  }
+
   ingressNetwork(): Network | undefined {
     const id = this.holder("ingress", "");
     return id === undefined ? undefined : this.get("network", id);

@@ -41,6 +41,10 @@ export interface ReadTx {
   serviceByPort(protocol: PortProtocol, port: number): Service | undefined;
   /** All services that publish this port in mode ingress. Several have it if their addresses differ. */
   servicesByPort(protocol: PortProtocol, port: number): readonly Service[];
+  /** The services that publish this port in mode host, also those that are being removed. */
+  servicesByHostPort(protocol: PortProtocol, port: number): readonly Service[];
+  /** The tasks and standalone containers that have this port on their node, without those that have ended. */
+  tasksByPort(protocol: PortProtocol, port: number): readonly Task[];
   /** The network of published ports; a cluster has at most one. */
   ingressNetwork(): Network | undefined;
   /** Nodes with this address in their status, including nodes that are down or have never joined. */
