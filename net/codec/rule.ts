@@ -24,6 +24,8 @@ export type Rule = {
   readonly to?: string;
   readonly mark?: number;
   readonly mask?: number;
+  /** The DSCP, in the six highest bits of a byte. */
+  readonly tos?: number;
   readonly inputName?: string;
   readonly outputName?: string;
   /** Routing protocol number, by which we recognise our rules. */
@@ -37,7 +39,7 @@ const encode = (type: number, flags: number, r: Rule): Uint8Array => {
     w.u8(familyNumber(r.family))
       .u8(to?.bits ?? 0)
       .u8(from?.bits ?? 0)
-      .u8(0);
+      .u8(r.tos ?? 0);
     w.u8(r.table < 256 ? r.table : 0)
       .u8(0)
       .u8(0)
@@ -76,6 +78,7 @@ export const decodeRule = (payload: Uint8Array): Rule => {
     ...(from && { from: `${addressText(from)}/${payload[2]}` }),
     ...(to && { to: `${addressText(to)}/${payload[1]}` }),
     ...(mark !== undefined && { mark, mask: readU32(a.get(FRA.FWMASK)) ?? 0xffffffff }),
+    ...(payload[3] !== 0 && { tos: payload[3]! }),
     ...(inputName !== undefined && { inputName }),
     ...(outputName !== undefined && { outputName }),
     ...(protocol !== undefined && { protocol }),

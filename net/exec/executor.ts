@@ -157,16 +157,17 @@ function routeOf({ table, destination, via, link, metric }: RouteState): RouteSp
   };
 }
 
-function ruleOf({ family, priority, from, mark, mask, table, to, inputName, outputName }: RuleState): Rule {
+function ruleOf({ family, priority, from, mark, mask, table, to, tos, inputName, outputName }: RuleState): Rule {
   return {
     family: family === 4 ? "inet" : "inet6",
     priority,
     table,
-    protocol: mask === undefined ? ROUTE_PROTOCOL : MASKED_RULE_PROTOCOL,
+    protocol: mask === undefined && tos === undefined ? ROUTE_PROTOCOL : MASKED_RULE_PROTOCOL,
     ...(from !== "" && { from }),
     ...(mark !== 0 && { mark }),
     ...(mask !== undefined && { mark, mask }),
     ...(to !== undefined && { to }),
+    ...(tos !== undefined && { tos }),
     ...(inputName !== undefined && { inputName }),
     ...(outputName !== undefined && { outputName }),
   };

@@ -169,6 +169,43 @@ describe("a host with routes and rules of its own", () => {
     await expectPortsServed();
   });
 
+  it("passes a reverse path filter that ignores marks, for its answers and for others with these addresses", async () => {
+    const filter = "chain in { type filter hook prerouting priority -300; fib saddr . iif oif missing drop; }";
+    host.netns.exec("nft", `table inet theirs { ${filter}; }`);
+    await start();
+    await serve(host.netns.path, "host");
+    await expectPortsServed();
+    for (const address of IN_SUBNET)
+      expect(await ask(router.path, address.includes(":") ? HOST6 : HOST, TARGET, address)).to.equal(`host ${address}`);
+  });
+
+  it("keeps the DSCP of answers, or the one that the host's firewall sets", async () => {
+    await start();
+    const replaceRules = (hook: string, rules: string): string =>
+      `add table inet dscp; delete table inet dscp; table inet dscp { chain c { type filter hook ${hook} priority -150; ${rules}; }; }`;
+    const setDscp = (dscp: number): string => `ip dscp set ${dscp}; ip6 dscp set ${dscp}`;
+    const expectDscp = async (dscp: number): Promise<void> => {
+      const only = ["ip", "ip6"].map((ip) => `tcp sport ${INGRESS_PORT} ${ip} dscp != ${dscp} drop`);
+      router.exec("nft", replaceRules("input", only.join("; ")));
+      await expectPortsServed();
+    };
+    for (const dscp of [0, 1, 7, 46, 63]) {
+      host.inside("c-web", "nft", replaceRules("output", setDscp(dscp)));
+      await expectDscp(dscp);
+    }
+    host.netns.exec("nft", replaceRules("prerouting", setDscp(10)));
+    await expectDscp(10);
+  });
+
+  it("has as many rules for marks with 100 published ports as with one", () => {
+    const rulesWith = (count: number): number => {
+      const published = Array.from({ length: count }, (_, n) => port(9000 + n, "10.1.0.2", "fd00:1::2"));
+      done(reconciler.apply({ ...DESIRED, published }));
+      return JSON.parse(sh(host.netns, "nft -j list chain inet tswarm ingress_mark")).nftables.length;
+    };
+    expect(rulesWith(100)).to.equal(rulesWith(1));
+  });
+
   it("stays before the rules that a VPN adds later, and keeps the marks of others", async () => {
     await start();
     const disturbed = new Promise<void>((resolve) => (onDisturbed = resolve));
@@ -187,7 +224,8 @@ describe("a host with routes and rules of its own", () => {
     await disturbed;
     done(reconciler.repair(DESIRED, new Set([""])));
     const tables = host.netns.ip("rule").map(({ table }) => table);
-    expect(tables).to.deep.equal(["local", `${INGRESS_ROUTES.table}`, "main", "51820", "main", "default"]);
+    const ours = `${INGRESS_ROUTES.table}`;
+    expect(tables).to.deep.equal(["local", ours, ours, "main", "51820", "main", "default"]);
     setRpFilter(1);
     await expectPortsServed();
   });
@@ -247,7 +285,7 @@ describe("a host with routes and rules of its own", () => {
     sh(
       host.netns,
       `ip route add 10.1.0.0/24 via 100.64.32.3 proto 144; ip route add fd00:1::/64 via fd74:7377:6172:6d::2003 proto 144
-      for v in 4 6; do ip -$v rule del table ${INGRESS_ROUTES.table}; ip -$v route flush table ${INGRESS_ROUTES.table}; done
+      for v in 4 6; do ip -$v rule flush table ${INGRESS_ROUTES.table}; ip -$v route flush table ${INGRESS_ROUTES.table}; done
       nft flush chain inet tswarm ingress_mark`,
     );
     const established = await Promise.all([

@@ -174,9 +174,11 @@ export type RuleState = {
   /** The bits of the mark that are compared. Absent: all. */
   readonly mask?: number;
   readonly table: number;
+  /** The DSCP, in the six highest bits of a byte. */
+  readonly tos?: number;
+  readonly inputName?: string;
   /** Further selectors, which rules of ours don't use. */
   readonly to?: string;
-  readonly inputName?: string;
   readonly outputName?: string;
 };
 export type NeighbourState = { readonly link: string; readonly ip: string; readonly mac: string };
@@ -203,7 +205,7 @@ export const routeKey = (r: Pick<RouteState, "table" | "destination" | "metric">
 export const markText = ({ mark, mask }: RuleState): string =>
   mask === undefined ? `${mark}` : `0x${mark.toString(16)}/0x${mask.toString(16)}`;
 export const ruleKey = (r: RuleState): string =>
-  [r.family, r.priority, r.from, markText(r), r.table, r.to, r.inputName, r.outputName].join(" ").trimEnd();
+  [r.family, r.priority, r.from, markText(r), r.table, r.to, r.inputName, r.outputName, r.tos].join(" ").trimEnd();
 
 /**
  * The link that a sysctl such as "net/ipv4/conf/eth0/log_martians" belongs to; undefined for those of the whole
@@ -248,7 +250,7 @@ export const INGRESS_ROUTES = { table: 29_811, mark: 0x1000 } as const;
 
 /** Protocol number of our routes and rules (rtnetlink(7), rtm_protocol; 144 is not in iproute2's rt_protos). */
 export const ROUTE_PROTOCOL = 144;
-/** That of our rules with a mask. Agents of earlier versions can't delete these, and must not see them after a downgrade. */
+/** That of our rules with a mask or DSCP. Agents of earlier versions can't delete these, and must not see them after a downgrade. */
 export const MASKED_RULE_PROTOCOL = 145;
 export const isOurRuleProtocol = (protocol: number | undefined): boolean =>
   protocol === ROUTE_PROTOCOL || protocol === MASKED_RULE_PROTOCOL;

@@ -271,6 +271,7 @@ const describeRule = (op: Extract<NetOp, { op: "rule-add" | "rule-del" }>): stri
     op.from && `from ${op.from}`,
     op.to && `to ${op.to}`,
     op.mark !== 0 && `mark ${markText(op)}`,
+    op.tos && `tos 0x${op.tos.toString(16)}`,
     op.inputName && `in ${op.inputName}`,
     op.outputName && `out ${op.outputName}`,
     `table ${op.table}`,

@@ -1,6 +1,14 @@
 // Renders operations as text that resembles the commands of iproute2, for logs, reports and golden files.
 
-import { type EspPolicy, espPolicyKey, espPortKey, espStateKey, MAIN_TABLE, markText } from "#net/model/host-state.ts";
+import {
+  type EspPolicy,
+  espPolicyKey,
+  espPortKey,
+  espStateKey,
+  MAIN_TABLE,
+  markText,
+  type RuleState,
+} from "#net/model/host-state.ts";
 import { type BackendSetChange, backendsOf } from "#net/plan/nat/backend-sets.ts";
 import type { LinkChange, NetOp, NewLink } from "#net/plan/op.ts";
 
@@ -29,7 +37,7 @@ export const render = (op: NetOp): string => {
       return `${where}: ${commandOf(op.op)} ${op.destination}${op.via === "" ? "" : ` via ${op.via}`} dev ${op.link}${op.table === MAIN_TABLE ? "" : ` table ${op.table}`}`;
     case "rule-add":
     case "rule-del":
-      return `${where}: ${commandOf(op.op)} priority ${op.priority} from ${op.from || (op.family === 4 ? "0.0.0.0/0" : "::/0")}${op.mark === 0 ? "" : ` fwmark ${markText(op)}`} lookup ${op.table}`;
+      return `${where}: ${commandOf(op.op)} priority ${op.priority} from ${op.from || (op.family === 4 ? "0.0.0.0/0" : "::/0")}${selectorsOf(op)} lookup ${op.table}`;
     case "esp-state-add":
     case "esp-state-del":
       return `${where}: ${commandOf(op.op)} ${espStateKey(op)}`;
@@ -99,3 +107,10 @@ const renderChange = (change: LinkChange): string => {
   if (change.alias !== undefined) parts.push(`alias ${change.alias}`);
   return parts.join(" ");
 };
+
+const selectorsOf = (rule: RuleState): string =>
+  [
+    rule.tos === undefined ? "" : ` tos 0x${rule.tos.toString(16)}`,
+    rule.mark === 0 ? "" : ` fwmark ${markText(rule)}`,
+    rule.inputName === undefined ? "" : ` iif ${rule.inputName}`,
+  ].join("");

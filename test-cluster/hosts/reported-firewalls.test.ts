@@ -120,6 +120,21 @@ describe("reports about firewalls and connection tracking", () => {
     await site.expectAllPaths();
   });
 
+  // rkt/rkt#1931: the filter comes before conntrack, and ignores marks.
+  for (const [name, script] of Object.entries({
+    "iptables' table raw":
+      "for program in iptables ip6tables; do $program -t raw -A PREROUTING -m rpfilter --invert -j DROP; done",
+    nftables: `nft 'table inet theirs {
+      chain early { type filter hook prerouting priority -300; fib saddr . iif oif missing drop; }
+      chain late { type filter hook prerouting priority 10; fib saddr . iif oif missing drop; }
+    }'`,
+  }))
+    it(`passes a reverse path filter without marks in ${name}`, async () => {
+      sh(site.node, script);
+      site.start();
+      await site.expectAllPaths();
+    });
+
   // tailscale/tailscale#4917: another program's rules clear the marks of packets.
   it("works when others overwrite the marks of packets and connections", async () => {
     for (const chain of ["PREROUTING", "OUTPUT", "POSTROUTING"])

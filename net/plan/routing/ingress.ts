@@ -2,8 +2,8 @@
 // the default route. So the ingress subnets are not in the main table. They are in a table of our own, which only packets
 // with our mark are looked up in: those of connections that were translated from a published port, and their ICMP errors.
 //
-// The connection has the mark too, so it continues when its port is no longer published. Answers get the mark for reverse
-// path filters, which look up their source.
+// The connection has the mark too, so it continues when its port is no longer published. Answers get the mark for the kernel's
+// reverse path filter, which looks up their source. For the filters of firewalls, see reverse-path.ts.
 
 import { type Family, familyOf } from "#net/model/cidr.ts";
 import type { HostNetwork, PublishedPort } from "#net/model/host-networks.ts";
@@ -11,7 +11,7 @@ import { type ForeignRules, INGRESS_ROUTES } from "#net/model/host-state.ts";
 import { egressName } from "#net/model/ifname.ts";
 import { anyOf, type Chain } from "#net/plan/nat/ruleset.ts";
 import type { Transit } from "#net/plan/overlay/transit.ts";
-import { BEFORE_ROUTING, byFamily, LOOSE_RP_FILTER } from "#net/plan/routing/common.ts";
+import { BEFORE_ROUTING, byFamily, LOOSE_RP_FILTER, ownRulePriority } from "#net/plan/routing/common.ts";
 import { type TargetNamespace, wantRoute, wantRule } from "#net/plan/target.ts";
 
 const { mark, table } = INGRESS_ROUTES;
@@ -20,24 +20,25 @@ export const MARK = hex(mark);
 export const MARK_PACKET = `meta mark set meta mark | ${MARK}`;
 const UNMARK_PACKET = `meta mark set meta mark & ${hex(~mark)}`;
 
-/**
- * Adds the rule that selects our table by the mark.
- *
- * The rule is directly before the first rule of others, which might take all packets into a VPN. No fixed priority would
- * do: a rule that is added without one, as wg-quick does, gets its place before all existing rules.
- */
+/** Adds the rule that selects our table by the mark. */
 export const wantMarkRule = (
   host: TargetNamespace,
   family: Family,
   foreign: Readonly<Record<Family, ForeignRules>>,
-): void => wantRule(host, { family, priority: foreign[family].firstPriority - 1, from: "", mark, mask: mark, table });
+): void => wantRule(host, { family, priority: ownRulePriority(foreign[family]), from: "", mark, mask: mark, table });
+
+/** A port that is published on several addresses is listed once. */
+const portsByProtocol = (published: readonly PublishedPort[]): [string, string[]][] =>
+  [...Map.groupBy(published, ({ protocol }: PublishedPort) => protocol)].map(([protocol, group]) => [
+    protocol,
+    [...new Set(group.map(({ port }) => String(port)))],
+  ]);
 
 /** Rules for the output hook that mark the first packet of the host's own connections to published ports. */
 export const markOwnConnections = (published: readonly PublishedPort[]): string[] =>
-  [...Map.groupBy(published, ({ protocol }: PublishedPort) => protocol)].map(([protocol, group]) => {
-    const numbers = anyOf([...new Set(group.map(({ port }) => String(port)))]);
-    return `ct state new ${protocol} dport ${numbers} fib daddr type local ${MARK_PACKET}`;
-  });
+  portsByProtocol(published).map(
+    ([protocol, ports]) => `ct state new ${protocol} dport ${anyOf(ports)} fib daddr type local ${MARK_PACKET}`,
+  );
 
 /** Adds the routes to the ingress subnets and the rules that select them. */
 export const wantIngressRoutes = (
@@ -61,19 +62,22 @@ export const wantIngressRoutes = (
 export const ingressChains = ({ vni, subnets }: HostNetwork, published: readonly PublishedPort[]): Chain[] => {
   const link = `"${egressName(vni)}"`;
   const families = byFamily(subnets.map(({ subnet }) => subnet));
-  const ports = new Set(
-    published.map(({ protocol, port }) => `meta l4proto ${protocol} ct original proto-dst ${port}`),
-  );
+  // nft 1.0.6 lists a set of these ports in a form that it can't read again. A verdict map has no such fault.
+  const byPort = portsByProtocol(published).map(([protocol, ports]) => {
+    const verdicts = anyOf(ports.map((port) => `${port} : goto ingress_connection`));
+    return `meta l4proto ${protocol} ct original proto-dst vmap ${verdicts}`;
+  });
   const translated = families.map(({ ip, set }) => `ct status dnat ct reply ${ip} saddr ${set} jump ingress_mark`);
   const isAnswer = `iifname ${link} ct direction reply ct mark & ${MARK} != 0`;
   return [
+    { name: "ingress_connection", rules: [`ct mark set ct mark | ${MARK} ${MARK_PACKET}`] },
     {
       name: "ingress_mark",
       rules: [
         `ct mark & ${MARK} != 0 ${MARK_PACKET} return`,
         // Other programs may translate their ports to the same addresses. The port is compared until the connection has the mark,
-        // because it may be older than these rules. nft lists a set of these ports in a form that it can't read again.
-        ...[...ports].map((match) => `${match} ct mark set ct mark | ${MARK} ${MARK_PACKET} return`),
+        // because it may be older than these rules.
+        ...byPort,
       ],
     },
     // Before the reverse path filters in iptables' table mangle (-150).

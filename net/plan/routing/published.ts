@@ -6,6 +6,7 @@ import type { Transit } from "#net/plan/overlay/transit.ts";
 import { wantAnswersBySource } from "#net/plan/routing/answers.ts";
 import { wantGatewayRoutes } from "#net/plan/routing/gateway-links.ts";
 import { ingressChains, wantIngressRoutes } from "#net/plan/routing/ingress.ts";
+import { wantReversePath } from "#net/plan/routing/reverse-path.ts";
 import type { TargetNamespace } from "#net/plan/target.ts";
 
 /** Adds what routes the connections of containers and published ports in the host's namespace. Returns the chains for its ruleset. */
@@ -22,5 +23,6 @@ export const wantPublishedRouting = (
   const answers = wantAnswersBySource(host, gatewayLinks, foreignRules);
   if (ingress === undefined) return [...answers, ...toGateways];
   wantIngressRoutes(host, ingress, transits.get(ingress.vni)!, foreignRules);
-  return [...ingressChains(ingress, published), ...answers, ...toGateways];
+  const reversePath = wantReversePath(host, ingress, foreignRules);
+  return [...ingressChains(ingress, published), ...reversePath, ...answers, ...toGateways];
 };

@@ -1,0 +1,67 @@
+// Answers from the ingress network on hosts whose firewall checks the reverse path, such as with `-m rpfilter` or `fib saddr . iif`.
+//
+// Such a filter looks up the route to a packet's source, which is not in the main table (ingress.ts). It may ignore marks, but it
+// always regards the DSCP. So packets from the ingress network have a DSCP of ours while they pass the prerouting chains of others,
+// and a routing rule selects our table by it. Meanwhile their own DSCP is kept in the packet's priority, which a veth has cleared.
+//
+// Packets of others with the same addresses come in by other links, and are looked up in the host's tables as before.
+
+import { type Family, familyOf } from "#net/model/cidr.ts";
+import type { HostNetwork } from "#net/model/host-networks.ts";
+import { type ForeignRules, INGRESS_ROUTES } from "#net/model/host-state.ts";
+import { egressName } from "#net/model/ifname.ts";
+import { anyOf, type Chain } from "#net/plan/nat/ruleset.ts";
+import { byFamily, ownRulePriority } from "#net/plan/routing/common.ts";
+import { type TargetNamespace, wantRule } from "#net/plan/target.ts";
+
+/** One for local use (RFC 2474, section 6). Rules for IPv4 can only compare the three lowest bits. */
+const OWN_DSCP = 7;
+const NONZERO_DSCPS = Array.from({ length: 63 }, (_, index) => index + 1);
+
+/** The major number is "ts" in ASCII. */
+const priorityFor = (dscp: number): string => `7473:${dscp.toString(16)}`;
+
+/** Adds the routing rules for reverse path filters, and returns the chains that replace and restore the DSCP. */
+export const wantReversePath = (
+  host: TargetNamespace,
+  { vni, subnets }: HostNetwork,
+  foreign: Readonly<Record<Family, ForeignRules>>,
+): Chain[] => {
+  const { table } = INGRESS_ROUTES;
+  for (const { subnet } of subnets) {
+    const family = familyOf(subnet);
+    const priority = ownRulePriority(foreign[family]);
+    // Filters look up a route as if the host were sending. So packets that arrive with this DSCP don't match.
+    wantRule(host, { family, priority, from: "", mark: 0, table, inputName: "lo", tos: OWN_DSCP << 2 });
+  }
+  const families = byFamily(subnets.map(({ subnet }) => subnet));
+  const priorities = anyOf(NONZERO_DSCPS.map((dscp) => `${dscp} : ${priorityFor(dscp)}`));
+  const fromIngress = families.map(({ ip, set }) => ({ ip, match: `iifname "${egressName(vni)}" ${ip} saddr ${set}` }));
+  return [
+    {
+      // After defragmentation (-400), and before iptables' table raw (-300).
+      name: "dscp_replace",
+      hook: "filter hook prerouting priority -390",
+      rules: fromIngress.flatMap(({ ip, match }) => [
+        `${match} meta priority set ${ip} dscp map ${priorities}`,
+        `${match} ${ip} dscp set ${OWN_DSCP}`,
+      ]),
+    },
+    // nft 1.0.6 can set the DSCP only to a constant.
+    ...families.map(({ ip }) => ({
+      name: `dscp_${ip}`,
+      rules: [
+        ...NONZERO_DSCPS.map((dscp) => `meta priority ${priorityFor(dscp)} ${ip} dscp set ${dscp}`),
+        "meta priority set none",
+      ],
+    })),
+    {
+      // Before answers.ts changes the source. A DSCP that others have set in the meantime stays.
+      name: "dscp_restore",
+      hook: "filter hook prerouting priority 9999",
+      rules: fromIngress.map(
+        ({ ip, match }) => `${match} ${ip} dscp ${OWN_DSCP} ${ip} dscp set 0 meta priority != none jump dscp_${ip}`,
+      ),
+    },
+  ];
+};
