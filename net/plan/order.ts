@@ -60,6 +60,7 @@ const LINK_SYSCTL_RANK = { new: RANK["link-set"], old: RANK["netns-add"] } as co
 const NEW_LINK_RANK = { bridge: 0, vlan: 0, vxlan: 1, veth: 2, macvlan: 2, ipvlan: 2 } as const;
 
 const HOST_ROUTING_DEL_RANK = 27;
+const ISOLATION_RANK = RANK["sysctl-set"];
 
 const rank = (
   op: NetOp,
@@ -73,6 +74,9 @@ const rank = (
     if (op.requires === undefined) return POLICY_RANK.blocks;
     return op.direction === "in" && newPorts.has(op.port) ? POLICY_RANK.forNewDevice : RANK[op.op];
   }
+  // A port gets its flag before it loses the rules that have isolated it (nat/isolated-backends.ts).
+  const isolates = op.op === "link-set" && op.change.isolated && op.change.master === undefined;
+  if (isolates && op.ns === "" && !newOnHost.has(op.name)) return ISOLATION_RANK;
   if (op.op === "link-add") return RANK[op.op] + NEW_LINK_RANK[op.link.kind];
   if (op.op === "fdb-set" || op.op === "neigh-set")
     return changing.has(`${op.ns}/${op.link}`) ? RANK[op.op] : EARLY_ENTRY_RANK[op.op];

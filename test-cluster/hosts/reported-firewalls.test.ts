@@ -135,6 +135,43 @@ describe("reports about firewalls and connection tracking", () => {
       await site.expectAllPaths();
     });
 
+  // moby/moby#53723: with br_netfilter, such a connection never leaves the bridge.
+  for (const bridgeNetfilter of [1, 0])
+    it(`opens only the published ports of neighbours without icc, with bridge-nf-call-iptables=${bridgeNetfilter}`, async () => {
+      const options = { "com.docker.network.bridge.enable_icc": "false" };
+      const networks = ON_NODE.networks.map((each) => (each.driver === "bridge" ? { ...each, options } : each));
+      sh(site.node, `sysctl -qw net.bridge.bridge-nf-call-iptables=${bridgeNetfilter}`);
+      site.start({ ...ON_NODE, networks });
+      const [bridged, neighbour] = [site.container("bridged"), site.container("neighbour")];
+      for (const from of [site.internet, neighbour, bridged]) await site.check(from, NODE, PORTS.bridged);
+
+      // The containers know each other's MACs, so the test does not depend on ARP. Each counts what arrives from the other.
+      const ends = [
+        [bridged, neighbour, "172.20.1.3"],
+        [neighbour, bridged, BRIDGED],
+      ] as const;
+      for (const [own, other, address] of ends) {
+        const mac = JSON.parse(sh(other, "ip -j link show eth0"))[0].address;
+        const count = `chain in { type filter hook ingress device eth0 priority 0; ether saddr ${mac} ip saddr ${address} counter; }`;
+        sh(own, `ip neigh replace ${address} lladdr ${mac} dev eth0; nft 'table netdev count { ${count}; }'`);
+      }
+      const expectIsolated = (): void => {
+        for (const [own, , address] of ends)
+          sh(
+            own,
+            `for to in ${address} 172.20.1.255; do bash -c "echo >/dev/udp/$to/${SERVER_PORT}" || ping -bc1 -W0.1 $to || true; done`,
+          );
+        for (const [own] of ends) expect(sh(own, "nft list table netdev count")).to.include("packets 0 ");
+      };
+      expectIsolated();
+      if (bridgeNetfilter === 1) {
+        sh(site.node, "iptables -t mangle -A PREROUTING -j MARK --set-mark 0xffff");
+        expectIsolated();
+      }
+      site.apply({ ...ON_NODE, networks, published: [] });
+      expectIsolated();
+    });
+
   // tailscale/tailscale#4917: another program's rules clear the marks of packets.
   it("works when others overwrite the marks of packets and connections", async () => {
     for (const chain of ["PREROUTING", "OUTPUT", "POSTROUTING"])

@@ -4,7 +4,7 @@
 
 import { familyOf, splitPrefix } from "#net/model/cidr.ts";
 import { type BridgeOptions, bridgeOptions } from "#net/model/driver-options.ts";
-import { bridgeName, mark } from "#net/model/ifname.ts";
+import { bridgeName, hostEndName, mark } from "#net/model/ifname.ts";
 import { deriveMac } from "#net/model/mac.ts";
 import type { PlanNetwork } from "#net/plan/drivers/driver.ts";
 import { wantVeth } from "#net/plan/drivers/veth.ts";
@@ -13,7 +13,7 @@ import { targetNamespace, wantAddress, wantLink } from "#net/plan/target.ts";
 
 const ETHERNET_MTU_BYTES = 1500;
 
-export const planBridge: PlanNetwork = ({ network, attachments, isPublished }, target) => {
+export const planBridge: PlanNetwork = ({ network, attachments, isPublished, bridgeNetfilter }, target) => {
   const host = targetNamespace(target, "");
   const options = bridgeOptions(network.options);
   const name = options.name || bridgeName(network.id, network.name);
@@ -22,10 +22,13 @@ export const planBridge: PlanNetwork = ({ network, attachments, isPublished }, t
   wantLink(host, { name, kind: "bridge", mac, mtuBytes, master: "", isolated: false, alias: mark(network.id) });
   for (const { subnet, gateway } of network.subnets)
     wantAddress(host, name, `${gateway}/${splitPrefix(subnet).length}`);
+  const portsToIsolate: string[] = [];
   for (const local of attachments) {
     const { ipv4, ipv6 } = local.attachment;
     const hairpin = [ipv4, ipv6].some((address) => isPublished(address.split("/")[0]!));
-    wantVeth(target, local, { ns: "", bridge: name, mtuBytes, isolated: !options.icc, hairpin });
+    const needsRules = !options.icc && hairpin && bridgeNetfilter;
+    if (needsRules) portsToIsolate.push(hostEndName(local.container.netns, local.attachment.ifname));
+    wantVeth(target, local, { ns: "", bridge: name, mtuBytes, isolated: !options.icc && !needsRules, hairpin });
   }
   const prefixes = network.subnets.map(({ subnet }) => subnet);
   if (!network.internal) wantForwarding(host, prefixes);
@@ -37,6 +40,7 @@ export const planBridge: PlanNetwork = ({ network, attachments, isPublished }, t
       routed: isRouted(options, prefix),
     })),
     internal: network.internal,
+    portsToIsolate,
   };
 };
 

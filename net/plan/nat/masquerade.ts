@@ -8,6 +8,7 @@ import type { Senders } from "#net/model/host-state.ts";
 import { OVERLAY_UPLINK } from "#net/model/ifname.ts";
 import type { Placement } from "#net/plan/nat/backend-sets.ts";
 import { STRAY_RESETS } from "#net/plan/nat/invalid-packets.ts";
+import { isolateBackends } from "#net/plan/nat/isolated-backends.ts";
 import { type ArrivingPort, publishRules } from "#net/plan/nat/publish.ts";
 import { anyOf, type Chain, makeRuleset, quoted } from "#net/plan/nat/ruleset.ts";
 import type { Ruleset } from "#net/plan/target.ts";
@@ -60,6 +61,8 @@ export type GatewayLink = {
   readonly link: string;
   readonly prefixes: readonly GatewayPrefix[];
   readonly internal: boolean;
+  /** Ports of a bridge that are isolated by rules, and not by their flag (isolated-backends.ts). */
+  readonly portsToIsolate?: readonly string[];
 };
 
 /**
@@ -88,7 +91,9 @@ export const hostRuleset = (
     .flatMap(({ link, prefixes }) =>
       prefixes.filter((p) => p.masquerade).map(({ prefix }) => `${ipOf(prefix)} saddr ${prefix} oifname != "${link}"`),
     );
+  const isolation = isolateBackends(gatewayLinks);
   const forward = [
+    ...isolation.forward,
     // A container knows only its own link. If the way on has a smaller MTU, the peer would depend on ICMP errors.
     ...["iifname", "oifname"].map((end) => `${IS_SYN} ${end} ${all} tcp option maxseg size set rt mtu`),
     `${fromLinkLocal} jump between`,
@@ -117,7 +122,7 @@ export const hostRuleset = (
       rules: [...publish.postrouting, ...masqueraded.map((match) => `${match} masquerade`)],
     },
   ];
-  return makeRuleset(chains, publish.backendSets, senders);
+  return makeRuleset(chains, publish.backendSets, senders, isolation.bridgeChains);
 };
 
 /**

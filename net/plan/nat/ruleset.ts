@@ -30,18 +30,20 @@ export const AFTER_FIREWALLS = "filter hook input priority 200";
 const NOBODY: Senders = new Set();
 
 /**
- * The ruleset with these chains, and a chain and a map for each backend set. Senders add the table `bridge tswarm`.
+ * The ruleset with these chains, and a chain and a map for each backend set. Senders add the table `bridge tswarm`,
+ * which also gets `bridgeChains`.
  * Undefined when there are neither chains nor senders: the namespace then needs no tables.
  */
 export const makeRuleset = (
   chains: readonly Chain[],
   backendSets: readonly BackendSet[] = [],
   senders: Senders = NOBODY,
+  bridgeChains: readonly Chain[] = [],
 ): Ruleset | undefined => {
   const guard: Chain[] =
     senders.size === 0
       ? []
-      : [{ name: "prerouting", hook: "filter hook prerouting priority -300", rules: SENDER_RULES }];
+      : [{ name: "prerouting", hook: "filter hook prerouting priority -300", rules: SENDER_RULES }, ...bridgeChains];
   if (chains.length + guard.length === 0) return undefined;
   const digest = digestHex(JSON.stringify([chains, backendSets.map(({ backends: _, ...set }) => set), ...guard]));
   const backends = new Map(backendSets.map(({ name, backends }) => [name, backends]));
@@ -71,10 +73,10 @@ const renderTables = (
     ...backendSets.map(renderMap),
     ...[...setChains, ...chains].map((chain) => renderChain(chain, digest)),
   ].join("");
-  const guarding = guard.map(
-    (chain) => `table ${BRIDGE_TABLE} {\n${renderSenders(senders)}${renderChain(chain, digest)}}\n`,
-  );
-  return [`table ${TABLE} {\n${body}}\n`, ...guarding].join("");
+  const table = `table ${TABLE} {\n${body}}\n`;
+  if (guard.length === 0) return table;
+  const guarding = guard.map((chain) => renderChain(chain, digest)).join("");
+  return `${table}table ${BRIDGE_TABLE} {\n${renderSenders(senders)}${guarding}}\n`;
 };
 
 /** Deletes a table whether it exists or not: adding an existing one is no error. */

@@ -18,7 +18,7 @@ const { mark, table } = INGRESS_ROUTES;
 const hex = (bits: number): string => `0x${(bits >>> 0).toString(16)}`;
 export const MARK = hex(mark);
 export const MARK_PACKET = `meta mark set meta mark | ${MARK}`;
-const UNMARK_PACKET = `meta mark set meta mark & ${hex(~mark)}`;
+export const UNMARK_PACKET = `meta mark set meta mark & ${hex(~mark)}`;
 
 /** Adds the rule that selects our table by the mark. */
 export const wantMarkRule = (
