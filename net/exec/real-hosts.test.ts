@@ -133,6 +133,8 @@ describe("a host with two networks", () => {
 
   it("resets no connection to a published port while its rules are flushed", async () => {
     start();
+    // The insider then answers only what is masqueraded.
+    sh(insider, "ip route del default");
     const script = `exec 3<>/dev/tcp/${PUBLIC}/$0; while read line; do echo $line >&3; head -n 1 <&3 || exit; done`;
     const clients = [7000, 7004].map((to) =>
       spawn("nsenter", [`--net=${outsider.path}`, "bash", "-c", script, `${to}`]),
@@ -151,10 +153,11 @@ describe("a host with two networks", () => {
         host.netns,
         "nft 'flush ruleset; add table inet filter; add chain inet filter input { type filter hook input priority 0; }; add rule inet filter input ct state established accept'",
       );
-      const during = Promise.all([echo("during\n"), ask(outsider, PUBLIC, 7000), ask(inContainer("m"), INSIDER, 8000)]);
+      const outgoing = ["b", "m"].map((name) => ask(inContainer(name), INSIDER, 8000));
+      const during = Promise.all([echo("during\n"), ask(outsider, PUBLIC, 7000), ...outgoing]);
       await sleep(100);
       apply();
-      expect(await during).to.deep.equal([["during\n", "during\n"], "answered", "answered"]);
+      expect(await during).to.deep.equal([["during\n", "during\n"], "answered", "answered", "answered"]);
     } finally {
       for (const client of clients) client.kill();
     }

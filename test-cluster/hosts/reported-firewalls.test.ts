@@ -1,5 +1,6 @@
 // Situations from public bug reports of other programs: firewalls, connection tracking, and NAT rules of others.
 
+import { readFileSync } from "node:fs";
 import { expect } from "chai";
 import {
   BRIDGED,
@@ -109,6 +110,25 @@ describe("reports about firewalls and connection tracking", () => {
     for (const place of site.innerNamespaces()) sh(place, "(echo flush ruleset; nft list ruleset) | nft --check -f -");
     sh(site.node, `nft -f - <<'END'\nflush ruleset\n${saved}\nEND`);
     await site.nextRepair();
+    await site.expectAllPaths();
+  });
+
+  // Without that table, the node takes the answers to its containers for its own, and resets them.
+  it("keeps busy connections over reloads of a file that has the table of the manual", async () => {
+    const guide = readFileSync(new URL("../../docs/guides/firewalls.md", import.meta.url), "utf8");
+    const [table] = /^ {4}table inet tswarm-reload .*?^ {4}}$/ms.exec(guide)!;
+    site.start();
+    const connections = await site.connectAll();
+    for (let reload = 0; reload < 3; reload++) {
+      let isRepaired = false;
+      // The servers are in this process, so they answer after the reload.
+      const answers = expectEchoes(connections);
+      sh(site.node, `nft -f - <<'END'\nflush ruleset\n${table}\nEND`);
+      const repair = site.nextRepair().finally(() => (isRepaired = true));
+      await answers;
+      while (!isRepaired) await expectEchoes(connections);
+      await repair;
+    }
     await site.expectAllPaths();
   });
 
