@@ -51,7 +51,7 @@ describe("tswarm-firewall", function () {
   let cluster: TestCluster;
   before(async () => {
     await findCluster(NAME)?.down();
-    cluster = await createCluster({ name: NAME, number: 165, nodes: 7 });
+    cluster = await createCluster({ name: NAME, number: 165, nodes: 8 });
   });
   after(() => cluster?.down());
 
@@ -106,6 +106,22 @@ describe("tswarm-firewall", function () {
       await firewall(host, "add", "--from", "198.18.9.0/24");
       expect(await openPaths(host)).not.to.include("manager");
     });
+  });
+
+  it("firewalld keeps no policy if it notices the removed files before its reload", async () => {
+    const host = hostOf(cluster, "node8");
+    await startFirewalld(host);
+    const state = "find /etc/firewalld -type f; firewall-cmd --get-policies";
+    const before = await host.sh(state);
+    await firewall(host, "add");
+    // firewalld reads a changed file after 5 s.
+    const slow = '#!/bin/sh\n[ "$1" != --reload ] || sleep 7\nexec /usr/bin/firewall-cmd "$@"\n';
+    await host.sh('mkdir /run/slow; printf %s "$1" >/run/slow/firewall-cmd; chmod +x /run/slow/firewall-cmd', slow);
+    expect(await host.sh('PATH=/run/slow:$PATH "$1" remove', SCRIPT)).to.include("firewalld: removed");
+    await eventually("firewalld has noticed the removal of the service", 10_000, async () => {
+      return !(await host.sh("firewall-cmd --permanent --get-services")).includes("tswarm");
+    });
+    expect(await host.sh(state)).to.equal(before);
   });
 
   it("Docker gets a jump in DOCKER-USER, after the rules of the administrator", async () => {
