@@ -4,8 +4,9 @@ import { expect } from "chai";
 import { loadTasks, saveTask } from "#node-agent/reconcile/task-files.ts";
 import type { AssignedView, TaskRunner } from "#node-agent/reconcile/task-runner.ts";
 import { createFakeHost, fakeTask, settle } from "#node-agent/reconcile/testing/fake-host.ts";
+import { followViews } from "#node-agent/session/follow-views.ts";
 import { emptyView } from "#node-agent/session/view.ts";
-import { ServiceEndpoint } from "#proto/gen/dispatcher.ts";
+import { Assignments, ServiceEndpoint } from "#proto/gen/dispatcher.ts";
 import {
   type DeepPartial,
   RestartCondition,
@@ -93,6 +94,18 @@ describe("a node on its own", () => {
       host.runtime.exit("job", 3);
       await pass(60_000);
       expect([last("job").state, calls("start")]).to.deep.equal([TASK_FAILED, ["start job"]]);
+    });
+
+    it("starts a job of its saved view only when the managers have assigned it again", async () => {
+      const saved = { ...emptyView, ...view(job, taskOf("web")) };
+      const { runner } = await host.agent();
+      const views = followViews({ current: () => saved, apply: () => saved, forget() {} }, runner.assign);
+      views.resume(true);
+      await pass(60_000);
+      expect(calls("start")).to.deep.equal(["start web"]);
+      views.apply(Assignments.fromPartial({}), () => {});
+      await settle();
+      expect(calls("start")).to.deep.equal(["start web", "start job"]);
     });
 
     it("does not restart a task that the managers have replaced meanwhile", async () => {
