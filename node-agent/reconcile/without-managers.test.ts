@@ -214,6 +214,19 @@ describe("a node on its own", () => {
       expect(last("job")).to.include({ state: TASK_COMPLETE, nodeRestarted: false });
     });
 
+    it("does not fail a job that succeeds while it is being stopped", async () => {
+      const hook = Promise.withResolvers<number>();
+      host.runtime.hooks.set("finish", hook.promise);
+      const container = { image: "app:1", preStop: [{ command: ["finish"] }] };
+      const restart = { condition: RESTART_ON_FAILURE };
+      const runner = await agentWith(view(taskOf("job", { container, restart }, { serviceTraits: { isJob: true } })));
+      const done = runner.shutDown();
+      await settle();
+      host.runtime.exit("job", 0);
+      await done;
+      expect(last("job")).to.include({ state: TASK_COMPLETE, exitCode: 0 });
+    });
+
     for (const areAway of [true, false])
       it(`continues by the restart policies after the boot, ${areAway ? "without" : "with"} managers`, async () => {
         const boxes = [box("always", RESTART_ANY), box("unless", RESTART_UNLESS_STOPPED), box("no", RESTART_NONE)];

@@ -111,6 +111,8 @@ const shutdownStep = (state: TaskState, observed: Observed, shutdown: Shutdown):
   if (shutdown.phase === "stopped") {
     const error = SHUT_DOWN_ERROR;
     if (shutdown.isResumable) return observed.holdsResources ? stay(state, "release") : "nothing";
+    // A job may finish within its grace period, and must not be repeated then.
+    if (!shutdown.isStandalone && observed.exitCode === 0) return endOf(observed, false);
     if (!shutdown.isStandalone) return { next: TASK_FAILED, action: "none", failed: state, message: "shutdown", error };
     if (observed.container !== "exited") return "nothing";
     return observed.isRestarted ? { ...RESTART, error } : endOf(observed, true);
