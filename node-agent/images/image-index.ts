@@ -20,6 +20,8 @@ export type IndexedImage = {
   readonly indexes: readonly string[];
   /** Those of the names that were pulled from a registry. */
   readonly pulled: readonly string[];
+  /** The names under which it was pushed. It may have lost them since. */
+  readonly pushed?: readonly string[];
   /** REPOSITORY@DIGEST under which it was pushed, or pulled by digest. The registry may have it with another manifest. */
   readonly repoDigests?: readonly string[];
   /** Where it was last pulled from, by this node or by the one that sent it. Stays when its name goes to a newer version. */

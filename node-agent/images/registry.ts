@@ -237,7 +237,7 @@ export const createRegistry = ({ images, maxSilenceMs, ...options }: RegistryOpt
         ]);
         return readFileSync(digestFile, "utf8");
       });
-      await images.addRepoDigest(own, `${reference.repository}@${digest}`);
+      await images.addRepoDigest(own, `${reference.repository}@${digest}`, image);
       // skopeo writes another manifest if it compresses layers. The push has succeeded even if the user may not read that.
       const manifest = await manifestOf(reference, digest, { auth, signal }).catch(() => undefined);
       return { digest, manifestBytes: manifest?.length ?? 0 };

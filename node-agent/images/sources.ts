@@ -13,11 +13,11 @@ export const sourcesOf = ({
   indexes,
   names,
   pulled,
+  pushed = [],
   repoDigests = [],
   origin,
 }: IndexedImage): ImageSource[] => {
-  const repositories = new Set(repoDigests.map(repositoryOf));
-  if (names.some((name) => !pulled.includes(name) && !repositories.has(repositoryOf(name)))) return [];
+  if (names.some((name) => !pulled.includes(name) && !pushed.includes(name))) return [];
   // Earlier versions recorded no origin.
   const ofNames = pulled.map((name) => `${repositoryOf(name)}@${indexes.at(-1) ?? digest}`);
   return [...new Set([...(origin ? [origin] : []), ...repoDigests, ...ofNames])];

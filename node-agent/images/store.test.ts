@@ -501,6 +501,15 @@ describe("image store", () => {
     expect([store.resolve(digest), layersOnDisk()]).to.deep.equal([undefined, 0]);
   });
 
+  it("has no source for an image with a tag that was not pushed", async () => {
+    await load(await dockerArchive(["a:1"], [await tar([file("a", "a")])]));
+    const inRegistry = `a@${digestOf(Buffer.from("a"))}`;
+    await store.addRepoDigest("a:1", inRegistry, "a:1");
+    expect(store.uses()[0]!.sources).to.deep.equal([inRegistry]);
+    await store.tag("a:1", "a:known-good");
+    expect(store.uses()[0]!.sources).to.deep.equal([]);
+  });
+
   it("finds an image by the digest that a registry has for it, until its last name there is removed", async () => {
     await load(await dockerArchive(["a:1", "a:2", "other:1"], [await tar([file("a", "a")])]));
     const [inA, inB] = [`a@${digestOf(Buffer.from("a"))}`, `b@${digestOf(Buffer.from("b"))}`];

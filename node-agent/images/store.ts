@@ -181,7 +181,7 @@ export type ImageStore = {
   removeOrphanedLayers(): Promise<void>;
   tag(source: string, target: string, options?: { readonly isPulled: boolean }): Promise<void>;
   /** Records that a registry has an image as REPOSITORY@DIGEST. Does nothing if the image was removed meanwhile. */
-  addRepoDigest(ref: string, repoDigest: string): Promise<void>;
+  addRepoDigest(ref: string, repoDigest: string, pushedAs?: string): Promise<void>;
   /** Calls `use` with an OCI layout of one image, which is removed afterwards. Throws the errors of `save`. */
   withLayout<T>(ref: string, use: (folders: ReceivingFolders) => Promise<T>): Promise<T>;
   /** The images as the agent reports them to the managers. */
@@ -450,10 +450,13 @@ const namesMeant = ({ names }: IndexedImage, ref: string): readonly string[] => 
   return names.filter((name) => remoteReference(name)?.repository === repository);
 };
 
-const addRepoDigest = ({ index, commit }: Images, ref: string, repoDigest: string): void => {
+const addRepoDigest = ({ index, commit }: Images, ref: string, repoDigest: string, pushedAs?: string): void => {
   const image = findImage(index(), ref);
-  if (image === undefined || image.repoDigests?.includes(repoDigest)) return;
-  const changed = { ...image, repoDigests: [...(image.repoDigests ?? []), repoDigest] };
+  if (image === undefined || (pushedAs === undefined && image.repoDigests?.includes(repoDigest))) return;
+  const repoDigests = [...new Set([...(image.repoDigests ?? []), repoDigest])];
+  const pushed = new Set(image.pushed);
+  if (pushedAs !== undefined) pushed.add(canonicalName(pushedAs) ?? pushedAs);
+  const changed = { ...image, repoDigests, pushed: [...pushed] };
   commit({ ...index(), images: index().images.map((other) => (other === image ? changed : other)) });
 };
 
@@ -701,7 +704,8 @@ export const openImageStore = async ({ dir, logger }: { dir: string; logger: Log
     tag: (source, target, { isPulled } = { isPulled: false }) =>
       serialize(async () => tagImage(store, source, target, isPulled)),
 
-    addRepoDigest: (ref, repoDigest) => serialize(async () => addRepoDigest(store, ref, repoDigest)),
+    addRepoDigest: (ref, repoDigest, pushedAs) =>
+      serialize(async () => addRepoDigest(store, ref, repoDigest, pushedAs)),
 
     describe: () => index().images.map((image) => describeImage(index(), image)),
 
