@@ -14,7 +14,7 @@ import type { View } from "#node-agent/session/view.ts";
 import { shouldDrain } from "#node-agent/task/drain.ts";
 import { unhealthyError } from "#node-agent/task/health.ts";
 import { hookError, hooksState } from "#node-agent/task/hooks.ts";
-import { isResumable, mayRestartLocally } from "#node-agent/task/local-restart.ts";
+import { isResumable, mayRestartLocally, mayStartFromSavedView } from "#node-agent/task/local-restart.ts";
 import { isRestarted } from "#node-agent/task/restart.ts";
 import { type Action, isEnded, type Observed, type Step, step } from "#node-agent/task/step.ts";
 import { HealthState, TaskState } from "#proto/gen/types.ts";
@@ -38,7 +38,7 @@ export type TaskLoopOptions = {
   readonly attachments: Pick<Attachments, "isAwaited">;
   readonly sharedFiles: Pick<SharedFiles, "has">;
   readonly managers: Pick<ManagerContact, "isOnlyManager">;
-  readonly view: () => Parameters<typeof shouldDrain>[3] & Pick<View, "files">;
+  readonly view: () => Parameters<typeof shouldDrain>[3] & Pick<View, "files" | "isSaved">;
 };
 
 /**
@@ -103,6 +103,14 @@ export const createTaskLoop = (options: TaskLoopOptions) => {
   const mustWait = ({ task, status, waitUntil }: Entry): boolean =>
     clock.monotonic() < waitUntil && !(status.state === TaskState.TASK_READY && attachments.isAwaited(task.id));
 
+  /** A task that must not run twice is neither prepared nor started until the managers confirm it. */
+  const allowedState = (entry: Entry): TaskState => {
+    const desired = desiredOf(entry);
+    const isFirstStart = entry.status.state < TaskState.TASK_STARTING && entry.status.restarts === 0;
+    if (!view().isSaved || !isFirstStart || desired > TaskState.TASK_RUNNING) return desired;
+    return mayStartFromSavedView(entry.task, managers.isOnlyManager()) ? desired : TaskState.TASK_ACCEPTED;
+  };
+
   const observe = (entry: Entry): Observed => ({
     container: entry.container,
     exitCode: entry.exit?.code ?? 0,
@@ -152,7 +160,7 @@ export const createTaskLoop = (options: TaskLoopOptions) => {
     while (!entry.changes.hasEnded()) {
       entry.changes.clear();
       try {
-        const todo = step(entry.status.state, desiredOf(entry), observe(entry));
+        const todo = step(entry.status.state, allowedState(entry), observe(entry));
         if (todo === "nothing") {
           if (!entry.recorded) statuses.record(entry);
           entry.onIdle?.();

@@ -48,7 +48,10 @@ import { type Task, TaskState } from "#proto/gen/types.ts";
 const MAX_CONCURRENT_STARTS = 4;
 
 /** The parts of the node view that the runner needs. */
-export type AssignedView = Pick<View, "tasks" | "services" | "published" | "drained" | "files" | "networks">;
+export type AssignedView = Pick<
+  View,
+  "tasks" | "services" | "published" | "drained" | "files" | "networks" | "isSaved"
+>;
 
 export type RunnerTask = {
   readonly task: Task;

@@ -96,16 +96,18 @@ describe("a node on its own", () => {
       expect([last("job").state, calls("start")]).to.deep.equal([TASK_FAILED, ["start job"]]);
     });
 
-    it("starts a job of its saved view only when the managers have assigned it again", async () => {
-      const saved = { ...emptyView, ...view(job, taskOf("web")) };
+    it("starts tasks that must not run twice from its saved view only when the managers confirm them", async () => {
+      const mounts = [{ type: "volume", source: "data", target: "/data", driverOpts: { type: "nfs" } }];
+      const writer = taskOf("writer", { container: { image: "app:1", mounts } });
+      const saved = { ...emptyView, ...view(job, writer, taskOf("web")) };
       const { runner } = await host.agent();
       const views = followViews({ current: () => saved, apply: () => saved, forget() {} }, runner.assign);
       views.resume(true);
       await pass(60_000);
-      expect(calls("start")).to.deep.equal(["start web"]);
+      expect(calls("create", "start")).to.deep.equal(["create web", "start web"]);
       views.apply(Assignments.fromPartial({}), () => {});
       await settle();
-      expect(calls("start")).to.deep.equal(["start web", "start job"]);
+      expect(calls("start")).to.have.members(["start web", "start job", "start writer"]);
     });
 
     it("does not restart a task that the managers have replaced meanwhile", async () => {

@@ -1,9 +1,7 @@
 // Gives the node views to the parts of the agent that act on them, in order.
 import { unknownView, type View } from "#node-agent/session/view.ts";
 import type { ViewStore } from "#node-agent/session/view-store.ts";
-import { isResumable } from "#node-agent/task/local-restart.ts";
 import type { Assignments } from "#proto/gen/dispatcher.ts";
-import { type Task, TaskState } from "#proto/gen/types.ts";
 
 export type ViewFollower = {
   /** Acts on a message of a manager. `applied` is called when the kernel and DNS are up to date. */
@@ -16,20 +14,6 @@ export type ViewFollower = {
   resume(isMember: boolean): void;
 };
 
-/**
- * The managers may have replaced a task since the view was saved. One that must not run twice keeps running if it does, but only
- * the managers' next view starts it.
- */
-const held = (task: Task): Task =>
-  task.serviceId !== "" && task.desiredState === TaskState.TASK_RUNNING && !isResumable(task)
-    ? { ...task, desiredState: TaskState.TASK_READY }
-    : task;
-
-const withHeldTasks = (view: View): View => ({
-  ...view,
-  tasks: new Map([...view.tasks].map(([id, task]) => [id, held(task)])),
-});
-
 /** @param act applies a view, and calls `applied` then */
 export const followViews = (
   kept: Pick<ViewStore, "current" | "apply" | "forget">,
@@ -40,7 +24,7 @@ export const followViews = (
     if (isResumed) return;
     isResumed = true;
     if (!isMember) kept.forget();
-    if (kept.current() !== unknownView) act(withHeldTasks(kept.current()), () => {});
+    if (kept.current() !== unknownView) act({ ...kept.current(), isSaved: true }, () => {});
   };
   return {
     resume,

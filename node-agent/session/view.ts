@@ -44,6 +44,8 @@ export type View = {
   readonly files: ReadonlyMap<string, FileData>;
   /** Sequence number of the last message. */
   readonly sequence: number;
+  /** The view is from the agent's previous process, and no manager has confirmed it. */
+  readonly isSaved?: true;
 };
 
 export const emptyView: View = {

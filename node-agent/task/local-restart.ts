@@ -41,6 +41,10 @@ const mayConflict = (task: Task, end: End): boolean =>
   (task.spec?.container?.mounts.some(isSharedForWriting) ?? false) ||
   (end === "node restart" && hasPinnedAddress(task));
 
+/** Whether a task may have its first start by a saved view. The managers may have replaced it since. */
+export const mayStartFromSavedView = (task: Task, isOnlyManager: boolean): boolean =>
+  task.serviceId === "" || (isResumable(task) && (isOnlyManager || !mayConflict(task, "node restart")));
+
 /** @param task with the status that this node has recorded */
 export const mayRestartLocally = (task: Task, { end, now, hasFiles, isOnlyManager }: Circumstances): boolean => {
   if (!isResumable(task) || !hasFiles) return false;
