@@ -1,5 +1,5 @@
 import { execFileSync } from "node:child_process";
-import { mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, readdirSync, rmSync, statSync, truncateSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
@@ -40,7 +40,27 @@ describe("checks of what all tasks need", () => {
   it("find a disk without space", async () => {
     fill();
     expect(await outcome(checkFolder(dir))).to.contain("no space is left");
-    expect(await outcome(checkWriting(dir))).to.contain("ENOSPC");
+    expect(await outcome(checkWriting(dir))).to.contain("no space is left");
+  });
+
+  it("find a full ext4, which counts blocks as free that even root can't use", async () => {
+    const image = `${dir}.ext4`;
+    execFileSync("mkfs.ext4", ["-q", "-b", "4096", image, "100M"]);
+    try {
+      execFileSync("mount", ["-o", "loop", image, dir]);
+    } finally {
+      rmSync(image);
+    }
+    try {
+      const big = join(dir, "big");
+      expect(() => writeFileSync(big, Buffer.alloc(100 << 20))).to.throw("ENOSPC");
+      expect(await outcome(checkFolder(dir))).to.contain("no space is left");
+      truncateSync(big, statSync(big).size - (2 << 20));
+      execFileSync("sync", ["--file-system", dir]);
+      expect(await outcome(checkFolder(dir)), "with room only for root").to.equal("ok");
+    } finally {
+      execFileSync("umount", [dir]);
+    }
   });
 
   it("find a disk without inodes", async () => {

@@ -10,6 +10,8 @@ import { readDiskSpace } from "#node-agent/usage/disk-space.ts";
 /** A container needs some dozen small files. Pulls stop much earlier, see images/write-guard.ts. */
 const MIN_FREE_BYTES = 1 << 20;
 const MIN_FREE_INODES = 64;
+/** More than a filesystem stores within its metadata. */
+const TEST_BYTES = 64 << 10;
 /** Creates a file without a name, see open(2). It leaves nothing behind, and programs that list the folder don't see it. */
 const O_TMPFILE = 0o20000000 | constants.O_DIRECTORY;
 /** Long enough for an overloaded host. */
@@ -17,30 +19,35 @@ const PROGRAM_MS = 60_000;
 
 const FREE_SPACE = "Free some, for example with `tsctl system prune`";
 
+const noSpace = (folder: string): TswarmError =>
+  new TswarmError("exhausted", `no space is left for ${folder}. ${FREE_SPACE}`);
+
 /** Throws, unless the folder does not exist yet or its filesystem has no O_TMPFILE. */
 const unwritable =
   (folder: string) =>
   (cause: NodeJS.ErrnoException): undefined => {
     if (cause.code === "ENOENT" || cause.code === "ENOTSUP") return;
+    if (cause.code === "ENOSPC") throw noSpace(folder);
     throw new TswarmError("unavailable", `${folder} can't be written: ${cause.message}`, { cause });
   };
 
-/** Checks that the folder has room and is not read-only. Writes nothing, so an idle disk stays idle. */
+/** Checks that the folder has room and is not read-only. Writes only to a disk that is almost full, so an idle one stays idle. */
 export const checkFolder = async (folder: string): Promise<void> => {
   await access(folder, constants.W_OK).catch(unwritable(folder));
   const space = await readDiskSpace(folder).catch(unwritable(folder));
   if (space === undefined) return;
-  if (space.freeBytes < MIN_FREE_BYTES)
-    throw new TswarmError("exhausted", `no space is left for ${folder}. ${FREE_SPACE}`);
+  if (space.freeBytes < MIN_FREE_BYTES) throw noSpace(folder);
   if (space.freeInodes < MIN_FREE_INODES)
     throw new TswarmError("exhausted", `no inodes are left for ${folder}. ${FREE_SPACE}`);
+  // Only reserved blocks are left. Root can't use all of them: ext4 keeps up to 16 MiB for itself.
+  if (space.spacePercent >= 100) await checkWriting(folder);
 };
 
 /** Writes a file in the folder. This also finds quotas and I/O errors. */
 export const checkWriting = async (folder: string): Promise<void> => {
   const file = await open(folder, O_TMPFILE | constants.O_WRONLY, 0o600).catch(unwritable(folder));
   try {
-    await file?.write("\n").catch(unwritable(folder));
+    await file?.writeFile(Buffer.alloc(TEST_BYTES)).catch(unwritable(folder));
   } finally {
     await file?.close();
   }

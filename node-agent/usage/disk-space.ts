@@ -9,7 +9,7 @@ export type DiskSpace = {
   readonly inodePercent: number;
   /** The number of bytes that make 100%. */
   readonly capacityBytes: number;
-  /** What root can still write. Infinite if the filesystem has no limit. */
+  /** Includes the reserved blocks. Infinite if the filesystem has no limit. */
   readonly freeBytes: number;
   readonly freeInodes: number;
 };
