@@ -8,7 +8,9 @@ describe("checks of a new host", () => {
   const warnings = async (theirSeconds: number): Promise<string[]> => {
     const times = [1_000_000, 1_010_000];
     const cli = { now: () => times.shift() } as unknown as Cli;
-    return checkClock(cli, { run: async () => `${theirSeconds * 1000}\n` } as unknown as RemoteHost);
+    // The date of uutils, which Ubuntu has, ignores the width of %N.
+    const run = async (script: string) => `${theirSeconds}${script.endsWith("N") ? "123456789" : ""}\n`;
+    return checkClock(cli, { run } as unknown as RemoteHost);
   };
 
   it("accept any clock that may be equal, because the answer takes time", async () => {

@@ -20,7 +20,8 @@ export const splitAddress = (address: string): { host: string; port: number } =>
 /** Returns a warning if the clocks of the host and of this machine differ. */
 export const checkClock = async (cli: Cli, remote: RemoteHost): Promise<string[]> => {
   const before = cli.now();
-  const theirs = Number(await remote.run("date +%s%3N"));
+  // Whole seconds, because the date of uutils ignores the width in %3N.
+  const theirs = 1000 * Number(await remote.run("date +%s"));
   const after = cli.now();
   // The answer is from some moment between the two times.
   const difference = Math.max(before - theirs, theirs - after);

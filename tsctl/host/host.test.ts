@@ -77,7 +77,7 @@ describe("tsctl host", () => {
         await this.onInstall();
       }
       if (script.startsWith("dpkg-deb")) return text(input!);
-      if (script.startsWith("date")) return String(NOW);
+      if (script.startsWith("date")) return String(NOW / 1000);
       if (script.startsWith("dpkg --print")) return "amd64";
       if (script.startsWith("command -v tsctl")) return "/usr/bin/tsctl";
       if (script.startsWith("df")) return `Avail Mounted on\n${this.freeMb} /\n${this.freeMb} /`;
