@@ -67,6 +67,20 @@ describe("the connection to NATS", () => {
     );
   });
 
+  it("limits the size of the stream if the account demands that", async () => {
+    const limits: unknown[] = [];
+    const answer = (subject: string, body: string): object => {
+      if (subject.includes("STREAM.INFO")) return apiError(10_059, "stream not found");
+      if (!subject.includes("STREAM.CREATE")) return {};
+      const config = JSON.parse(body);
+      limits.push(config.max_bytes);
+      if (config.max_bytes > 0) return { config, state: { last_seq: 0, last_ts: NOW } };
+      return apiError(10_113, "account requires a stream config to have max bytes set");
+    };
+    await lastStored({ jetstream: true, answer });
+    expect(limits).to.deep.equal([undefined, 256 << 20]);
+  });
+
   it("notices that events may not be published without JetStream", async () => {
     const answers: Record<string, object | "forbidden"> = { secret: "forbidden", sample: {} };
     const bus = await connect({ answer: (subject) => answers[subject] });

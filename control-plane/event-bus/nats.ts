@@ -31,12 +31,15 @@ const STREAM_NOT_FOUND = 10_059;
 const MESSAGE_NOT_FOUND = 10_037;
 const ACCOUNT_WITHOUT_JETSTREAM = 10_039;
 const TOO_FEW_SERVERS = 10_005;
+const MAX_BYTES_REQUIRED = 10_113;
 /** The default of `max_payload`. */
 const MAX_BYTES = 1 << 20;
 /** How many messages of other programs are skipped in search of the last event in the stream. */
 const MAX_SKIPPED = 1_000;
 /** How many messages the stream keeps. An event takes about 500 bytes. */
 const STREAM_MESSAGES = 1_000_000;
+/** Only for accounts that demand a limit. NATS reserves this much, and refuses the stream if it can't. */
+const STREAM_BYTES = 256 << 20;
 /** The replicas of the stream if NATS is a cluster with enough servers. With two, losing either server would stop it. */
 const REPLICAS = 3;
 /** The servers of a cluster that has just started may not have found each other yet. */
@@ -102,14 +105,17 @@ const ensureStream = async (manager: JetStreamManager, connection: NatsConnectio
   const known = await unless(STREAM_NOT_FOUND, () => manager.streams.info(name));
   if (known !== undefined) return known;
   const subjects = `${root}.events.>`;
-  const add = (replicas: number): Promise<StreamInfo> =>
+  const addWith = (replicas: number, limits: { max_bytes?: number }): Promise<StreamInfo> =>
     manager.streams.add({
       name,
       description: `Events of the tswarm cluster ${cluster.id}`,
       subjects: [subjects],
       max_msgs: STREAM_MESSAGES,
       num_replicas: replicas,
+      ...limits,
     });
+  const add = async (replicas: number): Promise<StreamInfo> =>
+    (await unless(MAX_BYTES_REQUIRED, () => addWith(replicas, {}))) ?? addWith(replicas, { max_bytes: STREAM_BYTES });
   try {
     return await (connection.info?.cluster === undefined ? add(1) : addReplicated(add, realClock));
   } catch (cause) {

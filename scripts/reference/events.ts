@@ -102,8 +102,9 @@ tsctl cluster update --event-bus none
 
 - With JetStream, NATS stores the events in the stream \`tswarm-CLUSTER\`, each one once and in order. After an outage of NATS
   or a change of leader, the leader continues after the last stored event, as long as the managers still have the next one. It
-  creates the stream if there is none, for 1,000,000 messages and with three replicas if NATS has three servers. You can change
-  that with \`nats stream edit\`, or create the stream yourself, for the subjects \`tswarm.CLUSTER.events.>\`.
+  creates the stream if there is none, for 1,000,000 messages and with three replicas if NATS has three servers. If the account
+  demands a size limit, that is 256 MiB. You can change these with \`nats stream edit\`, or create the stream yourself,
+  for the subjects \`tswarm.CLUSTER.events.>\`.
 - If the server or the account has no JetStream, NATS passes new events on to clients that are connected, and nobody gets
   the others.
 - While events don't reach NATS, that is a problem in \`tsctl status\`, on the dashboard and in the metrics.
