@@ -123,6 +123,13 @@ describe("a host with two networks", () => {
     expect(readSysctl(host.netns.path, "net/ipv4/ip_forward")).to.equal("0");
   });
 
+  for (const link of ["docker_gwbridge", "nomad", "cali0123456789a", "lxc0123456789ab", "ve-machine"])
+    it(`routes for the containers of others behind ${link}`, async () => {
+      start();
+      sh(host.netns, `ip link set private down; ip link set private name ${link} up`);
+      expect(await ask(outsider, INSIDER, 8000, 5_000)).to.equal("answered");
+    });
+
   it("stays a router if it was one", async () => {
     sh(host.netns, "sysctl -qw net.ipv4.ip_forward=1");
     start();

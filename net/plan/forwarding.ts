@@ -24,8 +24,22 @@ export const keepRouters = (host: TargetNamespace, { sysctls }: NamespaceState):
   for (const [key, value] of sysctls) if (acceptsRouters(key) && value === "1") host.sysctls.set(key, "2");
 };
 
-/** Bridges of other container and VM managers. These need forwarding too, and have their own rules for it. */
-const OTHERS_BRIDGES = ["docker0", "br-*", "podman*", "cni*", "virbr*", "lxcbr*", "lxdbr*", "incusbr*"] as const;
+/** Bridges and veths of other container and VM managers. These need forwarding too, and have their own rules for it. */
+const OTHERS_BRIDGES = [
+  "docker0",
+  "docker_gwbridge",
+  "br-*",
+  "podman*",
+  "cni*",
+  "cali*",
+  "nomad",
+  "ve-*",
+  "vz-*",
+  "virbr*",
+  "lxc*",
+  "lxdbr*",
+  "incusbr*",
+] as const;
 
 /** A set of nft with these links of ours, and the bridges of others. */
 export const linksOfContainers = (gatewayLinks: readonly string[]): string =>
