@@ -4,7 +4,14 @@ import { message, NLM_F, parseAttributes, readU32 } from "./nlmsg.ts";
 
 export const RTM_ADDR = { NEW: 20, DEL: 21, GET: 22 } as const;
 const IFA = { ADDRESS: 1, LOCAL: 2, FLAGS: 8 } as const;
-const IFA_F = { NODAD: 0x02, DADFAILED: 0x08, TENTATIVE: 0x40, NOPREFIXROUTE: 0x200 } as const;
+const IFA_F = {
+  TEMPORARY: 0x01,
+  NODAD: 0x02,
+  DADFAILED: 0x08,
+  DEPRECATED: 0x20,
+  TENTATIVE: 0x40,
+  NOPREFIXROUTE: 0x200,
+} as const;
 const SCOPES: Readonly<Record<number, string>> = { 0: "global", 200: "site", 253: "link", 254: "host", 255: "nowhere" };
 
 export type InterfaceAddress = {
@@ -20,6 +27,9 @@ export type ReportedAddress = {
   readonly scope: string;
   readonly tentative: boolean;
   readonly dadFailed: boolean;
+  /** An IPv6 privacy address (RFC 8981). */
+  readonly temporary: boolean;
+  readonly deprecated: boolean;
   readonly noPrefixRoute: boolean;
 };
 
@@ -59,6 +69,9 @@ export const decodeAddr = (payload: Uint8Array): ReportedAddress => {
     scope: SCOPES[payload[3]!] ?? String(payload[3]),
     tentative: (flags & IFA_F.TENTATIVE) !== 0,
     dadFailed: (flags & IFA_F.DADFAILED) !== 0,
+    // For IPv4, this bit means "secondary".
+    temporary: payload[0] === AF.INET6 && (flags & IFA_F.TEMPORARY) !== 0,
+    deprecated: (flags & IFA_F.DEPRECATED) !== 0,
     noPrefixRoute: (flags & IFA_F.NOPREFIXROUTE) !== 0,
   };
 };

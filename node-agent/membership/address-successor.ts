@@ -12,8 +12,10 @@ export type LinkAddress = {
   readonly mac: string;
   /** "192.0.2.1/24" */
   readonly cidr: string;
-  /** Its scope is global, and duplicate address detection has passed. */
+  /** Its scope is global, it is not temporary, and duplicate address detection has passed. */
   readonly isUsable: boolean;
+  /** Its preferred lifetime is over. */
+  readonly isDeprecated: boolean;
 };
 
 export const addressOf = ({ cidr }: Pick<LinkAddress, "cidr">): string => splitPrefix(cidr).address;

@@ -19,7 +19,7 @@ const ONLY_MANAGER: Addresses = { advertise: OLD, listen: OLD, managers: [OLD] }
 const parse = (text: string): LinkAddress => {
   const [link = "", cidr = "", remark] = text.split(" ");
   const mac = remark === "cloned" ? "02:00:00:00:00:02" : "02:00:00:00:00:01";
-  return { link, mac, cidr, isUsable: remark !== "tentative" };
+  return { link, mac, cidr, isUsable: remark !== "tentative", isDeprecated: remark === "deprecated" };
 };
 
 describe("following the node's address", () => {
@@ -119,6 +119,15 @@ describe("following the node's address", () => {
       await host.has(3 * SETTLE_MS, ...addresses);
       expect([host.saved().advertise, host.errors().length]).to.deep.equal([OLD, 1]);
     });
+
+  it("follows a new IPv6 prefix, although the old address stays for a while", async () => {
+    const [old, next] = ["eth0 2001:db8:1::10/64", "eth0 2001:db8:2::10/64"];
+    const advertise = "[2001:db8:1::10]:2377";
+    const host = await start([old], { advertise, listen: advertise, managers: [advertise] });
+    await host.has(2 * COEXISTENCE_MS, `${old} deprecated`, next);
+    await host.has(SETTLE_MS, next);
+    expect(host.saved().advertise).to.equal("[2001:db8:2::10]:2377");
+  });
 
   it("moves one of several managers, but not a clone of its machine", async () => {
     const host = await start(["eth0 192.0.2.10/24"], { ...ONLY_MANAGER, managers: ["192.0.2.1:2377", OLD] });

@@ -17,7 +17,7 @@ export const SETTLE_MS = 10_000;
 export const LOOPBACK_MS = 2_000;
 /** An address that the link has had beside the node's for this long has another purpose, and never replaces it. */
 export const COEXISTENCE_MS = 60_000;
-/** Temporary IPv6 addresses would make the list grow for ever. */
+/** Addresses that keep changing would make the list grow for ever. */
 const MOST_OTHERS = 32;
 const NEVER = Number.POSITIVE_INFINITY;
 
@@ -118,7 +118,9 @@ export const followAddress = (
   const remember = (addresses: Addresses, own: LinkAddress, all: readonly LinkAddress[]): number => {
     const now = clock.monotonic();
     const known = placeOf(addresses);
-    const unknown = neighboursOf(own, all).filter((address) => !known?.others.includes(address));
+    // After a change of the IPv6 prefix, the old address stays beside its successor for hours (RFC 4862, section 5.5.3).
+    const neighbours = own.isDeprecated && known !== undefined ? [] : neighboursOf(own, all);
+    const unknown = neighbours.filter((address) => !known?.others.includes(address));
     const firstSeen = known === undefined ? -NEVER : now;
     neighboursSince = new Map(unknown.map((address) => [address, neighboursSince.get(address) ?? firstSeen]));
     const leftMs = (address: string): number => neighboursSince.get(address)! + COEXISTENCE_MS - now;

@@ -15,11 +15,12 @@ export const kernelAddresses = (netnsPath: string | null): AddressSource => ({
     const rtnl = Rtnl.open(netnsPath);
     try {
       const links = new Map(rtnl.linkDump().map((link) => [link.index, link]));
-      return rtnl.addrDump().map(({ linkIndex, cidr, scope, tentative, dadFailed }) => ({
+      return rtnl.addrDump().map(({ linkIndex, cidr, scope, tentative, dadFailed, temporary, deprecated }) => ({
         link: links.get(linkIndex)?.name ?? "",
         mac: links.get(linkIndex)?.address ?? "",
         cidr,
-        isUsable: scope === "global" && !tentative && !dadFailed,
+        isUsable: scope === "global" && !tentative && !dadFailed && !temporary,
+        isDeprecated: deprecated,
       }));
     } finally {
       rtnl.close();
