@@ -91,6 +91,11 @@ describe("the test of other firewalls", () => {
     expect(examine()).to.deep.equal([]);
   });
 
+  it("passes rules against floods that demand a usual segment size", () => {
+    nft(chain("prerouting", "tcp option maxseg size 536-65535 accept; tcp flags syn drop", -150));
+    expect(examine()).to.deep.equal([]);
+  });
+
   it("finds last rules that reject, whose answers don't leave the host either", () => {
     const reject = "meta l4proto tcp reject with tcp reset; reject";
     nft(`${chain("forward", reject, 10)}; ${chain("input", reject, 10)}`);

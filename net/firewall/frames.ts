@@ -19,12 +19,15 @@ const SOURCE_MAC = "02:00:00:00:74:73";
 
 const u32 = (value: number): number[] => [...u16(value >>> 16), ...u16(value & 0xffff)];
 
+const MSS_OPTION = [2, 4, ...u16(1_460)];
+/** A TCP header from its length on. Rules against floods and scans drop a SYN without the window and the MSS of a real client. */
+const SYN = [0x60, 0x02, ...u16(64_240), ...u32(0), ...MSS_OPTION];
+
 /** With 0 as its checksum. */
 const transportHeader = ({ protocol, port, source }: Packet, tag: number): number[] => {
   switch (protocol) {
     case "tcp":
-      // A SYN without options.
-      return [...u16(SOURCE_PORT), ...u16(port), ...u32(tag), ...u32(0), 0x50, 0x02, ...u16(1_024), ...u32(0)];
+      return [...u16(SOURCE_PORT), ...u16(port), ...u32(tag), ...u32(0), ...SYN];
     case "udp":
       return [...u16(SOURCE_PORT), ...u16(port), ...u16(12), ...u16(0), ...u32(tag)];
     case "icmp":
