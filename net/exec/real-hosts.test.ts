@@ -15,7 +15,7 @@ import { readSysctl } from "#net/kernel/sysctl.ts";
 import { type ScratchNetns, scratchNetns } from "#net/kernel/testing/scratch-netns.ts";
 import type { HostNetworks, PublishedPort } from "#net/model/host-networks.ts";
 import { deriveMac } from "#net/model/mac.ts";
-import { attach, bridgeNetwork, container, overlayNetwork } from "#net/plan/testing/testdata.ts";
+import { attach, bridgeNetwork, container, overlayNetwork, remote } from "#net/plan/testing/testdata.ts";
 import { probeTcp } from "#net/probe/tcp.ts";
 
 const [PUBLIC, PRIVATE, ANYCAST] = ["192.0.2.1", "198.51.100.1", "203.0.113.1"];
@@ -168,6 +168,15 @@ describe("a host with two networks", () => {
     } finally {
       for (const client of clients) client.kill();
     }
+  });
+
+  it("reports no changes by others when it follows the MTU of the host", () => {
+    const desired = { ...DESIRED, remotes: [remote(ingress, 3, OUTSIDER)] };
+    reconciler.apply(desired);
+    sh(host.netns, "ip link set public mtu 1400");
+    expect(reconciler.repair(desired, new Set([""])).drift).to.deep.equal([]);
+    expect(sh(host.netns, "ip link")).to.contain("mtu 1350");
+    expect(reconciler.inspect(desired).differences).to.deep.equal([]);
   });
 
   it("serves IPv4 while IPv6 is off, and both when it is on again", async () => {

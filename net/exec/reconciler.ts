@@ -129,10 +129,11 @@ export class Reconciler {
         this.#memory === undefined || namespaces === undefined
           ? observe(this.#kernel)
           : observeAgain(this.#kernel, this.#memory.state, namespaces);
-      // What follows from new rules of others, or from flows that have ended, is no drift.
-      state.foreignRules = this.#memory?.state.foreignRules;
+      // What follows from new rules of others, from the host's settings, or from flows that have ended, is no drift.
+      const { foreignRules, pathMtuBytes, ownForwarding } = this.#memory?.state ?? state;
+      const asPlanned = { ...state, foreignRules, pathMtuBytes, ownForwarding };
       this.#remember(state);
-      const drift = this.#applied === undefined ? [] : this.#compare(this.#applied, state).differences;
+      const drift = this.#applied === undefined ? [] : this.#compare(this.#applied, asPlanned).differences;
       const transitErrors = namespaces === undefined ? this.#findUnusedTransits(desired, state) : [];
       const outcome = this.#converge(desired);
       return { ...outcome, drift, flowErrors: [...transitErrors, ...(outcome.flowErrors ?? [])] };
