@@ -5,6 +5,7 @@ import { constants, tmpdir } from "node:os";
 import { join } from "node:path";
 import koffi from "koffi";
 import { assemble, call as callHelper, exit, move } from "#net/codec/bpf.ts";
+import { presentCgroupOptions } from "./cgroup-options.ts";
 import { systemError } from "./errno.ts";
 import { call, closeFd, lastErrno, libc, MNT_DETACH, openFd, ownFd } from "./libc.ts";
 
@@ -117,7 +118,7 @@ export const attachToGroup = (program: number, group: number, direction: keyof t
 export const openGroup = (path: string): number => {
   const folder = mkdtempSync(join(tmpdir(), "tswarm-cgroup-"));
   try {
-    call("mount the control groups", libc.mount("cgroup2", folder, "cgroup2", 0, null));
+    call("mount the control groups", libc.mount("cgroup2", folder, "cgroup2", 0, presentCgroupOptions()));
     try {
       return openFd(join(folder, path));
     } finally {
