@@ -10,7 +10,7 @@ import { type Family, familyOf } from "#net/model/cidr.ts";
 import type { HostNetwork } from "#net/model/host-networks.ts";
 import { type ForeignRules, INGRESS_ROUTES } from "#net/model/host-state.ts";
 import { egressName } from "#net/model/ifname.ts";
-import { anyOf, type Chain } from "#net/plan/nat/ruleset.ts";
+import type { Chain } from "#net/plan/nat/ruleset.ts";
 import { byFamily, ownRulePriority } from "#net/plan/routing/common.ts";
 import { type TargetNamespace, wantRule } from "#net/plan/target.ts";
 
@@ -35,15 +35,19 @@ export const wantReversePath = (
     wantRule(host, { family, priority, from: "", mark: 0, table, inputName: "lo", tos: OWN_DSCP << 2 });
   }
   const families = byFamily(subnets.map(({ subnet }) => subnet));
-  const priorities = anyOf(NONZERO_DSCPS.map((dscp) => `${dscp} : ${priorityFor(dscp)}`));
   const fromIngress = families.map(({ ip, set }) => ({ ip, match: `iifname "${egressName(vni)}" ${ip} saddr ${set}` }));
   return [
+    // nft 1.1.3 looks up the DSCP of IPv6 in a map with the wrong byte order.
+    ...families.map(({ ip }) => ({
+      name: `dscp_save_${ip}`,
+      rules: NONZERO_DSCPS.map((dscp) => `${ip} dscp ${dscp} meta priority set ${priorityFor(dscp)} return`),
+    })),
     {
       // After defragmentation (-400), and before iptables' table raw (-300).
       name: "dscp_replace",
       hook: "filter hook prerouting priority -390",
       rules: fromIngress.flatMap(({ ip, match }) => [
-        `${match} meta priority set ${ip} dscp map ${priorities}`,
+        `${match} ${ip} dscp != 0 jump dscp_save_${ip}`,
         `${match} ${ip} dscp set ${OWN_DSCP}`,
       ]),
     },
