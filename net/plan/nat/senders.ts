@@ -28,7 +28,8 @@ export const SENDER_RULES: readonly string[] = [
   `ether type ip ${PORT} . ip saddr @senders4 accept`,
   `ether type arp ${PORT} . arp saddr ip @senders4 accept`,
   "ether type ip6 icmpv6 type { nd-router-advert, nd-redirect } drop",
-  `ether type ip6 icmpv6 type nd-neighbor-advert ${PORT} . @th,64,128 != @senders6 drop`,
+  // Type 136 is a neighbour advertisement. After the protocol, nft 1.1 would list the bytes as `icmpv6 taddr`, and not read that.
+  `ether type ip6 @th,0,8 136 ${PORT} . @th,64,128 != @senders6 meta l4proto 58 drop`,
   // After the type, nft would list the bytes as `ip6 saddr`, and then refuse a file with the saved ruleset.
   `${PORT} . @nh,64,128 @senders6 ether type ip6 accept`,
   "drop",
