@@ -18,6 +18,19 @@ describe("address ranges", () => {
       if (reason !== undefined) expect(issues[0]!.reason).to.include(reason);
     });
 
+  it("names the smallest transit range at once", () => {
+    expect(transitRangeIssues("--transit-range", "10.9.0.0/30")[0]!.remedy).to.include("/22 or larger");
+  });
+
+  it("refuses an ingress subnet that overlaps a route of the host", () => {
+    const routes = ["192.168.50.0/24", "fd77::/64"];
+    expect(ingressSubnetIssues("", ["172.30.0.0/20"], routes)).to.deep.equal([]);
+    expect(ingressSubnetIssues("", ["192.168.0.0/16", "fd77::/64"], routes).map(({ reason }) => reason)).to.deep.equal([
+      "192.168.0.0/16 overlaps 192.168.50.0/24, a route of this host",
+      "fd77::/64 overlaps fd77::/64, a route of this host",
+    ]);
+  });
+
   for (const [subnets, reason] of [
     [["172.30.0.0/20", "fd00:5::/64"], undefined],
     [["nonsense"], "is not a subnet"],

@@ -10,6 +10,7 @@ import { writeFileDurably } from "#base/node/files.ts";
 import { certificateDigest } from "#base/node/pki.ts";
 import { createCa, createKeyAndRequest, issueCertificate } from "#base/node/x509-thread.ts";
 import { newUnlockKey } from "#base/unlock-key.ts";
+import { hostRoutes } from "#node-agent/description/host-routes.ts";
 import { hostOf } from "#node-agent/membership/advertise-address.ts";
 import { chooseAddresses, enterCluster } from "#node-agent/membership/enter-cluster.ts";
 import { identityOf } from "#node-agent/membership/identity.ts";
@@ -36,10 +37,12 @@ const PRIVATE_ADDRESS = `127.0.0.1:${MANAGER_PORT}`;
 export const createCluster = (parts: NodeParts, { spec, name, ...given }: InitRequest): Promise<InitResponse> =>
   enterCluster(parts, async () => {
     const { random, paths, store, manager } = parts;
+    // The manager creates the ingress network before this node has reported its routes. The node has no links of its own yet.
+    const routes = spec?.ingressSubnets.length ? hostRoutes(null, () => false) : [];
     if (spec)
       throwIfInvalid("The cluster", [
         ...clusterTimeIssues(spec),
-        ...ingressSubnetIssues("ingressSubnets", spec.ingressSubnets),
+        ...ingressSubnetIssues("ingressSubnets", spec.ingressSubnets, routes),
       ]);
     const addresses = given.private
       ? { advertise: PRIVATE_ADDRESS, listen: PRIVATE_ADDRESS }

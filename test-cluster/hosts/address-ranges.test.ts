@@ -47,4 +47,12 @@ describe("address ranges of a cluster", () => {
     expect(ingressSubnets()).to.include("198.19.0.0/16");
     for (const { Hostname } of list(cluster, "node1", "node", "ls")) await served(Hostname!, "http://127.0.0.1:8080/");
   });
+
+  it("refuses the node's own LAN as the ingress subnet, and then accepts another one", () => {
+    const node2 = cluster.node("node2");
+    tsctl(node2, "cluster", "leave", "--force");
+    const init = ["cluster", "init", "--advertise-addr", node2.ipv4, "--ingress-subnet"];
+    expect(refused(cluster, "node2", ...init, "192.168.160.0/24")).to.include("a route of this host");
+    tsctl(node2, ...init, "172.29.0.0/20");
+  });
 });
