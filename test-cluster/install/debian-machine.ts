@@ -5,13 +5,15 @@ import { createHash } from "node:crypto";
 import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { freePort } from "#base/testing/free-port.ts";
-import { commandLine, installDebian, type Suite } from "#test-cluster/install/debian-system.ts";
+import { commandLine, installDebian, type Suite, type System } from "#test-cluster/install/debian-system.ts";
 import { ROOT } from "#test-cluster/netns/cluster.ts";
 import { run, sleep } from "#test-cluster/netns/system.ts";
 
 export type DebianMachine = {
   /** Configuration file for `ssh`. It defines the host "machine", with the users root and admin, who can use sudo. */
   readonly sshConfig: string;
+  /** The port on 127.0.0.1 that leads to one of the machine's `ports`. */
+  forwardedPort(port: number): number;
   /** Runs a shell script as root. */
   sh(script: string): string;
   /** Runs `reboot`, and resolves when the system is up again. */
@@ -21,40 +23,55 @@ export type DebianMachine = {
   stop(): Promise<void>;
 };
 
-const BOOT_TIMEOUT_MS = 600_000;
+/** Programs that a plain Debian lacks. Each set has a disk of its own. */
+export type Additions = Pick<System, "packages" | "disabledUnits"> & { readonly name: string };
 
-const build = (suite: Suite, dir: string): void => {
-  mkdirSync(dir, { recursive: true });
-  run("ssh-keygen", ["-q", "-t", "ed25519", "-N", "", "-f", join(dir, "key")]);
-  installDebian(dir, { suite, authorizedKey: readFileSync(join(dir, "key.pub"), "utf8"), users: ["root", "admin"] });
+type Options = {
+  readonly additions?: Additions;
+  /** TCP ports that can be reached from outside, besides that of SSH. */
+  readonly ports?: readonly number[];
 };
 
-const ensureDisk = (suite: Suite): string => {
+const SSH_PORT = 22;
+const BOOT_TIMEOUT_MS = 600_000;
+
+const build = (suite: Suite, additions: Additions, dir: string): void => {
+  mkdirSync(dir, { recursive: true });
+  run("ssh-keygen", ["-q", "-t", "ed25519", "-N", "", "-f", join(dir, "key")]);
+  const authorizedKey = readFileSync(join(dir, "key.pub"), "utf8");
+  installDebian(dir, { ...additions, suite, authorizedKey, users: ["root", "admin"] });
+};
+
+const ensureDisk = (suite: Suite, additions: Additions): string => {
   const key = createHash("sha256")
     .update(readFileSync(join(import.meta.dirname, "debian-system.ts")))
+    .update(JSON.stringify(additions))
     .digest("hex")
     .slice(0, 16);
-  const folder = join(ROOT, "build/debian-machine", suite);
+  const folder = join(ROOT, "build/debian-machine", `${suite}-${additions.name}`);
   const dir = join(folder, key);
   if (existsSync(dir)) return dir;
   // If mmdebstrap was killed, the machine's /proc and /dev may still be mounted below.
   run("rm", ["-rf", "--one-file-system", folder]);
-  build(suite, `${dir}.new`);
+  build(suite, additions, `${dir}.new`);
   renameSync(`${dir}.new`, dir);
   return dir;
 };
 
 /** Boots the machine, which takes a minute in software emulation. It ends with `stop`, and when this process dies. */
-export const startDebianMachine = async (suite: Suite): Promise<DebianMachine> => {
-  const dir = ensureDisk(suite);
-  const port = await freePort();
+export const startDebianMachine = async (suite: Suite, options: Options = {}): Promise<DebianMachine> => {
+  const { additions = { name: "plain" }, ports = [] } = options;
+  const dir = ensureDisk(suite, additions);
+  const forwarded = new Map<number, number>();
+  for (const port of [SSH_PORT, ...ports]) forwarded.set(port, await freePort());
+  const forwards = [...forwarded].map(([inner, outer]) => `hostfwd=tcp:127.0.0.1:${outer}-:${inner}`);
   const args = [
     ...["-accel", "tcg,tb-size=256", "-cpu", "max", "-m", "1024"],
     ...["-nodefaults", "-no-user-config", "-display", "none", "-serial", `file:${join(dir, "console")}`],
     ...["-kernel", join(dir, "vmlinuz"), "-initrd", join(dir, "initrd.img")],
     ...["-append", commandLine()],
     ...["-drive", `if=virtio,format=raw,snapshot=on,file=${join(dir, "disk")}`, "-device", "virtio-rng-pci"],
-    ...["-netdev", `user,id=net,restrict=on,hostfwd=tcp:127.0.0.1:${port}-:22`, "-device", "virtio-net-pci,netdev=net"],
+    ...["-netdev", `user,id=net,restrict=on,${forwards.join(",")}`, "-device", "virtio-net-pci,netdev=net"],
   ];
   const machine = spawn("setpriv", ["--pdeathsig", "KILL", "qemu-system-x86_64", ...args], { stdio: "inherit" });
   const ended = new Promise<void>((resolve) => machine.once("close", () => resolve()));
@@ -65,7 +82,7 @@ export const startDebianMachine = async (suite: Suite): Promise<DebianMachine> =
   const sshConfig = join(dir, "ssh_config");
   writeFileSync(
     sshConfig,
-    `Host machine\nHostName 127.0.0.1\nPort ${port}\nIdentityFile ${join(dir, "key")}\n` +
+    `Host machine\nHostName 127.0.0.1\nPort ${forwarded.get(SSH_PORT)}\nIdentityFile ${join(dir, "key")}\n` +
       "StrictHostKeyChecking no\nUserKnownHostsFile /dev/null\nLogLevel ERROR\nConnectTimeout 20\n",
   );
   const sh = (script: string): string => run("ssh", ["-F", sshConfig, "root@machine", script]);
@@ -89,6 +106,7 @@ export const startDebianMachine = async (suite: Suite): Promise<DebianMachine> =
     sh(`systemd-run --quiet --on-active=1 --timer-property=AccuracySec=1 ${command}`);
   return {
     sshConfig,
+    forwardedPort: (port) => forwarded.get(port)!,
     sh,
     stop,
     async reboot() {

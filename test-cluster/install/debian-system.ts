@@ -24,6 +24,10 @@ export type System = {
   readonly suite: Suite;
   /** The package of the kernel. The default starts fast, but has drivers only for QEMU and clouds. */
   readonly kernel?: string;
+  /** Further packages. */
+  readonly packages?: readonly string[];
+  /** Units of those packages that must not start at boot. */
+  readonly disabledUnits?: readonly string[];
   /** The public SSH key for the users. */
   readonly authorizedKey: string;
   /** They are created, except for root, and can use sudo without a password. */
@@ -32,7 +36,7 @@ export type System = {
 
 /** Creates the folder `dir` with the files disk (raw, with ext4), vmlinuz and initrd.img. */
 export const installDebian = (dir: string, system: System): void => {
-  const { suite, kernel = "linux-image-cloud-amd64", authorizedKey, users } = system;
+  const { suite, kernel = "linux-image-cloud-amd64", packages = [], disabledUnits = [], authorizedKey, users } = system;
   const root = join(dir, "root");
   const chroot = (...command: readonly string[]): void => void run("chroot", [root, ...command]);
   mkdirSync(dir, { recursive: true });
@@ -40,7 +44,7 @@ export const installDebian = (dir: string, system: System): void => {
     "--quiet",
     "--mode=root",
     "--variant=minbase",
-    `--include=${kernel},${PACKAGES.join(",")}`,
+    `--include=${[kernel, ...PACKAGES, ...packages].join(",")}`,
     suite,
     root,
   ]);
@@ -57,6 +61,7 @@ export const installDebian = (dir: string, system: System): void => {
   writeFileSync(join(root, "etc/fstab"), "LABEL=root / ext4 defaults 0 1\n");
   writeFileSync(join(root, "etc/systemd/network/10-ssh.network"), NETWORK);
   chroot("systemctl", "enable", "--quiet", "systemd-networkd");
+  for (const unit of disabledUnits) chroot("systemctl", "disable", "--quiet", unit);
   for (const name of ["vmlinuz", "initrd.img"]) {
     const file = readdirSync(join(root, "boot")).find((each) => each.startsWith(name))!;
     renameSync(join(root, "boot", file), join(dir, name));
