@@ -48,6 +48,12 @@ describe("cluster of the dashboard", () => {
     expect(findings[0]).to.include({ ...diskWarning, kind: "wrong", title: `The disk of ${node!.name} is filling up` });
   });
 
+  it("does not give a degraded node the age of its session", () => {
+    const [id, node] = Object.entries(SMALL.node!)[0]!;
+    const { findings } = read(SMALL, { node: { [id]: { ...node!, problem: "crun fails", since: NOW - 600_000 } } });
+    expect(findings[0]).to.include({ title: `${node!.name} gets no new tasks`, since: 0 });
+  });
+
   it("joins services, tasks, nodes and networks", () => {
     const cluster = read(SMALL);
     expect(cluster.tasks).to.have.length(24);

@@ -111,7 +111,8 @@ const ofNode = ({ name, isReady, problem, since }: Node, consequences: readonly 
       kind: "wrong",
       title: isReady ? `${name} gets no new tasks` : `${name} is down`,
       text: [problem, ...consequences].filter((text) => text !== "").join(". "),
-      since,
+      // `since` is when the node became ready or down. It is unknown since when a ready node is degraded.
+      since: isReady ? 0 : since,
       command: commandLine`tsctl describe node ${nodeRef(name)}`,
       about: ["nodes", name],
     },
