@@ -130,6 +130,21 @@ describe("a host with two networks", () => {
       expect(await ask(outsider, INSIDER, 8000, 5_000)).to.equal("answered");
     });
 
+  it("routes nothing between two bridged uplinks", async () => {
+    for (const [link, address] of Object.entries({ public: PUBLIC, private: PRIVATE }))
+      sh(
+        host.netns,
+        `ip link add vm${link} up type bridge; ip link set ${link} master vm${link}
+        ip addr flush dev ${link}; ip addr add ${address}/24 dev vm${link}`,
+      );
+    sh(host.netns, `ip link add 'a"b' type bridge`);
+    start();
+    expect(await ask(outsider, PUBLIC, 7000)).to.equal("answered");
+    expect(await ask(inContainer("b"), INSIDER, 8000)).to.equal("answered");
+    expect(await ask(outsider, INSIDER, 8000, 500)).to.equal("timeout");
+    expect(reconciler.apply(DESIRED).ops).to.equal(0);
+  });
+
   it("stays a router if it was one", async () => {
     sh(host.netns, "sysctl -qw net.ipv4.ip_forward=1");
     start();

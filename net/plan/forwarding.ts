@@ -65,19 +65,36 @@ export const settleForwarding = (
   });
 };
 
+/** Names that nft reads as they are. */
+const PLAIN_NAME = /^[\w.-]+$/;
+
+/** Matches packets that are routed from one of the host's own bridges to another. nft can't compare two links of a packet. */
+const betweenBridges = ({ links }: NamespaceState): string[] => {
+  const bridges = [...links.values()].filter(({ kind, inGroup }) => kind === "bridge" && !inGroup);
+  const names = bridges.map(({ name }) => name).filter((name) => PLAIN_NAME.test(name) && !isOthersBridge(name));
+  if (names.length < 2) return [];
+  return quoted(names.sort()).map((name) => `iifname ${name} oifname != ${name}`);
+};
+
 /**
  * A chain that keeps the host from becoming a router for its neighbours in these families. It passes what belongs to
  * containers, what the host's own rules have translated, and frames that stay on bridges: with br_netfilter they come by too.
  */
-export const forwardingGuard = (families: readonly (4 | 6)[], gatewayLinks: readonly string[]): Chain[] => {
+export const forwardingGuard = (
+  families: readonly (4 | 6)[],
+  gatewayLinks: readonly string[],
+  host: NamespaceState,
+): Chain[] => {
   if (families.length === 0) return [];
   const containers = linksOfContainers(gatewayLinks);
+  const drops = families.map((family) => `meta nfproto ipv${family} drop`);
   const rules = [
     `iifname ${containers} accept`,
     `oifname ${containers} accept`,
     "ct status dnat accept",
+    ...betweenBridges(host).flatMap((match) => drops.map((drop) => `${match} ${drop}`)),
     'meta iifkind "bridge" meta oifkind "bridge" accept',
-    ...families.map((family) => `meta nfproto ipv${family} drop`),
+    ...drops,
   ];
   return [{ name: "no_router", hook: "filter hook forward priority 0", rules }];
 };

@@ -91,8 +91,9 @@ export const targetOf = (desired: HostNetworks, observed: HostState, limits: Lim
   if (observed.ipv6 !== "enabled") host.sysctls.delete(FORWARDING[6]);
   const links = gatewayLinks.map(({ link }) => link);
   const routing = wantPublishedRouting(host, desired, gatewayLinks, transits, observed);
+  const guard = forwardingGuard(settleForwarding(host, observed), links, observed.namespaces.get("")!);
   host.ruleset = hostRuleset(
-    [...encryptedPortChains(desired), ...forwardingGuard(settleForwarding(host, observed), links), ...routing],
+    [...encryptedPortChains(desired), ...guard, ...routing],
     gatewayLinks,
     withArrivals(desired.published, observed.namespaces.get("")!),
     desired.node,
