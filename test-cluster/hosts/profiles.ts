@@ -34,6 +34,8 @@ export type Additions = { readonly peers?: readonly Peer[]; readonly containers?
 
 export type Profile = {
   readonly name: string;
+  /** The host boots with these, so it must be a virtual machine. */
+  readonly kernelParameters?: string;
   /** Runs before the agent starts. */
   readonly prepare?: (host: Host) => Promise<Additions> | Promise<void>;
   /** Runs when the services run. */
@@ -199,6 +201,13 @@ export const ipv6Off: Profile = {
   async prepare(host) {
     await host.sh("sysctl -q net.ipv6.conf.all.disable_ipv6=1 net.ipv6.conf.default.disable_ipv6=1");
   },
+};
+
+export const ipv6OffAtBoot: Profile = {
+  name: "IPv6 off at boot",
+  lacksIpv6: true,
+  kernelParameters: "ipv6.disable=1",
+  prepare: async (host) => void (await host.sh("test ! -e /proc/sys/net/ipv6")),
 };
 
 /** A second provider. Only packets from the host's address on its link are routed there. */

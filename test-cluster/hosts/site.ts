@@ -22,6 +22,7 @@ import { type Additions, type ForeignContainer, has, type Profile } from "#test-
 import { gridStack, ROLES, type Role, STACK, serviceOf } from "#test-cluster/hosts/stack.ts";
 import { ROOT, type TestCluster } from "#test-cluster/netns/cluster.ts";
 import { formCluster } from "#test-cluster/netns/form.ts";
+import { setKernelParameters } from "#test-cluster/vm/machine-hosts.ts";
 
 export type Container = Place & { readonly addresses: readonly string[] };
 
@@ -72,6 +73,11 @@ const runStep = async (site: Prepared, step: "prepare" | "finish"): Promise<Prep
 
 const prepare = async (host: Host, profiles: readonly Profile[]): Promise<Prepared> => {
   const hasIpv6 = !has(profiles, "lacksIpv6");
+  if (has(profiles, "kernelParameters")) {
+    setKernelParameters(host, profiles.flatMap(({ kernelParameters }) => kernelParameters ?? []).join(" "));
+    await host.cluster.kill(host.name);
+    await host.cluster.boot(host.name);
+  }
   await makeFilesPrivate(host);
   await connectToRouter(host, hasIpv6);
   const neighbour = await createNeighbour(host);

@@ -2,7 +2,7 @@
 // without addresses on a segment of its own, and an own disk. Commands run over SSH, which uses a virtio port instead of
 // the network. So they work regardless of the links, and need no third interface in the guest.
 import { spawn } from "node:child_process";
-import { closeSync, openSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { closeSync, existsSync, openSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import type { Hosts } from "#test-cluster/netns/cluster.ts";
 import type { ClusterLayout, NodeLayout } from "#test-cluster/netns/layout.ts";
@@ -23,6 +23,12 @@ const dataDisk = (cluster: ClusterLayout): string => join(cluster.dir, "data.ext
 const sshConfig = (node: NodeLayout): string => join(node.dir, "ssh_config");
 const ssh = (node: NodeLayout): string[] => ["ssh", "-F", sshConfig(node)];
 
+const kernelParametersPath = (node: NodeLayout): string => join(node.dir, "kernel-parameters");
+
+/** Adds to the kernel's command line for all later boots of a machine. */
+export const setKernelParameters = (node: NodeLayout, parameters: string): void =>
+  writeFileSync(kernelParametersPath(node), parameters);
+
 /** The parameters of the guest's `init.sh`. */
 const bootParameters = (node: NodeLayout): string =>
   [
@@ -31,6 +37,7 @@ const bootParameters = (node: NodeLayout): string =>
     `ADDRESSES=${node.ipv4}/24,${node.ipv6}/64`,
     `PROJECT=${projectRoot}`,
     `DISK=${node.dir}`,
+    existsSync(kernelParametersPath(node)) ? readFileSync(kernelParametersPath(node), "utf8") : "",
   ].join(" ");
 
 /** Two network interfaces: eth0 is connected to `port`, eth1 to `port` with the suffix "b". */

@@ -28,6 +28,9 @@ echo "127.0.0.1 localhost $NAME" >/etc/hosts
 modprobe -a virtio_console virtio_net aesni_intel tun
 for link in lo eth0 eth1; do ip link set "$link" up; done
 for address in $(echo "$ADDRESSES" | tr , ' '); do
-  case $address in *:*) ip addr add "$address" dev eth0 nodad ;; *) ip addr add "$address" dev eth0 ;; esac
+  case $address in
+    *:*) [ ! -e /proc/net/if_inet6 ] || ip addr add "$address" dev eth0 nodad ;;
+    *) ip addr add "$address" dev eth0 ;;
+  esac
 done
 exec tini-static -- sh /guest/serve.sh
