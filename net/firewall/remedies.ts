@@ -1,10 +1,11 @@
 // Names the firewall that has dropped a probe, and says how to let such packets pass. Commands are in backticks. Pure.
+
 import { MANAGER_PORT } from "#base/manager-port.ts";
 import { shellWord } from "#base/shell-word.ts";
 import type { Probe } from "#net/firewall/probes.ts";
 import type { Fate, Rule } from "#net/firewall/trace.ts";
 import { familyOf } from "#net/model/cidr.ts";
-import { DEFAULT_BRIDGE, isOurHostName } from "#net/model/ifname.ts";
+import { DEFAULT_BRIDGE, isNameForRules, isOurHostName } from "#net/model/ifname.ts";
 
 export type Drop = Extract<Fate, { is: "dropped" }>;
 
@@ -60,7 +61,8 @@ const directionsOf = ({ hook }: Drop): readonly ("i" | "o")[] => (hook === "forw
 
 const nftCommand = (probe: Probe, drop: Drop, context: RemedyContext): string => {
   const { family, table, chain } = drop.rule!;
-  const links = `{ ${[...GATEWAY_LINKS, ...context.customLinks].map((link) => `"${link}"`).join(", ")} }`;
+  const names = [...GATEWAY_LINKS, ...context.customLinks.filter(isNameForRules)];
+  const links = `{ ${names.map((link) => `"${link}"`).join(", ")} }`;
   const source = `${familyOf(probe.source) === 4 ? "ip" : "ip6"} saddr ${context.subnetOf(probe.source)}`;
   const service = probe.protocol === "esp" ? "meta l4proto 50" : `${probe.protocol} dport ${probe.port}`;
   const matches = isFromNode(probe)

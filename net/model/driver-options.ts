@@ -4,6 +4,7 @@
 import { ownValue } from "#base/own-value.ts";
 import { driverProperties } from "#net/model/drivers.ts";
 import { CIPHER_NAMES, type Cipher } from "#net/model/encryption.ts";
+import { isNameForRules, isOurHostName } from "#net/model/ifname.ts";
 import {
   BRIDGE_PREFIX,
   ENCRYPTED,
@@ -126,8 +127,11 @@ export type BridgeOptions = {
   readonly mtuBytes: number;
 };
 
+/** Stored networks can have any name that the kernel accepts. */
+const usableName = (stored = ""): string => (isNameForRules(stored) && !isOurHostName(stored) ? stored : "");
+
 export const bridgeOptions = (options: Options): BridgeOptions => ({
-  name: options[`${BRIDGE_PREFIX}name`] ?? "",
+  name: usableName(options[`${BRIDGE_PREFIX}name`]),
   icc: options[`${BRIDGE_PREFIX}enable_icc`] !== "false",
   masquerade: options[`${BRIDGE_PREFIX}enable_ip_masquerade`] !== "false",
   hostBindingIpv4: options[`${BRIDGE_PREFIX}host_binding_ipv4`] ?? "",

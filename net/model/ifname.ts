@@ -87,6 +87,9 @@ export const isLinkName = (name: string): boolean =>
   name.length <= MAX_IFNAME_BYTES &&
   /^[^\s/:\0-\x20\x7f-\uffff]+$/.test(name);
 
+/** Whether a rule of nftables can name exactly this link. nft has no escape for quotes, and reads * as a wildcard. */
+export const isNameForRules = (name: string): boolean => isLinkName(name) && !/["*\\]/.test(name);
+
 /** Splits the name of a VLAN link: "eth0.50" is VLAN 50 of eth0. Undefined for other links. */
 export const vlanOf = (parent: string): { readonly parent: string; readonly id: number } | undefined => {
   const match = /^(.+)\.(\d{1,4})$/.exec(parent);

@@ -75,11 +75,12 @@ export const link: Reader = (value) => {
 };
 
 export const bridgeName: Reader = (value) =>
-  isLinkName(value) && !value.includes(".") && !/^ts[-0vme]/.test(value)
+  isLinkName(value) && /^[\w-]+$/.test(value) && !/^ts[-0vme]|^(all|default)$/.test(value)
     ? { value }
     : {
         reason: `${JSON.stringify(value)} is no name for a bridge`,
-        remedy: "Use 1 to 15 letters, digits, - and _ that do not begin like tswarm's own (ts-, ts0, tsv, tsm, tse)",
+        remedy:
+          "Use 1 to 15 letters, digits, - and _ that do not begin like tswarm's own (ts-, ts0, tsv, tsm, tse), except all and default",
       };
 
 export const ipv4: Reader = (value) => {

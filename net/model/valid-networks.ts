@@ -22,7 +22,7 @@ import type {
   VirtualService,
 } from "#net/model/host-networks.ts";
 import { isContainerNs, isLinkName } from "#net/model/ifname.ts";
-import { LAST_VNI } from "#net/model/option-values.ts";
+import { BRIDGE_PREFIX, LAST_VNI } from "#net/model/option-values.ts";
 
 export type InvalidItem = {
   readonly kind:
@@ -203,11 +203,14 @@ const NETWORK: Rules<HostNetwork> = {
   },
 };
 
-/** Reports wrong options, but not missing ones: a parent can be given in other ways. */
+/** Reports wrong options, but not missing ones: a parent can be given in other ways. A bridge with a wrong name gets the default one. */
 const optionsOf = (driver: string): Rules<HostNetwork> => ({
   options: {
     expected: `options of driver ${driver}`,
-    accepts: (options) => canonicalOptions(driver, options).issues.every(({ option }) => !(option in options)),
+    accepts: (options) =>
+      canonicalOptions(driver, options).issues.every(
+        ({ option }) => !(option in options) || option === `${BRIDGE_PREFIX}name`,
+      ),
   },
 });
 

@@ -6,7 +6,8 @@ import {
   IPV6_FORWARDING,
   type NamespaceState,
 } from "#net/model/host-state.ts";
-import { anyOf, type Chain, quoted } from "#net/plan/nat/ruleset.ts";
+import { isNameForRules } from "#net/model/ifname.ts";
+import { anyOf, type Chain, quoted, quotedPatterns } from "#net/plan/nat/ruleset.ts";
 import type { TargetNamespace } from "#net/plan/target.ts";
 
 /** Enables forwarding between the links of a namespace, for the address families of these prefixes. */
@@ -43,7 +44,7 @@ const OTHERS_BRIDGES = [
 
 /** A set of nft with these links of ours, and the bridges of others. */
 export const linksOfContainers = (gatewayLinks: readonly string[]): string =>
-  anyOf(quoted([...gatewayLinks.filter((link) => !isOthersBridge(link)), ...OTHERS_BRIDGES]));
+  anyOf([...quoted(gatewayLinks.filter((link) => !isOthersBridge(link))), ...quotedPatterns(OTHERS_BRIDGES)]);
 
 const isOthersBridge = (link: string): boolean =>
   OTHERS_BRIDGES.some((name) => (name.endsWith("*") ? link.startsWith(name.slice(0, -1)) : link === name));
@@ -65,13 +66,10 @@ export const settleForwarding = (
   });
 };
 
-/** Names that nft reads as they are. */
-const PLAIN_NAME = /^[\w.-]+$/;
-
 /** Matches packets that are routed from one of the host's own bridges to another. nft can't compare two links of a packet. */
 const betweenBridges = ({ links }: NamespaceState): string[] => {
   const bridges = [...links.values()].filter(({ kind, inGroup }) => kind === "bridge" && !inGroup);
-  const names = bridges.map(({ name }) => name).filter((name) => PLAIN_NAME.test(name) && !isOthersBridge(name));
+  const names = bridges.map(({ name }) => name).filter((name) => isNameForRules(name) && !isOthersBridge(name));
   if (names.length < 2) return [];
   return quoted(names.sort()).map((name) => `iifname ${name} oifname != ${name}`);
 };

@@ -4,7 +4,7 @@
 import { contains, familyOf, splitPrefix } from "#net/model/cidr.ts";
 import { overlayOptions } from "#net/model/driver-options.ts";
 import type { HostNetwork } from "#net/model/host-networks.ts";
-import type { Chain } from "#net/plan/nat/ruleset.ts";
+import { type Chain, quotedLink } from "#net/plan/nat/ruleset.ts";
 
 export type Interface = { readonly ifname: string; readonly network: HostNetwork };
 
@@ -29,7 +29,7 @@ export const encryptedSubnetGuard = (
   const allowed = interfaces.flatMap(({ ifname, network }) =>
     network.subnets
       .filter(({ subnet }) => guarded.some((other) => overlap(subnet, other)))
-      .map(({ subnet }) => `${sentTo(subnet)} oifname "${ifname}" accept`),
+      .map(({ subnet }) => `${sentTo(subnet)} oifname ${quotedLink(ifname)} accept`),
   );
   const rules = ['oifname "lo" accept', ...allowed, ...guarded.map((subnet) => `${sentTo(subnet)} drop`)];
   // This hook sees the route after the translation of virtual IPs, and also packets that the container forwards.

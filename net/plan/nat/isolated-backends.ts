@@ -7,7 +7,7 @@
 
 import { HOST_END_PREFIX } from "#net/model/ifname.ts";
 import type { GatewayLink } from "#net/plan/nat/masquerade.ts";
-import { anyOf, type Chain, quoted } from "#net/plan/nat/ruleset.ts";
+import { anyOf, type Chain, quoted, quotedLink } from "#net/plan/nat/ruleset.ts";
 import { MARK, MARK_PACKET, UNMARK_PACKET } from "#net/plan/routing/ingress.ts";
 
 /** `forward`: the first rules of the host's chain `forward`. `bridgeChains`: for the table `bridge tswarm`. */
@@ -15,7 +15,7 @@ export const isolateBackends = (gatewayLinks: readonly GatewayLink[]): { forward
   const bridges = gatewayLinks.filter(({ portsToIsolate = [] }) => portsToIsolate.length > 0);
   if (bridges.length === 0) return { forward: [], bridgeChains: [] };
   const forward = bridges.flatMap(({ link }) => {
-    const onBridge = `iifname "${link}" oifname "${link}"`;
+    const onBridge = `iifname ${quotedLink(link)} oifname ${quotedLink(link)}`;
     return [`${onBridge} ${UNMARK_PACKET}`, `${onBridge} ct status dnat ${MARK_PACKET}`];
   });
   const backends = anyOf(quoted(bridges.flatMap(({ portsToIsolate = [] }) => portsToIsolate).toSorted()));

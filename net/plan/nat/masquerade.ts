@@ -10,7 +10,7 @@ import type { Placement } from "#net/plan/nat/backend-sets.ts";
 import { STRAY_RESETS } from "#net/plan/nat/invalid-packets.ts";
 import { isolateBackends } from "#net/plan/nat/isolated-backends.ts";
 import { type ArrivingPort, publishRules } from "#net/plan/nat/publish.ts";
-import { anyOf, type Chain, makeRuleset, quoted } from "#net/plan/nat/ruleset.ts";
+import { anyOf, type Chain, makeRuleset, quoted, quotedLink } from "#net/plan/nat/ruleset.ts";
 import type { Ruleset } from "#net/plan/target.ts";
 
 const IS_SYN = "tcp flags & syn != 0";
@@ -89,7 +89,9 @@ export const hostRuleset = (
   const masqueraded = gatewayLinks
     .filter(({ internal }) => !internal)
     .flatMap(({ link, prefixes }) =>
-      prefixes.filter((p) => p.masquerade).map(({ prefix }) => `${ipOf(prefix)} saddr ${prefix} oifname != "${link}"`),
+      prefixes
+        .filter((p) => p.masquerade)
+        .map(({ prefix }) => `${ipOf(prefix)} saddr ${prefix} oifname != ${quotedLink(link)}`),
     );
   const isolation = isolateBackends(gatewayLinks);
   const forward = [
@@ -106,7 +108,7 @@ export const hostRuleset = (
     `iifname != ${all} oifname ${all} ct state new drop`,
   ];
   // With br_netfilter, frames between two ports of a bridge pass this chain too.
-  const between = gatewayLinks.map(({ link }) => `iifname "${link}" oifname "${link}" accept`);
+  const between = gatewayLinks.map(({ link }) => `iifname ${quotedLink(link)} oifname ${quotedLink(link)} accept`);
   const chains: Chain[] = [
     ...more,
     ...publish.chains,

@@ -12,7 +12,7 @@ import type { NamespaceState } from "#net/model/host-state.ts";
 import { linksOfContainers } from "#net/plan/forwarding.ts";
 import { assignIndexes, type BackendSet, type Placement } from "#net/plan/nat/backend-sets.ts";
 import type { GatewayLink } from "#net/plan/nat/masquerade.ts";
-import { AFTER_FIREWALLS, anyOf, type Chain, quoted } from "#net/plan/nat/ruleset.ts";
+import { AFTER_FIREWALLS, anyOf, type Chain, quoted, quotedLink } from "#net/plan/nat/ruleset.ts";
 
 const PUBLISHED = "published";
 const FAMILIES = [
@@ -81,7 +81,7 @@ export const publishRules = (
       ...gatewayLinks.flatMap(({ link, prefixes }) =>
         prefixes.map(({ prefix }) => {
           const { ip } = FAMILIES.find(({ family }) => family === familyOf(splitPrefix(prefix).address))!;
-          return `${ip} saddr ${prefix} oifname "${link}" ct status dnat masquerade`;
+          return `${ip} saddr ${prefix} oifname ${quotedLink(link)} ct status dnat masquerade`;
         }),
       ),
     ],

@@ -6,9 +6,10 @@
 // table is still the one that was written, and a flush removes the digest with the rules. The digest leaves out
 // backends and senders: these change individually, and can be read from their maps and sets.
 
+import { fieldError } from "#base/errors.ts";
 import { digestHex } from "#net/model/digest.ts";
 import type { Senders } from "#net/model/host-state.ts";
-import { isContainerNs } from "#net/model/ifname.ts";
+import { isContainerNs, isNameForRules } from "#net/model/ifname.ts";
 import { type BackendSet, backendSetRule, renderMap } from "#net/plan/nat/backend-sets.ts";
 import { renderSenders, SENDER_RULES } from "#net/plan/nat/senders.ts";
 import type { Ruleset } from "#net/plan/target.ts";
@@ -105,4 +106,13 @@ export const digestOfDump = (baseChains: readonly string[], comments: readonly s
 
 /** An anonymous set in nft's syntax. */
 export const anyOf = (items: readonly string[]): string => `{ ${items.join(", ")} }`;
-export const quoted = (names: readonly string[]): string[] => names.map((name) => `"${name}"`);
+
+/** Matches exactly one link. Throws `invalid` for a name that nft would read as something else. */
+export const quotedLink = (name: string): string => {
+  if (isNameForRules(name)) return `"${name}"`;
+  throw fieldError("invalid", "link", `no rule can name ${JSON.stringify(name)}`, "Use letters, digits, - and _");
+};
+export const quoted = (names: readonly string[]): string[] => names.map(quotedLink);
+
+/** For constant names, which may end with the wildcard *. */
+export const quotedPatterns = (patterns: readonly string[]): string[] => patterns.map((pattern) => `"${pattern}"`);
