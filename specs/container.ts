@@ -3,6 +3,7 @@ import { hostnameProblem } from "#base/hostname.ts";
 import { parseSignal } from "#base/signal.ts";
 import { driverProperties } from "#net/model/drivers.ts";
 import type { ContainerSpec } from "#proto/gen/types.ts";
+import { FIELD_REMEDY, isEtcField } from "./etc-fields.ts";
 import type { Issues } from "./issues.ts";
 import { areTmpfsOptions, isVolumeName, MOUNT_TYPES, PROPAGATIONS } from "./mount-text.ts";
 import { checkVolumeOptions } from "./volume-options.ts";
@@ -46,6 +47,8 @@ export const checkSysctls = (issues: Issues, at: string, sysctls: ContainerSpec[
       continue;
     if (name === "kernel.hostname")
       issues.add(at, "kernel.hostname can't be set as a sysctl", "Set the hostname instead");
+    else if (name === DOMAIN_SYSCTL)
+      issues.check(isEtcField(sysctls[key]!), at, `${JSON.stringify(sysctls[key])} is not a domain name`, FIELD_REMEDY);
     else
       issues.check(
         isNetworkSysctl(key) || name.startsWith("fs.mqueue.") || NAMESPACED_SYSCTLS.has(name),

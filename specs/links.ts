@@ -4,6 +4,7 @@
 import { TswarmError } from "#base/errors.ts";
 import type { Network, Task } from "#proto/gen/types.ts";
 import { defaultHostname } from "#specs/container-id.ts";
+import { hostsLine } from "#specs/etc-fields.ts";
 import { parseExposed } from "#specs/exposed-ports.ts";
 import { protocolName } from "#specs/ports.ts";
 import { containerState } from "#specs/standalone-container.ts";
@@ -46,8 +47,8 @@ export type Link = {
 /** The lines of /etc/hosts for a link. */
 export const linkHosts = ({ alias, linked, addresses }: Link): string[] => {
   const hostname = linked.spec!.container!.hostname || defaultHostname(linked);
-  const names = [alias, hostname, ...(linked.name === alias ? [] : [linked.name])].join(" ");
-  return addresses.map((address) => `${address}\t${names}`);
+  const names = [alias, hostname, ...(linked.name === alias ? [] : [linked.name])];
+  return addresses.map((address) => hostsLine(address, names));
 };
 
 /** Such as DB_PORT_5432_TCP_ADDR. GitLab Runner waits for the services of a job with them. */

@@ -33,8 +33,11 @@ const finished = async (program: ChildProcess): Promise<void> => {
   if (code !== 0) throw new TswarmError("invalid", printed.trim().replaceAll(/^tar: /gm, "") || "tar failed");
 };
 
-/** Otherwise the tar of macOS adds a file "._NAME" for each file with extended attributes. */
-const packingEnv = (): NodeJS.ProcessEnv => ({ ...process.env, COPYFILE_DISABLE: "1" });
+/**
+ * Otherwise the tar of macOS adds a file "._NAME" for each file with extended attributes, and GNU tar reads backslashes in
+ * paths as escapes.
+ */
+const tarEnv = (): NodeJS.ProcessEnv => ({ ...process.env, COPYFILE_DISABLE: "1", TAR_OPTIONS: "--no-unquote" });
 
 export const localArchives: LocalArchives = {
   kindOf(path) {
@@ -46,7 +49,7 @@ export const localArchives: LocalArchives = {
     const flags = followLinks ? ["--dereference"] : [];
     const program = spawn("tar", ["-c", ...flags, "-f", "-", "-C", folder, "--", name], {
       stdio: ["ignore", "pipe", "pipe"],
-      env: packingEnv(),
+      env: tarEnv(),
     });
     const done = finished(program);
     done.catch(() => {});
@@ -55,7 +58,7 @@ export const localArchives: LocalArchives = {
   },
   async *packFiles(folder, names) {
     const args = ["-c", "--no-recursion", "-f", "-", "-C", folder, "--null", "-T", "-"];
-    const program = spawn("tar", args, { stdio: "pipe", env: packingEnv() });
+    const program = spawn("tar", args, { stdio: "pipe", env: tarEnv() });
     const done = finished(program);
     done.catch(() => {});
     program.stdin.on("error", () => {}).end(names.map((name) => `./${name}\0`).join(""));
@@ -64,7 +67,10 @@ export const localArchives: LocalArchives = {
   },
   async unpack(folder, archive, keepOwners) {
     const owners = keepOwners ? "--same-owner" : "--no-same-owner";
-    const program = spawn("tar", ["-x", "-p", owners, "-f", "-", "-C", folder], { stdio: ["pipe", "ignore", "pipe"] });
+    const program = spawn("tar", ["-x", "-p", owners, "-f", "-", "-C", folder], {
+      stdio: ["pipe", "ignore", "pipe"],
+      env: tarEnv(),
+    });
     const done = finished(program);
     done.catch(() => {});
     // If the program has ended early, its own error says why.

@@ -1,5 +1,6 @@
 // Passes build arguments to buildah. They may be secrets, and every user of the node can read the command line of a program,
 // but only root its environment.
+import { fieldError } from "#base/errors.ts";
 
 /**
  * Variables that buildah, its libraries and git read for themselves. Git would run a program of the user on the node, as
@@ -15,10 +16,13 @@ const READ_BY_BUILDAH = new RegExp(
   ].join("|")})$`,
 );
 
-/** The options and variables of buildah for these arguments. */
+/** The options and variables of buildah for these arguments. Throws `invalid` for a name that would set another variable. */
 export const buildArguments = (
   args: Readonly<Record<string, string>>,
 ): { readonly flags: readonly string[]; readonly env: readonly string[] } => {
+  const wrong = Object.keys(args).find((name) => /[=\p{Cc}]/u.test(name));
+  if (wrong !== undefined)
+    throw fieldError("invalid", "args", `${JSON.stringify(wrong)} is not a name`, "Remove = and control characters");
   const isHidden = (name: string): boolean => !READ_BY_BUILDAH.test(name);
   const pairs = Object.entries(args).map(([name, value]) => ({ name, text: `${name}=${value}` }));
   return {

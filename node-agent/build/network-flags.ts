@@ -14,7 +14,7 @@ export const networkFlags = (network: StepNetwork): string[] =>
 /** Converts entries "name:address" for /etc/hosts. Throws `invalid` for others. An IPv6 address may be in brackets. */
 export const hostFlags = (hosts: readonly string[], hostGateway: string): string[] =>
   hosts.flatMap((entry) => {
-    const [, name, written = ""] = /^([^\s:,]+):\[?(.*?)\]?$/.exec(entry) ?? [];
+    const [, name, written = ""] = /^([^\s:,;"#\p{Cc}]+):\[?(.*?)\]?$/u.exec(entry) ?? [];
     const address = written === "host-gateway" ? hostGateway : written;
     if (isIP(address) !== 0) return ["--add-host", `${name}:${address}`];
     throw fieldError("invalid", "hosts", `"${entry}" is not a name with an address`, "Write it as db:192.0.2.1");

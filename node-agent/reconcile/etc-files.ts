@@ -12,6 +12,7 @@ import type { ContainerSpec } from "#node-agent/runtime/runtime.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { DOMAIN_SYSCTL } from "#specs/container.ts";
 import { defaultHostname } from "#specs/container-id.ts";
+import { checkEtcFields, hostsLine } from "#specs/etc-fields.ts";
 
 const HOSTS = "/etc/hosts";
 const RESOLV_CONF = "/etc/resolv.conf";
@@ -56,6 +57,7 @@ export const writeEtcFiles = ({ task, netns, paths, hostGateway }: EtcInput): vo
       ? `${readIfExists(HOSTS)}${extra}`
       : `${hostsFile({ hostname: fullNameOf(task, netns), attachments })}${extra}`,
   );
+  checkEtcFields("/etc/hostname", [hostname]);
   writeContainerFile(paths.hostname, `${hostname}\n`);
   const hasNames = attachments.some((a) => a.ipv4 !== "" || a.ipv6 !== "");
   const ownNetwork = hasNames ? "clusterDns" : "none";
@@ -96,9 +98,9 @@ export const hostsFile = ({
 
 const ownLines = (hostname: string, attachments: Task["attachments"]): string[] => {
   const dot = hostname.indexOf(".");
-  const names = dot > 0 ? `${hostname} ${hostname.slice(0, dot)}` : hostname;
+  const names = dot > 0 ? [hostname, hostname.slice(0, dot)] : [hostname];
   return attachments.flatMap(({ ipv4, ipv6 }) =>
-    [ipv4, ipv6].filter((a) => a !== "").map((address) => `${address.split("/", 1)[0]}\t${names}`),
+    [ipv4, ipv6].filter((a) => a !== "").map((address) => hostsLine(address.split("/", 1)[0]!, names)),
   );
 };
 
@@ -147,7 +149,7 @@ export const extraHosts = (hosts: readonly string[], hostGateway: string): strin
     .map((entry) => {
       const at = entry.indexOf(":");
       const address = entry.slice(at + 1).replace(/^\[(.*)\]$/, "$1");
-      return `${address === "host-gateway" ? hostGateway : address}\t${entry.slice(0, at)}\n`;
+      return `${hostsLine(address === "host-gateway" ? hostGateway : address, [entry.slice(0, at)])}\n`;
     })
     .join("");
 
@@ -170,6 +172,7 @@ export type ResolvConfInput = {
  */
 export const resolvConfFile = ({ network, dns, search, options, host }: ResolvConfInput): string => {
   if (network === "host" && dns.length + search.length + options.length === 0) return host;
+  checkEtcFields(RESOLV_CONF, [...dns, ...search, ...options]);
   const inherited = parseResolvConf(host);
   const searched = search.length > 0 ? search.filter((domain) => domain !== ".") : inherited.search;
   const hostOptions =

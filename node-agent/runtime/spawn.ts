@@ -2,8 +2,10 @@
 // loop for up to 30 ms. posix_spawn takes 0.1 ms. The child inherits only the given file descriptors, runs in its own
 // session without a controlling terminal, and has default signal handling: Node ignores SIGPIPE, and a container's
 // process would inherit that.
+
 import { existsSync } from "node:fs";
 import koffi from "koffi";
+import { fieldError } from "#base/errors.ts";
 import { reap, SyscallError } from "./libc.ts";
 import { watchProcess } from "./pidfd.ts";
 
@@ -52,6 +54,8 @@ export const spawn = (
   const file = argv[0]!;
   if (fds.some((fd) => fd !== "null" && fd < fds.length))
     throw new RangeError("a file descriptor would be overwritten");
+  if ([...argv, ...env].some((text) => text.includes("\0")))
+    throw fieldError("invalid", file, "an argument or a variable contains a zero byte", "Remove it");
   const actions = Buffer.alloc(STRUCT_BYTES);
   const attributes = Buffer.alloc(STRUCT_BYTES);
   const signals = Buffer.alloc(128);

@@ -13,9 +13,9 @@ const ANSWER_LIMIT_MS = 10_000;
 /** Types whose server the kernel only finds by its address, in the option "addr". */
 const NETWORK_TYPES = new Set(["nfs", "nfs4", "cifs", "smb3"]);
 
-/** Spaces and backslashes are octal in /etc/fstab and /proc/self/mountinfo. */
+/** Spaces and backslashes are octal in /etc/fstab and /proc/self/mountinfo. A leading # would begin a comment. */
 const escapeField = (text: string): string =>
-  text.replace(/[\s\\]/g, (character) => `\\${character.charCodeAt(0).toString(8).padStart(3, "0")}`);
+  text.replace(/[ \t\n\r\v\f\\]|^#/g, (character) => `\\${character.charCodeAt(0).toString(8).padStart(3, "0")}`);
 
 /** The line of fstab(5) for a filesystem. `address` is the address of its server, if it has one. */
 export const fstabLine = (target: string, { type = "", device = "", o = "" }: DriverOptions, address = ""): string => {

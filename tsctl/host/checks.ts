@@ -1,6 +1,8 @@
 // Checks of a host that its agent can't do alone: the clock, and the network between two hosts.
+
 import { isIP } from "node:net";
 import { TswarmError } from "#base/errors.ts";
+import { shellWord } from "#base/shell-word.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import type { RemoteHost } from "#tsctl/connection/remote-host.ts";
 
@@ -13,7 +15,7 @@ export const splitAddress = (address: string): { host: string; port: number } =>
   const at = address.lastIndexOf(":");
   const host = address.slice(0, at).replace(/^\[|\]$/g, "");
   const port = Number(address.slice(at + 1));
-  if (!isIP(host) || !(port > 0)) throw new TswarmError("invalid", `a node has the invalid address "${address}"`);
+  if (!isIP(host) || !(port > 0)) throw invalidAddress(address);
   return { host, port };
 };
 
@@ -53,11 +55,14 @@ export const checkSpace = async (remote: RemoteHost, packageMb: number): Promise
   }
 };
 
+const invalidAddress = (address: string): TswarmError =>
+  new TswarmError("invalid", `a node has the invalid address "${address}"`);
+
 /** Returns those of the managers' addresses to which the host can't connect. */
 export const unreachableManagers = async (remote: RemoteHost, addresses: readonly string[]): Promise<string[]> => {
   const tries = addresses.map((address) => {
     const { host, port } = splitAddress(address);
-    return `timeout ${CONNECT_SECONDS} bash -c '</dev/tcp/${host}/${port}' 2>/dev/null || echo '${address}' &`;
+    return `timeout ${CONNECT_SECONDS} bash -c '</dev/tcp/${host}/${port}' 2>/dev/null || echo ${shellWord(address)} &`;
   });
   return (await remote.run(`${tries.join("\n")}\nwait`)).split("\n").filter((line) => line !== "");
 };
@@ -73,6 +78,7 @@ const arrives = async (
   toAddress: string,
   port: number,
 ): Promise<boolean> => {
+  for (const address of [fromAddress, toAddress]) if (!isIP(address)) throw invalidAddress(address);
   const family = fromAddress.includes(":") ? "ip6" : "ip";
   const rule = `udp dport ${port} ${family} saddr ${fromAddress} counter`;
   const table = "inet tswarm-host-check";

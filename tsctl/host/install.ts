@@ -1,5 +1,7 @@
 // Installs the Debian package on a host with deploy/install.sh.
+
 import { TswarmError } from "#base/errors.ts";
+import { shellWord } from "#base/shell-word.ts";
 import { NodeRole } from "#proto/gen/types.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import type { RemoteHost } from "#tsctl/connection/remote-host.ts";
@@ -83,7 +85,7 @@ const installScript = (copy: string, unlock: Unlock | undefined, flags: readonly
 read -r key
 unlock() { echo "$key" | tsctl --host ${DEFAULT_HOST} cluster unlock; }
 ${unlock ? unlockEarly(unlock.agentPid) : ""}
-sh -s -- ${[...flags, copy].join(" ")} 9>&-
+sh -s -- ${[...flags, copy].map(shellWord).join(" ")} 9>&-
 code=$?
 rm -f ${copy}
 wait
