@@ -8,35 +8,29 @@ import {
   readFileSync,
   renameSync,
   rmSync,
+  statSync,
   symlinkSync,
   writeFileSync,
 } from "node:fs";
 import { join } from "node:path";
 import { TswarmError } from "#base/errors.ts";
-import { exposedPorts } from "#node-agent/images/exposed-ports.ts";
+import { layerType, PLAIN_LAYER } from "#node-agent/images/layer-type.ts";
 import { indexText } from "#node-agent/images/layout.ts";
 import type { ImageStore } from "#node-agent/images/store.ts";
 import { sizesOf } from "#node-agent/runtime/folder-sizes.ts";
 import { captureProgram } from "#node-agent/runtime/program.ts";
 import { removeFolders } from "#node-agent/runtime/remove-folders.ts";
 import { PROGRAM_ENV } from "#node-agent/runtime/spawn.ts";
-import { SPARE_PORT } from "./dockerfile.ts";
-import { type CommandShells, type Commands, withShells } from "./shell-commands.ts";
+import {
+  BASES,
+  type Configuration,
+  type Corrections,
+  correctedConfiguration,
+  withHistory,
+} from "./build-configuration.ts";
 
 type Blob = { readonly digest: string; readonly size: number; readonly mediaType: string };
-type Manifest = { readonly mediaType?: string; readonly config: Blob; readonly layers: readonly Blob[] };
-type Settings = Commands & {
-  readonly Env?: readonly string[] | null;
-  readonly Shell?: readonly string[] | string | null;
-  readonly OnBuild?: readonly string[] | null;
-  readonly ExposedPorts?: object | null;
-  readonly Labels?: object | null;
-};
-type Configuration = {
-  readonly config?: Settings;
-  readonly rootfs: { readonly diff_ids: readonly string[] };
-  readonly history?: readonly { readonly created?: string; readonly empty_layer?: boolean }[] | null;
-};
+type Manifest = { readonly config: Blob; readonly layers?: readonly Blob[] | null };
 type ListedImage = { readonly id: string; readonly names?: readonly string[] };
 
 export type BaseImage = {
@@ -52,9 +46,6 @@ export type BaseImage = {
   /** What SHELL has set. */
   readonly shell: readonly string[] | undefined;
 };
-
-/** What buildah does not write as Docker does. See shell-commands.ts and label-steps.ts. */
-type Corrections = { readonly shells: CommandShells; readonly labels: Readonly<Record<string, string>> };
 
 export type BuildStore = {
   readonly dir: string;
@@ -87,10 +78,16 @@ export type BuildStore = {
 };
 
 const MANIFEST = "application/vnd.oci.image.manifest.v1+json";
+const CONFIG = "application/vnd.oci.image.config.v1+json";
 
 const digestOf = (bytes: Uint8Array): string => `sha256:${createHash("sha256").update(bytes).digest("hex")}`;
 const blobIn = (folder: string, digest: string): string => join(folder, "sha256", digest.slice("sha256:".length));
 const readJson = <T>(path: string): T => JSON.parse(readFileSync(path, "utf8"));
+
+const describeLayer = (folder: string, { digest }: Blob): Blob => {
+  const path = blobIn(folder, digest);
+  return { mediaType: layerType(path), digest, size: statSync(path).size };
+};
 
 const writeBlob = (folder: string, value: object): { readonly digest: string; readonly size: number } => {
   const bytes = Buffer.from(JSON.stringify(value));
@@ -99,22 +96,6 @@ const writeBlob = (folder: string, value: object): { readonly digest: string; re
   writeFileSync(`${path}.part`, bytes);
   renameSync(`${path}.part`, path);
   return { digest, size: bytes.length };
-};
-
-/** buildah refuses images whose history does not have one step for each layer. */
-const withHistory = (configuration: Configuration): Configuration => {
-  const { rootfs } = configuration;
-  const history = configuration.history ?? [];
-  if (history.filter((step) => !step.empty_layer).length === rootfs.diff_ids.length) return configuration;
-  return { ...configuration, history: rootfs.diff_ids.map(() => ({ created: "1970-01-01T00:00:00Z" })) };
-};
-
-/** Corrects the settings that buildah writes differently from Docker. It keeps the words of EXPOSE as they were written. */
-const asInDocker = (built: Settings, { shells, labels }: Corrections): Settings => {
-  const settings = Object.keys(labels).length === 0 ? built : { ...built, Labels: { ...built.Labels, ...labels } };
-  const words = Object.keys(settings.ExposedPorts ?? {}).filter((word) => word !== SPARE_PORT);
-  const { ExposedPorts: _, ...others } = withShells(settings, shells);
-  return words.length === 0 ? others : { ...others, ExposedPorts: exposedPorts(words) };
 };
 
 /**
@@ -155,10 +136,7 @@ export const openBuildStore = (dir: string, runDir: string, tmp: string, images:
     const command = ["buildah", ...flags, "inspect", "--type", "image", "--format", "{{.Config}}", id];
     const { code, stdout, stderr } = await captureProgram(command, { env });
     if (code !== 0) throw new TswarmError("internal", `failed to read the settings of an image: ${stderr.trim()}`);
-    const configuration = JSON.parse(stdout.toString()) as Configuration;
-    const config = asInDocker(configuration.config ?? {}, corrections);
-    // An image without files has null here.
-    return { ...configuration, config, rootfs: { type: "layers", diff_ids: configuration.rootfs?.diff_ids ?? [] } };
+    return correctedConfiguration(JSON.parse(stdout.toString()), corrections);
   };
 
   return {
@@ -196,19 +174,21 @@ export const openBuildStore = (dir: string, runDir: string, tmp: string, images:
       images.withLayout(digest, async ({ layout, blobs }) => {
         const manifest = readJson<Manifest>(blobIn(blobs, digest));
         const configuration = readJson<Configuration>(blobIn(blobs, manifest.config.digest));
-        const name = `localhost/tswarm-base:${digest.slice("sha256:".length)}`;
-        const layers = new Map(configuration.rootfs.diff_ids.map((id, i) => [id, manifest.layers[i]!]));
+        const name = `${BASES}:${digest.slice("sha256:".length)}`;
+        const archives = (manifest.layers ?? []).map((layer) => describeLayer(blobs, layer));
+        const layers = new Map(configuration.rootfs.diff_ids?.map((id, i) => [id, archives[i]!]));
         const env = configuration.config?.Env ?? [];
         const words = [configuration.config?.Shell ?? []].flat();
         const triggers = configuration.config?.OnBuild?.length ?? 0;
         const base = { digest, triggers, name, layers, env, shell: words.length > 0 ? words : undefined };
         if (isPresent(name)) return base;
-        const config = { ...manifest.config, ...writeBlob(blobs, withHistory(configuration)) };
+        const config = { mediaType: CONFIG, ...writeBlob(blobs, withHistory(configuration)) };
         const changed = {
           schemaVersion: 2,
-          mediaType: manifest.mediaType ?? MANIFEST,
+          mediaType: MANIFEST,
           config,
-          layers: manifest.layers,
+          // buildah converts this manifest to Docker's format, which has no type for zstd. Its store goes by the content.
+          layers: archives.map((layer) => ({ ...layer, mediaType: PLAIN_LAYER })),
         };
         const entry = { mediaType: changed.mediaType, ...writeBlob(blobs, changed) };
         writeFileSync(join(layout, "index.json"), indexText([entry]));
@@ -228,12 +208,12 @@ export const openBuildStore = (dir: string, runDir: string, tmp: string, images:
         const [entry] = readJson<{ readonly manifests: readonly Blob[] }>(join(built, "index.json")).manifests;
         const manifest = readJson<Manifest>(blobIn(copied, entry!.digest));
         // Steps with the same result have the same layer.
-        for (const digest of new Set(manifest.layers.map((layer) => layer.digest)))
+        for (const digest of new Set(manifest.layers?.map((layer) => layer.digest)))
           if (!known.has(digest)) renameSync(blobIn(copied, digest), blobIn(blobs, digest));
         const changed = {
           ...manifest,
           config: { ...manifest.config, ...writeBlob(blobs, await configurationOf(id, corrections)) },
-          layers: manifest.layers.map((layer) => known.get(layer.digest) ?? layer),
+          layers: (manifest.layers ?? []).map((layer) => known.get(layer.digest) ?? layer),
         };
         const { mediaType } = entry!;
         writeFileSync(join(layout, "index.json"), indexText([{ mediaType, ...writeBlob(blobs, changed) }]));

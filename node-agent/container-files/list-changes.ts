@@ -1,9 +1,9 @@
 // Compares the files of a container with its image, as `docker diff` does. The writable layer has a copy of each file that was
 // changed, and of all folders above it.
 import { closeSync, constants, lstatSync, openSync, type Stats } from "node:fs";
-import { join } from "node:path";
 import { setImmediate } from "node:timers/promises";
-import { namesIn, type RawPath, rawPath } from "#base/node/file-names.ts";
+import { namesIn, type RawPath } from "#base/node/file-names.ts";
+import { findInLayers, isWhiteout } from "#node-agent/images/find-in-layers.ts";
 import { FileChange, FileChangeKind } from "#proto/gen/control.ts";
 import { checkLength, pathIn, unlessGone } from "./places.ts";
 
@@ -18,33 +18,6 @@ export type ChangesInput = {
 
 const isSameFolder = (a: Stats, b: Stats): boolean =>
   a.mode === b.mode && a.uid === b.uid && a.gid === b.gid && a.mtimeMs === b.mtimeMs;
-
-const isWhiteout = (stat: Stats): boolean => stat.isCharacterDevice() && stat.rdev === 0;
-
-type InImage = {
-  /** Undefined if the image does not have the file, or a layer deletes it. */
-  readonly before: Stats | undefined;
-  /** If it is a folder: where the layers have it, highest one first. */
-  readonly folders: readonly string[];
-};
-
-/**
- * Finds `name` in folders of the layers. Never looks below something that is no folder in its layer: a link there would lead to
- * files of the host.
- */
-const findInImage = (parents: readonly string[], name: string): InImage => {
-  const folders: string[] = [];
-  let before: Stats | undefined;
-  for (const parent of parents) {
-    const path = join(parent, name);
-    const stat = lstatSync(rawPath(path), { throwIfNoEntry: false });
-    if (stat === undefined) continue;
-    before ??= stat;
-    if (!stat.isDirectory()) break;
-    folders.push(path);
-  }
-  return { before: before && isWhiteout(before) ? undefined : before, folders };
-};
 
 /** After so many files, the agent does something else. A container may have millions. */
 const FILES_AT_ONCE = 1_000;
@@ -66,13 +39,13 @@ export const listChanges = ({ upper, layers, mountPoints }: ChangesInput): Promi
         changes.push(FileChange.fromPartial({ kind: FileChangeKind.FILE_DELETED, path }));
         continue;
       }
-      const { before, folders } = findInImage(parents, name);
+      const { file: before, folders } = findInLayers(parents, name);
       const below = stat.isDirectory() ? await visit(pathIn(folder, name), path, folders) : [];
       const hasMountPoint = [...mountPoints].some((point) => point.startsWith(`${path}/`));
       const isUnchanged =
         stat.isDirectory() &&
         below.length === 0 &&
-        (hasMountPoint || (before !== undefined && isSameFolder(before, stat)));
+        (hasMountPoint || (before !== undefined && isSameFolder(before.stat, stat)));
       if (isUnchanged) continue;
       const kind = before === undefined ? FileChangeKind.FILE_ADDED : FileChangeKind.FILE_MODIFIED;
       changes.push(FileChange.fromPartial({ kind, path }));

@@ -3,6 +3,7 @@ import { closeSync, constants, fstatSync, lstatSync, openSync, readlinkSync, typ
 import { type FileHandle, open } from "node:fs/promises";
 import { decodeName, namesIn, type RawPath } from "#base/node/file-names.ts";
 import { type EntryType, type NewEntry, paddingFor, tarEnd, tarHeader } from "#base/node/tar/write-header.ts";
+import { isOpaque, isWhiteout } from "#node-agent/images/find-in-layers.ts";
 import { O_PATH } from "#node-agent/runtime/libc.ts";
 import { getXattr } from "#node-agent/runtime/overlay-whiteout.ts";
 import { checkLength, pathIn, unlessGone } from "./places.ts";
@@ -108,7 +109,7 @@ class Packer {
     else if (type === "symlink") {
       const target = unlessGone(() => readlinkSync(path, "latin1"));
       if (target !== undefined) yield tarHeader({ ...entryOf(type, name, stat), linkname: decodeName(target) });
-    } else if (this.#options.isLayer && type === "character-device" && stat.rdev === 0) {
+    } else if (this.#options.isLayer && isWhiteout(stat)) {
       const at = name.lastIndexOf("/") + 1;
       yield markOf(`${name.slice(0, at)}${WHITEOUT}${name.slice(at)}`);
     } else
@@ -125,8 +126,7 @@ class Packer {
     const folder = unlessGone(() => openSync(path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW));
     if (folder === undefined) return;
     try {
-      if (isLayer && getXattr(pathIn(folder, "."), "trusted.overlay.opaque")?.toString() === "y")
-        yield markOf(`${folderName}${OPAQUE}`);
+      if (isLayer && isOpaque(pathIn(folder, "."))) yield markOf(`${folderName}${OPAQUE}`);
       for (const child of namesIn(pathIn(folder, ".")))
         yield* this.pack(pathIn(folder, child), folderName + child, stat.dev);
     } finally {

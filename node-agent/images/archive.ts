@@ -2,9 +2,8 @@
 // layout (index.json, see image-layout.md of the image-spec). Archives of Docker 25 and later are both. Then the OCI
 // layout is used, because only that has the original manifests.
 import { createHash } from "node:crypto";
-import { open, readFile } from "node:fs/promises";
+import { readFile } from "node:fs/promises";
 import { posix } from "node:path";
-import { compressionOf, MAGIC_BYTES } from "#base/compression.ts";
 import { fieldError } from "#base/errors.ts";
 import { checkImageConfig } from "./check-config.ts";
 import {
@@ -16,6 +15,7 @@ import {
   parseJson,
   parseJsonObject,
 } from "./image-config.ts";
+import { layerType } from "./layer-type.ts";
 import { assignableName, isDigest } from "./reference.ts";
 import type { SpooledArchive, SpooledFile } from "./spool.ts";
 
@@ -74,7 +74,6 @@ const readDockerArchive = async (archive: Files, file: SpooledFile, architecture
     const configBytes = await archive.read(configFile, "config");
     const config = readConfig(configBytes, "config", architecture);
     const layers = asArray(item.Layers).map((name) => requireEntry(archive, asString(name)));
-    const types = await Promise.all(layers.map(layerType));
     // A docker archive has no OCI manifest, so create one. It depends only on the archive's content, which gives the
     // image the same digest on every node.
     const manifest = Buffer.from(
@@ -86,8 +85,8 @@ const readDockerArchive = async (archive: Files, file: SpooledFile, architecture
           digest: configFile.digest,
           size: configFile.sizeBytes,
         },
-        layers: layers.map((layer, i) => ({
-          mediaType: types[i],
+        layers: layers.map((layer) => ({
+          mediaType: layerType(layer.path),
           digest: layer.digest,
           size: layer.sizeBytes,
         })),
@@ -105,18 +104,6 @@ const readDockerArchive = async (archive: Files, file: SpooledFile, architecture
   }
   if (images.length === 0) throw fieldError("invalid", "manifest.json", "it lists no images", REMEDY);
   return images;
-};
-
-/** Bazel and Jib, for example, write archives with compressed layers. */
-const layerType = async ({ path }: SpooledFile): Promise<string> => {
-  const handle = await open(path);
-  try {
-    const { buffer, bytesRead } = await handle.read(Buffer.alloc(MAGIC_BYTES), 0, MAGIC_BYTES, 0);
-    const compression = compressionOf(buffer.subarray(0, bytesRead));
-    return `application/vnd.oci.image.layer.v1.tar${compression === undefined ? "" : `+${compression}`}`;
-  } finally {
-    await handle.close();
-  }
 };
 
 const readLayout = async (archive: Files, file: SpooledFile, architecture: string) => {

@@ -4,6 +4,7 @@ import { readFileSync, renameSync, writeFileSync } from "node:fs";
 import { open } from "node:fs/promises";
 import { join } from "node:path";
 import type { ImageSettings } from "./image-settings.ts";
+import { layerType, PLAIN_LAYER } from "./layer-type.ts";
 import { indexText } from "./layout.ts";
 import { requireName } from "./reference.ts";
 import type { ImageStore } from "./store.ts";
@@ -33,10 +34,6 @@ export type NewImage = {
   /** Shown by `tsctl image history`. */
   readonly createdBy: string;
 };
-
-/** The types of Docker's manifests are not allowed in those of OCI. */
-const ociType = (mediaType: string): string =>
-  mediaType.replace("vnd.docker.image.rootfs.diff.tar.gzip", "vnd.oci.image.layer.v1.tar+gzip");
 
 /**
  * Returns the digest of the new image. Throws `not_found` if the data of the parent is incomplete, `invalid` if the layer is
@@ -99,8 +96,8 @@ export const createImage = async (
         mediaType: "application/vnd.oci.image.manifest.v1+json",
         config: { mediaType: "application/vnd.oci.image.config.v1+json", ...config },
         layers: [
-          ...(parent?.layers ?? []).map((old) => ({ ...old, mediaType: ociType(old.mediaType) })),
-          { mediaType: "application/vnd.oci.image.layer.v1.tar", ...layer },
+          ...(parent?.layers ?? []).map((old) => ({ ...old, mediaType: layerType(pathOf(old.digest)) })),
+          { mediaType: PLAIN_LAYER, ...layer },
         ],
       };
       writeFileSync(join(layout, "index.json"), indexText([{ mediaType: manifest.mediaType, ...write(manifest) }]));

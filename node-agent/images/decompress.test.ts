@@ -3,6 +3,7 @@ import { randomBytes } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { buffer } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
+import { zstdCompressSync } from "node:zlib";
 import { expect } from "chai";
 import { decompress } from "./decompress.ts";
 import { inPieces } from "./testing/testdata-archives.ts";
@@ -41,6 +42,14 @@ for (const program of ["xz", "bzip2"])
   });
 
 describe("decompress", () => {
+  it("reads all frames of zstd, and skips those with metadata", async () => {
+    const parts = [randomBytes(300_000), Buffer.alloc(0), Buffer.alloc(400_000), Buffer.from("end")];
+    const skippable = Buffer.from("532a4d1802000000abcd", "hex");
+    const packed = Buffer.concat(parts.flatMap((part) => [skippable, zstdCompressSync(part)]));
+    expect((await buffer(decompress(inPieces(packed)))).equals(Buffer.concat(parts))).to.equal(true);
+    expect(await buffer(decompress(inPieces(packed.subarray(0, -1)))).catch(String)).to.contain("unexpected end");
+  });
+
   it("passes on an archive whose first name begins like bzip2", async () => {
     expect(String(await buffer(decompress(inPieces(Buffer.from("BZh9.txt\0\0\0")))))).to.equal("BZh9.txt\0\0\0");
   });

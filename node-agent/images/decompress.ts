@@ -9,6 +9,7 @@ import { peek } from "#base/node/peek.ts";
 import { closeFd, openPairs, pipe } from "#node-agent/runtime/libc.ts";
 import { cleanMessage, readPipe } from "#node-agent/runtime/program.ts";
 import { type Child, isInstalled, PROGRAM_ENV, spawn } from "#node-agent/runtime/spawn.ts";
+import { zstdFrames } from "./zstd-frames.ts";
 
 type Bytes = AsyncIterable<Uint8Array>;
 
@@ -63,7 +64,10 @@ async function* throughProgram(
 
 const UNPACKERS: Readonly<Record<Compression, (source: Bytes) => Bytes>> = {
   gzip: (source) => throughZlib(source, createGunzip({ chunkSize: PIECE_BYTES })),
-  zstd: (source) => throughZlib(source, createZstdDecompress({ chunkSize: PIECE_BYTES })),
+  async *zstd(source) {
+    for await (const frame of zstdFrames(source))
+      yield* throughZlib(frame, createZstdDecompress({ chunkSize: PIECE_BYTES }));
+  },
   xz: (source) => throughProgram(source, ["xz", "--decompress", XZ_MEMORY], "xz-utils"),
   bzip2: (source) => throughProgram(source, ["bzip2", "--decompress"], "bzip2"),
 };
@@ -73,18 +77,4 @@ export async function* decompress(source: Bytes): AsyncGenerator<Uint8Array> {
   const { head, whole } = await peek(source, MAGIC_BYTES);
   const compression = compressionOf(head);
   yield* compression === undefined ? whole : UNPACKERS[compression](whole);
-}
-
-/** Like `decompress`. Throws `invalid` for xz and bzip2: layers are sent on as they are, and these have no media types. */
-export async function* decompressLayer(source: Bytes): AsyncGenerator<Uint8Array> {
-  const { head, whole } = await peek(source, MAGIC_BYTES);
-  const compression = compressionOf(head);
-  if (compression === "xz" || compression === "bzip2")
-    throw fieldError(
-      "invalid",
-      "layer",
-      `it is compressed with ${compression}`,
-      "Use gzip or zstd for the layers of an image",
-    );
-  yield* decompress(whole);
 }

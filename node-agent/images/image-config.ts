@@ -32,11 +32,12 @@ type Json = Readonly<Record<string, unknown>>;
 
 /**
  * Reads a configuration blob. Missing fields become empty. Throws `invalid` for the field `where` when it has no
- * layers.
+ * `rootfs`.
  */
 export const parseImageConfig = (bytes: Uint8Array, where: string): ImageConfigFile => {
   const file = parseJsonObject(bytes, where);
-  const diffIds = asObject(file.rootfs).diff_ids;
+  // Go writes null for an empty list, or leaves it out.
+  const diffIds = file.rootfs ? (asObject(file.rootfs).diff_ids ?? []) : undefined;
   if (!Array.isArray(diffIds) || !diffIds.every((id) => typeof id === "string" && /^sha256:[0-9a-f]{64}$/.test(id))) {
     throw fieldError(
       "invalid",

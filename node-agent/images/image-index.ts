@@ -11,7 +11,7 @@ export type IndexedImage = {
   readonly digest: string;
   readonly names: readonly string[];
   readonly configDigest: string;
-  /** Diff IDs, lowest layer first. */
+  /** The keys of its layers (unpack-missing.ts), lowest layer first. */
   readonly layers: readonly string[];
   readonly createdAt: number;
   /** Digests of the blobs that `layers` were unpacked from, in the same order. */

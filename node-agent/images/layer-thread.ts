@@ -2,18 +2,21 @@
 // because an idle thread costs as much memory as a small container.
 import { availableParallelism } from "node:os";
 import { createThread } from "#base/node/thread.ts";
+import type { Inherited } from "./inherit-files.ts";
 import type { UnpackedLayer } from "./unpack-layer.ts";
 
 /** Wait for the end of a call before the next one. */
 export type LayerThread = {
   /**
-   * Unpacks the archive at the path `archive` (tar, optionally gzip or zstd) into the existing, empty directory `dir`.
+   * Unpacks the archive at the path `archive` (tar, optionally compressed) into the existing, empty directory `dir`.
    * @throws TswarmError `invalid` when the archive is damaged or unsafe, `internal` when the disk or the thread fails, and the
    * errors of write-guard.ts
    */
   unpack(archive: string, dir: string): Promise<UnpackedLayer>;
   /** Returns the digest of what such an archive has without its compression. Throws like `unpack`. */
   diffId(archive: string): Promise<string>;
+  /** See `inheritFiles`. */
+  inherit(dir: string, inherited: Inherited, lower: readonly string[]): Promise<number>;
   /** Removes files and whole directories. Ignores missing ones. */
   remove(paths: readonly string[]): Promise<void>;
 };
@@ -21,6 +24,7 @@ export type LayerThread = {
 /** `cancelled` is shared memory, because a busy thread receives no messages. Its only number becomes 1. */
 export type LayerCalls = Pick<LayerThread, "remove"> & {
   unpack(archive: string, dir: string, cancelled: Int32Array): Promise<UnpackedLayer>;
+  inherit(dir: string, inherited: Inherited, lower: readonly string[], cancelled: Int32Array): Promise<number>;
   diffId(archive: string, cancelled: Int32Array): Promise<string>;
 };
 
@@ -44,6 +48,7 @@ export const withLayerThread = async <T>(
     return await use({
       unpack: (archive, dir) => bind("unpack")(archive, dir, cancelled),
       diffId: (archive) => bind("diffId")(archive, cancelled),
+      inherit: (dir, inherited, lower) => bind("inherit")(dir, inherited, lower, cancelled),
       remove: bind("remove"),
     });
   } finally {

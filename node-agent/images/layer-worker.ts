@@ -4,6 +4,7 @@ import { createReadStream, rmSync } from "node:fs";
 import { dirname } from "node:path";
 import { serveCalls } from "#base/node/thread.ts";
 import { archiveError } from "./archive-error.ts";
+import { inheritFiles } from "./inherit-files.ts";
 import type { LayerCalls } from "./layer-thread.ts";
 import { diffIdOf, unpackLayer } from "./unpack-layer.ts";
 import { createWriteGuard, type WriteGuard } from "./write-guard.ts";
@@ -25,6 +26,7 @@ const guardFor = (archive: string, cancelled: Int32Array): WriteGuard => {
 const functions: LayerCalls = {
   unpack: (archive, dir, cancelled) => unpackLayer(read(archive), dir, guardFor(archive, cancelled)),
   diffId: (archive, cancelled) => diffIdOf(read(archive), guardFor(archive, cancelled)),
+  inherit: async (dir, inherited, lower, cancelled) => inheritFiles(dir, inherited, lower, guardFor(dir, cancelled)),
   async remove(paths) {
     for (const path of paths) rmSync(path, { recursive: true, force: true });
   },

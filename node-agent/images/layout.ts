@@ -4,6 +4,7 @@ import { readFile } from "node:fs/promises";
 import { basename, join } from "node:path";
 import { pipeline } from "node:stream/promises";
 import { type Pack, pack } from "tar-stream";
+import { remoteReference } from "./reference.ts";
 import type { SpooledArchive } from "./spool.ts";
 
 /** An image, or an index of images for several platforms. */
@@ -17,14 +18,19 @@ export const OCI_LAYOUT = '{"imageLayoutVersion":"1.0.0"}';
 export const indexText = (manifests: readonly LayoutEntry[]): string =>
   JSON.stringify({ schemaVersion: 2, mediaType: "application/vnd.oci.image.index.v1+json", manifests });
 
-/** Entries for an image, one for each name. containerd and Docker read one annotation, other tools the other one. */
+/** As Docker writes them: the name with its registry for containerd, and the tag for other tools. */
+const annotationsOf = (name: string): Record<string, string> => {
+  const { registry, repository, tag } = remoteReference(name)!;
+  const path = repository.includes("/") ? name : `library/${name}`;
+  return {
+    "io.containerd.image.name": name.startsWith(`${registry}/`) ? name : `${registry}/${path}`,
+    "org.opencontainers.image.ref.name": tag,
+  };
+};
+
+/** Entries for an image, one for each name. */
 export const layoutEntries = (descriptor: Descriptor, names: readonly string[]): readonly LayoutEntry[] =>
-  names.length === 0
-    ? [descriptor]
-    : names.map((name) => ({
-        ...descriptor,
-        annotations: { "io.containerd.image.name": name, "org.opencontainers.image.ref.name": name },
-      }));
+  names.length === 0 ? [descriptor] : names.map((name) => ({ ...descriptor, annotations: annotationsOf(name) }));
 
 /**
  * The files of a layout whose index.json is at `index`, and whose blobs are in the folder `blobs`. The files' names are
@@ -59,12 +65,13 @@ export type DockerEntry = {
 
 const blobName = (digest: string): string => `blobs/sha256/${digest.slice("sha256:".length)}`;
 
+/** An image has one entry with all its names. */
 const dockerManifest = (images: readonly DockerEntry[]): string =>
   JSON.stringify(
-    images.map(({ config, names, layers }) => ({
+    [...Map.groupBy(images, ({ config }) => config)].map(([config, same]) => ({
       Config: blobName(config),
-      RepoTags: names,
-      Layers: layers.map(blobName),
+      RepoTags: [...new Set(same.flatMap(({ names }) => names))],
+      Layers: same[0]!.layers.map(blobName),
     })),
   );
 

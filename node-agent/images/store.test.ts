@@ -182,12 +182,8 @@ describe("image store", () => {
 
   const escapes: readonly [string, Entry[], RegExp][] = [
     ["..", [file("a/../../evil", "x")], /\.\. in its path/],
-    ["an absolute path", [file("/evil", "x")], /absolute path/],
-    [
-      "a symlink as a directory",
-      [{ name: "a", type: "symlink", linkname: "/tmp" }, file("a/evil", "x")],
-      /not a directory/,
-    ],
+    ["a file as a directory", [file("a", "x"), file("a/b", "x")], /not a directory/],
+    ["a circle of links", [{ name: "a", type: "symlink", linkname: "a" }, file("a/b", "x")], /too many symbolic links/],
     [
       "a hard link to a file outside",
       [{ name: "a", type: "link", linkname: "../../../etc/passwd" }],
@@ -419,12 +415,13 @@ describe("image store", () => {
     expect(await failure(() => load(archive))).to.match(/^invalid archive: it is damaged/);
   });
 
-  it("loads archives with xz and bzip2, but no such layers", async () => {
+  it("loads archives and layers with xz and bzip2", async () => {
     const layer = await tar([file("a", "a")]);
     for (const program of ["xz", "bzip2"]) {
       const compressed = (input: Buffer): Buffer => execFileSync(program, { input });
       const archive = await dockerArchive(["b:1"], [compressed(layer)], configOf([layer]));
-      expect(await failure(() => load(archive))).to.contain(`invalid layer: it is compressed with ${program}`);
+      await load(archive);
+      expect(readdirSync(store.resolve("b:1")!.layers[0]!)).to.deep.equal(["a"]);
       await load(compressed(await dockerArchive([`${program}:1`], [layer])));
       expect(store.resolve(`${program}:1`)).to.not.equal(undefined);
     }

@@ -42,3 +42,8 @@ export const createByteReader = (pieces: AsyncIterator<Uint8Array>): ByteReader 
     },
   };
 };
+
+/** Yields the bytes before the position `end`. */
+export async function* bytesUpTo(reader: ByteReader, end: number): AsyncGenerator<Uint8Array> {
+  while (reader.position() < end) yield await reader.some(end - reader.position());
+}

@@ -1,5 +1,5 @@
 // Reads tar archives. tar-stream changes binary attributes and names that are not UTF-8, and can't read files with holes.
-import { type ByteReader, createByteReader } from "./byte-reader.ts";
+import { type ByteReader, bytesUpTo, createByteReader } from "./byte-reader.ts";
 import { type PaxRecord, paxRecords, XATTR } from "./pax.ts";
 import { decodeHeader, flagOf, GNU_SPARSE, sizeOf, type TarHeader, textAt } from "./read-header.ts";
 import { fillHoles, gnuHoles, paxHoles } from "./sparse.ts";
@@ -37,10 +37,6 @@ const readExtension = async (reader: ByteReader, size: number): Promise<Buffer> 
   return bytes;
 };
 
-async function* bytesUpTo(reader: ByteReader, end: number): AsyncGenerator<Uint8Array> {
-  while (reader.position() < end) yield await reader.some(end - reader.position());
-}
-
 /**
  * Reads what follows the first block of zeros, because callers hash the whole stream. Other programs don't see entries there, so
  * unpacking them would let an image hide files from those who check it.
@@ -74,7 +70,9 @@ async function* entriesOf(reader: ByteReader, needsEnd: boolean): AsyncGenerator
     const content = bytesUpTo(reader, end);
     if (holes === undefined) yield { header, content };
     else yield { header: { ...header, size: holes.size }, content: fillHoles(content, holes) };
-    await skipTo(reader, end);
+    await reader.skip(end - reader.position());
+    // umoci has written layers that end with the last byte of a file.
+    if (!(await reader.isAtEnd())) await skipTo(reader, end);
   }
   if (needsEnd) throw new Error("its end is missing");
 }

@@ -1,0 +1,59 @@
+// Converts the configurations of images on their way into buildah's store and out of it. Pure.
+import { exposedPorts } from "#node-agent/images/exposed-ports.ts";
+import { SPARE_PORT } from "./dockerfile.ts";
+import { type CommandShells, type Commands, withShells } from "./shell-commands.ts";
+
+type Settings = Commands & {
+  readonly Env?: readonly string[] | null;
+  readonly Shell?: readonly string[] | string | null;
+  readonly OnBuild?: readonly string[] | null;
+  readonly ExposedPorts?: object | null;
+  readonly Labels?: object | null;
+};
+export type Configuration = {
+  readonly config?: Settings;
+  readonly rootfs: { readonly diff_ids?: readonly string[] | null };
+  readonly history?: readonly Step[] | null;
+};
+type Step = { readonly created?: string; readonly comment?: string; readonly empty_layer?: boolean };
+
+/** What buildah does not write as Docker does. See shell-commands.ts and label-steps.ts. */
+export type Corrections = { readonly shells: CommandShells; readonly labels: Readonly<Record<string, string>> };
+
+/** The repository of base images in buildah's store. */
+export const BASES = "localhost/tswarm-base";
+
+/** buildah needs a history with one step for each layer, and a time in each step. */
+export const withHistory = (configuration: Configuration): Configuration => {
+  const layers = configuration.rootfs.diff_ids ?? [];
+  const given = configuration.history ?? [];
+  const isComplete = given.filter((step) => !step.empty_layer).length === layers.length;
+  const steps = isComplete ? given : layers.map((): Step => ({}));
+  return {
+    ...configuration,
+    history: steps.map((step) => ({ ...step, created: step.created || "1970-01-01T00:00:00Z" })),
+  };
+};
+
+/** buildah notes its own name of the base in a step. */
+const withoutBaseName = ({ comment = "", ...step }: Step): Step => {
+  const own = comment.replace(new RegExp(`\\s*FROM (?:${BASES}:)?[0-9a-f]{12,64}`, "g"), "");
+  return own === "" ? step : { ...step, comment: own };
+};
+
+/** Corrects the settings that buildah writes differently from Docker. It keeps the words of EXPOSE as they were written. */
+const asInDocker = (built: Settings, { shells, labels }: Corrections): Settings => {
+  const settings = Object.keys(labels).length === 0 ? built : { ...built, Labels: { ...built.Labels, ...labels } };
+  const words = Object.keys(settings.ExposedPorts ?? {}).filter((word) => word !== SPARE_PORT);
+  const { ExposedPorts: _, ...others } = withShells(settings, shells);
+  return words.length === 0 ? others : { ...others, ExposedPorts: exposedPorts(words) };
+};
+
+/** The configuration that Docker would have written. */
+export const correctedConfiguration = (built: Configuration, corrections: Corrections): object => ({
+  ...built,
+  config: asInDocker(built.config ?? {}, corrections),
+  history: built.history?.map(withoutBaseName),
+  // An image without files has null here.
+  rootfs: { type: "layers", diff_ids: built.rootfs?.diff_ids ?? [] },
+});
