@@ -100,3 +100,13 @@ export const validationError = (code: ErrorCode, what: string, issues: readonly 
 export const throwIfInvalid = (what: string, issues: readonly Issue[], hint = ""): void => {
   if (issues.length > 0) throw validationError("invalid", what, issues, hint);
 };
+
+/** For an object that may have been removed meanwhile. */
+export const undefinedIfMissing = async <T>(call: Promise<T>): Promise<T | undefined> => {
+  try {
+    return await call;
+  } catch (error) {
+    if (error instanceof TswarmError && error.code === "not_found") return undefined;
+    throw error;
+  }
+};

@@ -1,3 +1,4 @@
+import { undefinedIfMissing } from "#base/errors.ts";
 import { driftRecord } from "#dashboard/server/records-of.ts";
 import { polled } from "#dashboard/server/sources.ts";
 
@@ -8,7 +9,9 @@ const INTERVAL_MS = 30_000;
 export const driftSource = polled("drift", INTERVAL_MS, async ({ cluster, feed, signal }) => {
   const control = await cluster.control();
   const { networks } = await control.listNetworks({ filters: [] });
-  const views = await Promise.all(networks.map(async ({ id }) => (await control.getNetwork({ ref: id })).view));
+  const views = await Promise.all(
+    networks.map(async ({ id }) => (await undefinedIfMissing(control.getNetwork({ ref: id })))?.view),
+  );
   feed.replace(
     "addresses",
     views.flatMap((view) => {

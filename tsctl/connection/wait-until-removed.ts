@@ -1,6 +1,6 @@
 // Waits until removed services, containers and networks no longer exist and all their tasks have ended.
 import { Readable } from "node:stream";
-import { TswarmError } from "#base/errors.ts";
+import { undefinedIfMissing } from "#base/errors.ts";
 import type { WatchEvent, WatchSelector } from "#proto/gen/control.ts";
 import { type Node, NodeState, type Task } from "#proto/gen/types.ts";
 import type { Cli } from "#tsctl/cli.ts";
@@ -13,15 +13,6 @@ import { startWaiting, type TimeoutOption } from "#tsctl/waiting.ts";
  * busy.
  */
 const CONCURRENTLY = { concurrency: 20 };
-
-const undefinedIfMissing = async <T>(call: Promise<T>): Promise<T | undefined> => {
-  try {
-    return await call;
-  } catch (error) {
-    if (error instanceof TswarmError && error.code === "not_found") return undefined;
-    throw error;
-  }
-};
 
 /**
  * Returns when all objects are removed, after Ctrl-C, or after the timeout. Does not wait for tasks on nodes that are
