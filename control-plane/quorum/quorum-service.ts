@@ -44,7 +44,7 @@ export const createQuorumService = (options: QuorumOptions): Handlers<QuorumDefi
 
   const ownReport = (): QuorumMember => {
     const { raftId, term, leaderId, commit, applied, members } = log.status();
-    const { role, firstIndex, lastIndex, snapshot, sync, pending, heard } = log.health();
+    const { role, firstIndex, lastIndex, snapshot, sync, pending, heard, problem } = log.health();
     return {
       raftId,
       role,
@@ -65,6 +65,7 @@ export const createQuorumService = (options: QuorumOptions): Handlers<QuorumDefi
       digests: [...state.digests()],
       refusals: refusals.list(),
       loopDelayMs: loopDelayMs(),
+      problem,
       eventBus: options.eventBus(),
       peers: members.map((m) => ({
         raftId: m.raftId,

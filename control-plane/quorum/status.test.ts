@@ -46,6 +46,12 @@ describe("quorum status", () => {
     expect(warnings[0]).to.contain("the state of node3 differs from that of node1");
   });
 
+  it("warns about a manager whose disk is full", () => {
+    const full = report(3, "follower", peers, { problem: "its disk is full" });
+    const { warnings } = view(report(1, "leader", peers), report(2, "follower", peers), full);
+    expect(warnings).to.deep.equal(["node3 can't store changes: its disk is full. Free some space there."]);
+  });
+
   it("says how to unlock managers that may have restarted, if autolock is on", () => {
     const { members } = view(report(1, "leader", [peers[0]!, peer(2, { reachable: false }), peers[2]!]));
     expect(lockWarnings(members, true)).to.deep.equal([

@@ -126,6 +126,8 @@ const warningsOf = (view: Omit<QuorumView, "warnings">, own: QuorumMember): stri
     ];
   }
   const warnings: string[] = [];
+  for (const m of members)
+    if (m.own?.problem) warnings.push(`${named([m])} can't store changes: ${m.own.problem}. Free some space there.`);
   if (leaderNodeId === "") warnings.push("there is no leader at the moment: an election is in progress.");
   if (missing.length > 0) warnings.push(`${named(missing)} can't be reached.`);
   if (canLose === 0)

@@ -52,7 +52,11 @@ export interface QuorumMember {
   /** the longest time in the last one to two minutes for which the event loop was blocked */
   loopDelayMs: number;
   /** only on the leader, and if the cluster has an event bus */
-  eventBus: EventBusStatus | undefined;
+  eventBus:
+    | EventBusStatus
+    | undefined;
+  /** why it can't store changes; "" if it can */
+  problem: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -276,6 +280,7 @@ function createBaseQuorumMember(): QuorumMember {
     refusals: [],
     loopDelayMs: 0,
     eventBus: undefined,
+    problem: "",
   };
 }
 
@@ -343,6 +348,9 @@ export const QuorumMember: MessageFns<QuorumMember> = {
     }
     if (message.eventBus !== undefined) {
       EventBusStatus.encode(message.eventBus, writer.uint32(170).fork()).join();
+    }
+    if (message.problem !== "") {
+      writer.uint32(178).string(message.problem);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -536,6 +544,14 @@ export const QuorumMember: MessageFns<QuorumMember> = {
             message.eventBus = EventBusStatus.decode(reader, reader.uint32());
             continue;
           }
+          case 22: {
+            if (tag !== 178) {
+              break;
+            }
+
+            message.problem = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -588,6 +604,7 @@ export const QuorumMember: MessageFns<QuorumMember> = {
     message.eventBus = (object.eventBus !== undefined && object.eventBus !== null)
       ? EventBusStatus.fromPartial(object.eventBus)
       : undefined;
+    message.problem = object.problem ?? "";
     return message;
   },
 };
