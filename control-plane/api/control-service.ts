@@ -339,7 +339,7 @@ const handlersFor = (
     listFiles: ({ secret, filters }) =>
       read((tx) => ({ files: ops.selectFiles(tx, kindOf(secret), filters).map(ops.withoutData) })),
     async updateFile(request) {
-      const { value } = await write((tx) => ops.updateFile(tx, request));
+      const { value } = await write((tx, ctx) => ops.updateFile(tx, ctx, request));
       return { file: ops.withoutData(current("file", value)) };
     },
     async removeFile({ secret, ref }) {

@@ -35,6 +35,19 @@ describe("secrets and configs", () => {
     state = cluster();
   });
 
+  it("get a new version from an update only if they belong to a stack", () => {
+    const labels = { "com.docker.stack.namespace": "s" };
+    const ofStack = (data) => ({ ...secret("key", data), annotations: { name: "key", labels } });
+    const update = ({ id }, spec) =>
+      run((tx) => ops.updateFile(tx, ctx, { ref: id, version: state.get("file", id).meta.version, spec }));
+    const first = create(ofStack("1"));
+    expect(update(first, ofStack("1")).id).to.equal(first.id);
+    update(first, ofStack("2"));
+    expect(String(state.fileByName("secret", "key").spec.data)).to.equal("2");
+    expect(String(state.get("file", first.id).spec.data)).to.equal("1");
+    expect(errorOf(() => update(create(secret("own")), secret("own", "2")))).to.contain("only labels");
+  });
+
   it("have names of their own for each kind", () => {
     create(secret("key"));
     create({ ...secret("key"), secret: false });

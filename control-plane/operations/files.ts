@@ -1,7 +1,7 @@
 // Secrets and configs. Their data never changes: a new version is a new object with the same name, and services refer to
 // a version by its id. So a changed file is rolled out like any other change of a service.
 import { fieldError, throwIfInvalid } from "#base/errors.ts";
-import { objectName, specName } from "#base/object-names.ts";
+import { objectName, STACK_LABEL, specName } from "#base/object-names.ts";
 import { sameData } from "#base/same-data.ts";
 import { isSameName } from "#base/same-name.ts";
 import { kindOfFile } from "#control-plane/state/keys.ts";
@@ -76,11 +76,13 @@ export const createFile = (
 };
 
 /**
- * Changes the labels of a secret or config. Throws TswarmError: not_found, stale_version, invalid (another field would
+ * Changes the labels of a secret or config. One of a stack can also get new data, as a new version: `docker stack deploy`
+ * asks for that, and then updates the services itself. Throws TswarmError: not_found, stale_version, invalid (another field would
  * change).
  */
 export const updateFile = (
   tx: Tx,
+  ctx: WriteContext,
   input: { readonly ref: string; readonly version: number; readonly spec: SharedFileSpec | undefined },
 ): SharedFile => {
   const kind = kindOfFile(input.spec);
@@ -89,10 +91,13 @@ export const updateFile = (
   const before = file.spec!;
   const data = input.spec?.data.length ? input.spec.data : before.data;
   const spec = checkSpec({ ...SharedFileSpec.fromPartial({}), ...input.spec, data });
-  if (!sameData({ ...spec, annotations: undefined }, { ...before, annotations: undefined }))
+  const isChanged = !sameData({ ...spec, annotations: undefined }, { ...before, annotations: undefined });
+  const stack = before.annotations?.labels[STACK_LABEL];
+  if (isChanged && (stack === undefined || stack !== spec.annotations?.labels[STACK_LABEL]))
     throw fieldError("invalid", "data", "only labels can be changed", `Publish new data with \`tsctl ${kind} rotate\``);
   if (specName(spec) !== specName(before))
     throw fieldError("invalid", "annotations.name", `a ${kind} can't be renamed`, `Keep the name ${specName(before)}`);
+  if (isChanged) return replaceFile(tx, ctx, file, spec);
   const next = { ...file, spec };
   tx.put("file", next);
   return next;
