@@ -67,7 +67,7 @@ const moveTo = async (parts: NodeParts, request: InitRequest): Promise<void> => 
 const open = async (parts: NodeParts, connect: Connect, request: InitRequest): Promise<InitResponse> => {
   const spec = ClusterSpec.fromPartial({ ...request.spec, name: request.name || request.spec?.name || "" });
   // Docker's clients may choose the loopback address for a swarm of one node, which the private cluster has already.
-  if (request.advertiseAddr.split(":")[0] !== "127.0.0.1")
+  if (!["127.0.0.1", "lo"].includes(request.advertiseAddr.split(":")[0]!))
     await runExclusively(parts.store, "changing address", () => moveTo(parts, request));
   const { unlockKey } = await whenLeading(parts, async () =>
     createClient(ControlDefinition, await connect()).openCluster({ spec }),
