@@ -54,6 +54,15 @@ const itemOf = (value: unknown, key: unknown): unknown => {
 
 /** Wider fields are refused, because a template must not fill the memory. */
 const MAX_WIDTH = 1_000;
+/** For functions whose result can be much larger than their arguments: characters, and items of a list. */
+export const MAX_CREATED: number = 16_000_000;
+const MAX_ITEMS = 1_000_000;
+
+const hexOf = (text: string): string => {
+  if (text.length > MAX_ITEMS) throw new Error("it creates too much text");
+  return Buffer.from(text).toString("hex");
+};
+
 const VERB = /%([-+ 0]*)(\d*)(?:\.(\d+))?(.?)/gs;
 
 const FORMATS: Readonly<Record<string, (value: unknown, precision: number | undefined) => string>> = {
@@ -63,10 +72,7 @@ const FORMATS: Readonly<Record<string, (value: unknown, precision: number | unde
   t: (value) => format(value),
   d: (value) => String(Math.trunc(numberOf(value))),
   f: (value, precision = 6) => numberOf(value).toFixed(Math.min(precision, 100)),
-  x: (value) =>
-    typeof value === "number"
-      ? value.toString(16)
-      : [...new TextEncoder().encode(textOf(value))].map((byte) => byte.toString(16).padStart(2, "0")).join(""),
+  x: (value) => (typeof value === "number" ? value.toString(16) : hexOf(textOf(value))),
 };
 
 const printf: TemplateFunction = (pattern, ...values) => {
@@ -133,8 +139,15 @@ const listOf = (value: unknown): readonly unknown[] => {
 /** The functions that Docker adds for `--format`. */
 export const DOCKER_FUNCTIONS: TemplateFunctions = {
   json: (value) => JSON.stringify(value ?? null),
-  join: (list, separator) => listOf(list).map(format).join(textOf(separator)),
-  split: (text, separator) => textOf(text).split(textOf(separator)),
+  join: (list, separator) => {
+    if (listOf(list).length * textOf(separator).length > MAX_CREATED) throw new Error("it creates too much text");
+    return listOf(list).map(format).join(textOf(separator));
+  },
+  split: (text, separator) => {
+    const items = textOf(text).split(textOf(separator), MAX_ITEMS + 1);
+    if (items.length > MAX_ITEMS) throw new Error("it creates too many items");
+    return items;
+  },
   lower: (text) => textOf(text).toLowerCase(),
   upper: (text) => textOf(text).toUpperCase(),
   title: (text) => textOf(text).replace(/(?<![\p{L}\p{N}_'])\p{L}/gu, (letter) => letter.toUpperCase()),

@@ -1,8 +1,8 @@
 // Templates for `--format`, as in Docker. Field names are case-insensitive, and paths of Docker's objects work too.
 import { TswarmError } from "#base/errors.ts";
 import { TemplateError } from "#base/template/error.ts";
-import { executeTemplate } from "#base/template/execute.ts";
-import { DOCKER_FUNCTIONS, GO_FUNCTIONS, type TemplateFunctions } from "#base/template/functions.ts";
+import { type Budget, executeTemplate } from "#base/template/execute.ts";
+import { DOCKER_FUNCTIONS, GO_FUNCTIONS, MAX_CREATED, type TemplateFunctions } from "#base/template/functions.ts";
 import * as engine from "#base/template/parse.ts";
 import { fieldOf } from "#tsctl/output/docker-paths.ts";
 
@@ -10,11 +10,15 @@ export type Template = engine.Template;
 
 const FUNCTIONS: TemplateFunctions = { ...GO_FUNCTIONS, ...DOCKER_FUNCTIONS };
 
+/** For one object. */
+export const FORMAT_BUDGET: Readonly<Budget> = { steps: 500_000, length: MAX_CREATED };
+
 /** Names the flag in errors. */
 const ofFlag = <T>(run: () => T): T => {
   try {
     return run();
   } catch (error) {
+    if (error instanceof RangeError) throw new TswarmError("invalid", "--format is nested too deeply");
     if (!(error instanceof TemplateError)) throw error;
     throw new TswarmError("invalid", `--format, ${error.message}`);
   }
@@ -29,7 +33,7 @@ export const parseTemplate = (source: string): Template => {
 };
 
 export const renderTemplate = (template: Template, value: unknown): string =>
-  ofFlag(() => executeTemplate(template, value, { functions: FUNCTIONS, fieldOf }));
+  ofFlag(() => executeTemplate(template, value, { functions: FUNCTIONS, fieldOf, budget: { ...FORMAT_BUDGET } }));
 
 /** In the header of a table, functions that change a field leave its title unchanged. */
 const HEADER_FUNCTIONS: TemplateFunctions = {
@@ -43,5 +47,7 @@ export const renderHeader = (template: Template, headers: Readonly<Record<string
     const known = Object.keys(headers).find((key) => key.toLowerCase() === name.toLowerCase());
     return known === undefined ? name.toUpperCase() : headers[known]!;
   };
-  return ofFlag(() => executeTemplate(template, {}, { functions: HEADER_FUNCTIONS, fieldOf: titleOf }));
+  return ofFlag(() =>
+    executeTemplate(template, {}, { functions: HEADER_FUNCTIONS, fieldOf: titleOf, budget: { ...FORMAT_BUDGET } }),
+  );
 };
