@@ -49,8 +49,10 @@ const heldPin = (tx: Tx, network: Network, pin: Pair, task: Task): string | unde
 };
 
 /** All attachments of a task, or the reason why it must wait. A task never gets only some of its attachments. */
-const attachmentsOf = (tx: Tx, task: Task, lookups: Lookups): NetworkAttachment[] | string => {
+const attachmentsOf = (tx: Tx, ctx: WriteContext, task: Task, lookups: Lookups): NetworkAttachment[] | string => {
   const attachments: NetworkAttachment[] = [];
+  // In its first run, a container has the claims of the one that it replaces.
+  const heir = task.attachments.length === 0 ? { ...task, ...ctx.predecessorOf?.(task) } : task;
   for (const config of networksOfTask(tx, task)) {
     const { target } = config;
     if (attachments.some((a) => a.networkId === target)) continue;
@@ -65,9 +67,9 @@ const attachmentsOf = (tx: Tx, task: Task, lookups: Lookups): NetworkAttachment[
     const isInside = (address: string): boolean => network.subnets.some(({ subnet }) => contains(subnet, address));
     const outside = [pin.ipv4, pin.ipv6].find((address) => address !== "" && !isInside(address));
     if (outside !== undefined) return `network ${name}: the pinned address ${outside} is not in any of its subnets`;
-    const held = heldPin(tx, network, pin, task);
+    const held = heldPin(tx, network, pin, heir);
     if (held !== undefined) return held;
-    const former = formerAddresses(tx, network, task);
+    const former = formerAddresses(tx, network, heir);
     const wanted = { ipv4: pin.ipv4 || former.ipv4, ipv6: pin.ipv6 || former.ipv6 };
     const result = addressPair(tx, network, lookups, wanted);
     if ("full" in result) return waitText(tx, network, result.full, lookups);
@@ -85,7 +87,7 @@ const endQuarantineOf = (tx: Tx, attachments: readonly NetworkAttachment[]): voi
 const BLANK_STATUS = TaskStatus.fromPartial({});
 
 const allocateTask = (tx: Tx, ctx: WriteContext, task: Task, lookups: Lookups): void => {
-  const attachments = attachmentsOf(tx, task, lookups);
+  const attachments = attachmentsOf(tx, ctx, task, lookups);
   const status = { ...BLANK_STATUS, ...task.status };
   if (typeof attachments !== "string") {
     const pending = { ...status, state: TaskState.TASK_PENDING, at: ctx.now, message: "waiting for a node", error: "" };

@@ -8,6 +8,7 @@ import { newId } from "#base/ids.ts";
 import { type Logger, silentLogger } from "#base/log.ts";
 import type { Random } from "#base/random.ts";
 import type { Steps } from "#base/steps.ts";
+import { watchPredecessors } from "#control-plane/allocator/predecessors.ts";
 import { bundlesOf } from "#control-plane/controllers/bundles.ts";
 import { MOST_CHANGES, splitChanges } from "#control-plane/controllers/split-changes.ts";
 import { createEventLog, type EventLog } from "#control-plane/events/event-log.ts";
@@ -106,7 +107,8 @@ export const createReplicatedState = (
   /** Set while an operation runs alone. Resolves when it is done. */
   let gate: Promise<void> | undefined;
   const lastAddresses = new Map<string, string>();
-  const context = (): WriteContext => ({ now: clock.now(), newId: () => newId(random), lastAddresses });
+  const predecessorOf = watchPredecessors(state);
+  const context = (): WriteContext => ({ now: clock.now(), newId: () => newId(random), lastAddresses, predecessorOf });
 
   const machine: StateMachine = {
     apply(entries: readonly Extract<Committed, { kind: "entry" }>[]) {

@@ -171,4 +171,8 @@ export type WriteContext = {
    * instead of repeating each other.
    */
   readonly lastAddresses?: Map<string, string>;
+  readonly predecessorOf?: (task: Task) => Predecessor | undefined;
 };
+
+/** The standalone container that last had the name of another one. */
+export type Predecessor = Pick<Task, "id" | "attachments">;

@@ -1,8 +1,10 @@
 // docs/reference/limits.md: the limits that users meet. Each number comes from the constant that enforces it.
+
 import { LIMITS as CLUSTER_TIMES } from "#base/cluster-times.ts";
 import { MAX_LENGTH as MAX_HOSTNAME } from "#base/hostname.ts";
 import { MANAGER_PORT } from "#base/manager-port.ts";
 import { FIRST_DYNAMIC, LAST_DYNAMIC } from "#control-plane/allocator/ports.ts";
+import { KEPT_NAMES } from "#control-plane/allocator/predecessors.ts";
 import { MISSED_PERIODS, PERIOD_MS_PER_NODE } from "#control-plane/controllers/heartbeats.ts";
 import { KEPT_EVENTS } from "#control-plane/events/event-log.ts";
 import { CLUSTER_DEFAULTS } from "#control-plane/operations/cluster.ts";
@@ -50,6 +52,7 @@ import { MAX_EXTENDED, MAX_INCLUDED } from "#specs/stack/load.ts";
 import { MAX_NESTING } from "#specs/stack/variables.ts";
 import { PREFIX_LENGTHS } from "#specs/subnet.ts";
 import { MAX_LENGTH as MAX_TEMPLATE_OUTPUT } from "#specs/templates.ts";
+import { FORMAT_BUDGET } from "#tsctl/output/template.ts";
 import { MIN_FAILURES, PATIENCE_MS } from "#tsctl/service/crash-loops.ts";
 import { MAX_FILE_BYTES } from "#tsctl/stack/read.ts";
 
@@ -118,6 +121,7 @@ ${HEAD}
 | settings of all replicas of a service together | ${size(MAX_TASKS_BYTES)} | each task has a copy. Move large values into a config |
 | one value, such as an environment variable or a seccomp profile | ${count(MAX_TEXT)} characters | |
 | entries of a list, such as variables, labels, mounts or ports | ${count(MAX_ENTRIES)} | each port of a range is an entry |
+| \`--format\` for one object | ${count(FORMAT_BUDGET.length)} characters, ${count(FORMAT_BUDGET.steps)} steps | with the texts that its functions create |
 | output of all [templates](stack-files.md#templates) of a container | ${count(MAX_TEMPLATE_OUTPUT)} characters | |
 | memory limit | at least ${size(MIN_MEMORY)} | \`--limit-memory\`, \`--memory\` |
 | units of a [generic resource](devices.md#generic-resources) | ${count(MOST_UNITS)} | |
@@ -149,6 +153,7 @@ ${HEAD}
 | prefix length of a subnet | IPv4: ${prefixRange(4)}. IPv6: ${prefixRange(6)} | \`tsctl network update --subnet-add\` adds a subnet to a full network |
 | range of [pinned addresses](ports.md#attachments) | ${count(MAX_ADDRESSES)} addresses | |
 | link-local addresses of a container on a network | ${count(MOST_LINK_LOCAL)} | |
+| removed containers whose addresses a new one of the same name gets | ${count(KEPT_NAMES)} | the latest |
 | quarantine of a released address | ${duration(ADDRESS_QUARANTINE_MS)} | |
 | ports that are chosen in mode \`ingress\` | ${FIRST_DYNAMIC} to ${LAST_DYNAMIC} | a port that you name can be outside of the range |
 | ports that are chosen in mode \`host\` | ${HOST_PORTS.first} to ${HOST_PORTS.last} | a port that you name can be outside of the range |
