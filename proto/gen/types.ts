@@ -991,6 +991,8 @@ export interface Dependency {
   completed: boolean;
   /** don't wait if it does not exist or has failed */
   optional: boolean;
+  /** wait only until its containers have started, not until they are healthy */
+  started?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -9331,6 +9333,9 @@ export const Dependency: MessageFns<Dependency> = {
     if (message.optional !== false) {
       writer.uint32(24).bool(message.optional);
     }
+    if (message.started !== undefined) {
+      writer.uint32(32).bool(message.started);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -9379,6 +9384,14 @@ export const Dependency: MessageFns<Dependency> = {
             message.optional = reader.bool();
             continue;
           }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.started = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -9411,6 +9424,7 @@ export const Dependency: MessageFns<Dependency> = {
     message.service = object.service ?? "";
     message.completed = object.completed ?? false;
     message.optional = object.optional ?? false;
+    message.started = object.started ?? undefined;
     return message;
   },
 };
