@@ -1,7 +1,7 @@
 // Stores the images of a node:
 //   index.json          the list of images (image-index.ts)
 //   blobs/sha256/<hex>  manifests, configurations and the archives of layers, as in an OCI layout
-//   layers/<hex>/       unpacked layers by diff ID, which images share and overlayfs uses as lower directories
+//   layers/<hex>/       unpacked layers by key (unpack-missing.ts), which images share and overlayfs uses as lower directories
 //   l/<number>          short links to the layers
 //   tmp/                loads in progress; emptied when the store is opened
 //
@@ -45,7 +45,7 @@ import {
   withoutImage,
   writeIndex,
 } from "./image-index.ts";
-import { type LayerJob, runLayerJobs, withLayerThread } from "./layer-thread.ts";
+import { withLayerThread } from "./layer-thread.ts";
 import { layersInUse } from "./layers-in-use.ts";
 import {
   type DockerEntry,
@@ -61,6 +61,7 @@ import { nodeArchitecture } from "./platform.ts";
 import { assignableName, canonicalName, digestPrefix, remoteReference, requireName } from "./reference.ts";
 import { sourcesOf } from "./sources.ts";
 import { spoolArchive } from "./spool.ts";
+import { unpackMissing } from "./unpack-missing.ts";
 import { createWriteGuard } from "./write-guard.ts";
 
 export type ResolvedImage = {
@@ -305,7 +306,7 @@ const addImages = async (
   isPulled: boolean,
   signal: AbortSignal | undefined,
 ): Promise<NodeImage[]> => {
-  const fresh = await unpackMissing(paths, images, index(), tmp, signal);
+  const { fresh, keysOf } = await unpackMissing((key) => layerPath(paths, key), images, index(), tmp, signal);
   // The disk may be full. Then existing blobs must stay whole, and there must be no part of a new one.
   const writeBlob = (digest: string, bytes: Uint8Array): void => {
     const part = join(tmp, "blob");
@@ -337,7 +338,7 @@ const addImages = async (
       digest,
       names,
       configDigest,
-      layers: layers.map(({ diffId }) => diffId),
+      layers: keysOf(layers),
       createdAt: config.createdAt,
       blobs: layers.map((layer) => layer.digest),
       indexes: list === undefined ? [] : [list.digest],
@@ -345,7 +346,7 @@ const addImages = async (
     };
     next = withImage(next, entry, newLayers);
   }
-  for (const { diffId } of images.flatMap(({ layers }) => layers)) linkLayer(paths, diffId, next.layers[diffId]!.link);
+  for (const key of images.flatMap(({ layers }) => keysOf(layers))) linkLayer(paths, key, next.layers[key]!.link);
   commit(next);
   const loaded = new Set(images.map((image) => image.digest));
   return next.images.filter((image) => loaded.has(image.digest)).map((image) => describeImage(next, image));
@@ -814,51 +815,6 @@ const requireComplete = (paths: StorePaths, index: ImageIndex, ref: string): Ind
   if (isComplete(paths, image)) return image;
   const reason = "this node does not have all of its data";
   throw fieldError("not_found", ref, reason, "Load or pull it again");
-};
-
-const requireDiffId = ({ diffId }: ArchivedImage["layers"][number], found: string): void => {
-  if (found === diffId) return;
-  const remedy = "The archive is damaged: copy or save it again";
-  throw fieldError("invalid", diffId, `the layer's content has the digest ${found}`, remedy);
-};
-
-/** Unpacks the layers that the store does not have into directories below `tmp`. */
-const unpackMissing = async (
-  paths: StorePaths,
-  images: readonly ArchivedImage[],
-  index: ImageIndex,
-  tmp: string,
-  signal: AbortSignal | undefined,
-) => {
-  const fresh = new Map<string, { path: string; sizeBytes: number }>();
-  /** The diff ID of each archive that has been checked, or will be. */
-  const checked = new Map(index.images.flatMap(({ blobs, layers }) => blobs.map((blob, i) => [blob, layers[i]!])));
-  const jobs: LayerJob[] = [];
-  for (const layer of images.flatMap((image) => image.layers)) {
-    const isPresent = index.layers[layer.diffId] !== undefined && existsSync(layerPath(paths, layer.diffId));
-    const add = (run: LayerJob["run"]) => jobs.push({ bytes: statSync(layer.path).size, run });
-    if (!isPresent && !fresh.has(layer.diffId)) {
-      const folder = { path: join(tmp, `layer-${fresh.size}`), sizeBytes: 0 };
-      mkdirSync(folder.path);
-      fresh.set(layer.diffId, folder);
-      add(async (thread) => {
-        const { digest, sizeBytes } = await thread.unpack(layer.path, folder.path);
-        requireDiffId(layer, digest);
-        folder.sizeBytes = sizeBytes;
-      });
-    } else if (layer.digest !== layer.diffId && checked.get(layer.digest) !== layer.diffId)
-      // The archive is kept all the same, for builds and for other nodes.
-      add(async (thread) => requireDiffId(layer, await thread.diffId(layer.path)));
-    checked.set(layer.digest, layer.diffId);
-  }
-  try {
-    await runLayerJobs(jobs, signal);
-  } catch (thrown) {
-    // These may be many files, so remove them on a thread. If that fails, the caller removes them with `tmp`.
-    await withLayerThread((thread) => thread.remove([...fresh.values()].map(({ path }) => path))).catch(() => {});
-    throw thrown;
-  }
-  return fresh;
 };
 
 type StorePaths = ReturnType<typeof storePaths>;
