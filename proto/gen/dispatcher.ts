@@ -33,7 +33,16 @@ import {
   StatsResponse,
   Volume,
 } from "./control.ts";
-import { EncryptionKey, Network, NodeDescription, NodeSpec, PortConfig, Task, TaskStatus } from "./types.ts";
+import {
+  EncryptionKey,
+  Network,
+  NodeDescription,
+  NodeSpec,
+  PlatformList,
+  PortConfig,
+  Task,
+  TaskStatus,
+} from "./types.ts";
 
 export const protobufPackage = "tswarm.v1";
 
@@ -432,8 +441,10 @@ export interface ResolveImageRequest {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
+/** `platforms` comes with `digest`. Unset: unknown. Empty: the image does not say. */
 export interface AgentImage {
   result: { $case: "digest"; value: string } | { $case: "data"; value: Buffer } | undefined;
+  platforms?: PlatformList | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -4705,6 +4716,9 @@ export const AgentImage: MessageFns<AgentImage> = {
         writer.uint32(18).bytes(message.result.value);
         break;
     }
+    if (message.platforms !== undefined) {
+      PlatformList.encode(message.platforms, writer.uint32(26).fork()).join();
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -4743,6 +4757,14 @@ export const AgentImage: MessageFns<AgentImage> = {
             }
 
             message.result = { $case: "data", value: Buffer.from(reader.bytes()) };
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.platforms = PlatformList.decode(reader, reader.uint32());
             continue;
           }
         }
@@ -4788,6 +4810,9 @@ export const AgentImage: MessageFns<AgentImage> = {
         break;
       }
     }
+    message.platforms = (object.platforms !== undefined && object.platforms !== null)
+      ? PlatformList.fromPartial(object.platforms)
+      : undefined;
     return message;
   },
 };

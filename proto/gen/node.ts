@@ -22,6 +22,7 @@ import {
   NodeDescription,
   NodeImage,
   NodeRole,
+  PlatformList,
   RegistryAuth,
   RegistryAuthList,
   Task,
@@ -485,6 +486,7 @@ export interface GetManifestRequest {
 export interface GetManifestResponse {
   digest: string;
   manifest: Buffer;
+  platforms?: PlatformList | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -5893,6 +5895,9 @@ export const GetManifestResponse: MessageFns<GetManifestResponse> = {
     if (message.manifest.length !== 0) {
       writer.uint32(18).bytes(message.manifest);
     }
+    if (message.platforms !== undefined) {
+      PlatformList.encode(message.platforms, writer.uint32(26).fork()).join();
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -5933,6 +5938,14 @@ export const GetManifestResponse: MessageFns<GetManifestResponse> = {
             message.manifest = Buffer.from(reader.bytes());
             continue;
           }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.platforms = PlatformList.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5964,6 +5977,9 @@ export const GetManifestResponse: MessageFns<GetManifestResponse> = {
     const message = createBaseGetManifestResponse();
     message.digest = object.digest ?? "";
     message.manifest = object.manifest ?? Buffer.alloc(0);
+    message.platforms = (object.platforms !== undefined && object.platforms !== null)
+      ? PlatformList.fromPartial(object.platforms)
+      : undefined;
     return message;
   },
 };

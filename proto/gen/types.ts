@@ -920,6 +920,11 @@ export interface Platform {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
+export interface PlatformList {
+  items: Platform[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
 /** Fields of a ContainerSpec after Docker's templates ({{.Task.Slot}}) were expanded for one task. */
 export interface ExpandedTemplates {
   hostname: string;
@@ -8557,6 +8562,81 @@ export const Platform: MessageFns<Platform> = {
     const message = createBasePlatform();
     message.os = object.os ?? "";
     message.architecture = object.architecture ?? "";
+    return message;
+  },
+};
+
+function createBasePlatformList(): PlatformList {
+  return { items: [] };
+}
+
+export const PlatformList: MessageFns<PlatformList> = {
+  encode(message: PlatformList, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.items) {
+      Platform.encode(v!, writer.uint32(10).fork()).join();
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PlatformList {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePlatformList();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.items.push(Platform.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<PlatformList>): PlatformList {
+    return PlatformList.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<PlatformList>): PlatformList {
+    const message = createBasePlatformList();
+    message.items = object.items?.map((e) => Platform.fromPartial(e)) || [];
     return message;
   },
 };
