@@ -70,7 +70,7 @@ describe("files with another encoding than UTF-8", () => {
 
   it("are refused, because their characters would be lost", () => {
     expect(loadWith("web.env")).to.throw(`can't read "/stacks/web.env": it is not a text in UTF-8`);
-    expect(loadWith(".env")).to.throw("/stacks/.env: it is not a text in UTF-8. Save it as UTF-8.");
+    expect(loadWith(".env")).to.throw("/stacks/.env: it is not a text in UTF-8 (line 1). Save it as UTF-8.");
   });
 });
 
@@ -351,5 +351,26 @@ x-tests: [{ from: web, to: listed }]`;
     const again = load({ ...files, "c.yaml": text }, ["c.yaml"], { name: "", directory: "/elsewhere" });
     for (const key of ["name", "services", "networks", "files"] as const)
       expect(again[key], key).to.deep.equal(stack[key]);
+  });
+});
+
+describe("the build section of a service", () => {
+  it("is merged, and has an absolute context", () => {
+    const files = {
+      "a.yaml": "include: [sub/c.yaml]\nservices: {a: {build: web}, b: {build: {context: 'git@h:r', args: [A=1]}}}",
+      "b.yaml": "services: {a: {build: {target: t}}, b: {build: {args: {B: 2}}}}",
+      "sub/c.yaml": "services: {c: {build: {target: u}}}",
+    };
+    expect(renderStack(load(files, ["a.yaml", "b.yaml"])).replace(/\s+/g, " "))
+      .to.contain("a: build: context: /stacks/web target: t")
+      .and.contain("b: build: context: 'git@h:r' args: A: 1 B: 2")
+      .and.contain("c: build: target: u context: /stacks/sub");
+  });
+
+  it("has secrets that the cluster does not store", () => {
+    const { files } = load({
+      "a.yaml": "services: {a: {build: {secrets: [x, y]}, secrets: [y]}}\nsecrets: {x: {content: c}, y: {content: c}}",
+    });
+    expect(files.map(({ annotations }) => annotations!.name)).to.deep.equal(["s_y"]);
   });
 });

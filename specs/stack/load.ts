@@ -6,7 +6,7 @@ import { parseDotenv } from "#specs/stack/dotenv.ts";
 import type { Variables } from "#specs/stack/interpolate.ts";
 import { EXTENDS, INCLUDE } from "#specs/stack/keys.ts";
 import { merge } from "#specs/stack/merge.ts";
-import { fileIn, folderOf, withAbsolutePaths } from "#specs/stack/paths.ts";
+import { fileIn, folderOf, withAbsolutePaths, withBuildContexts } from "#specs/stack/paths.ts";
 import {
   addIssue,
   entries,
@@ -136,14 +136,14 @@ const variablesFor = (envFile: Value | undefined, directory: string, scope: Scop
   return contents.reduceRight((env, content) => parseDotenv(content, env), scope.env);
 };
 
-/** The files of one entry of `include`. */
-const included = (entry: Value, scope: Scope): Child[] => {
+/** The merged files of one entry of `include`. */
+const included = (entry: Value, scope: Scope): Child => {
   const given = entry.node.kind === "mapping" ? fields(entry, INCLUDE) : { path: entry };
   const files = textOrItems(given.path).map((at) => ({ at, path: fileIn(scope)(text(at)) }));
   const folder = isNothing(given.project_directory) ? undefined : fileIn(scope)(text(given.project_directory));
   const directory = folder ?? folderOf(files[0]?.path ?? "");
   const env = variablesFor(given.env_file, directory, scope);
-  return files.flatMap(({ at, path }) => {
+  const loaded = files.flatMap(({ at, path }) => {
     if (scope.includedBy.includes(path)) {
       addIssue(at, "the file includes itself", "Remove it");
       return [];
@@ -154,10 +154,11 @@ const included = (entry: Value, scope: Scope): Child[] => {
     const root = open(at, path, inner);
     return root === undefined ? [] : [resolve({ root, path, scope: inner })];
   });
+  return withBuildContexts(mergeAll(loaded), directory);
 };
 
 const addIncluded = (root: Value, scope: Scope): Child => {
-  const others = items(valueAt(root, "include")).map((entry) => mergeAll(included(entry, scope)));
+  const others = items(valueAt(root, "include")).map((entry) => included(entry, scope));
   const own = without(root, "include");
   const defined = new Set<string>();
   // Two services with the same name are probably different ones. Networks and volumes are often described repeatedly.
@@ -190,5 +191,5 @@ export const loadStack = (
   const merged = orRefusal(() =>
     mergeAll(files.map((file) => resolve({ root: parse(file, scope), path: file.name, scope }))),
   );
-  return { ...merged, path: "", found: scope.found };
+  return { ...withBuildContexts(merged, scope.directory), path: "", found: scope.found };
 };

@@ -114,6 +114,13 @@ const logging: Rule = (base, over, path) => {
   return before === now || before === "" || now === "" ? mergeAny(base, over, path) : over.node;
 };
 
+/** A text is short for the `context`. */
+const build: Rule = (base, over, path) => {
+  const long = (at: Child): Child =>
+    at.node.kind === "text" ? { ...at, node: { kind: "mapping", entries: new Map([["context", at]]) } } : at;
+  return isNull(over.node) ? base.node : mergeAny(long(base), long(over), path);
+};
+
 /** "*" stands for names that the user has chosen. */
 const RULES: ReadonlyMap<string, Rule> = new Map([
   ["networks.*.ipam.config", append((item) => textAt(item, "subnet"))],
@@ -122,6 +129,11 @@ const RULES: ReadonlyMap<string, Rule> = new Map([
   ["secrets.*.labels", pairs],
   ["configs.*.labels", pairs],
   ["services.*.annotations", pairs],
+  ["services.*.build", build],
+  ["services.*.build.additional_contexts", pairs],
+  ["services.*.build.args", pairs],
+  ["services.*.build.extra_hosts", after(hostsAsList)],
+  ["services.*.build.labels", pairs],
   ["services.*.command", replace],
   ["services.*.configs", append(fileKey)],
   ["services.*.depends_on", names],

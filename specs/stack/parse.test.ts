@@ -664,10 +664,7 @@ devices: ["/dev/sda:/dev/disk:r", { source: /dev/fuse }, { source: /dev/a, targe
       "services: { A: { build: ., image: $UNSET }, b: { build: b, image: mine }, c: { build: b, image: mine }, d: { image: i } }";
     const { services, warnings } = parseStack(text, { name: "Shop" });
     expect(services.map(({ task }) => task!.container!.image)).to.deep.equal(["shop-a", "mine", "mine", "i"]);
-    expect(warnings.slice(1)).to.deep.equal([
-      "`tsctl stack` does not build images. Build these with `tsctl build`, unless the nodes have them: " +
-        "shop-a (A), mine (b, c)",
-    ]);
+    expect(warnings).to.deep.equal(["Variables that are not set are empty: UNSET"]);
     expect(refusals("services: { a: {} }")).to.deep.equal(["services.a.image, line 1: is missing"]);
   });
 

@@ -17,7 +17,7 @@ import { selectServices } from "#specs/stack/profiles.ts";
 import { addIssue, entries, type Findings, fields, noFindings, type Value, valueAt } from "#specs/stack/reader.ts";
 import { relationsOf } from "#specs/stack/relations.ts";
 import { type StackService, stackService } from "#specs/stack/service.ts";
-import { stackFile } from "#specs/stack/shared-files.ts";
+import { secretsOnlyOfBuilds, stackFile } from "#specs/stack/shared-files.ts";
 import { stackVolume } from "#specs/stack/volume.ts";
 import { withVolumesFrom } from "#specs/stack/volumes-from.ts";
 import type { Node } from "#specs/stack/yaml.ts";
@@ -33,6 +33,8 @@ export type Stack = {
   readonly places: Places;
   /** All files as one, without variables and inactive services. */
   readonly merged: Node;
+  /** The user's environment with the variables of `.env`. */
+  readonly env: Variables;
 };
 
 const knownKeys = ({ name, supported }: Keys<string>): string =>
@@ -110,20 +112,6 @@ export const throwIfFound = (found: Findings): void => {
   throwIfInvalid("The stack file", issues, hints.join("\n"));
 };
 
-/** A warning about images that the user has to build, with their services. */
-const describeBuilds = (services: readonly StackService[]): string[] => {
-  const built = services.filter(({ isBuilt }) => isBuilt);
-  const images = Map.groupBy(built, ({ spec }) => spec.task!.container!.image);
-  const listedImages = [...images].map(
-    ([image, users]) => `${image} (${users.map(({ at }) => at.path.replace("services.", "")).join(", ")})`,
-  );
-  if (built.length === 0) return [];
-  return [
-    "`tsctl stack` does not build images. Build these with `tsctl build`, unless the nodes have them: " +
-      listedImages.join(", "),
-  ];
-};
-
 /** Merges stack files without replacing their variables. Only their structure is checked. */
 export const mergeStackFiles = (files: readonly StackText[], options: StackOptions): Pick<Stack, "name" | "merged"> => {
   const { env: shell = {}, directory, readFile = noFiles } = options;
@@ -157,8 +145,10 @@ export const parseStack = (files: string | readonly StackText[], options: StackO
     new Map(entries(value).map(([key, at]) => [key, { at, ...stackFile(key, at, secret, stack, scope) }]));
   const [secrets, configs] = [filesOf(top.secrets, true), filesOf(top.configs, false)];
   const namesOf = (files: typeof secrets) => new Map([...files].map(([key, file]) => [key, file.name]));
-  const shared = [...secrets.values(), ...configs.values()].filter(({ spec }) => spec !== undefined);
   const wanted = entries(top.services);
+  const ofBuilds = secretsOnlyOfBuilds(wanted.map(([, service]) => service));
+  const stored = [...secrets].flatMap(([key, secret]) => (ofBuilds.has(key) ? [] : secret));
+  const shared = [...stored, ...configs.values()].filter(({ spec }) => spec !== undefined);
   if (wanted.length === 0)
     addIssue(top.services ?? { ...root, path: "services" }, "there is none", "Add at least one service with an image");
   const relations = relationsOf(wanted, stack);
@@ -190,10 +180,10 @@ export const parseStack = (files: string | readonly StackText[], options: StackO
       ...listed("Ignoring unsupported options", found.ignored),
       ...describeUnset(found),
       ...found.warnings,
-      ...describeBuilds(services),
       ...describeBridges(made),
     ],
     places,
+    env,
     merged: root.node,
   };
 };

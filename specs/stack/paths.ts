@@ -5,13 +5,13 @@ import type { Child, Node } from "#specs/stack/yaml.ts";
 /** The folder of a stack file, and the user's environment. */
 export type Folder = { readonly directory: string | undefined; readonly env: Variables };
 
-/** "./data" is relative to the folder, "~" is the user's home. Other texts may be names, and stay unchanged. */
+/** "./data" and ".env" are relative to the folder, "~" is the user's home. Other texts may be names, and stay unchanged. */
 const sourceIn =
   ({ directory, env }: Folder) =>
   (source: string): string => {
     const home = /^~(?=\/|$)/.test(source) ? env.HOME : undefined;
     if (home !== undefined) return home + source.slice(1);
-    if (directory === undefined || !/^\.\.?(\/|$)/.test(source)) return source;
+    if (directory === undefined || !source.startsWith(".")) return source;
     const path = directory.split("/").filter((name) => name !== "");
     for (const name of source.split("/")) {
       if (name === "..") path.pop();
@@ -28,10 +28,12 @@ export const fileIn =
 
 export const folderOf = (path: string): string => path.slice(0, Math.max(path.lastIndexOf("/"), 1));
 
-/** A copy of the tree in which `change` was applied to the texts at a path. "*" stands for all keys and items. */
-const changeTexts = (node: Node, [key, ...rest]: readonly string[], change: (text: string) => string): Node => {
-  if (key === undefined) return node.kind === "text" && !node.isNull ? { ...node, text: change(node.text) } : node;
-  const below = (child: Child): Child => ({ ...child, node: changeTexts(child.node, rest, change) });
+type Change = (node: Node) => Node;
+
+/** A copy of the tree in which `change` was applied to the nodes at a path. "*" stands for all keys and items. */
+const changeNodes = (node: Node, [key, ...rest]: readonly string[], change: Change): Node => {
+  if (key === undefined) return change(node);
+  const below = (child: Child): Child => ({ ...child, node: changeNodes(child.node, rest, change) });
   if (node.kind === "list") return key === "*" ? { ...node, items: node.items.map(below) } : node;
   if (node.kind === "text" || (key !== "*" && !node.entries.has(key))) return node;
   const entries = [...node.entries].map(([name, child]): [string, Child] => [
@@ -41,16 +43,45 @@ const changeTexts = (node: Node, [key, ...rest]: readonly string[], change: (tex
   return { ...node, entries: new Map(entries) };
 };
 
-export const withAbsolutePaths = (root: Node, folder: Folder): Node => {
-  const source = sourceIn(folder);
-  const file = fileIn(folder);
-  const mount = (text: string): string => {
-    const [first = "", ...rest] = text.split(":");
-    return rest.length === 0 ? text : [source(first), ...rest].join(":");
+const inText =
+  (absolute: (text: string) => string): Change =>
+  (node) => {
+    if (node.kind !== "text" || node.isNull) return node;
+    const text = absolute(node.text);
+    return text === node.text ? node : { ...node, text, relative: node.text };
   };
-  const places: readonly [string, (text: string) => string][] = [
+
+/** The context of a build may be a repository or an archive on a server. */
+const REMOTE_CONTEXT = /^([a-z][a-z-]*:\/\/|git@|github\.com\/)/;
+
+/** Gives builds without a context the folder. It must follow merging, because another file may have the context. */
+export const withBuildContexts = (file: Child, directory: string | undefined): Child => {
+  const complete: Change = (build) => {
+    if (directory === undefined || build.kind !== "mapping" || build.entries.has("context")) return build;
+    const context: Child = { ...file, node: { kind: "text", text: directory, isNull: false } };
+    return { ...build, entries: new Map(build.entries).set("context", context) };
+  };
+  return { ...file, node: changeNodes(file.node, ["services", "*", "build"], complete) };
+};
+
+export const withAbsolutePaths = (root: Node, folder: Folder): Node => {
+  const source = inText(sourceIn(folder));
+  // With `--skip-interpolation`, a path may begin with a variable whose value is absolute.
+  const pathOf = (text: string): string => (text.startsWith("$") ? text : fileIn(folder)(text));
+  const file = inText(fileIn(folder));
+  const context = inText((text) => (REMOTE_CONTEXT.test(text) ? text : pathOf(text)));
+  // An unset variable must not mount the whole folder, and a template may yield an absolute path.
+  const bindSource = inText((text) => (text === "" || text.startsWith("{{") ? text : pathOf(text)));
+  const shortMount = inText((text) => text.replace(/^[^:]*(?=:)/, sourceIn(folder)));
+  const mount: Change = (node) => {
+    if (node.kind !== "mapping") return shortMount(node);
+    const type = node.entries.get("type")?.node;
+    return changeNodes(node, ["source"], type?.kind === "text" && type.text === "bind" ? bindSource : source);
+  };
+  const places: readonly [string, Change][] = [
+    ["services.*.build", context],
+    ["services.*.build.context", context],
     ["services.*.volumes.*", mount],
-    ["services.*.volumes.*.source", source],
     ["services.*.env_file", file],
     ["services.*.env_file.*", file],
     ["services.*.env_file.*.path", file],
@@ -60,5 +91,5 @@ export const withAbsolutePaths = (root: Node, folder: Folder): Node => {
     ["secrets.*.file", file],
     ["configs.*.file", file],
   ];
-  return places.reduce((tree, [path, change]) => changeTexts(tree, path.split("."), change), root);
+  return places.reduce((tree, [path, change]) => changeNodes(tree, path.split("."), change), root);
 };

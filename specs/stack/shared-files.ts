@@ -5,7 +5,18 @@ import { fileReference, parseMode, READ_BY_ALL } from "#specs/file-references.ts
 import type { Placed, StackScope } from "#specs/settings/setting.ts";
 import { externalName } from "#specs/stack/external.ts";
 import { SHARED_FILE, USED_FILE } from "#specs/stack/keys.ts";
-import { addIssue, count, fields, isNothing, items, oneOf, pairs, text, type Value } from "#specs/stack/reader.ts";
+import {
+  addIssue,
+  count,
+  fields,
+  isNothing,
+  items,
+  oneOf,
+  pairs,
+  text,
+  type Value,
+  valueAt,
+} from "#specs/stack/reader.ts";
 
 export type StackFile = {
   readonly name: string;
@@ -91,3 +102,11 @@ export const usedFiles =
       };
       return { item, at };
     });
+
+/** The keys of the secrets that builds use, but no container. The cluster must not store them. */
+export const secretsOnlyOfBuilds = (services: readonly Value[]): ReadonlySet<string> => {
+  const keysIn = (user: Value | undefined): string[] =>
+    items(valueAt(user, "secrets")).map((at) => text(at.node.kind === "mapping" ? valueAt(at, "source") : at));
+  const mounted = new Set(services.flatMap(keysIn));
+  return new Set(services.flatMap((service) => keysIn(valueAt(service, "build"))).filter((key) => !mounted.has(key)));
+};

@@ -28,6 +28,8 @@ export type TextNode = Tagged & {
   readonly problem?: { readonly reason: string; readonly remedy: string };
   /** The variables in the text that are not set. */
   readonly unset?: readonly string[];
+  /** The text as it was written, if a relative path in it was made absolute (paths.ts). */
+  readonly relative?: string;
 };
 export type ListNode = Tagged & { readonly kind: "list"; readonly items: readonly Child[] };
 export type MapNode = Tagged & { readonly kind: "mapping"; readonly entries: ReadonlyMap<string, Child> };
