@@ -1,14 +1,7 @@
 import { Option } from "commander";
 import { fieldError } from "#base/errors.ts";
 import type { Verb } from "#tsctl/cli.ts";
-import {
-  folderOf,
-  readLocalFile,
-  readStack,
-  readStackFiles,
-  type StackFileOptions,
-  stackFileOptions,
-} from "#tsctl/stack/read.ts";
+import { openStack, readStack, type StackFileOptions, stackFileOptions } from "#tsctl/stack/read.ts";
 import { renderSpecs } from "#tsctl/stack/render-specs.ts";
 
 type Options = StackFileOptions & {
@@ -45,9 +38,6 @@ export const stackConfig: Verb = (noun, cli) =>
         return;
       }
       const { mergeStackFiles } = await import("#specs/stack/parse.ts");
-      const { composeFile: paths } = options;
-      const files = await readStackFiles(cli, paths);
-      const directory = folderOf(paths);
-      const merged = mergeStackFiles(files, { name, env: cli.env, directory, readFile: readLocalFile });
+      const merged = mergeStackFiles(...(await openStack(cli, options, { name })));
       cli.out.write(renderStack(merged, true));
     });

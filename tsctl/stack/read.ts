@@ -1,5 +1,5 @@
 import { closeSync, openSync, readSync } from "node:fs";
-import { dirname, resolve } from "node:path";
+import { dirname, relative, resolve } from "node:path";
 import type { Command } from "commander";
 import { decodeText } from "#base/decode-text.ts";
 import { TswarmError } from "#base/errors.ts";
@@ -8,13 +8,18 @@ import type { Stack, StackOptions } from "#specs/stack/parse.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { fileReason } from "#tsctl/output/errors.ts";
 import { collect } from "#tsctl/output/list.ts";
+import { findStackFiles } from "#tsctl/stack/find-files.ts";
 
-export type StackFileOptions = { composeFile: readonly string[]; profile?: readonly string[] };
+export type StackFileOptions = { composeFile?: readonly string[]; profile?: readonly string[] };
 
 /** Adds the options for stack files, which `deploy` and `config` have in common. */
 export const stackFileOptions = (command: Command): Command =>
   command
-    .requiredOption("-c, --compose-file <file>", 'stack file, "-" for standard input; several are merged', collect)
+    .option(
+      "-c, --compose-file <file>",
+      'stack file, "-" for standard input; several are merged (default: compose.yaml)',
+      collect,
+    )
     .option("--profile <name>", "also use services with this profile (repeatable)", collect);
 
 /** Much more than a stack can have. Devices such as /dev/zero have no end. */
@@ -67,23 +72,38 @@ export const readStackFiles = async (cli: Cli, paths: readonly string[]): Promis
   return files;
 };
 
+type Naming = Pick<StackOptions, "name" | "needsName">;
+
+/** Without `-c`, the files and the name of the stack are those that Compose uses in the current folder. */
+const findProject = async (cli: Cli, { name }: Naming): Promise<Naming & { readonly paths: readonly string[] }> => {
+  const { withDotenv } = await import("#specs/stack/load.ts");
+  const here = withDotenv({ env: cli.env, directory: resolve(), readFile: readLocalFile });
+  const paths = findStackFiles(resolve(), here).map((path) => relative("", path));
+  cli.err.write(`Using ${paths.join(", ")}\n`);
+  const env = withDotenv({ env: here, directory: folderOf(paths), readFile: readLocalFile });
+  return { paths, name: name || (env.COMPOSE_PROJECT_NAME ?? "") };
+};
+
+/** Reads the stack files of a command. Returns them with the options for parsing them. */
+export const openStack = async (
+  cli: Cli,
+  { composeFile, profile = [] }: StackFileOptions,
+  given: Naming,
+): Promise<[StackText[], StackOptions]> => {
+  const { paths, ...naming } = composeFile ? { ...given, paths: composeFile } : await findProject(cli, given);
+  const options = { ...naming, env: cli.env, directory: folderOf(paths), readFile: readLocalFile, profiles: profile };
+  return [await readStackFiles(cli, paths), options];
+};
+
 /** Reads and merges stack files and converts them to specs. Prints warnings to stderr. */
 export const readStack = async (
   cli: Cli,
   options: StackFileOptions & { readonly test?: true },
-  naming: Pick<StackOptions, "name" | "needsName">,
+  naming: Naming,
 ): Promise<Stack> => {
-  const { composeFile: paths, profile = [] } = options;
   // Loaded on demand, because only a few commands need the YAML parser.
   const { parseStack } = await import("#specs/stack/parse.ts");
-  const files = await readStackFiles(cli, paths);
-  const stack = parseStack(files, {
-    ...naming,
-    env: cli.env,
-    directory: folderOf(paths),
-    readFile: readLocalFile,
-    profiles: profile,
-  });
+  const stack = parseStack(...(await openStack(cli, options, naming)));
   const { networkTestWarnings } = await import("#specs/stack/network-tests.ts");
   // With `--test` they are errors.
   const ofTests = options.test ? [] : networkTestWarnings(stack.merged);
