@@ -28,7 +28,10 @@ const checkDriver = (issues: Issues, spec: NetworkSpec): Record<string, string> 
   )
     return spec.options;
   const { options, issues: found } = canonicalOptions(driver, spec.options);
-  for (const { option, reason, remedy: hint } of found) issues.add(`options.${option}`, reason, hint);
+  // As in Docker, a network of one node needs no parent. That is the only option that can be missing.
+  const isParentOptional = spec.node !== "" && !usesLanAddresses(spec);
+  for (const { option, reason, remedy: hint } of found)
+    if (option in spec.options || !isParentOptional) issues.add(`options.${option}`, reason, hint);
   const mtu = Number(options[MTU] ?? IPV6_MTU);
   issues.check(
     !spec.ipv6 || mtu >= IPV6_MTU,

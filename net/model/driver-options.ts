@@ -100,7 +100,7 @@ export const canonicalOptions = (
       else issues.push({ option, ...reading });
     }
   }
-  if (PARENT in readers && issues.length === 0 && !Object.keys(options).some((o) => o.split("@", 1)[0] === PARENT))
+  if (PARENT in readers && issues.length === 0 && !namesParent(options))
     issues.push({
       option: PARENT,
       reason: `driver ${driver} needs the interface that its containers share`,
@@ -108,6 +108,9 @@ export const canonicalOptions = (
     });
   return { options, issues };
 };
+
+/** Whether any node has a parent. Only a network of one node can be without: its containers then reach only each other. */
+const namesParent = (options: Options): boolean => Object.keys(options).some((o) => o.split("@", 1)[0] === PARENT);
 
 const mtuOf = (options: Options): number => Number(options[MTU] ?? 0);
 
@@ -212,7 +215,7 @@ const chosen = <T extends string>(known: readonly [T, ...T[]], value: string | u
 /**
  * The parent interface on one node: the one for its hostname, else the one for a label of the node (the alphabetically
  * first option that matches), else the one for all nodes. Undefined when none matches: the network is unavailable on
- * that node.
+ * that node. "" if the network has no parent at all.
  */
 export const parentFor = (
   options: Options,
@@ -225,5 +228,5 @@ export const parentFor = (
     if (label !== null && Object.hasOwn(node.labels, label[1]!) && node.labels[label[1]!] === label[2])
       return options[option];
   }
-  return options[PARENT];
+  return namesParent(options) ? options[PARENT] : "";
 };

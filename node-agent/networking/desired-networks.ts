@@ -205,7 +205,7 @@ const networkOf = (network: Network, services: readonly ServiceEndpoint[], self:
     options: spec.options,
     parent: parentFor(spec.options, self) ?? "",
     subnets: network.subnets.map(({ subnet, gateway }) => ({ subnet, gateway })),
-    internal: spec.internal,
+    internal: spec.internal || (driverProperties(spec.driver).needsParent && parentFor(spec.options, self) === ""),
     services: services.filter((s) => s.vip4 !== "" || s.vip6 !== "").map(serviceOf),
   };
 };

@@ -6,12 +6,13 @@
 // network on it.
 
 import { splitPrefix } from "#net/model/cidr.ts";
-import { ipvlanOptions, macvlanOptions } from "#net/model/driver-options.ts";
+import { connectsContainers, ipvlanOptions, isRoutedByParent, macvlanOptions } from "#net/model/driver-options.ts";
 import type { Attachment, HostNetwork } from "#net/model/host-networks.ts";
 import { addressKey, MAIN_TABLE } from "#net/model/host-state.ts";
-import { mark, shimName, vlanOf } from "#net/model/ifname.ts";
+import { bridgeName, mark, shimName, vlanOf } from "#net/model/ifname.ts";
 import { deriveMac } from "#net/model/mac.ts";
 import type { NetworkOnHost, PlanNetwork } from "#net/plan/drivers/driver.ts";
+import { wantVeth } from "#net/plan/drivers/veth.ts";
 import { type Target, targetNamespace, wantAddress, wantLink, wantRoute } from "#net/plan/target.ts";
 
 type Kind = { readonly kind: "macvlan" | "ipvlan"; readonly mode: string; readonly mtuBytes: number };
@@ -25,7 +26,25 @@ const kindOf = ({ driver, options }: HostNetwork): Kind => {
   return { kind: "ipvlan", mode: flag === "bridge" ? mode : `${mode} ${flag}`, mtuBytes };
 };
 
+/**
+ * Without a parent, containers reach only each other. Docker makes a dummy link the parent, which not all kernels have. An
+ * internal bridge without addresses does the same.
+ */
+const planWithoutParent: PlanNetwork = ({ network, attachments }, target) => {
+  const name = bridgeName(network.id, network.name);
+  const mtuBytes = kindOf(network).mtuBytes || 1500;
+  const link = { name, mac: deriveMac(network.id), mtuBytes, alias: mark(network.id) };
+  wantLink(targetNamespace(target, ""), { ...link, kind: "bridge", master: "", isolated: false });
+  const isolated = !connectsContainers(network.options) && !isRoutedByParent(network.options);
+  for (const { container, attachment } of attachments) {
+    const mac = attachment.mac || deriveMac(`${container.taskId} ${network.id}`);
+    wantVeth(target, { container, attachment: { ...attachment, mac } }, { ns: "", bridge: name, mtuBytes, isolated });
+  }
+  return { link: name, prefixes: [], internal: true };
+};
+
 export const planMacvlan: PlanNetwork = (on, target) => {
+  if (on.network.parent === "") return planWithoutParent(on, target);
   const { network, attachments, mtuOfLink } = on;
   const { kind, mode, mtuBytes: asked } = kindOf(network);
   const lower = network.parent;
