@@ -108,7 +108,9 @@ describe("cgroup v2", () => {
         mkdirSync(join(root, controller, group), { recursive: true });
         writeFileSync(join(root, controller, group, file), text);
       }
+      if (version === 1) writeFileSync(join(root, "cpuacct", group, "cpuacct.usage_percpu"), "7000 0 \n");
       expect(cpuDetails({ version, root }, group)).to.deep.equal({
+        perCpuUs: version === 1 ? [7, 0] : [],
         userUs: 30_000,
         systemUs: 20_000,
         periods: 9,

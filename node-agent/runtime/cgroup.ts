@@ -208,10 +208,13 @@ export const cpuDetails = (layout: CgroupLayout, path: string): CpuDetails => {
       userUs: field(cpu, "user_usec"),
       systemUs: field(cpu, "system_usec"),
       throttledUs: field(cpu, "throttled_usec"),
+      perCpuUs: [],
       ...periods,
     };
   const ticks = read(layout, "cpuacct", path, "cpuacct.stat");
+  const perCpuNs = read(layout, "cpuacct", path, "cpuacct.usage_percpu")?.match(/\d+/g) ?? [];
   return {
+    perCpuUs: perCpuNs.map((ns) => Math.round(Number(ns) / 1_000)),
     userUs: field(ticks, "user") * TICK_US,
     systemUs: field(ticks, "system") * TICK_US,
     throttledUs: Math.round(field(cpu, "throttled_time") / 1_000),

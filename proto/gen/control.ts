@@ -1439,6 +1439,8 @@ export interface CpuDetails {
   /** in which it has reached the limit */
   throttledPeriods: number;
   throttledUs: number;
+  /** only with cgroup v1 */
+  perCpuUs: number[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -17499,7 +17501,7 @@ export const Usage: MessageFns<Usage> = {
 };
 
 function createBaseCpuDetails(): CpuDetails {
-  return { userUs: 0, systemUs: 0, periods: 0, throttledPeriods: 0, throttledUs: 0 };
+  return { userUs: 0, systemUs: 0, periods: 0, throttledPeriods: 0, throttledUs: 0, perCpuUs: [] };
 }
 
 export const CpuDetails: MessageFns<CpuDetails> = {
@@ -17518,6 +17520,13 @@ export const CpuDetails: MessageFns<CpuDetails> = {
     }
     if (message.throttledUs !== 0) {
       writer.uint32(40).uint64(message.throttledUs);
+    }
+    if (message.perCpuUs.length !== 0) {
+      writer.uint32(50).fork();
+      for (const v of message.perCpuUs) {
+        writer.uint64(v);
+      }
+      writer.join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -17583,6 +17592,24 @@ export const CpuDetails: MessageFns<CpuDetails> = {
             message.throttledUs = longToNumber(reader.uint64());
             continue;
           }
+          case 6: {
+            if (tag === 48) {
+              message.perCpuUs.push(longToNumber(reader.uint64()));
+
+              continue;
+            }
+
+            if (tag === 50) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.perCpuUs.push(longToNumber(reader.uint64()));
+              }
+
+              continue;
+            }
+
+            break;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -17617,6 +17644,7 @@ export const CpuDetails: MessageFns<CpuDetails> = {
     message.periods = object.periods ?? 0;
     message.throttledPeriods = object.throttledPeriods ?? 0;
     message.throttledUs = object.throttledUs ?? 0;
+    message.perCpuUs = object.perCpuUs?.map((e) => e) || [];
     return message;
   },
 };
