@@ -16,9 +16,9 @@ export const planOf = (request: DeployStackRequest, actions: readonly StackActio
   const plan = { actions: changes, planId: "" };
   const digest = createHash("sha256")
     .update(DeployStackRequest.encode({ ...request, planId: "" }).finish())
-    .update(DeployStackResponse.encode(plan).finish())
+    .update(DeployStackResponse.encode({ ...plan, warnings: [] }).finish())
     .digest("hex");
-  return { actions: [...actions], planId: digest.slice(0, ID_LENGTH) };
+  return { actions: [...actions], warnings: [], planId: digest.slice(0, ID_LENGTH) };
 };
 
 /** Throws TswarmError `conflict` if the request names another plan. */

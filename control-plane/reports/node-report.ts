@@ -225,7 +225,14 @@ class Reader {
 
 const isDigest = (text: string): boolean => text.length <= 256 && DIGEST.test(text);
 
-const readImage = ({ digest, names, sizeBytes, indexDigests, pulledNames }: NodeImage): NodeImage | undefined => {
+const readImage = ({
+  digest,
+  names,
+  sizeBytes,
+  indexDigests,
+  pulledNames,
+  pushedNames,
+}: NodeImage): NodeImage | undefined => {
   if (!isDigest(digest) || !Number.isSafeInteger(sizeBytes) || sizeBytes < 0) return undefined;
   const accepted = names.slice(0, 64).filter((name) => name.length <= 512 && WORD.test(name));
   return {
@@ -234,6 +241,7 @@ const readImage = ({ digest, names, sizeBytes, indexDigests, pulledNames }: Node
     sizeBytes,
     indexDigests: indexDigests.slice(0, 16).filter(isDigest),
     pulledNames: accepted.filter((name) => pulledNames.includes(name)),
+    pushedNames: accepted.filter((name) => pushedNames.includes(name)),
   };
 };
 
@@ -307,6 +315,7 @@ export const acceptDescription = (given: NodeDescription): AcceptedDescription =
     images: read.list("images", given.images, MAX_REPORTED.images, readImage),
     routes: read.list("routes", given.routes, 1_000, readRoute).filter((route) => !isDefaultRoute(route)),
     addresses: read.list("addresses", given.addresses, 2_000, readRoute),
+    volumeOwners: [],
     capabilities: read.map("capabilities", given.capabilities, 256, (reason) => oneLine(reason, 512)),
     hostPorts: read.list("hostPorts", given.hostPorts, 1_000, readHostPort),
     portErrors: read.list("portErrors", given.portErrors, 200, (error) => oneLine(error, 512)),

@@ -76,6 +76,7 @@ export const describeNode = ({
     // Managers keep networks out of the default transit range by themselves.
     routes: hostRoutes(null, networking.isOwn).concat(config.transitRange ?? []),
     addresses: [...networking.addresses()],
+    volumeOwners: [],
     capabilities: { ...networking.capabilities },
     hostPorts: hostPorts(containers),
     portErrors: [...networking.portErrors()],

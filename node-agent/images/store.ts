@@ -289,6 +289,7 @@ const describeImage = (index: ImageIndex, image: IndexedImage): NodeImage =>
     sizeBytes: sizeOf(index, image),
     indexDigests: [...image.indexes],
     pulledNames: [...image.pulled],
+    pushedNames: image.names.filter((name) => image.pushed?.includes(name)),
   });
 
 /** Selects the wanted image, which gets the wanted names. */

@@ -577,6 +577,20 @@ export interface FollowServiceRequest {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
+/** Looks for an image on the nodes, as for a service. No registry is asked. `copy`: the caller's node gets the image. */
+export interface FindImageRequest {
+  image: string;
+  copy: boolean;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** `is_loaded`: services use this image, whatever a registry has under its name. */
+export interface FindImageResponse {
+  digest: string;
+  isLoaded: boolean;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
 export interface RemoveServiceRequest {
   ref: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
@@ -695,7 +709,11 @@ export interface Volume {
     | number
     | undefined;
   /** why the node can't read the volume's options and labels */
-  error?: string | undefined;
+  error?:
+    | string
+    | undefined;
+  /** the replicas whose data it has, such as "db.2" */
+  owners: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -778,6 +796,7 @@ export interface DeployStackRequest {
 export interface DeployStackResponse {
   actions: StackAction[];
   planId: string;
+  warnings: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -7633,6 +7652,180 @@ export const FollowServiceRequest: MessageFns<FollowServiceRequest> = {
   },
 };
 
+function createBaseFindImageRequest(): FindImageRequest {
+  return { image: "", copy: false };
+}
+
+export const FindImageRequest: MessageFns<FindImageRequest> = {
+  encode(message: FindImageRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.image !== "") {
+      writer.uint32(10).string(message.image);
+    }
+    if (message.copy !== false) {
+      writer.uint32(16).bool(message.copy);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): FindImageRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseFindImageRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.image = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.copy = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<FindImageRequest>): FindImageRequest {
+    return FindImageRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<FindImageRequest>): FindImageRequest {
+    const message = createBaseFindImageRequest();
+    message.image = object.image ?? "";
+    message.copy = object.copy ?? false;
+    return message;
+  },
+};
+
+function createBaseFindImageResponse(): FindImageResponse {
+  return { digest: "", isLoaded: false };
+}
+
+export const FindImageResponse: MessageFns<FindImageResponse> = {
+  encode(message: FindImageResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.digest !== "") {
+      writer.uint32(10).string(message.digest);
+    }
+    if (message.isLoaded !== false) {
+      writer.uint32(16).bool(message.isLoaded);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): FindImageResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseFindImageResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.digest = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.isLoaded = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<FindImageResponse>): FindImageResponse {
+    return FindImageResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<FindImageResponse>): FindImageResponse {
+    const message = createBaseFindImageResponse();
+    message.digest = object.digest ?? "";
+    message.isLoaded = object.isLoaded ?? false;
+    return message;
+  },
+};
+
 function createBaseRemoveServiceRequest(): RemoveServiceRequest {
   return { ref: "" };
 }
@@ -9092,7 +9285,17 @@ export const RotateFileResponse: MessageFns<RotateFileResponse> = {
 };
 
 function createBaseVolume(): Volume {
-  return { name: "", nodeId: "", hostname: "", driverOpts: {}, labels: {}, createdAt: 0, mountpoint: "", tasks: [] };
+  return {
+    name: "",
+    nodeId: "",
+    hostname: "",
+    driverOpts: {},
+    labels: {},
+    createdAt: 0,
+    mountpoint: "",
+    tasks: [],
+    owners: [],
+  };
 }
 
 export const Volume: MessageFns<Volume> = {
@@ -9126,6 +9329,9 @@ export const Volume: MessageFns<Volume> = {
     }
     if (message.error !== undefined) {
       writer.uint32(82).string(message.error);
+    }
+    for (const v of message.owners) {
+      writer.uint32(90).string(v!);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -9237,6 +9443,14 @@ export const Volume: MessageFns<Volume> = {
             message.error = reader.string();
             continue;
           }
+          case 11: {
+            if (tag !== 90) {
+              break;
+            }
+
+            message.owners.push(reader.string());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -9292,6 +9506,7 @@ export const Volume: MessageFns<Volume> = {
     message.tasks = object.tasks?.map((e) => e) || [];
     message.sizeBytes = object.sizeBytes ?? undefined;
     message.error = object.error ?? undefined;
+    message.owners = object.owners?.map((e) => e) || [];
     return message;
   },
 };
@@ -10340,7 +10555,7 @@ export const DeployStackRequest: MessageFns<DeployStackRequest> = {
 };
 
 function createBaseDeployStackResponse(): DeployStackResponse {
-  return { actions: [], planId: "" };
+  return { actions: [], planId: "", warnings: [] };
 }
 
 export const DeployStackResponse: MessageFns<DeployStackResponse> = {
@@ -10350,6 +10565,9 @@ export const DeployStackResponse: MessageFns<DeployStackResponse> = {
     }
     if (message.planId !== "") {
       writer.uint32(18).string(message.planId);
+    }
+    for (const v of message.warnings) {
+      writer.uint32(26).string(v!);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -10391,6 +10609,14 @@ export const DeployStackResponse: MessageFns<DeployStackResponse> = {
             message.planId = reader.string();
             continue;
           }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.warnings.push(reader.string());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -10422,6 +10648,7 @@ export const DeployStackResponse: MessageFns<DeployStackResponse> = {
     const message = createBaseDeployStackResponse();
     message.actions = object.actions?.map((e) => StackAction.fromPartial(e)) || [];
     message.planId = object.planId ?? "";
+    message.warnings = object.warnings?.map((e) => e) || [];
     return message;
   },
 };

@@ -40,6 +40,7 @@ import {
   NodeSpec,
   PlatformList,
   PortConfig,
+  PullPolicy,
   Task,
   TaskStatus,
 } from "./types.ts";
@@ -368,7 +369,17 @@ export interface StreamRequest {
     | { $case: "files"; value: AgentFilesRequest }
     | { $case: "disk"; value: DiskRequest }
     | { $case: "describe"; value: AgentDescribeRequest }
+    | { $case: "prefetch"; value: PrefetchRequest }
     | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** The agent gets an image as it would for a task, and answers with `done`. `auth`: as in ResolveImageRequest. */
+export interface PrefetchRequest {
+  image: string;
+  imageDigest: string;
+  pullPolicy: PullPolicy;
+  auth: Buffer;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -3627,6 +3638,9 @@ export const StreamRequest: MessageFns<StreamRequest> = {
       case "describe":
         AgentDescribeRequest.encode(message.request.value, writer.uint32(114).fork()).join();
         break;
+      case "prefetch":
+        PrefetchRequest.encode(message.request.value, writer.uint32(122).fork()).join();
+        break;
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -3764,6 +3778,14 @@ export const StreamRequest: MessageFns<StreamRequest> = {
             message.request = { $case: "describe", value: AgentDescribeRequest.decode(reader, reader.uint32()) };
             continue;
           }
+          case 15: {
+            if (tag !== 122) {
+              break;
+            }
+
+            message.request = { $case: "prefetch", value: PrefetchRequest.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3873,7 +3895,124 @@ export const StreamRequest: MessageFns<StreamRequest> = {
         }
         break;
       }
+      case "prefetch": {
+        if (object.request?.value !== undefined && object.request?.value !== null) {
+          message.request = { $case: "prefetch", value: PrefetchRequest.fromPartial(object.request.value) };
+        }
+        break;
+      }
     }
+    return message;
+  },
+};
+
+function createBasePrefetchRequest(): PrefetchRequest {
+  return { image: "", imageDigest: "", pullPolicy: 0, auth: Buffer.alloc(0) };
+}
+
+export const PrefetchRequest: MessageFns<PrefetchRequest> = {
+  encode(message: PrefetchRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.image !== "") {
+      writer.uint32(10).string(message.image);
+    }
+    if (message.imageDigest !== "") {
+      writer.uint32(18).string(message.imageDigest);
+    }
+    if (message.pullPolicy !== 0) {
+      writer.uint32(24).int32(message.pullPolicy);
+    }
+    if (message.auth.length !== 0) {
+      writer.uint32(34).bytes(message.auth);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PrefetchRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePrefetchRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.image = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.imageDigest = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.pullPolicy = reader.int32() as any;
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.auth = Buffer.from(reader.bytes());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<PrefetchRequest>): PrefetchRequest {
+    return PrefetchRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<PrefetchRequest>): PrefetchRequest {
+    const message = createBasePrefetchRequest();
+    message.image = object.image ?? "";
+    message.imageDigest = object.imageDigest ?? "";
+    message.pullPolicy = object.pullPolicy ?? 0;
+    message.auth = object.auth ?? Buffer.alloc(0);
     return message;
   },
 };

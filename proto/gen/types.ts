@@ -336,6 +336,7 @@ export interface NodeDescription {
    * Empty: unknown, as with earlier versions
    */
   addresses: string[];
+  volumeOwners: VolumeOwner[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -354,6 +355,15 @@ export interface NodeDescription_CapabilitiesEntry {
 export interface NodeDescription_VolumeUsesEntry {
   key: string;
   value: number;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** A replica whose data is in a volume of a node. It outlasts the service. */
+export interface VolumeOwner {
+  volume: string;
+  /** name */
+  service: string;
+  slot: number;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -410,6 +420,8 @@ export interface NodeImage {
   indexDigests: string[];
   /** those of the names that were pulled from a registry */
   pulledNames: string[];
+  /** those under which it was pushed to a registry */
+  pushedNames: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -600,7 +612,14 @@ export interface Mount {
   /** of an image: like that of the container, see ContainerSpec */
   imageDigest: string;
   /** of a volume: the Engine API has chosen its name. `rm --volumes` and `--rm` remove it with its last container */
-  anonymous?: boolean | undefined;
+  anonymous?:
+    | boolean
+    | undefined;
+  /**
+   * Of a bind mount, about the filesystems below its source. Absent: they are included, and `read_only` applies to them if the
+   * kernel can do that. disabled: they are left out. writable: `read_only` does not apply. readonly: it must apply
+   */
+  recursive?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1097,7 +1116,11 @@ export interface Service {
    * It has a port in mode ingress whose number is published on another address too. Its ports with `host_ip` then claim
    * only that address. Otherwise they claim the number, as in earlier versions.
    */
-  portsByAddress?: boolean | undefined;
+  portsByAddress?:
+    | boolean
+    | undefined;
+  /** Those lists of platforms in `spec` and `previous_spec` that come from the image, and change with it. */
+  imagePlatforms: PlatformList[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1153,7 +1176,11 @@ export interface TaskStatus {
   /** The container ended because its node was restarted, such as after a power loss. In TASK_STARTING: its node shuts down. */
   nodeRestarted: boolean;
   /** replaces `attempts` and `attempts_since` of the task after the agent has restarted it without the managers */
-  attempts: RestartAttempts | undefined;
+  attempts:
+    | RestartAttempts
+    | undefined;
+  /** about a task that runs nevertheless, such as one that shares a replica's volume */
+  warning?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -2109,6 +2136,7 @@ function createBaseNodeDescription(): NodeDescription {
     encryptionKeys: [],
     volumeUses: {},
     addresses: [],
+    volumeOwners: [],
   };
 }
 
@@ -2176,6 +2204,9 @@ export const NodeDescription: MessageFns<NodeDescription> = {
     }
     for (const v of message.addresses) {
       writer.uint32(194).string(v!);
+    }
+    for (const v of message.volumeOwners) {
+      VolumeOwner.encode(v!, writer.uint32(202).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -2378,6 +2409,14 @@ export const NodeDescription: MessageFns<NodeDescription> = {
             message.addresses.push(reader.string());
             continue;
           }
+          case 25: {
+            if (tag !== 202) {
+              break;
+            }
+
+            message.volumeOwners.push(VolumeOwner.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2458,6 +2497,7 @@ export const NodeDescription: MessageFns<NodeDescription> = {
       : undefined;
     message.addressMissing = object.addressMissing ?? undefined;
     message.addresses = object.addresses?.map((e) => e) || [];
+    message.volumeOwners = object.volumeOwners?.map((e) => VolumeOwner.fromPartial(e)) || [];
     return message;
   },
 };
@@ -2719,6 +2759,105 @@ export const NodeDescription_VolumeUsesEntry: MessageFns<NodeDescription_VolumeU
     const message = createBaseNodeDescription_VolumeUsesEntry();
     message.key = object.key ?? "";
     message.value = object.value ?? 0;
+    return message;
+  },
+};
+
+function createBaseVolumeOwner(): VolumeOwner {
+  return { volume: "", service: "", slot: 0 };
+}
+
+export const VolumeOwner: MessageFns<VolumeOwner> = {
+  encode(message: VolumeOwner, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.volume !== "") {
+      writer.uint32(10).string(message.volume);
+    }
+    if (message.service !== "") {
+      writer.uint32(18).string(message.service);
+    }
+    if (message.slot !== 0) {
+      writer.uint32(24).uint32(message.slot);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): VolumeOwner {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseVolumeOwner();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.volume = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.service = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.slot = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<VolumeOwner>): VolumeOwner {
+    return VolumeOwner.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<VolumeOwner>): VolumeOwner {
+    const message = createBaseVolumeOwner();
+    message.volume = object.volume ?? "";
+    message.service = object.service ?? "";
+    message.slot = object.slot ?? 0;
     return message;
   },
 };
@@ -3168,7 +3307,7 @@ export const HostPort: MessageFns<HostPort> = {
 };
 
 function createBaseNodeImage(): NodeImage {
-  return { digest: "", names: [], sizeBytes: 0, indexDigests: [], pulledNames: [] };
+  return { digest: "", names: [], sizeBytes: 0, indexDigests: [], pulledNames: [], pushedNames: [] };
 }
 
 export const NodeImage: MessageFns<NodeImage> = {
@@ -3187,6 +3326,9 @@ export const NodeImage: MessageFns<NodeImage> = {
     }
     for (const v of message.pulledNames) {
       writer.uint32(42).string(v!);
+    }
+    for (const v of message.pushedNames) {
+      writer.uint32(50).string(v!);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -3252,6 +3394,14 @@ export const NodeImage: MessageFns<NodeImage> = {
             message.pulledNames.push(reader.string());
             continue;
           }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.pushedNames.push(reader.string());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3286,6 +3436,7 @@ export const NodeImage: MessageFns<NodeImage> = {
     message.sizeBytes = object.sizeBytes ?? 0;
     message.indexDigests = object.indexDigests?.map((e) => e) || [];
     message.pulledNames = object.pulledNames?.map((e) => e) || [];
+    message.pushedNames = object.pushedNames?.map((e) => e) || [];
     return message;
   },
 };
@@ -5050,6 +5201,9 @@ export const Mount: MessageFns<Mount> = {
     if (message.anonymous !== undefined) {
       writer.uint32(112).bool(message.anonymous);
     }
+    if (message.recursive !== undefined) {
+      writer.uint32(122).string(message.recursive);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -5192,6 +5346,14 @@ export const Mount: MessageFns<Mount> = {
             message.anonymous = reader.bool();
             continue;
           }
+          case 15: {
+            if (tag !== 122) {
+              break;
+            }
+
+            message.recursive = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5251,6 +5413,7 @@ export const Mount: MessageFns<Mount> = {
     message.createSource = object.createSource ?? false;
     message.imageDigest = object.imageDigest ?? "";
     message.anonymous = object.anonymous ?? undefined;
+    message.recursive = object.recursive ?? undefined;
     return message;
   },
 };
@@ -10182,6 +10345,7 @@ function createBaseService(): Service {
     waitsFor: "",
     blocked: false,
     runs: undefined,
+    imagePlatforms: [],
   };
 }
 
@@ -10225,6 +10389,9 @@ export const Service: MessageFns<Service> = {
     }
     if (message.portsByAddress !== undefined) {
       writer.uint32(104).bool(message.portsByAddress);
+    }
+    for (const v of message.imagePlatforms) {
+      PlatformList.encode(v!, writer.uint32(114).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -10354,6 +10521,14 @@ export const Service: MessageFns<Service> = {
             message.portsByAddress = reader.bool();
             continue;
           }
+          case 14: {
+            if (tag !== 114) {
+              break;
+            }
+
+            message.imagePlatforms.push(PlatformList.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -10402,6 +10577,7 @@ export const Service: MessageFns<Service> = {
     message.blocked = object.blocked ?? false;
     message.runs = (object.runs !== undefined && object.runs !== null) ? JobRuns.fromPartial(object.runs) : undefined;
     message.portsByAddress = object.portsByAddress ?? undefined;
+    message.imagePlatforms = object.imagePlatforms?.map((e) => PlatformList.fromPartial(e)) || [];
     return message;
   },
 };
@@ -10671,6 +10847,9 @@ export const TaskStatus: MessageFns<TaskStatus> = {
     if (message.attempts !== undefined) {
       RestartAttempts.encode(message.attempts, writer.uint32(146).fork()).join();
     }
+    if (message.warning !== undefined) {
+      writer.uint32(162).string(message.warning);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -10839,6 +11018,14 @@ export const TaskStatus: MessageFns<TaskStatus> = {
             message.attempts = RestartAttempts.decode(reader, reader.uint32());
             continue;
           }
+          case 20: {
+            if (tag !== 162) {
+              break;
+            }
+
+            message.warning = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -10890,6 +11077,7 @@ export const TaskStatus: MessageFns<TaskStatus> = {
     message.attempts = (object.attempts !== undefined && object.attempts !== null)
       ? RestartAttempts.fromPartial(object.attempts)
       : undefined;
+    message.warning = object.warning ?? undefined;
     return message;
   },
 };

@@ -6,6 +6,7 @@ import { CLUSTER_VERSION } from "#proto/versions.ts";
 
 /** A valid description. Every field is set, and every list has an item. */
 export const HONEST: NodeDescription = {
+  volumeOwners: [],
   hostname: "alpha",
   os: "linux",
   arch: "amd64",
@@ -21,6 +22,7 @@ export const HONEST: NodeDescription = {
       sizeBytes: 1000,
       indexDigests: ["sha256:5678"],
       pulledNames: ["localhost/web:1"],
+      pushedNames: ["localhost/web:1"],
     },
   ],
   routes: ["192.0.2.0/24"],
