@@ -6,7 +6,7 @@ import type { Issues } from "./issues.ts";
 import { isGlobal } from "./policies.ts";
 
 /** As long as the name of a container, which Compose adds as an alias. */
-const ALIAS = /^[a-zA-Z0-9]([a-zA-Z0-9_.-]{0,253}[a-zA-Z0-9])?$/;
+export const ALIAS = /^[a-zA-Z0-9]([a-zA-Z0-9_.-]{0,253}[a-zA-Z0-9])?$/;
 /**
  * At most 15 characters (IFNAMSIZ of linux/if.h includes the final zero). dev_valid_name in the kernel's net/core/dev.c
  * accepts more characters, but those would need quotes in a shell.

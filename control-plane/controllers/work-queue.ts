@@ -29,6 +29,7 @@ const isUnplaced = (task: Task): boolean => observed(task) < TaskState.TASK_ASSI
 /** Checks whether a change of a task can affect the orchestrator. Most status reports don't. */
 const isRelevant = (before: Task, after: Task): boolean =>
   observed(before) !== observed(after) ||
+  Boolean(before.status?.startedAt) !== Boolean(after.status?.startedAt) ||
   before.desiredState !== after.desiredState ||
   before.nodeId !== after.nodeId ||
   before.moveTo !== after.moveTo ||

@@ -86,7 +86,10 @@ const readable = (nameOf: NetworkNames, spec: ServiceSpec, other: ServiceSpec): 
 };
 
 const dependency: Describe<Dependency> = {
-  render: ({ service, completed }) => (completed ? `${service} (completed)` : service),
+  render: ({ service, completed, started }) => {
+    if (completed) return `${service} (completed)`;
+    return started ? `${service} (started)` : service;
+  },
 };
 
 /**

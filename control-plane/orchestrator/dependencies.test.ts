@@ -1,7 +1,7 @@
 import { expect } from "chai";
 import { isRunning } from "#control-plane/state/task-life.ts";
 import { RolloutPhase } from "#proto/gen/control.ts";
-import { Dependency, RestartCondition, type Task } from "#proto/gen/types.ts";
+import { Dependency, RestartCondition, type Task, TaskState } from "#proto/gen/types.ts";
 import { rolloutOf } from "./rollout.ts";
 import { createFakeCluster, type FakeCluster, makeSpec, setSpec } from "./testing/fake-cluster.ts";
 
@@ -37,6 +37,23 @@ describe("a service that depends on another one", () => {
     expect(reasons).to.deep.equal([{ error: "waits for db to run", slots: 2 }]);
     cluster.settle(SOON_MS);
     expect([running(cluster, "db"), running(cluster, "web"), waitsFor(cluster)]).to.deep.equal([3, 2, ""]);
+  });
+
+  it("can wait only until the containers of the other have started", () => {
+    const cluster = createFakeCluster(1, 3);
+    deploy(cluster, "db", 1);
+    deploy(cluster, "web", 1, [{ service: "db", started: true }]);
+    deploy(cluster, "api", 1, [{ service: "db" }]);
+    cluster.control();
+    const tasksAfter = (startedAt: number): number[] => {
+      const task = cluster.tasks("db")[0]!;
+      const status = { ...task.status!, state: TaskState.TASK_STARTING, startedAt };
+      cluster.commit((tx) => tx.put("task", { ...task, status }));
+      cluster.control();
+      return [cluster.tasks("web").length, cluster.tasks("api").length];
+    };
+    expect(tasksAfter(0)).to.deep.equal([0, 0]);
+    expect(tasksAfter(1)).to.deep.equal([1, 0]);
   });
 
   it("keeps running and can be scaled after the other has failed", () => {

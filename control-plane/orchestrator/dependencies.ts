@@ -1,4 +1,4 @@
-// Holds back the first tasks of a service until the services that it depends on run or have completed. An update waits only
+// Holds back the first tasks of a service until the services that it depends on start, run or complete. An update waits only
 // for jobs, which may prepare what the new version needs, such as the schema of a database. Running tasks are never stopped
 // because of a dependency that fails later.
 
@@ -10,18 +10,22 @@ import type { TaskPass } from "./pass.ts";
 import { isOutdated, type Slot, slotsOf } from "./slot.ts";
 
 const hasSucceeded = (slot: Slot): boolean => slot.current.some((task) => observed(task) === TaskState.TASK_COMPLETE);
+/** As in Compose, it does not matter whether the container is healthy, or has ended since. */
+const hasStarted = (slot: Slot): boolean => slot.current.some(({ status }) => (status?.startedAt ?? 0) > 0);
 /** After an update, the slot gets another task. */
 const hasFailed = (slot: Slot): boolean => slot.finished && !isOutdated(slot) && !hasSucceeded(slot);
 
 type Obstacle = { readonly text: string; readonly isFinal: boolean };
 
 /** Why the tasks can't start yet, such as "db to run". Undefined if there is no need to wait. */
-const obstacleOf = (tx: ReadTx, { service: name, completed, optional }: Dependency): Obstacle | undefined => {
+const obstacleOf = (tx: ReadTx, { service: name, completed, started, optional }: Dependency): Obstacle | undefined => {
   const failure = (text: string): Obstacle | undefined => (optional ? undefined : { text, isFinal: true });
   const service = tx.serviceByName(name);
   if (service === undefined || service.pendingDelete) return failure(`${name}, which does not exist`);
   const slots = [...slotsOf({ tx, service }, tx.tasksOfService(service.id)).values()];
-  const ready = slots.filter((slot) => hasSucceeded(slot) || (!completed && slot.live.some(isRunning)));
+  const ready = slots.filter(
+    (slot) => hasSucceeded(slot) || (started && hasStarted(slot)) || (!completed && slot.live.some(isRunning)),
+  );
   if (ready.length >= wantedSlots(tx, service, slots)) return undefined;
   if (slots.some(hasFailed)) return failure(`${name}, which has failed`);
   if (service.blocked) return failure(`${name}, which can't start`);

@@ -6,6 +6,7 @@
 
 import { type Candidate, candidateOf, failingNodes, reserve } from "#control-plane/scheduler/candidate.ts";
 import { countingFilters, type Filter, fixedFilters, type Wanted } from "#control-plane/scheduler/filters.ts";
+import { nodeGroupOf } from "#control-plane/scheduler/same-node.ts";
 import { reasons, requirementsOf } from "#control-plane/scheduler/schedule.ts";
 import { meshPorts } from "#control-plane/state/keys.ts";
 import { isDrained, isLive, isLost, isRunning } from "#control-plane/state/task-life.ts";
@@ -123,9 +124,11 @@ const isOpen = ({ spec, status }: Node): boolean =>
   status?.state === NodeState.NODE_READY && (spec?.availability ?? NodeAvailability.ACTIVE) <= NodeAvailability.ACTIVE;
 
 /** Why no task of the service moves. Undefined if they can. */
-const whyFixed = (service: Service): string | undefined => {
+const whyFixed = (tx: ReadTx, service: Service): string | undefined => {
   if (isGlobal(service.spec)) return "global services have a task on each node";
   if (isJob(service.spec)) return "the tasks of jobs do not move";
+  const tied = nodeGroupOf(tx, service.id);
+  if (tied !== undefined) return `the services of network ${tied.networks} must share a node`;
   return isUpdating(service) ? "the update of the service has not been completed" : undefined;
 };
 
@@ -161,7 +164,7 @@ const branchesOf = ({ preferences }: Pick<Group, "preferences">, node: Node): st
 
 const groupOf = (tx: ReadTx, service: Service, now: number): Group | undefined => {
   const spec = service.spec?.task;
-  if (spec === undefined || service.pendingDelete || whyFixed(service) !== undefined) return undefined;
+  if (spec === undefined || service.pendingDelete || whyFixed(tx, service) !== undefined) return undefined;
   const tasks = tx.tasksOfService(service.id);
   const group: Group = {
     service,
@@ -274,7 +277,7 @@ const staysOn = (
   for (const task of tx.tasksOfNode(node.id)) {
     const service = tx.get("service", task.serviceId);
     if (!isLive(task)) continue;
-    const reason = service === undefined ? "standalone containers do not move" : whyFixed(service);
+    const reason = service === undefined ? "standalone containers do not move" : whyFixed(tx, service);
     const why = reason ?? whyTaskStays(task);
     if (why !== undefined) note(service, why, 1);
   }

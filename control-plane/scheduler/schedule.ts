@@ -12,6 +12,7 @@ import { nodesWithSameBridge } from "./bridge-names.ts";
 import { type Candidate, candidateOf, countForService, hash, reserve } from "./candidate.ts";
 import { Candidates } from "./candidates.ts";
 import { available, countingFilters, type Filter, fixedFilters, missingImages, type Wanted } from "./filters.ts";
+import { type NodeGroup, nodeGroupOf, nodesOfGroup } from "./same-node.ts";
 import { spread } from "./spread.ts";
 import { hasVolumes, nodesWithData } from "./volumes.ts";
 
@@ -41,15 +42,21 @@ export const schedule = (
   }
   if (waiting.length === 0) return [];
   const nodes = known.in(tx, only);
+  const services = new Set(waiting.map(({ serviceId }) => serviceId));
+  const tied = new Map([...services].map((id) => [id, nodeGroupOf(tx, id)]));
   const groups = Map.groupBy(waiting, (task) =>
-    task.serviceId === "" || task.fixedNodeId !== "" || task.moveTo !== "" || hasVolumes(task)
+    task.serviceId === "" ||
+    task.fixedNodeId !== "" ||
+    task.moveTo !== "" ||
+    hasVolumes(task) ||
+    tied.get(task.serviceId)
       ? `task/${task.id}`
       : `${task.serviceId}/${task.specVersion}/${JSON.stringify(task.ports)}`,
   );
   const left = new Set(waiting.map(({ id }) => id));
   for (const group of groups.values()) {
     countForService(known.byId, tx, group[0]!, ctx.now);
-    const allowed = allowedNodes(tx, group[0]!, nodes);
+    const allowed = withGroup(tx, allowedNodes(tx, group[0]!, nodes), tied.get(group[0]!.serviceId));
     for (const id of placeGroup(tx, ctx, allowed, group, (taskId, nodeId) => known.placed(taskId, nodeId))) {
       left.delete(id);
       if (isOver?.()) return [...left];
@@ -76,6 +83,13 @@ const allowedNodes = (tx: Tx, task: Task, nodes: readonly Candidate[]): Allowed 
   if (data === undefined) return { nodes, because: "" };
   const hosts = data.nodes.map(({ node }) => node.description?.hostname || node.id).join(", ");
   return { nodes: data.nodes, because: `the data of volume ${data.names.join(", ")} is on ${hosts}: ` };
+};
+
+const withGroup = (tx: Tx, allowed: Allowed, group: NodeGroup | undefined): Allowed => {
+  if (group === undefined) return allowed;
+  const nodes = nodesOfGroup(tx, group, allowed.nodes);
+  if (nodes.length === allowed.nodes.length) return allowed;
+  return { nodes, because: `${allowed.because}the services of network ${group.networks} must share a node: ` };
 };
 
 /** The networks of tasks with this spec. `isPublished`: they are also on the ingress network. */

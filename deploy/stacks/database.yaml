@@ -18,7 +18,8 @@ services:
     image: localhost/cache:1
     command: redis-cli -e -h db SET schema 1
     networks: [backend]
-    depends_on: [db]
+    depends_on:
+      db: { condition: service_healthy }
     restart: on-failure:5
 
   db:

@@ -22,7 +22,8 @@ services:
           echo "done: $$job"
           redis-cli -e -h queue LREM running 1 "$$job" >/dev/null
         done
-    depends_on: [queue]
+    depends_on:
+      queue: { condition: service_healthy }
     stop_grace_period: 1s
     deploy:
       replicas: 2

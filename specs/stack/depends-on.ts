@@ -6,14 +6,21 @@ import { addIssue, entries, fields, flag, isNothing, items, oneOf, text, type Va
 /** A dependency with the key of the other service in the file. */
 export type KeyedDependency = Omit<Dependency, "service"> & { readonly key: string; readonly at: Value };
 
-/** A task runs only if it is healthy, so the first two conditions are equal. */
-const CONDITIONS = { service_started: false, service_healthy: false, service_completed_successfully: true };
+type Condition = Pick<Dependency, "completed" | "started">;
 
-const settingsOf = (at: Value): Pick<Dependency, "completed" | "optional"> => {
+export const STARTED: Condition = { completed: false, started: true };
+const CONDITIONS: Readonly<Record<string, Condition>> = {
+  service_started: STARTED,
+  // A task runs only if it is healthy.
+  service_healthy: { completed: false },
+  service_completed_successfully: { completed: true },
+};
+
+const settingsOf = (at: Value): Omit<Dependency, "service"> => {
   const { condition, required, restart } = fields(at, DEPENDENCY);
   if (flag(restart)) at.found.ignored.add("restart of depends_on");
   return {
-    completed: oneOf<boolean>(condition, CONDITIONS, false),
+    ...oneOf(condition, CONDITIONS, STARTED),
     optional: !isNothing(required) && !flag(required),
   };
 };
@@ -22,7 +29,7 @@ const settingsOf = (at: Value): Pick<Dependency, "completed" | "optional"> => {
 export const dependsOn = (value: Value | undefined): KeyedDependency[] =>
   value?.node.kind === "mapping"
     ? entries(value).map(([key, at]) => ({ key, at, ...settingsOf(at) }))
-    : items(value).map((at) => ({ key: text(at), at, completed: false, optional: false }));
+    : items(value).map((at) => ({ key: text(at), at, ...STARTED, optional: false }));
 
 /** Adds an issue for services that depend on each other, and for dependencies that are not in the file. */
 export const checkDependencies = (dependencies: ReadonlyMap<string, readonly KeyedDependency[]>): void => {

@@ -5,6 +5,18 @@ import type { Placed } from "#specs/settings/setting.ts";
 import { PREFERENCE } from "#specs/stack/keys.ts";
 import { addIssue, entries, fields, items, text, textOrItems, type Value } from "#specs/stack/reader.ts";
 
+/** As in Compose, an item replaces an earlier one with the same key. A warning names the one that is left out. */
+export const lastOfEach = <T>(list: readonly Placed<T>[], keyOf: (item: T, index: number) => unknown): Placed<T>[] => {
+  const kept = new Map<unknown, Placed<T>>();
+  for (const [i, placed] of list.entries()) {
+    const key = keyOf(placed.item, i);
+    const replaced = kept.get(key)?.at;
+    replaced?.found.warnings.add(`${replaced.path} is replaced by ${placed.at!.path}`);
+    kept.set(key, placed);
+  }
+  return [...kept.values()];
+};
+
 /** Reads `preferences: [{ spread: node.labels.dc }]`. */
 export const preferences = (v: Value | undefined): Placed<string>[] =>
   items(v).map((at) => ({ item: text(fields(at, PREFERENCE).spread), at }));

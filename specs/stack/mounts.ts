@@ -1,4 +1,5 @@
 // Reads `volumes:` and `tmpfs:` of a service, in the short and the long syntax of Compose.
+
 import { Mount } from "#proto/gen/types.ts";
 import {
   areTmpfsOptions,
@@ -10,6 +11,7 @@ import {
 } from "#specs/mount-text.ts";
 import type { Placed, StackScope } from "#specs/settings/setting.ts";
 import { BIND, MOUNT, MOUNTED_IMAGE, MOUNTED_VOLUME, TMPFS } from "#specs/stack/keys.ts";
+import { lastOfEach } from "#specs/stack/lists.ts";
 import {
   addIssue,
   fields,
@@ -23,6 +25,7 @@ import {
   text,
   textOrItems,
   type Value,
+  valueAt,
 } from "#specs/stack/reader.ts";
 import { fileMode } from "#specs/stack/shared-files.ts";
 
@@ -95,14 +98,27 @@ const withoutIgnored = (at: Value, pattern: RegExp, isKnown: (option: string) =>
   return [start, ...(known.length === 0 ? [] : [known.join(",")])].join(":");
 };
 
-export const volumes = (value: Value | undefined, scope: StackScope): Placed<Mount>[] =>
-  items(value)
-    .flatMap((at) =>
-      at.node.kind === "mapping"
-        ? [{ item: longMount(at), at }]
-        : shortMounts(at, parseShortMount(withoutIgnored(at, /^([^:]*:[^:]*):([A-Za-z,]+)$/, isMountOption))),
-    )
-    .map((mount) => named(mount, scope));
+const noteRelative = ({ item, at }: Placed<Mount>): void => {
+  const { node, found } = valueAt(at, "source") ?? at!;
+  if (item.type === "bind" && !item.createSource && node.kind === "text" && node.relative !== undefined)
+    found.relativeBinds.add(node.relative.split(":", 1)[0]!);
+};
+
+export const volumes = (value: Value | undefined, scope: StackScope): Placed<Mount>[] => {
+  const mounts = items(value).flatMap((at) =>
+    at.node.kind === "mapping"
+      ? [{ item: longMount(at), at }]
+      : shortMounts(at, parseShortMount(withoutIgnored(at, /^([^:]*:[^:]*):([A-Za-z,]+)$/, isMountOption))),
+  );
+  mounts.forEach(noteRelative);
+  return lastOfEach(
+    mounts.map((mount) => named(mount, scope)),
+    ({ target }) => target,
+  );
+};
 
 export const tmpfsMounts = (v: Value | undefined): Placed<Mount>[] =>
-  textOrItems(v).flatMap((at) => shortMounts(at, parseTmpfs(withoutIgnored(at, /^([^:]*):(.+)$/, isTmpfsOption))));
+  lastOfEach(
+    textOrItems(v).flatMap((at) => shortMounts(at, parseTmpfs(withoutIgnored(at, /^([^:]*):(.+)$/, isTmpfsOption)))),
+    ({ target }) => target,
+  );

@@ -196,8 +196,8 @@ networks:
         platforms: [],
       },
       networks: [
-        attached({ target: "s_front", aliases: ["db", "database"] }),
-        attached({ target: "legacy", aliases: ["db"] }),
+        attached({ target: "s_front", aliases: ["db", "database", "h"] }),
+        attached({ target: "legacy", aliases: ["db", "h"] }),
       ],
     });
     expect(networks).to.deep.equal([
@@ -286,7 +286,11 @@ tmpfs: [/run, "/cache:size=64m,mode=755,exec,uid=1000"]`);
       memory("/run"),
       memory("/cache", 64 << 20, "mode=755,exec,uid=1000"),
     ]);
-    expect(warnings).to.deep.equal(["Ignoring unsupported options: consistency"]);
+    expect(warnings).to.deep.equal([
+      "Ignoring unsupported options: consistency",
+      "Bind mounts use paths of this machine: ../shared/./x, ./conf, ~/home. Nodes without them reject the tasks. " +
+        "Use configs for files, volumes for data, or bind.create_host_path for an empty folder",
+    ]);
     const one = parseStack(service("tmpfs: /run"), { name: "s" }).services[0]!.task!.container!.mounts;
     expect(one).to.deep.equal([memory("/run")]);
   });

@@ -2,10 +2,10 @@
 // paths and lines. Keys that Docker Swarm ignores cause a warning. Reference: Compose file version 3.
 
 import { type Issue, TswarmError, throwIfInvalid } from "#base/errors.ts";
-import { driverProperties } from "#net/model/drivers.ts";
 import type { NetworkSpec, ServiceSpec, SharedFileSpec } from "#proto/gen/types.ts";
 import { checkNetworkSpec } from "#specs/network.ts";
 import { checkServiceSpec } from "#specs/service.ts";
+import { bridgeWarnings, withSameNodeLabels } from "#specs/stack/bridges.ts";
 import type { Variables } from "#specs/stack/interpolate.ts";
 import type { Keys } from "#specs/stack/key-set.ts";
 import { FILE } from "#specs/stack/keys.ts";
@@ -35,6 +35,8 @@ export type Stack = {
   readonly merged: Node;
   /** The user's environment with the variables of `.env`. */
   readonly env: Variables;
+  /** The folder to which relative paths refer. */
+  readonly directory: string | undefined;
 };
 
 const knownKeys = ({ name, supported }: Keys<string>): string =>
@@ -95,13 +97,12 @@ const listed = (what: string, names: ReadonlySet<string>): string[] =>
 
 const describeUnset = ({ unset }: Findings): string[] => listed("Variables that are not set are empty", unset);
 
-const describeBridges = (networks: readonly KeyedNetwork[]): string[] =>
-  networks
-    .filter(({ spec }) => driverProperties(spec?.driver).isPerNode)
-    .map(
-      ({ key }) =>
-        `Network ${key} does not connect tasks on different nodes, because it has driver bridge. Use overlay for that`,
-    );
+const describeRelative = ({ relativeBinds }: Findings): string[] =>
+  listed("Bind mounts use paths of this machine", relativeBinds).map(
+    (line) =>
+      `${line}. Nodes without them reject the tasks. ` +
+      "Use configs for files, volumes for data, or bind.create_host_path for an empty folder",
+  );
 
 /** Throws if reading the files has found problems. */
 export const throwIfFound = (found: Findings): void => {
@@ -169,21 +170,27 @@ export const parseStack = (files: string | readonly StackText[], options: StackO
     ({ at, name: network, spec }) => spec !== undefined && (at.node !== root.node || used.has(network)),
   );
   const places = { services, networks: made.map(({ at }) => at), files: shared.map(({ at }) => at) };
-  const networkSpecs = made.map(({ spec }) => spec!);
+  const serviceSpecs = services.map(({ spec }) => spec);
+  const networkSpecs = withSameNodeLabels(
+    made.map(({ spec }) => spec!),
+    serviceSpecs,
+  );
   checkSpecs(places, networkSpecs, describeUnset(found).join());
   return {
     name: stack,
     networks: networkSpecs,
-    services: services.map(({ spec }) => spec),
+    services: serviceSpecs,
     files: shared.map(({ spec }) => spec!),
     warnings: [
       ...listed("Ignoring unsupported options", found.ignored),
       ...describeUnset(found),
       ...found.warnings,
-      ...describeBridges(made),
+      ...describeRelative(found),
+      ...made.flatMap(({ key }, i) => bridgeWarnings(key, networkSpecs[i]!, serviceSpecs)),
     ],
     places,
     env,
+    directory,
     merged: root.node,
   };
 };

@@ -19,7 +19,13 @@ const refusals = (...keys: string[]): string[] => {
 
 describe("depends_on in a stack file", () => {
   it("is a list or has conditions", () => {
-    const dependency = (service: string, more = {}) => ({ service, completed: false, optional: false, ...more });
+    const dependency = (service: string, more = {}) => ({
+      service,
+      completed: false,
+      optional: false,
+      started: undefined,
+      ...more,
+    });
     const conditions = [
       "c: { condition: service_healthy }",
       "d: { condition: service_completed_successfully }",
@@ -27,11 +33,11 @@ describe("depends_on in a stack file", () => {
       "gone: { required: false }",
     ];
     const [a, b] = specs("depends_on: [b, c]", `depends_on: { ${conditions.join(", ")} }`, "", "", "");
-    expect(a!.dependsOn).to.deep.equal([dependency("s_b"), dependency("s_c")]);
+    expect(a!.dependsOn).to.deep.equal([dependency("s_b", { started: true }), dependency("s_c", { started: true })]);
     expect(b!.dependsOn).to.deep.equal([
       dependency("s_c"),
       dependency("s_d", { completed: true }),
-      dependency("s_e", { optional: true }),
+      dependency("s_e", { optional: true, started: true }),
     ]);
   });
 
@@ -55,6 +61,11 @@ describe("depends_on in a stack file", () => {
 });
 
 describe("names of services in a stack file", () => {
+  it("include the hostname, unless it is a template", () => {
+    const services = specs("hostname: front-1", "hostname: b", 'hostname: "c-{{.Task.Slot}}"');
+    expect(services.map(({ task }) => task!.networks[0]!.aliases)).to.deep.equal([["a", "front-1"], ["b"], ["c"]]);
+  });
+
   it("are also those of container_name and links", () => {
     const [a, b] = specs('links: ["b:mysql", b]', "container_name: shop-db");
     expect(b!.task!.networks[0]!.aliases).to.deep.equal(["b", "shop-db", "mysql"]);

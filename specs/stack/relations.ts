@@ -1,6 +1,8 @@
-// What the services of a file say about each other: `depends_on`, `volumes_from`, `links` and `container_name`.
+// What the services of a file say about each other: `depends_on`, `volumes_from`, `links`, `hostname` and `container_name`.
+
 import type { Dependency } from "#proto/gen/types.ts";
-import { checkDependencies, dependsOn, type KeyedDependency } from "#specs/stack/depends-on.ts";
+import { ALIAS } from "#specs/attachments.ts";
+import { checkDependencies, dependsOn, type KeyedDependency, STARTED } from "#specs/stack/depends-on.ts";
 import { items, text, type Value, valueAt } from "#specs/stack/reader.ts";
 import { volumesFrom } from "#specs/stack/volumes-from.ts";
 
@@ -17,10 +19,14 @@ type Services = readonly (readonly [string, Value])[];
 
 /**
  * The names in DNS besides the keys in the file. A link such as "db:mysql" names the service db also mysql. Docker Swarm
- * ignores both keys, but programs that were written for Compose use these names.
+ * has none of them, but programs that were written for Compose use these names.
  */
 const aliasesIn = (services: Services): ReadonlyMap<string, readonly [string, string][]> => {
   const named = services.map(([key, service]): [string, string] => [key, text(valueAt(service, "container_name"))]);
+  // A template is no alias, because it may differ between tasks.
+  const hostnames = services
+    .map(([key, service]): [string, string] => [key, text(valueAt(service, "hostname"))])
+    .filter(([, hostname]) => ALIAS.test(hostname));
   const linked = services.flatMap(([, service]) =>
     items(valueAt(service, "links")).map((link): [string, string] => {
       const [key = "", alias = ""] = text(link).split(":");
@@ -28,7 +34,7 @@ const aliasesIn = (services: Services): ReadonlyMap<string, readonly [string, st
     }),
   );
   return Map.groupBy(
-    [...named, ...linked].filter(([, alias]) => alias !== ""),
+    [...named, ...linked, ...hostnames].filter(([, alias]) => alias !== ""),
     ([key]) => key,
   );
 };
@@ -40,7 +46,7 @@ const aliasesIn = (services: Services): ReadonlyMap<string, readonly [string, st
 const dependenciesOf = (service: Value): KeyedDependency[] => {
   const written = dependsOn(valueAt(service, "depends_on"));
   const others = volumesFrom(service).filter(({ key }) => !written.some((dependency) => dependency.key === key));
-  return [...written, ...others.map(({ key, at }) => ({ key, at, completed: false, optional: false }))];
+  return [...written, ...others.map(({ key, at }) => ({ key, at, ...STARTED, optional: false }))];
 };
 
 /** The relations of each service, by its key in the file. */
@@ -57,7 +63,7 @@ export const relationsOf = (services: Services, stack: string): ReadonlyMap<stri
         // Optional dependencies may be missing in the file.
         dependsOn: found
           .filter(({ key }) => dependencies.has(key))
-          .map(({ key, completed, optional }) => ({ service: `${stack}_${key}`, completed, optional })),
+          .map(({ key, at: _, ...settings }) => ({ service: `${stack}_${key}`, ...settings })),
         isAwaited: awaited.has(service),
         aliases: (aliases.get(service) ?? []).map(([, alias]) => alias),
       },

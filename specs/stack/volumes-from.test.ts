@@ -43,10 +43,12 @@ describe("volumes_from in a stack file", () => {
 
   it("lets the service start after the other one, unless depends_on says something else", () => {
     const dependencies = (keys: string) => parse(keys, db)[0]!.dependsOn;
-    const onB = { service: "s_b", completed: false, optional: false };
+    const onB = { service: "s_b", completed: false, optional: false, started: true };
     expect(dependencies("volumes_from: [b]")).to.deep.equal([onB]);
     const completed = "depends_on: { b: { condition: service_completed_successfully } }";
-    expect(dependencies(`volumes_from: [b], ${completed}`)).to.deep.equal([{ ...onB, completed: true }]);
+    expect(dependencies(`volumes_from: [b], ${completed}`)).to.deep.equal([
+      { ...onB, completed: true, started: undefined },
+    ]);
   });
 
   it("names the places of problems", () => {
