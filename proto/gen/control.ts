@@ -1248,6 +1248,8 @@ export interface AttachStart {
     | undefined;
   /** of the container, if it is known: the agent there then answers without a manager */
   nodeId: string;
+  /** earlier runs of the container are not meant */
+  run?: number | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -15703,6 +15705,9 @@ export const AttachStart: MessageFns<AttachStart> = {
     if (message.nodeId !== "") {
       writer.uint32(50).string(message.nodeId);
     }
+    if (message.run !== undefined) {
+      writer.uint32(56).uint64(message.run);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -15775,6 +15780,14 @@ export const AttachStart: MessageFns<AttachStart> = {
             message.nodeId = reader.string();
             continue;
           }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.run = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -15812,6 +15825,7 @@ export const AttachStart: MessageFns<AttachStart> = {
       ? TerminalSize.fromPartial(object.size)
       : undefined;
     message.nodeId = object.nodeId ?? "";
+    message.run = object.run ?? undefined;
     return message;
   },
 };

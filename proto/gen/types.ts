@@ -1299,6 +1299,10 @@ export interface Task {
   formerEncryptedSubnets: string[];
   /** The id of the task on the same node whose network namespace this standalone container uses. It has no networks itself. */
   networkOwner: string;
+  /** why the managers have refused the last start of a standalone container */
+  startRefusal?:
+    | string
+    | undefined;
   /** absent in standalone containers, and in tasks of earlier versions */
   serviceTraits: ServiceTraits | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
@@ -11663,6 +11667,9 @@ export const Task: MessageFns<Task> = {
     if (message.networkOwner !== "") {
       writer.uint32(242).string(message.networkOwner);
     }
+    if (message.startRefusal !== undefined) {
+      writer.uint32(322).string(message.startRefusal);
+    }
     if (message.serviceTraits !== undefined) {
       ServiceTraits.encode(message.serviceTraits, writer.uint32(250).fork()).join();
     }
@@ -11930,6 +11937,14 @@ export const Task: MessageFns<Task> = {
             message.networkOwner = reader.string();
             continue;
           }
+          case 40: {
+            if (tag !== 322) {
+              break;
+            }
+
+            message.startRefusal = reader.string();
+            continue;
+          }
           case 31: {
             if (tag !== 250) {
               break;
@@ -12005,6 +12020,7 @@ export const Task: MessageFns<Task> = {
     message.byWorker = object.byWorker ?? false;
     message.formerEncryptedSubnets = object.formerEncryptedSubnets?.map((e) => e) || [];
     message.networkOwner = object.networkOwner ?? "";
+    message.startRefusal = object.startRefusal ?? undefined;
     message.serviceTraits = (object.serviceTraits !== undefined && object.serviceTraits !== null)
       ? ServiceTraits.fromPartial(object.serviceTraits)
       : undefined;
