@@ -1,4 +1,5 @@
 // Calls that the node of a container answers: `tsctl attach`, `kill`, `pause`, `unpause` and `top`.
+
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { connectClient, firstInput } from "#control-plane/api/exec.ts";
 import type { Broker } from "#control-plane/dispatcher/broker.ts";
@@ -8,6 +9,7 @@ import type { ReadTx, State } from "#control-plane/state/types.ts";
 import type { ExecInput, ExecOutput } from "#proto/gen/control.ts";
 import type { AgentContainerRequest, AgentFrame } from "#proto/gen/dispatcher.ts";
 import type { Task } from "#proto/gen/types.ts";
+import { unknownOutcome } from "#proto/rpc/lost-connection.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
 
 /** Resolves with the node of a task as soon as it has one. Throws `not_found` if the task is removed before. */
@@ -56,7 +58,7 @@ export async function* streamAttach(
 
 /**
  * Sends a request to the node of a container, and returns its answer. Throws TswarmError: not_found, conflict (not
- * running), unavailable (node not connected).
+ * running), unavailable (node not connected), unknown_outcome.
  */
 export const askContainer = async (
   state: ReadTx,
@@ -70,7 +72,10 @@ export const askContainer = async (
   const stream = await broker.open(task.nodeId, { $case: "container", value: { taskId: task.id, request } });
   try {
     for await (const { frame } of stream.frames) return frame;
-    throw new TswarmError("unavailable", `the node of ${task.name} has not answered. Try again.`);
+    throw new TswarmError("unavailable", `the node of ${task.name} has not answered`);
+  } catch (error) {
+    const isLost = error instanceof TswarmError && error.retryable;
+    throw isLost && request?.$case !== "processes" ? unknownOutcome(error) : error;
   } finally {
     stream.close();
   }

@@ -403,16 +403,16 @@ const handlersFor = (
             ...(rotateManager ? { manager: freshToken(tx) } : {}),
           }),
         );
-      return read((tx) => {
-        const cluster = tx.cluster()!;
-        if (cluster.private)
-          throw fieldError("conflict", "cluster", "it is private", "Open it with `tsctl cluster init`");
-        return {
-          worker: cluster.joinTokenWorker,
-          manager: cluster.joinTokenManager,
-          managerAddrs: log.status().members.map((m) => m.addr),
-        };
-      });
+      // A barrier after the write could fail with `not_leader`, and the client would rotate again.
+      else await log.readBarrier();
+      const cluster = state.cluster()!;
+      if (cluster.private)
+        throw fieldError("conflict", "cluster", "it is private", "Open it with `tsctl cluster init`");
+      return {
+        worker: cluster.joinTokenWorker,
+        manager: cluster.joinTokenManager,
+        managerAddrs: log.status().members.map((m) => m.addr),
+      };
     },
 
     async updateCluster({ version, spec }) {
@@ -435,7 +435,8 @@ const handlersFor = (
     },
     async getUnlockKey({ rotate }) {
       if (rotate) await write((tx, ctx) => ops.rotateUnlockKey(tx, ctx, newUnlockKey(random)));
-      return read((tx) => ({ unlockKey: tx.cluster()?.unlockKey ?? "" }));
+      else await log.readBarrier();
+      return { unlockKey: state.cluster()?.unlockKey ?? "" };
     },
 
     async createViewer({ viewer }) {
@@ -449,7 +450,8 @@ const handlersFor = (
 
     async getCa({ rotate }) {
       if (rotate) await rotateCa(replicated, random);
-      return read(viewCa);
+      else await log.readBarrier();
+      return viewCa(state);
     },
 
     async moveManager({ addr }, { peer }) {

@@ -1,5 +1,6 @@
 // `tsctl volume`: volumes exist only on the nodes, so the manager asks these. Of a node that is not connected it knows
 // the names of the volumes, from the node's last description.
+
 import { fieldError, TswarmError } from "#base/errors.ts";
 import type { Broker } from "#control-plane/dispatcher/broker.ts";
 import { resolveNode } from "#control-plane/operations/references.ts";
@@ -13,8 +14,9 @@ import {
   type RemoveVolumeResponse,
   Volume,
 } from "#proto/gen/control.ts";
-import type { AgentVolumesRequest } from "#proto/gen/dispatcher.ts";
+import type { AgentVolumesRequest, StreamRequest } from "#proto/gen/dispatcher.ts";
 import type { Node } from "#proto/gen/types.ts";
+import { unknownOutcome } from "#proto/rpc/lost-connection.ts";
 import { keepersOf } from "#specs/container-volumes.ts";
 import { selectVolumes } from "#specs/filters.ts";
 import { checkVolume } from "#specs/volume-options.ts";
@@ -25,7 +27,7 @@ const hostnameOf = ({ id, description }: Node): string => description?.hostname 
 
 /**
  * Sends the request to the node, and returns the volumes in its answer. Throws `unavailable` if the node does not
- * answer, and a retryable error if this manager no longer leads.
+ * answer, and a retryable error if this manager no longer leads. Both are `unknown_outcome` after a change was sent.
  */
 const ask = async (broker: Asking, node: Node, request: AgentVolumesRequest["request"]): Promise<Volume[]> => {
   const controller = new AbortController();
@@ -34,10 +36,21 @@ const ask = async (broker: Asking, node: Node, request: AgentVolumesRequest["req
     lost = message;
     controller.abort();
   };
-  const answers = broker.ask(node.id, () => ({ $case: "volumes", value: { request } }), onLost, controller.signal);
-  for await (const { frame } of answers)
-    if (frame?.$case === "volumes")
-      return frame.value.volumes.map((volume) => ({ ...volume, nodeId: node.id, hostname: hostnameOf(node) }));
+  let mayHaveChanged = false;
+  const send = (): NonNullable<StreamRequest["request"]> => {
+    // The broker asks again when the node has a new session.
+    if (mayHaveChanged) throw new TswarmError("unavailable", `node ${hostnameOf(node)} has not answered`);
+    mayHaveChanged = request?.$case !== "list";
+    return { $case: "volumes", value: { request } };
+  };
+  try {
+    for await (const { frame } of broker.ask(node.id, send, onLost, controller.signal))
+      if (frame?.$case === "volumes")
+        return frame.value.volumes.map((volume) => ({ ...volume, nodeId: node.id, hostname: hostnameOf(node) }));
+  } catch (error) {
+    throw mayHaveChanged && error instanceof TswarmError && error.retryable ? unknownOutcome(error) : error;
+  }
+  if (mayHaveChanged) throw unknownOutcome(new TswarmError("unavailable", lost));
   throw new TswarmError("unavailable", lost, { retryable: false });
 };
 

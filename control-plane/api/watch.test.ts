@@ -46,6 +46,18 @@ describe("watch", () => {
   };
   const selector = (more: object) => ({ table: "", id: "", serviceId: "", nodeId: "", ...more });
 
+  it("splits a large change, and gives its version only to the last message", async () => {
+    const { state, events } = setup();
+    await events.next();
+    const tx = state.begin();
+    for (const id of ["a", "b"]) tx.put("task", Task.fromPartial({ id, stack: "x".repeat(5 << 20) }));
+    state.apply(1, { id: "c", time: 1, changes: tx.changes() });
+    for (const version of [0, 1]) {
+      const { value } = await events.next();
+      expect([value.version, value.events.length]).to.deep.equal([version, 1]);
+    }
+  });
+
   it("does not compare each change with each selector", async () => {
     let looks = 0;
     const counted = (id: string) => ({

@@ -1,4 +1,5 @@
 // Streams changes of the cluster state to clients, so that tsctl never has to poll.
+
 import { TswarmError } from "#base/errors.ts";
 import { messageBytes } from "#base/message-bytes.ts";
 import { createQueue } from "#base/queue.ts";
@@ -8,6 +9,7 @@ import { TABLE_NAMES } from "#control-plane/state/tables.ts";
 import type { State, StateBatch, StateEvent, TableName } from "#control-plane/state/types.ts";
 import type { WatchRequest, WatchResponse, WatchSelector } from "#proto/gen/control.ts";
 import type { Cluster, SharedFile, StoreObject } from "#proto/gen/types.ts";
+import { groupsOf, PIECE_BYTES } from "#proto/rpc/pieces.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
 
 /** The object as clients may see it. */
@@ -64,7 +66,18 @@ const MAX_UNREAD_BYTES = 16 << 20;
 const restartNeeded = (why: string): TswarmError =>
   new TswarmError("unavailable", `${why}: read the state again, then watch from there`);
 
-/** Number of objects per message of a snapshot. */
+/** A small command can remove hundreds of large tasks. */
+const MAX_CHANGE_BYTES = 8 << 20;
+
+/** Only the last message of a change has its version, so that a client that is interrupted before gets all of it again. */
+const splitChange = ({ version, events }: WatchResponse): WatchResponse[] =>
+  [...groupsOf(events, MAX_CHANGE_BYTES)].map((group, i, groups) => ({
+    version: i === groups.length - 1 ? version : version - 1,
+    events: group,
+    snapshot: false,
+  }));
+
+/** Maximum number of objects per message of a snapshot. */
 const SNAPSHOT_PIECE = 500;
 
 /** Captures the state when it is called. The messages are created lazily. */
@@ -79,7 +92,7 @@ const snapshotOf = (state: Watched, matches: Matcher): Generator<WatchResponse> 
     for (let at = 0; at < events.length; at += SNAPSHOT_PIECE) {
       const piece = { index: version, events: events.slice(at, at + SNAPSHOT_PIECE) };
       const response = toResponse(piece, matches);
-      if (response.events.length > 0) yield { ...response, snapshot: true };
+      for (const group of groupsOf(response.events, PIECE_BYTES)) yield { version, events: group, snapshot: true };
     }
   })();
 };
@@ -116,11 +129,8 @@ export async function* watchState(
   try {
     yield* snapshot;
     yield { version: from, events: [], snapshot: false };
-    for (const batch of missed ?? []) {
-      const response = toResponse(batch, matches);
-      if (response.events.length > 0) yield response;
-    }
-    yield* queue;
+    for (const batch of missed ?? []) yield* splitChange(toResponse(batch, matches));
+    for await (const response of queue) yield* splitChange(response);
   } finally {
     stop();
   }

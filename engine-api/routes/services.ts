@@ -3,6 +3,7 @@ import { versionOf, withObject } from "#engine-api/http/objects.ts";
 import { readCluster } from "#engine-api/http/own-cluster.ts";
 import { filtersOf, flagOf } from "#engine-api/http/query.ts";
 import type { Api, Call, Route } from "#engine-api/http/route.ts";
+import { jsonList } from "#engine-api/routes/json-list.ts";
 import { toFilters } from "#engine-api/translate/filters.ts";
 import { registryAuth } from "#engine-api/translate/registry-auth.ts";
 import { updatedService } from "#engine-api/translate/service-update.ts";
@@ -24,11 +25,11 @@ const networksById = async ({ control }: Api): Promise<ReadonlyMap<string, Netwo
   return new Map(networks.map((network) => [network.id, network]));
 };
 
-const describeTasks = async (api: Api, tasks: readonly Task[]): Promise<object[]> => {
+const taskDescriber = async (api: Api): Promise<(task: Task) => object> => {
   const filters = [{ key: "mode", values: ["replicated-job", "global-job"] }];
   const [{ services }, networks] = await Promise.all([api.control.listServices({ filters }), networksById(api)]);
   const jobs = new Set(services.map(({ service }) => service!.id));
-  return tasks.map((task) => taskToDocker(task, networks, jobs.has(task.serviceId)));
+  return (task) => taskToDocker(task, networks, jobs.has(task.serviceId));
 };
 
 const findService = (api: Api, ref: string): Promise<Service> =>
@@ -76,11 +77,10 @@ export const serviceRoutes: readonly Route[] = [
       const filters = toFilters(new Map(Object.entries(given)));
       const [{ services }, networks] = await Promise.all([api.control.listServices({ filters }), networksById(api)]);
       const hasStatus = flagOf(query, "status");
-      const body = services.map((view) => ({
+      return jsonList(services, (view) => ({
         ...serviceToDocker(view.service!, networks),
         ...(hasStatus && { ServiceStatus: serviceStatusToDocker(view) }),
       }));
-      return { body };
     },
   },
   {
@@ -140,7 +140,7 @@ export const serviceRoutes: readonly Route[] = [
     async handle({ query }, api) {
       const { tasks } = await api.control.listTasks({ filters: taskFilters(query) });
       if (tasks.length === 0) await checkTaskFilters(api, query);
-      return { body: await describeTasks(api, tasks) };
+      return jsonList(tasks, await taskDescriber(api));
     },
   },
   {
@@ -148,8 +148,8 @@ export const serviceRoutes: readonly Route[] = [
     path: "/tasks/{id}",
     async handle({ params }, api) {
       const { task } = await withObject("task", params.id!, () => api.control.getTask({ ref: params.id! }));
-      const [body] = await describeTasks(api, [task!]);
-      return { body };
+      const describe = await taskDescriber(api);
+      return { body: describe(task!) };
     },
   },
 ];

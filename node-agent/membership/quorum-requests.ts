@@ -21,7 +21,8 @@ const requestFromAny = async <T>(
       return await request(createClient(ControlDefinition, channel));
     } catch (error) {
       failure = error;
-      if (TswarmError.from(error).code !== "unavailable") break;
+      // Repeating these requests does no harm.
+      if (!["unavailable", "unknown_outcome"].includes(TswarmError.from(error).code)) break;
     } finally {
       channel.close();
     }

@@ -1,5 +1,6 @@
 // A typed gRPC client on top of grpc-js. Unary calls return promises, streams are async iterables, and errors are
 // TswarmErrors.
+
 import {
   type CallOptions,
   type ChannelCredentials,
@@ -21,7 +22,9 @@ import {
   type Response,
   type RpcDefinition,
 } from "#proto/rpc/definition.ts";
+import { errorOfCall } from "#proto/rpc/lost-connection.ts";
 import { NO_PROXY } from "#proto/rpc/no-proxy.ts";
+import { hasPieces, joinResponse, PIECES_HEADER } from "#proto/rpc/pieces.ts";
 import { encodeRequest, MAX_REQUEST_BYTES } from "#proto/rpc/request.ts";
 import { fromServiceError } from "#proto/rpc/status.ts";
 
@@ -42,7 +45,7 @@ type ClientMethod<M extends MethodDefinition> = M["requestStream"] extends true
 
 export type RpcClient<D extends RpcDefinition> = { readonly [K in keyof D["methods"]]: ClientMethod<D["methods"][K]> };
 
-/** Large enough for a list of all objects in a large cluster. */
+/** Earlier versions send a whole list as one message. See pieces.ts. */
 export const MAX_RESPONSE_BYTES = 64 << 20;
 
 /**
@@ -163,7 +166,15 @@ export const createClient = <D extends RpcDefinition>(definition: D, channel: Cl
         else options.signal?.addEventListener("abort", abort, { once: true });
       });
 
-    if (!method.requestStream && !method.responseStream)
+    if (hasPieces(method))
+      client[name] = async (request: unknown, options: RpcOptions = {}) => {
+        const metadata = new Metadata();
+        metadata.set(PIECES_HEADER, "1");
+        const bytes = encodeRequest(method, request);
+        const call = channel.makeServerStreamRequest(path, raw, deserialize, bytes, metadata, callOptions(options));
+        return joinResponse(method, responses(call, options));
+      };
+    else if (!method.requestStream && !method.responseStream)
       client[name] = (request: unknown, options: RpcOptions = {}) =>
         single(
           (done) =>
@@ -177,7 +188,9 @@ export const createClient = <D extends RpcDefinition>(definition: D, channel: Cl
               done,
             ),
           options,
-        );
+        ).catch((error) => {
+          throw errorOfCall(definition, method, request, error);
+        });
     else if (!method.requestStream)
       client[name] = (request: unknown, options: RpcOptions = {}) =>
         responses(
@@ -208,7 +221,7 @@ export const createClient = <D extends RpcDefinition>(definition: D, channel: Cl
           });
           return call;
         }, options).catch((error) => {
-          throw failed ?? error;
+          throw failed ?? errorOfCall(definition, method, requests, error);
         });
       };
     else

@@ -1,6 +1,7 @@
 // A minimal gRPC client on top of node:http2. Most commands of tsctl run for 50 ms, and loading grpc-js would take 40 ms.
 // Unlike grpc-js, it can also use a connection that the server has opened.
 // Wire format: github.com/grpc/grpc, doc/PROTOCOL-HTTP2.md. There is no compression, retrying or load balancing.
+
 import type { ClientHttp2Session, ClientHttp2Stream, IncomingHttpHeaders, OutgoingHttpHeaders } from "node:http2";
 import { type ErrorCode, TswarmError } from "#base/errors.ts";
 import { createLatch } from "#base/latch.ts";
@@ -13,6 +14,7 @@ import {
   type RpcDefinition,
   TIME_HEADER,
 } from "#proto/rpc/definition.ts";
+import { LOST } from "#proto/rpc/lost-connection.ts";
 import { encodeRequest } from "#proto/rpc/request.ts";
 import { CLUSTER_VERSION } from "#proto/versions.ts";
 
@@ -34,7 +36,7 @@ const errorOf = (trailers: IncomingHttpHeaders): TswarmError | undefined => {
   }
   const message = decodeURIComponent(header(trailers, "grpc-message").replace(/%(?![0-9a-f]{2})/gi, "%25"));
   return status === ""
-    ? new TswarmError("unavailable", "the server ended the call without a status")
+    ? new TswarmError("unavailable", LOST)
     : new TswarmError(CODE_OF_STATUS[Number(status)] ?? "internal", message || `gRPC status ${status}`);
 };
 
@@ -141,7 +143,7 @@ export async function* call(
     if (signal?.aborted) throw new TswarmError("cancelled", "cancelled");
     if (error instanceof TswarmError) throw error;
     if (trailers) throw errorOf(trailers) ?? error;
-    throw new TswarmError("unavailable", `the connection was lost: ${(error as Error).message}`, { cause: error });
+    throw new TswarmError("unavailable", `${LOST}: ${(error as Error).message}`, { cause: error });
   } finally {
     signal?.removeEventListener("abort", abort);
     if (!stream.closed) stream.close(8);

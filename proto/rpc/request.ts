@@ -5,7 +5,7 @@ import { encodeMessage } from "#proto/rpc/encode.ts";
 
 /**
  * Servers accept no larger messages. A change of the state has at most 2 MiB. Larger data, such as images and backups,
- * is sent in pieces. Responses may be larger, because a list contains all objects.
+ * is sent in pieces. Responses may be larger, for clients that read a list as one message.
  */
 export const MAX_REQUEST_BYTES = 4 << 20;
 

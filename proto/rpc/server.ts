@@ -1,7 +1,9 @@
 // Registers services on a grpc-js server. A call is either handled here, by typed async functions and generators, or
 // forwarded unchanged to another process: agents forward calls to a manager, followers to the leader. Thrown errors are
 // sent as gRPC statuses with details.
+
 import { finished } from "node:stream";
+import { setImmediate as nextTurn } from "node:timers/promises";
 import type { PeerCertificate } from "node:tls";
 import type {
   Client,
@@ -29,6 +31,7 @@ import {
   VIEWER_HEADER,
 } from "#proto/rpc/definition.ts";
 import { encodeMessage } from "#proto/rpc/encode.ts";
+import { hasPieces, PIECES_HEADER, splitResponse } from "#proto/rpc/pieces.ts";
 import { type CountingReader, noReadLimit, type ReadLimit } from "#proto/rpc/read-limit.ts";
 import { toServiceError, transportStatus } from "#proto/rpc/status.ts";
 import { decodeCompletely } from "#proto/rpc/unknown-fields.ts";
@@ -178,14 +181,14 @@ const http2Stream = (call: Call): { readonly closed: boolean; close(code: number
   (call as unknown as { call: { stream: { closed: boolean; close(code: number): void } } }).call.stream;
 
 /** Writes the responses of a call and tracks when they were sent. */
-const createWriter = (call: Call) => {
+const createWriter = (call: Call, { hasHeaders = false } = {}) => {
   let unsent = 0;
   let onFlushed = (): void => {};
   // Also called for messages that are not sent because the call ends first.
   const sent = (): void => {
     if (--unsent === 0) onFlushed();
   };
-  let hasBegun = false;
+  let hasBegun = hasHeaders;
   const begin = (): void => {
     hasBegun = true;
     const headers = new Metadata();
@@ -286,6 +289,15 @@ const onlyRequest = async (call: Call, requests: AsyncIterator<unknown>, name: s
   }
 };
 
+/** Lets other work run after each piece of a large response. */
+async function* pacedPieces(response: unknown): AsyncGenerator<unknown> {
+  let count = 0;
+  for (const piece of splitResponse(response)) {
+    if (count++ > 0) await nextTurn();
+    yield piece;
+  }
+}
+
 /**
  * Runs the handler of a call. gRPC uses the same framing for all calls, so unary calls are handled as streams with one
  * message.
@@ -310,6 +322,8 @@ const handle = async (
     ? requests
     : await onlyRequest(call, requests[Symbol.asyncIterator](), method.name);
   if (method.responseStream) await send(call, writer, handler(request, context), encode, context.signal);
+  else if (hasPieces(method) && call.metadata.get(PIECES_HEADER).length > 0)
+    await send(call, writer, pacedPieces(await handler(request, context)), encode, context.signal);
   else writer.write(encode(await handler(request, context)));
 };
 
@@ -388,7 +402,7 @@ const notForViewers = (method: string): TswarmError =>
  */
 const forward = (call: Call, path: string, channel: Client, caller: Peer | null | undefined): void => {
   const metadata = new Metadata();
-  for (const header of [VIEWER_HEADER, USER_HEADER])
+  for (const header of [VIEWER_HEADER, USER_HEADER, PIECES_HEADER])
     for (const value of call.metadata.get(header)) metadata.add(header, value);
   const clientVersion = clientVersionOf(call.metadata);
   if (clientVersion !== undefined) metadata.set(CLIENT_VERSION_HEADER, String(clientVersion));
@@ -409,15 +423,20 @@ const forward = (call: Call, path: string, channel: Client, caller: Peer | null 
     for (const value of received.get(TIME_HEADER)) headers.set(TIME_HEADER, value);
     call.sendMetadata(headers);
   });
+  const writer = createWriter(call, { hasHeaders: true });
+  let hasFailed = false;
   onward.on("data", (message: Buffer) => {
-    if (call.write(message)) return;
+    if (hasFailed || writer.write(message)) return;
     onward.pause();
     call.once("drain", () => onward.resume());
   });
-  onward.on("end", () => call.end());
-  onward.on("error", (error: ServiceError) =>
-    call.emit("error", { ...transportStatus(error), metadata: error.metadata }),
-  );
+  onward.on("end", () => hasFailed || call.end());
+  onward.on("error", async (error: ServiceError) => {
+    hasFailed = true;
+    // As in `serve`: with unsent messages, the call would end without a status.
+    await writer.flushed();
+    call.emit("error", { ...transportStatus(error), metadata: error.metadata });
+  });
 };
 
 const serve = async (

@@ -81,6 +81,7 @@ export const toServiceError = (thrown: unknown): { code: status; details: string
 const TRANSPORT: Readonly<Record<string, string>> = {
   ECONNREFUSED: "the connection was refused",
   ECONNRESET: LOST,
+  EPIPE: LOST,
   EHOSTUNREACH: "there is no route to that host",
   ENETUNREACH: "there is no route to that network",
   ENOTFOUND: "the host's name is unknown",

@@ -125,7 +125,7 @@ describe("gRPC over node:http2", () => {
     losses = 1;
     expect(await control().listTasks({ filters: [] })).to.deep.equal({ tasks: [] });
     losses = 1;
-    expect(await failure(control().removeService({ ref: "web" }))).to.include({ code: "unavailable" });
+    expect(await failure(control().removeService({ ref: "web" }))).to.include({ code: "unknown_outcome" });
   });
 
   it("reports the size and the limit if a request is too large", async () => {

@@ -1,4 +1,5 @@
 // RPC clients for commands. They have the types of proto/rpc/client.ts and share one HTTP/2 connection.
+
 import { connect as connectHttp2 } from "node:http2";
 import { connect as connectSocket, type Socket } from "node:net";
 import { hostname, userInfo } from "node:os";
@@ -9,7 +10,8 @@ import { TswarmError } from "#base/errors.ts";
 import type { RpcClient, RpcOptions } from "#proto/rpc/client.ts";
 import { type MethodDefinition, type RpcDefinition, USER_HEADER, VIEWER_HEADER } from "#proto/rpc/definition.ts";
 import { call } from "#proto/rpc/http2-call.ts";
-import { isLostConnection } from "#proto/rpc/lost-connection.ts";
+import { errorOfCall, isLostConnection, isRead } from "#proto/rpc/lost-connection.ts";
+import { joinResponse, PIECES_HEADER } from "#proto/rpc/pieces.ts";
 import { withFieldNames } from "#proto/rpc/unknown-fields.ts";
 import { isSshHost } from "#tsctl/context.ts";
 
@@ -103,7 +105,7 @@ const RETRY_MS = 300;
 
 /**
  * Repeats a request that failed because the manager no longer leads. Such a request has changed nothing, or can be
- * repeated, such as the rotation of a token.
+ * repeated, such as the removal of a stack.
  * @param isRepeatable whether it may also be repeated after the connection to the leader was lost, with an unknown outcome
  */
 export const untilLeaderAnswers = async <T>(request: () => Promise<T>, isRepeatable = () => false): Promise<T> => {
@@ -141,7 +143,11 @@ export const connectOver = (socket: Duplex, onTime?: (time: number) => void): Co
   const closed = new Promise<void>((resolve) => session.once("close", resolve));
 
   const client = <D extends RpcDefinition>(definition: D, viewer?: string): RpcClient<D> => {
-    const headers = { [USER_HEADER]: USER, ...(viewer === undefined ? {} : { [VIEWER_HEADER]: viewer }) };
+    const headers = {
+      [USER_HEADER]: USER,
+      [PIECES_HEADER]: "1",
+      ...(viewer === undefined ? {} : { [VIEWER_HEADER]: viewer }),
+    };
     const methods: Record<string, unknown> = {};
     for (const [name, method] of Object.entries(definition.methods)) {
       const open = (input: unknown, { signal }: RpcOptions): AsyncGenerator<unknown> => {
@@ -149,18 +155,13 @@ export const connectOver = (socket: Duplex, onTime?: (time: number) => void): Co
         const answers = call(session, definition, method, requests, { signal, headers, onTime });
         return method.requestStream ? answers : withNamedFields(answers, method, input);
       };
-      const ask = async (input: unknown, options: RpcOptions): Promise<unknown> => {
-        const responses = open(input, options);
-        const step = await responses.next();
-        if (step.done) throw new TswarmError("internal", `${method.name} answered without a message`);
-        // The status follows the message. Read it, so that an error is thrown.
-        await responses.next();
-        return step.value;
-      };
-      const isRead = /^(Get|List)[A-Z]/.test(method.name);
-      const isRepeatable = (): boolean => isRead && !session.closed && !session.destroyed;
+      const ask = (input: unknown, options: RpcOptions): Promise<unknown> =>
+        joinResponse(method, open(input, options)).catch((error) => {
+          throw errorOfCall(definition, method, input, error);
+        });
       methods[name] = (input: unknown, options: RpcOptions = {}) => {
         if (method.responseStream) return open(input, options);
+        const isRepeatable = (): boolean => isRead(method, input) && !session.closed && !session.destroyed;
         return method.requestStream ? ask(input, options) : untilLeaderAnswers(() => ask(input, options), isRepeatable);
       };
     }
