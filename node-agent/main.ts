@@ -51,8 +51,7 @@ import {
 } from "#node-agent/shutdown/host-shutdown.ts";
 import { stopOnSignals } from "#node-agent/shutdown/signals.ts";
 import { createProber } from "#node-agent/streams/prober.ts";
-import { serveStream } from "#node-agent/streams/serve-stream.ts";
-import type { StreamContext } from "#node-agent/streams/stream-context.ts";
+import { type LeaderStreamContext, serveStream } from "#node-agent/streams/serve-stream.ts";
 import { isEnded } from "#node-agent/task/step.ts";
 import { type DiskOptions, deleteRemovedImages } from "#node-agent/usage/disk.ts";
 import { createMeter } from "#node-agent/usage/meter.ts";
@@ -235,7 +234,7 @@ const distributeViews = (
 
 /** Returns the handler of the leader's requests for streams. */
 const serveStreams =
-  (context: () => StreamContext, logger: Logger): SessionOptions["onStream"] =>
+  (context: () => Required<LeaderStreamContext>, logger: Logger): SessionOptions["onStream"] =>
   (request, channel) =>
     void serveStream(request, channel, context()).catch((error) =>
       logger.warn("stream failed", { stream: request.streamId, error }),
@@ -332,7 +331,7 @@ const main = async (): Promise<void> => {
   const measuring = createMeasuring(tasks, runtime, disk, () => node, logger);
   const flowMeter = flowMeterFor(config, kept, networking, () => hostOf(node.info().advertiseAddr));
   const observing = { doctor: networking.doctor, ...measuring, flowMeter, describe: described.changed };
-  const served = { tasks, runtime, volumes, images, registry, ...observing };
+  const served = { tasks, runtime, volumes, images, registry, prefetch: { images, supplyImage }, ...observing };
   const node: ClusterNode = createClusterNode({
     config,
     clock: realClock,

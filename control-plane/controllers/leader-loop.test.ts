@@ -9,14 +9,26 @@ import { createState } from "#control-plane/state/state.ts";
 import { isLive, observed } from "#control-plane/state/task-life.ts";
 import type { ApplyResult, Tx } from "#control-plane/state/types.ts";
 import { Change_Kind, Command } from "#proto/gen/store.ts";
-import { Lease, Network, RestartCondition, ServiceMode, Task, TaskState } from "#proto/gen/types.ts";
+import {
+  type DeepPartial,
+  FailureAction,
+  Lease,
+  Network,
+  NodeAvailability,
+  RestartCondition,
+  ServiceMode,
+  type ServiceSpec,
+  Task,
+  TaskState,
+  UpdateState,
+} from "#proto/gen/types.ts";
 import { createManualClock } from "../../base/testing/manual-clock.ts";
 import { bundlesOf } from "./bundles.ts";
-import { createLeaderLoop } from "./leader-loop.ts";
+import { createLeaderLoop, type LeaderLoopOptions } from "./leader-loop.ts";
 import { splitChanges } from "./split-changes.ts";
 
 /** A leader loop over a log in memory, which applies proposals after `delayMs`. With `log.fails` they are rejected. */
-const setup = (delayMs = 5, clock = createManualClock()) => {
+const setup = (delayMs = 5, clock = createManualClock(), prefetch?: LeaderLoopOptions["prefetch"]) => {
   const state = createState();
   const proposed: Command[] = [];
   let made = 0;
@@ -47,6 +59,7 @@ const setup = (delayMs = 5, clock = createManualClock()) => {
   const loop = createLeaderLoop({
     replicated: { state, context, notAlone: async () => {}, propose },
     clock,
+    prefetch,
     logger: silentLogger,
   });
   const deploy = (replicas: number, spec = {}) => write((tx) => setSpec(tx, "web", makeSpec("web", replicas, spec)));
@@ -57,6 +70,109 @@ const setup = (delayMs = 5, clock = createManualClock()) => {
     });
   return { state, clock, proposed, log, loop, write, deploy, advance };
 };
+
+describe("a running task", () => {
+  const start = async (replicas: number, { task, ...rest }: DeepPartial<ServiceSpec> = {}) => {
+    const fetches: ({ readonly nodeId: string } & PromiseWithResolvers<void>)[] = [];
+    const fetch = (nodeId: string): Promise<void> => {
+      fetches.push({ nodeId, ...Promise.withResolvers<void>() });
+      return fetches.at(-1)!.promise;
+    };
+    const { state, clock, loop, write, advance } = setup(5, undefined, { fetch });
+    const deploy = async (image: string): Promise<void> => {
+      const spec = makeSpec("web", replicas, { ...task, container: { image } }, rest);
+      write((tx) => setSpec(tx, "web", spec));
+      await clock.pass(100);
+    };
+    loop.start();
+    await deploy("web:1");
+    advance(TaskState.TASK_RUNNING);
+    const live = (image: string): Task[] =>
+      state.tasksOfService("web").filter((each) => isLive(each) && each.spec!.container!.image === image);
+    const answer = async (error?: TswarmError): Promise<void> => {
+      if (error) fetches.at(-1)!.reject(error);
+      else fetches.at(-1)!.resolve();
+      await clock.pass(100);
+      await clock.pass(100);
+    };
+    return {
+      clock,
+      loop,
+      write,
+      deploy,
+      live,
+      fetches,
+      answer,
+      status: () => state.get("service", "web")!.updateStatus!,
+    };
+  };
+  const DENIED = new TswarmError("not_found", "denied");
+  const KINDS: Record<string, DeepPartial<ServiceSpec>> = {
+    "of a replicated service": {},
+    "of a global service": { serviceMode: ServiceMode.GLOBAL },
+    "on a full node": { task: { reservations: { memoryBytes: 15e9 } } },
+  };
+
+  for (const [kind, spec] of Object.entries(KINDS))
+    it(`${kind} is stopped when the node of its replacement has the image`, async () => {
+      const { deploy, live, fetches, answer } = await start(3, spec);
+      await deploy("web:2");
+      const old = live("web:1");
+      expect([old.length, fetches.length]).to.deep.equal([3, 1]);
+      await answer();
+      const [replacement] = live("web:2");
+      expect(live("web:1")).to.have.length(2);
+      const nodeId = replacement!.nodeId || old.find(({ slot }) => slot === replacement!.slot)!.nodeId;
+      expect(fetches.map((each) => each.nodeId)).to.deep.equal([nodeId]);
+    });
+
+  it("stays if the image can't be had, and the update pauses with the reason", async () => {
+    const { deploy, live, answer, status } = await start(1);
+    await deploy("web:2");
+    await answer(DENIED);
+    expect(live("web:1")).to.have.length(1);
+    expect(status().state).to.equal(UpdateState.UPDATE_PAUSED);
+    expect(status().message).to.contain("can't get the image: denied");
+  });
+
+  it("stays while an update that tolerates failures tries again", async () => {
+    const { deploy, live, answer, status, clock } = await start(1, {
+      update: { failureAction: FailureAction.FAILURE_CONTINUE },
+    });
+    await deploy("web:2");
+    await answer(DENIED);
+    expect(status().message).to.contain("denied");
+    await clock.pass(31_000);
+    expect(live("web:1")).to.have.length(1);
+    await answer();
+    expect([live("web:2").length, status().message]).to.deep.equal([1, ""]);
+  });
+
+  it("stays if the node does not answer or the leader changes, but does not wait for an older agent", async () => {
+    const { deploy, live, answer, clock, loop, fetches } = await start(1);
+    await deploy("web:2");
+    await answer(new TswarmError("unavailable", "not connected"));
+    await clock.pass(2_000);
+    loop.stop();
+    loop.start();
+    await clock.pass(100);
+    expect([live("web:1").length, fetches.length]).to.deep.equal([1, 3]);
+    await answer(new TswarmError("unsupported", "upgrade the node"));
+    expect(live("web:2")).to.have.length(1);
+  });
+
+  it("leaves a drained node when the other one has the image", async () => {
+    const { write, live, answer, clock, fetches } = await start(1);
+    const { nodeId } = live("web:1")[0]!;
+    write((tx) =>
+      tx.put("node", makeNode(nodeId, { ...tx.get("node", nodeId), spec: { availability: NodeAvailability.DRAIN } })),
+    );
+    await clock.pass(100);
+    expect(live("web:1")[0]!.nodeId).to.equal(nodeId);
+    await answer();
+    expect(live("web:1")[0]!.nodeId).to.equal(fetches[0]!.nodeId);
+  });
+});
 
 describe("leader loop", () => {
   const withText = (text: string) => ({ container: { image: "web:1", env: { TEXT: text } } });

@@ -2,11 +2,13 @@
 // orchestrator, allocator and scheduler over one transaction, and proposes their writes as one command. Changes that
 // arrive during a proposal are processed together by the next pass. 200 new tasks therefore get their addresses and
 // nodes in a single log entry; larger numbers take several passes.
+
 import type { Clock } from "#base/clock.ts";
 import { TswarmError } from "#base/errors.ts";
 import { createHistogram, type HistogramCounts } from "#base/histogram.ts";
 import type { Logger } from "#base/log.ts";
 import { allocate } from "#control-plane/allocator/allocate.ts";
+import type { Prefetch } from "#control-plane/dispatcher/prefetch.ts";
 import { deleteRetiredFiles } from "#control-plane/operations/files.ts";
 import { deleteRetiredNetworks } from "#control-plane/operations/networks.ts";
 import { orchestrate } from "#control-plane/orchestrator/orchestrate.ts";
@@ -14,6 +16,7 @@ import { schedule } from "#control-plane/scheduler/schedule.ts";
 import type { ApplyResult, State, StateBatch, WriteContext } from "#control-plane/state/types.ts";
 import type { Change, Command } from "#proto/gen/store.ts";
 import { bundlesOf } from "./bundles.ts";
+import { createImageGate } from "./image-gate.ts";
 import { MOST_CHANGES, splitChanges } from "./split-changes.ts";
 import { type Work, WorkQueue } from "./work-queue.ts";
 
@@ -25,6 +28,8 @@ export type LeaderLoopOptions = {
     /** Resolves when the command was applied on this manager. Rejects if leadership or the quorum was lost. */
     propose(command: Command): Promise<{ readonly result: ApplyResult }>;
   };
+  /** Without it, tasks are replaced whether or not the nodes have the new images. */
+  readonly prefetch?: Pick<Prefetch, "fetch">;
   readonly clock: Clock;
   readonly logger: Logger;
 };
@@ -72,7 +77,7 @@ const servicesOf = ({ changes }: Command): string[] =>
     object?.object?.$case === "task" && object.object.value.serviceId !== "" ? object.object.value.serviceId : [],
   );
 
-export const createLeaderLoop = ({ replicated, clock, logger }: LeaderLoopOptions): LeaderLoop => {
+export const createLeaderLoop = ({ replicated, prefetch, clock, logger }: LeaderLoopOptions): LeaderLoop => {
   const { state } = replicated;
   let queue = new WorkQueue();
   /** When the next quarantine of an address ends (ms). */
@@ -90,7 +95,14 @@ export const createLeaderLoop = ({ replicated, clock, logger }: LeaderLoopOption
   let lastOffset = wallOffset();
   const passTimes = createHistogram();
 
+  const wake = (serviceId: string): void => {
+    queue.postpone([serviceId]);
+    schedulePass();
+  };
+  const gate = prefetch && createImageGate(prefetch, clock, wake);
+
   const onChange = (batch: StateBatch): void => {
+    gate?.stateChanged(batch);
     queue.stateChanged(batch);
     schedulePass();
   };
@@ -190,7 +202,7 @@ export const createLeaderLoop = ({ replicated, clock, logger }: LeaderLoopOption
     const tx = state.begin();
     deleteRetiredNetworks(tx);
     deleteRetiredFiles(tx);
-    const { services, wakes, postponed, created } = orchestrate(tx, ctx, dirty, LIMITS);
+    const { services, wakes, postponed, created } = orchestrate(tx, ctx, dirty, LIMITS, gate?.waits);
     queue.setTimers(services, wakes);
     queue.postpone(postponed);
     const waiting = [...tasks, ...created];
@@ -200,6 +212,10 @@ export const createLeaderLoop = ({ replicated, clock, logger }: LeaderLoopOption
     queue.postponeTasks(
       schedule(tx, ctx, { tasks: waiting, isOver: () => clock.monotonic() > until }, queue.candidates),
     );
+    if (gate?.admits(tx, created) === false) {
+      queue.repeat({ dirty, tasks, capacityChanged });
+      return [];
+    }
     const bundles = (changes: readonly Change[]) => bundlesOf(changes, state);
     return splitChanges(tx.changes(), mostChanges(conflicts), bundles).map((changes) => ({
       id: ctx.newId(),
@@ -228,6 +244,7 @@ export const createLeaderLoop = ({ replicated, clock, logger }: LeaderLoopOption
     },
     stop: () => {
       generation++;
+      gate?.stop();
       unwatch?.();
       unwatch = undefined;
       cancelPass?.();

@@ -16,6 +16,7 @@ import { createImageRelay } from "#control-plane/dispatcher/image-relay.ts";
 import { type LeavingTasks, trackLeavingTasks } from "#control-plane/dispatcher/leaving-tasks.ts";
 import { createMoveTasks } from "#control-plane/dispatcher/move-tasks.ts";
 import { createPacedSends } from "#control-plane/dispatcher/paced-sends.ts";
+import { createPrefetch, type Prefetch } from "#control-plane/dispatcher/prefetch.ts";
 import { createServiceImages } from "#control-plane/dispatcher/service-images.ts";
 import { createSessionBudgets } from "#control-plane/dispatcher/session-budgets.ts";
 import { createSilentNodes } from "#control-plane/dispatcher/silent-nodes.ts";
@@ -108,6 +109,7 @@ export type Dispatcher = {
    */
   ready(): Promise<void>;
   readonly broker: Broker;
+  readonly prefetch: Prefetch;
   /**
    * Must be called when this manager has become the leader and has applied all entries of earlier terms.
    * @param formerLeader see `Heartbeats.expect`
@@ -524,8 +526,10 @@ export const createDispatcher = ({
     (nodeId) => state.get("node", nodeId)?.description?.hostname || nodeId,
   );
 
+  const prefetch = createPrefetch(state, broker);
   const dispatcher: Dispatcher = {
     broker,
+    prefetch,
     async ready() {
       if (!active) throw notLeader();
       await replicated.barrier();
@@ -545,7 +549,7 @@ export const createDispatcher = ({
         }
       },
       serve: (frames, context) => broker.serve(frames, context),
-      fetchImage: createImageRelay(state, broker, clock),
+      fetchImage: createImageRelay(state, broker, clock, prefetch),
       findServiceImages: createServiceImages(state, clock),
       moveTasks: createMoveTasks(replicated, clock, () =>
         Promise.all([...sessions.keys()].map((nodeId) => dispatcher.caughtUp(nodeId, MOVED_VIEWS_MS))),

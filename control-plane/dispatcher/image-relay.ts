@@ -1,8 +1,10 @@
 // Passes images from one node to another that needs it for a task. Agents accept no connections, so the leader requests
 // the image over the sender's session. The receiver checks the digests.
+
 import type { Clock } from "#base/clock.ts";
 import { TswarmError } from "#base/errors.ts";
 import type { Broker } from "#control-plane/dispatcher/broker.ts";
+import type { Prefetch } from "#control-plane/dispatcher/prefetch.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { FetchImageRequest, ImagePiece } from "#proto/gen/dispatcher.ts";
 import { type ContainerSpec, type Node, NodeState } from "#proto/gen/types.ts";
@@ -56,7 +58,12 @@ const createPlaces = () => {
 };
 
 /** Returns the handler of Dispatcher.FetchImage. */
-export const createImageRelay = (state: ReadTx, broker: Pick<Broker, "open">, clock: Pick<Clock, "after">) => {
+export const createImageRelay = (
+  state: ReadTx,
+  broker: Pick<Broker, "open">,
+  clock: Pick<Clock, "after">,
+  prefetch?: Pick<Prefetch, "isRequested">,
+) => {
   const places = createPlaces();
   let started = 0;
 
@@ -95,10 +102,13 @@ export const createImageRelay = (state: ReadTx, broker: Pick<Broker, "open">, cl
     const isNeeded = state
       .tasksOfNode(peer!.nodeId)
       .some(({ spec, byWorker }) => !byWorker && usesDigest(spec?.container, digest));
-    if (!isNeeded) throw new TswarmError("forbidden", "no task that a manager has created on this node uses the image");
+    if (!isNeeded && !prefetch?.isRequested(peer!.nodeId, digest))
+      throw new TswarmError("forbidden", "no task that a manager has created on this node uses the image");
     const senders = sendersOf(digest, receiver);
     const isPulled = senders.some((node) => imageOn(node, digest)!.pulledNames.length > 0);
     if (isPulled && places.areTaken()) throw new TswarmError("unavailable", "the leader is busy with other images");
+    // The copy of a pushed image must not hide newer versions in the registry either.
+    const isInRegistry = isPulled || senders.some((node) => imageOn(node, digest)!.pushedNames.length > 0);
     const leave = await places.take(peer!.nodeId, signal);
     let cancel = (): void => {};
     try {
@@ -119,7 +129,7 @@ export const createImageRelay = (state: ReadTx, broker: Pick<Broker, "open">, cl
           if (isStill) break;
           expectMore();
           if (frame?.$case === "image" && frame.value.result?.$case === "data")
-            yield { data: frame.value.result.value, isPulled } satisfies ImagePiece;
+            yield { data: frame.value.result.value, isPulled: isInRegistry } satisfies ImagePiece;
         }
         if (isStill) throw new TswarmError("unavailable", "the transfer of the image stood still");
       } finally {

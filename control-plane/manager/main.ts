@@ -180,7 +180,7 @@ const main = async (): Promise<void> => {
     realClock,
     logger,
   );
-  const leaderLoop = createLeaderLoop({ replicated, clock: realClock, logger });
+  const leaderLoop = createLeaderLoop({ replicated, prefetch: dispatcher.prefetch, clock: realClock, logger });
   leadership = followLeadership(
     log,
     [

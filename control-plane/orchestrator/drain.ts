@@ -33,9 +33,13 @@ export const drain = (pass: Pass): void => {
     const isDue = isFree || leaving.some((task) => isOverdue(pass, task));
     if (shouldStay(pass, members, leaving, !isDue && free > 0)) stay(pass, members, leaving);
     else if (isDue) move(pass, members, leaving);
-    else if (free-- > 0) move(pass, members, leaving);
+    else if (free-- > 0 && !leaving.some((task) => waitsForImage(pass, task))) move(pass, members, leaving);
   }
 };
+
+/** A drained node must become empty, so a task does not wait for an image that can't be had. */
+const waitsForImage = ({ imageWaits }: Pass, { id }: Task): boolean =>
+  imageWaits?.has(id) === true && imageWaits.get(id)!.error === undefined;
 
 /** Ends tasks of a global service, which can't move to another node. */
 const leaveNodes = (pass: Pass): void => {
@@ -82,6 +86,7 @@ const shouldStay = (pass: Pass, members: readonly Task[], leaving: readonly Task
   const [task] = leaving;
   if (task === undefined || leaving.some((each) => isDrained(tx.get("node", each.nodeId)))) return false;
   if (isUpdating(service) || !isCurrent(pass, task) || members.some(isFinal)) return true;
+  if (pass.imageWaits?.get(task.id)?.error !== undefined) return true;
   const replacement = members.find((other) => isLive(other) && !leaving.includes(other));
   if (replacement !== undefined && !isRunning(replacement)) {
     const hasNoNode = !isAssigned(replacement) && (replacement.status?.error ?? "") !== "";

@@ -48,6 +48,7 @@ export const orchestrate = (
   outer: WriteContext,
   dirty: Dirty,
   limits: Limits = { writes: Number.POSITIVE_INFINITY, tasks: Number.POSITIVE_INFINITY },
+  imageWaits?: Pass["imageWaits"],
 ): Orchestrated => {
   const created: string[] = [];
   const newId = (): string => {
@@ -67,7 +68,14 @@ export const orchestrate = (
       tasks += tx.tasksOfService(id).length;
       services.add(id);
       const wake = (at: number): void => void wakes.set(id, Math.min(at, wakes.get(id) ?? at));
-      orchestrateService(id, { tx, ctx, tasks: cachedUntilWrite(tx, () => tx.tasksOfService(id)), isFull, wake });
+      orchestrateService(id, {
+        tx,
+        ctx,
+        tasks: cachedUntilWrite(tx, () => tx.tasksOfService(id)),
+        isFull,
+        wake,
+        imageWaits,
+      });
     }
     if (!isNext || isFull()) postponed.push(id);
   }

@@ -2,11 +2,16 @@ import type { Tx, WriteContext } from "#control-plane/state/types.ts";
 import type { Service, Task } from "#proto/gen/types.ts";
 import type { Slot } from "./slot.ts";
 
+/** The node of a replacement is getting its images, or has failed to. See controllers/image-gate.ts. */
+export type ImageWait = { readonly error?: string };
+
 /** One service in one run of the orchestrator. All stages share it, and each sees the writes of the earlier ones. */
 export type Pass = {
   readonly tx: Tx;
   readonly ctx: WriteContext;
   readonly service: Service;
+  /** By the id of the running task that should be replaced. */
+  readonly imageWaits?: ReadonlyMap<string, ImageWait>;
   /** The service's tasks, including writes of this run. */
   tasks(): readonly Task[];
   /** The same tasks, grouped by slot. */

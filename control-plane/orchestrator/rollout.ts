@@ -40,6 +40,9 @@ export const rolloutOf = (target: ServiceInState, tasks: readonly Task[], now: n
   const newest = slots.reduce((latest, slot) => Math.max(latest, settledSince(slot) ?? 0), 0);
   const desired = wantedSlots(target.tx, service, slots);
   const phase = service.pendingDelete ? RolloutPhase.ROLLOUT_REMOVED : phaseOf(service, slots, state, desired);
+  const reasons = countReasons(described);
+  if (state === UpdateState.UPDATE_UPDATING && service.updateStatus!.message !== "")
+    reasons.push({ error: service.updateStatus!.message, slots: slots.filter(isOutdated).length });
   return ServiceRollout.fromPartial({
     phase,
     stableInMs: MAY_CHANGE.includes(phase) ? Math.max(0, newest + config.monitorMs - now) : 0,
@@ -53,8 +56,7 @@ export const rolloutOf = (target: ServiceInState, tasks: readonly Task[], now: n
     slots: described.length > MAX_SLOTS ? [] : described,
     failing: described.filter(({ error }) => error !== "").length,
     restarts: all.reduce((most, slot) => Math.max(most, endlessRestarts(slot)), 0),
-    reasons:
-      service.waitsFor === "" ? countReasons(described) : [{ error: `waits for ${service.waitsFor}`, slots: desired }],
+    reasons: service.waitsFor === "" ? reasons : [{ error: `waits for ${service.waitsFor}`, slots: desired }],
   });
 };
 

@@ -19,7 +19,7 @@ import {
 } from "#proto/gen/types.ts";
 import { matchesPlacement, platformsText } from "#specs/constraint.ts";
 import { isJob } from "#specs/policies.ts";
-import type { Pass } from "./pass.ts";
+import type { ImageWait, Pass } from "./pass.ts";
 import { previousOnPresentNetworks } from "./present-networks.ts";
 import { endedByItself } from "./restart.ts";
 import { isCurrent, isFinal, isOccupied, isOutdated, type Slot, sameSpec, settledSince } from "./slot.ts";
@@ -49,7 +49,11 @@ export const update = (pass: Pass): void => {
   if (!moving) running = setStatus(pass, service, UpdateState.UPDATE_UPDATING, "");
   const startedAt = running.updateStatus?.startedAt ?? ctx.now;
   const failed = new Set(slots.filter((slot) => slot.current.some((task) => hasFailed(task, startedAt))));
-  const reason = haltReason(pass, config, slots, failed);
+  const withoutImage = outdated.filter((slot) => imageWaitOf(pass, slot)?.error !== undefined);
+  for (const slot of withoutImage) failed.add(slot);
+  const imageError = withoutImage[0] && imageWaitOf(pass, withoutImage[0])!.error;
+  const reason = haltReason(pass, config, slots, failed, imageError);
+  if (reason === undefined && !isRollback(state)) running = setMessage(pass, running, imageError ?? "");
   if (reason !== undefined) haltOrRollBack(pass, running, config, reason);
   else if (outdated.length > 0) updateSlots(pass, config, slots, outdated, failed);
   else if (slots.every((slot) => failed.has(slot) || isStable(pass, slot, config.monitorMs)))
@@ -75,10 +79,11 @@ const haltReason = (
   config: UpdateConfig,
   slots: readonly Slot[],
   failed: ReadonlySet<Slot>,
+  imageError: string | undefined,
 ): string | undefined => {
   const tolerated = config.failureAction === FailureAction.FAILURE_CONTINUE ? 1 : config.maxFailureRatio;
   if (failed.size > 0 && failed.size / slots.length > tolerated)
-    return `${failed.size} of ${slots.length} tasks failed`;
+    return imageError ?? `${failed.size} of ${slots.length} tasks failed`;
   // Don't stop a running task if no node could run its replacement.
   return slots.some((slot) => isOutdated(slot) && hasRunning(slot)) ? noPlacementReason(pass) : undefined;
 };
@@ -176,9 +181,12 @@ const updateSlots = (
   const onTrial = unproven + down.length;
   const batch = config.parallelism === 0 ? Number.POSITIVE_INFINITY : config.parallelism;
   const free = Math.max(0, Math.min(batch - busy, Math.max(batch, proven) - onTrial));
-  const up = outdated.filter(hasRunning).sort((a, b) => a.number - b.number);
+  const up = outdated
+    .filter((slot) => hasRunning(slot) && imageWaitOf(pass, slot)?.error === undefined)
+    .sort((a, b) => a.number - b.number);
   for (const slot of [...down, ...up.slice(0, free)]) {
     if (pass.isFull()) return;
+    if (imageWaitOf(pass, slot) !== undefined) continue;
     const kept = config.order === UpdateOrder.START_FIRST ? slot.live.find(isRunning) : undefined;
     const replaced = slot.tasks.filter((task) => isFinal(task) || (isLive(task) && task !== kept));
     for (const task of replaced) endTask(tx, task, TaskState.TASK_SHUTDOWN);
@@ -186,6 +194,12 @@ const updateSlots = (
     createTask(tx, ctx, service, slot.number, { replacesRunning, fixedNodeId: slot.tasks[0]!.fixedNodeId });
   }
 };
+
+const imageWaitOf = ({ imageWaits }: Pass, slot: Slot): ImageWait | undefined =>
+  slot.live
+    .filter(isRunning)
+    .map(({ id }) => imageWaits?.get(id))
+    .find((wait) => wait !== undefined);
 
 const hasRunning = (slot: Slot): boolean => slot.live.some(isRunning);
 
@@ -222,6 +236,14 @@ const haltOrRollBack = (pass: Pass, service: Service, config: UpdateConfig, reas
 const complete = (pass: Pass, service: Service, rollback: boolean): void => {
   const state = rollback ? UpdateState.UPDATE_ROLLBACK_COMPLETED : UpdateState.UPDATE_COMPLETED;
   setStatus(pass, service, state, service.updateStatus?.message ?? "");
+};
+
+/** Says why an update that tolerates failures does not end. */
+const setMessage = ({ tx }: Pass, service: Service, message: string): Service => {
+  if (service.updateStatus!.message === message) return service;
+  const written: Service = { ...service, updateStatus: { ...service.updateStatus!, message } };
+  tx.put("service", written);
+  return written;
 };
 
 const setStatus = ({ tx, ctx }: Pass, service: Service, state: UpdateState, message: string): Service => {

@@ -1,5 +1,6 @@
 // Serves the streams that managers request: logs, exec, volumes, probes, resource usage, flows, and reports about this node's
 // networking. The agent opens the connection, because managers never connect to agents.
+
 import type { Client } from "@grpc/grpc-js";
 import { TswarmError } from "#base/errors.ts";
 import { messageBytes } from "#base/message-bytes.ts";
@@ -11,12 +12,16 @@ import { serveExec } from "#node-agent/streams/exec.ts";
 import { serveFiles } from "#node-agent/streams/files.ts";
 import { serveImage } from "#node-agent/streams/images.ts";
 import { sendLogs } from "#node-agent/streams/logs.ts";
+import { type PrefetchContext, prefetchImage } from "#node-agent/streams/prefetch.ts";
 import { MAX_WAITING_BYTES, type StreamContext } from "#node-agent/streams/stream-context.ts";
 import { manageVolumes } from "#node-agent/streams/volumes.ts";
 import { manageDisk } from "#node-agent/usage/disk.ts";
 import { type AgentFrame, type ClientFrame, DispatcherDefinition, type StreamRequest } from "#proto/gen/dispatcher.ts";
 import { createClient } from "#proto/rpc/client.ts";
 import { toErrorDetail } from "#proto/rpc/status.ts";
+
+/** Only the leader requests images ahead of tasks. */
+export type LeaderStreamContext = StreamContext & { readonly prefetch?: PrefetchContext };
 
 /**
  * Opens the stream to the manager on `channel`, and resolves when it is over. Errors of the request are sent to the
@@ -25,7 +30,7 @@ import { toErrorDetail } from "#proto/rpc/status.ts";
 export const serveStream = async (
   { streamId, request }: StreamRequest,
   channel: Client,
-  context: StreamContext,
+  context: LeaderStreamContext,
 ): Promise<void> => {
   const out = createQueue<AgentFrame>(messageBytes);
   const controller = new AbortController();
@@ -45,7 +50,9 @@ export const serveStream = async (
     .catch(() => {})
     .finally(onOver);
   try {
-    await answer(request, context, out, input, controller.signal);
+    if (request?.$case === "prefetch" && context.prefetch)
+      out.push(await prefetchImage(request.value, context.prefetch, controller.signal));
+    else await answer(request, context, out, input, controller.signal);
   } catch (error) {
     out.push({ frame: { $case: "error", value: toErrorDetail(error) } });
   }
