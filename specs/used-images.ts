@@ -55,3 +55,10 @@ export const refersTo = (
   // Nodes store names without what Docker Hub implies.
   return names.includes(tagged) || names.includes(tagged.replace(/^(?:(?:index\.)?docker\.io\/)?(?:library\/)?/, ""));
 };
+
+/** "web:1" for "web:1@sha256:…". */
+export const withoutDigest = (image: string): string => image.split("@", 1)[0]!;
+
+/** For comparisons. Docker's clients repeat the pinned digest in the name of the image, and tsctl does not. */
+export const withPlainName = (container: ContainerSpec): ContainerSpec =>
+  container.imageDigest === "" ? container : { ...container, image: withoutDigest(container.image) };

@@ -5,9 +5,9 @@ import type { Clock } from "#base/clock.ts";
 import { fieldError } from "#base/errors.ts";
 import { newJoinToken } from "#base/join-token.ts";
 import { certificateDigest } from "#base/node/pki.ts";
-import { nodeName, objectName } from "#base/object-names.ts";
+import { nodeName, objectName, specName } from "#base/object-names.ts";
 import type { Random } from "#base/random.ts";
-import type { Steps } from "#base/steps.ts";
+import { forEachInSteps, type Steps } from "#base/steps.ts";
 import { newUnlockKey } from "#base/unlock-key.ts";
 import { askContainer, streamAttach } from "#control-plane/api/attach.ts";
 import { rotateCa, viewCa } from "#control-plane/api/ca.ts";
@@ -16,6 +16,7 @@ import { streamDoctor } from "#control-plane/api/doctor.ts";
 import { streamEvents } from "#control-plane/api/events.ts";
 import { streamExec } from "#control-plane/api/exec.ts";
 import { streamFiles } from "#control-plane/api/files.ts";
+import { findImage } from "#control-plane/api/find-image.ts";
 import { streamFlows } from "#control-plane/api/flows.ts";
 import { followService } from "#control-plane/api/follow-service.ts";
 import { streamLogs } from "#control-plane/api/logs.ts";
@@ -32,7 +33,7 @@ import type { Dispatcher } from "#control-plane/dispatcher/dispatcher.ts";
 import { issuingCa } from "#control-plane/identity/issuing-ca.ts";
 import type { ReplicatedLog } from "#control-plane/log/log.ts";
 import type { ReplicatedState } from "#control-plane/manager/replicated-state.ts";
-import { allowMissingImages } from "#control-plane/operations/images.ts";
+import { allowMissingImages, imageWarnings } from "#control-plane/operations/images.ts";
 import * as ops from "#control-plane/operations/index.ts";
 import { isSuspended } from "#control-plane/orchestrator/modes.ts";
 import { rolloutOf } from "#control-plane/orchestrator/rollout.ts";
@@ -59,7 +60,7 @@ export type ControlOptions = {
   readonly random: Random;
   readonly replicated: ReplicatedState;
   readonly log: ReplicatedLog;
-  readonly dispatcher: Pick<Dispatcher, "broker" | "caughtUp">;
+  readonly dispatcher: Pick<Dispatcher, "broker" | "caughtUp" | "prefetch">;
 };
 
 /**
@@ -81,7 +82,7 @@ const INTERFACE_TIMEOUT_MS = 5_000;
 /** The handlers for the calls of one user, who is named in the events of their changes. */
 const handlersFor = (
   { replicated, log, dispatcher, clock, random }: ControlOptions,
-  { user = "", clientVersion }: RpcContext,
+  { user = "", clientVersion, peer: caller }: RpcContext,
 ): Handlers<ControlDefinition> => {
   const { state } = replicated;
   const write: ReplicatedState["write"] = (operation, how) => replicated.write(operation, { ...how, user });
@@ -118,16 +119,23 @@ const handlersFor = (
   const answersFor = (containers: readonly (ContainerSpec | undefined)[], options: Partial<ResolveOptions>) =>
     resolveImages(state, broker, containers, {
       nodeId: log.status().members.find((member) => member.leader)?.nodeId ?? "",
+      userNodeId: caller?.nodeId,
       ...options,
     });
 
   /** Looks up the images of a service that is created or updated. */
-  const findServiceImages = async (container: ContainerSpec | undefined, request: CreateServiceRequest) => {
+  const findServiceImages = async (
+    container: ContainerSpec | undefined,
+    request: CreateServiceRequest,
+    before?: ContainerSpec,
+  ) => {
     const answers = await answersFor([container], {
       isOff: request.noResolveImage,
       auths: request.registryAuth?.items,
     });
-    return request.allowMissingImage ? allowMissingImages(state, container, answers) : { answers, warnings: [] };
+    return request.allowMissingImage
+      ? allowMissingImages(state, container, answers, before)
+      : { answers, warnings: [] };
   };
 
   /** Looks up the images of a stack. Returns a function that writes the deployment, for `deployStack` and plans. */
@@ -144,7 +152,12 @@ const handlersFor = (
       refuseLostSettings(clientVersion, replacedByStack(tx, { networks: request.networks, services }));
       const plan = planOf(request, yield* ops.deployStack(tx, ctx, { ...request, services, answers }));
       checkPlan(request, plan);
-      return plan;
+      const warnings = new Set<string>();
+      yield* forEachInSteps(services, (spec) => {
+        const { container } = tx.serviceByName(specName(spec))!.spec!.task!;
+        for (const warning of imageWarnings(tx, container!, answers)) warnings.add(warning);
+      });
+      return { ...plan, warnings: [...warnings] };
     };
   };
 
@@ -302,7 +315,8 @@ const handlersFor = (
     async updateService(request) {
       const container = request.rollback ? undefined : request.spec?.task?.container;
       const auths = request.registryAuth?.items;
-      const { answers, warnings } = await findServiceImages(container, request);
+      const before = state.get("service", request.id)?.spec?.task?.container;
+      const { answers, warnings } = await findServiceImages(container, request, before);
       await refreshListeners(state, broker, clock, [request.spec]);
       const update = (tx: Tx, ctx: WriteContext) => {
         const spec = ops.withRegistryAuth(tx, ctx, request.spec, auths);
@@ -322,6 +336,11 @@ const handlersFor = (
     async *followService(request, context) {
       await log.readBarrier();
       yield* followService(state, request, context, now);
+    },
+
+    async findImage(request, context) {
+      await log.readBarrier();
+      return findImage(state, dispatcher.prefetch, request, context);
     },
 
     listTasks: ({ filters }) => read((tx) => ({ tasks: ops.selectTasks(tx, filters) })),

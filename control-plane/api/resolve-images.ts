@@ -3,19 +3,25 @@
 import { TswarmError } from "#base/errors.ts";
 import { specName } from "#base/object-names.ts";
 import type { Broker } from "#control-plane/dispatcher/broker.ts";
-import { isLoaded, isPresent, type RegistryAnswers } from "#control-plane/operations/images.ts";
+import { buildOn, isLoaded, isLoadedName, isPresent, type RegistryAnswers } from "#control-plane/operations/images.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { ResolveImageRequest } from "#proto/gen/dispatcher.ts";
-import { type ContainerSpec, PullPolicy, type RegistryAuth, type ServiceSpec } from "#proto/gen/types.ts";
+import {
+  type ContainerSpec,
+  type Platform,
+  PullPolicy,
+  type RegistryAuth,
+  type ServiceSpec,
+} from "#proto/gen/types.ts";
 import { isLocalImage, registryOf } from "#specs/image-name.ts";
-import { type UsedImage, usedImages, withDigests } from "#specs/used-images.ts";
+import { type UsedImage, usedImages, withDigests, withoutDigest } from "#specs/used-images.ts";
 
 /** Requests the digest from the agent of the node `nodeId`, which asks the registry. */
 const resolveImage = async (
   broker: Pick<Broker, "ask">,
   nodeId: string,
   value: ResolveImageRequest,
-): Promise<string> => {
+): Promise<{ readonly digest: string; readonly platforms: Platform[] | undefined }> => {
   const controller = new AbortController();
   let lost = new TswarmError("unavailable", "the leader's agent did not answer");
   const onLost = (error: TswarmError): void => {
@@ -24,13 +30,16 @@ const resolveImage = async (
   };
   const request = { $case: "image", value: { request: { $case: "resolve", value } } } as const;
   for await (const { frame } of broker.ask(nodeId, () => request, onLost, controller.signal))
-    if (frame?.$case === "image" && frame.value.result?.$case === "digest") return frame.value.result.value;
+    if (frame?.$case === "image" && frame.value.result?.$case === "digest")
+      return { digest: frame.value.result.value, platforms: frame.value.platforms?.items };
   throw lost;
 };
 
 export type ResolveOptions = {
   /** The node whose agent asks the registries. */
   readonly nodeId: string;
+  /** The node on which the user works. Its own build of a loaded image counts. */
+  readonly userNodeId?: string;
   /** As in `docker run`: don't look for a newer version of an image that this node or a manager has. */
   readonly runsOn?: string;
   /** Credentials for registries. Default: those of the service, then those of the node. */
@@ -47,7 +56,7 @@ export const resolveImages = async (
   state: ReadTx,
   broker: Pick<Broker, "ask">,
   containers: readonly (ContainerSpec | undefined)[],
-  { nodeId, runsOn, isOff = false, auths = [] }: ResolveOptions,
+  { nodeId, userNodeId = "", runsOn, isOff = false, auths = [] }: ResolveOptions,
 ): Promise<RegistryAnswers> => {
   const isAsked = ({ image, imageDigest, pullPolicy }: UsedImage): boolean => {
     if (imageDigest !== "" || image === "" || isLocalImage(image) || pullPolicy === PullPolicy.PULL_NEVER) return false;
@@ -60,11 +69,24 @@ export const resolveImages = async (
     Buffer.alloc(0);
   const used = containers.flatMap((container) => (container === undefined ? [] : usedImages(container)));
   const byImage = new Map(used.filter(isAsked).map((image) => [image.image, authFor(image)]));
-  const answers = [...byImage].map(async ([image, auth]) => {
-    const answer = isOff ? "" : await resolveImage(broker, nodeId, { image, auth }).catch(TswarmError.from);
-    return [image, answer] as const;
-  });
-  return new Map(await Promise.all(answers));
+  const platforms = new Map<string, Platform[]>();
+  const ask = async (image: string, auth: Buffer): Promise<string | TswarmError> => {
+    try {
+      const answer = await resolveImage(broker, nodeId, { image, auth });
+      if (answer.platforms !== undefined) platforms.set(image, answer.platforms);
+      return answer.digest;
+    } catch (thrown) {
+      const error = TswarmError.from(thrown);
+      if (error.code === "not_leader") throw error;
+      return error;
+    }
+  };
+  const answers = [...byImage].map(async ([image, auth]) => [image, isOff ? "" : await ask(image, auth)] as const);
+  const loaded = new Map<string, string | undefined>();
+  for (const { image, imageDigest } of used)
+    if (imageDigest === "" && !byImage.has(image) && !loaded.has(image) && isLoadedName(state, image))
+      loaded.set(image, buildOn(state, image, userNodeId));
+  return Object.assign(new Map(await Promise.all(answers)), { platforms, loaded });
 };
 
 /**
@@ -79,7 +101,9 @@ export const withKnownImage = (state: ReadTx, spec: ServiceSpec, keepsDigest: bo
   const { registryAuth } = known;
   const withKnownDigests = withDigests(
     container,
-    ({ image }) => pinned.find((used) => used.image === image)?.imageDigest ?? "",
+    ({ image, imageDigest }) =>
+      imageDigest ||
+      (pinned.find((used) => used.image === image || withoutDigest(used.image) === image)?.imageDigest ?? ""),
   );
   return { ...spec, task: { ...spec.task!, container: { ...withKnownDigests, registryAuth } } };
 };

@@ -1,13 +1,27 @@
 import { fieldError, type TswarmError } from "#base/errors.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
-import { type ContainerSpec, type Node, type NodeDescription, type NodeImage, NodeRole } from "#proto/gen/types.ts";
-import { type UsedImage, usedImages } from "#specs/used-images.ts";
+import {
+  type ContainerSpec,
+  type Node,
+  type NodeDescription,
+  type NodeImage,
+  NodeRole,
+  type Platform,
+  PullPolicy,
+} from "#proto/gen/types.ts";
+import { isLocalImage } from "#specs/image-name.ts";
+import { type UsedImage, usedImages, withoutDigest } from "#specs/used-images.ts";
 
 /**
  * What registries know of images, by the names that the user wrote: a digest, an error, or "" if they should not be
  * asked. A registry is not asked for every image, see api/resolve-images.ts.
  */
-export type RegistryAnswers = ReadonlyMap<string, string | TswarmError>;
+export type RegistryAnswers = ReadonlyMap<string, string | TswarmError> & {
+  /** Only of images whose registry has told them. */
+  readonly platforms?: ReadonlyMap<string, readonly Platform[]>;
+  /** The images that were loaded on a manager, each with the build on the user's node if it has one. */
+  readonly loaded?: ReadonlyMap<string, string | undefined>;
+};
 
 /**
  * A common form for the names of one image: "web", "web:latest", "localhost/web:latest" and "docker.io/library/web" are
@@ -84,18 +98,68 @@ const digestsWithId = (nodes: Iterable<Node>, id: string): string[] => {
 
 const isManager = ({ spec }: Node): boolean => spec?.role === NodeRole.MANAGER;
 
-const having = (tx: ReadTx, image: string): Node[] => [...buildsOf(tx.all("node"), image).values()].flat();
+/** The nodes that have the image. With `digest`, those on which it is this build. */
+export const having = (tx: ReadTx, image: string, digest?: string): Node[] => {
+  const builds = buildsOf(tx.all("node"), image);
+  return digest === undefined ? [...builds.values()].flat() : (builds.get(digest) ?? []);
+};
+
+const hasName = ({ description }: Node, kind: "pulledNames" | "pushedNames", image: string): boolean => {
+  const name = canonicalName(image);
+  return description!.images.some((own) => own[kind].some((other) => canonicalName(other) === name));
+};
+
+/** Whether the node has pulled or pushed the name, so that a registry may have a newer version. */
+const isCopyOn = (node: Node, image: string): boolean =>
+  hasName(node, "pulledNames", image) || hasName(node, "pushedNames", image);
+
+/** The image that was built or loaded under this name on a manager. Other managers may still have an earlier build. */
+export const buildOn = (tx: ReadTx, image: string, nodeId: string): string | undefined => {
+  const node = tx.get("node", nodeId);
+  if (node?.description === undefined || !isManager(node) || hasName(node, "pulledNames", image)) return undefined;
+  return majorityOf(buildsOf([node], image), isManager);
+};
 
 /**
- * Whether an image was loaded from an archive, so that no registry should be asked. One manager is enough, so that no
+ * The digest that a container keeps when the registry of `image` fails. What nodes have once pulled under the name may be older.
+ * Undefined if it does not use the image, or if the user may have built another one on a node.
+ */
+export const presentDigest = (
+  tx: ReadTx,
+  image: string,
+  container: ContainerSpec | undefined,
+  { code }: TswarmError,
+): string | undefined => {
+  const name = canonicalName(image);
+  const used = (container === undefined ? [] : usedImages(container)).find(
+    (known) => known.image === image || canonicalName(withoutDigest(known.image)) === name,
+  );
+  if (used === undefined || used.image.includes("@")) return used?.imageDigest;
+  const isAway = code === "unavailable";
+  const isCopy = (node: Node): boolean => (isAway ? isCopyOn(node, image) : hasName(node, "pulledNames", image));
+  const isKept = having(tx, image).every(isCopy) || (isAway && having(tx, image, used.imageDigest).some(isCopy));
+  return isKept ? used.imageDigest : undefined;
+};
+
+/** Images that nodes have pulled by their digest have no name there. The services that use them still know it. */
+const digestOfServices = (tx: ReadTx, image: string, failure: TswarmError): string | undefined =>
+  Iterator.from(tx.all("service"))
+    .map(({ spec }) => presentDigest(tx, image, spec?.task?.container, failure))
+    .find((digest) => digest && having(tx, `@${digest}`).length > 0);
+
+/**
+ * Whether an image was loaded or built, and not pushed, so that no registry should be asked. One manager is enough, so that no
  * worker can replace its image by one from a registry. A worker is not enough, because a compromised one could claim to
  * have any image, and all nodes would get it from there.
  */
-export const isLoaded = (tx: ReadTx, image: string): boolean => {
-  const name = canonicalName(image);
-  const isPulledOn = ({ description }: Node): boolean =>
-    description!.images.some(({ pulledNames }) => pulledNames.some((pulled) => canonicalName(pulled) === name));
-  return having(tx, image).some((node) => isManager(node) && !isPulledOn(node)) || isId(tx, image);
+export const isLoaded = (tx: ReadTx, image: string): boolean =>
+  having(tx, image).some((node) => isManager(node) && !isCopyOn(node, image)) || isId(tx, image);
+
+/** Whether a name, with or without a digest, is that of an image that was loaded on a manager. */
+export const isLoadedName = (tx: ReadTx, image: string): boolean => {
+  const [name = "", digest] = image.split("@");
+  const builds = [...buildsOf(tx.managers(), name)].filter(([own]) => own !== name && own === (digest ?? own));
+  return builds.some(([, nodes]) => nodes.some((node) => !isCopyOn(node, name)));
 };
 
 /** Whether a manager has the image, or the node that should run it. */
@@ -172,9 +236,10 @@ export const pinImage = (
   if (typeof answer === "string" && answer !== "") return answer;
   const found =
     (on && findImage([on], image, field)) ??
+    answers.loaded?.get(image) ??
     buildOfManagers(tx, image) ??
     findImage([...tx.all("node")], image, field) ??
-    answer;
+    (answer instanceof Error ? digestOfServices(tx, image, answer) : answer);
   if (typeof found === "string") return found;
   throw missing(image, field, answer);
 };
@@ -187,12 +252,15 @@ export const allowMissingImages = (
   tx: ReadTx,
   container: ContainerSpec | undefined,
   given: RegistryAnswers,
+  before?: ContainerSpec,
 ): { readonly answers: RegistryAnswers; readonly warnings: string[] } => {
-  const answers = new Map(given);
+  const answers = Object.assign(new Map(given), { platforms: given.platforms, loaded: given.loaded });
   const warnings: string[] = [];
-  for (const { image } of container === undefined ? [] : usedImages(container)) {
+  for (const { image, imageDigest } of container === undefined ? [] : usedImages(container)) {
     const answer = answers.get(image);
     if (typeof answer === "string" || isId(tx, image) || having(tx, image).length > 0) continue;
+    if (before !== undefined && imageDigest !== "") continue;
+    if (answer && (presentDigest(tx, image, before, answer) || digestOfServices(tx, image, answer))) continue;
     answers.set(image, "");
     const { reason, remedy } = missing(image, "image", answer).issues[0]!;
     warnings.push(`image ${image} could not be accessed on a registry to record its digest: ${reason}. ${remedy}.`);
@@ -205,14 +273,17 @@ const namesOf = (nodes: readonly Node[]): string => {
   return names.length > 5 ? `${names.slice(0, 5).join(", ")} and ${names.length - 5} more` : names.join(", ");
 };
 
-const warningsOf = (tx: ReadTx, { image, imageDigest }: UsedImage, answers: RegistryAnswers): string[] => {
+const warningsOf = (tx: ReadTx, { image, imageDigest, pullPolicy }: UsedImage, answers: RegistryAnswers): string[] => {
   const warnings: string[] = [];
-  const answer = answers.get(image);
+  const answer = answers.get(image) ?? answers.get(withoutDigest(image));
   if (imageDigest === answer) return warnings;
   const hasPinned = (node: Node): boolean => digestsOn(node).has(imageDigest);
   // A node with a join key has registered but not opened a session yet, so its images are unknown.
   const nodes = [...tx.all("node")].filter(({ joinKey }) => joinKey === "");
-  const used = `the service uses ${imageDigest.slice(0, 19)} of ${namesOf(nodes.filter(hasPinned))}`;
+  const holders = namesOf(nodes.filter(hasPinned));
+  const used = `the service uses ${imageDigest.slice(0, 19) || "the version of each node"}${holders && ` of ${holders}`}`;
+  if (answers.loaded?.has(image) && !isLocalImage(image) && pullPolicy !== PullPolicy.PULL_NEVER)
+    warnings.push(`${withoutDigest(image)} was loaded or built on a manager, so no registry was asked: ${used}`);
   if (answer !== undefined && typeof answer !== "string")
     warnings.push(`failed to look for a newer version of ${image}, so ${used}: ${answer.message}`);
   const others = [...buildsOf(nodes, image)]

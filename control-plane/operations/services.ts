@@ -30,14 +30,15 @@ import { usesLanAddresses } from "#specs/network.ts";
 import { isJob } from "#specs/policies.ts";
 import { checkPortsOnDrivers, hostPorts, ingressPorts } from "#specs/ports.ts";
 import { checkServiceSpec } from "#specs/service.ts";
-import { type UsedImage, usedImages, withDigests } from "#specs/used-images.ts";
+import { withPlainName } from "#specs/used-images.ts";
 import { resolveReferences } from "./files.ts";
 import { generatedName } from "./generated-name.ts";
-import { imageWarnings, pinImage, type RegistryAnswers } from "./images.ts";
+import { imageWarnings, type RegistryAnswers } from "./images.ts";
 import { checkVersion } from "./nodes.ts";
 import { refusePrivileged } from "./privileged.ts";
 import { resolveNetwork, resolveService } from "./references.ts";
 import { begin, formerSpec, specToRestore, statusAfter } from "./rollback.ts";
+import { type PinnedSpec, pinImages } from "./service-images.ts";
 
 const DEFAULT_NETWORK = "bridge";
 
@@ -186,7 +187,12 @@ const concerningRunning = (task: TaskSpec | undefined): TaskSpec | undefined => 
   // `docker service update` sorts the mounts, and `docker stack deploy` does not.
   const sorted = task.container.mounts.toSorted((a, b) => (a.target < b.target ? -1 : 1));
   const mounts = sorted.map((mount) => ({ ...mount, labels: {} }));
-  const container = { ...task.container, mounts, pullPolicy: PullPolicy.PULL_MISSING, registryAuth: undefined };
+  const container = {
+    ...withPlainName(task.container),
+    mounts,
+    pullPolicy: PullPolicy.PULL_MISSING,
+    registryAuth: undefined,
+  };
   return { ...task, container, networks: task.networks.map((network) => ({ ...network, aliases: [] })) };
 };
 
@@ -212,36 +218,18 @@ const needsNewTasks = (tx: ReadTx, service: Service, spec: ServiceSpec): boolean
   );
 };
 
-/**
- * The digest of an image that the service has used before, if the update does not change it. If registries should not be
- * asked, an image that was not pinned stays so, because pinning it would replace the tasks.
- */
-const keptDigest = (
-  { image, imageDigest }: UsedImage,
-  before: Service | undefined,
-  answers: RegistryAnswers | undefined,
-): string | undefined => {
-  const container = before?.spec?.task?.container;
-  const used = container === undefined ? [] : usedImages(container).filter((known) => known.image === image);
-  const digests = used.map((known) => known.imageDigest);
-  if (imageDigest !== "") return digests.includes(imageDigest) ? imageDigest : undefined;
-  return answers?.get(image) === "" ? digests[0] : undefined;
-};
-
 /** The spec as it is stored: validated, with defaults, networks as ids and the image pinned to a digest. */
 const storedSpec = (
   tx: ReadTx,
   given: ServiceSpec | undefined,
   before: Service | undefined,
   answers: RegistryAnswers | undefined,
-): ServiceSpec => {
-  const spec = checkServiceSpec(given);
+): PinnedSpec => {
+  const checked = checkServiceSpec(given);
+  refusePrivileged(tx, checked.task!);
+  const { spec, imagePlatforms } = pinImages(tx, checked, before, answers);
   const task = spec.task!;
-  refusePrivileged(tx, task);
-  const container = withDigests(
-    task.container!,
-    (used, field) => keptDigest(used, before, answers) ?? pinImage(tx, used.image, field, answers),
-  );
+  const container = task.container!;
   const networks = resolveNetworks(tx, task.networks, spec.ports);
   const files = {
     secrets: resolveReferences(tx, "secret", container.secrets),
@@ -249,7 +237,7 @@ const storedSpec = (
   };
   const stored = { ...spec, task: { ...task, networks, container: { ...container, ...files } } };
   checkOnNetworks(tx, stored);
-  return stored;
+  return { spec: stored, imagePlatforms };
 };
 
 /**
@@ -311,11 +299,11 @@ export const createService = (
       `service ${specName(existing.spec)} already exists (${existing.id})`,
       "Choose another name, or update that service",
     );
-  const spec = storedSpec(tx, checked, undefined, input.answers);
+  const { spec, imagePlatforms } = storedSpec(tx, checked, undefined, input.answers);
   checkPins(tx, spec, "");
   const vips = allocateVips(tx, spec, [], input.lastAddresses);
   const allocated = allocateServicePorts(tx, spec, [], id);
-  const created = Service.fromPartial({ id, spec, specVersion: 1, vips, ...allocated });
+  const created = Service.fromPartial({ id, spec, imagePlatforms, specVersion: 1, vips, ...allocated });
   const service = rescheduled(undefined, created, ctx.now);
   tx.put("service", service);
   return service;
@@ -361,7 +349,9 @@ export const updateService = (
 ): Service => {
   const service = refuseRemoved(resolveService(tx, input.id));
   checkVersion("service", service.meta?.version ?? 0, input.version);
-  const spec = input.rollback ? specToRestore(tx, service) : storedSpec(tx, input.spec, service, input.answers);
+  const { spec, imagePlatforms } = input.rollback
+    ? { ...service, spec: specToRestore(tx, service) }
+    : storedSpec(tx, input.spec, service, input.answers);
   const name = specName(service.spec);
   if (specName(spec) !== name)
     throw fieldError("invalid", "annotations.name", "a service can't be renamed", `Keep the name ${name}`);
@@ -378,6 +368,7 @@ export const updateService = (
   const updated: Service = {
     ...service,
     spec,
+    imagePlatforms,
     previousSpec: input.rollback ? undefined : formerSpec(service, spec),
     specVersion: service.specVersion + (changed ? 1 : 0),
     vips: allocateVips(tx, spec, service.vips, input.lastAddresses),

@@ -8,6 +8,7 @@ import { RestartCondition, TaskState } from "#proto/gen/types.ts";
 import { matchesPlacement } from "#specs/constraint.ts";
 import { isGlobal } from "#specs/policies.ts";
 import { hostPorts, ingressPorts } from "#specs/ports.ts";
+import { withPlainName } from "#specs/used-images.ts";
 import { isSuspended } from "./modes.ts";
 
 export type Slot = {
@@ -94,6 +95,12 @@ const withNewFiles = (spec: TaskSpec, wanted: TaskSpec): TaskSpec => {
   return { ...spec, container: { ...spec.container!, ...newer } };
 };
 
+const comparable = (spec: TaskSpec): TaskSpec => ({
+  ...spec,
+  container: withPlainName(spec.container!),
+  placement: undefined,
+});
+
 /**
  * The task can keep running with the new spec: only constraints or placement preferences differ, and the task's node
  * satisfies the new constraints, or versions of files that are replaced while it runs.
@@ -101,14 +108,15 @@ const withNewFiles = (spec: TaskSpec, wanted: TaskSpec): TaskSpec => {
 const canAdopt = ({ tx, service }: ServiceInState, task: Task): boolean => {
   const wanted = service.spec?.task;
   const node = tx.get("node", task.nodeId);
-  if (wanted === undefined || !task.spec?.container || node === undefined || !isLive(task)) return false;
+  if (!wanted?.container || !task.spec?.container || node === undefined || !isLive(task)) return false;
   const spec = withNewFiles(task.spec, wanted);
   // Then the specs differ in something else.
-  if (spec === task.spec && sameData(spec.placement, wanted.placement)) return false;
+  const hasSameName = spec.container!.image === wanted.container.image;
+  if (spec === task.spec && hasSameName && sameData(spec.placement, wanted.placement)) return false;
   const maxReplicas = (placement: typeof wanted.placement): number => placement?.maxReplicasPerNode ?? 0;
   return (
     maxReplicas(spec.placement) === maxReplicas(wanted.placement) &&
-    sameData({ ...spec, placement: undefined }, { ...wanted, placement: undefined }) &&
+    sameData(comparable(spec), comparable(wanted)) &&
     matchesPlacement(node, wanted.placement)
   );
 };

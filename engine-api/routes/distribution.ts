@@ -1,12 +1,15 @@
 import { TswarmError } from "#base/errors.ts";
 import type { Api, Route } from "#engine-api/http/route.ts";
+import { findOnNodes } from "#engine-api/routes/cluster-images.ts";
 import { distributionToDocker, loadedImageToDocker } from "#engine-api/translate/distribution.ts";
 import { registryAuth } from "#engine-api/translate/registry-auth.ts";
+import type { InspectImageResponse } from "#proto/gen/node.ts";
+import { isLocalImage } from "#specs/image-name.ts";
 
 /** Returns undefined if the node does not have the image. */
-const findLoaded = async ({ local }: Api, ref: string): Promise<object | undefined> => {
+const findLoaded = async ({ local }: Api, ref: string): Promise<InspectImageResponse | undefined> => {
   try {
-    return loadedImageToDocker(await local.inspectImage({ ref }));
+    return await local.inspectImage({ ref });
   } catch (error) {
     if (error instanceof TswarmError && error.code === "not_found") return undefined;
     throw error;
@@ -22,13 +25,19 @@ export const distributionRoutes: readonly Route[] = [
     async handle({ params, request }, api) {
       const image = params.name!;
       const auth = registryAuth(request.headers["x-registry-auth"], image);
+      // Clients pin services to the digest, so it must be the one that the managers would choose.
+      const found = image.includes("@") ? undefined : await findOnNodes(api, image);
+      if (found !== undefined && !(found instanceof TswarmError) && found.isLoaded) {
+        const { digest } = found;
+        return { body: loadedImageToDocker({ config: "{}", ...(await findLoaded(api, digest)), digest }) };
+      }
       try {
         return { body: distributionToDocker(await api.local.getManifest({ image, auth })) };
       } catch (error) {
-        // Clients pin services to the digest. Nodes get loaded images from each other, so no registry is needed for that.
-        const loaded = await findLoaded(api, image);
+        // A copy of a tag may be stale. After an error, clients print a warning and leave the choice to the managers.
+        const loaded = isLocalImage(image) || image.includes("@") ? await findLoaded(api, image) : undefined;
         if (loaded === undefined) throw error;
-        return { body: loaded };
+        return { body: loadedImageToDocker(loaded) };
       }
     },
   },

@@ -7,7 +7,7 @@ type Manifest = {
 
 const TYPE = "application/vnd.oci.image";
 
-/** The same for an image that was loaded on the node, and may be in no registry. */
+/** The same for an image that was loaded on a node, and may be in no registry. */
 export const loadedImageToDocker = ({ digest, config }: InspectImageResponse): object => {
   const { os, architecture } = JSON.parse(config) as { os?: string; architecture?: string };
   return {
@@ -16,13 +16,16 @@ export const loadedImageToDocker = ({ digest, config }: InspectImageResponse): o
   };
 };
 
-/** What a registry has for an image: its digest, and the platforms if it is an index. */
-export const distributionToDocker = ({ digest, manifest }: GetManifestResponse): object => {
+/** What a registry has for an image: its digest, and its platforms. */
+export const distributionToDocker = ({ digest, manifest, platforms }: GetManifestResponse): object => {
   const { mediaType, manifests } = JSON.parse(manifest.toString()) as Manifest;
   const type = mediaType ?? `${TYPE}.${manifests === undefined ? "manifest" : "index"}.v1+json`;
   return {
     Descriptor: { mediaType: type, digest, size: manifest.length },
     // Attestations have no platform.
-    Platforms: (manifests ?? []).flatMap(({ platform }) => (platform?.os === "unknown" ? [] : (platform ?? []))),
+    Platforms:
+      manifests?.flatMap(({ platform }) => (platform?.os === "unknown" ? [] : (platform ?? []))) ??
+      platforms?.items ??
+      [],
   };
 };

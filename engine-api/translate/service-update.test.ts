@@ -43,7 +43,7 @@ describe("updates of services by Docker's clients", () => {
     const scaled = changed((shown) => {
       shown.Mode = { Replicated: { Replicas: 5 } };
     });
-    expect(ServiceSpec.fromPartial(scaled)).to.deep.equal(ServiceSpec.fromPartial({ ...unpinned, replicas: 5 }));
+    expect(ServiceSpec.fromPartial(scaled)).to.deep.equal(ServiceSpec.fromPartial({ ...stored, replicas: 5 }));
   });
 
   it("keep the addresses of published ports, unless the client sends one", () => {

@@ -54,6 +54,8 @@ export const updatedService = (stored: ServiceSpec, body: Record<string, unknown
   const spec = merge(shown, wanted, stored) as ServiceSpec;
   const hasAddresses = stored.ports.some(({ hostIp }) => hostIp !== "");
   const ports = hasAddresses ? withAddresses(spec.ports, wanted.ports, stored.ports) : spec.ports;
+  // Scaling a service must not give it another version of its image.
+  if (sameData(shown.task, wanted.task) && shown.replicas !== wanted.replicas) return { ...spec, ports };
   // The managers look for the present image of this name.
   const container = { ...spec.task!.container!, imageDigest: "" };
   return { ...spec, ports, task: { ...spec.task!, container } };

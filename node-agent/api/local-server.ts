@@ -22,6 +22,7 @@ export type LocalServerOptions = LocalOptions & {
 /** The managers look up the names of images in these calls. The client may have built or tagged one a moment ago. */
 const WITH_IMAGES: ReadonlySet<string> = new Set<keyof ControlDefinition["methods"]>([
   "runContainer",
+  "findImage",
   "createService",
   "updateService",
   "deployStack",

@@ -21136,6 +21136,14 @@ export const ControlDefinition = {
       responseStream: true,
       options: {},
     },
+    findImage: {
+      name: "FindImage",
+      requestType: FindImageRequest as typeof FindImageRequest,
+      requestStream: false,
+      responseType: FindImageResponse as typeof FindImageResponse,
+      responseStream: false,
+      options: {},
+    },
     listTasks: {
       name: "ListTasks",
       requestType: ListTasksRequest as typeof ListTasksRequest,
