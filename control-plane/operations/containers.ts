@@ -2,7 +2,7 @@
 // container keeps its name until it is removed. See container-runs.ts for what happens to it later.
 
 import { fieldError } from "#base/errors.ts";
-import { specName } from "#base/object-names.ts";
+import { STACK_LABEL, specName } from "#base/object-names.ts";
 import { checkPins } from "#control-plane/allocator/pins.ts";
 import { allocatePorts } from "#control-plane/allocator/ports.ts";
 import { homeOf, nodeConstraint } from "#control-plane/state/keys.ts";
@@ -53,7 +53,9 @@ export const refuseUnattachable = (tx: ReadTx, field: string, networkId: string)
     "forbidden",
     field,
     `network ${specName(spec)} is not attachable: only services can use it`,
-    "Create it with `tsctl network create --attachable`, or run a service",
+    spec.annotations?.labels[STACK_LABEL] === undefined
+      ? "Create it with `tsctl network create --attachable`, or run a service"
+      : "Write `attachable: true` for it in the stack file and deploy again, or run a service",
   );
 };
 

@@ -214,7 +214,7 @@ const needsNewTasks = (tx: ReadTx, service: Service, spec: ServiceSpec): boolean
     !sameData(concerningRunning(spec.task), concerningRunning(before?.task)) ||
     !sameData(hostPorts(spec.ports), hostPorts(before?.ports ?? [])) ||
     needsIngress(tx, spec.task, spec.ports) !== needsIngress(tx, before?.task, before?.ports ?? []) ||
-    (!sameData(spec.task, before?.task) && !isPrepared(tx, service))
+    (!sameData(spec.task?.container, before?.task?.container) && !isPrepared(tx, service))
   );
 };
 
