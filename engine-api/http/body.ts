@@ -48,6 +48,13 @@ export const readBody = async (stream: Readable): Promise<Buffer> => {
   return Buffer.concat(pieces);
 };
 
+/** Reads and drops the rest of a body. Many clients only read the answer after they have sent everything. */
+export const discardBody = (stream: Readable): void => {
+  stream.unpipe();
+  if (stream.listenerCount("readable") > 0) stream.removeAllListeners("readable");
+  stream.resume();
+};
+
 /** Go's words for the most common errors of `JSON.parse`, because clients compare them. */
 const syntaxProblem = (text: string, message: string): string => {
   if (message.includes(" after JSON")) return "unexpected content after JSON";

@@ -64,6 +64,15 @@ const routes: readonly Route[] = [
     handle: () => ({ contentType: "text/plain", serve: () => Promise.reject(new TswarmError("conflict", "in use")) }),
   },
   { method: "POST", path: "/shout", handle: shout },
+  { method: "GET", path: "/ws", handle: () => ({ serveMessages: async () => {} }) },
+  {
+    method: "POST",
+    path: "/archive",
+    async handle({ request }) {
+      for await (const _ of request) throw new TswarmError("invalid", "this is no archive");
+      return {};
+    },
+  },
   {
     method: "POST",
     path: "/deaf",
@@ -123,6 +132,45 @@ describe("server of the Engine API", () => {
     expect(JSON.parse(text).a).to.have.length(500_000);
     expect(headers.get("keep-alive")).to.equal("timeout=600");
   });
+
+  /** Sends a whole request before it reads, as Python's clients do. Returns the first piece of the answer. */
+  const sendThenRead = async (head: string, body = Buffer.alloc(0)): Promise<string> => {
+    const socket = connect(portOf(full), "127.0.0.1");
+    socket.write(`${head}\r\nHost: node:2376\r\nContent-Length: ${body.length}\r\n\r\n`);
+    await new Promise((resolve) => socket.write(body, resolve));
+    const [answer] = await once(socket, "data");
+    socket.destroy();
+    return String(answer);
+  };
+
+  for (const head of [
+    "POST /things HTTP/1.1",
+    "POST /archive HTTP/1.1",
+    "POST /shout HTTP/1.1\r\nConnection: Upgrade\r\nUpgrade: tcp",
+  ])
+    it(`discards the rest of a body that ${head.split(" ")[1]} has refused`, async () => {
+      expect(await sendThenRead(head, Buffer.alloc(32 << 20))).to.match(/^HTTP\/1.1 400/);
+    });
+
+  it("upgrades a connection without the header Connection", async () => {
+    const socket = connect(portOf(full), "127.0.0.1");
+    const head = "POST /shout HTTP/1.1\r\nHost: d\r\nUpgrade: tcp\r\nContent-Type: application/json";
+    socket.write(`${head}\r\nContent-Length: 17\r\n\r\n{"greeting":"hi"}`);
+    await once(socket, "readable");
+    expect(await text(socket.end("input"))).to.match(/^HTTP\/1.1 101 .*hi:INPUTEND$/s);
+  });
+
+  for (const [origin, status] of [
+    ["https://node:2376", 101],
+    ["https://other.example", 403],
+    ["https://node", 403],
+    ["null", 403],
+  ] as const)
+    it(`answers a WebSocket of the origin ${origin} with ${status}`, async () => {
+      const key = `Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: ${"A".repeat(22)}==`;
+      const head = `GET /ws HTTP/1.1\r\nConnection: Upgrade\r\nUpgrade: WebSocket\r\n${key}\r\nOrigin: ${origin}`;
+      expect(await sendThenRead(head)).to.contain(`HTTP/1.1 ${status}`);
+    });
 
   it("refuses versions that it does not speak", async () => {
     expect(await ask("/v1.99/things/x")).to.include({

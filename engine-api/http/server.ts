@@ -8,10 +8,11 @@ import { pipeline } from "node:stream/promises";
 import { TswarmError } from "#base/errors.ts";
 import type { Logger } from "#base/log.ts";
 import { VERSION } from "#base/version.ts";
-import { parseBody, readBody, takeBody } from "#engine-api/http/body.ts";
+import { discardBody, parseBody, readBody, takeBody } from "#engine-api/http/body.ts";
 import { STATUS_OF_ERROR } from "#engine-api/http/errors.ts";
 import { ensureCluster, forgetCluster } from "#engine-api/http/own-cluster.ts";
 import { polledAnswers } from "#engine-api/http/polled-answers.ts";
+import { EngineRequest } from "#engine-api/http/request.ts";
 import type {
   Answer,
   Api,
@@ -23,7 +24,7 @@ import type {
 } from "#engine-api/http/route.ts";
 import { createRouter } from "#engine-api/http/router.ts";
 import { NEWEST_VERSION, splitVersion, versionText } from "#engine-api/http/versions.ts";
-import { serveWebSocket } from "#engine-api/http/websocket.ts";
+import { checkOrigin, serveWebSocket } from "#engine-api/http/websocket.ts";
 import { inDockerWords } from "#engine-api/translate/docker-words.ts";
 
 export type ServerOptions = {
@@ -112,8 +113,7 @@ const hijackSocket = async (
   socket.end();
   // Closing a connection with unread input resets it, and the client would report an error. So read and drop the input until
   // the client closes its half. One that only writes must notice that nobody is interested.
-  socket.removeAllListeners("readable");
-  socket.resume();
+  discardBody(socket);
   const closing = setTimeout(() => socket.destroy(), LINGER_MS);
   socket.once("close", () => clearTimeout(closing));
 };
@@ -144,6 +144,7 @@ export const createEngineServer = ({ api, routes, isReadOnly, logger, untilRead 
     const { version, path } = splitVersion(fullPath);
     // Browsers ask this before other requests.
     if (request.method === "OPTIONS") return { status: 200 };
+    checkOrigin(request);
     const match = findRoute(request.method ?? "", path);
     if (match === undefined) throw new TswarmError("not_found", "page not found");
     if (isReadOnly && !isReading(match.route, query))
@@ -190,7 +191,8 @@ export const createEngineServer = ({ api, routes, isReadOnly, logger, untilRead 
 
   // Only requests that change something are long. Those who may only read should not be able to fill the memory.
   const limits = isReadOnly ? { ...LIMITS, maxHeaderSize: READER_HEADER_BYTES } : LIMITS;
-  const server = createServer(limits, (request, response) => {
+  const server = createServer({ ...limits, IncomingMessage: EngineRequest }, (request, response) => {
+    response.once("close", () => discardBody(request));
     void serve(
       request,
       response,
@@ -213,7 +215,7 @@ export const createEngineServer = ({ api, routes, isReadOnly, logger, untilRead 
       socket.destroy();
       return;
     }
-    response.once("finish", () => socket.end());
+    response.once("finish", () => discardBody(socket.end()));
     // Those who may only read need no body. With one on each connection, they could fill the memory.
     if (isReadOnly) socket.resume();
     const body = isReadOnly ? Promise.resolve(Buffer.alloc(0)) : takeBody(request, socket, head);

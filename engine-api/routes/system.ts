@@ -39,18 +39,40 @@ const readSwarm = async ({ control }: Api): Promise<InfoInput["swarm"]> => {
   }
 };
 
+/** Clients ping before each command, so they must not wait long for a manager. */
+const PING_LIMIT_MS = 500;
+
+/** The state of the node in the header `Swarm`, by which Docker's command line chooses the commands that it offers. */
+const swarmHeader = async ({ local, control }: Api): Promise<string> => {
+  const { state, role, advertiseAddr } = await local.info({});
+  if (state !== "active") return state;
+  if (role !== NodeRole.MANAGER) return "active/worker";
+  // Only a cluster with this address can be private.
+  if (!advertiseAddr.startsWith("127.0.0.1:")) return "active/manager";
+  return control.getCluster({}, { deadlineMs: PING_LIMIT_MS }).then(
+    ({ view }) => (view?.cluster?.private ? "inactive" : "active/manager"),
+    () => "pending",
+  );
+};
+
 export const systemRoutes: readonly Route[] = [
   {
     method: "HEAD",
     path: "/_ping",
     isWithoutCluster: true,
-    handle: () => ({ status: 200, headers: { ...PING_HEADERS, "Content-Length": "0" } }),
+    handle: async (_call, api) => ({
+      status: 200,
+      headers: { ...PING_HEADERS, Swarm: await swarmHeader(api), "Content-Length": "0" },
+    }),
   },
   {
     method: "GET",
     path: "/_ping",
     isWithoutCluster: true,
-    handle: () => ({ headers: { ...PING_HEADERS, "Content-Length": "2" }, stream: text("OK") }),
+    handle: async (_call, api) => ({
+      headers: { ...PING_HEADERS, Swarm: await swarmHeader(api), "Content-Length": "2" },
+      stream: text("OK"),
+    }),
   },
   {
     method: "GET",
