@@ -8,8 +8,8 @@ import { type Task, TaskStatus } from "#proto/gen/types.ts";
 export type Attached = { readonly handle: AttachHandle } | { readonly failed: TaskStatus };
 
 export type Attachments = {
-  /** Waits for the next start of the container. Call `cancel` when the client has gone. */
-  waitForStart(taskId: string): { readonly attached: Promise<Attached>; cancel(): void };
+  /** Waits for the next start of the container. Call `cancel` when the client has gone. Ends of runs before `run` are ignored. */
+  waitForStart(taskId: string, run?: number): { readonly attached: Promise<Attached>; cancel(): void };
   readonly isAwaited: (taskId: string) => boolean;
   /** Connects the waiting clients to the created container. */
   connect(taskId: string): void;
@@ -33,25 +33,31 @@ export const createAttachments = (
   clock: Clock,
   onWaiting: (taskId: string) => void,
 ): Attachments => {
-  const waiting = new Map<string, Set<(attached: Attached) => void>>();
+  /** The clients of each container, with the first run that they mean. */
+  const waiting = new Map<string, Map<(attached: Attached) => void, number>>();
   /** The containers whose client was there in time. */
   const connected = new Set<string>();
   const missed = new Map<string, TaskStatus>();
 
-  const settle = (taskId: string, outcome: () => Attached): void => {
-    const clients = waiting.get(taskId) ?? [];
-    waiting.delete(taskId);
-    for (const resolve of clients) resolve(outcome());
+  const settle = (taskId: string, outcome: () => Attached, run = Number.POSITIVE_INFINITY): void => {
+    const clients = waiting.get(taskId);
+    if (clients === undefined) return;
+    for (const [resolve, wanted] of clients) {
+      if (wanted > run) continue;
+      clients.delete(resolve);
+      resolve(outcome());
+    }
+    if (clients.size === 0) waiting.delete(taskId);
   };
 
   return {
-    waitForStart(taskId) {
+    waitForStart(taskId, run = 0) {
       const failed = missed.get(taskId);
       missed.delete(taskId);
-      if (failed !== undefined) return { attached: Promise.resolve({ failed }), cancel: () => {} };
+      if (failed !== undefined && failed.run >= run) return { attached: Promise.resolve({ failed }), cancel: () => {} };
       const { promise, resolve } = Promise.withResolvers<Attached>();
-      const clients = waiting.get(taskId) ?? new Set();
-      waiting.set(taskId, clients.add(resolve));
+      const clients = waiting.get(taskId) ?? new Map();
+      waiting.set(taskId, clients.set(resolve, run));
       onWaiting(taskId);
       const cancel = (): void => {
         clients.delete(resolve);
@@ -67,7 +73,7 @@ export const createAttachments = (
     removed: (taskId) => settle(taskId, () => ({ failed: REMOVED })),
     ended({ id, awaitAttach }, status) {
       const hadClient = connected.delete(id) || waiting.has(id);
-      settle(id, () => ({ failed: status }));
+      settle(id, () => ({ failed: status }), status.run);
       if (!awaitAttach || hadClient) return;
       missed.set(id, status);
       clock.after(LATE_MS, () => missed.delete(id));

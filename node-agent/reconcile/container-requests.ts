@@ -16,8 +16,8 @@ export type ContainerRequests = {
   kill(taskId: string, signal: string): Promise<void>;
   /** Throws `conflict` if the container does not run, or is paused already, or not paused. */
   pause(taskId: string, isPaused: boolean): Promise<void>;
-  /** Connects to a running container at once, and to another one when it is started. */
-  attach(taskId: string): { readonly attached: Promise<Attached>; cancel(): void };
+  /** Connects to a running container at once, and to another one when it is started. Runs before `run` are ignored. */
+  attach(taskId: string, run?: number): { readonly attached: Promise<Attached>; cancel(): void };
 };
 
 export type ContainerRequestsOptions = {
@@ -75,9 +75,9 @@ export const createContainerRequests = (options: ContainerRequestsOptions): Cont
       await runtime.pause(taskId, isPaused);
       statuses.setPaused(entry, isPaused);
     },
-    attach(taskId) {
-      const isRunning = entries.get(taskId)?.container === "running";
-      if (!isRunning) return attachments.waitForStart(taskId);
+    attach(taskId, run = 0) {
+      const entry = entries.get(taskId);
+      if (entry?.container !== "running" || entry.status.run < run) return attachments.waitForStart(taskId, run);
       return { attached: Promise.resolve({ handle: runtime.attach(taskId) }), cancel: () => {} };
     },
   };

@@ -18,7 +18,7 @@ export const serveAttach = async (
   signal: AbortSignal,
 ): Promise<void> => {
   const send = (output: ExecOutput["output"]): void => void out.push({ frame: { $case: "exec", value: { output } } });
-  const { attached, cancel } = tasks.requests.attach(taskId);
+  const { attached, cancel } = tasks.requests.attach(taskId, start?.run);
   const gone = createLatch();
   signal.addEventListener("abort", gone.open, { once: true });
   if (signal.aborted) gone.open();

@@ -39,7 +39,8 @@ export const watchTask = async (
       },
       event: ({ action, object }) => {
         if (object?.object?.$case !== "task") return;
-        last = object.object.value;
+        // Events can be older than the state that was loaded.
+        if ((object.object.value.meta?.version ?? 0) >= (last?.meta?.version ?? 0)) last = object.object.value;
         gone = action === "remove";
       },
       settled: () => gone || (last !== undefined && until(last)),
@@ -104,7 +105,10 @@ export const followContainer = async (cli: Cli, started: Task, options: FollowOp
   const [stdout, stderr] = [outputs.includes("stdout"), outputs.includes("stderr")];
   const onInterrupt = (): void => void stop().catch((error) => cli.err.write(`tsctl: ${error.message}\n`));
   const program: Program = {
-    first: { $case: "attach", value: { ref: id, stdin: interactive, stdout, stderr, size, nodeId: started.nodeId } },
+    first: {
+      $case: "attach",
+      value: { ref: id, stdin: interactive, stdout, stderr, size, nodeId: started.nodeId, run: started.run },
+    },
     call: control.attach,
     tty,
     interactive,
