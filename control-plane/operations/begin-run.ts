@@ -66,7 +66,15 @@ export const checkFree = (tx: ReadTx, node: Node, ports: Task["ports"]): void =>
 export const nextRun = (task: Task, ctx: WriteContext, awaitAttach: boolean): Task => {
   const run = task.run + 1;
   const status = TaskStatus.fromPartial({ state: TaskState.TASK_NEW, at: ctx.now, message: "created", run });
-  return { ...task, run, status, awaitAttach, stop: undefined, desiredState: TaskState.TASK_RUNNING };
+  return {
+    ...task,
+    run,
+    status,
+    awaitAttach,
+    stop: undefined,
+    startRefusal: undefined,
+    desiredState: TaskState.TASK_RUNNING,
+  };
 };
 
 /**

@@ -255,7 +255,8 @@ describe("containers that don't run", () => {
     const begin = () => commit(state, (tx) => ops.startContainer(tx, ctx, { ref: "idle", awaitAttach: false }));
     connect(state, "two", "idle");
     disconnect(state, "one", "idle");
-    expect(refused(() => connect(state, "two", "idle")).reason).to.contain("already connected to network two");
+    connect(state, "two", "idle", { aliases: ["new"] });
+    expect(state.get("task", id)!.spec!.networks.map(({ aliases }) => aliases)).to.deep.equal([["new"]]);
     expect(refused(() => disconnect(state, "one", "idle")).reason).to.contain("not connected to network one");
     expect(networks()).to.deep.equal([]);
     begin();

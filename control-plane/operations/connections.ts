@@ -148,7 +148,8 @@ const put = (tx: Tx, task: Task, attachments: NetworkAttachment[], networks: Net
 };
 
 /**
- * Connects a task to another network. A container that does not run is connected when it starts. Throws TswarmError: not_found, invalid, forbidden (network not
+ * Connects a task to another network. A container that does not run is connected when it starts, and until then its
+ * settings for a network can be replaced. Throws TswarmError: not_found, invalid, forbidden (network not
  * attachable), conflict (already connected, not running, address in use), exhausted, unavailable (node down, no subnet
  * yet).
  */
@@ -167,14 +168,15 @@ export const connectNetwork = (
   // Name the existing interfaces first, so that the new attachment doesn't change the names that they have in the
   // container.
   const task = { ...given, attachments: nameInterfaces(tx, given.attachments) };
-  if (networksOf(task).includes(network.id))
+  const isConnected = networksOf(task).includes(network.id);
+  if (isConnected && !isAtRest(task))
     throw fieldError(
       "conflict",
       "network",
       `${task.name} is already connected to network ${objectName(network)}`,
       "Name another network",
     );
-  refuseExclusive(tx, task, network);
+  if (!isConnected) refuseExclusive(tx, task, network);
   refuseUnattachable(tx, "network", network.id);
   const node = tx.get("node", task.nodeId);
   if (isLost(node))
@@ -200,7 +202,8 @@ export const connectNetwork = (
       "Leave them out",
     );
   checkPinned("config", config, network);
-  const networks = [...(task.spec?.networks ?? []), config];
+  const before = task.spec?.networks ?? [];
+  const networks = isConnected ? before.with(networksOf(task).indexOf(network.id), config) : [...before, config];
   // Its networks change with its next run.
   if (isAtRest(task)) return put(tx, task, given.attachments, networks);
   checkInterface(task, config);

@@ -144,7 +144,7 @@ describe("runs of standalone containers", () => {
     const names = (task: Task) =>
       task.attachments.map((a) => state.get("network", a.networkId)!.spec!.annotations!.name);
     expect(connect("open").attachments).to.deep.equal([]);
-    expect(refused(() => connect("open")).reason).to.equal("box is already connected to network open");
+    expect(connect("open").spec!.networks).to.have.length(2);
     expect(refused(() => connect("host")).code).to.equal("invalid");
     expect(names(begin(state))).to.deep.equal(["bridge", "open"]);
     report(state, ops.resolveTask(state, "box"), TASK_COMPLETE);

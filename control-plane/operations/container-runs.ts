@@ -6,6 +6,7 @@ import { sameData } from "#base/same-data.ts";
 import { isSameName } from "#base/same-name.ts";
 import { parseSignal } from "#base/signal.ts";
 import { allocatePorts } from "#control-plane/allocator/ports.ts";
+import { isDispensable } from "#control-plane/orchestrator/reap.ts";
 import { endTask } from "#control-plane/orchestrator/write-task.ts";
 import { reservedBy } from "#control-plane/scheduler/candidate.ts";
 import { memoryText } from "#control-plane/scheduler/filters.ts";
@@ -15,8 +16,9 @@ import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import type { RestartContainerRequest, StopContainerRequest, UpdateContainerRequest } from "#proto/gen/control.ts";
 import { Resources, ServiceSpec, type StopConfig, type Task, TaskState } from "#proto/gen/types.ts";
 import { containerRestart } from "#specs/policies.ts";
+import { portRefusal } from "#specs/port-refusal.ts";
 import { checkServiceSpec } from "#specs/service.ts";
-import { isOnlyCreated } from "#specs/standalone-container.ts";
+import { isAtRest, isAutoRemoved, isOnlyCreated } from "#specs/standalone-container.ts";
 import { checkFree, checkNode, nextRun, nodeName, place } from "./begin-run.ts";
 import { withoutUnsupported } from "./cgroup-features.ts";
 import { refuseTakenName } from "./containers.ts";
@@ -68,6 +70,15 @@ export const startContainer = (
   const isStarted = !isOnlyCreated(task) && !hasEnded(task);
   if (isStarted && isWanted(task)) return task;
   return isStarted ? runAgain(tx, ctx, task) : startOnNode(tx, ctx, nextRun(task, ctx, input.awaitAttach));
+};
+
+/** Treats a refused start like one that has failed on the node: the container keeps the reason or, with `--rm`, is removed. */
+export const recordRefusedStart = (tx: Tx, ref: string, refusal: TswarmError): void => {
+  const task = resolveTask(tx, ref);
+  if (!isAtRest(task)) return;
+  const startRefusal = portRefusal(task, refusal) ?? refusal.issues[0]?.reason ?? refusal.message;
+  if (isAutoRemoved(task)) tx.delete("task", task.id);
+  else if (startRefusal !== task.startRefusal) tx.put("task", { ...task, startRefusal });
 };
 
 /** The container stops, and starts again with the same addresses and ports. */
@@ -139,7 +150,7 @@ export const stopContainer = (tx: Tx, _ctx: WriteContext, input: StopContainerRe
 };
 
 /**
- * Removes a standalone container. With `force`, a running one is killed first and removed when it has ended. Throws
+ * Removes a standalone container, or a task from the history of a service. With `force`, a running one is killed first and removed when it has ended. Throws
  * TswarmError: not_found, conflict (it is running, its node is down).
  */
 export const removeContainer = (
@@ -147,7 +158,8 @@ export const removeContainer = (
   _ctx: WriteContext,
   input: { readonly ref: string; readonly force: boolean },
 ): Task => {
-  const task = resolveContainer(tx, input.ref);
+  const found = resolveTask(tx, input.ref);
+  const task = isDispensable(tx, found) ? found : resolveContainer(tx, found.id);
   if (hasEnded(task) || !isAssigned(task) || isOnlyCreated(task)) {
     tx.delete("task", task.id);
     return task;

@@ -2,7 +2,7 @@
 
 import { byAge, hasEnded, isAssigned, isWanted } from "#control-plane/state/task-life.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
-import { RestartCondition, TaskState, UpdateState } from "#proto/gen/types.ts";
+import { RestartCondition, type Service, type Task, TaskState, UpdateState } from "#proto/gen/types.ts";
 import type { Pass, TaskPass } from "./pass.ts";
 import { isCurrent, isFinal } from "./slot.ts";
 
@@ -22,7 +22,7 @@ export const reapRemoved = ({ tx, tasks, isFull }: TaskPass): void => {
  * kept, because it records the outcome.
  */
 export const reapHistory = ({ tx, service, slots, isFull }: Pass): void => {
-  const limit = historyLimit(tx, { service });
+  const limit = Math.max(tx.cluster()?.spec?.taskHistory ?? DEFAULT_HISTORY, needsHistory(service) ? 1 : 0);
   for (const { tasks } of slots().values()) {
     if (isFull()) return;
     if (tasks.length <= limit) continue;
@@ -33,13 +33,18 @@ export const reapHistory = ({ tx, service, slots, isFull }: Pass): void => {
 };
 
 /**
- * The number of ended tasks to keep per slot. At least one is kept during updates, because the updater reads failures
+ * Whether each slot must keep an ended task. That is so during updates, because the updater reads failures
  * from it, and with the restart condition `none`, because it shows that the slot has had its task.
  */
-const historyLimit = (tx: ReadTx, { service }: Pick<Pass, "service">): number => {
+const needsHistory = (service: Service): boolean => {
   const policy = service.spec?.task?.restart;
   const updating = service.updateStatus?.state === UpdateState.UPDATE_UPDATING;
   const rollingBack = service.updateStatus?.state === UpdateState.UPDATE_ROLLBACK_STARTED;
-  const needed = updating || rollingBack || policy?.condition === RestartCondition.RESTART_NONE ? 1 : 0;
-  return Math.max(tx.cluster()?.spec?.taskHistory ?? DEFAULT_HISTORY, needed);
+  return updating || rollingBack || policy?.condition === RestartCondition.RESTART_NONE;
+};
+
+/** Whether a task is history that its service can do without. */
+export const isDispensable = (tx: ReadTx, task: Task): boolean => {
+  const service = tx.get("service", task.serviceId);
+  return service !== undefined && hasEnded(task) && !isWanted(task) && !isFinal(task) && !needsHistory(service);
 };

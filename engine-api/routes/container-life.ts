@@ -5,7 +5,8 @@ import { parseSignal } from "#base/signal.ts";
 import { ensureCluster } from "#engine-api/http/own-cluster.ts";
 import { filtersOf, flagOf, integerOf } from "#engine-api/http/query.ts";
 import type { Answer, Api, Call, Route } from "#engine-api/http/route.ts";
-import { addLinks, checkLinks, removeLink } from "#engine-api/routes/container-links.ts";
+import { addLinks, removeLink } from "#engine-api/routes/container-links.ts";
+import { startRun } from "#engine-api/routes/container-start.ts";
 import {
   addVolumesFrom,
   createNamedVolumes,
@@ -22,32 +23,28 @@ import {
   untilGone,
   untilKnown,
 } from "#engine-api/routes/find-container.ts";
-import { followTask, untilTask } from "#engine-api/routes/follow-task.ts";
+import { untilTask } from "#engine-api/routes/follow-task.ts";
+import { removeServiceContainer, stopServiceContainer } from "#engine-api/routes/service-containers.ts";
 import { commandOf } from "#engine-api/translate/container-command.ts";
-import { createRequest, createWarnings, restartPolicy } from "#engine-api/translate/container-create.ts";
+import { createRequest, restartPolicy } from "#engine-api/translate/container-create.ts";
 import { filteredLabels } from "#engine-api/translate/container-filters.ts";
-import { dockerState } from "#engine-api/translate/container-state.ts";
+import { dockerState, hasEnded, isUp } from "#engine-api/translate/container-state.ts";
 import { weightOf } from "#engine-api/translate/disk-limits.ts";
 import { cpuUpdate } from "#engine-api/translate/docker-settings.ts";
-import { inDockerWords, startFailureText } from "#engine-api/translate/docker-words.ts";
+import { inDockerWords } from "#engine-api/translate/docker-words.ts";
 import { containerEvent, pruneEvent } from "#engine-api/translate/events.ts";
 import { fieldsOf } from "#engine-api/translate/fields.ts";
 import { checkConflicts } from "#engine-api/translate/host-config-checks.ts";
+import { createWarnings, updateWarnings } from "#engine-api/translate/ignored-settings.ts";
 import { checkResources } from "#engine-api/translate/resource-checks.ts";
 import { graceMsOf, timeFromDocker } from "#engine-api/translate/times.ts";
 import { checkUpdatable } from "#engine-api/translate/unsupported-settings.ts";
-import { RestartCondition, type Task, type TaskSpec, TaskState, type TaskStatus } from "#proto/gen/types.ts";
+import { RestartCondition, type Task, type TaskSpec, TaskState } from "#proto/gen/types.ts";
 import { containerId } from "#specs/container-id.ts";
 import { anonymousVolumes } from "#specs/container-volumes.ts";
 import { hasLabel } from "#specs/filters.ts";
 import { namespaceOwners, withNamespaceOwners } from "#specs/shared-namespaces.ts";
 import { isAutoRemoved } from "#specs/standalone-container.ts";
-
-const isUp = (task: Task): boolean => ["running", "paused", "restarting"].includes(dockerState(task));
-const hasEnded = (task: Task): boolean => (task.status?.state ?? 0) >= TaskState.TASK_COMPLETE;
-
-/** The run of a task to which its status belongs. */
-const isCurrent = ({ run, status }: Task): boolean => (status?.run ?? 0) >= run;
 
 const NAME = /^[a-zA-Z0-9][a-zA-Z0-9_.-]+$/;
 
@@ -141,50 +138,6 @@ const createContainer = async (call: Call, api: Api): Promise<Answer> => {
 
 const NOT_MODIFIED: Answer = { status: 304 };
 
-/** Docker's command line chooses its exit code by these words. */
-const startError = ({ error = "", exitCode = 0 }: Partial<TaskStatus>): TswarmError => {
-  const why = exitCode === CANNOT_EXECUTE ? `${error}: permission denied` : startFailureText(error || "it was stopped");
-  return new TswarmError("invalid", `failed to start the container: ${why}`);
-};
-
-/** The exit code of shells for a program that they can't execute. */
-const CANNOT_EXECUTE = 126;
-
-/**
- * Begins a run, and waits until it has a process or has ended. Throws if the program could not be started.
- * @param begin asks the managers for the run
- */
-const startRun = async (call: Call, api: Api, task: Task, begin: () => Promise<{ task?: Task }>): Promise<void> => {
-  const states = followTask(api, task.id, call.signal);
-  try {
-    // The managers delete such a container as soon as its start has failed. Only those who already follow it learn the reason.
-    let now: Task | undefined = isAutoRemoved(task) ? (await states.next()).value : undefined;
-    const { run } = (await begin().catch(explainPort(task))).task!;
-    // Another client may have begun this run, so that it has no further change.
-    while (now === undefined || now.run < run || !isCurrent(now) || !(isUp(now) || hasEnded(now))) {
-      now = (await states.next()).value;
-      if (now === undefined) return;
-    }
-    if (dockerState(now) !== "created") return;
-    if (isAutoRemoved(now)) await removeTask(api, task.id);
-    throw startError(now.status ?? {});
-  } finally {
-    await states.return(undefined);
-  }
-};
-
-/** Clients look for Docker's words if a port is in use. */
-const explainPort =
-  ({ requestedPorts }: Task) =>
-  (error: unknown): never => {
-    const [issue] = TswarmError.from(error).issues;
-    const port = requestedPorts[Number(/^ports\[(\d+)\]/.exec(issue?.field ?? "")?.[1])];
-    if (issue === undefined || port === undefined) throw error;
-    const address = `${port.hostIp || "0.0.0.0"}:${port.published}`;
-    const message = `Bind for ${address} failed: port is already allocated: ${issue.reason}`;
-    throw new TswarmError("exhausted", message, { cause: error });
-  };
-
 /** Some clients send "{}" or "null". */
 const LONGEST_EMPTY_BODY = 7;
 
@@ -199,7 +152,6 @@ const startContainer = async (call: Call, api: Api): Promise<Answer> => {
   if (dockerState(task) === "paused")
     throw new TswarmError("conflict", "cannot start a paused container, try unpause instead");
   if (isUp(task)) return NOT_MODIFIED;
-  await checkLinks(api, task);
   await startRun(call, api, task, () => api.control.startContainer({ ref: task.id, awaitAttach: false }));
   return {};
 };
@@ -228,17 +180,26 @@ const stopContainer = async (call: Call, api: Api): Promise<Answer> => {
   if (!isUp(task)) return NOT_MODIFIED;
   const request = { ref: task.id, ...stopOptions(call) };
   await recordStopSignal(api, task, request.signal);
-  await api.control.stopContainer(request);
-  await untilTask(api, task.id, call.signal, hasEnded);
+  if (task.serviceId !== "") {
+    const signal = (await stopSignalOf(api, task, request.signal)) ?? request.signal;
+    await stopServiceContainer(api, task, String(signal), request.graceMs ?? task.spec!.container!.stopGraceMs ?? 0);
+    return {};
+  }
+  const { run } = (await api.control.stopContainer(request)).task!;
+  // Another client may have started it again.
+  await untilTask(api, task.id, call.signal, (now) => hasEnded(now) || (now.run > run && isUp(now)));
   return {};
 };
 
 const restartContainer = async (call: Call, api: Api): Promise<Answer> => {
   const { task } = await findContainer(api, call.params.id!);
+  // Its service starts the next one.
+  if (task.serviceId !== "" && isUp(task)) return stopContainer(call, api);
   const request = { ref: task.id, ...stopOptions(call) };
-  await checkLinks(api, task);
-  await recordStopSignal(api, task, request.signal);
-  await startRun(call, api, task, () => api.control.restartContainer(request));
+  await startRun(call, api, task, async () => {
+    await recordStopSignal(api, task, request.signal);
+    return api.control.restartContainer(request);
+  });
   api.events.add(containerEvent(task, "restart", Date.now()));
   return {};
 };
@@ -346,8 +307,8 @@ const updateContainer = async (call: Call, api: Api): Promise<Answer> => {
     memoryBytes: given("Memory"),
     memoryReservationBytes: given("MemoryReservation"),
     memorySwapBytes: given("MemorySwap"),
-    // Both 0 and -1 remove the limit.
-    pids: body.has("PidsLimit") ? Math.max(0, body.integer("PidsLimit")) : undefined,
+    // Both 0 and -1 remove the limit. Clients before version 1.40 always send the field.
+    pids: body.has("PidsLimit") && call.version >= 40 ? Math.max(0, body.integer("PidsLimit")) : undefined,
     cpuShares: given("CpuShares"),
     diskWeight: weightOf(body, "BlkioWeight") || undefined,
     cpusetCpus: body.text("CpusetCpus") || undefined,
@@ -356,7 +317,7 @@ const updateContainer = async (call: Call, api: Api): Promise<Answer> => {
   });
   await untilKnown(api, updated!, updatableSettings, call.signal);
   api.events.add(containerEvent(task, "update", Date.now()));
-  return { body: { Warnings: warnings } };
+  return { body: { Warnings: [...updateWarnings(body), ...warnings] } };
 };
 
 const removeContainer = async (call: Call, api: Api): Promise<Answer> => {
@@ -371,6 +332,10 @@ const removeContainer = async (call: Call, api: Api): Promise<Answer> => {
         "Stop the container before attempting removal or force remove",
     );
   await recordStopSignal(api, task, "KILL");
+  if (task.serviceId !== "") {
+    await removeServiceContainer(api, task, call.signal);
+    return {};
+  }
   await removeTask(api, task.id);
   const volumes = flagOf(call.query, "v") ? anonymousVolumes(task) : [];
   await untilGone(api, task.id, call.signal);

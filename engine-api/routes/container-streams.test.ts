@@ -125,7 +125,7 @@ describe("streams when the leader changes", () => {
     const errors = [LOST, LOST, GONE];
     const control = {
       async *stats() {
-        yield { containers: [] };
+        yield { containers: [{ taskId: "t1" }] };
         throw errors.shift();
       },
     };

@@ -9,12 +9,12 @@ import { flagOf } from "#engine-api/http/query.ts";
 import type { Answer, Api, Call, Route } from "#engine-api/http/route.ts";
 import { sizeFrom } from "#engine-api/routes/exec.ts";
 import { findContainer, notRunning, removeTask, untilGone } from "#engine-api/routes/find-container.ts";
-import { followTask } from "#engine-api/routes/follow-task.ts";
+import { followTask, untilEndIsKnown } from "#engine-api/routes/follow-task.ts";
 import { beforeNextManager, isGone } from "#engine-api/routes/next-manager.ts";
 import { readLogs } from "#engine-api/routes/read-logs.ts";
 import { openTerminal, untilDrained } from "#engine-api/routes/terminal.ts";
 import { networkMode } from "#engine-api/translate/container-parts.ts";
-import { dockerState, startFailure } from "#engine-api/translate/container-state.ts";
+import { dockerState, hasEnded, startFailure } from "#engine-api/translate/container-state.ts";
 import { containerEvent } from "#engine-api/translate/events.ts";
 import { detailsText, type LogSelection, logSelection, logText } from "#engine-api/translate/logs.ts";
 import { containerStats, NO_EARLIER_READING } from "#engine-api/translate/stats.ts";
@@ -78,13 +78,14 @@ const openAttachment = async (call: Call, api: Api, { stdin, stdout, stderr }: S
     );
   const isRaw = tty || !hasFrames;
   const earlier = { follow: false, tail: -1, since: 0, stdout, stderr, timestamps: false };
+  const run = hasEnded(task) ? task.status!.run + 1 : undefined;
   const isStreaming = flagOf(query, "stream");
   const terminal = isStreaming
     ? openTerminal({
         first: {
           input: {
             $case: "attach",
-            value: { ref: task.id, nodeId: task.nodeId, stdin, stdout, stderr, size: undefined },
+            value: { ref: task.id, nodeId: task.nodeId, stdin, stdout, stderr, size: undefined, run },
           },
         },
         open: (inputs, signal) => api.control.attach(inputs, { signal }),
@@ -159,6 +160,7 @@ const wait = async (call: Call, api: Api): Promise<Answer> => {
   const condition = (call.version >= 30 && call.query.get("condition")) || "not-running";
   if (!isExitCondition(condition)) throw new TswarmError("invalid", `invalid condition: "${condition}"`);
   const { task } = await findContainer(api, call.params.id!);
+  if (condition === "next-exit") await untilEndIsKnown(api, task, call.signal);
   const states = followTask(api, task.id, call.signal);
   const first = await states.next();
   const exits = createExitWatch(condition, first.value ?? task);
@@ -197,12 +199,15 @@ async function* readStats(
   mode: string,
   watch: boolean,
 ): AsyncGenerator<string> {
-  const request = { refs: [task.id], nodes: [], hosts: false, all: true, watch };
+  const request = { refs: [task.id], nodes: [task.nodeId], hosts: false, all: true, watch };
   let earlier: Usage | undefined;
   while (!signal.aborted)
     try {
-      for await (const { containers } of control.stats(request, { signal })) {
-        const usage = containers.find(({ taskId }) => taskId === task.id)?.usage;
+      for await (const { containers, error } of control.stats(request, { signal })) {
+        const container = containers.find(({ taskId }) => taskId === task.id);
+        // The managers list it until it is removed, also without a process.
+        if (watch && container === undefined && !error) return;
+        const usage = container?.usage;
         const reading = containerStats(task, mode, usage, Date.now(), uptime() * 1_000, earlier);
         earlier = usage;
         yield `${JSON.stringify(flagOf(query, "one-shot") ? { ...reading, ...NO_EARLIER_READING } : reading)}\n`;

@@ -1,6 +1,6 @@
 import { expect } from "chai";
 import type { Api } from "#engine-api/http/route.ts";
-import { untilKnown } from "#engine-api/routes/find-container.ts";
+import { findContainer, untilKnown } from "#engine-api/routes/find-container.ts";
 import { Task } from "#proto/gen/types.ts";
 
 describe("a request that has changed a container", () => {
@@ -22,5 +22,13 @@ describe("a request that has changed a container", () => {
       const api = { local: { watchContainers } } as unknown as Api;
       await untilKnown(api, named("new", 2), ({ name }) => name, new AbortController().signal);
       expect(read).to.equal(expected);
+    });
+});
+
+describe("an empty name", () => {
+  for (const ref of ["", "/"])
+    it(`selects no container: "${ref}"`, async () => {
+      const api = { local: { listContainers: async () => ({ tasks: [Task.fromPartial({})] }) } } as unknown as Api;
+      expect(await findContainer(api, ref).catch((error) => error)).to.include({ code: "invalid" });
     });
 });

@@ -23,11 +23,13 @@ export const notRunning = (task: Task): TswarmError => {
 /** "web.1.ID" is the name that Docker gives to the task of a service, and "/db" that of a container. */
 const taskRef = (ref: string): string => ref.replace(/^\//, "").replace(/^.+\.([0-9a-z]{25})$/, "$1");
 
-/** Finds a container by name, id, or the beginning of its id. Throws `not_found`. */
+/** Finds a container by name, id, or the beginning of its id. Throws `not_found`, or `invalid` for an empty name. */
 export const findContainer = async (
   { local }: Pick<Api, "local">,
   ref: string,
 ): Promise<{ readonly task: Task } & Pick<ListContainersResponse, "networks" | "paths" | "healthLog">> => {
+  // To the agent, an empty name means all containers.
+  if (taskRef(ref) === "") throw new TswarmError("invalid", `invalid name or ID supplied: "${ref}"`);
   try {
     const { tasks, networks, paths, healthLog } = await local.listContainers({ ref: taskRef(ref) });
     return { task: tasks[0]!, networks, paths, healthLog };

@@ -8,6 +8,7 @@ import { findContainer } from "#engine-api/routes/find-container.ts";
 import { pruneEvent } from "#engine-api/translate/events.ts";
 import { fieldsOf } from "#engine-api/translate/fields.ts";
 import { toFilters } from "#engine-api/translate/filters.ts";
+import { scopeWarnings } from "#engine-api/translate/ignored-settings.ts";
 import { filterByName } from "#engine-api/translate/name-filter.ts";
 import { optionWarnings } from "#engine-api/translate/network-options.ts";
 import {
@@ -48,6 +49,8 @@ const findNetwork = async (api: Api, ref: string, nodeId: string, scope = ""): P
   const isInScope = (network: Network): boolean =>
     scope === "" || scopeOf(network) === scope || (scope === "swarm" && isForServices(network));
   const networks = (await visibleNetworks(api, nodeId)).filter(isInScope);
+  const exact = networks.find((network) => dockerNetworkId(network) === ref);
+  if (exact !== undefined) return exact;
   const own = networks.filter(({ spec }) => spec?.node !== "" && specName(spec) === ref);
   const candidates = (own.length > 0 ? own : networks).map((network) => ({
     id: network.id.startsWith(ref) ? network.id : dockerNetworkId(network),
@@ -88,13 +91,18 @@ export const networkRoutes: readonly Route[] = [
     method: "POST",
     path: "/networks/create",
     async handle(call, api) {
-      const spec = networkFromDocker(await call.body(), await nodeIdOf(api));
+      const body = await call.body();
+      const spec = networkFromDocker(body, await nodeIdOf(api));
       if (PREDEFINED.includes(specName(spec)))
         throw new TswarmError("forbidden", `operation is not permitted on predefined ${specName(spec)} network`);
       if (driverProperties(spec.driver).spansNodes) await requireSwarm(api);
       try {
         const { network, warnings } = await api.control.createNetwork({ spec });
-        const Warning = [...optionWarnings(spec), ...warnings].join("\n");
+        const Warning = [
+          ...scopeWarnings(fieldsOf(body), scopeOf(network!)),
+          ...optionWarnings(spec),
+          ...warnings,
+        ].join("\n");
         return { status: 201, body: { Id: dockerNetworkId(network!), Warning } };
       } catch (error) {
         throw error instanceof TswarmError && error.code === "name_conflict" ? taken(specName(spec)) : error;

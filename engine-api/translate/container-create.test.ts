@@ -1,7 +1,8 @@
 import { expect } from "chai";
-import { createRequest, createWarnings } from "#engine-api/translate/container-create.ts";
+import { createRequest } from "#engine-api/translate/container-create.ts";
 import { keptSettings } from "#engine-api/translate/docker-settings.ts";
 import { fieldsOf } from "#engine-api/translate/fields.ts";
+import { createWarnings } from "#engine-api/translate/ignored-settings.ts";
 import { Mount } from "#proto/gen/types.ts";
 
 const create = (body: object) => createRequest("web", fieldsOf({ ...body }), {});

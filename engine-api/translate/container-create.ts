@@ -73,13 +73,6 @@ const parsePorts = (text: string): { readonly first: number; readonly last: numb
 
 const usesHostNetwork = (host: Fields): boolean => host.text("NetworkMode") === "host";
 
-/** Docker's warnings about settings in the body of a request that have no effect. */
-export const createWarnings = (body: Fields): string[] => {
-  const host = body.object("HostConfig");
-  const hasPorts = Object.keys(host.object("PortBindings").sent).length > 0;
-  return usesHostNetwork(host) && hasPorts ? ["Published ports are discarded when using host network mode"] : [];
-};
-
 /**
  * The bindings of a port. An empty list means any free port. "0.0.0.0" and "::" both mean all addresses here, so only one of them is
  * kept for each port of the node.

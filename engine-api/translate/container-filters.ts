@@ -81,7 +81,7 @@ const TESTS: Readonly<Record<string, Test>> = {
     checkValue("health", value, HEALTH);
     return dockerHealth(task) === value;
   },
-  id: ({ id }, value) => containerId(id).startsWith(value),
+  id: ({ id }, value) => value !== "" && containerId(id).startsWith(value),
   "is-task": ({ serviceId }, value) => {
     checkValue("is-task", value, ["true", "false", "1", "0"]);
     return isTrue(value) === (serviceId !== "");

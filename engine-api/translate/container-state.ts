@@ -22,15 +22,21 @@ export const dockerState = (task: Task): DockerState => {
   return state === TASK_ORPHANED ? "dead" : "exited";
 };
 
+/** Whether Docker counts the container as running. */
+export const isUp = (task: Task): boolean => ["running", "paused", "restarting"].includes(dockerState(task));
+
+export const hasEnded = ({ status }: Task): boolean => (status?.state ?? 0) >= TASK_COMPLETE;
+
 /** Why the program could not be started, or "". A program that has only ended with another code than 0 has no error in Docker. */
-export const startFailure = ({ status }: Task): string =>
-  status?.startedAt === 0 ? startFailureText(status.error) : "";
+export const startFailure = ({ status, startRefusal }: Task): string =>
+  startRefusal ?? (status?.startedAt === 0 ? startFailureText(status.error) : "");
 
 /** Docker's code for a failed start, unless the program is missing (127) or can't be executed (126). */
 const START_FAILED = 128;
 
 export const dockerExitCode = (task: Task): number => {
   const { state = TaskState.TASK_NEW, exitCode = 0 } = task.status ?? {};
+  if (task.startRefusal !== undefined) return exitCode || START_FAILED;
   return exitCode === 0 && state >= TASK_COMPLETE && startFailure(task) !== "" ? START_FAILED : exitCode;
 };
 

@@ -1,8 +1,10 @@
 // Secrets and configs.
+
 import { fieldError } from "#base/errors.ts";
 import { specName } from "#base/object-names.ts";
 import { fieldsOf } from "#engine-api/translate/fields.ts";
 import { metaToDocker } from "#engine-api/translate/meta.ts";
+import { refuseIfSet } from "#engine-api/translate/unsupported-settings.ts";
 import { type SharedFile, SharedFileSpec } from "#proto/gen/types.ts";
 
 /** Reads the body of a request to create or update a secret or config. The data is in Base64. */
@@ -11,6 +13,7 @@ export const fileFromDocker = (body: Record<string, unknown>, secret: boolean): 
   const driver = fields.object("Driver").text("Name");
   if (driver !== "")
     throw fieldError("invalid", "Driver", `plugin "${driver}" not found`, "Leave it out, and send the data");
+  for (const name of ["Driver", "Templating"]) refuseIfSet(fields.object(name), "Options", "Leave it out");
   if (!/^[\w+/\r\n-]*={0,2}$/.test(fields.text("Data").trimEnd()))
     throw fieldError("invalid", "Data", "illegal base64 data", "Encode the file in Base64");
   return SharedFileSpec.fromPartial({

@@ -14,10 +14,12 @@ export const NO_EARLIER_READING = { preread: NEVER, precpu_stats: NO_CPU };
 
 /** @param systemNs the time of all CPUs since the start of the node, also that in which they were idle */
 const cpuStats = (containerNs: number, systemNs: number, { cpus, cpuDetails }: Usage) => {
-  const { userUs, systemUs, periods, throttledPeriods, throttledUs } = cpuDetails ?? CpuDetails.fromPartial({});
+  const { userUs, systemUs, periods, throttledPeriods, throttledUs, perCpuUs } =
+    cpuDetails ?? CpuDetails.fromPartial({});
   return {
     cpu_usage: {
       total_usage: containerNs,
+      ...(perCpuUs.length > 0 && { percpu_usage: perCpuUs.map((us) => us * NS_PER_US) }),
       usage_in_kernelmode: systemUs * NS_PER_US,
       usage_in_usermode: userUs * NS_PER_US,
     },

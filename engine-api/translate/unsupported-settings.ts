@@ -53,6 +53,11 @@ export const checkSupported = (host: Fields): void => {
   }
 };
 
+/** Throws `invalid` unless the field is empty. For requests whose answers can't have warnings. */
+export const refuseIfSet = (fields: Fields, name: string, remedy: string): void => {
+  if (!isEmpty(fields.value(name))) refuse(fields, name, fields.value(name), remedy);
+};
+
 const FIXED = [
   "BlkioDeviceReadBps",
   "BlkioDeviceWriteBps",
@@ -65,6 +70,5 @@ const FIXED = [
 /** Like `checkSupported`, for the body of an update. These limits can only be set at creation. */
 export const checkUpdatable = (body: Fields): void => {
   checkSupported(body);
-  for (const name of FIXED)
-    if (!isEmpty(body.value(name))) refuse(body, name, body.value(name), "Create the container again with this limit");
+  for (const name of FIXED) refuseIfSet(body, name, "Create the container again with this limit");
 };

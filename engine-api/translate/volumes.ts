@@ -1,5 +1,6 @@
 import { TswarmError } from "#base/errors.ts";
 import { fieldsOf } from "#engine-api/translate/fields.ts";
+import { refuseIfSet } from "#engine-api/translate/unsupported-settings.ts";
 import { CreateVolumeRequest, type Volume } from "#proto/gen/control.ts";
 import { driverProblem } from "#specs/volume-options.ts";
 
@@ -24,6 +25,7 @@ export const volumeFromDocker = (body: Record<string, unknown>): CreateVolumeReq
   const fields = fieldsOf(body);
   const problem = driverProblem(fields.text("Driver"));
   if (problem !== undefined) throw new TswarmError("not_found", `Driver: ${problem.reason}. ${problem.remedy}.`);
+  refuseIfSet(fields, "ClusterVolumeSpec", "Leave it out: each volume belongs to one node");
   return CreateVolumeRequest.fromPartial({
     name: fields.text("Name"),
     driverOpts: fields.map("DriverOpts"),

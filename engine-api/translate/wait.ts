@@ -1,6 +1,6 @@
 // Decides when a client that waits for the end of a container gets its answer.
-import { dockerExitCode, dockerState } from "#engine-api/translate/container-state.ts";
-import { type Task, TaskState } from "#proto/gen/types.ts";
+import { dockerExitCode, hasEnded, isUp } from "#engine-api/translate/container-state.ts";
+import type { Task } from "#proto/gen/types.ts";
 
 const CONDITIONS = ["not-running", "next-exit", "removed"] as const;
 type ExitCondition = (typeof CONDITIONS)[number];
@@ -19,9 +19,6 @@ export type ExitWatch = {
   see(task: Task): void;
 };
 
-const hasEnded = ({ status }: Task): boolean => (status?.state ?? 0) >= TaskState.TASK_COMPLETE;
-const isRunning = (task: Task): boolean => ["running", "paused", "restarting"].includes(dockerState(task));
-
 /** @param first the container when the client began to wait */
 export const createExitWatch = (condition: ExitCondition, first: Task): ExitWatch => {
   /** The container has had this many processes that have ended. It can be restarted before anybody sees its end. */
@@ -29,10 +26,10 @@ export const createExitWatch = (condition: ExitCondition, first: Task): ExitWatc
     `${status?.run ?? 0}/${status?.restarts ?? 0}/${status?.startedAt ?? 0}`;
   const begun = exitsOf(first);
   const wasEnded = hasEnded(first);
-  let code = condition === "not-running" && !isRunning(first) ? dockerExitCode(first) : undefined;
+  let code = condition === "not-running" && !isUp(first) ? dockerExitCode(first) : undefined;
   let last = first;
   /** The last run that had a process, or 0. */
-  let runningRun = isRunning(first) ? (first.status?.run ?? 0) : 0;
+  let runningRun = isUp(first) ? (first.status?.run ?? 0) : 0;
   let isRestarted = false;
   return {
     get isRestarted() {
@@ -50,7 +47,7 @@ export const createExitWatch = (condition: ExitCondition, first: Task): ExitWatc
     see(task) {
       const isRestartedByPolicy = (task.status?.restarts ?? 0) > (last.status?.restarts ?? 0);
       last = task;
-      if (isRunning(task)) {
+      if (isUp(task)) {
         const run = task.status?.run ?? 0;
         if (condition !== "removed" && runningRun > 0 && run > runningRun) isRestarted = true;
         runningRun = run;

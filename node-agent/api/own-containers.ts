@@ -14,6 +14,8 @@ import type {
   LogsResponse,
   PauseContainerRequest,
   ProcessesRequest,
+  StatsRequest,
+  StatsResponse,
 } from "#proto/gen/control.ts";
 import type { AgentFrame, ClientFrame, StreamRequest } from "#proto/gen/dispatcher.ts";
 import type { FindOwnHandler, RpcContext } from "#proto/rpc/server.ts";
@@ -130,6 +132,21 @@ export const ownContainerCalls = (
       const request: Request = { $case: "logs", value: { ...options, taskIds: [ref] } };
       return (_: LogsRequest, { signal }): AsyncIterable<LogsResponse> =>
         answers("logs", request, context, none(), signal);
+    },
+    stats(first) {
+      const { refs, watch, hosts, history, files = false } = first as StatsRequest;
+      const [taskId = "", ...others] = refs;
+      // The managers don't measure for workers.
+      if (isManager() || hosts || history || others.length > 0 || tasks.get(taskId) === undefined) return undefined;
+      const value = { serviceIds: [], taskIds: refs, hosts, watch, files, history: false };
+      return async function* (_: StatsRequest, { signal }): AsyncGenerator<StatsResponse> {
+        for await (const measured of answers("stats", { $case: "stats", value }, context, none(), signal)) {
+          const task = tasks.get(taskId)?.task;
+          if (task === undefined) return;
+          const container = { usage: undefined, ...measured.containers[0], taskId, taskName: task.name };
+          yield { ...measured, containers: [container] };
+        }
+      };
     },
     killContainer: once<KillContainerRequest, "done">("done", (value) => ({ $case: "kill", value })),
     pauseContainer: once<PauseContainerRequest, "done">("done", (value) => ({ $case: "pause", value })),
