@@ -25,6 +25,7 @@ import { hasPortOnAddress, refreshListeners } from "#control-plane/api/new-ports
 import { streamProbes } from "#control-plane/api/probe.ts";
 import { type ResolveOptions, resolveImages, withKnownImage } from "#control-plane/api/resolve-images.ts";
 import { checkPlan, planOf } from "#control-plane/api/stack-plan.ts";
+import { writeStart } from "#control-plane/api/start-container.ts";
 import { streamStats } from "#control-plane/api/stats.ts";
 import { createVolume, listVolumes, removeVolume } from "#control-plane/api/volumes.ts";
 import { watchState } from "#control-plane/api/watch.ts";
@@ -181,6 +182,8 @@ const handlersFor = (
     const [task] = [state.get("task", ref) ?? state.containersByName(ref)].flat();
     return task?.requestedPorts.length === 0 ? {} : ALONE;
   };
+  const beginRun = (ref: string, start: (tx: Tx, ctx: WriteContext) => Tables["task"]) =>
+    writeStart((operation) => write(operation, howToStart(ref)), ref, start);
 
   const serviceView = (tx: ReadTx, service: Service) => {
     const tasks = tx.tasksOfService(service.id);
@@ -260,7 +263,7 @@ const handlersFor = (
     },
     async startContainer(given, context) {
       const request = onOwnNode(given, context);
-      const { value } = await write((tx, ctx) => ops.startContainer(tx, ctx, request), howToStart(request.ref));
+      const value = await beginRun(request.ref, (tx, ctx) => ops.startContainer(tx, ctx, request));
       return { task: current("task", value) };
     },
     async stopContainer(given, context) {
@@ -270,7 +273,7 @@ const handlersFor = (
     },
     async restartContainer(given, context) {
       const request = onOwnNode(given, context);
-      const { value } = await write((tx, ctx) => ops.restartContainer(tx, ctx, request), howToStart(request.ref));
+      const value = await beginRun(request.ref, (tx, ctx) => ops.restartContainer(tx, ctx, request));
       return { task: current("task", value) };
     },
     async updateContainer(given, context) {

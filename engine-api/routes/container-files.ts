@@ -127,12 +127,13 @@ export const containerFileRoutes: readonly Route[] = [
     async handle(call, api) {
       const { query } = call;
       const [id, repository] = [query.get("container"), query.get("repo")];
+      const config = await call.body();
       if (!id) throw fieldError("invalid", "container", "it is missing", "Name a container");
       const value = {
         image: repository ? withTag(repository, query.get("tag")) : "",
         author: query.get("author") ?? "",
         comment: query.get("comment") ?? "",
-        changes: [...instructionsOf(await call.body()), ...changesOf(query)],
+        changes: [...instructionsOf(config), ...changesOf(query)],
         noPause: !flagOf(query, "pause", true),
       };
       const container = { ...call, params: { id } };

@@ -4,7 +4,9 @@ import { readCluster } from "#engine-api/http/own-cluster.ts";
 import { filtersOf, flagOf } from "#engine-api/http/query.ts";
 import type { Api, Call, Route } from "#engine-api/http/route.ts";
 import { jsonList } from "#engine-api/routes/json-list.ts";
+import { fieldsOf } from "#engine-api/translate/fields.ts";
 import { toFilters } from "#engine-api/translate/filters.ts";
+import { serviceWarnings } from "#engine-api/translate/ignored-settings.ts";
 import { registryAuth } from "#engine-api/translate/registry-auth.ts";
 import { updatedService } from "#engine-api/translate/service-update.ts";
 import {
@@ -101,7 +103,8 @@ export const serviceRoutes: readonly Route[] = [
       const spec = withTaskDefaults(keepingForms(serviceFromDocker(body), body), cluster.spec!);
       const request = { spec, allowMissingImage: true, ...registryAuthOf(call, spec) };
       const { service, warnings } = await control.createService(request);
-      return { status: 201, body: { ID: service!.id, ...(warnings.length > 0 && { Warnings: warnings }) } };
+      const Warnings = [...serviceWarnings(fieldsOf(body)), ...warnings];
+      return { status: 201, body: { ID: service!.id, ...(Warnings.length > 0 && { Warnings }) } };
     },
   },
   {
@@ -121,7 +124,8 @@ export const serviceRoutes: readonly Route[] = [
         allowMissingImage: true,
       };
       const { warnings } = await withObject("service", id, () => api.control.updateService(request));
-      return { body: { Warnings: warnings.length > 0 ? warnings : null } };
+      const Warnings = [...serviceWarnings(fieldsOf(body)), ...warnings];
+      return { body: { Warnings: Warnings.length > 0 ? Warnings : null } };
     },
   },
   {
