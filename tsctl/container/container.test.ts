@@ -172,7 +172,7 @@ describe("tsctl run", () => {
     const { run, sent } = setup(running, ["one\x1b[1m", "!two\n", "three"]);
     const ran = await run(["run", "--name", "box", "image"]);
     expect(ran).to.deep.equal({ out: "one\x1b[1mthree", err: "!two\n", code: 7 });
-    const value = { ref: ID, stdin: false, stdout: true, stderr: true, size: undefined, nodeId: "" };
+    const value = { ref: ID, stdin: false, stdout: true, stderr: true, size: undefined, nodeId: "", run: 0 };
     expect(sent).to.deep.equal([{ $case: "attach", value }]);
   });
 
