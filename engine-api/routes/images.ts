@@ -4,6 +4,7 @@ import { errorLine, jsonLines, whileWaiting } from "#engine-api/http/json-lines.
 import { limitFilter } from "#engine-api/http/limit-filter.ts";
 import { filtersOf, flagOf } from "#engine-api/http/query.ts";
 import type { Api, Call, Route } from "#engine-api/http/route.ts";
+import { pullOrCopy } from "#engine-api/routes/cluster-images.ts";
 import { imageEvent, pruneEvent, tagEvents } from "#engine-api/translate/events.ts";
 import { explainDenied, explainMissing, explainName, removalConflict } from "#engine-api/translate/image-errors.ts";
 import {
@@ -81,7 +82,10 @@ async function* pullImages(call: Call, api: Api): AsyncGenerator<object> {
   const isAll = given === "" && isRepository(name);
   try {
     const { tags } = isAll ? await api.local.listTags({ repository: name, auth, onNode: false }) : { tags: [given] };
-    for (const tag of tags) yield* pullImage(call, api, tag, auth);
+    for (const tag of tags) {
+      const wanted = { image: withTag(name, tag), platform: call.query.get("platform") ?? "", signal: call.signal };
+      yield* pullOrCopy(api, wanted, pullImage(call, api, tag, auth));
+    }
   } catch (error) {
     throw explainDenied(error, splitName(name.split("@", 1)[0]!).repository);
   }

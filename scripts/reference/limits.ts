@@ -201,7 +201,7 @@ ${HEAD}
 
 ${HEAD}
 | request to the gRPC API | ${size(MAX_REQUEST_BYTES)} | |
-| response of the gRPC API | ${size(MAX_RESPONSE_BYTES)} | |
+| response of the gRPC API | ${size(MAX_RESPONSE_BYTES)} | lists may be larger for tsctl and Docker's clients |
 | cluster state that one request changes | ${size(MAX_PROPOSAL_BYTES)} | a stack is deployed in one request, with its secrets and configs |
 | versions of the [Engine API](docker.md) | ${versionText(OLDEST_VERSION)} to ${versionText(NEWEST_VERSION)} | |
 | JSON body of a request to the Engine API | ${size(MAX_JSON_BYTES)} | |

@@ -54,5 +54,6 @@ export const sendStack = async (
     const { locateInFile } = await import("#specs/stack/locate.ts");
     throw error instanceof TswarmError ? locateInFile(error, places) : error;
   });
+  for (const warning of response.warnings ?? []) cli.err.write(`warning: ${warning}\n`);
   return { ...response, stack: stack.name, tests };
 };
