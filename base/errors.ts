@@ -88,9 +88,18 @@ export const newerVersionError = (what: string, found: number, known: number): T
     `${what} has format ${found}, this version supports up to ${known}. A newer version wrote it: upgrade this manager.`,
   );
 
+/** A message shows at most this many issues, and says how many more there are. */
+export const MAX_SHOWN_ISSUES = 20;
+
+/** The first texts, followed by one such as "and 7 more warnings" if there are too many. */
+export const firstOf = (texts: readonly string[], more: string, most: number = MAX_SHOWN_ISSUES): readonly string[] =>
+  texts.length <= most ? texts : [...texts.slice(0, most), `and ${texts.length - most} ${more}`];
+
 /** Returns one error for all invalid fields of one input. `hint` is added as the last line of the message. */
 export const validationError = (code: ErrorCode, what: string, issues: readonly Issue[], hint = ""): TswarmError => {
-  const lines = issues.map((i) => `${i.field}: ${i.reason}. ${i.remedy}.`);
+  const shown = issues.slice(0, MAX_SHOWN_ISSUES);
+  const lines = shown.map((i) => `${i.field}: ${i.reason}. ${i.remedy}.`);
+  if (shown.length < issues.length) lines.push(`and ${issues.length - shown.length} more`);
   if (issues.length > 1) lines.unshift(`${what} has ${issues.length} problems:`);
   if (hint !== "") lines.push(hint);
   return new TswarmError(code, lines.join("\n"), { issues });

@@ -1,6 +1,6 @@
 import { expect } from "chai";
 import { PortConfig, PortMode, PortProtocol } from "#proto/gen/types.ts";
-import { parseExposed, portKey, publishOthers } from "./exposed-ports.ts";
+import { expandExposed, portKey, publishOthers } from "./exposed-ports.ts";
 
 describe("exposed ports", () => {
   const table: readonly [string, string[] | undefined][] = [
@@ -11,7 +11,13 @@ describe("exposed ports", () => {
   ];
   for (const [text, expected] of table)
     it(`"${text}" means ${expected ?? "nothing"}`, () =>
-      expect(parseExposed(text)?.map(portKey)).to.deep.equal(expected));
+      expect([...expandExposed([text])].map(portKey)).to.deep.equal(expected ?? []));
+
+  it("are expanded once if their ranges overlap, and are not all published", () => {
+    const ranges = Array.from({ length: 1_000 }, (_, i) => `${i + 1}-65535`);
+    expect([...expandExposed(ranges)]).to.have.length(65_535);
+    expect(() => publishOthers(ranges, [])).to.throw("more than 1000 ports are published");
+  });
 
   it("are published once, as free ports of the node, unless the user has published them", () => {
     const own = PortConfig.fromPartial({ target: 80, published: 8080, protocol: PortProtocol.TCP });

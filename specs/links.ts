@@ -5,7 +5,7 @@ import { TswarmError } from "#base/errors.ts";
 import type { Network, Task } from "#proto/gen/types.ts";
 import { defaultHostname } from "#specs/container-id.ts";
 import { hostsLine } from "#specs/etc-fields.ts";
-import { parseExposed } from "#specs/exposed-ports.ts";
+import { expandExposed } from "#specs/exposed-ports.ts";
 import { protocolName } from "#specs/ports.ts";
 import { containerState } from "#specs/standalone-container.ts";
 
@@ -60,7 +60,7 @@ const portVariables = (
   const [address] = addresses;
   if (address === undefined) return {};
   const variables: Record<string, string> = {};
-  const ports = [...imagePorts, ...linked.spec!.container!.exposedPorts].flatMap((text) => parseExposed(text) ?? []);
+  const ports = [...expandExposed([...imagePorts, ...linked.spec!.container!.exposedPorts])];
   for (const port of [...ports, ...linked.requestedPorts].sort((a, b) => a.target - b.target)) {
     const protocol = protocolName(port.protocol);
     const name = `${prefix}_PORT_${port.target}_${protocol.toUpperCase()}`;

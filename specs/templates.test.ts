@@ -66,6 +66,8 @@ describe("templates of a service", () => {
   });
 
   it("are refused when the service is created if they are invalid", () => {
+    const advice =
+      'two braces begin a template. If they are meant for the program, write {{"{{"}} instead. The template is invalid: ';
     expect(
       refusals({
         hostname: "{{.Task.Number}}",
@@ -77,9 +79,9 @@ describe("templates of a service", () => {
       }),
     ).to.deep.equal([
       "task.container.hostname: character 8: there is no field .Number",
-      "task.container.env.A: character 1: it is not closed: }} is missing",
-      "task.container.env.B: character 3: printf: an argument is not a number",
-      "task.container.env.C: character 18: there is no field .rack",
+      `task.container.env.A: ${advice}character 1: it is not closed: }} is missing`,
+      `task.container.env.B: ${advice}character 3: printf: an argument is not a number`,
+      `task.container.env.C: ${advice}character 18: there is no field .rack`,
       "task.container.mounts[0].source: character 9: there is no function slot. Use and, or, not, eq, ne, lt, le, gt, ge, index, len, slice, print, printf, println, join",
       "task.container.mounts[1].driverOpts.device: character 5: there is no function slot. Use and, or, not, eq, ne, lt, le, gt, ge, index, len, slice, print, printf, println, join",
     ]);

@@ -63,9 +63,11 @@ const join: TemplateFunction = (given, ...texts) => {
 const FUNCTIONS: TemplateFunctions = { ...GO_FUNCTIONS, join };
 
 const TEMPLATE_REMEDY =
-  "Use .Service.ID, .Service.Name, .Service.Labels, .Node.ID, .Node.Hostname, .Node.Platform.OS, " +
-  '.Node.Platform.Architecture, .Task.ID, .Task.Name, .Task.Slot, index .Service.Labels "KEY" or join "-" A B. ' +
-  'For literal braces write {{"{{"}}';
+  "In templates, use .Service.ID, .Service.Name, .Service.Labels, .Node.ID, .Node.Hostname, .Node.Platform.OS, " +
+  '.Node.Platform.Architecture, .Task.ID, .Task.Name, .Task.Slot, index .Service.Labels "KEY" or join "-" A B';
+
+/** It comes first, because most errors in variables are about braces that were meant for the program. */
+const LITERAL_BRACES = 'two braces begin a template. If they are meant for the program, write {{"{{"}} instead';
 
 /** For all templates of a container together, because the managers expand them and must not be busy for long. */
 export const newBudget = (): Budget => ({ steps: 50_000, length: MAX_LENGTH });
@@ -178,7 +180,8 @@ export const checkTemplates = (issues: Issues, spec: ServiceSpec): ContainerSpec
   let failed = false;
   const fail = (field: string, reason: string): void => {
     failed = true;
-    issues.add(`task.container.${field}`, reason, TEMPLATE_REMEDY);
+    const advice = field.startsWith("env.") ? `${LITERAL_BRACES}. The template is invalid: ` : "";
+    issues.add(`task.container.${field}`, advice + reason, TEMPLATE_REMEDY);
   };
   const shortest = expandTemplates(container, scopeOf(spec, 1), fail);
   if (shortest === undefined) return container;

@@ -22,7 +22,7 @@ import {
   TaskState,
 } from "#proto/gen/types.ts";
 import { isIdPrefix } from "#specs/container-id.ts";
-import { parseExposed } from "#specs/exposed-ports.ts";
+import { expandExposed } from "#specs/exposed-ports.ts";
 import { BOOLEANS, hasLabel, isTrue, select } from "#specs/filters.ts";
 import { scopeOf } from "#specs/network-scope.ts";
 import { SERVICE_MODES } from "#specs/policies.ts";
@@ -115,7 +115,7 @@ const portsOf = (state: ReadTx, task: Task): readonly PortConfig[] => [
   ...(state.get("service", task.serviceId)?.ports ?? []),
 ];
 
-const exposedBy = ({ spec }: Task) => (spec?.container?.exposedPorts ?? []).flatMap((text) => parseExposed(text) ?? []);
+const exposedBy = ({ spec }: Task) => [...expandExposed(spec?.container?.exposedPorts ?? [])];
 
 const HEALTH: Readonly<Record<string, HealthState>> = {
   none: HealthState.HEALTH_NONE,

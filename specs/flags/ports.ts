@@ -2,7 +2,7 @@
 import type { Issue } from "#base/errors.ts";
 import type { PortConfig } from "#proto/gen/types.ts";
 import { joinFields, splitFields } from "#specs/flags/csv.ts";
-import { PORT_REMEDY, pairRanges, parsePortRange, parseShortPort } from "#specs/port-text.ts";
+import { type PortProblem, pairRanges, parsePortRange, parseShortPort } from "#specs/port-text.ts";
 import { MODES, PROTOCOLS, protocolName } from "#specs/ports.ts";
 import { splitPair } from "#specs/quantities.ts";
 
@@ -11,6 +11,9 @@ const KEYS = ["published", "target", "protocol", "mode", "host_ip", "name"] as c
 type Problem = readonly [reason: string, remedy: string];
 
 const isProblem = (parsed: readonly PortConfig[] | Problem): parsed is Problem => typeof parsed[0] === "string";
+
+const orProblem = (parsed: PortConfig[] | PortProblem): PortConfig[] | Problem =>
+  "reason" in parsed ? [parsed.reason, parsed.remedy] : parsed;
 
 const parseLongPort = (written: string): PortConfig[] | Problem => {
   const given = new Map(splitFields(written).map(splitPair));
@@ -28,18 +31,13 @@ const parseLongPort = (written: string): PortConfig[] | Problem => {
   const mode = MODES[of("mode") || "ingress"];
   if (protocol === undefined) return [`"${of("protocol")}" in "${written}" is not a protocol`, "Use tcp, udp or sctp"];
   if (mode === undefined) return [`"${of("mode")}" in "${written}" is not a mode`, "Use ingress or host"];
-  const ports = pairRanges(published, target, { name: of("name"), protocol, mode, hostIp: of("host_ip") });
-  return ports ?? [`the ranges in "${written}" have different sizes`, "Use ranges of the same size"];
-};
-
-const parseShort = (written: string): PortConfig[] | Problem => {
-  const parsed = parseShortPort(written);
-  return typeof parsed === "string" ? [parsed, PORT_REMEDY] : parsed;
+  const rest = { name: of("name"), protocol, mode, hostIp: of("host_ip") };
+  return orProblem(pairRanges(published, target, rest, `the ranges in "${written}"`));
 };
 
 /** Parses "8080:80" or "published=8080,target=80,protocol=tcp,mode=ingress,host_ip=192.0.2.1,name=http". */
 export const parsePublish = (flag: string, written: string, issues: Issue[]): PortConfig[] => {
-  const parsed = written.includes("=") ? parseLongPort(written) : parseShort(written);
+  const parsed = written.includes("=") ? parseLongPort(written) : orProblem(parseShortPort(written));
   if (!isProblem(parsed)) return parsed;
   const [reason, remedy] = parsed;
   issues.push({ field: flag, reason, remedy });

@@ -1,6 +1,8 @@
 // Converts flags to a new service spec, or applies them to an existing one. Reports all wrong flags at once.
+
 import { throwIfInvalid } from "#base/errors.ts";
 import { EndpointMode, ServiceSpec } from "#proto/gen/types.ts";
+import { MAX_ENTRIES } from "#specs/all-fields.ts";
 import { type FlagReader, flagReader } from "#specs/flags/amounts.ts";
 import { presetReplicas } from "#specs/policies.ts";
 import { flagsOf, type SettingCommand, type SettingFlag } from "#specs/settings/flags.ts";
@@ -66,7 +68,18 @@ const setOrAdd = (
     return value === undefined ? spec : withValue(spec, field, value);
   }
   const value = valueAt(spec, field);
-  const added = given.flatMap((item) => type.fromFlag(read, long, item, context));
+  const added: unknown[] = [];
+  for (const item of given) {
+    added.push(...type.fromFlag(read, long, item, context));
+    // Only ranges yield more entries than there are flags. Other entries may still replace each other.
+    if (added.length <= Math.max(MAX_ENTRIES, given.length)) continue;
+    read.issues.push({
+      field: long,
+      reason: `it has more than ${MAX_ENTRIES} entries`,
+      remedy: "Use fewer or smaller ranges",
+    });
+    return spec;
+  }
   const items = type.add(value === undefined ? [] : type.items(value), added, read, long, context);
   return withValue(spec, field, type.of(items));
 };

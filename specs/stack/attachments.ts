@@ -21,6 +21,7 @@ const pinned = (value: Value | undefined): string[] =>
   textOrList(value).flatMap((written) => {
     const read = parsePinned(written);
     if (read === undefined) addIssue(value!, `"${written}" is not an address`, PINNED_REMEDY);
+    value!.found.budget.spend("values", read?.length ?? 0, value!.path);
     return read ?? [];
   });
 

@@ -8,6 +8,7 @@ import type { LookUp, StackService } from "#specs/stack/service.ts";
 
 const NETWORKS = "task.networks";
 const CONSTRAINTS = "task.placement.constraints";
+const DNS = "task.container.dns";
 const PORTS = "ports";
 const MOUNTS = "task.container.mounts";
 
@@ -43,6 +44,11 @@ export const withComposeKeys = (
 ): StackService["lists"] => {
   const lists = new Map(given);
   lists.set(CONSTRAINTS, [...(given.get(CONSTRAINTS) ?? []), ...platformConstraint(at("platform"))]);
+  // Compose leaves out an empty server, as from an unset variable.
+  lists.set(
+    DNS,
+    given.get(DNS)!.filter(({ item }) => item !== ""),
+  );
   const runtime = text(at("runtime"));
   if (runtime !== "" && runtime !== "runc")
     at("runtime")!.found.ignored.add(`runtime ${runtime}${runtime === "nvidia" ? " (for GPUs, write gpus: all)" : ""}`);

@@ -31,6 +31,9 @@ export const dependsOn = (value: Value | undefined): KeyedDependency[] =>
     ? entries(value).map(([key, at]) => ({ key, at, ...settingsOf(at) }))
     : items(value).map((at) => ({ key: text(at), at, ...STARTED, optional: false }));
 
+/** Chains are followed recursively. */
+export const MAX_CHAIN = 200;
+
 /** Adds an issue for services that depend on each other, and for dependencies that are not in the file. */
 export const checkDependencies = (dependencies: ReadonlyMap<string, readonly KeyedDependency[]>): void => {
   const checked = new Set<string>();
@@ -44,6 +47,8 @@ export const checkDependencies = (dependencies: ReadonlyMap<string, readonly Key
           `the services wait for each other: ${[...circle, key].join(", ")}`,
           "Remove one of the dependencies",
         );
+      else if (path.length > MAX_CHAIN)
+        addIssue(at, `more than ${MAX_CHAIN} services wait one for the next`, "Use a shorter chain");
       else if (dependencies.has(key)) check(key, [...path, key]);
       else if (!optional)
         addIssue(

@@ -11,13 +11,20 @@ import type { Variables } from "#specs/stack/interpolate.ts";
 import { ENV_FILE } from "#specs/stack/keys.ts";
 import { addIssue, fields, flag, isNothing, oneOf, text, textOrItems, type Value } from "#specs/stack/reader.ts";
 
-/** Reads the format of `.env`, as Compose does. Throws `invalid` for lines that are neither a variable nor a name. */
-const parseLines = (name: string, content: string, env: Variables): readonly string[] => {
-  const { values, rest } = readDotenv(content, env);
-  return [...parseEnvFile(name, rest), ...Object.entries(values).map(([key, value]) => `${key}=${value}`)];
+type Pair = readonly [name: string, value: string];
+
+/** A name without a value takes it from the user's environment, if it has one there. */
+const readRaw = (at: Value, path: string, content: string, env: Variables): Pair[] => {
+  const lines = parseEnvFile(path, content);
+  at.found.budget.spend("values", lines.length, path);
+  return lines.flatMap((line): Pair[] => {
+    const [name, written] = splitPair(line);
+    const given = line.includes("=") ? written : ownValue(env, name);
+    return given === undefined ? [] : [[name, given]];
+  });
 };
 
-const readVariables = (at: Value, scope: StackScope): readonly string[] => {
+const readVariables = (at: Value, scope: StackScope, earlier: Variables): Iterable<Pair> => {
   const isMapping = at.node.kind === "mapping";
   const { path, required, format } = isMapping ? fields(at, ENV_FILE) : { path: at };
   const name = text(path);
@@ -37,7 +44,7 @@ const readVariables = (at: Value, scope: StackScope): readonly string[] => {
   }
   try {
     const isRaw = oneOf(format, { raw: true }, false);
-    return isRaw ? parseEnvFile(name, content) : parseLines(name, content, scope.env);
+    return isRaw ? readRaw(at, name, content, scope.env) : readDotenv(name, content, scope.env, at.found, earlier);
   } catch (error) {
     const [issue] = TswarmError.from(error).issues;
     addIssue(at, `${issue?.field}: ${issue?.reason}`, issue?.remedy ?? "Correct it");
@@ -45,14 +52,10 @@ const readVariables = (at: Value, scope: StackScope): readonly string[] => {
   }
 };
 
-/** The variables of all files. A name without a value takes it from the user's environment, if it has one there. */
+/** The variables of all files. A file may use those of the files before it. */
 export const envFiles = (value: Value | undefined, scope: StackScope): Record<string, string> => {
-  const variables = textOrItems(value)
-    .flatMap((at) => readVariables(at, scope))
-    .flatMap((line): [string, string][] => {
-      const [name, written] = splitPair(line);
-      const given = line.includes("=") ? written : ownValue(scope.env, name);
-      return given === undefined ? [] : [[name, given]];
-    });
-  return Object.fromEntries(variables);
+  const variables: Record<string, string> = Object.create(null);
+  for (const at of textOrItems(value))
+    for (const [name, given] of readVariables(at, scope, variables)) variables[name] = given;
+  return variables;
 };

@@ -1,7 +1,8 @@
 // Replaces variables in the values of a stack file: $NAME, ${NAME}, ${NAME:-default}, ${NAME-default},
-// ${NAME:?message}, ${NAME?message}, ${NAME:+other}, ${NAME+other}. $$ is a literal dollar. Reference: Compose
-// Specification, 12-interpolation.
+// ${NAME:?message}, ${NAME?message}, ${NAME:+other}, ${NAME+other}. $$ is a literal dollar, and so is one that starts
+// no variable. Reference: Compose Specification, 12-interpolation.
 
+import { MAX_TEXT_FILE_BYTES } from "#base/decode-text.ts";
 import { ownValue } from "#base/own-value.ts";
 
 export type Variables = Readonly<Record<string, string | undefined>>;
@@ -9,27 +10,20 @@ export type Variables = Readonly<Record<string, string | undefined>>;
 const NAME = /^[A-Za-z_][A-Za-z0-9_]*/;
 const DOLLAR_REMEDY = 'Write "$$" for a literal dollar';
 
-/** The maximum nesting depth of `${…}` in the text. */
-export const nesting = (text: string): number => {
-  let depth = 0;
-  let deepest = 0;
-  for (const [piece] of text.matchAll(/\$\{|\}/g)) {
-    depth = piece === "}" ? Math.max(depth - 1, 0) : depth + 1;
-    deepest = Math.max(deepest, depth);
-  }
-  return deepest;
-};
+/** Each level is parsed again for every level around it, so deep nesting would take too long. */
+export const MAX_NESTING = 20;
 
-/** The index of the brace that closes the one before `from`. -1 if there is none. */
+/**
+ * The index of the brace that closes the one before `from`. A default may have pairs of braces, as JSON does. If they are
+ * no pairs, Compose takes the last one. Less than `from` if there is none.
+ */
 const closing = (text: string, from: number): number => {
   let depth = 1;
   for (let i = from; i < text.length; i++) {
-    if (text.startsWith("${", i)) {
-      depth++;
-      i++;
-    } else if (text[i] === "}" && --depth === 0) return i;
+    if (text[i] === "{") depth++;
+    else if (text[i] === "}" && --depth === 0) return i;
   }
-  return -1;
+  return text.lastIndexOf("}");
 };
 
 export type Report = {
@@ -46,10 +40,10 @@ const hasLoneDollar = (text: string): boolean => /\$(?![A-Za-z_{])/.test(text.re
  * The default of a variable. If it contains a dollar that can't start a variable, such as the hash of a password, it is
  * used unchanged. Docker never replaces variables in defaults.
  */
-const defaultOf = (text: string, variables: Variables, report: Report): string =>
-  hasLoneDollar(text) ? text : interpolate(text, variables, report);
+const defaultOf = (text: string, variables: Variables, report: Report, depth: number): string =>
+  hasLoneDollar(text) ? text : interpolate(text, variables, report, depth);
 
-const substitute = (expression: string, variables: Variables, report: Report): string => {
+const substitute = (expression: string, variables: Variables, report: Report, depth: number): string => {
   const name = NAME.exec(expression)?.[0];
   const operator = name === undefined ? undefined : /^(:?[-?+])?/.exec(expression.slice(name.length))?.[0];
   const rest = expression.slice((name ?? "").length + (operator ?? "").length);
@@ -61,9 +55,9 @@ const substitute = (expression: string, variables: Variables, report: Report): s
   const present = value !== undefined && !(operator?.startsWith(":") && value === "");
   switch (operator?.at(-1)) {
     case "-":
-      return present ? value : defaultOf(rest, variables, report);
+      return present ? value : defaultOf(rest, variables, report, depth);
     case "+":
-      return present ? interpolate(rest, variables, report) : "";
+      return present ? interpolate(rest, variables, report, depth) : "";
     case "?":
       if (!present) report.fail(`variable ${name} is required${rest === "" ? "" : `: ${rest}`}`, `Set ${name}`);
       return value ?? "";
@@ -77,32 +71,29 @@ const substitute = (expression: string, variables: Variables, report: Report): s
  * Replaces all variables in a value. Unset variables are empty. Reports malformed and missing required
  * variables.
  */
-export const interpolate = (text: string, variables: Variables, report: Report): string => {
+export const interpolate = (text: string, variables: Variables, report: Report, depth = 0): string => {
+  const refuse = (reason: string, remedy: string): string => {
+    report.fail(reason, remedy);
+    return "";
+  };
+  const start = /\$(?:[${]|[A-Za-z_]\w*)/g;
   let out = "";
-  for (let i = 0; i < text.length; i++) {
-    if (text[i] !== "$") out += text[i];
-    else if (text[i + 1] === "$") {
-      out += "$";
-      i++;
-    } else if (text[i + 1] === "{") {
-      const end = closing(text, i + 2);
-      if (end < 0) {
-        report.fail(`"${text.slice(i)}" has no closing brace`, DOLLAR_REMEDY);
-        return out;
-      }
-      out += substitute(text.slice(i + 2, end), variables, report);
-      i = end;
-    } else {
-      const name = NAME.exec(text.slice(i + 1))?.[0];
-      if (name === undefined) {
-        report.fail('"$" is not followed by a variable name', DOLLAR_REMEDY);
-        return out;
-      }
-      const value = ownValue(variables, name);
-      if (value === undefined) report.unset(name);
-      out += value ?? "";
-      i += name.length;
+  let done = 0;
+  for (let match = start.exec(text); match !== null; match = start.exec(text)) {
+    out += text.slice(done, match.index);
+    if (match[0] === "$$") out += "$";
+    else if (match[0] !== "${") out += substitute(match[0].slice(1), variables, report, depth);
+    else {
+      if (depth >= MAX_NESTING)
+        return refuse(`variables are nested more than ${MAX_NESTING} deep`, "Use fewer nested defaults");
+      const end = closing(text, start.lastIndex);
+      if (end < start.lastIndex) return refuse(`"${text.slice(match.index)}" has no closing brace`, DOLLAR_REMEDY);
+      out += substitute(text.slice(start.lastIndex, end), variables, report, depth + 1);
+      start.lastIndex = end + 1;
     }
+    done = start.lastIndex;
+    if (out.length > MAX_TEXT_FILE_BYTES)
+      return refuse(`the value has more than ${MAX_TEXT_FILE_BYTES} characters with its variables`, "Use shorter ones");
   }
-  return out;
+  return out + text.slice(done);
 };

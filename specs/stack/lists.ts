@@ -30,9 +30,15 @@ export const extraHosts = (value: Value | undefined): Placed<string>[] => {
     return entries(value).flatMap(([name, addresses]) =>
       textOrItems(addresses).map((at) => ({ item: hostEntry(`${name}:${text(at)}`) ?? "", at })),
     );
-  return items(value).map((at) => {
-    const item = hostEntry(text(at));
-    if (item === undefined) addIssue(at, `"${text(at)}" is not name:address`, 'Write it like "name:10.0.0.1"');
-    return { item: item ?? "", at };
+  return items(value).flatMap((at) => {
+    // "name:a,b" has two addresses.
+    const [first = "", ...more] = text(at).split(",");
+    at.found.budget.spend("values", more.length, at.path);
+    const name = first.split(/[:=]/, 1)[0];
+    return [first, ...more.map((address) => `${name}=${address}`)].map((written) => {
+      const item = hostEntry(written);
+      if (item === undefined) addIssue(at, `"${text(at)}" is not name:address`, 'Write it like "name:10.0.0.1"');
+      return { item: item ?? "", at };
+    });
   });
 };

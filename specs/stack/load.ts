@@ -1,8 +1,10 @@
 // Reads stack files and the files that they refer to, and merges them to one tree. Afterwards `include` and `extends`
 // are resolved, variables are replaced, and paths are absolute.
-import { decodeText } from "#base/decode-text.ts";
+
+import { decodeText, MAX_TEXT_FILE_BYTES } from "#base/decode-text.ts";
 import { fieldError } from "#base/errors.ts";
-import { parseDotenv } from "#specs/stack/dotenv.ts";
+import { MAX_DEPTH } from "#specs/stack/budget.ts";
+import { readDotenv } from "#specs/stack/dotenv.ts";
 import type { Variables } from "#specs/stack/interpolate.ts";
 import { EXTENDS, INCLUDE } from "#specs/stack/keys.ts";
 import { merge } from "#specs/stack/merge.ts";
@@ -14,6 +16,7 @@ import {
   fields,
   isNothing,
   items,
+  noFindings,
   text,
   textOrItems,
   type Value,
@@ -21,10 +24,9 @@ import {
 } from "#specs/stack/reader.ts";
 import { changeAt, changeServices, without } from "#specs/stack/tree.ts";
 import { replaceVariables, withInherited } from "#specs/stack/variables.ts";
-import { type Child, type MapNode, orRefusal, parseYaml } from "#specs/stack/yaml.ts";
+import { type Child, type MapNode, type Node, parseYaml, type StackText } from "#specs/stack/yaml.ts";
 
-/** A file of the option `-c`. `name` is used in messages. It may be empty if there is only one file. */
-export type StackText = { readonly name: string; readonly text: string };
+export type { StackText };
 
 /** What the files of one folder are read with. */
 type Scope = {
@@ -49,22 +51,31 @@ export const MAX_EXTENDED = 50;
 
 const EMPTY: MapNode = { kind: "mapping", entries: new Map() };
 
+/** Most folders have no `.env`. In some it is a folder, for Python's packages. */
+const NO_FILE: readonly (string | undefined)[] = ["ENOENT", "ENOTDIR", "EISDIR", undefined];
+
 /** The user's environment with the variables of `.env` in the folder, which have less weight. */
-export const withDotenv = ({ env, directory, readFile }: Pick<Scope, "env" | "directory" | "readFile">): Variables => {
+export const withDotenv = (
+  { env, directory, readFile }: Pick<Scope, "env" | "directory" | "readFile">,
+  found: Findings = noFindings(),
+): Variables => {
   if (directory === undefined) return env;
   const path = `${directory}/.env`;
   let bytes: Buffer;
   try {
     bytes = readFile(path);
-  } catch {
-    // Most folders don't have this file.
-    return env;
-  }
-  try {
-    return parseDotenv(decodeText(bytes), env);
   } catch (error) {
-    throw fieldError("invalid", path, (error as Error).message, "Save it as UTF-8");
+    if (NO_FILE.includes((error as { readonly code?: string }).code)) return env;
+    throw fieldError("invalid", path, (error as Error).message, "Correct or remove it");
   }
+  let content: string;
+  try {
+    content = decodeText(bytes);
+  } catch (error) {
+    const remedy = bytes.length > MAX_TEXT_FILE_BYTES ? "Make it smaller" : "Save it as UTF-8";
+    throw fieldError("invalid", path, (error as Error).message, remedy);
+  }
+  return { ...Object.fromEntries(readDotenv(path, content, env, found)), ...env };
 };
 
 /** Reads a file that is named by `at`. Adds an issue there if that is not possible. */
@@ -77,9 +88,11 @@ const read = (at: Value, path: string, { readFile }: Pick<Scope, "readFile">): s
   }
 };
 
-const parse = ({ name, text: content }: StackText, scope: Scope): Value => {
-  const written = parseYaml(content, name);
-  const node = withAbsolutePaths(scope.keepsVariables ? written : replaceVariables(written, scope.env), scope);
+const readDocument = (written: Node, name: string, scope: Scope): Value => {
+  const replaced = scope.keepsVariables ? written : replaceVariables(written, scope.env);
+  // Up to here, aliases and long values are shared and cost nothing.
+  scope.found.budget.spendOn(replaced, name);
+  const node = withAbsolutePaths(replaced, scope);
   const root = { path: "", file: name, line: 1, column: 1, node, found: scope.found };
   if (scope.keepsVariables) return root;
   return changeServices(root, (_, service) =>
@@ -87,10 +100,13 @@ const parse = ({ name, text: content }: StackText, scope: Scope): Value => {
   );
 };
 
-/** Reads another stack file. */
-const open = (at: Value, path: string, scope: Scope): Value | undefined => {
+const parse = (file: StackText, scope: Scope): Value[] =>
+  parseYaml(file, scope.found.budget).map((document) => readDocument(document, file.name, scope));
+
+/** Reads the documents of another stack file. There are none if it can't be read. */
+const open = (at: Value, path: string, scope: Scope): Value[] => {
   const content = read(at, path, scope);
-  return content === undefined ? undefined : parse({ name: text(at), text: content }, scope);
+  return content === undefined ? [] : parse({ name: text(at), text: content }, scope);
 };
 
 /** A stack file whose services can be extended. `path` distinguishes it from others. */
@@ -101,7 +117,10 @@ const sourceOf = (file: Value | undefined, from: Source): Source | undefined => 
   if (isNothing(file)) return from;
   const path = fileIn(from.scope)(text(file));
   const scope = { ...from.scope, directory: folderOf(path) };
-  if (!scope.opened.has(path)) scope.opened.set(path, open(file, path, scope));
+  if (!scope.opened.has(path)) {
+    const documents = open(file, path, scope);
+    scope.opened.set(path, documents[0] && { ...documents[0], ...mergeAll(documents) });
+  }
   const root = scope.opened.get(path);
   return root && { root, path, scope };
 };
@@ -121,8 +140,10 @@ const extend = (service: Value, source: Source, extending: readonly string[]): C
   const id = `${name} ${from.path}`;
   if (extending.length > MAX_EXTENDED)
     throw fieldError("invalid", "extends", `more than ${MAX_EXTENDED} services extend each other`, "Use fewer levels");
-  if (base !== undefined && !extending.includes(id))
+  if (base !== undefined && !extending.includes(id)) {
+    given.found.budget.spendOn(base.node, given.path);
     return merge(extend(base, from, [...extending, id]), without(service, "extends"), "services.*");
+  }
   if (base !== undefined) addIssue(named, "the service extends itself", "Extend another service");
   else
     addIssue(named, `there is no service "${name}"${from === source ? "" : ` in ${text(file)}`}`, "Correct the name");
@@ -131,9 +152,14 @@ const extend = (service: Value, source: Source, extending: readonly string[]): C
 
 /** Variables for an included file: those of its `env_file` or `.env`, which have less weight than others. */
 const variablesFor = (envFile: Value | undefined, directory: string, scope: Scope): Variables => {
-  if (isNothing(envFile)) return withDotenv({ ...scope, directory });
-  const contents = textOrItems(envFile).map((at) => read(at, fileIn(scope)(text(at)), scope) ?? "");
-  return contents.reduceRight((env, content) => parseDotenv(content, env), scope.env);
+  if (isNothing(envFile)) return withDotenv({ ...scope, directory }, scope.found);
+  const known: Record<string, string> = {};
+  for (const at of textOrItems(envFile)) {
+    const path = fileIn(scope)(text(at));
+    const values = readDotenv(path, read(at, path, scope) ?? "", scope.env, scope.found, known);
+    for (const [name, value] of values) known[name] = value;
+  }
+  return { ...known, ...scope.env };
 };
 
 /** The merged files of one entry of `include`. */
@@ -143,6 +169,7 @@ const included = (entry: Value, scope: Scope): Child => {
   const folder = isNothing(given.project_directory) ? undefined : fileIn(scope)(text(given.project_directory));
   const directory = folder ?? folderOf(files[0]?.path ?? "");
   const env = variablesFor(given.env_file, directory, scope);
+  if (env !== scope.env) scope.found.budget.spend("values", Object.keys(env).length, entry.path);
   const loaded = files.flatMap(({ at, path }) => {
     if (scope.includedBy.includes(path)) {
       addIssue(at, "the file includes itself", "Remove it");
@@ -151,8 +178,14 @@ const included = (entry: Value, scope: Scope): Child => {
     if (++scope.included.count > MAX_INCLUDED)
       throw fieldError("invalid", "include", `more than ${MAX_INCLUDED} files are included`, "Include each file once");
     const inner = { ...scope, env, directory, includedBy: [...scope.includedBy, path], opened: new Map() };
-    const root = open(at, path, inner);
-    return root === undefined ? [] : [resolve({ root, path, scope: inner })];
+    if (inner.includedBy.length > MAX_DEPTH)
+      throw fieldError(
+        "invalid",
+        "include",
+        `files include each other more than ${MAX_DEPTH} deep`,
+        "Use fewer levels",
+      );
+    return open(at, path, inner).map((root) => resolve({ root, path, scope: inner }));
   });
   return withBuildContexts(mergeAll(loaded), directory);
 };
@@ -188,8 +221,8 @@ export const loadStack = (
   given: Omit<Scope, "includedBy" | "included" | "opened">,
 ): Value => {
   const scope = { ...given, includedBy: [], included: { count: 0 }, opened: new Map() };
-  const merged = orRefusal(() =>
-    mergeAll(files.map((file) => resolve({ root: parse(file, scope), path: file.name, scope }))),
+  const merged = mergeAll(
+    files.flatMap((file) => parse(file, scope).map((root) => resolve({ root, path: file.name, scope }))),
   );
   return { ...withBuildContexts(merged, scope.directory), path: "", found: scope.found };
 };

@@ -1,12 +1,14 @@
 // Translates the fields in errors about the specs of a stack to places in the stack file, such as
 // "services[0].task.container.stopGraceMs" to "services.web.stop_grace_period, line 12".
+
 import { type Issue, type TswarmError, validationError } from "#base/errors.ts";
 import { GROUPS } from "#specs/settings/spec-path.ts";
 import { SETTINGS } from "#specs/settings/table.ts";
+import { placeText } from "#specs/stack/place.ts";
 import { type Value, valueAt } from "#specs/stack/reader.ts";
 import type { StackService } from "#specs/stack/service.ts";
 import { SHORT_KEYS } from "#specs/stack/service-keys.ts";
-import { type Child, type Node, placeText } from "#specs/stack/yaml.ts";
+import type { Child, Node } from "#specs/stack/yaml.ts";
 
 /**
  * Maps prefixes of fields to the corresponding keys in the file. The longest matching prefix is used. The rest of the

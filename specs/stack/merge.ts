@@ -1,7 +1,7 @@
 // Merges stack files, and services with the ones that they extend. Mappings are merged, lists are appended, and other
 // values are replaced, with exceptions for some keys. Reference: Compose Specification, 13-merge.
 import { parseDevice } from "#specs/devices.ts";
-import { parseShortPort } from "#specs/port-text.ts";
+import { parseShortRanges } from "#specs/port-text.ts";
 import type { Child, ListNode, MapNode, Node, TextNode } from "#specs/stack/yaml.ts";
 
 const isNull = (node: Node): boolean => node.kind === "text" && node.isNull;
@@ -92,7 +92,7 @@ const texts = append(ownText);
 const portKey = (item: Node): string => {
   const [ip, published, target, protocol] = ["host_ip", "published", "target", "protocol"].map((k) => textAt(item, k));
   const text = item.kind === "text" ? item.text : `[${ip}]:${published}:${target}/${protocol || "tcp"}`;
-  return JSON.stringify(parseShortPort(text));
+  return JSON.stringify(parseShortRanges(text));
 };
 
 /** The path in the container. */

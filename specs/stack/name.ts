@@ -1,10 +1,12 @@
 // The name of a stack: that of the command, of the file, or of the folder.
+
 import { fieldError } from "#base/errors.ts";
+import type { Budget } from "#specs/stack/budget.ts";
 import type { Variables } from "#specs/stack/interpolate.ts";
 import type { StackText } from "#specs/stack/load.ts";
 import { text, type Value, valueAt } from "#specs/stack/reader.ts";
 import { replaceVariables } from "#specs/stack/variables.ts";
-import { orRefusal, parseYaml } from "#specs/stack/yaml.ts";
+import { parseYaml } from "#specs/stack/yaml.ts";
 
 export type Naming = {
   /** The prefix of the names of its objects. If it is empty, the `name` in the file is used, or that of the folder. */
@@ -35,9 +37,8 @@ export const stackName = (root: Value, naming: Naming): string => {
 };
 
 /** The `name` of the last file that has one. */
-const nameIn = (files: readonly StackText[], env: Variables): string => {
-  for (const file of files.toReversed()) {
-    const root = orRefusal(() => parseYaml(file.text, file.name));
+const nameIn = (files: readonly StackText[], env: Variables, budget: Budget): string => {
+  for (const root of files.flatMap((file) => parseYaml(file, budget)).toReversed()) {
     const written = root.kind === "mapping" ? root.entries.get("name")?.node : undefined;
     const node = written && replaceVariables(written, env);
     if (node?.kind === "text" && node.text !== "") return node.text;
@@ -49,7 +50,12 @@ const nameIn = (files: readonly StackText[], env: Variables): string => {
  * Adds the variable COMPOSE_PROJECT_NAME with the name of the stack. It is needed before the files are merged, because it
  * can be anywhere in them.
  */
-export const withStackName = (env: Variables, files: readonly StackText[], naming: Naming): Variables => {
-  const name = pick(naming.name === "" ? nameIn(files, env) : "", naming);
+export const withStackName = (
+  env: Variables,
+  files: readonly StackText[],
+  naming: Naming,
+  budget: Budget,
+): Variables => {
+  const name = pick(naming.name === "" ? nameIn(files, env, budget) : "", naming);
   return name === "" ? env : { ...env, COMPOSE_PROJECT_NAME: name };
 };

@@ -1,8 +1,10 @@
 // Reads `x-tests` of a stack file: which connections the network should allow. `tsctl net test` checks them.
+
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { keys } from "#specs/stack/key-set.ts";
 import { loadStack, type StackText, withDotenv } from "#specs/stack/load.ts";
 import { type StackOptions, throwIfFound } from "#specs/stack/parse.ts";
+import { placeText } from "#specs/stack/place.ts";
 import {
   addIssue,
   count,
@@ -19,7 +21,7 @@ import {
   type Value,
   valueAt,
 } from "#specs/stack/reader.ts";
-import { type Node, placeText } from "#specs/stack/yaml.ts";
+import type { Node } from "#specs/stack/yaml.ts";
 import { parseTarget, TARGET_EXAMPLES, type Target } from "#specs/target.ts";
 
 /** `unreachable`: neither an answer nor a refusal, because packets are dropped or there is no way to the target. */

@@ -307,15 +307,15 @@ tmpfs: [/run, "/cache:size=64m,mode=755,exec,uid=1000"]`);
     expect(env("env_file: .env")).to.deep.equal({ A: "1", B: "1", C: "3" });
     expect(env("env_file: [.env, /etc/b.env]\nenvironment: { A: own }")).to.deep.equal({ A: "own", B: "2", C: "3" });
     expect(env("env_file: [{ path: none, required: false }]")).to.deep.equal({});
-    files["/quoted"] = `A="b c"\nB='d'\nC="e" f`;
-    expect(env("env_file: /quoted")).to.deep.equal({ A: "b c", B: "d", C: '"e" f' });
+    files["/quoted"] = `A="b c"\nB='d'\nC=e "f"`;
+    expect(env("env_file: /quoted")).to.deep.equal({ A: "b c", B: "d", C: 'e "f"' });
     expect(env("env_file: [{ path: /quoted, format: raw }]").A).to.equal('"b c"');
     files["/compose"] = 'export A=1 # comment\nB="-----BEGIN\nMII=\n-----END"\nC=http://${A}/$C/$D\nD';
     expect(env("env_file: /compose")).to.deep.equal({ A: "1", B: "-----BEGIN\nMII=\n-----END", C: "http://1/3/$D" });
     expect(() => env("env_file: none")).to.throw(`can't read "/stacks/none": no such file`);
     expect(() => env("env_file: [{ path: /etc/shadow, required: false }]")).to.throw("permission denied");
     files["/stacks/.env"] = "A B=1";
-    expect(() => env("env_file: .env")).to.throw('.env, line 1: "A B" is not a valid name');
+    expect(() => env("env_file: .env")).to.throw(".env, line 1: it has no valid name");
   });
 
   it("reads labels from label_file, which have less weight than labels", () => {
@@ -333,7 +333,7 @@ secrets:
 configs:
   nginx: { content: "worker_processes 1;" }
   motd: { environment: MOTD }`;
-    const readFile = (path: string) => Buffer.from(`content of ${path}`);
+    const readFile = (path: string) => Buffer.from(path.endsWith(".env") ? "" : `content of ${path}`);
     const stack = parseStack(text, { name: "s", directory: "/stacks", env: { MOTD: "hi" }, readFile });
     const { secrets, configs } = stack.services[0]!.task!.container!;
     const reference = { id: "", uid: 0, gid: 0, mode: 0o444, signal: "" };
@@ -973,10 +973,10 @@ describe("aliases in a stack file", () => {
   it("can't expand a small file to a huge one", () => {
     const levels = Array.from({ length: 30 }, (_, i) => `x-${i + 1}: &l${i + 1} [${`*l${i},`.repeat(10)}]`);
     expect(refusals(`x-0: &l0 [lol]\n${levels.join("\n")}\n${service("command: *l30")}`)[0]).to.contain(
-      "too long after its aliases are expanded",
+      "more than 100000 values",
     );
-    const merged = `x-0: &m {${Array.from({ length: 9_000 }, (_, i) => `k${i}: v`).join()}}\nx-1: [${"{<<: *m},".repeat(9_000)}]`;
-    expect(refusals(merged)[0]).to.contain("too long after its aliases are expanded");
+    const merged = `x-0: &m {${Array.from({ length: 3_000 }, (_, i) => `k${i}: v`).join()}}\nx-1: [${"{<<: *m},".repeat(3_000)}]`;
+    expect(refusals(merged)[0]).to.contain("more than 100000 values");
   });
 
   it("may have tags of standard types, but no others", () => {
@@ -1013,7 +1013,6 @@ describe("variables in a stack file", () => {
     const at = "services.a.command, line 4";
     expect(refusals(service("command: ${A:?say who}"))).to.deep.equal([`${at}: variable A is required: say who`]);
     expect(refusals(service("command: ${A"))).to.deep.equal([`${at}: "\${A" has no closing brace`]);
-    expect(refusals(service("command: echo '5$'"))).to.deep.equal([`${at}: "$" is not followed by a variable name`]);
-    expect(() => parseStack(service("command: echo '5$'"), { name: "s" })).to.throw(/^[^$]*"\$"[^$]*"\$\$"[^$]*$/);
+    expect(() => parseStack(service("command: ${A"), { name: "s" })).to.throw('Write "$$" for a literal dollar');
   });
 });

@@ -1,11 +1,12 @@
 // Converts Compose files to the specs of a stack. Unsupported keys are errors, which are reported together with their
 // paths and lines. Keys that Docker Swarm ignores cause a warning. Reference: Compose file version 3.
 
-import { type Issue, TswarmError, throwIfInvalid } from "#base/errors.ts";
+import { firstOf, type Issue, TswarmError, throwIfInvalid } from "#base/errors.ts";
 import type { NetworkSpec, ServiceSpec, SharedFileSpec } from "#proto/gen/types.ts";
 import { checkNetworkSpec } from "#specs/network.ts";
 import { checkServiceSpec } from "#specs/service.ts";
 import { bridgeWarnings, withSameNodeLabels } from "#specs/stack/bridges.ts";
+import { withReadLimit } from "#specs/stack/budget.ts";
 import type { Variables } from "#specs/stack/interpolate.ts";
 import type { Keys } from "#specs/stack/key-set.ts";
 import { FILE } from "#specs/stack/keys.ts";
@@ -14,7 +15,16 @@ import { locateInFile, type Places } from "#specs/stack/locate.ts";
 import { type Naming, stackName, withStackName } from "#specs/stack/name.ts";
 import { stackNetwork } from "#specs/stack/network.ts";
 import { selectServices } from "#specs/stack/profiles.ts";
-import { addIssue, entries, type Findings, fields, noFindings, type Value, valueAt } from "#specs/stack/reader.ts";
+import {
+  addIssue,
+  entries,
+  type Findings,
+  fields,
+  MAX_FOUND,
+  noFindings,
+  type Value,
+  valueAt,
+} from "#specs/stack/reader.ts";
 import { relationsOf } from "#specs/stack/relations.ts";
 import { type StackService, stackService } from "#specs/stack/service.ts";
 import { secretsOnlyOfBuilds, stackFile } from "#specs/stack/shared-files.ts";
@@ -47,12 +57,15 @@ const knownKeys = ({ name, supported }: Keys<string>): string =>
  * left to them.
  */
 const checkSpecs = (places: Places, networks: readonly NetworkSpec[], hint: string): void => {
+  let count = 0;
   const issuesOf = (field: string, check: () => unknown): readonly Issue[] => {
+    if (count >= MAX_FOUND) return [];
     try {
       check();
       return [];
     } catch (error) {
       if (!(error instanceof TswarmError)) throw error;
+      count += error.issues.length;
       return error.issues.map((issue) => ({ ...issue, field: `${field}.${issue.field}` }));
     }
   };
@@ -93,7 +106,7 @@ const networksOf = (root: Value, stack: string): KeyedNetwork[] => {
 
 /** One line, or none if there are no names. */
 const listed = (what: string, names: ReadonlySet<string>): string[] =>
-  names.size === 0 ? [] : [`${what}: ${[...names].sort().join(", ")}`];
+  names.size === 0 ? [] : [`${what}: ${firstOf([...names].sort(), "more", MAX_FOUND).join(", ")}`];
 
 const describeUnset = ({ unset }: Findings): string[] => listed("Variables that are not set are empty", unset);
 
@@ -110,12 +123,14 @@ export const throwIfFound = (found: Findings): void => {
     .sort((a, b) => Number(a.file > b.file) - Number(a.file < b.file) || a.line - b.line)
     .map(({ issue }) => issue);
   const hints = [...[...found.refusedIn].map(knownKeys), ...describeUnset(found)];
+  if (issues.length === MAX_FOUND) hints.unshift(`The check has stopped after ${MAX_FOUND} problems.`);
   throwIfInvalid("The stack file", issues, hints.join("\n"));
 };
 
 /** Merges stack files without replacing their variables. Only their structure is checked. */
 export const mergeStackFiles = (files: readonly StackText[], options: StackOptions): Pick<Stack, "name" | "merged"> => {
-  const { env: shell = {}, directory, readFile = noFiles } = options;
+  const { env: shell = {}, directory } = options;
+  const readFile = withReadLimit(options.readFile ?? noFiles);
   const found = noFindings();
   const env = withDotenv({ env: shell, directory, readFile });
   const root = loadStack(files, { env, directory, readFile, found, keepsVariables: true });
@@ -129,10 +144,11 @@ export const mergeStackFiles = (files: readonly StackText[], options: StackOptio
  * @param files the text of a single file, or several files, which are merged
  */
 export const parseStack = (files: string | readonly StackText[], options: StackOptions): Stack => {
-  const { env: shell = {}, directory, readFile = noFiles, profiles = [] } = options;
+  const { env: shell = {}, directory, profiles = [] } = options;
+  const readFile = withReadLimit(options.readFile ?? noFiles);
   const found = noFindings();
   const texts = typeof files === "string" ? [{ name: "", text: files }] : files;
-  const env = withStackName(withDotenv({ env: shell, directory, readFile }), texts, options);
+  const env = withStackName(withDotenv({ env: shell, directory, readFile }, found), texts, options, found.budget);
   const scope = { env, directory, readFile };
   const loaded = loadStack(texts, { ...scope, found });
   const active = profiles.length > 0 ? profiles : (env.COMPOSE_PROFILES ?? "").split(",").map((word) => word.trim());
@@ -147,6 +163,7 @@ export const parseStack = (files: string | readonly StackText[], options: StackO
   const [secrets, configs] = [filesOf(top.secrets, true), filesOf(top.configs, false)];
   const namesOf = (files: typeof secrets) => new Map([...files].map(([key, file]) => [key, file.name]));
   const wanted = entries(top.services);
+  found.budget.spend("services", wanted.length, "services");
   const ofBuilds = secretsOnlyOfBuilds(wanted.map(([, service]) => service));
   const stored = [...secrets].flatMap(([key, secret]) => (ofBuilds.has(key) ? [] : secret));
   const shared = [...stored, ...configs.values()].filter(({ spec }) => spec !== undefined);
@@ -184,7 +201,7 @@ export const parseStack = (files: string | readonly StackText[], options: StackO
     warnings: [
       ...listed("Ignoring unsupported options", found.ignored),
       ...describeUnset(found),
-      ...found.warnings,
+      ...firstOf([...found.warnings], "more warnings"),
       ...describeRelative(found),
       ...made.flatMap(({ key }, i) => bridgeWarnings(key, networkSpecs[i]!, serviceSpecs)),
     ],

@@ -1,10 +1,14 @@
 import { expect } from "chai";
+import { Budget } from "./budget.ts";
 import { withAbsolutePaths } from "./paths.ts";
 import { renderStack } from "./render.ts";
 import { parseYaml } from "./yaml.ts";
 
 const convert = (yaml: string): string => {
-  const merged = withAbsolutePaths(parseYaml(yaml), { directory: "/stacks/shop", env: { HOME: "/root" } });
+  const merged = withAbsolutePaths(parseYaml({ name: "", text: yaml }, new Budget())[0]!, {
+    directory: "/stacks/shop",
+    env: { HOME: "/root" },
+  });
   return renderStack({ name: "s", merged }).replace("name: s\n", "").trim();
 };
 

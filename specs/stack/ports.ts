@@ -2,18 +2,13 @@
 
 import { ownValue } from "#base/own-value.ts";
 import type { PortConfig } from "#proto/gen/types.ts";
-import { PORT_REMEDY, pairRanges, parsePortRange, parseShortPort } from "#specs/port-text.ts";
+import { MAX_ENTRIES } from "#specs/all-fields.ts";
+import { type PortProblem, pairRanges, parsePortRange, parseShortPort, TOO_MANY_PORTS } from "#specs/port-text.ts";
 import { MODES, PROTOCOLS } from "#specs/ports.ts";
 import type { Placed } from "#specs/settings/setting.ts";
 import { PORT } from "#specs/stack/keys.ts";
+import { lastOfEach } from "#specs/stack/lists.ts";
 import { addIssue, fields, items, missing, text, type Value } from "#specs/stack/reader.ts";
-
-const shortPort = (value: Value): PortConfig[] => {
-  const read = parseShortPort(text(value));
-  if (typeof read !== "string") return read;
-  addIssue(value, read, PORT_REMEDY);
-  return [];
-};
 
 const range = (value: Value | undefined) => {
   const written = text(value);
@@ -32,7 +27,7 @@ const choose = <T>(value: Value | undefined, choices: Readonly<Record<string, T>
   return found ?? choices[preset]!;
 };
 
-const longPort = (value: Value): PortConfig[] => {
+const longPort = (value: Value): PortConfig[] | PortProblem => {
   const given = fields(value, PORT);
   if (text(given.target) === "") addIssue(missing(value, "target"), "is missing", "Specify the port in the container");
   const target = range(given.target);
@@ -44,12 +39,25 @@ const longPort = (value: Value): PortConfig[] => {
     hostIp: text(given.host_ip),
   };
   if (target === undefined) return [];
-  const read = pairRanges(published, target, rest);
-  if (read === undefined)
-    addIssue(value, "the ranges of published and target have different sizes", "Use ranges of the same size");
-  return read ?? [];
+  return pairRanges(published, target, rest, "the ranges of published and target");
 };
 
 /** Reads the ports. Several ports of a range have the same place in the file. */
-export const ports = (v: Value | undefined): Placed<PortConfig>[] =>
-  items(v).flatMap((at) => (at.node.kind === "mapping" ? longPort(at) : shortPort(at)).map((item) => ({ item, at })));
+export const ports = (list: Value | undefined): Placed<PortConfig>[] => {
+  const placed: Placed<PortConfig>[] = [];
+  for (const at of items(list)) {
+    const read = at.node.kind === "mapping" ? longPort(at) : parseShortPort(text(at));
+    if ("reason" in read) {
+      addIssue(at, read.reason, read.remedy);
+      continue;
+    }
+    at.found.budget.spend("values", read.length, at.path);
+    placed.push(...read.map((item) => ({ item, at })));
+    if (placed.length > MAX_ENTRIES) {
+      addIssue(list!, TOO_MANY_PORTS.reason, TOO_MANY_PORTS.remedy);
+      return [];
+    }
+  }
+  // Each entry without a number gets another free port.
+  return lastOfEach(placed, (port, i) => (port.published === 0 ? i : JSON.stringify(port)));
+};

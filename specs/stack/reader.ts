@@ -1,14 +1,18 @@
 // Reads values of a stack file. If a value is invalid, each function notes an issue and returns an empty value, so that
 // one pass finds all problems of a file.
+
 import type { Issue } from "#base/errors.ts";
 import { ownValue } from "#base/own-value.ts";
 import { parseCpus, parseDuration, parseInteger, parseSize, splitCommand, splitPair } from "#specs/quantities.ts";
+import { Budget } from "#specs/stack/budget.ts";
 import { closestName } from "#specs/stack/closest.ts";
 import type { Keys } from "#specs/stack/key-set.ts";
-import { type Child, placeText } from "#specs/stack/yaml.ts";
+import { placeText } from "#specs/stack/place.ts";
+import type { Child } from "#specs/stack/yaml.ts";
 
 /** The results of reading a file, besides its values. */
 export type Findings = {
+  readonly budget: Budget;
   /** By path. Only the first problem of each value is kept, because it usually causes the others. */
   readonly issues: Map<string, { readonly file: string; readonly line: number; readonly issue: Issue }>;
   /** Keys that have no effect. */
@@ -24,6 +28,7 @@ export type Findings = {
 };
 
 export const noFindings = (): Findings => ({
+  budget: new Budget(),
   issues: new Map(),
   ignored: new Set(),
   refusedIn: new Set(),
@@ -34,9 +39,12 @@ export const noFindings = (): Findings => ({
 
 export type Value = Child & { readonly path: string; readonly found: Findings };
 
+/** Further problems are not collected. */
+export const MAX_FOUND = 100;
+
 /** Adds an issue for the value. */
 export const addIssue = (value: Value, reason: string, remedy: string): void => {
-  if (value.found.issues.has(value.path)) return;
+  if (value.found.issues.has(value.path) || value.found.issues.size >= MAX_FOUND) return;
   const { path, file, line } = value;
   const field = path === "" ? placeText(value) : `${path}, ${placeText(value)}`;
   value.found.issues.set(path, { file, line, issue: { field, reason, remedy } });
@@ -87,6 +95,7 @@ export const entries = (value: Value | undefined): [string, Value][] => {
 };
 
 const refuse = (value: Value, key: string, keys: Keys<string>): void => {
+  if (value.found.issues.size >= MAX_FOUND) return;
   const remedy = ownValue(keys.refused, key);
   if (remedy !== undefined) {
     addIssue(value, "is not supported", remedy);
@@ -155,9 +164,11 @@ export const textOrList = (v: Value | undefined): string[] => textOrItems(v).map
 const FLAGS: Readonly<Record<string, boolean>> = {
   true: true,
   yes: true,
+  y: true,
   on: true,
   false: false,
   no: false,
+  n: false,
   off: false,
 };
 
@@ -169,13 +180,23 @@ export const flag = (value: Value | undefined): boolean => {
   return isOn ?? false;
 };
 
+/** Numbers of YAML that the parsers of flags don't know: 1_000, +2, 2.0, 1e9 and 0x10. */
+const YAML_NUMBER = /^(?:\+?[1-9][\d_]*(?:\.\d*)?(?:e\+?\d+)?|0x[\da-f]+)$/i;
+
+/** The text of a value, in plain digits if it is a whole number. */
+const numberText = (value: Value | undefined): string => {
+  const written = text(value);
+  const number = YAML_NUMBER.test(written) ? Number(written.replaceAll("_", "")) : Number.NaN;
+  return Number.isSafeInteger(number) ? String(number) : written;
+};
+
 /** Reads a number of 0 or more. It must be an integer unless `fraction` is set. */
 export const count = <F extends number | undefined>(
   value: Value | undefined,
   fallback: F,
   fraction = false,
 ): number | F => {
-  const digits = text(value);
+  const digits = numberText(value);
   if (value === undefined || digits === "") return fallback;
   const pattern = fraction ? /^\d*\.?\d+$/ : /^\d+$/;
   const number = pattern.test(digits) ? Number(digits) : NaN;
@@ -200,14 +221,20 @@ export const oneOf = <T>(
 };
 
 const amount = (value: Value | undefined, parse: (text: string) => number | undefined, what: string, like: string) => {
-  const given = text(value);
+  const given = numberText(value);
   if (value === undefined || given === "") return undefined;
   const n = parse(given);
   if (n === undefined) addIssue(value, `"${given}" is not ${what}`, `Write it like ${like}`);
   return n;
 };
 
-export const durationMs = (v: Value | undefined) => amount(v, parseDuration, "a duration", '"10s" or "1m30s"');
+/** Compose also has days and weeks. */
+const parseLongDuration = (written: string): number | undefined =>
+  parseDuration(
+    written.replace(/(?<![\d.])([\d.]+)([dw])/g, (_, number, unit) => `${number * (unit === "d" ? 24 : 168)}h`),
+  );
+
+export const durationMs = (v: Value | undefined) => amount(v, parseLongDuration, "a duration", '"10s" or "1m30s"');
 export const sizeBytes = (v: Value | undefined) => amount(v, parseSize, "a size", '"64m" or "1g"');
 export const integer = (v: Value | undefined) => amount(v, parseInteger, "a whole number", '"3" or "-3"');
 export const nanoCpus = (v: Value | undefined) => amount(v, parseCpus, "a number of CPUs", '"0.5"');
@@ -226,6 +253,8 @@ export const pairs = (mapping: Value | undefined, inherit: (key: string) => stri
   if (mapping?.node.kind === "list") {
     for (const item of items(mapping)) {
       const line = text(item);
+      // As from `${DEBUG:+VERBOSE=1}`.
+      if (line === "") continue;
       const [key, value] = splitPair(line);
       if (key === "") addIssue(item, `"${line}" has no name`, 'Write it like "NAME=value"');
       else put(item, key, line.includes("=") ? value : inherit(key));
@@ -238,6 +267,7 @@ export const pairs = (mapping: Value | undefined, inherit: (key: string) => stri
 export const commandLine = (value: Value | undefined): string[] => {
   if (value?.node.kind !== "text") return texts(value);
   const words = splitCommand(text(value));
+  value.found.budget.spend("values", words?.length ?? 0, value.path);
   if (words === undefined)
     addIssue(value, "has a quote that is not closed", "Close it, or write the command as a list");
   return words ?? [];

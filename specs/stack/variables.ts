@@ -1,17 +1,10 @@
 // Replaces the variables in a stack file, before files are merged: `ports` of two files are compared by their values.
 import { ownValue } from "#base/own-value.ts";
-import { interpolate, nesting, type Variables } from "#specs/stack/interpolate.ts";
+import { interpolate, type Variables } from "#specs/stack/interpolate.ts";
 import type { Child, Node, TextNode } from "#specs/stack/yaml.ts";
-
-/** Each level is parsed again for every level around it, so deep nesting would take too long. */
-export const MAX_NESTING = 20;
 
 const withValues = (node: TextNode, variables: Variables): TextNode => {
   if (!node.text.includes("$")) return node;
-  if (nesting(node.text) > MAX_NESTING) {
-    const reason = `variables are nested more than ${MAX_NESTING} deep`;
-    return { ...node, problem: { reason, remedy: "Use fewer nested defaults" } };
-  }
   const unset: string[] = [];
   let problem: TextNode["problem"];
   const text = interpolate(node.text, variables, {
@@ -67,3 +60,5 @@ export const withInherited = (environment: Child, variables: Variables): Child =
   });
   return { ...environment, node: { ...node, entries: new Map(entries) } };
 };
+
+export { MAX_NESTING } from "#specs/stack/interpolate.ts";

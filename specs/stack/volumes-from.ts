@@ -49,6 +49,7 @@ export const withVolumesFrom = (services: ReadonlyMap<string, StackService>): St
       // The service also has it in `depends_on`, with `required: false`.
       if (source === undefined) addIssue(at, `service "${other}" is not part of the stack`, "Add it, or remove this");
       const theirs = source === undefined ? [] : finish(other, source).spec.task!.container!.mounts;
+      at.found.budget.spend("values", theirs.length, at.path);
       return sharedMounts(theirs, readOnly, ownMounts).map((item) => {
         if (item.source === "")
           addIssue(
