@@ -11,6 +11,9 @@ export type TestResult = {
   readonly found: string;
 };
 
+/** Writes line breaks and other control characters as escapes. They would begin another result, or are invalid in XML. */
+const oneLine = (text: string): string => text.replace(/\p{Cc}/gu, (letter) => JSON.stringify(letter).slice(1, -1));
+
 const titleOf = ({ from, to, expect }: TestResult): string => `${from} to ${to}: ${expect}`;
 
 const countText = (results: readonly TestResult[]): string => {
@@ -21,11 +24,11 @@ const countText = (results: readonly TestResult[]): string => {
 const table = (results: readonly TestResult[]): string =>
   `${layoutTable([
     ["RESULT", "FROM", "TO", "EXPECTED", "FOUND"],
-    ...results.map(({ ok, from, to, expect, found }) => [ok ? "ok" : "FAILED", from, to, expect, found]),
+    ...results.map(({ ok, from, to, expect, found }) => [ok ? "ok" : "FAILED", from, to, expect, found].map(oneLine)),
   ])}${countText(results)}\n`;
 
 const ENTITIES: Readonly<Record<string, string>> = { "&": "&amp;", "<": "&lt;", ">": "&gt;", '"': "&quot;" };
-const xml = (text: string): string => text.replace(/[&<>"]/g, (letter) => ENTITIES[letter]!);
+const xml = (text: string): string => oneLine(text).replace(/[&<>"]/g, (letter) => ENTITIES[letter]!);
 
 const junit = (results: readonly TestResult[]): string => {
   const cases = results.map((result) => {
@@ -39,7 +42,9 @@ const junit = (results: readonly TestResult[]): string => {
 
 const tap = (results: readonly TestResult[]): string => {
   const lines = results.map((result, i) => {
-    const start = `${result.ok ? "ok" : "not ok"} ${i + 1} - ${titleOf(result)}\n`;
+    // "# SKIP" in a title would make a failure pass.
+    const title = oneLine(titleOf(result)).replace(/[\\#]/g, "\\$&");
+    const start = `${result.ok ? "ok" : "not ok"} ${i + 1} - ${title}\n`;
     return result.ok ? start : `${start}  ---\n  message: ${JSON.stringify(result.found)}\n  ...\n`;
   });
   return `TAP version 14\n1..${results.length}\n${lines.join("")}`;
