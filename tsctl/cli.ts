@@ -68,7 +68,7 @@ export type Cli = {
   onResize(callback: (size: { rows: number; columns: number }) => void): () => void;
   terminalSize(): { rows: number; columns: number };
   /** Reads a file, or standard input for "-". Rejects with the reason only; callers add the path to the message. */
-  read(path: string): Promise<Uint8Array>;
+  read(path: string, maxBytes?: number): Promise<Uint8Array>;
   /** Reads a file, or standard input for "-", in pieces. */
   pieces(path: string): AsyncIterable<Uint8Array>;
   /**

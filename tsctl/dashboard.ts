@@ -4,7 +4,7 @@ import { X509Certificate } from "node:crypto";
 import { dirname, join } from "node:path";
 import { fieldError, TswarmError } from "#base/errors.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
-import { readFileOf } from "#tsctl/flags/read-file.ts";
+import { readTextOf } from "#tsctl/flags/read-file.ts";
 import { ownCertificate } from "#tsctl/own-certificate.ts";
 
 /** The bundle replaces imports of this module by a stub, see scripts/build.ts. */
@@ -44,9 +44,6 @@ const parseListen = (text: string): { readonly host: string; readonly port: numb
   );
 };
 
-const readText = async (cli: Cli, flag: string, path: string): Promise<string> =>
-  Buffer.from(await readFileOf(cli, flag, path)).toString();
-
 const readTls = async (cli: Cli, { tlsCert, tlsKey }: ListenFlags): Promise<{ cert: string; key: string }> => {
   if (tlsCert === undefined && tlsKey === undefined) {
     const pem = await ownCertificate(join(dirname(cli.contexts.configPath), "dashboard.pem"), cli.now());
@@ -60,7 +57,7 @@ const readTls = async (cli: Cli, { tlsCert, tlsKey }: ListenFlags): Promise<{ ce
       "it is missing",
       "Give both the certificate and its key",
     );
-  return { cert: await readText(cli, "--tls-cert", tlsCert), key: await readText(cli, "--tls-key", tlsKey) };
+  return { cert: await readTextOf(cli, "--tls-cert", tlsCert), key: await readTextOf(cli, "--tls-key", tlsKey) };
 };
 
 const start = async (cli: Cli, flags: Partial<ListenFlags>) => {

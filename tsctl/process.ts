@@ -1,8 +1,10 @@
 // Implements `Cli` with the terminal, files and connection of this process.
-import { createReadStream, existsSync, mkdirSync, readFileSync, realpathSync, rmSync } from "node:fs";
+
+import { createReadStream, existsSync, mkdirSync, realpathSync, rmSync } from "node:fs";
 import type { Socket } from "node:net";
 import { constants, homedir } from "node:os";
 import { dirname, join, resolve } from "node:path";
+import { decodeText } from "#base/decode-text.ts";
 import { TswarmError } from "#base/errors.ts";
 import { writeFileDurably } from "#base/node/files.ts";
 import { requireKnownFormat, STORED_FORMAT } from "#base/node/stored-format.ts";
@@ -21,7 +23,8 @@ import {
   resolveContext,
 } from "#tsctl/context.ts";
 import { localArchives } from "#tsctl/local-archives.ts";
-import { fileError, fileReason, unreachable } from "#tsctl/output/errors.ts";
+import { fileError, unreachable } from "#tsctl/output/errors.ts";
+import { readLocalFile, readStream } from "#tsctl/read-limited.ts";
 
 /** Serial consoles and CI terminals report 0 columns. */
 const columnsOf = (stream: NodeJS.WriteStream): number => stream.columns || 80;
@@ -73,7 +76,7 @@ const input: Input = {
 const readJson = <T>(path: string): T | undefined => {
   if (!existsSync(path)) return undefined;
   try {
-    return JSON.parse(readFileSync(path, "utf8")) as T;
+    return JSON.parse(decodeText(readLocalFile(path))) as T;
   } catch (error) {
     throw new TswarmError("invalid", `${path} is not valid JSON: ${(error as Error).message}. Correct or remove it.`);
   }
@@ -196,17 +199,8 @@ export const processCli = (root: string, choice: () => ContextChoice): Cli => {
       return () => process.stdout.off("resize", changed);
     },
     terminalSize: () => ({ rows: rowsOf(process.stdout), columns: columnsOf(process.stdout) }),
-    read: async (path) => {
-      if (path !== "-")
-        try {
-          return readFileSync(path);
-        } catch (error) {
-          throw new Error(fileReason(error), { cause: error });
-        }
-      const chunks: Uint8Array[] = [];
-      for await (const chunk of standardInput()) chunks.push(chunk);
-      return Buffer.concat(chunks);
-    },
+    read: async (path, maxBytes) =>
+      path === "-" ? readStream(standardInput(), maxBytes) : readLocalFile(path, maxBytes),
     pieces: (path) => (path === "-" ? standardInput() : fileInPieces(path)),
     save: async (path, pieces, check) => {
       const { saveChecked } = await import("#tsctl/save-checked.ts");

@@ -1,5 +1,6 @@
 import { resolve } from "node:path";
 import { Readable } from "node:stream";
+import { decodeText } from "#base/decode-text.ts";
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { systemRandom } from "#base/node/system.ts";
 import { newUnlockKey, parseUnlockKey } from "#base/unlock-key.ts";
@@ -45,7 +46,7 @@ const readKeyFile = async (cli: Cli, path: string): Promise<string | undefined> 
     throw invalid(`${path} can't be read: ${error.message}`, "Check the path and its permissions");
   });
   try {
-    return bytes && parseUnlockKey(Buffer.from(bytes).toString());
+    return bytes && parseUnlockKey(decodeText(bytes));
   } catch {
     throw invalid(`${path} contains no key`, "Name a file that `tsctl cluster backup --key-file` has created");
   }

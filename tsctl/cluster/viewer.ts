@@ -1,6 +1,8 @@
 // Viewers: people who may look at the cluster with `tsctl dashboard --listen`. The managers get only the digest of their
 // token.
+
 import { X509Certificate } from "node:crypto";
+import { decodeText } from "#base/decode-text.ts";
 import { fieldError } from "#base/errors.ts";
 import { newId } from "#base/ids.ts";
 import { systemRandom } from "#base/node/system.ts";
@@ -21,7 +23,8 @@ const LAYOUT = {
 const readCertificate = async (cli: Cli, path: string): Promise<Uint8Array> => {
   const data = await readFileOf(cli, "--certificate", path);
   try {
-    return new X509Certificate(data).raw;
+    // DER begins with the tag of a sequence.
+    return new X509Certificate(data[0] === 0x30 ? data : decodeText(data)).raw;
   } catch {
     throw fieldError("invalid", "--certificate", `${path} is not a certificate`, "Give a file in PEM or DER format");
   }

@@ -1,4 +1,5 @@
 // Copies a context to another machine, as JSON with its certificates and its private key.
+import { decodeText } from "#base/decode-text.ts";
 import { fieldError } from "#base/errors.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
 import { newNameIssues, requireContext, saveContext } from "#tsctl/context/saved.ts";
@@ -24,10 +25,13 @@ const parseContext = (text: string): Context | undefined => {
 
 const readContext = async (cli: Cli, file: string): Promise<Context> => {
   const remedy = "Name a file from `tsctl context export`";
-  const bytes = await cli.read(file).catch((error) => {
-    throw fieldError("invalid", "file", `can't read ${file}: ${error.message}`, remedy);
-  });
-  const context = parseContext(Buffer.from(bytes).toString("utf8"));
+  const text = await cli
+    .read(file)
+    .then(decodeText)
+    .catch((error) => {
+      throw fieldError("invalid", "file", `can't read ${file}: ${error.message}`, remedy);
+    });
+  const context = parseContext(text);
   if (context === undefined) throw fieldError("invalid", "file", `${file} is not a context of tsctl`, remedy);
   return context;
 };

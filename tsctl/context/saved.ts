@@ -1,5 +1,7 @@
 // Reads, checks and writes the contexts of the configuration file.
+
 import type { Command } from "commander";
+import { decodeText } from "#base/decode-text.ts";
 import { fieldError, type Issue, throwIfInvalid } from "#base/errors.ts";
 import { ownValue } from "#base/own-value.ts";
 import type { Cli } from "#tsctl/cli.ts";
@@ -69,7 +71,7 @@ export const withOptions = async (
     const path = options[field];
     if (path === undefined) continue;
     try {
-      context[field] = Buffer.from(await cli.read(path)).toString("utf8");
+      context[field] = decodeText(await cli.read(path));
     } catch (error) {
       const reason = `can't read ${path}: ${(error as Error).message}`;
       issues.push({ field: `--${field}`, reason, remedy: "Specify a PEM file" });

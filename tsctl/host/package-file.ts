@@ -16,13 +16,15 @@ export type PackageFile = {
 /** The fields are at the beginning of a package. */
 const HEAD_BYTES = 256 << 10;
 
+export const MAX_PACKAGE_BYTES = 128 << 20;
+
 export const sizeInMb = ({ data }: PackageFile): number => Math.round(data.length / 1e6);
 
 const REMEDY = "Leave out --package to install the version of this tsctl, or specify another file";
 
 /** Throws if the file can't be read or is damaged. Needs no host. */
 export const readPackageData = async (cli: Cli, path: string): Promise<Uint8Array> => {
-  const data = await cli.read(path).catch((error: Error) => {
+  const data = await cli.read(path, MAX_PACKAGE_BYTES).catch((error: Error) => {
     throw new TswarmError("invalid", `can't read the package ${path}: ${error.message}. ${REMEDY}.`, { cause: error });
   });
   const damage = damageOf(Buffer.from(data.buffer, data.byteOffset, data.length));

@@ -1,4 +1,5 @@
 // Checks the network tests of a file: `tsctl net test -f stack.yaml --stack shop`.
+
 import { Option } from "commander";
 import { TswarmError } from "#base/errors.ts";
 import { ProbeKind } from "#proto/gen/control.ts";
@@ -20,7 +21,8 @@ import { backendsOf, type Path } from "#tsctl/net/path.ts";
 import { FORMATS, type Format, type TestResult } from "#tsctl/net/report.ts";
 import { HELD_BATCH, holdConnections, sendProbes } from "#tsctl/net/send-probes.ts";
 import { collect } from "#tsctl/output/list.ts";
-import { folderOf, readLocalFile, readStackFiles } from "#tsctl/stack/read.ts";
+import { readLocalFile } from "#tsctl/read-limited.ts";
+import { folderOf, readStackFiles } from "#tsctl/stack/read.ts";
 
 /** A test from one of its clients. */
 type Trial = { readonly test: NetworkTest; readonly path: Path };

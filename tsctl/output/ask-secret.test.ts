@@ -1,3 +1,4 @@
+import { Readable } from "node:stream";
 import { expect } from "chai";
 import type { Cli } from "#tsctl/cli.ts";
 import { askSecret } from "#tsctl/output/ask-secret.ts";
@@ -43,5 +44,19 @@ describe("askSecret", () => {
     for (const typed of [["ab", "c\nd"], ["abc"]])
       expect(await ask(typed, false)).to.deep.equal({ answer: "abc", shown: "", raw: [] });
     expect((await ask([], false)).answer).to.contain("it is empty");
+  });
+});
+
+const piped = (bytes: Buffer): Promise<string | undefined> =>
+  askSecret({ in: { isTTY: false, bytes: () => Readable.from([bytes]) } } as unknown as Cli, "");
+
+describe("a secret from standard input", () => {
+  it("is the first line, in any encoding of text files", async () => {
+    for (const encoding of ["utf8", "utf16le"] as const)
+      expect(await piped(Buffer.from("\uFEFFklíč\r\nmore", encoding))).to.equal("klíč");
+  });
+
+  it("has a limit", async () => {
+    expect(await piped(Buffer.alloc(1 << 20)).catch(String)).to.contain("more than 64 KiB");
   });
 });

@@ -1,4 +1,3 @@
-import { closeSync, openSync, readSync } from "node:fs";
 import { dirname, relative, resolve } from "node:path";
 import type { Command } from "commander";
 import { decodeText } from "#base/decode-text.ts";
@@ -6,8 +5,8 @@ import { TswarmError } from "#base/errors.ts";
 import type { StackText } from "#specs/stack/load.ts";
 import type { Stack, StackOptions } from "#specs/stack/parse.ts";
 import type { Cli } from "#tsctl/cli.ts";
-import { fileReason } from "#tsctl/output/errors.ts";
 import { collect } from "#tsctl/output/list.ts";
+import { MAX_FILE_BYTES, readLocalFile } from "#tsctl/read-limited.ts";
 import { findStackFiles } from "#tsctl/stack/find-files.ts";
 
 export type StackFileOptions = { composeFile?: readonly string[]; profile?: readonly string[] };
@@ -22,35 +21,7 @@ export const stackFileOptions = (command: Command): Command =>
     )
     .option("--profile <name>", "also use services with this profile (repeatable)", collect);
 
-/** Much more than a stack can have. Devices such as /dev/zero have no end. */
-export const MAX_FILE_BYTES = 16 << 20;
-
-const readLimited = (path: string): Buffer => {
-  const file = openSync(path, "r");
-  try {
-    const buffer = Buffer.allocUnsafe(MAX_FILE_BYTES + 1);
-    let size = 0;
-    let read: number;
-    do {
-      read = readSync(file, buffer, { offset: size });
-      size += read;
-    } while (read > 0 && size < buffer.length);
-    if (size > MAX_FILE_BYTES) throw new Error(`it has more than ${MAX_FILE_BYTES >> 20} MiB`);
-    return Buffer.from(buffer.subarray(0, size));
-  } finally {
-    closeSync(file);
-  }
-};
-
-/** Reads a file to which a stack file refers. Errors have a short message, and the code of the system call. */
-export const readLocalFile = (path: string): Buffer => {
-  try {
-    return readLimited(path);
-  } catch (cause) {
-    const { code } = cause as NodeJS.ErrnoException;
-    throw Object.assign(new Error(fileReason(cause), { cause }), { code });
-  }
-};
+export { MAX_FILE_BYTES, readLocalFile };
 
 /**
  * The folder to which paths in stack files are relative. As in Docker, it is that of the first file. Files from a pipe,

@@ -1,0 +1,53 @@
+// Reads whole files into memory, up to a limit. Devices such as /dev/zero and pipes may have no end.
+import { closeSync, openSync, readSync } from "node:fs";
+import { fileReason } from "#tsctl/output/errors.ts";
+
+/** More than a request to the cluster can have. */
+export const MAX_FILE_BYTES = 16 << 20;
+
+const PIECE_BYTES = 64 << 10;
+
+const checkSize = (size: number, maxBytes: number): void => {
+  if (size > maxBytes) throw Object.assign(new Error(`it has more than ${maxBytes >> 20} MiB`), { code: "EFBIG" });
+};
+
+const readPieces = (path: string, maxBytes: number): Buffer[] => {
+  const file = openSync(path, "r");
+  try {
+    const buffer = Buffer.allocUnsafe(PIECE_BYTES);
+    const pieces: Buffer[] = [];
+    let size = 0;
+    for (let read = readSync(file, buffer); read > 0; read = readSync(file, buffer)) {
+      size += read;
+      checkSize(size, maxBytes);
+      pieces.push(Buffer.from(buffer.subarray(0, read)));
+    }
+    return pieces;
+  } finally {
+    closeSync(file);
+  }
+};
+
+/** Errors have only the reason as their message, and the code of the system call. */
+export const readLocalFile = (path: string, maxBytes: number = MAX_FILE_BYTES): Buffer => {
+  try {
+    return Buffer.concat(readPieces(path, maxBytes));
+  } catch (cause) {
+    const { code } = cause as NodeJS.ErrnoException;
+    throw Object.assign(new Error(fileReason(cause), { cause }), { code });
+  }
+};
+
+export const readStream = async (
+  stream: AsyncIterable<Uint8Array>,
+  maxBytes: number = MAX_FILE_BYTES,
+): Promise<Buffer> => {
+  const pieces: Uint8Array[] = [];
+  let size = 0;
+  for await (const piece of stream) {
+    size += piece.length;
+    checkSize(size, maxBytes);
+    pieces.push(piece);
+  }
+  return Buffer.concat(pieces);
+};
