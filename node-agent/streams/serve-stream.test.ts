@@ -664,7 +664,8 @@ describe("logs and exec from client to container", () => {
         spec: ServiceSpec.fromPartial({ task: { container: { image }, networks: [{ target: "host" }] }, ...more }),
       });
     const { service, warnings } = await create("web:1");
-    expect([service!.spec!.task!.container!.imageDigest, warnings]).to.deep.equal(["sha256:1", []]);
+    expect(service!.spec!.task!.container!.imageDigest).to.equal("sha256:1");
+    expect(warnings.join()).to.contain("web:1 was loaded or built on a manager");
     expect(await create("nope:1").catch((error) => error.message)).to.equal(
       "task.container.image: no node has the image nope:1, and its registry can't be used: nope:1: manifest unknown. " +
         "Check the name.",
