@@ -3,6 +3,7 @@ import { hostnameProblem } from "#base/hostname.ts";
 import { parseSignal } from "#base/signal.ts";
 import { driverProperties } from "#net/model/drivers.ts";
 import type { ContainerSpec } from "#proto/gen/types.ts";
+import { recursiveProblem } from "./bind-mounts.ts";
 import { FIELD_REMEDY, isEtcField } from "./etc-fields.ts";
 import type { Issues } from "./issues.ts";
 import { areTmpfsOptions, isVolumeName, MOUNT_TYPES, PROPAGATIONS } from "./mount-text.ts";
@@ -132,6 +133,8 @@ export const checkMounts = (issues: Issues, at: string, mounts: ContainerSpec["m
       `${JSON.stringify(mount.propagation)} is not possible`,
       `Use ${PROPAGATIONS.join(", ")}, and only for bind mounts`,
     );
+    const problem = recursiveProblem(mount);
+    if (problem !== undefined) issues.check(false, `${path}.recursive`, problem.reason, problem.remedy);
     checkVolumeOptions(issues, `${path}.driverOpts`, mount.driverOpts);
     issues.check(
       areTmpfsOptions(mount.tmpfsOptions),

@@ -1,4 +1,6 @@
 // The mounts of containers, in the form that services and `HostConfig.Mounts` have.
+
+import { fieldError } from "#base/errors.ts";
 import type { Fields } from "#engine-api/translate/fields.ts";
 import { omitEmpty } from "#engine-api/translate/omit-empty.ts";
 import { Mount } from "#proto/gen/types.ts";
@@ -14,6 +16,23 @@ export const tmpfsOptions = (tmpfs: Fields): string => {
 /** @param mount the whole mount */
 export const subpathOf = (type: string, mount: Fields): string =>
   mount.object(type === "image" ? "ImageOptions" : "VolumeOptions").text("Subpath");
+
+/** The value of `Mount.recursive`. @param mount the whole mount */
+export const recursiveOf = (mount: Fields): string | undefined => {
+  const bind = mount.object("BindOptions");
+  const isWritable = bind.flag("ReadOnlyNonRecursive");
+  const isForced = bind.flag("ReadOnlyForceRecursive");
+  if (isWritable && isForced)
+    throw fieldError(
+      "invalid",
+      bind.path("ReadOnlyForceRecursive"),
+      "it conflicts with ReadOnlyNonRecursive",
+      "Use only one",
+    );
+  if (bind.flag("NonRecursive")) return "disabled";
+  if (isForced) return "readonly";
+  return isWritable && mount.flag("ReadOnly") ? "writable" : undefined;
+};
 
 export const mountFromDocker = (fields: Fields): Mount => {
   const volume = fields.object("VolumeOptions");
@@ -31,6 +50,7 @@ export const mountFromDocker = (fields: Fields): Mount => {
     driverOpts: volume.object("DriverConfig").map("Options"),
     labels: volume.map("Labels"),
     propagation: fields.object("BindOptions").text("Propagation"),
+    recursive: recursiveOf(fields),
   });
 };
 
@@ -40,7 +60,12 @@ export const mountToDocker = (mount: Mount): Record<string, unknown> =>
     Source: mount.source,
     Target: mount.target,
     ReadOnly: mount.readOnly,
-    BindOptions: omitEmpty({ Propagation: mount.propagation }),
+    BindOptions: omitEmpty({
+      Propagation: mount.propagation,
+      NonRecursive: mount.recursive === "disabled",
+      ReadOnlyNonRecursive: mount.recursive === "writable",
+      ReadOnlyForceRecursive: mount.recursive === "readonly",
+    }),
     TmpfsOptions: omitEmpty({
       SizeBytes: mount.tmpfsSizeBytes,
       Mode: Number.parseInt(/\bmode=([0-7]+)/.exec(mount.tmpfsOptions)?.[1] ?? "0", 8),

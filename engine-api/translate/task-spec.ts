@@ -117,13 +117,6 @@ const serviceMountFromDocker = (fields: Fields): Mount => {
   const problem = driverProblem(driver.text("Name"));
   if (problem !== undefined) throw fieldError("invalid", driver.path("Name"), problem.reason, problem.remedy);
   const bind = fields.object("BindOptions");
-  if (bind.flag("NonRecursive"))
-    throw fieldError(
-      "invalid",
-      bind.path("NonRecursive"),
-      "mounts of services include those below them",
-      "Leave it out",
-    );
   const mount = mountFromDocker(fields);
   const isBind = fields.text("Type") === "" && mount.source.startsWith("/");
   const createSource = bind.flag("CreateMountpoint");

@@ -94,11 +94,24 @@ describe("the written forms of a service", () => {
     expect(read(spec)).to.deep.equal(service());
   });
 
+  for (const [option, recursive] of [
+    ["NonRecursive", "disabled"],
+    ["ReadOnlyNonRecursive", "writable"],
+    ["ReadOnlyForceRecursive", "readonly"],
+  ] as const)
+    it(`keeps ${option} of a bind mount`, () => {
+      const body = service({ Mounts: [{ ...bind, ReadOnly: true, BindOptions: { [option]: true } }] });
+      expect(stored(body).task!.container!.mounts[0]!.recursive).to.equal(recursive);
+      expect(read(stored(body))).to.deep.equal(body);
+    });
+
   for (const [words, body] of Object.entries({
     "only one service mode": { ...service(), Mode: { Global: {}, Replicated: {} } },
     "no runtime": service({}, { Runtime: "plugin" }),
     "no volume driver": service({ Mounts: [{ ...volume, VolumeOptions: { DriverConfig: { Name: "nfs" } } }] }),
-    NonRecursive: service({ Mounts: [{ ...bind, BindOptions: { NonRecursive: true } }] }),
+    "conflicts with ReadOnlyNonRecursive": service({
+      Mounts: [{ ...bind, BindOptions: { ReadOnlyNonRecursive: true, ReadOnlyForceRecursive: true } }],
+    }),
     "invalid seccomp profile": service({ Privileges: { Seccomp: { Mode: "custom" } } }),
   }))
     it(`refuses a service with "${words}"`, () => {

@@ -90,7 +90,8 @@ export const createWithConmon = async (options: ConmonOptions): Promise<{ pid: n
 /** The exit code that conmon wrote to `path`, and the time in whole ms. Undefined when conmon wrote none. */
 export const readExit = (path: string): { code: number; at: number } | undefined => {
   try {
-    return { code: Number(readFileSync(path, "latin1")), at: Math.floor(statSync(path).mtimeMs) };
+    const code = Number.parseInt(readFileSync(path, "latin1"), 10);
+    return Number.isNaN(code) ? undefined : { code, at: Math.floor(statSync(path).mtimeMs) };
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code !== "ENOENT") throw error;
     return undefined;

@@ -8,25 +8,14 @@
 // with pidfds. The record is written after the container was created. A container without a readable record is therefore
 // left over from an agent that ended during a creation, or its directory was lost. `list` ends and removes it.
 
-import {
-  closeSync,
-  constants,
-  existsSync,
-  mkdirSync,
-  openSync,
-  readdirSync,
-  readFileSync,
-  rmSync,
-  writeFileSync,
-  writeSync,
-} from "node:fs";
+import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { type Logger, silentLogger } from "#base/log.ts";
 import { parseSignal } from "#base/signal.ts";
 import { type Rotation, startLogRotation } from "#node-agent/logs/rotate.ts";
-import { DEFAULT_LIMITS, type LogLimits } from "#specs/logging.ts";
+import type { LogLimits } from "#specs/logging.ts";
 import { attachToConmon } from "./attach.ts";
 import { resolveCdi, withCdiEdits } from "./cdi.ts";
 import {
@@ -45,6 +34,7 @@ import {
   setLimits,
 } from "./cgroup.ts";
 import { createWithConmon, hasOpen, readExit, reopenLog } from "./conmon.ts";
+import { type ContainerRecord, readRecord, writeRecord } from "./container-record.ts";
 import { grantedDevices } from "./devices.ts";
 import { withDiskLimits } from "./disk-limits.ts";
 import { entranceOf } from "./enter.ts";
@@ -53,7 +43,8 @@ import { createExecProbe } from "./exec-probe.ts";
 import { openExitDir, removeExitDir } from "./exit-dir.ts";
 import { runHook } from "./hook.ts";
 import { hostFacts } from "./host-facts.ts";
-import { cgroupPathOf, type OciConfig, ociConfig, parseConfig, SHARED_MEMORY } from "./oci/bundle.ts";
+import { withNestedMounts } from "./nested-mounts.ts";
+import { cgroupPathOf, isTerm, type OciConfig, ociConfig, parseConfig, SHARED_MEMORY } from "./oci/bundle.ts";
 import { resolveUser } from "./oci/user.ts";
 import { type MemoryOfContainer, ranOutOfMemory, watchOomKillsOfExec } from "./out-of-memory.ts";
 import {
@@ -80,6 +71,7 @@ import type {
   Runtime,
 } from "./runtime.ts";
 import { mountShareable, shareablePath, unmountShareable } from "./shared-memory.ts";
+import { continueContainer, finishInterruptedStart, START_FIFO } from "./start-fifo.ts";
 
 export type CrunOptions = {
   /** An absolute path. It must be short, because the path of a Unix socket below it is limited to 107 bytes. */
@@ -100,22 +92,6 @@ export type CrunOptions = {
   readonly logger?: Logger;
 };
 
-type ContainerRecord = {
-  /** Pids and start times are only valid during the boot in which they were recorded. */
-  readonly bootId: string;
-  readonly container: ProcessId;
-  readonly conmon: ProcessId;
-  /** Missing in format 1. */
-  readonly stopSignal?: string;
-  readonly logPath: string;
-  readonly logLimits?: LogLimits | undefined;
-  readonly labels: { readonly [name: string]: string };
-  /** Missing in records of earlier versions. */
-  readonly hasStartHooks?: boolean;
-  readonly hasOwnSeccomp?: boolean;
-  /** The folder of the node that is the container's /dev/shm. Empty or missing if there is none. */
-  readonly memoryPath?: string;
-};
 type Entry = ContainerRecord & {
   readonly id: string;
   readonly bundle: string;
@@ -185,7 +161,7 @@ export class CrunRuntime implements Runtime {
     const user = resolveUser(spec.user, read("/etc/passwd"), read("/etc/group"), spec.groups);
     const granted = grantedDevices({ privileged: spec.privileged, devices });
     const memoryPath = this.#memoryPath(spec);
-    const plain = ociConfig(spec, user, this.#host, granted, memoryPath);
+    const plain = withNestedMounts(ociConfig(spec, user, this.#host, granted, memoryPath));
     const config = withDiskLimits(withCdiEdits(plain, edits), spec.diskLimits, spec.deviceWeights);
     this.#creating.add(spec.id);
     try {
@@ -217,9 +193,10 @@ export class CrunRuntime implements Runtime {
         labels: spec.labels,
         hasStartHooks: (config.hooks?.poststart?.length ?? 0) > 0,
         hasOwnSeccomp: typeof spec.seccomp === "object",
+        hasDefaultTerm: spec.tty && !spec.env.some(isTerm),
         memoryPath: spec.mounts.some(({ target }) => target === SHARED_MEMORY) ? "" : memoryPath,
       };
-      writeFileSync(join(bundle, "record.json"), JSON.stringify(record));
+      writeRecord(bundle, record);
       // Users could fill the memory with their own profiles.
       if (!record.hasOwnSeccomp) this.#keepCompiledFilter(spec.id, config);
       this.#adopt(spec.id, record);
@@ -261,7 +238,7 @@ export class CrunRuntime implements Runtime {
   }
 
   #startFifo(id: string): string {
-    return join(this.#crunRoot, id, "exec.fifo");
+    return join(this.#crunRoot, id, START_FIFO);
   }
 
   async signal(id: string, signal: string): Promise<void> {
@@ -339,11 +316,12 @@ export class CrunRuntime implements Runtime {
     return runHook(this.#execTarget(id), join(this.#bundle(id), name), spec);
   }
 
-  #config({ bundle }: Entry): OciConfig {
+  #config({ bundle, hasDefaultTerm }: Entry): OciConfig {
     const config = parseConfig(readFileSync(join(bundle, "config.json"), "utf8"));
     // Format 1 has no score.
     const oomScoreAdj = config.process.oomScoreAdj ?? Math.max(0, this.#host.minOomScoreAdj);
-    return { ...config, process: { ...config.process, oomScoreAdj } };
+    const env = config.process.env.filter((variable) => !(hasDefaultTerm && isTerm(variable)));
+    return { ...config, process: { ...config.process, env, oomScoreAdj } };
   }
 
   #execTarget(id: string): ExecTarget {
@@ -457,9 +435,21 @@ export class CrunRuntime implements Runtime {
     if (known) return known;
     const record = readRecord(this.#bundle(id));
     if (!record) throw new TswarmError("not_found", `container ${id} does not exist on this node`);
-    if (record.bootId === BOOT_ID) return this.#adopt(id, record);
+    if (record.bootId === BOOT_ID) {
+      this.#finishStart(id, record);
+      return this.#adopt(id, record);
+    }
     const ended = { pid: record.container.pid, startTicks: -1 };
     return this.#adopt(id, { ...record, container: ended, conmon: ended });
+  }
+
+  #finishStart(id: string, { container }: ContainerRecord): void {
+    try {
+      if (this.#isStarted(id)) finishInterruptedStart(container);
+    } catch (error) {
+      this.#options.logger.warn("failed to finish the start of a container, killing it", { container: id, error });
+      sendSignal(container, SIGKILL);
+    }
   }
 
   #running(id: string): Entry {
@@ -611,11 +601,16 @@ export class CrunRuntime implements Runtime {
     const deleted = this.#run(`failed to delete container ${id}`, "delete", "--force", id);
     await deleted.catch((e) => {
       // crun has no state when the container was never created, or when an earlier attempt deleted it.
-      if (existsSync(join(this.#crunRoot, id))) throw e;
+      if (!existsSync(join(this.#crunRoot, id))) return;
+      if (TswarmError.from(e).code === "unavailable") throw e;
+      // crun can't read a damaged state. The rest of this method does its work.
+      this.#options.logger.warn("crun failed to delete container, removing its state", { container: id, error: e });
     });
     removeStrayFiles(this.#cgroups, this.#cgroup(id));
     // crun only removes the cgroup if it has state of the container.
+    freeze(this.#cgroups, this.#cgroup(id), false);
     await endCgroup(this.#cgroups, this.#cgroup(id));
+    rmSync(join(this.#crunRoot, id), { recursive: true, force: true });
     this.#rotations.get(id)?.close();
     this.#rotations.delete(id);
     rmSync(join(this.#options.exitDir, id), { force: true });
@@ -624,39 +619,3 @@ export class CrunRuntime implements Runtime {
     this.#entries.delete(id);
   }
 }
-
-/** Lets a created container run its program. Returns false if it does not wait, for example because it was killed. */
-const continueContainer = (fifo: string): boolean => {
-  let fd: number;
-  try {
-    fd = openSync(fifo, constants.O_WRONLY | constants.O_NONBLOCK);
-  } catch {
-    return false;
-  }
-  try {
-    // The container counts as started when the FIFO is gone.
-    rmSync(fifo);
-    writeSync(fd, "\0");
-    return true;
-  } finally {
-    closeSync(fd);
-  }
-};
-
-/** Returns undefined if there is no record, or if a power loss has damaged it. */
-const readRecord = (bundle: string): ContainerRecord | undefined => {
-  let text: string;
-  try {
-    text = readFileSync(join(bundle, "record.json"), "utf8");
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code !== "ENOENT") throw error;
-    return undefined;
-  }
-  try {
-    const record: ContainerRecord = JSON.parse(text);
-    // In format 1, every container had a log with the default limits.
-    return record.stopSignal === undefined ? { logLimits: DEFAULT_LIMITS, ...record } : record;
-  } catch {
-    return undefined;
-  }
-};

@@ -54,6 +54,11 @@ export const entranceOf = (
   return { container, args, env, filterPath };
 };
 
+const running = new Set<number>();
+
+/** Whether the process is an `enter`. It is in the cgroup of a container, but not one of the container's processes. */
+export const isEnterProcess = (pid: number): boolean => running.has(pid);
+
 let program: string | undefined;
 
 /**
@@ -92,7 +97,10 @@ export const enterContainer = (
   try {
     pidfd = pidfdOpen(container.pid);
     if (!isAlive(container)) throw new TswarmError("conflict", "the container has ended");
-    return spawn([sealedProgram(), ...args, ...argv], ["null", output, output, pidfd, filter, socket], env);
+    const child = spawn([sealedProgram(), ...args, ...argv], ["null", output, output, pidfd, filter, socket], env);
+    running.add(child.pid);
+    void child.exit.then(() => running.delete(child.pid));
+    return child;
   } finally {
     closeSync(filter);
     if (pidfd !== undefined) closeFd(pidfd);

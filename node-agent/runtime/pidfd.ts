@@ -46,10 +46,15 @@ export const watchProcess = (pid: number, ended: () => void): ProcessWatch => {
  */
 export type ProcessId = { readonly pid: number; readonly startTicks: number };
 
-type ProcessStat = { readonly startTicks: number; readonly group: number; readonly session: number };
+type ProcessStat = {
+  readonly startTicks: number;
+  readonly group: number;
+  readonly session: number;
+  readonly flags: number;
+};
 
 /**
- * Returns the start time, process group and session of a process: fields 22, 5 and 6 of /proc/pid/stat (proc(5)).
+ * Returns the start time, process group, session and flags of a process: fields 22, 5, 6 and 9 of /proc/pid/stat (proc(5)).
  * Undefined when the process has ended. Throws when the file can't be read for another reason, such as EMFILE.
  */
 const processStat = (pid: number): ProcessStat | undefined => {
@@ -66,7 +71,12 @@ const processStat = (pid: number): ProcessStat | undefined => {
   // The state is that of the first thread. Others may still run after it has ended (pthread_exit).
   const threads = Number(fields[17]);
   if (fields[0] === "X" || (fields[0] === "Z" && threads <= 1)) return undefined;
-  return { startTicks: Number(fields[19]), group: Number(fields[2]), session: Number(fields[3]) };
+  return {
+    startTicks: Number(fields[19]),
+    group: Number(fields[2]),
+    session: Number(fields[3]),
+    flags: Number(fields[6]),
+  };
 };
 
 /** The start time of a process, see `ProcessId`. Undefined when it has ended. */
@@ -76,6 +86,15 @@ export const startTicks = (pid: number): number | undefined => processStat(pid)?
 export const sessionOf = (pid: number): number | undefined => processStat(pid)?.session;
 
 export const isAlive = (process: ProcessId): boolean => startTicks(process.pid) === process.startTicks;
+
+/** linux/sched.h */
+const PF_FORKNOEXEC = 0x40;
+
+/** Whether the process is alive, and still runs the program from which it was forked. */
+export const isBeforeExec = (process: ProcessId): boolean => {
+  const stat = processStat(process.pid);
+  return stat?.startTicks === process.startTicks && (stat.flags & PF_FORKNOEXEC) !== 0;
+};
 
 /** Sends a signal. Returns false when the process has ended. */
 export const sendSignal = (process: ProcessId, signal: number): boolean => {

@@ -78,7 +78,7 @@ export type ContainerSpec = {
   /** Of type bind and tmpfs. */
   readonly mounts: readonly Pick<
     Mount,
-    "type" | "source" | "target" | "readOnly" | "tmpfsSizeBytes" | "tmpfsOptions" | "propagation"
+    "type" | "source" | "target" | "readOnly" | "tmpfsSizeBytes" | "tmpfsOptions" | "propagation" | "recursive"
   >[];
   readonly files: readonly FileMount[];
   readonly limits: Limits;

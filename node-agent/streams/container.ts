@@ -1,5 +1,6 @@
 // Serves `tsctl kill`, `pause`, `unpause` and `top` for the containers of this node.
 import { fieldError, TswarmError } from "#base/errors.ts";
+import { isEnterProcess } from "#node-agent/runtime/enter.ts";
 import { programOutput } from "#node-agent/runtime/program.ts";
 import type { StreamContext } from "#node-agent/streams/stream-context.ts";
 import type { ProcessesResponse } from "#proto/gen/control.ts";
@@ -41,7 +42,8 @@ const processesOf = async (
   { runtime, tasks }: Pick<StreamContext, "runtime" | "tasks">,
 ): Promise<ProcessesResponse> => {
   const name = tasks.get(taskId)?.task.name ?? taskId;
-  const pids = new Set(tasks.get(taskId)?.pid ? await runtime.pids(taskId) : []);
+  const all = tasks.get(taskId)?.pid ? await runtime.pids(taskId) : [];
+  const pids = new Set(all.filter((pid) => !isEnterProcess(pid)));
   if (pids.size === 0)
     throw fieldError("conflict", "container", `${name} is not running`, "Find a running one with `tsctl ps`");
   checkPsArgs(args);

@@ -1,10 +1,13 @@
 // Parses the flags --mount, --volume and --tmpfs.
 import type { Issue } from "#base/errors.ts";
 import { Mount } from "#proto/gen/types.ts";
+import { recursiveMode, recursiveProblem } from "#specs/bind-mounts.ts";
 import { joinFields, splitFields } from "#specs/flags/csv.ts";
 import { areTmpfsOptions, MOUNT_TYPES, parseTmpfs, parseVolumeFlag } from "#specs/mount-text.ts";
 import { formatSize, parseSize, splitPair } from "#specs/quantities.ts";
 import { driverProblem } from "#specs/volume-options.ts";
+
+const SWITCHES: readonly string[] = ["readonly", "ro", "volume-nocopy", "bind-nonrecursive"];
 
 /** The start of fields that only one type of mounts has, such as "tmpfs-size". */
 const ONLY_WITH = /^(volume|bind|tmpfs|image)-/;
@@ -24,13 +27,17 @@ export const parseMount = (flag: string, written: string, issues: Issue[]): Moun
   const tmpfsOptions: string[] = [];
   for (const field of given) {
     const [key, value] = splitPair(field);
+    const isOn = !field.includes("=") || /^(1|t|true)$/i.test(value);
+    if (SWITCHES.includes(key) && !isOn && !/^(0|f|false)$/i.test(value))
+      bad(`"${value}" is not a value of ${key}`, "Use true or false");
     if (key === "type") out.type = value;
     else if (key === "source" || key === "src") out.source = value;
     else if (key === "target" || key === "dst" || key === "destination") out.target = value;
-    else if (key === "readonly" || key === "ro")
-      out.readOnly = !field.includes("=") || value === "true" || value === "1";
+    else if (key === "readonly" || key === "ro") out.readOnly = isOn;
     else if (key === "bind-propagation") out.propagation = value;
-    else if (key === "volume-nocopy") out.noCopy = !field.includes("=") || value === "true" || value === "1";
+    else if (key === "bind-recursive") out.recursive = recursiveMode(value);
+    else if (key === "bind-nonrecursive") out.recursive = isOn ? "disabled" : undefined;
+    else if (key === "volume-nocopy") out.noCopy = isOn;
     else if (key === "volume-subpath" || key === "image-subpath") out.subpath = value;
     else if (key === "volume-opt") put(out.driverOpts, value);
     else if (key === "volume-label") put(out.labels, value);
@@ -45,8 +52,8 @@ export const parseMount = (flag: string, written: string, issues: Issue[]): Moun
     else
       bad(
         `"${key}" is not supported in "${written}"`,
-        "Use type, source, target, readonly, bind-propagation, volume-opt, volume-label, volume-nocopy, volume-subpath, " +
-          "image-subpath, tmpfs-size and tmpfs-mode",
+        "Use type, source, target, readonly, bind-propagation, bind-recursive, volume-opt, volume-label, volume-nocopy, " +
+          "volume-subpath, image-subpath, tmpfs-size and tmpfs-mode",
       );
   }
   out.tmpfsOptions = tmpfsOptions.join(",");
@@ -65,6 +72,8 @@ export const parseMount = (flag: string, written: string, issues: Issue[]): Moun
     bad(`"${written}" has no absolute source`, "Specify a path on the node: source=/path");
   if (out.type === "image" && out.source === "") bad(`"${written}" has no source`, "Specify the image: source=IMAGE");
   if (out.type === "tmpfs" && out.source !== "") bad("a tmpfs can't have a source", "Leave out source");
+  const problem = out.type === "bind" ? recursiveProblem(out) : undefined;
+  if (problem !== undefined) bad(`bind-recursive: ${problem.reason}`, problem.remedy);
   return out;
 };
 
@@ -78,6 +87,7 @@ export const renderMount = (mount: Mount): string => {
     `target=${target}`,
     ...(readOnly ? ["readonly"] : []),
     ...(propagation === "" ? [] : [`bind-propagation=${propagation}`]),
+    ...(mount.recursive === undefined ? [] : [`bind-recursive=${mount.recursive}`]),
     ...(noCopy ? ["volume-nocopy"] : []),
     ...(subpath === "" ? [] : [`${type}-subpath=${subpath}`]),
     ...Object.entries(driverOpts).map(([name, value]) => `volume-opt=${name}=${value}`),

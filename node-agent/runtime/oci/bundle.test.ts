@@ -154,7 +154,7 @@ describe("ociConfig", () => {
     const targets = config.mounts.map((m) => m.destination);
     expect(targets.indexOf("/a")).to.be.below(targets.indexOf("/a/b"));
     expect(config.mounts.filter((m) => m.destination === "/dev/shm")).to.deep.equal([
-      { destination: "/dev/shm", type: "bind", source: "/s", options: ["rbind", "rprivate", "ro"] },
+      { destination: "/dev/shm", type: "bind", source: "/s", options: ["rbind", "rprivate", "ro", "rro"] },
     ]);
   });
 

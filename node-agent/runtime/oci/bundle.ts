@@ -7,7 +7,7 @@ import { parseDeviceRule } from "#specs/devices.ts";
 import { DEFAULT_PATHS } from "#specs/system-paths.ts";
 import type { ContainerSpec, Limits } from "../runtime.ts";
 import { containerCapabilities } from "./capabilities.ts";
-import { ownSeccomp } from "./own-seccomp.ts";
+import { isAtLeast, ownSeccomp } from "./own-seccomp.ts";
 import { defaultSeccomp, type Seccomp } from "./seccomp.ts";
 import type { ResolvedUser } from "./user.ts";
 
@@ -137,7 +137,26 @@ const DEVICE_RULES: OciResources["devices"] = [
   { allow: true, type: "c", major: 136, access: "rwm" },
 ];
 
-const userMount = (mount: ContainerSpec["mounts"][number]): OciMount =>
+/** The first kernel with mount_setattr(2), which crun needs for the option "rro". */
+const RECURSIVE_READ_ONLY_KERNEL = "5.12";
+
+const bindOptions = (
+  { target, readOnly, propagation, recursive }: ContainerSpec["mounts"][number],
+  kernel: string,
+): string[] => {
+  const access = readOnly ? "ro" : "rw";
+  // crun adds up the flags of all options, so "rprivate" would make the bind recursive too.
+  if (recursive === "disabled") return ["bind", propagation.replace(/^r/, "") || "private", access];
+  const options = ["rbind", propagation || "rprivate", access];
+  if (!readOnly || recursive === "writable") return options;
+  if (isAtLeast(kernel, RECURSIVE_READ_ONLY_KERNEL)) return [...options, "rro"];
+  if (recursive !== "readonly") return options;
+  const reason = `Linux ${kernel} can't make the filesystems below ${target} read-only`;
+  const remedy = `Use Linux ${RECURSIVE_READ_ONLY_KERNEL} or later, or bind-recursive=disabled`;
+  throw fieldError("unsupported", "bind-recursive", reason, remedy);
+};
+
+const userMount = (mount: ContainerSpec["mounts"][number], kernel: string): OciMount =>
   mount.type === "tmpfs"
     ? {
         destination: mount.target,
@@ -159,7 +178,7 @@ const userMount = (mount: ContainerSpec["mounts"][number]): OciMount =>
         destination: mount.target,
         type: "bind",
         source: mount.source,
-        options: ["rbind", mount.propagation || "rprivate", mount.readOnly ? "ro" : "rw"],
+        options: bindOptions(mount, kernel),
       };
 
 /**
@@ -260,6 +279,8 @@ const writable = (mount: OciMount): OciMount => ({ ...mount, options: mount.opti
 /** The cgroup of a container, relative to the root of each hierarchy: "/parent/id". */
 export const cgroupPathOf = (cgroupParent: string, id: string): string => `/${cgroupParent}/${id}`;
 
+export const isTerm = (variable: string): boolean => variable.startsWith("TERM=");
+
 /** Adds PATH, HOSTNAME, TERM and HOME to the environment unless the spec sets them. The order is Docker's. */
 const environment = (spec: ContainerSpec, user: ResolvedUser): string[] => {
   const defaults = [PATH, `HOSTNAME=${spec.hostname}`, ...(spec.tty ? ["TERM=xterm"] : []), `HOME=${user.home}`];
@@ -327,7 +348,7 @@ export const ociConfig = (
     // crun clears the flags that are not named here.
     options: ["rbind", "rprivate", "nosuid", "nodev", ...(spec.sharedMemory?.mode === "host" ? [] : ["noexec"])],
   };
-  const own = [...(hasMemory ? [memory] : []), ...spec.mounts.map(userMount)];
+  const own = [...(hasMemory ? [memory] : []), ...spec.mounts.map((mount) => userMount(mount, host.kernel))];
   const added = [...files, ...init, ...own].toSorted(byDepth);
   return {
     ociVersion: "1.0.2",
@@ -403,7 +424,7 @@ export const execProcess = (
   const replaced = new Set(change.env.map((entry) => entry.split("=", 1)[0]));
   if (user) replaced.add("HOME");
   const inherited = container.env.filter((entry) => !replaced.has(entry.split("=", 1)[0]));
-  const hasTerm = [...inherited, ...change.env].some((entry) => entry.startsWith("TERM="));
+  const hasTerm = [...inherited, ...change.env].some(isTerm);
   return {
     ...container,
     terminal: change.tty,

@@ -16,7 +16,7 @@ const ARCHITECTURES = {
   arm64: { go: "arm64", libseccomp: "SCMP_ARCH_AARCH64" },
 } as const;
 
-const isAtLeast = (kernel: string, least: string): boolean => {
+export const isAtLeast = (kernel: string, least: string): boolean => {
   const [major = 0, minor = 0] = kernel.split(".").map((part) => Number.parseInt(part, 10));
   const [leastMajor = 0, leastMinor = 0] = least.split(".").map(Number);
   return major === leastMajor ? minor >= leastMinor : major > leastMajor;

@@ -1,0 +1,46 @@
+// The file record.json in the bundle of a container: what the next agent needs to find its processes.
+import { readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { DEFAULT_LIMITS, type LogLimits } from "#specs/logging.ts";
+import type { ProcessId } from "./pidfd.ts";
+
+export type ContainerRecord = {
+  /** Pids and start times are only valid during the boot in which they were recorded. */
+  readonly bootId: string;
+  readonly container: ProcessId;
+  readonly conmon: ProcessId;
+  /** Missing in format 1. */
+  readonly stopSignal?: string;
+  readonly logPath: string;
+  readonly logLimits?: LogLimits | undefined;
+  readonly labels: { readonly [name: string]: string };
+  /** Missing in records of earlier versions. */
+  readonly hasStartHooks?: boolean;
+  readonly hasOwnSeccomp?: boolean;
+  /** TERM is only set because the first process has a terminal. */
+  readonly hasDefaultTerm?: boolean;
+  /** The folder of the node that is the container's /dev/shm. Empty or missing if there is none. */
+  readonly memoryPath?: string;
+};
+
+export const writeRecord = (bundle: string, record: ContainerRecord): void =>
+  writeFileSync(join(bundle, "record.json"), JSON.stringify(record));
+
+/** Returns undefined if there is no record, or if a power loss has damaged it. */
+export const readRecord = (bundle: string): ContainerRecord | undefined => {
+  let text: string;
+  try {
+    text = readFileSync(join(bundle, "record.json"), "utf8");
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code !== "ENOENT") throw error;
+    return undefined;
+  }
+  try {
+    const record: ContainerRecord = JSON.parse(text);
+    if (!Number.isInteger(record.container.pid) || !Number.isInteger(record.conmon.pid)) return undefined;
+    // In format 1, every container had a log with the default limits.
+    return record.stopSignal === undefined ? { logLimits: DEFAULT_LIMITS, ...record } : record;
+  } catch {
+    return undefined;
+  }
+};
