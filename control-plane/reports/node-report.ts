@@ -22,6 +22,7 @@ import {
   type Resources,
   TaskState,
   type TaskStatus,
+  type VolumeOwner,
 } from "#proto/gen/types.ts";
 import { isGenericResource } from "#specs/generic-resources.ts";
 import { MOST_HOOKS } from "#specs/hooks.ts";
@@ -288,6 +289,11 @@ const readKey = ({ epoch, publicKey, spiSalt, worn, behindNat }: EncryptionKey):
 const readGenericResource = ({ kind, count, names }: GenericResource): GenericResource | undefined =>
   names.length <= 1_000 && isGenericResource({ kind, count, names }) ? { kind, count, names } : undefined;
 
+const readVolumeOwner = ({ volume, service, slot }: VolumeOwner): VolumeOwner | undefined =>
+  isVolumeName(volume) && service.length <= 256 && WORD.test(service) && slot >>> 0 === slot
+    ? { volume, service, slot }
+    : undefined;
+
 export type AcceptedDescription = {
   readonly description: NodeDescription;
   /** The dropped values with the reasons, for `Node.refused`. */
@@ -315,7 +321,7 @@ export const acceptDescription = (given: NodeDescription): AcceptedDescription =
     images: read.list("images", given.images, MAX_REPORTED.images, readImage),
     routes: read.list("routes", given.routes, 1_000, readRoute).filter((route) => !isDefaultRoute(route)),
     addresses: read.list("addresses", given.addresses, 2_000, readRoute),
-    volumeOwners: [],
+    volumeOwners: read.list("volumeOwners", given.volumeOwners, 2 * MAX_REPORTED.volumes, readVolumeOwner),
     capabilities: read.map("capabilities", given.capabilities, 256, (reason) => oneLine(reason, 512)),
     hostPorts: read.list("hostPorts", given.hostPorts, 1_000, readHostPort),
     portErrors: read.list("portErrors", given.portErrors, 200, (error) => oneLine(error, 512)),
@@ -381,6 +387,7 @@ const acceptStatus = (given: TaskStatus): TaskStatus | undefined => {
     at: time(at),
     message: printable(given.message, STATUS_BYTES),
     error: printable(given.error, STATUS_BYTES),
+    warning: given.warning && oneLine(given.warning, STATUS_BYTES),
     restartReason: printable(given.restartReason, STATUS_BYTES),
     exitCode,
     pid,

@@ -1,10 +1,11 @@
 // Keeps tasks with their data. The files of a volume are on the node where a task first used it, so later tasks must
 // run there too.
-import { byAge, isLive } from "#control-plane/state/task-life.ts";
+import { byAge, isLive, isLost } from "#control-plane/state/task-life.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
-import type { Task } from "#proto/gen/types.ts";
+import type { Task, VolumeOwner } from "#proto/gen/types.ts";
 import { Node, Service } from "#proto/gen/types.ts";
 import { matchesPlacement } from "#specs/constraint.ts";
+import { isLocalVolume, isReplica } from "#specs/replica-volumes.ts";
 import { expandText, newBudget } from "#specs/templates.ts";
 import type { Candidate } from "./candidate.ts";
 
@@ -16,10 +17,9 @@ const volumesOf = (tx: ReadTx, task: Task): Set<string> => {
   const service = tx.get("service", task.serviceId) ?? Service.fromPartial({});
   const budget = newBudget();
   const names = (task.spec?.container?.mounts ?? [])
-    .flatMap(({ type, source, driverOpts }) =>
-      type === "volume" && Object.keys(driverOpts).length === 0 ? source : [],
-    )
-    .filter((source) => source !== "" && !source.includes(".Node."))
+    .filter(isLocalVolume)
+    .map(({ source }) => source)
+    .filter((source) => !source.includes(".Node."))
     .map((source) => expandText(source, { service, node: Node.fromPartial({}), task }, undefined, budget));
   return new Set(names);
 };
@@ -75,26 +75,75 @@ const withNewestFiles = (
   return dated.flatMap(({ holder, at }) => (at === 0 || at >= newest - SAME_USE_MS ? holder : []));
 };
 
+/** The nodes on which other replicas run with one of these volumes. They may not have reported it yet. */
+const nodesOfOtherSlots = (task: Task, replicas: readonly Task[], names: ReadonlySet<string>): Set<string> => {
+  const uses = ({ expanded, spec }: Task): boolean =>
+    (expanded ?? spec?.container)?.mounts.some(({ source }) => names.has(source)) ?? false;
+  const others = replicas.filter((other) => other.slot !== task.slot && isLive(other) && uses(other));
+  return new Set(others.map(({ nodeId }) => nodeId));
+};
+
+/**
+ * Whose data a node has, as seen by a replica:
+ *   own        it was the first of its service to write to one of the volumes
+ *   shared     it has joined another replica there
+ *   foreign    only other replicas of its service have written there
+ *   same slot  none of its service, but its slot of another one, such as the same service under a former name
+ *   free       anything else, such as the volumes of earlier versions
+ */
+type Claim = "own" | "shared" | "foreign" | "same slot" | "free";
+
+const claimOf = ({ node }: Candidate, task: Task, names: ReadonlySet<string>): Claim => {
+  if (!isReplica(task)) return "free";
+  const hasSlot = (owner: VolumeOwner | undefined): boolean => owner?.slot === task.slot;
+  const owners = (node.description?.volumeOwners ?? []).filter(({ volume }) => names.has(volume));
+  const ofService = owners.filter(({ service }) => service === task.serviceName);
+  if (ofService.length === 0) return owners.some(hasSlot) ? "same slot" : "free";
+  if ([...names].some((name) => hasSlot(ofService.find(({ volume }) => volume === name)))) return "own";
+  return ofService.some(hasSlot) ? "shared" : "foreign";
+};
+
 export type DataPlacement = { readonly nodes: readonly Candidate[]; readonly names: readonly string[] };
 
 /**
- * The nodes with data of the task's volumes. A replica returns to the node of its last task. Without one it gets the newest
- * data that no other replica uses. Undefined if there is none: the task may run anywhere and begins with new
- * volumes.
+ * The nodes that the task's volumes allow. A replica returns to the node of its last task, or to the volumes that it owns.
+ * Otherwise it gets the newest data of no other replica, or else new volumes. Undefined if the task may run anywhere, which
+ * includes that it has to share the volume of another replica.
+ * @param fits whether a node can take the task now
  */
-export const nodesWithData = (tx: ReadTx, task: Task, nodes: readonly Candidate[]): DataPlacement | undefined => {
+export const nodesWithData = (
+  tx: ReadTx,
+  task: Task,
+  nodes: readonly Candidate[],
+  fits: (node: Candidate) => boolean = () => false,
+): DataPlacement | undefined => {
   const names = volumesOf(tx, task);
   if (names.size === 0) return undefined;
+  const only = (allowed: readonly Candidate[]): DataPlacement | undefined =>
+    allowed.length === 0 ? undefined : { nodes: allowed, names: [...names] };
   const shared = nodesOfSharers(tx, task, names);
-  const holders = nodes.filter(
-    ({ node }) => shared.has(node.id) || node.description?.volumes.some((name) => names.has(name)) === true,
-  );
-  if (holders.length === 0) return undefined;
+  const hasData = ({ node }: Candidate): boolean =>
+    shared.has(node.id) || node.description?.volumes.some((name) => names.has(name)) === true;
+  const holders = nodes.filter(hasData);
   const replicas = task.serviceId === "" ? [] : tx.tasksOfService(task.serviceId);
   const [last] = replicas
     .filter(({ id, slot, nodeId }) => id !== task.id && slot === task.slot && holders.some((h) => h.node.id === nodeId))
     .sort(byAge);
-  const taken = new Set(replicas.filter((other) => other.slot !== task.slot && isLive(other)).map((o) => o.nodeId));
-  const free = holders.filter(({ node }) => (last === undefined ? !taken.has(node.id) : node.id === last.nodeId));
-  return free.length === 0 ? undefined : { nodes: withNewestFiles(free, task, names, shared), names: [...names] };
+  if (last !== undefined) return only(holders.filter(({ node }) => node.id === last.nodeId));
+
+  const taken = nodesOfOtherSlots(task, replicas, names);
+  if (holders.length + taken.size === 0) return undefined;
+  const isUnused = ({ node }: Candidate): boolean => !taken.has(node.id);
+  const byClaim = Map.groupBy(holders, (holder) => claimOf(holder, task, names));
+  const having = (claim: Claim): Candidate[] => byClaim.get(claim) ?? [];
+  const choices = [
+    having("own"),
+    having("shared").filter((holder) => isLost(holder.node) || fits(holder)),
+    [...having("same slot"), ...having("free")].filter(isUnused),
+  ].filter((choice) => choice.length > 0);
+  const isPossible = ({ node }: Candidate): boolean => matchesPlacement(node, task.spec?.placement);
+  const chosen = choices.find((choice) => choice.some(isPossible)) ?? choices[0];
+  if (chosen === undefined) return only(nodes.filter((node) => !hasData(node) && isUnused(node) && fits(node)));
+  const newest = withNewestFiles(chosen, task, names, shared);
+  return only(newest.filter((holder) => having("same slot").includes(holder))) ?? only(newest);
 };

@@ -35,7 +35,7 @@ export type SystemDescription = Omit<NodeDescription, "componentErrors">;
 
 export type DescribeNodeOptions = {
   readonly images: ImageStore;
-  readonly volumes: Pick<Volumes, "names" | "uses">;
+  readonly volumes: Pick<Volumes, "names" | "uses" | "owners">;
   readonly config: Pick<AgentConfig, "hostname" | "labels" | "genericResources" | "transitRange">;
   /** The pid of the first process of each container. */
   readonly containers: readonly number[];
@@ -76,7 +76,7 @@ export const describeNode = ({
     // Managers keep networks out of the default transit range by themselves.
     routes: hostRoutes(null, networking.isOwn).concat(config.transitRange ?? []),
     addresses: [...networking.addresses()],
-    volumeOwners: [],
+    volumeOwners: volumes.owners(volumeNames),
     capabilities: { ...networking.capabilities },
     hostPorts: hostPorts(containers),
     portErrors: [...networking.portErrors()],

@@ -15,6 +15,7 @@ type Lists = {
   readonly images: readonly { readonly names: readonly string[] }[];
   readonly volumes: readonly string[];
   readonly volumeUses: Readonly<Record<string, number>>;
+  readonly volumeOwners?: readonly unknown[];
   readonly routes: readonly string[];
   readonly addresses?: readonly string[];
   readonly hostPorts: readonly unknown[];
@@ -25,6 +26,7 @@ export const limitLists = <T extends Lists>(description: T): T => ({
   images: firstOf(description.images.map((image) => ({ ...image, names: image.names.slice(0, MOST_NAMES) }))),
   volumes: firstOf(description.volumes),
   volumeUses: Object.fromEntries(firstOf(Object.entries(description.volumeUses))),
+  ...(description.volumeOwners && { volumeOwners: firstOf(description.volumeOwners) }),
   routes: firstOf(description.routes),
   ...(description.addresses && { addresses: firstOf(description.addresses) }),
   hostPorts: firstOf(description.hostPorts),

@@ -12,6 +12,7 @@ import { createHealthChecks } from "#node-agent/reconcile/health-checks.ts";
 import { createHooks } from "#node-agent/reconcile/hooks.ts";
 import type { Preparation } from "#node-agent/reconcile/preparation.ts";
 import { createRestarts } from "#node-agent/reconcile/restarts.ts";
+import { waitForVolumes } from "#node-agent/reconcile/shared-volumes.ts";
 import type { Statuses } from "#node-agent/reconcile/statuses.ts";
 import type { ExitStatus, Runtime } from "#node-agent/runtime/runtime.ts";
 import type { ManagerContact } from "#node-agent/session/manager-contact.ts";
@@ -113,13 +114,17 @@ export const createActions = (options: ActionsOptions): Actions => {
           await preparation.prepare(entry);
           if (entry.task.awaitAttach) entry.waitUntil = clock.monotonic() + ATTACH_LIMIT_MS;
           return;
-        case "start":
+        case "start": {
+          const sharing = await waitForVolumes(entry, options.entries, runtime);
+          const warning = entry.status.warning ?? sharing;
+          if (warning !== undefined) logger.warn("task shares a volume", { task: entry.task.id, warning });
           attachments.connect(entry.task.id);
           await start(entry.task.id);
           entry.container = "running";
-          entry.status = { ...entry.status, startedAt: clock.now() };
+          entry.status = { ...entry.status, startedAt: clock.now(), warning };
           watch(entry);
           return clients.waitUntilListening(entry);
+        }
         case "drain":
           return clients.drain(entry);
         case "stop":

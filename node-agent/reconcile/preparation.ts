@@ -162,7 +162,7 @@ export const createPreparation = ({
       links.writeHosts(entry.task);
       // The managers may have replaced a version meanwhile.
       const shared = sharedFiles.write(entry.task, view().files);
-      const { mounts, close } = await volumes.prepare(task, paths.dir, merged);
+      const { mounts, warning, close } = await volumes.prepare(task, paths.dir, merged);
       try {
         const input = {
           task,
@@ -182,7 +182,7 @@ export const createPreparation = ({
         const created = await create(entry, containerSpec(input));
         if (created === undefined) return;
         entry.container = "created";
-        entry.status = { ...entry.status, pid: created.pid };
+        entry.status = { ...entry.status, pid: created.pid, warning };
       } finally {
         close();
       }

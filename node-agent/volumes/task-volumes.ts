@@ -13,6 +13,7 @@ import {
   mountFilesystem,
   unmountFilesystem,
 } from "#node-agent/volumes/filesystem.ts";
+import { ownerWarning, withOwner } from "#node-agent/volumes/owners.ts";
 import { mountSubpath, releaseSubpaths } from "#node-agent/volumes/subpath.ts";
 import {
   checkVolumeName,
@@ -21,19 +22,26 @@ import {
   filesPath,
   fillFolder,
   hasOptions,
+  hasOwnFiles,
   type ImageFolder,
   isEmpty,
   markUsed,
   mountedFilesystems,
+  ownersOf,
   readSpec,
+  type VolumeSpec,
   writeSpec,
 } from "#node-agent/volumes/volume-folder.ts";
 import type { Mount, Task } from "#proto/gen/types.ts";
+import { withDefaultPropagation } from "#specs/bind-mounts.ts";
+import { writtenVolumes } from "#specs/replica-volumes.ts";
 import { ownSocketFor } from "./api-sockets.ts";
 
 export type PreparedMounts = {
   /** The sources of volumes are paths on the node. */
   readonly mounts: Mount[];
+  /** Set if a volume has the data of another replica. */
+  readonly warning?: string | undefined;
   /** Must be called after the container was created. Then some of the paths no longer exist. */
   close(): void;
 };
@@ -87,56 +95,79 @@ const hasSource = async ({ source, createSource }: Mount): Promise<boolean> => {
   throw fieldError("invalid", 'invalid mount config for type "bind"', reason, "Create it on the node, or use a volume");
 };
 
+/** Only the scheduler needs the time and the owners, so an error must not prevent that a task starts or stops. */
+const recordUse = ({ dir, onChange, logger }: TaskVolumesOptions, name: string, task: Task): void => {
+  const folder = join(dir, name);
+  // The server of a mounted filesystem may be down.
+  if (isMounted(folder)) return;
+  try {
+    markUsed(folder);
+    const spec = readSpec(folder);
+    if (spec === undefined || hasOptions(spec.driverOpts)) return;
+    const before = spec.owners ?? [];
+    const owners = withOwner(before, name, task);
+    if (owners === before) return;
+    writeSpec(folder, { ...spec, owners });
+    onChange();
+  } catch (error) {
+    logger.warn("failed to record the use of a volume", { folder, error });
+  }
+};
+
+/** Like `readSpec`. A damaged file counts as missing if it is known where the volume's files are. */
+const usableSpec = (folder: string, { driverOpts }: Mount, logger: Logger): VolumeSpec | undefined => {
+  try {
+    return readSpec(folder);
+  } catch (error) {
+    if (hasOwnFiles(folder) === hasOptions(driverOpts)) throw error;
+    logger.warn("record of volume is damaged, writing it again", { folder, error });
+    return undefined;
+  }
+};
+
+const warningFor = (dir: string, task: Task): string | undefined =>
+  writtenVolumes(task.spec).flatMap((name) => ownerWarning(ownersOf(join(dir, name)), name, task) ?? [])[0];
+
 /** @param onCreated called with the name of each volume that is created for a task */
-export const createTaskVolumes = (
-  { dir, runDir, tasks, onChange, logger }: TaskVolumesOptions,
-  onCreated: (name: string) => void,
-): TaskVolumes => {
+export const createTaskVolumes = (options: TaskVolumesOptions, onCreated: (name: string) => void): TaskVolumes => {
+  const { dir, runDir, tasks, onChange, logger } = options;
   releaseSubpaths(dir);
   /** By path of the files. Several tasks may need a volume at the same time, and all wait for the first one's work. */
   const opening = new Map<string, Promise<void>>();
 
-  /** Only the scheduler needs the time, so an error must not prevent that a task starts or stops. */
-  const recordUse = (folder: string): void => {
-    // The server of a mounted filesystem may be down.
-    if (isMounted(folder)) return;
-    try {
-      markUsed(folder);
-    } catch (error) {
-      logger.warn("failed to record the use of a volume", { folder, error });
-    }
-  };
-
   /** Creates a volume if necessary, and returns the path of its files. */
-  const open = async (mount: Mount, { stack }: Task, rootfs: string): Promise<string> => {
+  const open = async (mount: Mount, task: Task, rootfs: string): Promise<string> => {
     const { source: name, target, noCopy, subpath } = mount;
     // The name may come from a template, so the managers could not check it.
     checkVolumeName(name);
     const folder = join(dir, name);
     await checkFilesystem(name, folder);
-    const existing = readSpec(folder);
+    const existing = usableSpec(folder, mount, logger);
     const driverOpts = hasOptions(mount.driverOpts) ? mount.driverOpts : (existing?.driverOpts ?? {});
     const image = noCopy || subpath !== "" ? undefined : { rootfs, target };
     const path = filesPath(folder, driverOpts);
     const start = async () => {
       // crun would hang too, and keep other containers from being created.
       await checkFilesystem(name, path);
-      await (hasOptions(driverOpts) ? mountVolume(path, driverOpts, image) : fillFolder(folder, image));
+      await (hasOptions(driverOpts) ? mountVolume(path, driverOpts, image) : fillFolder(folder, image, true));
     };
     const isFirst = !opening.has(path);
     const work = opening.get(path) ?? start().finally(() => opening.delete(path));
     opening.set(path, work);
     await work;
     if (existing === undefined) {
+      const { stack } = task;
       const labels = stack === "" ? mount.labels : { ...mount.labels, [STACK_LABEL]: stack };
-      writeSpec(folder, { driverOpts, labels, createdAt: Date.now() });
+      // Another task may have waited for the same new volume.
+      const owners = withOwner(ownersOf(folder), name, task);
+      writeSpec(folder, { driverOpts, labels, createdAt: Date.now(), owners });
       if (isFirst) onCreated(name);
       onChange();
     } else if (hasOptions(existing.driverOpts) && !isDeepStrictEqual(driverOpts, existing.driverOpts))
       // New options of a service apply to its new tasks and to later mounts without options. In Docker they would have
       // no effect. A volume with files of its own never gets options, so these files can't disappear.
       writeSpec(folder, { ...existing, driverOpts });
-    else recordUse(folder);
+    else recordUse(options, name, task);
     return path;
   };
 
@@ -154,7 +185,7 @@ export const createTaskVolumes = (
       const source = async (mount: Mount, index: number): Promise<string> => {
         if (mount.source === "") {
           const folder = join(taskDir, "volumes", String(index));
-          await fillFolder(folder, mount.noCopy ? undefined : { rootfs, target: mount.target });
+          await fillFolder(folder, mount.noCopy ? undefined : { rootfs, target: mount.target }, task.serviceId === "");
           return filesPath(folder, {});
         }
         const path = await open(mount, task, rootfs);
@@ -169,10 +200,10 @@ export const createTaskVolumes = (
         const socket = ownSocketFor(mount.source, runDir);
         if (socket !== undefined) return { ...mount, source: socket };
         if (!(await hasSource(mount))) mkdirSync(mount.source, { recursive: true });
-        return mount;
+        return withDefaultPropagation(mount, dirname(dir));
       });
       try {
-        return { mounts: await Promise.all(mounts), close };
+        return { mounts: await Promise.all(mounts), warning: warningFor(dir, task), close };
       } catch (error) {
         await Promise.allSettled(mounts);
         close();
@@ -180,9 +211,9 @@ export const createTaskVolumes = (
       }
     },
     stopping(task) {
-      const folders = volumesOf(task).map(({ source }) => join(dir, source));
-      folders.forEach(recordUse);
-      if (folders.length > 0) onChange();
+      const mounts = volumesOf(task);
+      for (const { source } of mounts) recordUse(options, source, task);
+      if (mounts.length > 0) onChange();
     },
     async release(task) {
       for (const { source: name } of volumesOf(task)) {

@@ -1,7 +1,7 @@
 // The folder of a volume on disk:
 //   _data         its files, as in Docker
 //   _new          exists until the volume has got the image's files
-//   volume.json   its options and labels
+//   volume.json   its options, labels and owners
 //   mount-…       where a filesystem with driver options is mounted, one folder for each set of options
 // A filesystem may be mounted at each of these folders, also at that of the volume. If its server is down, reading it would
 // block the agent. So call `checkFilesystem` before the functions that read a folder.
@@ -26,8 +26,10 @@ import { dirname, join } from "node:path";
 import { decodeOrThrow, fieldError } from "#base/errors.ts";
 import { syncFolder, writeFileDurably } from "#base/node/files.ts";
 import { closeFd, openInRoot, SyscallError } from "#node-agent/runtime/libc.ts";
+import { syncFilesystem } from "#node-agent/runtime/overlay-whiteout.ts";
 import { programOutput, runProgram } from "#node-agent/runtime/program.ts";
 import { mountPoints } from "#node-agent/volumes/filesystem.ts";
+import type { Owner } from "#node-agent/volumes/owners.ts";
 import { Volume } from "#proto/gen/control.ts";
 import { isVolumeName } from "#specs/mount-text.ts";
 
@@ -39,6 +41,8 @@ export type VolumeSpec = {
   readonly labels: Readonly<Record<string, string>>;
   /** Unix time in ms. */
   readonly createdAt: number;
+  /** Missing until a replica uses the volume with a version that records it. */
+  readonly owners?: readonly Owner[];
 };
 
 /** A folder of an image, whose files a new volume gets. */
@@ -97,14 +101,32 @@ export const isVolume = (folder: string): boolean => {
   }
 };
 
+const readOwner = ({ service, slot }: Owner): Owner => {
+  if (typeof service === "string" && slot >>> 0 === slot) return { service, slot };
+  throw new TypeError("an owner has no service or slot");
+};
+
+/** Whether the volume's files are in its folder. Such a volume has no options. */
+export const hasOwnFiles = (folder: string): boolean => entriesOf(folder).includes(DATA);
+
+/** Empty if they are unknown, for example because the file is damaged. */
+export const ownersOf = (folder: string): readonly Owner[] => {
+  try {
+    return readSpec(folder)?.owners ?? [];
+  } catch {
+    return [];
+  }
+};
+
 /** Returns undefined if there is no such volume. Throws an error that names the file if it is damaged. */
 export const readSpec = (folder: string): VolumeSpec | undefined => {
   const entries = entriesOf(folder);
   const path = join(folder, SPEC);
   if (entries.includes(SPEC))
     return decodeOrThrow("internal", path, () => {
-      const { driverOpts, labels, createdAt } = Volume.fromPartial(JSON.parse(readFileSync(path, "utf8")));
-      return { driverOpts, labels, createdAt };
+      const { owners, ...stored } = JSON.parse(readFileSync(path, "utf8"));
+      const { driverOpts, labels, createdAt } = Volume.fromPartial(stored);
+      return { driverOpts, labels, createdAt, ...(owners && { owners: owners.map(readOwner) }) };
     });
   // The agent ended while it created the volume for a task, or somebody has copied the folder from Docker.
   if (!entries.includes(DATA)) return undefined;
@@ -174,8 +196,11 @@ export const isEmpty = async (path: string): Promise<boolean> => {
   return (await programOutput(`failed to read ${path}`, command, ANSWER_LIMIT_MS)).text === "";
 };
 
-/** Creates the folder for the files if necessary. A new volume, or one that was never used, gets those of the image. */
-export const fillFolder = async (folder: string, image: ImageFolder | undefined): Promise<void> => {
+/**
+ * Creates the folder for the files if necessary. A new volume, or one that was never used, gets those of the image.
+ * @param isDurable the volume is used again after a power loss, which must not leave it with empty files
+ */
+export const fillFolder = async (folder: string, image: ImageFolder | undefined, isDurable: boolean): Promise<void> => {
   const data = join(folder, DATA);
   const unfinished = join(folder, NEW);
   const entries = entriesOf(folder);
@@ -188,6 +213,7 @@ export const fillFolder = async (folder: string, image: ImageFolder | undefined)
     return;
   }
   if (image !== undefined) await copyFromImage(image, unfinished);
+  if (isDurable && entriesOf(unfinished).length > 0) await syncFilesystem(unfinished);
   renameSync(unfinished, data);
 };
 

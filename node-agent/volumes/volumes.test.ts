@@ -168,6 +168,23 @@ describe("volumes", () => {
     }
   });
 
+  it("know the replicas that have written to them, also one that an earlier version has started", async () => {
+    const replica = (slot: number, mount: Partial<Mount>): Task => ({
+      ...taskWith(mount),
+      serviceId: "s",
+      serviceName: "db",
+      slot,
+    });
+    expect((await prepare(replica(2, { source: "data" }))).warning).to.equal(undefined);
+    expect((await prepare(replica(3, { source: "data", readOnly: true }))).warning).to.equal(undefined);
+    expect((await prepare(replica(1, { source: "data" }))).warning).to.equal("shares volume data with db.2");
+    await volumes.create({ name: "old", driverOpts: {}, labels: {} });
+    volumes.stopping(replica(4, { source: "old" }));
+    const listed = await open().list({ size: false });
+    expect(listed.map(({ owners }) => owners)).to.deep.equal([["db.2", "db.1"], ["db.4"]]);
+    expect(volumes.owners(["old"])).to.deep.equal([{ volume: "old", service: "db", slot: 4 }]);
+  });
+
   it("are only accessible to root, also those of an older version", async () => {
     chmodSync(join(dir, "volumes"), 0o711);
     open();
@@ -336,6 +353,10 @@ describe("volumes", () => {
     expect(damaged).to.include({ name: "damaged", error: message });
     expect(db!.sizeBytes).to.be.above(0);
     expect(await sourceOf({ source: "db" })).to.equal(join(dir, "volumes/db/_data"));
+    expect(await sourceOf({ source: "damaged" })).to.equal(join(dir, "volumes/damaged/_data"));
+    // Without files of its own, it may have been an NFS export.
+    writeFileSync(file, "");
+    rmSync(join(dir, "volumes/damaged/_data"), { recursive: true });
     expect(await refusal(sourceOf({ source: "damaged" }))).to.include({ message });
     tasks = [];
     await volumes.remove("damaged");

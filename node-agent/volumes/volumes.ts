@@ -16,6 +16,7 @@ import { runProgram } from "#node-agent/runtime/program.ts";
 import { removeFolders } from "#node-agent/runtime/remove-folders.ts";
 import { createChanges } from "#node-agent/volumes/changes.ts";
 import { checkFilesystem, isMounted, mountPoints, unmountFilesystem } from "#node-agent/volumes/filesystem.ts";
+import { ownerName } from "#node-agent/volumes/owners.ts";
 import {
   createTaskVolumes,
   type TaskVolumes,
@@ -31,13 +32,14 @@ import {
   isVolume,
   lastUse,
   mountedFilesystems,
+  ownersOf,
   REMOVED,
   readSpec,
   type VolumeSpec,
 } from "#node-agent/volumes/volume-folder.ts";
 import { type CreateVolumeRequest, Volume } from "#proto/gen/control.ts";
 import type { WatchVolumesResponse } from "#proto/gen/node.ts";
-import type { Task } from "#proto/gen/types.ts";
+import type { Task, VolumeOwner } from "#proto/gen/types.ts";
 import { isVolumeName } from "#specs/mount-text.ts";
 
 /** To link all files of a volume. */
@@ -60,6 +62,8 @@ export type Volumes = TaskVolumes & {
   names(): string[];
   /** When each of these volumes was used last: Unix time in ms. */
   uses(names: readonly string[]): Record<string, number>;
+  /** The replicas whose data is in these volumes. */
+  owners(names: readonly string[]): VolumeOwner[];
   /** Without the fields about this node. */
   list(options: { readonly size: boolean }): Promise<Volume[]>;
   /** Returns an existing volume, unless other options are requested. */
@@ -149,6 +153,12 @@ const prepareFolder = (dir: string): string => {
   return realpathSync(dir);
 };
 
+/** Leaves out the volumes whose folder is another filesystem, because its server may be down. */
+const readable = (dir: string, names: readonly string[]): string[] => {
+  const mounted = new Set(mountPoints(`${dir}/`));
+  return names.filter((name) => !mounted.has(join(dir, name)));
+};
+
 export const openVolumes = (options: TaskVolumesOptions): Volumes => {
   const { tasks, hasEnded, onChange, logger } = options;
   const dir = prepareFolder(options.dir);
@@ -163,11 +173,12 @@ export const openVolumes = (options: TaskVolumesOptions): Volumes => {
   const describe = async (name: string): Promise<Volume> => {
     const folder = join(dir, name);
     await checkFilesystem(name, folder);
-    const { driverOpts, labels, createdAt } = readSpec(folder) ?? UNUSED;
+    const { driverOpts, labels, createdAt, owners = [] } = readSpec(folder) ?? UNUSED;
     const mountpoint = filesPath(folder, driverOpts);
     // The volumes that are not mounted by the agent are read to get their sizes.
     if (!hasOptions(driverOpts)) await checkFilesystem(name, mountpoint);
-    return Volume.fromPartial({ name, driverOpts, labels, createdAt, mountpoint, tasks: usersOf(name, tasks()) });
+    const users = { tasks: usersOf(name, tasks()), owners: owners.map(ownerName) };
+    return Volume.fromPartial({ name, driverOpts, labels, createdAt, mountpoint, ...users });
   };
 
   /** Like `describe`. If the volume is damaged, returns its name and the error. */
@@ -209,11 +220,9 @@ export const openVolumes = (options: TaskVolumesOptions): Volumes => {
     },
     names,
     watch: changes.watch,
-    uses(all) {
-      const mounted = new Set(mountPoints(`${dir}/`));
-      const readable = all.filter((name) => !mounted.has(join(dir, name)));
-      return Object.fromEntries(readable.map((name) => [name, lastUse(join(dir, name))]));
-    },
+    uses: (all) => Object.fromEntries(readable(dir, all).map((name) => [name, lastUse(join(dir, name))])),
+    owners: (all) =>
+      readable(dir, all).flatMap((volume) => ownersOf(join(dir, volume)).map((owner) => ({ volume, ...owner }))),
     async list({ size }) {
       const found = await Promise.all(names().map(describeAnyway));
       const own = found.flatMap(({ driverOpts, mountpoint }) => (hasOptions(driverOpts) ? [] : mountpoint || []));

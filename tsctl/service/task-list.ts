@@ -94,16 +94,23 @@ export const printTaskTable = (cli: Cli, tasks: readonly Task[], nodes: readonly
   printList(cli, LAYOUT, rows, { trunc: true, filter: [] });
 };
 
+const namesOf = ([first, ...others]: readonly Task[]): string =>
+  others.length === 0 ? first!.name : `${first!.name} and ${others.length} more`;
+
 /** Prints why tasks have no node. A table on a terminal truncates that. */
 const printWaiting = (cli: Cli, tasks: readonly Task[]): void => {
   const waiting = orderTasks(tasks).filter(({ nodeId, desiredState, status }) => {
     const isWanted = desiredState <= TaskState.TASK_RUNNING;
     return nodeId === "" && isWanted && status !== undefined && status.error !== "";
   });
-  for (const [error, [first, ...others]] of Map.groupBy(waiting, ({ status }) => status!.error)) {
-    const more = others.length === 0 ? "" : ` and ${others.length} more`;
-    writeLine(cli.err, `${first!.name}${more}: ${error}`);
-  }
+  for (const [error, alike] of Map.groupBy(waiting, ({ status }) => status!.error))
+    writeLine(cli.err, `${namesOf(alike)}: ${error}`);
+};
+
+const printWarnings = (cli: Cli, tasks: readonly Task[]): void => {
+  const warned = tasks.filter(({ status }) => status?.warning && status.state <= TaskState.TASK_RUNNING);
+  for (const [warning, alike] of Map.groupBy(orderTasks(warned), ({ status }) => status!.warning))
+    writeLine(cli.err, `warning: ${namesOf(alike)}: ${warning}`);
 };
 
 /** Lists the tasks that match both `filters` and the filters of the user. */
@@ -117,4 +124,5 @@ export const printTasks = async (cli: Cli, filters: readonly Filter[], options: 
   const table = (options.format === undefined || options.format.startsWith("table")) && !options.quiet;
   printList(cli, LAYOUT, taskRows(tasks, nodes, cli.now(), { ...options, nested: table }), options);
   if (cli.out.isTTY && table && options.trunc) printWaiting(cli, tasks);
+  if (table) printWarnings(cli, tasks);
 };

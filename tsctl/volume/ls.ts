@@ -13,6 +13,7 @@ const LAYOUT = {
     Name: "VOLUME NAME",
     Node: "NODE",
     Tasks: "TASKS",
+    Owners: "OWNERS",
     Size: "SIZE",
     Links: "LINKS",
     Labels: "LABELS",
@@ -23,11 +24,12 @@ const LAYOUT = {
   key: "Name",
 };
 
-const toRow = ({ name, hostname, tasks, sizeBytes, labels, mountpoint }: Volume): Row => ({
+const toRow = ({ name, hostname, tasks, owners, sizeBytes, labels, mountpoint }: Volume): Row => ({
   Driver: "local",
   Name: name,
   Node: hostname,
   Tasks: tasks.join(","),
+  Owners: owners.join(","),
   Size: sizeBytes === undefined ? "N/A" : humanSize(sizeBytes),
   Links: tasks.length,
   Labels: Object.entries(labels)

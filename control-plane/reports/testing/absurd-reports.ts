@@ -6,7 +6,6 @@ import { CLUSTER_VERSION } from "#proto/versions.ts";
 
 /** A valid description. Every field is set, and every list has an item. */
 export const HONEST: NodeDescription = {
-  volumeOwners: [],
   hostname: "alpha",
   os: "linux",
   arch: "amd64",
@@ -31,6 +30,7 @@ export const HONEST: NodeDescription = {
   addresses: ["127.0.0.0/8", "192.0.2.1/32"],
   portErrors: ["port 80/tcp of this host is in use by nginx (pid 9)"],
   volumes: ["shop_db"],
+  volumeOwners: [{ volume: "shop_db", service: "shop_db", slot: 1 }],
   volumeUses: { shop_db: 1_800_000_000_000 },
   componentErrors: ["networking: EMFILE: too many open files"],
   diskWarning: { path: "/var/lib/tswarm", spacePercent: 93, inodePercent: 12, since: 1_800_000_000_000 },

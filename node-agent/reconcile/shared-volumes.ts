@@ -1,0 +1,27 @@
+// Keeps two tasks of a service from writing to one volume unnoticed.
+import { type Entry, isWanted } from "#node-agent/reconcile/entry.ts";
+import type { Runtime } from "#node-agent/runtime/runtime.ts";
+import { writtenVolumes } from "#specs/replica-volumes.ts";
+
+/**
+ * To be called before a task starts. Waits for a former task of its slot that is being stopped, such as one of a removed service
+ * with the same name. Returns a warning if another task of the service goes on writing to one of its volumes.
+ */
+export const waitForVolumes = async (
+  { task }: Entry,
+  entries: ReadonlyMap<string, Entry>,
+  runtime: Pick<Runtime, "wait">,
+): Promise<string | undefined> => {
+  const names = writtenVolumes(task.spec);
+  if (task.serviceId === "" || task.serviceTraits?.isJob || names.length === 0) return undefined;
+  let warning: string | undefined;
+  for (const other of entries.values()) {
+    if (other.container !== "running" || other.task.serviceName !== task.serviceName) continue;
+    const volume = writtenVolumes(other.task.spec).find((name) => names.includes(name));
+    if (volume === undefined) continue;
+    if (other.task.slot !== task.slot) warning ??= `shares volume ${volume} with ${other.task.name}`;
+    else if (isWanted(other)) warning ??= `started while the former task was using volume ${volume}`;
+    else await runtime.wait(other.task.id);
+  }
+  return warning;
+};

@@ -1,0 +1,28 @@
+// The owners of a volume: the replicas that have written to it, oldest first. They have the name of their service and not its
+// id, so a service that is created again finds its data.
+import type { Task, VolumeOwner } from "#proto/gen/types.ts";
+import { isReplica, writtenVolumes } from "#specs/replica-volumes.ts";
+
+export type Owner = Pick<VolumeOwner, "service" | "slot">;
+
+/** More replicas can share a volume, but are not recorded. Each costs a flush and a report to the managers. */
+const MAX_OWNERS = 16;
+
+export const ownerName = ({ service, slot }: Owner): string => `${service}.${slot}`;
+
+/** Adds the task's replica if it writes to the volume. Returns the same list if nothing changes. */
+export const withOwner = (owners: readonly Owner[], volume: string, task: Task): readonly Owner[] => {
+  const { serviceName: service, slot } = task;
+  if (!isReplica(task) || !writtenVolumes(task.spec).includes(volume)) return owners;
+  const ofService = owners.filter((owner) => owner.service === service);
+  if (ofService.some((owner) => owner.slot === slot)) return owners;
+  if (owners.length >= MAX_OWNERS && ofService.length > 0) return owners;
+  return [...owners.slice(0, MAX_OWNERS - 1), { service, slot }];
+};
+
+/** A warning if the volume has the data of another replica of the task's service. */
+export const ownerWarning = (owners: readonly Owner[], volume: string, task: Task): string | undefined => {
+  const first = owners.find(({ service }) => service === task.serviceName);
+  if (!isReplica(task) || first === undefined || first.slot === task.slot) return undefined;
+  return `shares volume ${volume} with ${ownerName(first)}`;
+};
