@@ -19,8 +19,14 @@ const unlessMissing = <T>(action: () => T): T | undefined => {
 
 /** At any time during the replacement, `readReplacedFile` returns either the old content or the new one. */
 export const replaceFile = (path: string, data: Uint8Array): void => {
-  writeFileSync(`${path}.part`, data, { mode: 0o600 });
-  renameSync(`${path}.part`, pending(path));
+  try {
+    writeFileSync(`${path}.part`, data, { mode: 0o600 });
+    renameSync(`${path}.part`, pending(path));
+  } catch (error) {
+    // It would take the last free space of a full disk.
+    rmSync(`${path}.part`, { force: true });
+    throw error;
+  }
   unlessMissing(() => unlinkSync(path));
   renameSync(pending(path), path);
 };

@@ -9,6 +9,7 @@ import { isEnded, type Observed, type Shutdown } from "#node-agent/task/step.ts"
 import type { Counters } from "#node-agent/usage/counters.ts";
 import type { HealthLog } from "#proto/gen/node.ts";
 import { HealthState, type Task, TaskState, TaskStatus } from "#proto/gen/types.ts";
+import { isOnlyCreated } from "#specs/standalone-container.ts";
 
 /** The status message of a task that waits for its clients to disconnect before it stops. */
 export const DRAINING = "draining";
@@ -84,20 +85,35 @@ export const endOf = ({ exit, status }: Entry): End => {
 };
 
 /** Of a container that has disappeared. A code of 0 would look like a success. Nobody knows when it ended. */
-export const UNKNOWN_EXIT: ExitStatus = { code: 255, at: 0, reason: "the container no longer exists" };
+export const UNKNOWN_EXIT: ExitStatus = {
+  code: 255,
+  at: 0,
+  reason: "the container no longer exists",
+  nodeRestarted: true,
+};
+
+/** A task that should have a container and has none is treated as after a power loss, so its restart policy applies. */
+export const noteLostContainer = (entry: Entry): void => {
+  const { task, status, container } = entry;
+  const isExpected = status.state >= TaskState.TASK_READY && !isEnded(status.state);
+  if (container !== "none" || !isExpected || isOnlyCreated(task) || isOutdated(entry)) return;
+  entry.container = "exited";
+  entry.exit = UNKNOWN_EXIT;
+  entry.holdsResources = true;
+};
 
 /** Returns the entry of a task whose container has not been found yet. */
 export const newEntry = (task: Task, clock: Clock): Entry => {
   const status = task.status ?? ASSIGNED;
   const ended = new AbortController();
   if (isEnded(status.state)) ended.abort();
-  return {
+  const entry: Entry = {
     task,
     status,
     recorded: true,
     assigned: true,
     container: "none",
-    exit: status.state === TaskState.TASK_RUNNING ? UNKNOWN_EXIT : undefined,
+    exit: undefined,
     holdsResources: false,
     netns: undefined,
     pauses: 0,
@@ -111,6 +127,8 @@ export const newEntry = (task: Task, clock: Clock): Entry => {
     ended,
     changes: createChanges(clock),
   };
+  noteLostContainer(entry);
+  return entry;
 };
 
 /** The names of standalone containers are unique on their node. */

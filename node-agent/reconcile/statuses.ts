@@ -14,7 +14,7 @@ import {
   type Health,
   HealthState,
   type Task,
-  type TaskState,
+  TaskState,
   type TaskStatus,
 } from "#proto/gen/types.ts";
 
@@ -98,7 +98,8 @@ export const createStatuses = (options: StatusesOptions): Statuses => {
   const record = (entry: Entry): void => {
     entry.recorded = false;
     try {
-      save(tasksDir, { ...entry.task, status: entry.status });
+      const desiredState = entry.assigned ? entry.task.desiredState : TaskState.TASK_SHUTDOWN;
+      save(tasksDir, { ...entry.task, desiredState, status: entry.status });
     } catch (cause) {
       onFailure(cause);
       const { message } = TswarmError.from(cause);

@@ -68,10 +68,7 @@ export const checkRecordsWritable = (tasksDir: string, save = saveTask): void =>
   }
 };
 
-/**
- * Returns the recorded tasks, and the ids of directories with an incomplete record. Nothing of such a task is running.
- * Either the agent crashed during the first write, before it did anything else for the task, or the host lost power.
- */
+/** Returns the recorded tasks, and the ids of directories whose record is missing or damaged. */
 export const loadTasks = (tasksDir: string): { readonly tasks: Task[]; readonly incomplete: string[] } => {
   mkdirSync(tasksDir, { recursive: true, mode: 0o700 });
   const tasks: Task[] = [];
@@ -88,11 +85,8 @@ const readTask = (path: string): Task | undefined => {
   try {
     const bytes = readLastRecord(path);
     return bytes && Task.decode(bytes);
-  } catch (error) {
-    const { code } = error as NodeJS.ErrnoException;
-    // An error without an errno means that the bytes are not a valid task.
-    if (code === undefined || code === "ENOENT" || code === "ENOTDIR") return undefined;
-    throw error;
+  } catch {
+    return undefined;
   }
 };
 

@@ -141,7 +141,7 @@ export const createTaskLoop = (options: TaskLoopOptions) => {
       logger.warn("task failed", { task: entry.task.id, name: entry.task.name, action: todo.action, error });
       // Only errors about the executable have an exit code. A missing file may also be a mount or a library.
       const exitCode = /executable/.test(error) ? startFailureCode(error) : undefined;
-      if (exitCode !== undefined) entry.status = { ...entry.status, exitCode };
+      entry.status = { ...entry.status, pid: 0, exitCode: exitCode ?? entry.status.exitCode };
       statuses.set(entry, todo.failed, todo.message, error);
       return;
     }

@@ -320,7 +320,7 @@ describe("task runner", () => {
     runner.assign(view(known("ran", TASK_RUNNING), known("done", TASK_COMPLETE), known("lost", TASK_ORPHANED)));
     await settle();
     expect(host.runtime.calls.filter((c) => c.startsWith("create"))).to.deep.equal([]);
-    expect(states("ran")).to.deep.equal([TASK_FAILED]);
+    expect(states("ran")).to.deep.equal([TASK_RUNNING, TASK_FAILED]);
   });
 
   it("removes directories with an incomplete record, and containers without a task", async () => {

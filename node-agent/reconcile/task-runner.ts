@@ -18,7 +18,7 @@ import type { LogForwarder } from "#node-agent/logs/forward-log.ts";
 import { withPresentAddresses } from "#node-agent/networking/lan-addresses.ts";
 import type { Networking } from "#node-agent/networking/networking.ts";
 import { createActions } from "#node-agent/reconcile/actions.ts";
-import { adoptTasks } from "#node-agent/reconcile/adoption.ts";
+import { type Adoption, adoptTasks } from "#node-agent/reconcile/adoption.ts";
 import { createAttachments } from "#node-agent/reconcile/attachments.ts";
 import { createClients } from "#node-agent/reconcile/clients.ts";
 import { type ContainerRequests, createContainerRequests } from "#node-agent/reconcile/container-requests.ts";
@@ -68,8 +68,8 @@ export type RunnerTask = {
 
 const isAccepted = ({ assigned, status }: Entry): boolean => assigned && status.state > TaskState.TASK_ASSIGNED;
 
-export type TaskRunner = {
-  /** Sets the tasks of this node. Stops and removes all others. */
+export type TaskRunner = Pick<Adoption, "withRecords" | "recover"> & {
+  /** Sets the tasks of this node. Stops and removes all others, unless the view is a saved one. */
   assign(view: AssignedView): void;
   /** Reports the addresses that a task has from the LAN, and problems with them. Updates its /etc/hosts. */
   addressesChanged(taskId: string): void;
@@ -163,11 +163,25 @@ const catchUpRestarts = (entry: Entry): boolean => {
   return true;
 };
 
-/** For an agent that has no saved view, and must stop its containers. */
-const viewOf = (entries: readonly Entry[]): AssignedView => ({
-  ...emptyView,
-  tasks: new Map(entries.map(({ task }) => [task.id, task])),
-});
+/** Whether the managers have not told the task to stop. */
+const shouldRun = ({ assigned, task }: Entry): boolean => assigned && task.desiredState <= TaskState.TASK_RUNNING;
+
+/** Returns a function that gives an entry what a view says about its task. */
+const followView =
+  ({ networking, report }: TaskRunnerOptions, statuses: Statuses, update: (entry: Entry, task: Task) => void) =>
+  (entry: Entry, view: AssignedView): void => {
+    const task = view.tasks.get(entry.task.id);
+    if (task === undefined && view.isSaved) return;
+    const wasToRun = shouldRun(entry);
+    const isBack = task !== undefined && !entry.assigned;
+    entry.assigned = task !== undefined;
+    if (task) update(entry, withPresentAddresses(task, networking.lanAddresses(task.id)));
+    // Otherwise the next agent could restart the task by an older view.
+    if (wasToRun && !shouldRun(entry) && !isEnded(entry.status.state)) statuses.tryToRecord(entry);
+    // The states that a task has while it is not assigned are not reported.
+    if (catchUpRestarts(entry) || isBack) report(statuses.updateOf(entry));
+    entry.changes.notify();
+  };
 
 /** The parts of the runner that only read. */
 const readersOf = (entries: ReadonlyMap<string, Entry>, tasksDir: string, { updateOf }: Statuses) =>
@@ -184,12 +198,13 @@ const readersOf = (entries: ReadonlyMap<string, Entry>, tasksDir: string, { upda
     holders: () => [...entries.values()].filter((e) => e.holdsResources).map((e) => e.task),
   }) satisfies Partial<TaskRunner>;
 
-/** Adopts the tasks of an earlier agent process. Their loops start with the first call of `assign`. */
+/** Adopts the tasks of an earlier agent process. Their loops start with a call of `assign`. */
 export const startTaskRunner = async (given: TaskRunnerOptions): Promise<TaskRunner> => {
   const options = { rootfs: realRootfs, sockets: containerSockets, save: saveTask, ...given };
   const { tasksDir, runtime, networking, clock } = options;
   const entries = new Map<string, Entry>();
   let view: AssignedView = emptyView;
+  let isShuttingDown = false;
   let whenIdle = (): void => {};
 
   const limiter = createFairLimiter(MAX_CONCURRENT_STARTS, clock);
@@ -233,34 +248,28 @@ export const startTaskRunner = async (given: TaskRunnerOptions): Promise<TaskRun
   });
   const requests = createContainerRequests({ runtime, attachments, preparation, statuses, entries });
   const update = createRunningChanges({ ...options, statuses, files: () => view.files });
+  const follow = followView(options, statuses, update);
   const run = createTaskLoop({ ...options, statuses, actions, attachments, view: () => view });
 
-  const adopted = await adoptTasks(options);
-  for (const entry of adopted) {
+  const onAdopted = (entry: Entry): void => {
     entries.set(entry.task.id, entry);
     if (entry.container === "running") actions.watch(entry);
     // A container that has ended meanwhile may have output that was not forwarded yet.
     if (!isEnded(entry.status.state) && ["running", "exited"].includes(entry.container)) forwardLog(entry);
-  }
+    if (isShuttingDown) entry.shutdown = "waiting";
+  };
+  const adoption = await adoptTasks({ ...options, onAdopted });
 
-  let started = false;
-  let isShuttingDown = false;
   const assign = (next: AssignedView): void => {
     view = next;
-    for (const entry of entries.values()) {
-      const task = view.tasks.get(entry.task.id);
-      const isBack = task !== undefined && !entry.assigned;
-      entry.assigned = task !== undefined;
-      if (task) update(entry, withPresentAddresses(task, networking.lanAddresses(task.id)));
-      // The saved view may lack the task after a power loss. The states that it had meanwhile were not reported.
-      if (catchUpRestarts(entry) || isBack) options.report(statuses.updateOf(entry));
-      entry.changes.notify();
-    }
-    if (!started) for (const entry of adopted) void run(entry);
-    started = true;
+    adoption.recover(view);
+    const resumed = adoption.resume(view);
+    for (const entry of entries.values()) follow(entry, view);
+    for (const entry of resumed) void run(entry);
     for (const [id, task] of view.tasks) {
       // The control plane knows that the task has ended, and this node has already removed its record.
       if (entries.has(id) || isEnded(task.status?.state ?? TaskState.TASK_NEW)) continue;
+      if (adoption.isUnrecorded(id)) continue;
       const entry = newEntry(task, clock);
       if (isShuttingDown) entry.shutdown = "waiting";
       entries.set(id, entry);
@@ -270,6 +279,8 @@ export const startTaskRunner = async (given: TaskRunnerOptions): Promise<TaskRun
 
   return {
     assign,
+    withRecords: adoption.withRecords,
+    recover: adoption.recover,
     requests,
     interruptedConnections: clients.interrupted,
     addressesChanged(taskId) {
@@ -285,11 +296,13 @@ export const startTaskRunner = async (given: TaskRunnerOptions): Promise<TaskRun
     async removeAll() {
       assign(emptyView);
       if (entries.size > 0) await new Promise<void>((resolve) => (whenIdle = resolve));
+      await adoption.removed();
     },
     shutDown() {
       isShuttingDown = true;
-      if (!started) assign(viewOf(adopted));
-      return stopContainers(entries);
+      const stopped = stopContainers(entries);
+      for (const entry of adoption.resume()) void run(entry);
+      return stopped;
     },
     close() {
       statuses.close();

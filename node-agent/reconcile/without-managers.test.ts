@@ -101,7 +101,7 @@ describe("a node on its own", () => {
       const writer = taskOf("writer", { container: { image: "app:1", mounts } });
       const saved = { ...emptyView, ...view(job, writer, taskOf("web")) };
       const { runner } = await host.agent();
-      const views = followViews({ current: () => saved, apply: () => saved, forget() {} }, runner.assign);
+      const views = followViews({ current: () => saved, apply: () => saved, correct() {}, forget() {} }, runner.assign);
       views.resume(true);
       await pass(60_000);
       expect(calls("create", "start")).to.deep.equal(["create web", "start web"]);

@@ -16,6 +16,7 @@ describe("node views", () => {
     const kept = {
       current: () => view,
       apply: (message: Assignments) => (view = applyAssignments(view === unknownView ? emptyView : view, message)),
+      correct: (corrected: View) => void (view = corrected),
       forget: () => void (view = emptyView),
     };
     const follower = followViews(kept, ({ tasks }, applied) => {

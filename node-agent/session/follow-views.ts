@@ -14,17 +14,28 @@ export type ViewFollower = {
   resume(isMember: boolean): void;
 };
 
-/** @param act applies a view, and calls `applied` then */
+/**
+ * @param act applies a view, and calls `applied` then
+ * @param withRecords corrects the saved view by the records of the tasks. Returns undefined if it must not be used
+ */
 export const followViews = (
-  kept: Pick<ViewStore, "current" | "apply" | "forget">,
+  kept: Pick<ViewStore, "current" | "apply" | "correct" | "forget">,
   act: (view: View, applied: () => void) => void,
+  withRecords: (saved: View) => View | undefined = (saved) => saved,
 ): ViewFollower => {
   let isResumed = false;
   const resume = (isMember: boolean): void => {
     if (isResumed) return;
     isResumed = true;
-    if (!isMember) kept.forget();
-    if (kept.current() !== unknownView) act({ ...kept.current(), isSaved: true }, () => {});
+    if (!isMember) {
+      kept.forget();
+      act(kept.current(), () => {});
+      return;
+    }
+    const view = kept.current() === unknownView ? undefined : withRecords(kept.current());
+    if (view === undefined) return;
+    kept.correct(view);
+    act({ ...view, isSaved: true }, () => {});
   };
   return {
     resume,

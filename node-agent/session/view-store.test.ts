@@ -62,28 +62,19 @@ describe("kept view", () => {
     expect([kept.current().endpoints.size, loadView(path).endpoints.size]).to.deep.equal([0, 1]);
   });
 
-  it("saves a change of the set of tasks immediately, and other changes later in one write", () => {
+  it("saves a new network immediately, and tasks and other changes later in one write", () => {
     const kept = openViewStore(path, clock);
-    kept.apply(message(0, { kind: Assignments_Kind.COMPLETE, put: [task("a"), task("b")] }));
-    expect([...loadView(path).tasks.keys()]).to.deep.equal(["a", "b"]);
+    const network = { key: "network/n", item: { $case: "network", value: { id: "n" } } } as const;
+    kept.apply(message(0, { kind: Assignments_Kind.COMPLETE, put: [network, task("a")] }));
     kept.apply(message(1, { put: [endpoint("x")] }));
-    kept.apply(message(2, { put: [endpoint("y")] }));
+    kept.apply(message(2, { put: [task("b")], remove: ["task/a"] }));
+    expect([...loadView(path).items.keys()]).to.deep.equal(["network/n", "task/a"]);
     expect(timers).to.have.length(1);
-    expect(loadView(path).endpoints.size).to.equal(0);
     timers[0]!();
-    expect(loadView(path).endpoints.size).to.equal(2);
-    kept.apply(message(3, { put: [task("c")], remove: ["task/a"] }));
-    expect([...loadView(path).tasks.keys()]).to.deep.equal(["b", "c"]);
-    kept.apply(message(4, { put: [endpoint("z")] }));
+    expect([...loadView(path).tasks.keys()]).to.deep.equal(["b"]);
+    kept.apply(message(3, { put: [endpoint("z")] }));
     kept.flush();
     expect(openViewStore(path, clock).current()).to.deep.equal(kept.current());
-  });
-
-  it("saves another run of a container immediately, because a new agent would stop the one that it does not know", () => {
-    const kept = openViewStore(path, clock);
-    kept.apply(message(0, { kind: Assignments_Kind.COMPLETE, put: [task("a")] }));
-    kept.apply(message(1, { put: [{ key: "task/a", item: { $case: "task", value: { id: "a", run: 1 } } }] }));
-    expect(loadView(path).tasks.get("a")!.run).to.equal(1);
   });
 
   it("retries a failed write, and applies further changes meanwhile", () => {
@@ -93,27 +84,20 @@ describe("kept view", () => {
     // A folder with the name of the temporary file makes the write fail.
     mkdirSync(`${path}.new`);
     timers[0]!();
+    expect(readdirSync(dir)).to.deep.equal(["view.bin.new"]);
     kept.apply(message(2, { put: [endpoint("y")] }));
     rmdirSync(`${path}.new`);
     timers.at(-1)!();
     expect(loadView(path).endpoints.size).to.equal(2);
   });
 
-  it("accepts new tasks that it can't save, and saves them later", () => {
-    const kept = openViewStore(path, clock);
-    mkdirSync(`${path}.new`);
-    kept.apply(message(0, { kind: Assignments_Kind.COMPLETE, put: [task("a")] }));
-    expect([...kept.current().tasks.keys()]).to.deep.equal(["a"]);
-    rmdirSync(`${path}.new`);
-    timers[0]!();
-    expect([...loadView(path).tasks.keys()]).to.deep.equal(["a"]);
-  });
-
   it("is distinguished from an empty one when its file is damaged or missing", () => {
     expect(openViewStore(path, clock).current()).to.equal(unknownView);
-    openViewStore(path, clock).apply(message(0, { kind: Assignments_Kind.COMPLETE, put: [task("a"), task("b")] }));
+    const kept = openViewStore(path, clock);
+    kept.apply(message(0, { kind: Assignments_Kind.COMPLETE, put: [task("a"), task("b")] }));
+    kept.flush();
     const bytes = readFileSync(path);
-    for (const damaged of [bytes.subarray(0, -1), bytes.map((byte) => byte ^ 1), Buffer.alloc(0)]) {
+    for (const damaged of [bytes.subarray(0, -1), bytes.map((byte) => byte ^ 1), Buffer.alloc(0), Buffer.alloc(4)]) {
       writeFileSync(path, damaged);
       expect(openViewStore(path, clock).current()).to.equal(unknownView);
     }

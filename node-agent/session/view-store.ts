@@ -1,7 +1,6 @@
-// The node view in memory and on disk. When the set of tasks changes, or a container gets another run, the view is saved
-// before the agent acts on it. So a restarted agent neither stops a task that it has just started nor runs one that was
-// just removed. Other changes are saved with a short delay. They may get lost, because the next session begins with a
-// complete view. If the disk is full, the agent continues with the view in memory and saves it later.
+// The node view in memory and on disk. Changes are saved with a short delay, and may get lost: a restarted agent takes its
+// tasks from their records, and the next session begins with a complete view. Only a new network is saved before the agent
+// acts on it, because the records don't describe networks. If the disk is full, the view is saved later.
 import type { Clock } from "#base/clock.ts";
 import { removeReplacedFile } from "#base/node/replaced-file.ts";
 import { applyAssignments, emptyView, loadView, saveView, type View } from "#node-agent/session/view.ts";
@@ -16,6 +15,8 @@ export type ViewStore = {
   readonly current: () => View;
   /** Applies a message and returns the new view. Throws like `applyAssignments`. */
   apply(message: Assignments): View;
+  /** Replaces the loaded view in memory, until the first message. */
+  correct(corrected: View): void;
   /** Saves changes that were delayed. */
   flush(): void;
   /**
@@ -27,12 +28,14 @@ export type ViewStore = {
   forget(): void;
 };
 
-const sameRuns = (a: View, b: View): boolean =>
-  a.tasks.size === b.tasks.size && [...a.tasks].every(([id, { run }]) => b.tasks.get(id)?.run === run);
+const hasNewNetwork = ({ networks }: View, known: View["networks"]): boolean =>
+  networks !== known && networks.keys().some((id) => !known.has(id));
 
 /** Loads the view from `path`. It is `unknownView` if the file is missing or damaged. */
 export const openViewStore = (path: string, clock: Clock): ViewStore => {
   let view = loadView(path);
+  /** Those of the last attempt to save. */
+  let savedNetworks = view.networks;
   let cancel: (() => void) | undefined;
   let isFrozen = false;
   const dropTimer = () => {
@@ -41,6 +44,7 @@ export const openViewStore = (path: string, clock: Clock): ViewStore => {
   };
   const save = () => {
     dropTimer();
+    savedNetworks = view.networks;
     if (!isFrozen) saveView(path, view);
   };
   const trySave = () => {
@@ -56,11 +60,13 @@ export const openViewStore = (path: string, clock: Clock): ViewStore => {
   return {
     current: () => view,
     apply(message) {
-      const previous = view;
-      view = applyAssignments(previous, message);
-      if (!sameRuns(previous, view)) trySave();
+      view = applyAssignments(view, message);
+      if (hasNewNetwork(view, savedNetworks)) trySave();
       else saveLater(SAVE_VIEW_MS);
       return view;
+    },
+    correct(corrected) {
+      view = corrected;
     },
     flush() {
       if (cancel) save();
@@ -73,6 +79,7 @@ export const openViewStore = (path: string, clock: Clock): ViewStore => {
       dropTimer();
       removeReplacedFile(path);
       view = emptyView;
+      savedNetworks = view.networks;
     },
   };
 };

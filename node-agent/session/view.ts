@@ -209,11 +209,11 @@ const messageIn = (file: Buffer): Buffer | undefined => {
 
 /** Returns the saved view. */
 export const loadView = (path: string): View => {
-  const bytes = readReplacedFile(path);
-  if (bytes === undefined) return unknownView;
-  const message = messageIn(bytes);
-  if (message === undefined) return unknownView;
   try {
+    const bytes = readReplacedFile(path);
+    const message = bytes && messageIn(bytes);
+    // The checksum of no bytes is 0, so four zeros would pass for an empty view.
+    if (message === undefined || message.length === 0) return unknownView;
     return applyAssignments(emptyView, Assignments.decode(message));
   } catch {
     return unknownView;

@@ -10,6 +10,7 @@ import type { ResolvedImage } from "#node-agent/images/store.ts";
 import type { Networking } from "#node-agent/networking/networking.ts";
 import { startTaskRunner, type TaskRunner } from "#node-agent/reconcile/task-runner.ts";
 import type { ContainerState, ExitStatus, Runtime } from "#node-agent/runtime/runtime.ts";
+import { followViews } from "#node-agent/session/follow-views.ts";
 import { createManagerContact } from "#node-agent/session/manager-contact.ts";
 import { type Session, startSession } from "#node-agent/session/session.ts";
 import type { View } from "#node-agent/session/view.ts";
@@ -218,6 +219,7 @@ export class SimHost {
     });
     instance.runner = runner;
     const setView = (view: View, applied = () => {}): void => {
+      runner.recover(view);
       networking.update(view, applied);
       runner.assign(view);
       this.#watch.viewApplied(this, view);
@@ -259,7 +261,7 @@ export class SimHost {
         void this.#leave(instance);
       },
     });
-    setView(instance.kept.current());
+    followViews(instance.kept, setView, runner.withRecords).resume(true);
   }
 
   /** Same as `removeTasks` of node-agent/main.ts followed by `tsctl cluster leave`. The host joins again later. */
