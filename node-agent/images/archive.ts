@@ -16,14 +16,17 @@ import {
   parseJsonObject,
 } from "./image-config.ts";
 import { layerType } from "./layer-type.ts";
+import { ANY_ARCHITECTURE, bestFirst, canRun, platformIn } from "./platform.ts";
 import { assignableName, isDigest } from "./reference.ts";
 import type { SpooledArchive, SpooledFile } from "./spool.ts";
+
+type ArchivedIndex = { readonly digest: string; readonly bytes: Uint8Array };
 
 export type ArchivedImage = {
   /** The digest of the manifest. */
   readonly digest: string;
-  /** The index that lists the image among those for other platforms. */
-  readonly index?: { readonly digest: string; readonly bytes: Uint8Array };
+  /** The index that lists the image among those for other platforms, and then the indexes that list that one. */
+  readonly indexes?: readonly ArchivedIndex[];
   readonly manifest: Uint8Array;
   readonly configDigest: string;
   readonly configBytes: Uint8Array;
@@ -38,8 +41,7 @@ type Files = Pick<SpooledArchive, "get"> & {
   read(file: SpooledFile, where: string): Promise<Uint8Array>;
 };
 
-/** Whether a media type is that of an index (OCI) or manifest list (Docker). */
-const isIndexType = (mediaType: string): boolean => /index|manifest\.list/.test(mediaType);
+const MAX_INDEX_DEPTH = 32;
 
 const REMEDY = "Save the image again as a docker archive or an OCI layout";
 const MAX_JSON_BYTES = 8 << 20;
@@ -112,25 +114,31 @@ const readLayout = async (archive: Files, file: SpooledFile, architecture: strin
     index: Uint8Array,
     where: string,
     inherited: readonly string[],
-    parent?: ArchivedImage["index"],
+    indexes: readonly ArchivedIndex[] = [],
   ): Promise<void> => {
-    for (const item of asArray(parseJsonObject(index, where).manifests).map(asObject)) {
+    const entries = asArray(parseJsonObject(index, where).manifests)
+      .map(asObject)
+      .map((item) => ({ item, platform: platformIn(item.platform) }));
+    // index.json lists several images. A nested index lists the platforms of one, of which the best is taken.
+    const isNested = indexes.length > 0;
+    const fitting = isNested
+      ? bestFirst(entries, platformIn({ architecture }))
+      : entries.filter(({ platform }) => platform.os === "linux" && ["", architecture].includes(platform.architecture));
+    const before = images.length;
+    for (const { item, platform } of fitting) {
+      if (isNested && images.length > before) return;
       const names = [...inherited, ...annotatedNames(asObject(item.annotations))];
-      const platform = asObject(item.platform);
-      if (platform.architecture !== undefined && platform.architecture !== architecture) continue;
-      if (platform.os !== undefined && platform.os !== "linux") continue;
       const digest = asString(item.digest);
       // Archives only have the blobs of the platforms that were pulled.
-      if (parent !== undefined && archive.get(blobName(digest)) === undefined) continue;
+      if (isNested && archive.get(blobName(digest)) === undefined) continue;
       const blob = requireBlob(archive, digest);
       const bytes = await archive.read(blob, digest);
-      // A nested index lists the platforms of one image. Don't follow deeper nesting, which has no meaning and may be
-      // endless.
-      if (parent === undefined && isIndexType(asString(item.mediaType)))
-        await visit(bytes, digest, names, { digest, bytes });
+      if (indexes.length < MAX_INDEX_DEPTH && Array.isArray(parseJsonObject(bytes, digest).manifests))
+        await visit(bytes, digest, names, [{ digest, bytes }, ...indexes]);
       else {
-        const image = await readManifest(archive, digest, bytes, names, architecture);
-        images.push(parent === undefined ? image : { ...image, index: parent });
+        // Cross-builds often leave the builder's architecture in the configuration.
+        const required = isNested && platform.architecture !== "" ? ANY_ARCHITECTURE : architecture;
+        images.push({ ...(await readManifest(archive, digest, bytes, names, required)), indexes });
       }
     }
   };
@@ -192,7 +200,7 @@ const requireBlob = (archive: Files, digest: string): SpooledFile => {
 const readConfig = (bytes: Uint8Array, where: string, architecture: string): ImageConfigFile => {
   checkImageConfig(bytes, where);
   const config = parseImageConfig(bytes, where);
-  if (config.architecture === "" || config.architecture === architecture) return config;
+  if (canRun(architecture, platformIn({ architecture: config.architecture }))) return config;
   const reason = `the image is for ${config.architecture}, not for ${architecture}`;
   throw fieldError("unsupported", "architecture", reason, `Load the image's ${architecture} variant`);
 };

@@ -294,7 +294,9 @@ const describeImage = (index: ImageIndex, image: IndexedImage): NodeImage =>
 
 /** Selects the wanted image, which gets the wanted names. */
 const only = (images: readonly ArchivedImage[], { digest, names }: WantedImage): readonly ArchivedImage[] => {
-  const found = images.find((image) => ["", image.digest, image.index?.digest].includes(digest));
+  const found = images.find(
+    (image) => ["", image.digest].includes(digest) || image.indexes?.some((index) => index.digest === digest),
+  );
   if (found !== undefined) return [{ ...found, names }];
   throw fieldError("invalid", "image", `the data has no image with the digest ${digest}`, "Try again");
 };
@@ -317,7 +319,7 @@ const addImages = async (
   for (const image of images) {
     writeBlob(image.digest, image.manifest);
     writeBlob(image.configDigest, image.configBytes);
-    if (image.index !== undefined) writeBlob(image.index.digest, image.index.bytes);
+    for (const { digest, bytes } of image.indexes ?? []) writeBlob(digest, bytes);
     for (const { path, digest } of image.layers)
       if (!existsSync(blobPath(paths, digest))) renameSync(path, blobPath(paths, digest));
   }
@@ -334,7 +336,7 @@ const addImages = async (
   let link = Math.max(0, ...readdirSync(paths.links).map(Number));
   const newLayers = new Map([...fresh].map(([diffId, { sizeBytes }]) => [diffId, { link: ++link, sizeBytes }]));
   let next = index();
-  for (const { digest, names, index: list, configDigest, config, layers } of images) {
+  for (const { digest, names, indexes = [], configDigest, config, layers } of images) {
     const entry = {
       digest,
       names,
@@ -342,7 +344,7 @@ const addImages = async (
       layers: keysOf(layers),
       createdAt: config.createdAt,
       blobs: layers.map((layer) => layer.digest),
-      indexes: list === undefined ? [] : [list.digest],
+      indexes: indexes.map((list) => list.digest),
       pulled: isPulled ? names : [],
     };
     next = withImage(next, entry, newLayers);
