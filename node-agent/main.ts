@@ -226,11 +226,17 @@ const distributeViews = (
   tasks: TaskRunner,
   containers: ContainerFeed,
 ): ReturnType<typeof followViews> =>
-  followViews(kept, (view, applied) => {
-    networking.update(view, applied);
-    tasks.assign(view);
-    containers.viewChanged();
-  });
+  followViews(
+    kept,
+    (view, applied) => {
+      // Networking would disconnect a container that was not adopted yet.
+      tasks.recover(view);
+      networking.update(view, applied);
+      tasks.assign(view);
+      containers.viewChanged();
+    },
+    tasks.withRecords,
+  );
 
 /** Returns the handler of the leader's requests for streams. */
 const serveStreams =
