@@ -39,6 +39,7 @@ import { refusePrivileged } from "./privileged.ts";
 import { resolveNetwork, resolveService } from "./references.ts";
 import { begin, formerSpec, specToRestore, statusAfter } from "./rollback.ts";
 import { type PinnedSpec, pinImages } from "./service-images.ts";
+import { volumeWarnings } from "./volume-warnings.ts";
 
 const DEFAULT_NETWORK = "bridge";
 
@@ -268,6 +269,7 @@ export const serviceWarnings = (tx: ReadTx, { spec, ports }: Service, answers?: 
   return [
     ...imageWarnings(tx, spec!.task!.container!, answers),
     ...startFirstWarnings(tx, spec),
+    ...volumeWarnings(tx, spec!),
     ...addressWarnings(tx, ports),
     ...listening.map(({ text }) => `${text}, so that node accepts no connections for the service`),
   ];

@@ -79,7 +79,8 @@ const allowedNodes = (tx: Tx, task: Task, nodes: readonly Candidate[]): Allowed 
   const chosen = task.moveTo === "" ? undefined : nodes.find(({ node }) => node.id === task.moveTo);
   if (chosen !== undefined && task.spec && refusalOf(chosen, requirementsOfTask(tx, task, task.spec)) === undefined)
     return { nodes: [chosen], because: "" };
-  const data = hasVolumes(task) ? nodesWithData(tx, task, nodes) : undefined;
+  const wanted = hasVolumes(task) ? requirementsOfTask(tx, task, task.spec!) : undefined;
+  const data = wanted && nodesWithData(tx, task, nodes, (node) => refusalOf(node, wanted) === undefined);
   if (data === undefined) return { nodes, because: "" };
   const hosts = data.nodes.map(({ node }) => node.description?.hostname || node.id).join(", ");
   return { nodes: data.nodes, because: `the data of volume ${data.names.join(", ")} is on ${hosts}: ` };
