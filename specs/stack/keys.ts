@@ -53,7 +53,7 @@ export const MOUNT = keys(
   ["type", "source", "target", "read_only", "bind", "image", "tmpfs", "volume"],
   { ignored: ["consistency"] },
 );
-export const BIND = keys("bind", ["propagation", "create_host_path"], { ignored: ["recursive", "selinux"] });
+export const BIND = keys("bind", ["propagation", "recursive", "create_host_path"], { ignored: ["selinux"] });
 export const MOUNTED_VOLUME = keys("volume", ["nocopy", "subpath", "labels"]);
 export const MOUNTED_IMAGE = keys("image", ["subpath"]);
 export const TMPFS = keys("tmpfs of volumes", ["size", "mode"]);

@@ -1,6 +1,7 @@
 // Reads `volumes:` and `tmpfs:` of a service, in the short and the long syntax of Compose.
 
 import { Mount } from "#proto/gen/types.ts";
+import { RECURSIVE_MODES, recursiveMode } from "#specs/bind-mounts.ts";
 import {
   areTmpfsOptions,
   MOUNT_TYPES,
@@ -55,6 +56,7 @@ const longMount = (value: Value): Mount => {
     noCopy: flag(volume.nocopy),
     subpath: text(type === "image" ? image.subpath : volume.subpath),
     propagation: nameIn(PROPAGATIONS, bind.propagation),
+    recursive: recursiveMode(nameIn(RECURSIVE_MODES, bind.recursive)),
     createSource: flag(bind.create_host_path),
     labels: pairs(volume.labels),
   });
