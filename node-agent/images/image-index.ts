@@ -2,7 +2,7 @@
 // replaced atomically, and when the store is opened, files that it does not refer to are removed.
 import { readFileSync } from "node:fs";
 import { TswarmError } from "#base/errors.ts";
-import { writeFileDurably } from "#base/node/files.ts";
+import { repairFromCopy, writeWithCopy } from "#base/node/copied-file.ts";
 
 /** A place in a registry: REPOSITORY@DIGEST. */
 export type ImageSource = string;
@@ -44,15 +44,19 @@ export type ImageIndex = {
 
 export const emptyIndex: ImageIndex = { version: 1, images: [], layers: {} };
 
-/** Reads the index. Returns undefined if it is missing or damaged. Throws `unsupported` for an unknown version. */
+const requireVersion = (text: string): void => {
+  if (typeof JSON.parse(text).version !== "number") throw new TypeError("it has no version");
+};
+
+/** Reads the index. Returns undefined if it and its copy are missing or damaged. Throws `unsupported` for an unknown version. */
 export const readIndex = (path: string): ImageIndex | undefined => {
   let index: ImageIndex;
   try {
+    repairFromCopy(path, requireVersion, "Load or pull the images again.");
     index = JSON.parse(readFileSync(path, "utf8")) as ImageIndex;
   } catch {
     return undefined;
   }
-  if (typeof index?.version !== "number") return undefined;
   if (index.version !== 1) {
     throw new TswarmError(
       "unsupported",
@@ -66,7 +70,7 @@ export const readIndex = (path: string): ImageIndex | undefined => {
 
 /** Replaces the index. When this returns, the new one is on disk. */
 export const writeIndex = (path: string, index: ImageIndex): void =>
-  writeFileDurably(path, `${JSON.stringify(index, null, 1)}\n`);
+  writeWithCopy(path, `${JSON.stringify(index, null, 1)}\n`);
 
 /** Adds an image to the index. Its names are removed from other images. `newLayers` has those that the index lacks. */
 export const withImage = (

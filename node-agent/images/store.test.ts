@@ -671,6 +671,8 @@ describe("image store", () => {
       await load(archive);
       const used = join(mounted("a:1"), "a");
       lose(join(dir, "index.json"));
+      expect((await open()).list(), "from the copy").to.have.length(1);
+      for (const name of ["index.json", "index.json.copy"]) lose(join(dir, name));
       store = await open();
       expect(store.list()).to.deep.equal([]);
       expect(existsSync(join(dir, "index.json.damaged"))).to.equal(what === "damaged");
