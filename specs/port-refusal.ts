@@ -1,9 +1,14 @@
 import type { TswarmError } from "#base/errors.ts";
 import type { Task } from "#proto/gen/types.ts";
+import { containerId } from "#specs/container-id.ts";
 
 /** Describes a start that was refused because of a port, in the words that Docker's clients look for. Undefined for other errors. */
-export const portRefusal = ({ requestedPorts }: Task, { issues: [issue] }: TswarmError): string | undefined => {
+export const portRefusal = (
+  { id, name, requestedPorts }: Task,
+  { issues: [issue] }: TswarmError,
+): string | undefined => {
   const port = requestedPorts.find((_, i) => issue?.field.startsWith(`ports[${i}]`));
   if (issue === undefined || port === undefined) return undefined;
-  return `Bind for ${port.hostIp || "0.0.0.0"}:${port.published} failed: port is already allocated: ${issue.reason}`;
+  const words = `driver failed programming external connectivity on endpoint ${name} (${containerId(id)})`;
+  return `${words}: Bind for ${port.hostIp || "0.0.0.0"}:${port.published} failed: port is already allocated: ${issue.reason}`;
 };

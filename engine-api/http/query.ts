@@ -1,5 +1,5 @@
 // Reads parameters of the query string by Docker's rules.
-import { fieldError } from "#base/errors.ts";
+import { fieldError, TswarmError } from "#base/errors.ts";
 
 /** Docker counts anything else as true, also "yes" and "2". */
 const FALSE_WORDS = new Set(["", "0", "no", "false", "none"]);
@@ -48,7 +48,7 @@ export const filtersOf = (query: URLSearchParams, known: readonly string[]): Fil
     const values = valuesOf(raw);
     if (values === undefined) throw wrong;
     if (!known.includes(name))
-      throw fieldError("invalid", "filters", `invalid filter '${name}'`, `Use one of: ${known.join(", ")}`);
+      throw new TswarmError("invalid", `invalid filter '${name}'. Use one of: ${known.join(", ")}.`);
     filters.set(name, values);
   }
   return filters;

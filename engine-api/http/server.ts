@@ -177,7 +177,7 @@ export const createEngineServer = ({ api, routes, isReadOnly, logger, untilRead 
       else if ("stream" in answer) await sendStream(response, answer);
       else sendJson(response, answer);
     } catch (thrown) {
-      const error = inDockerWords(TswarmError.from(thrown));
+      const error = inDockerWords(TswarmError.from(thrown), /^(?:\/v[\d.]+)?\/services\//.test(request.url!));
       // The node may have left its cluster.
       if (error.code === "unavailable") forgetCluster(api);
       // Without the query, which may contain passwords, such as the arguments of a build.

@@ -136,12 +136,36 @@ describe("a start", () => {
     const { handle } = lifeRoutes.find(({ path }) => path === "/containers/{id}/start")!;
     const call = { params: { id: "t3" }, request: { headers: {} }, signal: new AbortController().signal };
     const answer = Promise.resolve(handle(call as unknown as Call, { local, control } as unknown as Api));
-    expect(await answer.catch(String)).to.contain("failed to start the container: no disk");
+    expect(await answer.catch(String)).to.contain("no disk");
+  });
+
+  it("begins a new run if only the agent knows that the last one has ended", async () => {
+    const inRun = (run: number, state: TaskState) =>
+      Task.fromPartial({ id: "t4", run, status: { run, state, startedAt: 1 } });
+    const exited = inRun(1, TaskState.TASK_COMPLETE);
+    let stored = inRun(1, TaskState.TASK_RUNNING);
+    const control = {
+      getTask: async () => ({ task: stored }),
+      async startContainer() {
+        if (stored === exited) stored = inRun(2, TaskState.TASK_RUNNING);
+        return { task: stored };
+      },
+      async *watch() {
+        yield { events: [] };
+        stored = exited;
+        yield { events: [{ action: "update", object: { object: { $case: "task", value: exited } } }] };
+      },
+    };
+    const local = { listContainers: async () => ({ tasks: [exited], networks: [] }) };
+    const { handle } = lifeRoutes.find(({ path }) => path === "/containers/{id}/start")!;
+    const call = { params: { id: "t4" }, request: { headers: {} }, signal: new AbortController().signal };
+    await handle(call as unknown as Call, { local, control } as unknown as Api);
+    expect(stored.run).to.equal(2);
   });
 
   it("fails with Docker's words if a port is in use", async () => {
     const error = await send("/containers/{id}/start", {}, { id: "ended" }).catch((thrown) => thrown);
-    expect(error.message).to.equal(
+    expect(error.message).to.contain(
       "Bind for 0.0.0.0:8080 failed: port is already allocated: task web uses 8080/tcp on node n",
     );
   });

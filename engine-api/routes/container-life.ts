@@ -30,8 +30,8 @@ import { createRequest, restartPolicy } from "#engine-api/translate/container-cr
 import { filteredLabels } from "#engine-api/translate/container-filters.ts";
 import { dockerState, hasEnded, isUp } from "#engine-api/translate/container-state.ts";
 import { weightOf } from "#engine-api/translate/disk-limits.ts";
-import { cpuUpdate } from "#engine-api/translate/docker-settings.ts";
-import { inDockerWords } from "#engine-api/translate/docker-words.ts";
+import { limitsUpdate } from "#engine-api/translate/docker-settings.ts";
+import { inDockerWords, prefixedWith } from "#engine-api/translate/docker-words.ts";
 import { containerEvent, pruneEvent } from "#engine-api/translate/events.ts";
 import { fieldsOf } from "#engine-api/translate/fields.ts";
 import { checkConflicts } from "#engine-api/translate/host-config-checks.ts";
@@ -48,10 +48,8 @@ import { isAutoRemoved } from "#specs/standalone-container.ts";
 
 const NAME = /^[a-zA-Z0-9][a-zA-Z0-9_.-]+$/;
 
-const checkName = (name: string): void => {
-  if (!NAME.test(name))
-    throw new TswarmError("invalid", `Invalid container name (${name}), only [a-zA-Z0-9][a-zA-Z0-9_.-] are allowed`);
-};
+const invalidName = (name: string): TswarmError =>
+  new TswarmError("invalid", `Invalid container name (${name}), only [a-zA-Z0-9][a-zA-Z0-9_.-] are allowed`);
 
 /** Throws the error of Docker, which says who has the name. Clients look for its words. */
 const nameConflict = async (api: Api, name: string, refusal: unknown): Promise<never> => {
@@ -85,7 +83,7 @@ const withOwnerIds = async (api: Api, spec: TaskSpec): Promise<TaskSpec> => {
 
 const createContainer = async (call: Call, api: Api): Promise<Answer> => {
   const name = (call.query.get("name") ?? "").replace(/^\//, "");
-  if (name !== "") checkName(name);
+  if (name !== "" && !NAME.test(name)) throw invalidName(name);
   const body = fieldsOf(await call.body());
   if (Object.keys(body.sent).length === 0)
     throw new TswarmError("invalid", "Config cannot be empty in order to create a container");
@@ -218,7 +216,9 @@ const sendSignal = async (api: Api, task: Task, signal: string): Promise<boolean
 };
 
 const killContainer = async (call: Call, api: Api): Promise<Answer> => {
-  const { task } = await findContainer(api, call.params.id!);
+  const { task } = await findContainer(api, call.params.id!).catch(
+    prefixedWith(`Cannot kill container: ${call.params.id}`),
+  );
   const signal = call.query.get("signal") ?? "";
   const number = parseSignal(signal || "KILL");
   if (number === undefined)
@@ -258,12 +258,13 @@ const pauseContainer =
 const renameContainer = async (call: Call, api: Api): Promise<Answer> => {
   const name = (call.query.get("name") ?? "").replace(/^\//, "");
   if (name === "") throw new TswarmError("invalid", "Neither old nor new names may be empty");
-  checkName(name);
+  const failed = prefixedWith("Error when allocating new name");
+  if (!NAME.test(name)) failed(invalidName(name));
   const { task } = await findContainer(api, call.params.id!);
   if (name === task.name)
     throw new TswarmError("invalid", "Renaming a container with the same name as its current name");
   const renamed = await api.control.updateContainer({ ref: task.id, name, restart: undefined }).catch((error) => {
-    if (hasCode(error, "name_conflict")) return nameConflict(api, name, error);
+    if (hasCode(error, "name_conflict")) return nameConflict(api, name, error).catch(failed);
     throw error;
   });
   await untilKnown(api, renamed.task!, (known) => known.name, call.signal);
@@ -303,12 +304,10 @@ const updateContainer = async (call: Call, api: Api): Promise<Answer> => {
   const { task: updated, warnings } = await api.control.updateContainer({
     ref: task.id,
     name: "",
-    ...cpuUpdate(task, body),
+    ...limitsUpdate(task, body, call.version),
     memoryBytes: given("Memory"),
     memoryReservationBytes: given("MemoryReservation"),
     memorySwapBytes: given("MemorySwap"),
-    // Both 0 and -1 remove the limit. Clients before version 1.40 always send the field.
-    pids: body.has("PidsLimit") && call.version >= 40 ? Math.max(0, body.integer("PidsLimit")) : undefined,
     cpuShares: given("CpuShares"),
     diskWeight: weightOf(body, "BlkioWeight") || undefined,
     cpusetCpus: body.text("CpusetCpus") || undefined,

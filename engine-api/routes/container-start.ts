@@ -2,25 +2,47 @@
 import { TswarmError } from "#base/errors.ts";
 import type { Api, Call } from "#engine-api/http/route.ts";
 import { checkLinks } from "#engine-api/routes/container-links.ts";
-import { untilGone, untilKnown } from "#engine-api/routes/find-container.ts";
+import { findContainer, untilGone, untilKnown } from "#engine-api/routes/find-container.ts";
 import { followTask, readTask, untilEndIsKnown } from "#engine-api/routes/follow-task.ts";
 import { isGone } from "#engine-api/routes/next-manager.ts";
 import { dockerState, hasEnded, isUp } from "#engine-api/translate/container-state.ts";
 import { startFailureText } from "#engine-api/translate/docker-words.ts";
 import type { Task, TaskStatus } from "#proto/gen/types.ts";
+import { containerId } from "#specs/container-id.ts";
 import { portRefusal } from "#specs/port-refusal.ts";
+import { namespaceOwner } from "#specs/shared-namespaces.ts";
 import { isAutoRemoved } from "#specs/standalone-container.ts";
 
 /** Asks the managers for a run. */
 type Begin = () => Promise<{ task?: Task }>;
 
-/** The exit code of shells for a program that they can't execute. */
+/** The exit codes of shells for a program that they can't execute, and for a missing one. */
 const CANNOT_EXECUTE = 126;
+const NOT_FOUND = 127;
+
+/** Docker has the status 500 for a start that fails because of the host. Unlike `internal`, this code reports no bug. */
+const hostError = (message: string): TswarmError => new TswarmError("exhausted", message);
+
+/** Docker's error if a container whose namespace this one joins does not run. */
+const ownerError = async (api: Api, { networkOwner, spec }: Task): Promise<TswarmError | undefined> => {
+  const { pidMode = "", ipcMode = "" } = spec?.container ?? {};
+  const owners = { network: networkOwner, PID: namespaceOwner(pidMode), IPC: namespaceOwner(ipcMode) };
+  for (const [kind, ref] of Object.entries(owners)) {
+    const owner = ref ? (await findContainer(api, ref).catch(() => undefined))?.task : undefined;
+    if (owner === undefined || isUp(owner)) continue;
+    const [id, remedy] = [containerId(owner.id), `Start ${owner.name} first.`];
+    if (kind === "network")
+      return new TswarmError("conflict", `cannot join network of a non running container: ${id}. ${remedy}`);
+    return hostError(`failed to join ${kind} namespace: container ${id} is not running. ${remedy}`);
+  }
+  return undefined;
+};
 
 /** Docker's command line chooses its exit code by these words. */
 const startError = ({ error = "", exitCode = 0 }: Partial<TaskStatus>): TswarmError => {
   const why = exitCode === CANNOT_EXECUTE ? `${error}: permission denied` : startFailureText(error || "it was stopped");
-  return new TswarmError("invalid", `failed to start the container: ${why}`);
+  if (exitCode !== CANNOT_EXECUTE && exitCode !== NOT_FOUND) return hostError(why);
+  return new TswarmError("invalid", `failed to create task for container: ${why}`);
 };
 
 const untilStarted = async (call: Call, api: Api, task: Task, begin: Begin): Promise<void> => {
@@ -34,7 +56,7 @@ const untilStarted = async (call: Call, api: Api, task: Task, begin: Begin): Pro
       now = (await states.next()).value;
       if (now === undefined) return;
     }
-    if (dockerState(now) === "created") throw startError(now.status ?? {});
+    if (dockerState(now) === "created") throw (await ownerError(api, now)) ?? startError(now.status ?? {});
   } finally {
     await states.return(undefined);
   }
@@ -62,7 +84,7 @@ export const startRun = async (call: Call, api: Api, task: Task, begin: Begin): 
   } catch (thrown) {
     const error = TswarmError.from(thrown);
     const port = portRefusal(task, error);
-    const failure = port === undefined ? error : new TswarmError("exhausted", port, { cause: error });
+    const failure = port === undefined ? error : hostError(port);
     // The client needs the reason of the failed start, and not that of a failed clean-up.
     await cleanUp(call, api, task).catch(() => Promise.reject(failure));
     throw failure;

@@ -79,7 +79,9 @@ const inspectContainer = async ({ params, query }: Call, api: Api) => {
     ...details.Config,
     Hostname: (await sharedHostname(api, task, details.HostConfig.NetworkMode)) ?? details.Config.Hostname,
   };
-  return { body: { ...details, Config, ExecIDs: orNull(execIdsOf(task.id)), ...sizeOf(task) } };
+  return {
+    body: { ...details, Config, ExecIDs: details.State.Running ? orNull(execIdsOf(task.id)) : null, ...sizeOf(task) },
+  };
 };
 
 export const containerRoutes: readonly Route[] = [

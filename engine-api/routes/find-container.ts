@@ -23,6 +23,9 @@ export const notRunning = (task: Task): TswarmError => {
 /** "web.1.ID" is the name that Docker gives to the task of a service, and "/db" that of a container. */
 const taskRef = (ref: string): string => ref.replace(/^\//, "").replace(/^.+\.([0-9a-z]{25})$/, "$1");
 
+const linkTarget = ({ spec }: Task, alias: string): string | undefined =>
+  spec?.networks.find(({ links }) => Object.hasOwn(links, alias))?.links[alias];
+
 /** Finds a container by name, id, or the beginning of its id. Throws `not_found`, or `invalid` for an empty name. */
 export const findContainer = async (
   { local }: Pick<Api, "local">,
@@ -31,7 +34,10 @@ export const findContainer = async (
   // To the agent, an empty name means all containers.
   if (taskRef(ref) === "") throw new TswarmError("invalid", `invalid name or ID supplied: "${ref}"`);
   try {
-    const { tasks, networks, paths, healthLog } = await local.listContainers({ ref: taskRef(ref) });
+    const [parent = "", alias] = taskRef(ref).split("/");
+    // "app/db" is the container to which app has the link db.
+    const linked = parent && alias ? linkTarget((await findContainer({ local }, parent)).task, alias) : undefined;
+    const { tasks, networks, paths, healthLog } = await local.listContainers({ ref: linked || taskRef(ref) });
     return { task: tasks[0]!, networks, paths, healthLog };
   } catch (error) {
     throw error instanceof TswarmError && error.code === "not_found" ? noSuchContainer(ref) : error;
@@ -53,7 +59,8 @@ export const readImage = async (
     const { digest, config } = await local.inspectImage({ ref, platform });
     return { digest, config: parseImageConfig(config) };
   } catch (error) {
-    if (error instanceof TswarmError && error.code === "not_found") return undefined;
+    if (error instanceof TswarmError && (error.code === "not_found" || error.issues[0]?.field === "platform"))
+      return undefined;
     throw error;
   }
 };

@@ -5,6 +5,7 @@ import { requireSwarm } from "#engine-api/http/own-cluster.ts";
 import { filtersOf, flagOf } from "#engine-api/http/query.ts";
 import type { Api, Route } from "#engine-api/http/route.ts";
 import { findContainer } from "#engine-api/routes/find-container.ts";
+import { isUp } from "#engine-api/translate/container-state.ts";
 import { pruneEvent } from "#engine-api/translate/events.ts";
 import { fieldsOf } from "#engine-api/translate/fields.ts";
 import { toFilters } from "#engine-api/translate/filters.ts";
@@ -22,6 +23,7 @@ import { pickNamed } from "#engine-api/translate/references.ts";
 import { timeFromDocker } from "#engine-api/translate/times.ts";
 import { driverProperties } from "#net/model/drivers.ts";
 import type { Network } from "#proto/gen/types.ts";
+import { containerId } from "#specs/container-id.ts";
 import { dockerNetworkId, scopeOf } from "#specs/network-scope.ts";
 
 const FILTERS = ["dangling", "driver", "id", "label", "name", "scope", "type"];
@@ -121,7 +123,10 @@ export const networkRoutes: readonly Route[] = [
       } catch (thrown) {
         const error = TswarmError.from(thrown);
         if (error.code !== "conflict") throw error;
-        throw new TswarmError("forbidden", `${error.message} (network has active endpoints)`, { cause: error });
+        const words = `network ${specName(network.spec)} id ${dockerNetworkId(network)} has active endpoints`;
+        throw new TswarmError("forbidden", `error while removing network: ${words}: ${error.message}`, {
+          cause: error,
+        });
       }
       return {};
     },
@@ -163,7 +168,14 @@ export const networkRoutes: readonly Route[] = [
       const network = await findNetwork(api, call.params.id!, await nodeIdOf(api));
       const { task } = await findContainer(api, fields.text("Container"));
       const request = { network: network.id, task: task.id, force: fields.flag("Force") };
-      await api.control.disconnectNetwork(request);
+      await api.control.disconnectNetwork(request).catch((error) => {
+        const isConnected = task.serviceId !== "" || task.spec!.networks.some(({ target }) => target === network.id);
+        if (isConnected || TswarmError.from(error).code !== "conflict") throw error;
+        const name = `${isUp(task) ? "" : "the "}network ${specName(network.spec)}`;
+        throw new TswarmError("conflict", `container ${containerId(task.id)} is not connected to ${name}`, {
+          cause: error,
+        });
+      });
       return { status: 200 };
     },
   },

@@ -3,6 +3,7 @@ import { limitFilter } from "#engine-api/http/limit-filter.ts";
 import { type Filters, filtersOf, flagOf } from "#engine-api/http/query.ts";
 import type { Api, Route } from "#engine-api/http/route.ts";
 import { readVolumeUsers, removeUnused } from "#engine-api/routes/container-volumes.ts";
+import { prefixedWith } from "#engine-api/translate/docker-words.ts";
 import { pruneEvent } from "#engine-api/translate/events.ts";
 import { toFilters } from "#engine-api/translate/filters.ts";
 import { filterByName } from "#engine-api/translate/name-filter.ts";
@@ -29,7 +30,7 @@ const listVolumes = async (api: Api, filters: Filters, size: boolean) => {
   const [dangling] = filters.get("dangling") ?? [];
   if (dangling === undefined) return { volumes, warnings };
   if (!["true", "false", "1", "0"].includes(dangling))
-    throw new TswarmError("invalid", `invalid filter 'dangling=${dangling}': use true or false`);
+    throw new TswarmError("invalid", `invalid filter 'dangling=[${dangling}]': use true or false`);
   const usersOf = await readVolumeUsers(api);
   const isDangling = ({ name, tasks }: Volume): boolean => tasks.length === 0 && usersOf(name).length === 0;
   return { volumes: volumes.filter((volume) => isDangling(volume) === isTrue(dangling)), warnings };
@@ -57,7 +58,8 @@ export const volumeRoutes: readonly Route[] = [
     method: "POST",
     path: "/volumes/create",
     async handle(call, api) {
-      const { volume } = await api.local.createVolume(volumeFromDocker(await call.body()));
+      const request = volumeFromDocker(await call.body());
+      const { volume } = await api.local.createVolume(request).catch(prefixedWith(`create ${request.name}`));
       return { status: 201, body: volumeToDocker(volume!) };
     },
   },

@@ -118,6 +118,18 @@ const parsedMount = (mount: ReturnType<typeof parseVolumeFlag>): Mount => {
   return mount;
 };
 
+const shortMount = (text: string): Mount => {
+  const [source = "", target = source, mode] = text.split(":");
+  const wrong = (reason: string): TswarmError => invalid(`invalid volume specification: '${text}': ${reason}`);
+  if (cleanTarget(target) === "/") throw wrong("invalid specification: destination can't be '/'");
+  const mount = parseVolumeFlag(text);
+  if (!("reason" in mount)) return mount;
+  if (!target.startsWith("/")) throw wrong(`invalid mount path: '${target}' mount path must be absolute`);
+  if (mode !== undefined && !("reason" in parseVolumeFlag(`${source}:${target}`)))
+    throw invalid(`invalid mode: ${mode}. ${mount.remedy}.`);
+  throw wrong(`${mount.reason}. ${mount.remedy}.`);
+};
+
 const tmpfsMount = (target: string, options: string): Mount => {
   if (!target.startsWith("/")) throw invalid(`invalid mount path: '${target}' mount path must be absolute`);
   return parsedMount(parseTmpfs(options === "" ? target : `${target}:${options}`));
@@ -127,16 +139,17 @@ const MOUNT_OPTIONS = { bind: "BindOptions", volume: "VolumeOptions" };
 
 const longMount = (json: Fields): Mount => {
   const type = json.text("Type");
-  if (!MOUNT_TYPES.includes(type))
-    throw invalid(`invalid mount config: mount type unknown: "${type}". Use ${MOUNT_TYPES.join(", ")}`);
+  const wrong = (reason: string): TswarmError => invalid(`invalid mount config for type "${type}": ${reason}`);
   const target = json.text("Target");
-  if (target === "") throw invalid("invalid mount config: field Target must not be empty");
+  if (target === "") throw wrong("field Target must not be empty");
+  if (!MOUNT_TYPES.includes(type)) throw wrong(`mount type unknown. Use ${MOUNT_TYPES.join(", ")}`);
+  if (cleanTarget(target) === "/") throw wrong("invalid specification: destination can't be '/'");
   const source = json.text("Source");
-  if (["bind", "image"].includes(type) && source === "")
-    throw invalid("invalid mount config: field Source must not be empty");
+  if (["bind", "image"].includes(type) && source === "") throw wrong("field Source must not be empty");
+  for (const path of type === "bind" ? [target, source] : [target])
+    if (!path.startsWith("/")) throw wrong(`invalid mount path: '${path}' mount path must be absolute`);
   for (const [other, options] of Object.entries(MOUNT_OPTIONS))
-    if (other !== type && json.has(options))
-      throw invalid(`invalid mount config for type "${type}": field ${options} must not be specified`);
+    if (other !== type && json.has(options)) throw wrong(`field ${options} must not be specified`);
   const volume = json.object("VolumeOptions");
   const problem = driverProblem(volume.object("DriverConfig").text("Name"));
   if (problem !== undefined) throw invalid(`invalid mount config: ${problem.reason}. ${problem.remedy}.`);
@@ -164,7 +177,7 @@ export const cleanTarget = (path: string): string => path.replace(/\/+/g, "/").r
 /** All mounts, with a volume for each path that the image declares and nothing else is mounted at. */
 const mountsOf = (config: Fields, host: Fields, image: ImageConfig): Mount[] => {
   const given = [
-    ...host.texts("Binds").map((text) => parsedMount(parseVolumeFlag(text))),
+    ...host.texts("Binds").map(shortMount),
     ...host.objects("Mounts").map(longMount),
     ...Object.entries(host.map("Tmpfs")).map(([target, options]) => tmpfsMount(target, options)),
   ].map((mount) => ({ ...mount, target: cleanTarget(mount.target) }));

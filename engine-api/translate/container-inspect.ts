@@ -20,6 +20,7 @@ import {
   dockerState,
   isOomKilled,
   startFailure,
+  withHeldAddresses,
 } from "#engine-api/translate/container-state.ts";
 import type { Surroundings } from "#engine-api/translate/container-summary.ts";
 import { diskLimitsToDocker } from "#engine-api/translate/disk-limits.ts";
@@ -124,7 +125,8 @@ const configOf = (task: Task, container: ContainerSpec, image: ImageConfig, { en
     OnBuild: null,
     Labels: { ...image.Labels, ...containerLabels(task) },
     ...((container.stopSignal || image.StopSignal) && { StopSignal: container.stopSignal || image.StopSignal }),
-    ...(container.stopGraceMs !== undefined && { StopTimeout: stopTimeoutOf(container.stopGraceMs) }),
+    ...(container.stopGraceMs !== undefined &&
+      !settings.hasDefaultGrace && { StopTimeout: stopTimeoutOf(container.stopGraceMs) }),
   };
 };
 
@@ -162,7 +164,7 @@ const hostConfigOf = (task: Task, container: ContainerSpec, surroundings: Surrou
     const binding = { HostIp: port.hostIp, HostPort: port.published === 0 ? "" : String(port.published) };
     bindings.set(portKey(port), [...(bindings.get(portKey(port)) ?? []), binding]);
   }
-  const written = keptSettings(container.dockerSettings).host;
+  const { host: written, noPidsLimit = null } = keptSettings(container.dockerSettings);
   // Docker describes a link in this form. Watchtower fails with others.
   const links = Object.entries(
     defaultLinks(task, surroundings.networks) ?? parseLinks((written.Links ?? []) as string[]),
@@ -232,7 +234,7 @@ const hostConfigOf = (task: Task, container: ContainerSpec, surroundings: Surrou
     MemorySwap: container.memorySwapBytes || 2 * memory,
     ...(container.memorySwappiness !== undefined && { MemorySwappiness: container.memorySwappiness }),
     OomKillDisable: container.oomKillDisable,
-    PidsLimit: limits?.pids || null,
+    PidsLimit: limits?.pids || noPidsLimit,
     Ulimits: container.ulimits.map(({ name, soft, hard }) => ({ Name: name, Hard: hard, Soft: soft })),
     CpuCount: 0,
     CpuPercent: 0,
@@ -272,7 +274,7 @@ const mountsOf = ({ mounts, dockerSettings }: ContainerSpec, { volumes }: Surrou
 
 const networkSettings = (task: Task, surroundings: Surroundings) => {
   const isUp = ["running", "paused"].includes(dockerState(task));
-  const networks = dockerNetworks(task, surroundings.networks);
+  const networks = dockerNetworks(withHeldAddresses(task), surroundings.networks);
   const ports = new Map<string, { HostIp: string; HostPort: string }[] | null>();
   const container = task.spec!.container!;
   const image = surroundings.images.get(container.imageDigest) ?? {};

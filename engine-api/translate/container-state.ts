@@ -27,6 +27,9 @@ export const isUp = (task: Task): boolean => ["running", "paused", "restarting"]
 
 export const hasEnded = ({ status }: Task): boolean => (status?.state ?? 0) >= TASK_COMPLETE;
 
+/** An ended task remembers its addresses, but another container may have them now. */
+export const withHeldAddresses = (task: Task): Task => (hasEnded(task) ? { ...task, attachments: [] } : task);
+
 /** Why the program could not be started, or "". A program that has only ended with another code than 0 has no error in Docker. */
 export const startFailure = ({ status, startRefusal }: Task): string =>
   startRefusal ?? (status?.startedAt === 0 ? startFailureText(status.error) : "");

@@ -11,7 +11,7 @@ import {
   networkAddresses,
   networkMode,
 } from "#engine-api/translate/container-parts.ts";
-import { dockerState, statusText } from "#engine-api/translate/container-state.ts";
+import { dockerState, statusText, withHeldAddresses } from "#engine-api/translate/container-state.ts";
 import type { ImageConfig } from "#engine-api/translate/image-config.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { commandText } from "#specs/command-text.ts";
@@ -89,7 +89,7 @@ export const containerSummary = (
     State: dockerState(task),
     Status: statusText(task, now),
     HostConfig: { NetworkMode: networkMode(task, networks) },
-    NetworkSettings: { Networks: networkAddresses(task, networks) },
+    NetworkSettings: { Networks: networkAddresses(withHeldAddresses(task), networks) },
     Mounts: dockerMounts(container.mounts, volumes),
   };
 };

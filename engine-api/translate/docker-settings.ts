@@ -14,6 +14,10 @@ export type DockerSettings = {
   readonly volumes: readonly string[];
   /** Fields of Config that only clients use. */
   readonly flags: Readonly<Record<string, boolean>>;
+  /** The client has sent no StopTimeout. */
+  readonly hasDefaultGrace?: boolean;
+  /** PidsLimit while there is no limit. */
+  readonly noPidsLimit?: 0;
 };
 
 const NONE: DockerSettings = { host: {}, unsetEnv: [], volumes: [], flags: {} };
@@ -38,7 +42,13 @@ export const settingsToKeep = (body: Fields): string => {
     AttachStderr: body.flag("AttachStderr"),
     ...(body.flag("NetworkDisabled") && { NetworkDisabled: true }),
   };
-  return JSON.stringify({ host: Object.fromEntries(host), unsetEnv, volumes, flags });
+  return JSON.stringify({
+    host: Object.fromEntries(host),
+    unsetEnv,
+    volumes,
+    flags,
+    hasDefaultGrace: !body.has("StopTimeout"),
+  });
 };
 
 /** @param text from `settingsToKeep`, or empty for containers of other clients */
@@ -74,4 +84,19 @@ export const cpuUpdate = (
   if (text === "") return { nanoCpus };
   const kept = keptSettings(text);
   return { nanoCpus, dockerSettings: JSON.stringify({ ...kept, host: { ...kept.host, CpuQuota, CpuPeriod } }) };
+};
+
+/** Like `cpuUpdate`, with the limit of processes. Both 0 and -1 remove that, and clients then read 0 instead of null. */
+export const limitsUpdate = (
+  task: Task,
+  body: Fields,
+  version: number,
+): ReturnType<typeof cpuUpdate> & { readonly pids?: number } => {
+  const cpu = cpuUpdate(task, body);
+  // Clients before version 1.40 always send the field.
+  if (!body.has("PidsLimit") || version < 40) return cpu;
+  const pids = Math.max(0, body.integer("PidsLimit"));
+  const text = cpu.dockerSettings ?? task.spec!.container!.dockerSettings;
+  if (text === "") return { ...cpu, pids };
+  return { ...cpu, pids, dockerSettings: JSON.stringify({ ...keptSettings(text), noPidsLimit: 0 }) };
 };

@@ -53,6 +53,12 @@ describe("errors for Docker's clients", () => {
   ];
   for (const [words, host, config] of table) it(`say: ${words}`, () => expect(refusal(host, config)).to.contain(words));
 
+  it("name fields as their requests do", () => {
+    for (const [, host, config] of table) expect(refusal(host, config)).not.to.contain("task.");
+    expect(refusal({}, { WorkingDir: "tmp" })).to.contain(": WorkingDir: tmp is");
+    expect(refusal({ LogConfig: { Config: { dir: "1" } } })).to.contain(": LogConfig.Options.dir: ");
+  });
+
   it("still say what to do", () => expect(refusal({ Memory: 1_000 })).to.contain("Use at least 6 MiB"));
 
   it("tell a missing path from a missing program and a missing user", () => {

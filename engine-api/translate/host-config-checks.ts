@@ -15,7 +15,9 @@ const conflictOf = (host: Fields): string | undefined => {
   if (host.integer("Memory") > 0 && host.integer("Memory") < host.integer("MemoryReservation"))
     return "Minimum memory limit can not be less than memory reservation limit";
   if (host.text("NetworkMode") === "host" && host.texts("Links").length > 0)
-    return "conflicting options: host type networking can't be used with links";
+    return "conflicting options: host type networking can't be used with links. This would result in undefined behavior";
+  if (host.text("NetworkMode").startsWith("container:") && host.texts("Links").length > 0)
+    return "conflicting options: container type network can't be used with links. This would result in undefined behavior";
   return undefined;
 };
 

@@ -78,6 +78,8 @@ export const createWarnings = (body: Fields): string[] => {
   const mode = body.flag("NetworkDisabled") ? "none" : host.text("NetworkMode");
   if (["host", "none"].includes(mode) && isSet(host.value("PortBindings")))
     warnings.push(`Published ports are discarded when using ${mode} network mode`);
+  if (host.text("UTSMode") === "host" && body.text("Hostname") !== "")
+    warnings.push(noEffect("Hostname", "with UTSMode host, the container has the name of its node"));
   const confinement = host
     .texts("SecurityOpt")
     .find((option) => /^(?:apparmor|label)[:=](?!unconfined$|disable$)/.test(option));

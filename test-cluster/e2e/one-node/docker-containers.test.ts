@@ -81,6 +81,36 @@ describe("Docker's clients and the containers of a node", () => {
     return { out, err, code };
   };
 
+  it("removes a container with --rm whose start is refused, and keeps the reason of others", async () => {
+    const { out } = await shell(`docker run -d --name holder -p 18099:80 ${TOOLS} sleep 600 >/dev/null
+      docker run --rm --name second -p 18099:80 ${TOOLS} true; echo $?
+      docker run --name second -p 18099:80 ${TOOLS} true
+      docker inspect -f '{{.State.ExitCode}} {{.State.Error}}' second
+      docker rm -f holder; docker start -a second
+      docker inspect -f '{{.State.ExitCode}} <{{.State.Error}}>' second; docker rm second`);
+    expect(out).to.match(/^125\n128 .*port is already allocated.*\nholder\n0 <>\nsecond\n$/);
+  });
+
+  it("stops and removes the containers of a service, which replaces them", async () => {
+    await shell(`docker service create -d --no-resolve-image --name again --restart-delay 1ms ${TOOLS} sleep 600`);
+    const running = () =>
+      eventually("a task runs", 5_000, async () => (await shell("docker ps -qf name=again.1")).out.trim() || false);
+    try {
+      const stopped = await running();
+      expect(await shell(`docker stop -t 0 ${stopped}`)).to.include({ code: 0 });
+      const removed = await running();
+      expect(removed).not.to.equal(stopped);
+      const statistics = text(await new Docker({ socketPath: socket }).getContainer(removed).stats({ stream: true }));
+      expect(await shell(`docker rm -f ${removed} && docker ps -aqf id=${removed}`)).to.include({
+        out: `${removed}\n`,
+      });
+      await statistics;
+      await running();
+    } finally {
+      await shell("docker service rm again; docker rm -f $(docker ps -aqf name=again.1)");
+    }
+  });
+
   it("runs containers with input, output, exit code and terminal", async () => {
     expect(await shell(`docker run --rm ${TOOLS} sh -c 'echo out; echo err >&2; exit 7'`)).to.deep.equal({
       out: "out\n",

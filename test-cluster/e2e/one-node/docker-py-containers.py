@@ -339,7 +339,7 @@ def changes_limits():
         api.update_container(container, **given)
         host = api.inspect_container(container)["HostConfig"]
         check((host["CpuQuota"], host["CpuPeriod"], host["NanoCpus"]), (expected, 50000, 0))
-    for given, expected in ((30, 30), (-1, None), (30, 30), (0, None)):
+    for given, expected in ((30, 30), (-1, 0), (30, 30), (0, 0)):
         api.post(f"{api.base_url}/containers/{container}/update", json={"PidsLimit": given}).raise_for_status()
         check(api.inspect_container(container)["HostConfig"]["PidsLimit"], expected)
     api.kill(container)
