@@ -1,17 +1,16 @@
 // Credentials that Docker's clients send with each request that needs a registry.
 import { fieldError } from "#base/errors.ts";
+import { encodeCredential, registryAt } from "#base/registry-credentials.ts";
 import type { BuildStart } from "#proto/gen/node.ts";
 import { registryOf } from "#specs/image-name.ts";
 
-const DOCKER_HUB = ["index.docker.io", "registry-1.docker.io"];
+export { registryAt };
 
 const REMEDY = "Encode it as base64 of a JSON object with username and password";
 
 /** Returns the credentials for one registry as containers-auth.json(5). */
-export const authFile = (registry: string, username: string, password: string, identitytoken?: string): Buffer => {
-  const auth = Buffer.from(`${username}:${password}`).toString("base64");
-  return Buffer.from(JSON.stringify({ auths: { [registry]: { auth, identitytoken } } }));
-};
+export const authFile = (registry: string, username: string, password: string, identityToken?: string): Buffer =>
+  encodeCredential(registry, { username, password, identityToken });
 
 /** Reads a header with JSON in base64. The error does not quote it, because errors are logged. */
 const decode = (name: string, header: string): unknown => {
@@ -20,12 +19,6 @@ const decode = (name: string, header: string): unknown => {
   } catch {
     throw fieldError("invalid", name, "it is not JSON in base64", REMEDY);
   }
-};
-
-/** The registry at an address to which a client has logged in, such as "https://index.docker.io/v1/". Empty means Docker Hub. */
-export const registryAt = (address: string): string => {
-  const host = address.replace(/^https?:\/\//, "").split("/", 1)[0]!;
-  return host === "" || DOCKER_HUB.includes(host) ? "docker.io" : host;
 };
 
 type Credentials = { readonly username?: string; readonly password?: string; readonly identitytoken?: string };
