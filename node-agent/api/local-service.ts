@@ -1,6 +1,5 @@
 // The requests that the agent serves itself: cluster membership, images and information about the node.
 
-import { createHash } from "node:crypto";
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { fieldError } from "#base/errors.ts";
@@ -10,7 +9,7 @@ import type { ContainerFeed } from "#node-agent/api/container-feed.ts";
 import type { Builder } from "#node-agent/build/build-image.ts";
 import type { BuildNetworks } from "#node-agent/build/build-network.ts";
 import { importImage } from "#node-agent/images/import-image.ts";
-import { architectureOf, checkPlatform } from "#node-agent/images/platform.ts";
+import { checkPlatform } from "#node-agent/images/platform.ts";
 import type { Registry } from "#node-agent/images/registry.ts";
 import type { ImageStore } from "#node-agent/images/store.ts";
 import type { ClusterNode } from "#node-agent/membership/cluster-node.ts";
@@ -60,10 +59,9 @@ async function* pullImage(
   signal: AbortSignal,
 ): AsyncGenerator<PullImageResponse> {
   const progress = createQueue<PullImageResponse>();
-  const options = { signal, auth, ...(platform !== "" && { architecture: architectureOf(platform) }) };
   const onProgress = (digest: string, receivedBytes: number): void =>
     progress.push(PullImageResponse.fromPartial({ digest, receivedBytes }));
-  const pulled = registry.pull(image, "", { ...options, onProgress }).finally(progress.end);
+  const pulled = registry.pull(image, "", { signal, auth, platform, onProgress }).finally(progress.end);
   pulled.catch(() => {});
   yield* progress;
   yield PullImageResponse.fromPartial(await pulled);
@@ -162,16 +160,13 @@ export const createLocalService = (
     tags: onNode ? registry.ownTags(repository) : await registry.tags(repository, auth),
   }),
   pullImage: (request, { signal }) => pullImage(request, registry, signal),
-  async getManifest({ image, auth }) {
-    const manifest = await registry.manifest(image, auth.length > 0 ? auth : undefined);
-    return { manifest, digest: `sha256:${createHash("sha256").update(manifest).digest("hex")}` };
-  },
+  getManifest: ({ image, auth }) => registry.manifest(image, auth),
   pushImage: ({ image, auth }, { signal }) => registry.push(image, { auth, signal }),
   async login({ registry: host, username, password, checkOnly }) {
     await registry.login(host, username, password, { checkOnly });
     return {};
   },
-  getRegistryAuth: async ({ registries }) => ({ items: registry.credentialsFor(registries) }),
+  getRegistryAuth: async ({ registries }) => ({ items: await registry.credentialsFor(registries) }),
   async logout({ registry: host }) {
     await registry.logout(host);
     return {};

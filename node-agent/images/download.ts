@@ -1,115 +1,146 @@
-// Downloads the blobs of an image with skopeo. It writes whatever a registry sends, and waits for it without limit. It has no
-// output for programs either. So this module watches the files that skopeo is writing.
-import { existsSync, readdirSync, statfsSync, statSync } from "node:fs";
+// Downloads blobs into the image store. A blob gets its name only when it is checked and on the disk.
+import { createHash } from "node:crypto";
+import { existsSync, statfsSync } from "node:fs";
+import { type FileHandle, open, rename } from "node:fs/promises";
 import { join } from "node:path";
-import { fieldError, TswarmError } from "#base/errors.ts";
+import type { Remote } from "./client/client.ts";
+import { digestOf } from "./client/documents.ts";
+import { REMEDIES, RegistryFailure } from "./client/failure.ts";
 import type { ListedBlob } from "./manifest.ts";
-import { FREE_SPACE, isConnectionLost } from "./registry-error.ts";
-import type { Call, Skopeo } from "./skopeo.ts";
 import type { ReceivingFolders } from "./store.ts";
 
-/** How often a pull is tried if its connections break. The default of dockerd's --max-download-attempts. */
-export const MAX_ATTEMPTS = 5;
-const WATCH_MS = 1_000;
+export { MAX_ATTEMPTS } from "./client/retry.ts";
 /** As in containerd. A mirror may send nothing until it has a whole layer itself. */
 export const MAX_SILENCE_MS = 300_000;
+const PROGRESS_MS = 1_000;
+const PARALLEL_LAYERS = 6;
 
 export type Download = {
-  readonly registry: string;
-  /** REPOSITORY@DIGEST of a manifest. */
-  readonly image: string;
-  /** What this manifest lists. */
-  readonly listed: readonly ListedBlob[];
+  readonly remote: Remote;
+  readonly folders: ReceivingFolders;
+  readonly signal: AbortSignal;
   /** Called every second with the number of bytes received so far. */
   readonly onProgress: (bytes: number) => void;
   /** For how long the registry may send nothing. */
   readonly maxSilenceMs?: number | undefined;
 };
 
-const sum = (numbers: readonly number[]): number => numbers.reduce((total, number) => total + number, 0);
+export const blobFile = ({ blobs }: ReceivingFolders, digest: string): string => join(blobs, digest.replace(":", "/"));
 
-/** The size of the files that skopeo has not finished. */
-const unfinishedBytes = (layout: string): number =>
-  sum(
-    readdirSync(layout)
-      .filter((name) => name.startsWith("oci-put-blob"))
-      .map((name) => statSync(join(layout, name), { throwIfNoEntry: false })?.size ?? 0),
-  );
+const sum = (numbers: Iterable<number>): number => [...numbers].reduce((total, number) => total + number, 0);
 
-const missingBytes = (listed: readonly ListedBlob[], blobs: string): number =>
-  sum(listed.map(({ digest, size }) => (existsSync(join(blobs, digest.replace(":", "/"))) ? 0 : size)));
-
-/** Watches a download of `total` bytes, and calls `fail` if the registry misbehaves. Returns a function that stops this. */
-const watch = (
-  { image, listed, onProgress, maxSilenceMs = MAX_SILENCE_MS }: Download,
-  { layout, blobs }: ReceivingFolders,
-  total: number,
-  fail: (error: unknown) => void,
-): (() => void) => {
-  const listedBytes = sum(listed.map(({ size }) => size));
-  let before = 0;
-  let silentMs = 0;
-  const look = (): void => {
-    const unfinished = unfinishedBytes(layout);
-    const received = total - missingBytes(listed, blobs) + unfinished;
-    // Not only the missing blobs count: skopeo always writes the configuration, and another pull may finish a blob first.
-    if (unfinished > listedBytes) {
-      const reason = `${image}: the registry sends more than the ${listedBytes} bytes that the manifest lists`;
-      throw fieldError("invalid", "image", reason, "Don't trust this registry, or the connection to it");
-    }
-    silentMs = received === before ? silentMs + WATCH_MS : 0;
-    if (silentMs >= maxSilenceMs) {
-      const reason = `${image}: the registry has sent nothing for ${maxSilenceMs / 1_000} s`;
-      throw fieldError("unavailable", "image", reason, "Check the registry and the node's network, and try again");
-    }
-    before = received;
-    onProgress(Math.min(received, total));
-  };
-  const timer = setInterval(() => {
-    try {
-      look();
-    } catch (error) {
-      fail(error);
-    }
-  }, WATCH_MS);
-  return () => clearInterval(timer);
+const addBlob = async (
+  folders: ReceivingFolders,
+  digest: string,
+  write: (file: FileHandle) => Promise<void>,
+): Promise<void> => {
+  const part = join(folders.layout, digest);
+  try {
+    const file = await open(part, "a");
+    await write(file)
+      .then(() => file.sync())
+      .finally(() => file.close());
+    await rename(part, blobFile(folders, digest));
+  } catch (error) {
+    if (!["ENOSPC", "EDQUOT"].includes((error as NodeJS.ErrnoException).code ?? "")) throw error;
+    throw new RegistryFailure("exhausted", "no space left on device", REMEDIES.space);
+  }
 };
 
-/**
- * Copies the blobs that are missing. Tries again if the connection breaks, which skips the layers that are complete.
- * @throws TswarmError `exhausted` if they don't fit on the disk, `invalid` if the registry sends too much, and `unavailable` if it
- * stops sending
- */
-export const download = async (
-  skopeo: Skopeo,
-  wanted: Download,
-  { auth, signal }: Call,
-  folders: ReceivingFolders,
+/** Adds a manifest, an index or a configuration. */
+export const addDocument = (folders: ReceivingFolders, bytes: Buffer): Promise<void> =>
+  addBlob(folders, digestOf(bytes), (file) => file.appendFile(bytes));
+
+/** Writes a layer to `file`. After a broken connection, it requests only the rest. */
+const fetchLayer = async (
+  { remote, signal, onProgress, maxSilenceMs = MAX_SILENCE_MS }: Download,
+  { digest, size }: ListedBlob,
+  file: FileHandle,
 ): Promise<void> => {
-  const { registry, image, listed } = wanted;
-  const { layout, blobs } = folders;
-  const total = missingBytes(listed, blobs);
-  const { bfree, bsize } = statfsSync(blobs);
-  if (total > bfree * bsize) {
-    const reason = `no space left on the disk: ${image} needs ${total} bytes, and ${bfree * bsize} are free`;
-    throw fieldError("exhausted", "image", reason, FREE_SPACE);
-  }
-  const flags = ["--preserve-digests", "--dest-oci-accept-uncompressed-layers", "--dest-shared-blob-dir", blobs];
-  const places = [`docker://${image}`, `oci:${layout}`];
-  const args = (connection: readonly string[]) => ["copy", "-q", ...connection, ...flags, ...places];
-  const failure = new AbortController();
-  const ending = AbortSignal.any(signal === undefined ? [failure.signal] : [failure.signal, signal]);
-  const stop = watch(wanted, folders, total, (error) => failure.abort(error));
-  try {
-    for (let attempt = 1; ; attempt++)
-      try {
-        await skopeo(registry, image, { side: "src-", auth, signal: ending }, args);
-        return;
-      } catch (error) {
-        failure.signal.throwIfAborted();
-        if (attempt === MAX_ATTEMPTS || !isConnectionLost(TswarmError.from(error))) throw error;
+  let hash = createHash("sha256");
+  let received = 0;
+  let canResume = true;
+  await remote.run(
+    async ({ request }) => {
+      const offset = canResume && received < size ? received : 0;
+      const headers: Record<string, string> = offset > 0 ? { range: `bytes=${offset}-` } : {};
+      const startOver = (reason: string): RegistryFailure => {
+        canResume = false;
+        // The cause may be a server that is bad at ranges.
+        return new RegistryFailure("invalid", reason, REMEDIES.wrongData, { retry: offset > 0 ? "always" : undefined });
+      };
+      const answer = await request(`blobs/${digest}`, { headers, signal, maxSilenceMs }).catch((error) => {
+        throw error instanceof RegistryFailure && error.details.status === 416 ? startOver(error.message) : error;
+      });
+      if (received > 0 && (offset === 0 || answer.status !== 206)) {
+        hash = createHash("sha256");
+        received = 0;
+        await file.truncate();
       }
-  } finally {
-    stop();
-  }
+      for await (const chunk of answer.body) {
+        if (received + chunk.length > size)
+          throw startOver(`the registry sends more than the ${size} bytes that the manifest lists for ${digest}`);
+        const written = file.appendFile(chunk);
+        hash.update(chunk);
+        await written;
+        received += chunk.length;
+        onProgress(received);
+      }
+      const found = `sha256:${hash.copy().digest("hex")}`;
+      if (found === digest) return;
+      // Without a stated length, a broken transfer can look like a complete one.
+      if (received < size && answer.headers["content-length"] === undefined)
+        throw new RegistryFailure(
+          "unavailable",
+          `the layer ${digest} ended after ${received} of ${size} bytes`,
+          REMEDIES.later,
+          { retry: "always" },
+        );
+      throw startOver(`the layer ${digest} has the digest ${found}`);
+    },
+    { signal, hadContact: true, budgetMs: undefined },
+  );
+};
+
+const explainMissing = (error: unknown, { digest, isForeign }: ListedBlob): unknown => {
+  if (!(error instanceof RegistryFailure) || error.code !== "not_found") return error;
+  if (isForeign)
+    return new RegistryFailure(
+      "invalid",
+      `its layer ${digest} is not in the registry, but at another URL`,
+      "Push the image with all its layers",
+    );
+  return new RegistryFailure("not_found", `its layer ${digest} is missing: ${error.message}`, "Push the image again");
+};
+
+/** Copies the layers that the store lacks. Fails with `exhausted` if they don't fit on the disk, and `invalid` for wrong data. */
+export const downloadLayers = async (download: Download, layers: readonly ListedBlob[]): Promise<void> => {
+  const { folders } = download;
+  const distinct = new Map(layers.map((layer) => [layer.digest, layer]));
+  const missing = [...distinct.values()].filter(({ digest }) => !existsSync(blobFile(folders, digest)));
+  const total = sum(missing.map(({ size }) => size));
+  const { bfree, bsize } = statfsSync(folders.blobs);
+  if (total > bfree * bsize)
+    throw new RegistryFailure(
+      "exhausted",
+      `no space left on the disk: it needs ${total} bytes, and ${bfree * bsize} are free`,
+      REMEDIES.space,
+    );
+  const failure = new AbortController();
+  const signal = AbortSignal.any([failure.signal, download.signal]);
+  const received = new Map<string, number>();
+  const waiting = missing.values();
+  const work = async (): Promise<void> => {
+    for (const layer of waiting) {
+      if (signal.aborted) return;
+      const own: Download = { ...download, signal, onProgress: (bytes) => received.set(layer.digest, bytes) };
+      await addBlob(folders, layer.digest, (file) => fetchLayer(own, layer, file)).catch((error) =>
+        failure.abort(explainMissing(error, layer)),
+      );
+    }
+  };
+  const timer = setInterval(() => download.onProgress(sum(received.values())), PROGRESS_MS);
+  await Promise.all(Array.from({ length: PARALLEL_LAYERS }, work));
+  clearInterval(timer);
+  signal.throwIfAborted();
 };

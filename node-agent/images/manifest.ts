@@ -1,11 +1,13 @@
-// Reads the manifests and indexes of registries (manifest.md and image-index.md of the image-spec). skopeo puts their digests into
-// URLs unchecked (CVE-2024-3727), and ignores their sizes. So it only gets images that have passed here. Pure.
+// Reads the manifests and indexes of registries (manifest.md and image-index.md of the image-spec). Pure.
 import { fieldError } from "#base/errors.ts";
 import { asArray, asObject, asString } from "./image-config.ts";
+import { type ImagePlatform, platformIn } from "./platform.ts";
 import { isDigest } from "./reference.ts";
 
-/** The configuration of an image, or one of its layers. */
-export type ListedBlob = { readonly digest: string; readonly size: number };
+/** The configuration of an image, or one of its layers. `isForeign`: the registry need not have it. */
+export type ListedBlob = { readonly digest: string; readonly size: number; readonly isForeign: boolean };
+
+export type IndexEntry = { readonly digest: string; readonly platform: ImagePlatform };
 
 const wrong = (image: string, reason: string): Error =>
   fieldError("invalid", "image", `${image}: ${reason}`, "Check the name, or push the image again");
@@ -24,44 +26,42 @@ const digestIn = (image: string, descriptor: unknown): string => {
   throw wrong(image, `its manifest has ${JSON.stringify(digest.slice(0, 80))} instead of a sha256 digest`);
 };
 
-/** Variants that all processors of their architecture can run. */
-const BASIC_VARIANTS = ["", "v1", "v8"];
+const IMAGE_CONFIG = /\.(container\.image|image\.config)\.v1/;
+
+/** Whether an entry of an index is an attestation, a signature or a similar attachment. */
+const isAttachment = ({ platform, annotations, artifactType }: Readonly<Record<string, unknown>>): boolean =>
+  asObject(platform).os === "unknown" ||
+  asObject(annotations)["vnd.docker.reference.type"] !== undefined ||
+  (asString(artifactType) !== "" && !IMAGE_CONFIG.test(asString(artifactType)));
 
 /**
- * Returns the digest that an index has for an architecture, or undefined if `manifest` is not an index. Throws `not_found` if it has
- * none, and `invalid`.
+ * Returns the images and indexes that an index lists, or undefined if `manifest` is not an index. Throws `invalid`.
  * @param image the name for errors
  */
-export const digestFor = (image: string, manifest: Buffer, architecture: string): string | undefined => {
+export const indexEntries = (image: string, manifest: Buffer): IndexEntry[] | undefined => {
   const { manifests } = parse(image, manifest);
   if (!Array.isArray(manifests)) return undefined;
-  const entries = manifests.map(asObject).map((entry) => ({ entry, platform: asObject(entry.platform) }));
-  const linux = entries.filter(({ platform }) => platform.os === "linux");
-  const matching = linux.filter(({ platform }) => platform.architecture === architecture);
-  const found =
-    matching.find(({ platform }) => BASIC_VARIANTS.includes(asString(platform.variant))) ??
-    matching[0] ??
-    entries.find(({ platform }) => platform.architecture === undefined);
-  if (found !== undefined) return digestIn(image, found.entry);
-  const others = [...new Set(linux.map(({ platform }) => asString(platform.architecture)))].join(", ").slice(0, 200);
-  const remedy = others === "" ? "Choose an image for Linux" : `Choose one of ${others}`;
-  throw fieldError("not_found", "platform", `${image} has no image for ${architecture}`, remedy);
+  return manifests
+    .map(asObject)
+    .filter((entry) => !isAttachment(entry))
+    .map((entry) => ({ digest: digestIn(image, entry), platform: platformIn(entry.platform) }));
 };
 
 /**
- * Returns the blobs that a manifest lists. Throws `invalid` if it is not that of an image which the registry has completely.
+ * Returns the blobs that a manifest lists, the configuration first. Throws `invalid` if it is not that of an image.
  * @param image the name for errors
  */
 export const listedBlobs = (image: string, manifest: Buffer): ListedBlob[] => {
-  const { schemaVersion, manifests, config, layers } = parse(image, manifest);
-  if (schemaVersion === 1) throw wrong(image, "its manifest has the obsolete schema 1");
-  if (Array.isArray(manifests)) throw wrong(image, "its index lists another index instead of an image");
+  const { config, layers } = parse(image, manifest);
+  const type = asString(asObject(config).mediaType);
+  // Old images have a general type, such as application/octet-stream.
+  if (type.includes("vnd.") && !IMAGE_CONFIG.test(type))
+    throw wrong(image, `it is not a container image, but ${JSON.stringify(type.slice(0, 80))}`);
   return [config, ...asArray(layers)].map((descriptor) => {
     const digest = digestIn(image, descriptor);
     const { size, urls } = asObject(descriptor);
     if (typeof size !== "number" || !Number.isSafeInteger(size) || size < 0)
       throw wrong(image, `its manifest has no valid size for ${digest}`);
-    if (asArray(urls).length > 0) throw wrong(image, `its layer ${digest} is not in the registry, but at another URL`);
-    return { digest, size };
+    return { digest, size, isForeign: asArray(urls).length > 0 };
   });
 };

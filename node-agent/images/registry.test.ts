@@ -36,7 +36,7 @@ describe("registry", () => {
 
   const openStore = async (name: string) => {
     images = await openImageStore({ dir: join(root, name), logger: silentLogger });
-    registry = createRegistry({ images, credentials: join(root, `${name}.json`), runDir: root });
+    registry = createRegistry({ images, credentials: join(root, `${name}.json`), runDir: root, sleep: async () => {} });
   };
   const fileOf = (ref: string, name: string, at = 0) =>
     readFileSync(join(images.resolve(ref)!.layers.at(at)!, name), "utf8");
@@ -85,7 +85,14 @@ describe("registry", () => {
     const name = `${server.host}/lib/web`;
     const { image, isNew } = await registry.pull(`${name}:1`, "");
     expect([image, isNew]).to.deep.equal([
-      { digest: first, names: [`${name}:1`], sizeBytes: 7, indexDigests: [], pulledNames: [`${name}:1`] },
+      {
+        digest: first,
+        names: [`${name}:1`],
+        sizeBytes: 7,
+        indexDigests: [],
+        pulledNames: [`${name}:1`],
+        pushedNames: [],
+      },
       true,
     ]);
     expect(await registry.resolve(`${name}:1`)).to.equal(first);
@@ -104,11 +111,11 @@ describe("registry", () => {
     expect([image.indexDigests, image.digest === index]).to.deep.equal([[index], false]);
     expect(fileOf(index, "b", 1)).to.equal("b");
 
-    const { image: foreign } = await registry.pull(name, "", { architecture: "s390x" });
+    const { image: foreign } = await registry.pull(name, "", { platform: "s390x" });
     expect([foreign.names, foreign.indexDigests]).to.deep.equal([[name], []]);
     expect(images.resolve(index)!.digest).to.equal(image.digest);
-    expect(await failure(() => registry.pull(name, "", { architecture: "arm" }))).to.match(
-      /no image for arm\. .*s390x/,
+    expect(await failure(() => registry.pull(name, "", { platform: "mips" }))).to.match(
+      /no image for linux\/mips\. .*s390x/,
     );
 
     const sent = await images.save([index]);
@@ -158,7 +165,7 @@ describe("registry", () => {
     const name = `${server.host}/team/a:1`;
     await images.tag("a:1", name);
     const { digest, manifestBytes } = await registry.push(name);
-    expect(manifestBytes).to.equal((await registry.manifest(name)).length);
+    expect(manifestBytes).to.equal((await registry.manifest(name)).manifest.length);
     const repoDigest = `${server.host}/team/a@${digest}`;
     expect(images.list()[0]!.repoDigests).to.deep.equal([repoDigest]);
     expect(images.resolve(repoDigest)!.names).to.include(name);
@@ -176,7 +183,7 @@ describe("registry", () => {
     await once(hostile, "listening");
     const name = `127.0.0.1:${(hostile.address() as AddressInfo).port}/web`;
     const digest = `sha256:${"a".repeat(64)}`;
-    const refusal = /^invalid image: the registry has sent another image for .*@sha256:aaaa/;
+    const refusal = /^invalid image: .*the registry has sent sha256:\w+ instead of sha256:aaaa/;
     expect(await failure(() => registry.resolve(`${name}@${digest}`))).to.match(refusal);
     expect(await failure(() => registry.pull(`${name}:1`, digest))).to.match(refusal);
     hostile.close();
@@ -233,12 +240,12 @@ describe("registry", () => {
     });
   });
 
-  it("does not start a program for each of many images at once", async () => {
+  it("does not ask for many images at once", async () => {
     let active = 0;
     let most = 0;
     const slow = createServer((_, response) => {
       most = Math.max(most, ++active);
-      setTimeout(() => response.end("{}", () => active--), 50);
+      setTimeout(() => response.end('{"schemaVersion":2}', () => active--), 50);
     }).listen(0, "127.0.0.1");
     await once(slow, "listening");
     const host = `127.0.0.1:${(slow.address() as AddressInfo).port}`;
@@ -297,13 +304,13 @@ describe("registry", () => {
         /^unavailable registry: .*Check the address/,
       );
       await registry.login(guarded.host, "joe", "secret", { checkOnly: true });
-      expect(registry.credentialsFor([guarded.host])).to.deep.equal([]);
+      expect(await registry.credentialsFor([guarded.host])).to.deep.equal([]);
       await registry.login(guarded.host, "joe", "secret");
       await registry.pull(name, "");
       expect(fileOf(name, "p")).to.equal("p");
-      const [auth] = registry.credentialsFor(["docker.io", guarded.host]);
+      const [auth] = await registry.credentialsFor(["docker.io", guarded.host]);
       await registry.logout(guarded.host);
-      expect(registry.credentialsFor([guarded.host])).to.deep.equal([]);
+      expect(await registry.credentialsFor([guarded.host])).to.deep.equal([]);
       expect(await registry.resolve(name, auth!.data)).to.match(/^sha256:/);
       expect(readdirSync(root).filter((file) => file.startsWith("registry-auth"))).to.deep.equal([]);
       expect(await failure(() => registry.resolve(name))).to.match(/^forbidden /);

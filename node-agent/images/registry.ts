@@ -1,61 +1,47 @@
-// Pulls images from registries and pushes them. The program skopeo does the transfers. It reads the usual files:
-// containers-registries.conf(5) for mirrors and insecure registries, /etc/docker/certs.d for certificates, and the
-// credentials of `docker login` besides those of `tsctl login`.
-
-import { createHash } from "node:crypto";
-import { existsSync, readFileSync, writeFileSync } from "node:fs";
-import { join } from "node:path";
+// What a node does with registries. It reads from them with its own client (client/), and pushes with skopeo.
 import { fieldError } from "#base/errors.ts";
 import { createFairLimiter } from "#base/fair-limiter.ts";
+import { type Logger, silentLogger } from "#base/log.ts";
 import { realClock } from "#base/node/system.ts";
-import type { LoginRequest, PushImageResponse } from "#proto/gen/node.ts";
-import type { NodeImage, RegistryAuth } from "#proto/gen/types.ts";
+import { sleepWith } from "#base/sleep.ts";
+import type { GetManifestResponse, PushImageResponse } from "#proto/gen/node.ts";
+import type { PlatformList, RegistryAuth } from "#proto/gen/types.ts";
 import { isRepository, splitName } from "#specs/image-filters.ts";
-import { type Download, download } from "./download.ts";
-import { descriptorOf, indexText } from "./layout.ts";
-import { digestFor, listedBlobs } from "./manifest.ts";
-import { nodeArchitecture } from "./platform.ts";
+import { type ClientOptions, createClient, type Remote } from "./client/client.ts";
+import { createDocuments } from "./client/documents.ts";
+import { naming } from "./client/failure.ts";
+import { realHostConfig } from "./client/host-config.ts";
+import { exportLogin, logIn, logOut } from "./client/logins.ts";
+import { directEndpoint, fullRepository, pullEndpoints } from "./client/registries-conf.ts";
+import { listTags } from "./client/tags.ts";
+import { ANSWER_LIMIT_MS } from "./client/transport.ts";
+import { cancellable, createPull, type PullContext, type Pulled, type PullOptions } from "./pull.ts";
+import { pushLayout } from "./push.ts";
 import { type RemoteReference, remoteReference } from "./reference.ts";
-import { loginError } from "./registry-error.ts";
-import { createSharedWork } from "./shared-work.ts";
-import { type Call, createSkopeo, type Skopeo, type SkopeoOptions } from "./skopeo.ts";
-import type { ImageStore, ReceivingFolders } from "./store.ts";
+import { platformsOf } from "./remote-image.ts";
+import { createSkopeoCopy } from "./skopeo.ts";
+import type { ImageStore } from "./store.ts";
 
-/** How long a registry may take for a small request. For transfers of images, see download.ts. */
-const ANSWER_LIMIT = "15s";
-/** Each skopeo takes about 30 MB. A stack may have hundreds of images, and the leader's node resolves all of them. */
+/** A stack may have hundreds of images, and the leader's node resolves all of them. */
 const MAX_REQUESTS = 8;
-
-export type PullOptions = {
-  /** Such as "arm64"; default: that of this node. */
-  readonly architecture?: string;
-  /** A name that another image has on this node stays there, if that image was not pulled from a registry. */
-  readonly keepsLoaded?: boolean;
-  /** See `RegistryAuth`. Default: the credentials of `tsctl login`. */
-  readonly auth?: Uint8Array | undefined;
-  readonly signal?: AbortSignal;
-  /** Called when the registry has described the image, and every second with the number of bytes received so far. */
-  readonly onProgress?: (digest: string, receivedBytes: number) => void;
-};
 
 export type Registry = {
   /**
-   * Returns the digest that the registry has for NAME[:TAG|@DIGEST].
+   * Returns the digest that the registry has for NAME[:TAG|@DIGEST]. Throws `not_found` or `forbidden` if that is its answer,
+   * and `unavailable` if it could not be asked.
    * @param auth see `PullOptions`
    */
   resolve(image: string, auth?: Uint8Array): Promise<string>;
-  /** Like `resolve`, but returns the manifest or index itself. */
-  manifest(image: string, auth?: Uint8Array): Promise<Buffer>;
+  /** Like `resolve`, with the image's platforms. They are undefined if the registry has only told the digest. */
+  describe(image: string, auth?: Uint8Array): Promise<Omit<GetManifestResponse, "manifest">>;
+  /** Like `describe`, with the manifest or index itself. */
+  manifest(image: string, auth?: Uint8Array): Promise<GetManifestResponse>;
   /**
    * Adds the image NAME[:TAG|@DIGEST] to the store. Equal pulls at the same time share one transfer. Layers that the
    * store has are not transferred.
    * @param digest the digest to pull, instead of the one that the registry has for the tag now
    */
-  pull(
-    image: string,
-    digest: string,
-    options?: PullOptions,
-  ): Promise<{ readonly image: NodeImage; readonly isNew: boolean }>;
+  pull(image: string, digest: string, options?: PullOptions): Promise<Pulled>;
   /** The tags that the registry has for a repository. Throws `invalid` for a name with a tag, and `not_found`. */
   tags(repository: string, auth?: Uint8Array): Promise<string[]>;
   /** Like `tags`, but returns those that this node has. */
@@ -66,10 +52,16 @@ export type Registry = {
   login(registry: string, username: string, password: string, options?: { readonly checkOnly: boolean }): Promise<void>;
   logout(registry: string): Promise<void>;
   /** The stored credentials for those of the registries for which there are any. */
-  credentialsFor(registries: readonly string[]): RegistryAuth[];
+  credentialsFor(registries: readonly string[]): Promise<RegistryAuth[]>;
 };
 
-export type RegistryOptions = SkopeoOptions & Pick<Download, "maxSilenceMs"> & { readonly images: ImageStore };
+export type RegistryOptions = Pick<PullContext, "images" | "maxSilenceMs"> &
+  Pick<ClientOptions, "credentials"> &
+  Partial<ClientOptions> & {
+    /** A folder in memory for the credentials that skopeo gets. */
+    readonly runDir: string;
+    readonly logger?: Logger;
+  };
 
 const LOAD_INSTEAD = "Load it: tsctl image load. For a registry on this host, add the port";
 const TAG_FIRST = "Tag it with the name of a registry, such as localhost:5000/NAME, and push that";
@@ -100,14 +92,6 @@ const requireTags = (tags: readonly string[], repository: string, place: string)
   throw fieldError("not_found", "image", `${place} has no tags of ${repository}`, "Check the name");
 };
 
-const listTags = async (skopeo: Skopeo, name: string, auth: Uint8Array | undefined): Promise<string[]> => {
-  const { registry, repository } = requireRepository(name);
-  const command = ["--command-timeout", ANSWER_LIMIT, "list-tags"];
-  const args = (connection: readonly string[]) => [...command, ...connection, `docker://${repository}`];
-  const { Tags } = JSON.parse((await skopeo(registry, repository, { auth }, args)).toString());
-  return requireTags(Tags ?? [], repository, registry);
-};
-
 const listOwnTags = (images: ImageStore, name: string): string[] => {
   const { repository } = requireRepository(name);
   const names = images.describe().flatMap((image) => image.names.map(splitName));
@@ -115,146 +99,99 @@ const listOwnTags = (images: ImageStore, name: string): string[] => {
   return requireTags(tags, repository, "this node");
 };
 
-const sourceOf = ({ repository, tag }: RemoteReference, digest: string): string =>
-  `docker://${repository}${digest === "" ? `:${tag}` : `@${digest}`}`;
-
-const storedCredentials = (file: string, registries: readonly string[]): RegistryAuth[] => {
-  const { auths = {} } = existsSync(file) ? JSON.parse(readFileSync(file, "utf8")) : {};
-  return registries
-    .filter((registry) => Object.hasOwn(auths, registry))
-    .map((registry) => ({ registry, data: Buffer.from(JSON.stringify({ auths: { [registry]: auths[registry] } })) }));
-};
-
-const logIn = async (
-  skopeo: Skopeo,
-  { registry, username, password, checkOnly }: LoginRequest,
-  credentials: string,
-): Promise<void> => {
-  // skopeo writes to a file with this content instead, which is removed afterwards.
-  const auth = checkOnly ? Buffer.from("{}") : undefined;
-  if (!checkOnly && !existsSync(credentials)) writeFileSync(credentials, "{}", { mode: 0o600 });
-  const user = ["--username", username, "--password-stdin"];
-  await skopeo(registry, registry, { input: password, auth }, (connection) => [
-    ...["--command-timeout", ANSWER_LIMIT, "login", ...connection, ...user, registry],
-  ]).catch((error) => {
-    throw loginError(error, registry, username);
-  });
-};
-
-export const createRegistry = ({ images, maxSilenceMs, ...options }: RegistryOptions): Registry => {
-  const { credentials } = options;
-  const skopeo = createSkopeo(options);
-  const shareTransfer = createSharedWork<NodeImage>();
+export const createRegistry = ({
+  images,
+  maxSilenceMs,
+  runDir,
+  logger = silentLogger,
+  ...options
+}: RegistryOptions): Registry => {
+  const client = createClient({ host: realHostConfig(), sleep: sleepWith(realClock), ...options });
+  const documents = createDocuments(images.readBlob);
+  const skopeoCopy = createSkopeoCopy(client, runDir);
+  const pull = createPull({ images, client, documents, skopeoCopy, maxSilenceMs });
   const limiter = createFairLimiter(MAX_REQUESTS, realClock);
 
-  const manifestOf = async (reference: RemoteReference, digest: string, call: Call): Promise<Buffer> => {
-    const source = sourceOf(reference, digest);
-    const command = ["--command-timeout", ANSWER_LIMIT, "inspect", "--raw"];
-    const args = (connection: readonly string[]) => [...command, ...connection, source];
-    const manifest = await limiter.run(reference.registry, () =>
-      skopeo(reference.registry, nameOf(source), call, args),
-    );
-    // `skopeo inspect --raw` does not check it.
-    if (digest === "" || digestOf(manifest) === digest) return manifest;
-    const reason = `the registry has sent another image for ${nameOf(source)}: ${digestOf(manifest)}`;
-    throw fieldError("invalid", "image", reason, "Don't trust this registry, or the connection to it");
-  };
+  const withResolved = <T>(
+    image: string,
+    auth: Uint8Array | undefined,
+    use: (digest: string, remote: Remote) => Promise<T>,
+  ): Promise<T> =>
+    naming(image, () => {
+      const reference = requireReference(image);
+      return limiter.run(reference.registry, async () => {
+        const remote = client.open(pullEndpoints(client.conf(), reference), { auth, budgetMs: ANSWER_LIMIT_MS });
+        return use(await documents.resolve(remote), remote);
+      });
+    });
 
-  /** Transfers the image or, of an index, the one for the architecture. */
-  const transfer = async (
-    reference: RemoteReference,
-    names: readonly string[],
-    { manifest, architecture = nodeArchitecture }: { manifest: Buffer; architecture: string | undefined },
-    call: Call,
-    onProgress: PullOptions["onProgress"],
-  ): Promise<NodeImage> => {
-    const digest = digestOf(manifest);
-    const chosen = digestFor(reference.repository, manifest, architecture);
-    const image = `${reference.repository}@${chosen ?? digest}`;
-    const wanted: Download = {
-      registry: reference.registry,
-      image,
-      listed: listedBlobs(image, chosen === undefined ? manifest : await manifestOf(reference, chosen, call)),
-      onProgress: (bytes) => onProgress?.(digest, bytes),
-      maxSilenceMs,
-    };
-    const copy = async ({ layout, blobs }: ReceivingFolders): Promise<void> => {
-      await download(skopeo, wanted, call, { layout, blobs });
-      // Refer to the index, which skopeo leaves out. Its digest is the one that services are pinned to.
-      const path = join(blobs, "sha256", digest.slice("sha256:".length));
-      writeFileSync(path, manifest);
-      writeFileSync(join(layout, "index.json"), indexText([await descriptorOf(path)]));
-    };
-    return images.receive({ digest, names, isPulled: true }, copy, { architecture, signal: call.signal });
-  };
-
-  const findManifest: Registry["manifest"] = async (image, auth) => {
-    const reference = requireReference(image);
-    return manifestOf(reference, reference.digest, { auth });
+  const findPlatforms = async (name: string, digest: string, remote: Remote): Promise<PlatformList | undefined> => {
+    try {
+      return {
+        items: await platformsOf({ name, digest, read: (kind, wanted) => documents.read(remote, kind, wanted) }),
+      };
+    } catch (error) {
+      logger.warn("failed to read the platforms of an image", { image: name, error });
+      return undefined;
+    }
   };
 
   return {
-    resolve: async (image, auth) => digestOf(await findManifest(image, auth)),
-    manifest: findManifest,
-    tags: (repository, auth) => listTags(skopeo, repository, auth),
+    resolve: (image, auth) => withResolved(image, auth, async (digest) => digest),
+
+    describe: (image, auth) =>
+      withResolved(image, auth, async (digest, remote) => ({
+        digest,
+        platforms: await findPlatforms(image, digest, remote),
+      })),
+
+    manifest: (image, auth) =>
+      withResolved(image, auth, async (digest, remote) => ({
+        digest,
+        manifest: await documents.read(remote, "manifests", digest),
+        platforms: await findPlatforms(image, digest, remote),
+      })),
+
+    tags: (name, auth) =>
+      naming(name, async () => {
+        const reference = requireRepository(name);
+        const remote = client.open([directEndpoint(client.conf(), fullRepository(reference))], {
+          auth,
+          budgetMs: ANSWER_LIMIT_MS,
+        });
+        return requireTags(await listTags(remote), reference.repository, reference.registry);
+      }),
+
     ownTags: (repository) => listOwnTags(images, repository),
 
-    async pull(image, wanted, { architecture, keepsLoaded = false, auth, signal, onProgress } = {}) {
-      const reference = requireReference(image);
-      const found = await manifestOf(reference, wanted || reference.digest, { auth, signal });
-      // On this node, the digest of an index stands for the image of the node's own platform. So pull others by theirs.
-      const foreign = architecture === undefined ? undefined : digestFor(image, found, architecture);
-      const manifest = foreign === undefined ? found : await manifestOf(reference, foreign, { auth, signal });
-      const digest = digestOf(manifest);
-      onProgress?.(digest, 0);
-      const name = `${reference.repository}:${reference.tag}`;
-      const holder = reference.tag === "" ? undefined : images.resolve(name);
-      const isHeld = keepsLoaded && holder !== undefined && !holder.pulled.includes(name);
-      const names = reference.tag === "" || isHeld ? [] : [name];
-      const present = images.resolve(digest);
-      const isNew = present === undefined || present.isRemoved === true;
-      if (isNew)
-        await shareTransfer(`${reference.repository}@${digest}`, signal, (ending) =>
-          transfer(reference, names, { manifest, architecture }, { auth, signal: ending }, onProgress),
-        );
-      // The image was there before, or another caller has pulled it under another name.
-      if (names.some((other) => !images.resolve(digest)!.pulled.includes(other)))
-        await images.tag(digest, name, { isPulled: true });
-      if (reference.digest !== "") await images.addRepoDigest(digest, `${reference.repository}@${reference.digest}`);
-      await images.setOrigin(digest, `${reference.repository}@${digest}`);
-      const { digest: own } = images.resolve(digest)!;
-      return { image: images.describe().find((found) => found.digest === own)!, isNew };
-    },
+    pull: (image, digest, how = {}) =>
+      cancellable(image, how.signal, () => pull(image, requireReference(image), digest, how)),
 
-    async push(image, { auth, signal } = {}) {
-      const reference = requireReference(image, TAG_FIRST);
-      const own = images.inspect(image).digest;
-      const digest = await images.withLayout(own, async ({ layout, blobs }) => {
-        const digestFile = join(layout, "digest");
-        const flags = ["--src-shared-blob-dir", blobs, "--digestfile", digestFile];
-        await skopeo(reference.registry, image, { side: "dest-", auth, signal }, (connection) => [
-          ...["copy", "-q", ...flags, ...connection, `oci:${layout}`, sourceOf(reference, "")],
-        ]);
-        return readFileSync(digestFile, "utf8");
-      });
-      await images.addRepoDigest(own, `${reference.repository}@${digest}`, image);
-      // skopeo writes another manifest if it compresses layers. The push has succeeded even if the user may not read that.
-      const manifest = await manifestOf(reference, digest, { auth, signal }).catch(() => undefined);
-      return { digest, manifestBytes: manifest?.length ?? 0 };
-    },
+    push: (image, call = {}) =>
+      cancellable(image, call.signal, async () => {
+        const reference = requireReference(image, TAG_FIRST);
+        const own = images.inspect(image).digest;
+        if (reference.tag === "") throw fieldError("invalid", "image", `${image} has a digest`, "Push it by its tag");
+        const target = directEndpoint(client.conf(), `${fullRepository(reference)}:${reference.tag}`);
+        const digest = await images.withLayout(own, (folders) => pushLayout(skopeoCopy, folders, own, target, call));
+        await images.addRepoDigest(own, `${reference.repository}@${digest}`, image);
+        // The push has succeeded even if the user may not read the manifest.
+        const remote = client.open([target], { ...call, budgetMs: 0 });
+        const manifest = await documents.read(remote, "manifests", digest).catch(() => undefined);
+        return { digest, manifestBytes: manifest?.length ?? 0 };
+      }),
 
     login: (registry, username, password, { checkOnly } = { checkOnly: false }) =>
-      logIn(skopeo, { registry, username, password, checkOnly }, credentials),
+      logIn(client, { registry, username, password, checkOnly }),
 
-    async logout(registry) {
-      await skopeo(registry, registry, {}, () => ["logout", "--authfile", credentials, registry]);
+    logout: async (registry) => logOut(client, registry),
+
+    async credentialsFor(registries) {
+      const onProblem = (problem: string): void => logger.warn("failed to read registry credentials", { problem });
+      const found: RegistryAuth[] = [];
+      for (const registry of registries)
+        found.push(...(await naming(registry, () => exportLogin(client, registry, onProblem))));
+      return found;
     },
-
-    credentialsFor: (registries) => storedCredentials(credentials, registries),
   };
 };
-
-/** The name of an image in an error, without the transport. */
-const nameOf = (source: string): string => source.slice("docker://".length);
-
-const digestOf = (bytes: Uint8Array): string => `sha256:${createHash("sha256").update(bytes).digest("hex")}`;

@@ -1,70 +1,52 @@
-// Runs the program skopeo with the flags for the connection to a registry.
+// Runs `skopeo copy`, which pushes images and checks signatures.
 import { randomUUID } from "node:crypto";
-import { existsSync, rmSync, writeFileSync } from "node:fs";
-import { homedir } from "node:os";
+import { rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { fieldError, TswarmError } from "#base/errors.ts";
+import { fieldError } from "#base/errors.ts";
+import { authEntry, type Credential } from "#base/registry-credentials.ts";
 import { captureProgram } from "#node-agent/runtime/program.ts";
 import { PROGRAM_ENV } from "#node-agent/runtime/spawn.ts";
-import { registryError } from "./registry-error.ts";
+import type { Call, Client } from "./client/client.ts";
+import { createKeyring } from "./client/keyring.ts";
+import { isLoopback } from "./client/proxy.ts";
+import type { Endpoint } from "./client/registries-conf.ts";
+import { withRetries } from "./client/retry.ts";
+import { skopeoFailure } from "./skopeo-error.ts";
 
-export type SkopeoOptions = {
-  /** The file with the credentials of `tsctl login`, see containers-auth.json(5). */
-  readonly credentials: string;
-  /** A folder in memory for the credentials of services. */
-  readonly runDir: string;
-};
-
-/** `side`: "src-" or "dest-" when an image is copied. */
-export type Call = {
-  readonly side?: "" | "src-" | "dest-";
-  readonly auth?: Uint8Array | undefined;
-  readonly signal?: AbortSignal | undefined;
-  readonly input?: string;
-};
-
-const ENV = [
-  ...PROGRAM_ENV,
-  `HOME=${homedir()}`,
-  ...Object.entries(process.env)
-    .filter(([name]) => /^(https?|no|all)_proxy$/i.test(name))
-    .map(([name, value]) => `${name}=${value}`),
-];
-
-/** As in Docker, registries on the loopback interface may use HTTP, or certificates of an unknown CA. */
-const isLoopback = (registry: string): boolean => /^(localhost|127\.[\d.]+|\[::1\])(:\d+)?$/.test(registry);
-
-/**
- * Runs skopeo and returns its output. `subject` is what an error is about. `args` gets the flags for the connection to
- * the registry.
- */
-export type Skopeo = (
-  registry: string,
-  subject: string,
+/** Repeats the copy after transient failures. `side` says whether the registry at `endpoint` is its source or destination. */
+export type SkopeoCopy = (
+  side: "src" | "dest",
+  endpoint: Endpoint,
+  args: readonly string[],
   call: Call,
-  args: (connection: readonly string[]) => readonly string[],
-) => Promise<Buffer>;
+) => Promise<void>;
 
-export const createSkopeo = ({ credentials, runDir }: SkopeoOptions): Skopeo => {
-  return async (registry, subject, { side = "", auth, signal, input }, args) => {
-    const given = auth === undefined || auth.length === 0 ? undefined : join(runDir, `registry-auth-${randomUUID()}`);
-    if (given !== undefined) writeFileSync(given, auth!, { mode: 0o600 });
-    const file = given ?? credentials;
-    const connection = [
-      ...(existsSync(file) ? [`--${side}authfile`, file] : []),
-      ...(isLoopback(registry) ? [`--${side}tls-verify=false`] : []),
-    ];
-    const options = { ...(signal && { signal }), ...(input && { input }), env: ENV };
-    try {
-      const result = await captureProgram(["skopeo", ...args(connection)], options);
-      if (signal?.aborted) throw new TswarmError("cancelled", "the transfer of the image was cancelled");
-      if (result.code !== 0) throw registryError(registry, subject, result.stderr);
-      return result.stdout;
-    } catch (error) {
-      if ((error as NodeJS.ErrnoException).code !== "ENOENT") throw error;
-      throw fieldError("unsupported", "image", "skopeo is not installed on this node", "Install the package skopeo");
-    } finally {
-      if (given !== undefined) rmSync(given, { force: true });
-    }
+/** @param runDir a folder in memory for credentials */
+export const createSkopeoCopy = (client: Client, runDir: string): SkopeoCopy => {
+  const inherited = Object.entries(client.host.env).filter(([name]) => /^(HOME|(https?|no|all)_proxy)$/i.test(name));
+  const env = [...PROGRAM_ENV, ...inherited.map(([name, value]) => `${name}=${value}`)];
+  return (side, { host, path }, args, { auth, signal }) => {
+    const run = async (credential: Credential | undefined): Promise<void> => {
+      // Versions of skopeo differ in where they look for credentials, so it gets a file with the one to use.
+      const file = join(runDir, `registry-auth-${randomUUID()}`);
+      writeFileSync(file, JSON.stringify({ auths: { [host]: credential && authEntry(credential) } }), { mode: 0o600 });
+      const flags = [`--${side}-authfile`, file];
+      if (credential === undefined) flags.push(`--${side}-no-creds`);
+      if (isLoopback(host)) flags.push(`--${side}-tls-verify=false`);
+      try {
+        const { code, stderr } = await captureProgram(["skopeo", "copy", "-q", ...flags, ...args], {
+          env,
+          ...(signal && { signal }),
+        });
+        if (code !== 0) throw skopeoFailure(host, stderr);
+      } catch (error) {
+        if ((error as NodeJS.ErrnoException).code !== "ENOENT") throw error;
+        throw fieldError("unsupported", "image", "skopeo is not installed on this node", "Install the package skopeo");
+      } finally {
+        rmSync(file, { force: true });
+      }
+    };
+    const keyring = createKeyring(client.credentialsOf(`${host}/${path}`, auth));
+    return withRetries({ sleep: client.sleep, signal }, () => keyring(async (credential) => run(await credential())));
   };
 };

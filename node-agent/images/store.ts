@@ -57,7 +57,7 @@ import {
   layoutFiles,
   OCI_LAYOUT,
 } from "./layout.ts";
-import { nodeArchitecture } from "./platform.ts";
+import { ANY_ARCHITECTURE, nodeArchitecture } from "./platform.ts";
 import { assignableName, canonicalName, digestPrefix, remoteReference, requireName } from "./reference.ts";
 import { sourcesOf } from "./sources.ts";
 import { spoolArchive } from "./spool.ts";
@@ -147,6 +147,8 @@ export type ImageStore = {
   save(refs: readonly string[], omitted?: readonly string[]): Promise<AsyncIterable<Uint8Array>>;
   /** The digests of the layers' archives. */
   blobs(): readonly string[];
+  /** The content of a blob, unchecked. Undefined if it is missing or larger. */
+  readBlob(digest: string, maxBytes: number): Buffer | undefined;
   /** The configuration of an image, as JSON. Throws `not_found`. */
   inspect(ref: string): { readonly digest: string; readonly config: string };
   list(inUse?: (digest: string) => boolean): Image[];
@@ -259,7 +261,7 @@ const PULL = "pull-";
 const tidy = async (paths: StorePaths, index: ImageIndex | undefined, logger: Logger): Promise<void> => {
   for (const [diffId, layer] of Object.entries(index?.layers ?? {})) linkLayer(paths, diffId, layer.link);
   const interrupted = readdirSync(paths.tmp);
-  // skopeo checks and flushes a blob before it gets its name. Those of other changes may be damaged after a power loss.
+  // A pull checks and flushes a blob before it gets its name. Those of other changes may be damaged after a power loss.
   const keepsBlobs = interrupted.length > 0 && interrupted.every((name) => name.startsWith(PULL));
   for (const name of interrupted) await rm(join(paths.tmp, name), { recursive: true, force: true });
   if (index === undefined) return;
@@ -656,6 +658,8 @@ export const openImageStore = async ({ dir, logger }: { dir: string; logger: Log
         existsSync(blobPath(paths, digest)),
       ),
 
+    readBlob: (digest, maxBytes) => readSmallFile(blobPath(paths, digest), maxBytes),
+
     save: async (refs, omitted) => keepingBlobs(store, await saveImages(paths, index(), refs, omitted)),
 
     withLayout: (ref, use) =>
@@ -675,8 +679,11 @@ export const openImageStore = async ({ dir, logger }: { dir: string; logger: Log
       const image = findImage(index(), ref);
       if (image === undefined || !isComplete(paths, image)) return false;
       const { digest } = image;
-      await receive({ digest, names: [], isPulled: false }, async ({ layout }) =>
-        writeFileSync(join(layout, "index.json"), indexText([await descriptorOf(blobPath(paths, digest))])),
+      await receive(
+        { digest, names: [], isPulled: false },
+        async ({ layout }) =>
+          writeFileSync(join(layout, "index.json"), indexText([await descriptorOf(blobPath(paths, digest))])),
+        { architecture: ANY_ARCHITECTURE },
       );
       return true;
     },
@@ -745,7 +752,8 @@ const saveImages = async (
   for (const ref of refs) {
     const image = requireComplete(paths, index, ref);
     markUsed(paths, image);
-    const descriptor = await descriptorOf(blobPath(paths, image.indexes.at(-1) ?? image.digest));
+    const top = image.indexes.includes(ref) ? ref : (image.indexes.at(-1) ?? image.digest);
+    const descriptor = await descriptorOf(blobPath(paths, top));
     const names = namesMeant(image, ref);
     entries.push(...layoutEntries(descriptor, names));
     archived.push({ config: image.configDigest, names, layers: image.blobs });
@@ -765,7 +773,8 @@ const describeConfig = (paths: StorePaths, { configDigest }: IndexedImage): Pick
 };
 
 const blobsOf = ({ digest, configDigest, blobs, indexes }: IndexedImage): readonly string[] => [
-  ...indexes,
+  // The outermost first, because a receiving node only expects what an earlier file lists.
+  ...indexes.toReversed(),
   digest,
   configDigest,
   ...blobs,
@@ -828,6 +837,14 @@ const storePaths = (dir: string) => ({
   links: join(dir, "l"),
   tmp: join(dir, "tmp"),
 });
+
+const readSmallFile = (path: string, maxBytes: number): Buffer | undefined => {
+  try {
+    return statSync(path).size <= maxBytes ? readFileSync(path) : undefined;
+  } catch {
+    return undefined;
+  }
+};
 
 const hexOf = (digest: string): string => digest.slice("sha256:".length);
 const blobPath = (paths: StorePaths, digest: string): string => join(paths.blobs, hexOf(digest));

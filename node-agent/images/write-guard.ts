@@ -2,7 +2,7 @@
 // when its request is cancelled, or before the node has no room for its own state and the logs of containers.
 import { statfsSync } from "node:fs";
 import { fieldError, TswarmError } from "#base/errors.ts";
-import { FREE_SPACE } from "./registry-error.ts";
+import { REMEDIES } from "./client/failure.ts";
 
 /** Throws `cancelled` or `exhausted`. */
 export type WriteGuard = (bytes: number) => void;
@@ -18,7 +18,7 @@ export const MAX_RESERVED_BYTES = 256 << 20;
 const MAX_RESERVED_FILES = 20_000;
 
 const diskFull = (kept: string): TswarmError =>
-  fieldError("exhausted", "archive", `the disk is full, except for ${kept} that the node needs itself`, FREE_SPACE);
+  fieldError("exhausted", "archive", `the disk is full, except for ${kept} that the node needs itself`, REMEDIES.space);
 
 const checkDisk = (dir: string): void => {
   const { blocks, bfree, bsize, files, ffree } = statfsSync(dir);

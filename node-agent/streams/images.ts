@@ -13,8 +13,8 @@ export const serveImage = async (
   signal: AbortSignal,
 ): Promise<void> => {
   if (request?.$case === "resolve") {
-    const digest = await registry.resolve(request.value.image, request.value.auth);
-    out.push({ frame: { $case: "image", value: { result: { $case: "digest", value: digest } } } });
+    const { digest, platforms } = await registry.describe(request.value.image, request.value.auth);
+    out.push({ frame: { $case: "image", value: { result: { $case: "digest", value: digest }, platforms } } });
     return;
   }
   const { digest = "", present = [] } = request?.value ?? {};

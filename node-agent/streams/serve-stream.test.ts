@@ -158,8 +158,8 @@ describe("logs and exec from client to container", () => {
     save: async ([digest]: readonly string[]) => Readable.from([Buffer.from(`${digest} `), Buffer.alloc(600_000, "x")]),
   } as unknown as ImageStore;
   const registry = {
-    resolve: async (image: string) => {
-      if (image === "web:1") return "sha256:1";
+    describe: async (image: string) => {
+      if (image === "web:1") return { digest: "sha256:1" };
       throw fieldError("not_found", "image", `${image}: manifest unknown`, "Check the name");
     },
   };

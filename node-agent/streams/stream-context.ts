@@ -23,7 +23,7 @@ export type StreamContext = {
   readonly runtime: Runtime;
   readonly volumes: Pick<Volumes, "list" | "create" | "fill" | "remove">;
   readonly images: Pick<ImageStore, "save" | "inspect" | "receive">;
-  readonly registry: Pick<Registry, "resolve">;
+  readonly registry: Pick<Registry, "describe">;
   readonly doctor: Pick<Doctor, "examine" | "follow">;
   readonly prober: Prober;
   readonly meter: Meter;

@@ -1,7 +1,13 @@
 import { expect } from "chai";
-import { registryError } from "./registry-error.ts";
+import { fieldError, type TswarmError } from "#base/errors.ts";
+import { skopeoFailure } from "./skopeo-error.ts";
 
-describe("errors of registries", () => {
+const registryError = (registry: string, subject: string, stderr: string): TswarmError => {
+  const { code, message, remedy } = skopeoFailure(registry, stderr);
+  return fieldError(code, "image", `${subject}: ${message}`, remedy);
+};
+
+describe("errors of skopeo", () => {
   const fatal = (text: string) => `time="2026-01-01T00:00:00Z" level=fatal msg=${JSON.stringify(text)}\n`;
   const cases: readonly [string, string, string][] = [
     [
@@ -12,7 +18,7 @@ describe("errors of registries", () => {
     [
       'Error parsing image name "docker://a/b:1": pinging container registry a: Get "https://a/v2/": dial tcp: no such host',
       "unavailable",
-      "image: b:1: dial tcp: no such host. Check the node's network and DNS, or load the image from a file: tsctl image load.",
+      "image: b:1: dial tcp: no such host. Check the address, and the node's network and DNS.",
     ],
     [
       "initializing source docker://a/b:1: reading manifest 1 in a/b: errors:\ndenied: no access\nunauthorized: no login\n",
@@ -29,8 +35,7 @@ describe("errors of registries", () => {
     [
       'Get "https://a/v2/": context deadline exceeded',
       "unavailable",
-      "image: b:1: the registry did not answer in time. " +
-        "Check the node's network and DNS, or load the image from a file: tsctl image load.",
+      "image: b:1: context deadline exceeded. " + "Check the address, and the node's network and DNS.",
     ],
     [
       "writing blob: write /tmp/blob: no space left on device",

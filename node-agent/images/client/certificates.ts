@@ -1,0 +1,39 @@
+// The CAs and the client certificate for a registry: containers-certs.d(5).
+import { existsSync, readFileSync, statSync } from "node:fs";
+import { join } from "node:path";
+import { createSecureContext, rootCertificates, type SecureContext } from "node:tls";
+import { LRUCache } from "lru-cache";
+import { badConfiguration } from "./failure.ts";
+import { containersPaths, type HostConfig, pathsIn } from "./host-config.ts";
+import type { Endpoint } from "./registries-conf.ts";
+
+const SYSTEM_BUNDLES = ["etc/ssl/certs/ca-certificates.crt", "etc/pki/tls/certs/ca-bundle.crt"];
+
+/** Parsing the system's CAs is slow. */
+const contexts = new LRUCache<string, SecureContext>({ max: 8 });
+
+/** Returns the same object until a file changes. */
+export const secureContextFor = (config: HostConfig, { host, isInsecure }: Endpoint): SecureContext => {
+  try {
+    const folders = [...containersPaths(config, "certs.d"), join(config.root, "etc/docker/certs.d")];
+    const own = folders.flatMap((folder) => pathsIn(join(folder, host))).filter(existsSync);
+    const system = SYSTEM_BUNDLES.map((path) => join(config.root, path)).filter(existsSync);
+    const key = JSON.stringify([isInsecure, [...own, ...system].map((path) => [path, statSync(path).ctimeMs])]);
+    const known = contexts.get(key);
+    if (known !== undefined) return known;
+    const read = (path: string): string => readFileSync(path, "utf8");
+    const roots = system.length > 0 ? system.map(read) : rootCertificates;
+    const client = own.find((path) => path.endsWith(".cert"));
+    const context = createSecureContext({
+      ca: isInsecure ? [] : [...roots, ...own.filter((path) => path.endsWith(".crt")).map(read)],
+      // As in Go, ca.crt may have an intermediate CA, or the server's own certificate.
+      allowPartialTrustChain: true,
+      cert: client && read(client),
+      key: client && read(client.replace(/cert$/, "key")),
+    });
+    contexts.set(key, context);
+    return context;
+  } catch (error) {
+    throw badConfiguration(`certs.d/${host}`, error);
+  }
+};

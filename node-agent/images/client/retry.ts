@@ -1,0 +1,39 @@
+// Repeats requests after transient failures, with exponential backoff.
+import type { Sleep } from "#base/sleep.ts";
+import { RegistryFailure } from "./failure.ts";
+
+/** The default of dockerd's --max-download-attempts. */
+export const MAX_ATTEMPTS = 5;
+/** If a registry asks for a longer pause, the request fails at once. */
+export const MAX_RETRY_AFTER_MS = 60_000;
+const FIRST_DELAY_MS = 500;
+
+export type RetryOptions = {
+  readonly sleep: Sleep;
+  readonly signal?: AbortSignal | undefined;
+  /** No attempt begins later than this after the first one. */
+  readonly budgetMs?: number | undefined;
+  /** Whether the registry has answered during this operation. */
+  readonly hadContact?: boolean;
+};
+
+export const withRetries = async <T>(
+  { sleep, signal, budgetMs = Number.POSITIVE_INFINITY, hadContact = false }: RetryOptions,
+  work: () => Promise<T>,
+): Promise<T> => {
+  const deadline = performance.now() + budgetMs;
+  for (let attempt = 1; ; attempt++)
+    try {
+      signal?.throwIfAborted();
+      return await work();
+    } catch (error) {
+      signal?.throwIfAborted();
+      if (!(error instanceof RegistryFailure) || attempt === MAX_ATTEMPTS) throw error;
+      const { retry, retryAfterMs = 0 } = error.details;
+      if (retry === undefined || (retry === "after-contact" && !hadContact)) throw error;
+      // The jitter keeps the nodes of a cluster from coming back together.
+      const delayMs = Math.max(retryAfterMs, FIRST_DELAY_MS * 2 ** (attempt - 1) * (1 + Math.random() / 4));
+      if (delayMs > MAX_RETRY_AFTER_MS || performance.now() + delayMs > deadline) throw error;
+      await sleep(delayMs, signal);
+    }
+};
