@@ -121,7 +121,6 @@ const FIXED = [
   "driver",
   "options",
   "internal",
-  "attachable",
   "ipv4",
   "ipv6",
   "ingress",
@@ -144,6 +143,8 @@ export const updateIssues = (before: NetworkSpec, after: NetworkSpec): readonly 
   );
   for (const field of FIXED)
     issues.check(sameData(before[field], after[field]), field, "it can't be changed after creation", remedy);
+  // Containers may be attached already.
+  issues.check(after.attachable || !before.attachable, "attachable", "it can't be turned off", remedy);
   for (const [i, config] of before.ipam.entries())
     issues.check(
       sameData(config, after.ipam[i]),
@@ -155,7 +156,7 @@ export const updateIssues = (before: NetworkSpec, after: NetworkSpec): readonly 
 };
 
 /**
- * Changes the labels of a network and adds subnets. Throws TswarmError: not_found, stale_version, invalid, conflict
+ * Changes the labels of a network, adds subnets, or makes it attachable. Throws TswarmError: not_found, stale_version, invalid, conflict
  * (subnet overlap, predefined network).
  */
 export const updateNetwork = (

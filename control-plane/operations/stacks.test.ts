@@ -401,3 +401,22 @@ describe("deployment of a stack", () => {
     expect(() => run(state, { networks })).to.throw("s_net is in use by service other");
   });
 });
+
+describe("a stack that is deployed again", () => {
+  it("keeps its network and tasks if they get attachable, a label, an alias and another dependency", () => {
+    const state = running();
+    const annotations = { name: "s_default", labels: { "tswarm.same-node": "true" } };
+    const networks = [network("", { annotations, attachable: true, ipam: [{ subnet: "10.91.1.0/24" }] })];
+    const dependsOn = [{ service: "s_db", started: true }];
+    const services = [service("s_web", [{ target: "s_default", aliases: ["front-1"] }], { dependsOn })];
+    const actions = commit(state, (tx) =>
+      finish(ops.deployStack(tx, ctx, { name: "s", networks, services, prune: false })),
+    );
+    expect(actions.map(({ action, replacesTasks }) => `${action} ${replacesTasks}`)).to.deep.equal([
+      "update false",
+      "update false",
+    ]);
+    expect(named(state, "s_default").spec!.attachable).to.equal(true);
+    expect(() => deploy(state)).to.throw("attachable: it can't be turned off");
+  });
+});
