@@ -1,7 +1,14 @@
 // Parses the flag --network.
 import type { Issue } from "#base/errors.ts";
 import { NetworkAttachmentConfig } from "#proto/gen/types.ts";
-import { OPTION_REMEDY, PINNED_REMEDY, parsePinned, setEndpointOption, setSysctl } from "#specs/attachment-text.ts";
+import {
+  MAX_ADDRESSES,
+  OPTION_REMEDY,
+  PINNED_REMEDY,
+  parsePinned,
+  setEndpointOption,
+  setSysctl,
+} from "#specs/attachment-text.ts";
 import { joinFields, splitFields } from "#specs/flags/csv.ts";
 import { splitPair } from "#specs/quantities.ts";
 
@@ -17,16 +24,18 @@ export const parseNetwork = (flag: string, written: string, issues: Issue[]): Ne
   const out = NetworkAttachmentConfig.fromPartial({});
   if (!written.includes("=")) return { ...out, target: written };
   const bad = (reason: string, remedy: string) => issues.push({ field: flag, reason, remedy });
-  const addresses = (value: string): string[] => {
+  const addAddresses = (list: string[], value: string): void => {
+    if (list.length > MAX_ADDRESSES) return;
     const read = parsePinned(value);
     if (read === undefined) bad(`"${value}" is not an address`, PINNED_REMEDY);
-    return read ?? [];
+    else if (list.push(...read) > MAX_ADDRESSES)
+      bad(`it has more than ${MAX_ADDRESSES} addresses`, "Use smaller ranges");
   };
   const set: Readonly<Record<string, (value: string) => unknown>> = {
     name: (value) => (out.target = value),
     alias: (value) => out.aliases.push(value),
-    ip: (value) => out.ipv4.push(...addresses(value)),
-    ip6: (value) => out.ipv6.push(...addresses(value)),
+    ip: (value) => addAddresses(out.ipv4, value),
+    ip6: (value) => addAddresses(out.ipv6, value),
     "mac-address": (value) => (out.mac = value),
     interface: (value) => (out.interfaceName = value),
     "gw-priority": (value) => {
