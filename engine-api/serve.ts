@@ -1,9 +1,11 @@
 // Serves Docker's Engine API: on the agent's Unix sockets, and over the network if the agent is told to.
+
 import { lstatSync, readFileSync, readlinkSync, rmSync, symlinkSync } from "node:fs";
 import type { Server as HttpServer } from "node:http";
 import { connect, createServer } from "node:net";
 import { join } from "node:path";
 import { createServer as createTlsServer, type TlsOptions } from "node:tls";
+import { decodeText } from "#base/decode-text.ts";
 import { fieldError } from "#base/errors.ts";
 import type { Logger } from "#base/log.ts";
 import { type Component, type Supervisor, untilAborted } from "#base/supervisor.ts";
@@ -74,9 +76,9 @@ export type NetworkAddress = {
 
 /** Reads the files at each start of the component, so a new certificate only needs a restart. */
 const tlsOptions = ({ certificates }: NetworkAddress): TlsOptions => {
-  const pem = (name: string): Buffer => {
+  const pem = (name: string): string => {
     try {
-      return readFileSync(join(certificates, name));
+      return decodeText(readFileSync(join(certificates, name)));
     } catch (cause) {
       const reason = `can't read ${join(certificates, name)}: ${(cause as Error).message}`;
       throw fieldError("invalid", "--docker-certs", reason, "Create it, or choose another directory", cause);

@@ -13,13 +13,13 @@ const isContext = (value: unknown): value is Context =>
   "host" in value &&
   Object.entries(value).every(([field, text]) => FIELDS.includes(field) && typeof text === "string");
 
-/** The errors of JSON.parse are dropped, because they quote the text, which may be a key. */
-const parseContext = (text: string): Context | undefined => {
+/** Returns the reason if it is no context. The errors of JSON.parse are dropped, because they quote the text, which may be a key. */
+const parseContext = (text: string): Context | string => {
   try {
     const value: unknown = JSON.parse(text);
-    return isContext(value) ? value : undefined;
+    return isContext(value) ? value : `it needs a host, and may only have the strings ${FIELDS.join(", ")}`;
   } catch {
-    return undefined;
+    return "it is not valid JSON";
   }
 };
 
@@ -32,7 +32,8 @@ const readContext = async (cli: Cli, file: string): Promise<Context> => {
       throw fieldError("invalid", "file", `can't read ${file}: ${error.message}`, remedy);
     });
   const context = parseContext(text);
-  if (context === undefined) throw fieldError("invalid", "file", `${file} is not a context of tsctl`, remedy);
+  if (typeof context === "string")
+    throw fieldError("invalid", "file", `${file} is not a context of tsctl: ${context}`, remedy);
   return context;
 };
 
