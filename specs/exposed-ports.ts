@@ -33,8 +33,6 @@ export function* expandExposed(texts: readonly string[]): Generator<Port> {
   }
 }
 
-export const parseExposed = (text: string): Port[] | undefined => parseRange(text) && [...expandExposed([text])];
-
 /** Such as "80/tcp". */
 export const portKey = ({ target, protocol }: Port): string => `${target}/${protocolName(protocol)}`;
 

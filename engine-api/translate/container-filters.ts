@@ -7,7 +7,7 @@ import type { ImageConfig } from "#engine-api/translate/image-config.ts";
 import { matchesPattern } from "#engine-api/translate/name-filter.ts";
 import type { PortConfig, Task } from "#proto/gen/types.ts";
 import { containerId, isIdPrefix } from "#specs/container-id.ts";
-import { parseExposed } from "#specs/exposed-ports.ts";
+import { expandExposed } from "#specs/exposed-ports.ts";
 import { hasLabel, isTrue } from "#specs/filters.ts";
 import { protocolName } from "#specs/ports.ts";
 
@@ -66,7 +66,7 @@ const TESTS: Readonly<Record<string, Test>> = {
   since: (task, ref, { find }) => createdAt(task) > createdAt(find(ref)),
   expose: (task, value, { images }) => {
     const declared = exposedPorts(task.spec!.container!, imageOf(task, images));
-    return hasPort([...task.ports, ...declared.flatMap((text) => parseExposed(text) ?? [])], value);
+    return hasPort([...task.ports, ...expandExposed(declared)], value);
   },
   publish: ({ ports }, value) =>
     hasPort(

@@ -14,7 +14,7 @@ import {
 } from "#proto/gen/types.ts";
 import { endpointOptions } from "#specs/attachment-text.ts";
 import { containerId, shortContainerId } from "#specs/container-id.ts";
-import { parseExposed, portKey } from "#specs/exposed-ports.ts";
+import { expandExposed, portKey } from "#specs/exposed-ports.ts";
 import { isDefaultNetwork } from "#specs/links.ts";
 import { dockerNetworkId } from "#specs/network-scope.ts";
 import { namespaceOwner, sharingMode } from "#specs/shared-namespaces.ts";
@@ -151,7 +151,7 @@ export const networkAddresses = describeEndpoints(addresses);
  */
 export const exposedPorts = (container: ContainerSpec, image: ImageConfig): string[] => {
   const declared = [...Object.keys(image.ExposedPorts ?? {}), ...container.exposedPorts];
-  return [...new Set(declared.flatMap((text) => parseExposed(text) ?? []).map(portKey))];
+  return [...expandExposed(declared).map(portKey)];
 };
 
 /** The addresses of the node on which a port is published. An empty one means all of both families. */

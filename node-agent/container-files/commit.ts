@@ -5,7 +5,7 @@ import type { ImageStore } from "#node-agent/images/store.ts";
 import { commandOf, environment } from "#node-agent/reconcile/container-spec.ts";
 import type { OpenFiles } from "#node-agent/reconcile/open-files.ts";
 import type { CommitContainer } from "#proto/gen/control.ts";
-import { parseExposed, portKey } from "#specs/exposed-ports.ts";
+import { expandExposed, portKey } from "#specs/exposed-ports.ts";
 import { mountPointsOf } from "./mount-points.ts";
 import { packFiles } from "./pack-files.ts";
 
@@ -13,7 +13,7 @@ import { packFiles } from "./pack-files.ts";
 const settingsOf = ({ task, image }: OpenFiles, before: ImageSettings): ImageSettings => {
   const container = task.spec!.container!;
   const { entrypoint, command } = commandOf(container, image.config);
-  const ports = [...container.exposedPorts.flatMap((text) => parseExposed(text) ?? []), ...task.requestedPorts];
+  const ports = [...expandExposed(container.exposedPorts), ...task.requestedPorts];
   const exposed = Object.fromEntries(ports.map((port) => [portKey(port), {}]));
   return {
     ...before,

@@ -2,6 +2,7 @@
 // what a container needs for a device: device nodes, libraries, variables and hooks.
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
+import { decodeText } from "#base/decode-text.ts";
 import { fieldError } from "#base/errors.ts";
 import type { Device } from "#proto/gen/types.ts";
 import { ALL_PERMISSIONS, isCdiName } from "#specs/devices.ts";
@@ -50,7 +51,7 @@ const readCdiFiles = async (folders: readonly string[]) => {
   const damaged: string[] = [];
   for (const path of folders.flatMap(filesIn).reverse())
     try {
-      const found = parse(readFileSync(path, "utf8"));
+      const found = parse(decodeText(readFileSync(path)));
       if (isCdiFile(found)) files.push(found);
       else damaged.push(path);
     } catch {
