@@ -1,6 +1,8 @@
 // docs/reference/limits.md: the limits that users meet. Each number comes from the constant that enforces it.
 
 import { LIMITS as CLUSTER_TIMES } from "#base/cluster-times.ts";
+import { MAX_TEXT_FILE_BYTES } from "#base/decode-text.ts";
+import { MAX_SHOWN_ISSUES } from "#base/errors.ts";
 import { MAX_LENGTH as MAX_HOSTNAME } from "#base/hostname.ts";
 import { MANAGER_PORT } from "#base/manager-port.ts";
 import { FIRST_DYNAMIC, LAST_DYNAMIC } from "#control-plane/allocator/ports.ts";
@@ -40,6 +42,7 @@ import { MAX_REQUEST_BYTES } from "#proto/rpc/request.ts";
 import { MAX_ENTRIES, MAX_NAME, MAX_BYTES as MAX_SPEC_BYTES, MAX_TEXT } from "#specs/all-fields.ts";
 import { MAX_ADDRESSES } from "#specs/attachment-text.ts";
 import { MOST_LINK_LOCAL } from "#specs/attachments.ts";
+import { MAX_ENV_LINES } from "#specs/env-file.ts";
 import { MAX_FLOWS } from "#specs/flow-sums.ts";
 import { MOST_UNITS } from "#specs/generic-resources.ts";
 import { MOST_HOOKS } from "#specs/hooks.ts";
@@ -48,13 +51,18 @@ import { MAX_LENGTHS } from "#specs/names.ts";
 import { MAX_LENGTH as MAX_SCHEDULE } from "#specs/schedule.ts";
 import { MAX_TASKS_BYTES } from "#specs/service.ts";
 import { DAY_MS, MAX_REPLICAS, MIN_MEMORY } from "#specs/settings/table.ts";
+import { MAX_READ_BYTES, MAX_DEPTH as MAX_STACK_DEPTH, STACK_LIMITS } from "#specs/stack/budget.ts";
+import { MAX_CHAIN } from "#specs/stack/depends-on.ts";
+import { MAX_NESTING } from "#specs/stack/interpolate.ts";
 import { MAX_EXTENDED, MAX_INCLUDED } from "#specs/stack/load.ts";
-import { MAX_NESTING } from "#specs/stack/variables.ts";
+import { MAX_DOCUMENTS } from "#specs/stack/yaml-syntax.ts";
 import { PREFIX_LENGTHS } from "#specs/subnet.ts";
 import { MAX_LENGTH as MAX_TEMPLATE_OUTPUT } from "#specs/templates.ts";
+import { MAX_PACKAGE_BYTES } from "#tsctl/host/package-file.ts";
+import { MAX_SECRET_BYTES } from "#tsctl/output/ask-secret.ts";
 import { FORMAT_BUDGET } from "#tsctl/output/template.ts";
+import { MAX_FILE_BYTES } from "#tsctl/read-limited.ts";
 import { MIN_FAILURES, PATIENCE_MS } from "#tsctl/service/crash-loops.ts";
-import { MAX_FILE_BYTES } from "#tsctl/stack/read.ts";
 
 type Unit = readonly [size: number, singular: string, plural?: string];
 
@@ -139,10 +147,26 @@ ${HEAD}
 | content of a secret | ${size(MAX_FILE_SIZES.secret)} | |
 | content of a config | ${size(MAX_FILE_SIZES.config)} | |
 
+## Files and standard input of tsctl
+
+${HEAD}
+| text, such as a stack file, variables, a profile or a certificate | ${size(MAX_TEXT_FILE_BYTES)} | |
+| lines of \`--env-file\` and \`--label-file\` | ${count(MAX_ENV_LINES)} | |
+| password or key on standard input | ${size(MAX_SECRET_BYTES)} | |
+| \`--package\` | ${size(MAX_PACKAGE_BYTES)} | |
+| other files | ${size(MAX_FILE_BYTES)} | archives and backups are streamed, and have no limit |
+| problems that an error shows | ${count(MAX_SHOWN_ISSUES)} | |
+
 ## Stack files
 
 ${HEAD}
-| size of a file | ${size(MAX_FILE_BYTES)} | |
+| YAML of all files together | ${count(STACK_LIMITS.tokens)} tokens, of which ${count(STACK_LIMITS.signs)} are colons, dashes, commas or opening brackets | about 20,000 usual lines |
+| content after aliases, variables, \`extends\`, env files and ranges are expanded | ${count(STACK_LIMITS.values)} values and ${count(STACK_LIMITS.characters)} characters | |
+| one value with its variables | ${count(MAX_TEXT_FILE_BYTES)} characters | |
+| all files that a stack names | ${size(MAX_READ_BYTES)} | a file counts each time that it is named |
+| services | ${count(STACK_LIMITS.services)}, and ${count(MAX_CHAIN)} in a chain of \`depends_on\` | |
+| documents in a file | ${count(MAX_DOCUMENTS)} | |
+| nesting of lists and mappings, and of \`include\` | ${count(MAX_STACK_DEPTH)} levels | |
 | files that a stack includes | ${count(MAX_INCLUDED)} | |
 | services in a chain of \`extends\` | ${count(MAX_EXTENDED)} | |
 | nesting of variables, as in \`\${A:-\${B}}\` | ${count(MAX_NESTING)} levels | |

@@ -60,5 +60,3 @@ export const withInherited = (environment: Child, variables: Variables): Child =
   });
   return { ...environment, node: { ...node, entries: new Map(entries) } };
 };
-
-export { MAX_NESTING } from "#specs/stack/interpolate.ts";
