@@ -157,7 +157,7 @@ const openImages = async (
   leader: () => Client | undefined,
 ) => {
   const images = await openImageStore({ dir: join(dataDir, "images"), logger });
-  const registry = createRegistry({ images, credentials: join(dataDir, "registry-auth.json"), runDir });
+  const registry = createRegistry({ images, credentials: join(dataDir, "registry-auth.json"), runDir, logger });
   const fetch: SupplyOptions["fetch"] = (request, signal) => {
     const channel = leader();
     if (channel === undefined) throw new TswarmError("unavailable", "this node is not connected to a manager");

@@ -137,8 +137,7 @@ const findBase = async (
   const isLocal = image.startsWith("localhost/");
   if (present !== undefined && (!start.pull || isLocal)) return present.digest;
   const auth = await client.registryAuth(registryOf(image));
-  const architecture = start.platform === "" ? {} : { architecture: architectureOf(start.platform) };
-  return (await registry.pull(image, "", { ...architecture, auth, signal })).image.digest;
+  return (await registry.pull(image, "", { platform: start.platform, auth, signal })).image.digest;
 };
 
 export const createBuilder = (options: BuilderOptions): Builder => {

@@ -9,7 +9,6 @@ import { REMEDIES, RegistryFailure } from "./client/failure.ts";
 import type { ListedBlob } from "./manifest.ts";
 import type { ReceivingFolders } from "./store.ts";
 
-export { MAX_ATTEMPTS } from "./client/retry.ts";
 /** As in containerd. A mirror may send nothing until it has a whole layer itself. */
 export const MAX_SILENCE_MS = 300_000;
 const PROGRESS_MS = 1_000;

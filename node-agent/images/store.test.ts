@@ -442,7 +442,7 @@ describe("image store", () => {
   });
 
   it("refuses an index that lists a large image again and again", async () => {
-    const manifest = Buffer.from(`{"config":{}}${" ".repeat(7 << 20)}`);
+    const manifest = Buffer.from(`{"manifests":[]}${" ".repeat(7 << 20)}`);
     const descriptor = { digest: digestOf(manifest), mediaType: "application/vnd.oci.image.index.v1+json" };
     const archive = await tar([
       file("index.json", JSON.stringify({ manifests: new Array(5).fill(descriptor) })),

@@ -5,6 +5,7 @@ import { MAX_TEXT_FILE_BYTES } from "#base/decode-text.ts";
 import { MAX_SHOWN_ISSUES } from "#base/errors.ts";
 import { MAX_LENGTH as MAX_HOSTNAME } from "#base/hostname.ts";
 import { MANAGER_PORT } from "#base/manager-port.ts";
+import { HELPER_LIMIT_MS } from "#base/node/stored-credentials.ts";
 import { FIRST_DYNAMIC, LAST_DYNAMIC } from "#control-plane/allocator/ports.ts";
 import { KEPT_NAMES } from "#control-plane/allocator/predecessors.ts";
 import { MISSED_PERIODS, PERIOD_MS_PER_NODE } from "#control-plane/controllers/heartbeats.ts";
@@ -30,7 +31,10 @@ import { overlayPorts } from "#net/model/encryption.ts";
 import { MAX_IFNAME_BYTES } from "#net/model/ifname.ts";
 import { MAX_BYTES as MAX_DOCKERFILE_BYTES } from "#node-agent/build/context-file.ts";
 import { MAX_LAYERS } from "#node-agent/images/check-config.ts";
-import { MAX_ATTEMPTS, MAX_SILENCE_MS } from "#node-agent/images/download.ts";
+import { MAX_DOCUMENT_BYTES } from "#node-agent/images/client/documents.ts";
+import { MAX_ATTEMPTS, MAX_RETRY_AFTER_MS } from "#node-agent/images/client/retry.ts";
+import { MAX_SILENCE_MS } from "#node-agent/images/download.ts";
+import { MAX_MANIFESTS } from "#node-agent/images/remote-image.ts";
 import { MAX_RESERVED_BYTES, RESERVED_SHARE } from "#node-agent/images/write-guard.ts";
 import { MAX_BYTES as MAX_FORWARDED_LINE } from "#node-agent/logs/forward-log.ts";
 import { ANSWER_LIMIT_MS as DHCP_LIMIT_MS } from "#node-agent/networking/lan-addresses.ts";
@@ -191,7 +195,11 @@ ${HEAD}
 
 ${HEAD}
 | layers of an image | ${count(MAX_LAYERS)} | |
-| attempts of a pull whose connection breaks | ${count(MAX_ATTEMPTS)} | |
+| attempts of a request to a registry, or of a push | ${count(MAX_ATTEMPTS)} | |
+| pause that a registry can ask for | ${duration(MAX_RETRY_AFTER_MS)} | for a longer one, the pull fails at once |
+| manifest, index or configuration from a registry | ${MAX_DOCUMENT_BYTES >> 20} MiB | |
+| manifests read to find a platform in nested indexes | ${count(MAX_MANIFESTS)} | |
+| time for a credential helper | ${duration(HELPER_LIMIT_MS)} | then it is skipped |
 | silence of a registry during a pull | ${duration(MAX_SILENCE_MS)} | then the pull fails |
 | disk space that unpacking leaves free | ${size(MAX_RESERVED_BYTES)}, or ${RESERVED_SHARE * 100}% of the disk if that is less | |
 | size of a Dockerfile or \`.dockerignore\` | ${size(MAX_DOCKERFILE_BYTES)}, with BuildKit's protocol ${size(MAX_TEXT_BYTES)} | |
