@@ -14,9 +14,11 @@ import {
 } from "node:fs";
 import { join } from "node:path";
 import { TswarmError } from "#base/errors.ts";
+import { packFiles } from "#node-agent/container-files/pack-files.ts";
 import { layerType, PLAIN_LAYER } from "#node-agent/images/layer-type.ts";
 import { indexText } from "#node-agent/images/layout.ts";
-import type { ImageStore } from "#node-agent/images/store.ts";
+import type { ImageStore, ReceivingFolders } from "#node-agent/images/store.ts";
+import { writeLayer } from "#node-agent/images/write-layer.ts";
 import { sizesOf } from "#node-agent/runtime/folder-sizes.ts";
 import { captureProgram } from "#node-agent/runtime/program.ts";
 import { removeFolders } from "#node-agent/runtime/remove-folders.ts";
@@ -96,6 +98,37 @@ const writeBlob = (folder: string, value: object): { readonly digest: string; re
   writeFileSync(`${path}.part`, bytes);
   renameSync(`${path}.part`, path);
   return { digest, size: bytes.length };
+};
+
+/** Makes a base image, in a form that buildah accepts, the only one of the layout. */
+const writeBase = (
+  { layout, blobs }: ReceivingFolders,
+  configuration: Configuration,
+  archives: readonly Blob[],
+): void => {
+  const manifest = {
+    schemaVersion: 2,
+    mediaType: MANIFEST,
+    config: { mediaType: CONFIG, ...writeBlob(blobs, withHistory(configuration)) },
+    // buildah converts this manifest to Docker's format, which has no type for zstd. Its store goes by the content.
+    layers: archives.map((layer) => ({ ...layer, mediaType: PLAIN_LAYER })),
+  };
+  writeFileSync(join(layout, "index.json"), indexText([{ mediaType: MANIFEST, ...writeBlob(blobs, manifest) }]));
+};
+
+/**
+ * Like `writeBase`, with new archives of the unpacked layers. buildah refuses some layers that the image store accepts, such as those
+ * with a name twice, or with hard links to lower layers.
+ */
+const repackBase = async (
+  folders: ReceivingFolders,
+  configuration: Configuration,
+  unpacked: readonly string[],
+): Promise<void> => {
+  const archives: Blob[] = [];
+  for (const dir of unpacked) archives.push(await writeLayer(packFiles(`${dir}/`, "", { isLayer: true }), folders));
+  const rootfs = { ...configuration.rootfs, diff_ids: archives.map(({ digest }) => digest) };
+  writeBase(folders, { ...configuration, rootfs }, archives);
 };
 
 /**
@@ -182,17 +215,14 @@ export const openBuildStore = (dir: string, runDir: string, tmp: string, images:
         const triggers = configuration.config?.OnBuild?.length ?? 0;
         const base = { digest, triggers, name, layers, env, shell: words.length > 0 ? words : undefined };
         if (isPresent(name)) return base;
-        const config = { mediaType: CONFIG, ...writeBlob(blobs, withHistory(configuration)) };
-        const changed = {
-          schemaVersion: 2,
-          mediaType: MANIFEST,
-          config,
-          // buildah converts this manifest to Docker's format, which has no type for zstd. Its store goes by the content.
-          layers: archives.map((layer) => ({ ...layer, mediaType: PLAIN_LAYER })),
-        };
-        const entry = { mediaType: changed.mediaType, ...writeBlob(blobs, changed) };
-        writeFileSync(join(layout, "index.json"), indexText([entry]));
-        await copy("--src-shared-blob-dir", blobs, `oci:${layout}`, `${place}${name}`);
+        const send = (): Promise<void> => copy("--src-shared-blob-dir", blobs, `oci:${layout}`, `${place}${name}`);
+        writeBase({ layout, blobs }, configuration, archives);
+        await send().catch(async (error) => {
+          const unpacked = images.resolve(digest);
+          if (unpacked === undefined) throw error;
+          await repackBase({ layout, blobs }, configuration, unpacked.layers);
+          await send();
+        });
         return base;
       }),
 

@@ -1,14 +1,13 @@
 // Adds an image to the store that is made on this node: from the files of a container, or from an archive of files.
 import { createHash } from "node:crypto";
 import { readFileSync, renameSync, writeFileSync } from "node:fs";
-import { open } from "node:fs/promises";
 import { join } from "node:path";
 import type { ImageSettings } from "./image-settings.ts";
-import { layerType, PLAIN_LAYER } from "./layer-type.ts";
+import { layerType } from "./layer-type.ts";
 import { indexText } from "./layout.ts";
 import { requireName } from "./reference.ts";
 import type { ImageStore } from "./store.ts";
-import { createWriteGuard } from "./write-guard.ts";
+import { writeLayer } from "./write-layer.ts";
 
 type Blob = { readonly digest: string; readonly size: number };
 type Manifest = { readonly layers: readonly (Blob & { readonly mediaType: string })[]; readonly config: Blob };
@@ -60,29 +59,10 @@ export const createImage = async (
         renameSync(part, pathOf(digest));
         return { digest, size: bytes.length };
       };
-      const writeLayer = async (): Promise<Blob> => {
-        const hash = createHash("sha256");
-        const guard = createWriteGuard(layout, signal);
-        let size = 0;
-        const file = await open(part, "w", 0o600);
-        try {
-          for await (const piece of image.layer) {
-            guard(piece.length);
-            hash.update(piece);
-            size += piece.length;
-            await file.writeFile(piece);
-          }
-        } finally {
-          await file.close();
-        }
-        const digest = `sha256:${hash.digest("hex")}`;
-        renameSync(part, pathOf(digest));
-        return { digest, size };
-      };
 
       const parent = image.parent === undefined ? undefined : read<Manifest>(image.parent);
       const before = parent === undefined ? {} : read<Configuration>(parent.config.digest);
-      const layer = await writeLayer();
+      const layer = await writeLayer(image.layer, { layout, blobs }, signal);
       const { author, comment } = image;
       const config = write({
         ...{ created, author, comment, architecture: image.architecture, os: "linux" },
@@ -95,10 +75,7 @@ export const createImage = async (
         schemaVersion: 2,
         mediaType: "application/vnd.oci.image.manifest.v1+json",
         config: { mediaType: "application/vnd.oci.image.config.v1+json", ...config },
-        layers: [
-          ...(parent?.layers ?? []).map((old) => ({ ...old, mediaType: layerType(pathOf(old.digest)) })),
-          { mediaType: PLAIN_LAYER, ...layer },
-        ],
+        layers: [...(parent?.layers ?? []).map((old) => ({ ...old, mediaType: layerType(pathOf(old.digest)) })), layer],
       };
       writeFileSync(join(layout, "index.json"), indexText([{ mediaType: manifest.mediaType, ...write(manifest) }]));
     },

@@ -12,7 +12,15 @@ const unescaped = (text: string): string =>
  * lead to.
  */
 export const layersInUse = (links: string): ReadonlySet<string> => {
-  const [, ...mounted] = unescaped(readFileSync("/proc/self/mountinfo", "utf8")).split(`${unescaped(links)}/`);
+  const folder = unescaped(links);
+  const mounted = readFileSync("/proc/self/mountinfo", "utf8")
+    .split("\n")
+    .map(unescaped)
+    .flatMap((line) => {
+      // See `withShortPaths` in rootfs.ts.
+      const prefix = line.includes(` - overlay ${folder} `) ? /\/proc\/self\/fd\/\d+\// : `${folder}/`;
+      return line.split(prefix).slice(1);
+    });
   const numbers = new Set(mounted.map((rest) => Number.parseInt(rest, 10)));
   const used = readdirSync(links)
     .filter((name) => numbers.has(Number(name)))

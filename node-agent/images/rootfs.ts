@@ -4,9 +4,20 @@
 //   <dir>/work    internal to overlayfs
 //   <dir>/merged  the mounted root filesystem
 //   <dir>/images  images that are mounted in the container: a folder like <dir> for each
-import { chmodSync, constants, existsSync, mkdirSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
+import {
+  chmodSync,
+  closeSync,
+  constants,
+  existsSync,
+  mkdirSync,
+  openSync,
+  readdirSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from "node:fs";
 import { open } from "node:fs/promises";
-import { join } from "node:path";
+import { dirname, join, relative } from "node:path";
 import { fieldError } from "#base/errors.ts";
 import { MNT_DETACH, MOUNT_DATA_MAX, mount, UMOUNT_NOFOLLOW, umount } from "#node-agent/runtime/mount.ts";
 import { removeFolders } from "#node-agent/runtime/remove-folders.ts";
@@ -38,10 +49,27 @@ export const isRootfsMounted = ({ dir }: { dir: string }): boolean => {
 };
 
 /**
+ * Calls `use` with the folder of the layers, and with paths through a descriptor of it. As the source of the mount, the folder tells
+ * layers-in-use.ts what these paths meant.
+ */
+const withShortPaths = <T>(layers: readonly string[], use: (folder: string, paths: readonly string[]) => T): T => {
+  const folder = dirname(layers[0]!);
+  const descriptor = openSync(folder, constants.O_DIRECTORY);
+  try {
+    return use(
+      folder,
+      layers.map((layer) => `/proc/self/fd/${descriptor}/${relative(folder, layer)}`),
+    );
+  } finally {
+    closeSync(descriptor);
+  }
+};
+
+/**
  * Mounts the image's layers below a writable layer in `dir`, in the calling thread's mount namespace. Files that the
  * container has written survive an unmount and, with `isDurable`, also a crash of the host after an fsync.
- * @throws TswarmError `unsupported` when the layers' paths exceed the one page of options that mount(2) accepts. With
- * images in /var/lib/tswarm, this happens at about 120 layers.
+ * @throws TswarmError `unsupported` when the layers' paths exceed the one page of options that mount(2) accepts. This
+ * happens at about 150 layers. Docker allows 125.
  */
 export const mountRootfs = ({
   image,
@@ -66,19 +94,18 @@ export const mountRootfs = ({
   if (image.layers.length === 0) mkdirSync(empty, { recursive: true });
   // overlayfs refuses a directory that occurs twice. The upper occurrence hides everything of the lower one.
   const lower = image.layers.length === 0 ? [empty] : [...new Set(image.layers.toReversed())];
-  const folders = `lowerdir=${lower.map(escapePath).join(":")},upperdir=${escapePath(upper)},workdir=${escapePath(work)}`;
   // "volatile" ignores fsync, and avoids a sync of the whole filesystem at unmount.
-  const options = isDurable ? folders : `${folders},volatile`;
-  if (Buffer.byteLength(options) > MOUNT_DATA_MAX) {
-    const reason = `its ${lower.length} layers need ${Buffer.byteLength(options)} bytes of mount options, the kernel accepts ${MOUNT_DATA_MAX}`;
-    throw fieldError(
-      "unsupported",
-      image.digest,
-      reason,
-      "Build the image with fewer layers, or use a shorter path for the agent's data directory",
-    );
+  const rest = `upperdir=${escapePath(upper)},workdir=${escapePath(work)}${isDurable ? "" : ",volatile"}`;
+  const tryMount = (source: string, paths: readonly string[]): boolean => {
+    const options = `lowerdir=${paths.map(escapePath).join(":")},${rest}`;
+    if (Buffer.byteLength(options) > MOUNT_DATA_MAX) return false;
+    mount(source, merged, "overlay", 0, options);
+    return true;
+  };
+  if (!tryMount("overlay", lower) && !withShortPaths(lower, tryMount)) {
+    const reason = `its ${lower.length} layers need more than the ${MOUNT_DATA_MAX} bytes of mount options that the kernel accepts`;
+    throw fieldError("unsupported", image.digest, reason, "Build the image with fewer layers");
   }
-  mount("overlay", merged, "overlay", 0, options);
   return { merged, upper };
 };
 

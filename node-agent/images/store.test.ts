@@ -180,6 +180,14 @@ describe("image store", () => {
     }
   });
 
+  it("mounts as many layers as Docker, and keeps them while they are mounted", async () => {
+    const layers = await Promise.all(Array.from({ length: 125 }, (_, i) => tar([file(`f${i}`, "x")])));
+    await load(await dockerArchive(["a:1"], layers));
+    const merged = mounted("a:1");
+    await store.remove("a:1", { force: false, inUse: unused });
+    expect([readdirSync(merged).length, layersOnDisk()]).to.deep.equal([125, 125]);
+  });
+
   const escapes: readonly [string, Entry[], RegExp][] = [
     ["..", [file("a/../../evil", "x")], /\.\. in its path/],
     ["a file as a directory", [file("a", "x"), file("a/b", "x")], /not a directory/],
@@ -725,14 +733,10 @@ describe("image store", () => {
     expect(readFileSync(join(mounted("a:1"), "v"), "utf8")).to.equal("repeated");
   });
 
-  it("mounts many layers, and reports when their paths exceed a page of mount options", async () => {
-    const layers = await Promise.all([...Array(70).keys()].map((i) => tar([file("v", String(i))])));
-    await load(await dockerArchive(["a:1"], layers));
-    expect(readFileSync(join(mounted("a:1"), "v"), "utf8")).to.equal("69");
-    const image = store.resolve("a:1")!;
-    const many = { ...image, layers: image.layers.flatMap((path) => [path, `${path}-other`]) };
+  it("reports when the paths of layers exceed a page of mount options", async () => {
+    const many = { digest: "a", layers: Array.from({ length: 300 }, (_, i) => join(dir, "l", String(i))) };
     expect(await failure(async () => mountRootfs({ image: many, dir: join(root, "box") }))).to.match(
-      /^unsupported .*140 layers need/,
+      /^unsupported .*300 layers need/,
     );
   });
 });

@@ -71,6 +71,7 @@ export const LAYER_SHAPES: readonly LayerShape[] = [
       [file("a", "1"), hardLink("b", "a"), file("a", "2"), file("c/d"), file("c"), symlink("e", "none"), folder("e")],
     ],
     files: { a: "644 0 2", b: "644 0 1", c: "644 0 x", e: "755 0" },
+    differsInDockerd: true,
   },
   {
     name: "repeated-layers",
