@@ -104,6 +104,8 @@ describe("fetchContext", () => {
 
   it("refuses too many patterns", async () => {
     const archive = fetchContext(sessionWith([]), "a\n".repeat(10_001));
-    expect(await unpacked(archive).catch((error: Error) => error.message)).to.contain("it has 10001 patterns");
+    expect(await unpacked(archive).catch((error: Error) => error.message)).to.contain(
+      "it has more than 10000 patterns",
+    );
   });
 });

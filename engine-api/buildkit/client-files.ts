@@ -2,20 +2,20 @@
 import { once } from "node:events";
 import { posix } from "node:path";
 import { pack } from "tar-stream";
+import { MAX_TEXT_FILE_BYTES } from "#base/decode-text.ts";
 import { fieldError } from "#base/errors.ts";
 import { createQueue } from "#base/queue.ts";
 import { type Entry, MAX_PATH_LENGTH, type Piece, receiveFiles } from "#engine-api/buildkit/file-sync.ts";
 import type { Selection, Session } from "#engine-api/buildkit/session.ts";
-import { ignorePatterns } from "#engine-api/translate/buildkit.ts";
+import { decodeBuildText } from "#specs/build-text.ts";
+import { ignoreRules, renderRule } from "#specs/dockerignore.ts";
 
 /** The Dockerfile must fit into the first message of the build. */
-export const MAX_TEXT_BYTES = 2 << 20;
+export const MAX_TEXT_BYTES = MAX_TEXT_FILE_BYTES;
 export const MAX_CONTEXT_BYTES = 64 * 2 ** 30;
 /** The part of the archive that the builder has not received yet. */
 const MAX_WAITING_BYTES = 1 << 20;
 const JOINED_BYTES = 192 << 10;
-/** Each pattern of .dockerignore becomes a header. A million would take 200 MB. */
-const MAX_PATTERNS = 10_000;
 /** As in Linux. */
 const MAX_LINKS = 40;
 
@@ -42,7 +42,7 @@ const fetchTexts = async (session: Session, folder: string, only: readonly strin
       const rest = names.slice(depth);
       if (entry?.type === "symlink") return textOf(posix.resolve(place, "..", entry.link, ...rest), links + 1);
       if (entry?.type === "link") return textOf(entry.link, links + 1);
-      if (entry?.type === "file" && rest.length === 0) return Buffer.concat(parts).toString();
+      if (entry?.type === "file" && rest.length === 0) return decodeBuildText(Buffer.concat(parts), entry.path);
     }
     return undefined;
   };
@@ -125,9 +125,7 @@ async function* joined(pieces: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
  */
 export async function* fetchContext(session: Session, ignored: string | undefined): AsyncGenerator<Buffer> {
   const rules = ignored ?? (await fetchTexts(session, "context", [".dockerignore"]))(".dockerignore") ?? "";
-  const without = ignorePatterns(rules);
-  if (without.length > MAX_PATTERNS)
-    throw fieldError("invalid", ".dockerignore", `it has ${without.length} patterns`, `Write at most ${MAX_PATTERNS}`);
+  const without = ignoreRules(rules, ".dockerignore").map(renderRule);
   const files = filesOf(session, { folder: "context", without }, MAX_CONTEXT_BYTES);
   yield* joined(archiveOf(files));
 }

@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import { checkSyntax, ignorePatterns, solveStart } from "#engine-api/translate/buildkit.ts";
+import { checkSyntax, solveStart } from "#engine-api/translate/buildkit.ts";
 
 describe("requests of buildx", () => {
   it("become builds", () => {
@@ -69,12 +69,5 @@ describe("checkSyntax", () => {
 
   it("refuses others", () => {
     expect(() => checkSyntax("# escape=`\n#syntax = a/b:1\n")).to.throw("can't run the frontend a/b:1");
-  });
-});
-
-describe("ignorePatterns", () => {
-  it("drops comments, spaces and leading slashes", () => {
-    const text = "\ufeff# comment\r\n /a/b \r\n\n! /c\n**/*.log\n #d\n";
-    expect(ignorePatterns(text)).to.deep.equal(["a/b", "!c", "**/*.log", "#d"]);
   });
 });

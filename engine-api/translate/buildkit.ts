@@ -44,14 +44,6 @@ export const checkSyntax = (dockerfile: string): void => {
   }
 };
 
-/** The patterns of a .dockerignore, without the comments. The client matches them. */
-export const ignorePatterns = (text: string): string[] =>
-  text
-    .split("\n")
-    .filter((line) => !line.replace(/^\ufeff/, "").startsWith("#"))
-    .map((line) => line.trim().replace(/^(!?)\s*\/*(?=.)/, "$1"))
-    .filter((pattern) => pattern !== "");
-
 const listOf = (text = ""): string[] => text.split(",").filter((item) => item !== "");
 
 const withPrefix = (options: Options, prefix: string): Record<string, string> =>

@@ -13,6 +13,7 @@ import { createWriteGuard } from "#node-agent/images/write-guard.ts";
 import { followProgram } from "#node-agent/runtime/program.ts";
 import { isInstalled } from "#node-agent/runtime/spawn.ts";
 import { type BuildImageRequest, BuildImageResponse, type BuildStart } from "#proto/gen/node.ts";
+import { decodeBuildText } from "#specs/build-text.ts";
 import { registryOf } from "#specs/image-name.ts";
 import { renderUlimit } from "#specs/ulimits.ts";
 import { buildArguments, platformVariables } from "./build-arguments.ts";
@@ -28,6 +29,7 @@ import { readContextFile } from "./context-file.ts";
 import { defaultUlimitFlags } from "./default-ulimits.ts";
 import { EMPTY_FOLDER, type ParsedDockerfile, parseDockerfile } from "./dockerfile.ts";
 import { INLINE_FILES, type InlineFile } from "./heredocs.ts";
+import { ignoredFiles } from "./ignored-files.ts";
 import { labelSteps } from "./label-steps.ts";
 import { hostFlags, networkFlags, type StepNetwork } from "./network-flags.ts";
 import { INSIDE, inSandbox } from "./sandbox.ts";
@@ -66,9 +68,9 @@ const MAX_WAITING_BYTES = 1 << 20;
 const CAPABILITIES = "CAP_AUDIT_WRITE,CAP_MKNOD,CAP_NET_RAW";
 
 const readDockerfile = (context: string, path: string): string => {
-  const text =
+  const bytes =
     readContextFile(context, path) ?? (path === "Dockerfile" ? readContextFile(context, "dockerfile") : undefined);
-  if (text !== undefined) return text;
+  if (bytes !== undefined) return decodeBuildText(bytes, path);
   throw fieldError("invalid", "dockerfile", `Cannot locate specified Dockerfile: ${path}`, "Name another one");
 };
 
@@ -90,13 +92,6 @@ const asWritten =
   ({ original }: ParsedDockerfile, bases: ReadonlyMap<string, BaseImage>) =>
   (instruction: string): string =>
     [...bases].reduce((text, [image, { name }]) => text.replaceAll(name, image), original(instruction));
-
-/** buildah must not look for these files itself: it follows links, and prints the lines that it can't use. */
-const readIgnored = (context: string, dockerfile: string): string =>
-  readContextFile(context, `${dockerfile}.dockerignore`) ??
-  readContextFile(context, ".containerignore") ??
-  readContextFile(context, ".dockerignore") ??
-  "";
 
 const flagsOf = (start: BuildStart): string[] => {
   const ifSet = (flag: string, value: string | number): string[] => (value ? [flag, `${value}`] : []);
@@ -171,7 +166,7 @@ export const createBuilder = (options: BuilderOptions): Builder => {
     const inlineFiles = dockerfile.inlineFiles((image) => bases.get(image)?.env ?? []);
     const contexts = writeInlineFiles(inlineFiles, join(work, "heredocs"));
     const ignoreFile = join(work, "dockerignore");
-    writeFileSync(ignoreFile, start.isFiltered ? "" : readIgnored(context, path));
+    writeFileSync(ignoreFile, start.isFiltered ? "" : ignoredFiles(context, path, start.isClassic).join("\n"));
     const stages = dockerfile.stages((image) => bases.get(image)?.triggers ?? 0);
     const before = start.isClassic ? dockerfile.globalArgs : [];
     const expected = { stages, before, after: Object.keys(start.labels).length };

@@ -18,7 +18,7 @@ describe("files of a build's context", () => {
       writeFileSync(join(context, "large"), "");
       truncateSync(join(context, "large"), 2 ** 40);
       for (const path of ["Dockerfile", "./Dockerfile", "link"])
-        expect(readContextFile(context, path), path).to.equal("FROM scratch\n");
+        expect(readContextFile(context, path)?.toString(), path).to.equal("FROM scratch\n");
       for (const path of ["missing", "host", "../../etc/passwd", "pipe", "zero", "."])
         expect(readContextFile(context, path), path).to.equal(undefined);
       expect(() => readContextFile(context, "large")).to.throw("large: it has 1099511627776 bytes");

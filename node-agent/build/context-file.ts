@@ -7,14 +7,14 @@ import { closeFd, openInRoot, SyscallError } from "#node-agent/runtime/libc.ts";
 export const MAX_BYTES = 4 << 20;
 
 /** Returns undefined if the context has no such file. Throws `invalid` if it is larger than 4 MiB. */
-export const readContextFile = (context: string, path: string): string | undefined => {
+export const readContextFile = (context: string, path: string): Buffer | undefined => {
   const root = openSync(context, constants.O_RDONLY | constants.O_DIRECTORY);
   let file: number | undefined;
   try {
     file = openInRoot(root, path);
     const stat = fstatSync(file);
     if (!stat.isFile()) return undefined;
-    if (stat.size <= MAX_BYTES) return readFileSync(`/proc/self/fd/${file}`, "utf8");
+    if (stat.size <= MAX_BYTES) return readFileSync(`/proc/self/fd/${file}`);
     throw fieldError("invalid", path, `it has ${stat.size} bytes`, `Write at most ${MAX_BYTES}`);
   } catch (error) {
     if (error instanceof SyscallError) return undefined;

@@ -158,3 +158,10 @@ RUN --mount=type=secret,id="one" true`;
     expect(() => parseDockerfile(text, {}, "", { limitMs: 20 })).to.throw("dockerfile: reading it takes too long");
   });
 });
+
+describe("a single CR in a Dockerfile", () => {
+  it("is data", () => {
+    const parsed = parseDockerfile("FROM a\nRUN tr -d '\r'\nFROM b\n", {}, "");
+    expect(parsed.rewrite((image) => `${image}1`, new Map())).to.equal("FROM a1\nRUN tr -d '\r'\nFROM b1\n");
+  });
+});

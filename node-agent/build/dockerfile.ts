@@ -57,6 +57,10 @@ export type ParsedDockerfile = {
 /** They are repeated in each stage, so a small Dockerfile could become huge. */
 const MAX_INHERITED_ARGS = 200;
 
+/** For Docker a single CR is data, and for dockerfile-ast the end of a line. Texts have no zero bytes. */
+const hideReturns = (text: string): string => text.replace(/\r(?!\n)/g, "\0");
+const restoreReturns = (text: string): string => text.replaceAll("\0", "\r");
+
 const KEYWORDS: ReadonlySet<string> = new Set(Object.values(Keyword));
 
 const check = (dockerfile: Dockerfile, text: string): readonly Instruction[] => {
@@ -238,7 +242,7 @@ const expandFiles = (
         const reason = `its here-documents have more than ${MAX_INLINE_LENGTH} characters`;
         throw fieldError("invalid", "dockerfile", reason, "Copy large files from the context");
       }
-      found.push({ ...file, text });
+      found.push({ ...file, text: restoreReturns(text) });
     }
   });
   return found;
@@ -250,7 +254,7 @@ const parse = (
   target: string,
   { predefined = {}, isClassic = false }: ParseOptions,
 ): ParsedDockerfile => {
-  const { text, files, originals } = replaceHeredocs(written);
+  const { text, files, originals } = replaceHeredocs(hideReturns(written));
   const dockerfile = DockerfileParser.parse(text);
   const stages = stagesUpTo(check(dockerfile, text), target);
   const defaults = new Map<string, string>(DefaultVariables.map((name) => [name, ""]));
@@ -324,7 +328,7 @@ const parse = (
         ...addedLines,
         ...stages.flat().flatMap(withSparePort),
       ]);
-      return withMountsForBuildah(renamed);
+      return restoreReturns(withMountsForBuildah(renamed));
     },
     inlineFiles: (envOf) => (files.length === 0 ? [] : expandFiles(files, stages, { args, global, envOf })),
     commandShells: (shellOf, stage = stages.length) => commandShells(stages.slice(0, stage + 1), expand, shellOf),

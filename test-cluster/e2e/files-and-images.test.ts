@@ -246,15 +246,24 @@ CMD ["cat", "/x", "/files/one"]
     expect(Number.parseInt(bits!, 16) & CAP_NET_RAW).to.equal(0);
   });
 
+  /** buildah 1.39 keeps some paths inside the build, which must be refused with 1.28. */
+  const passesOrIsRefused = (build: () => string, refusal: RegExp): void => {
+    try {
+      build();
+    } catch (error) {
+      expect(String(error)).to.match(refusal);
+    }
+  };
+
   it("a build can't mount files of the node", () => {
     const context = join(dir, "link");
     mkdirSync(context);
     symlinkSync("/", join(context, "host"));
     writeFileSync(
       join(context, "Dockerfile"),
-      "FROM localhost/busybox:1\nRUN --mount=type=bind,source=host,target=/host cat /host/etc/hostname\n",
+      "FROM localhost/busybox:1\nRUN --mount=type=bind,source=host,target=/host test ! -e /host/etc\n",
     );
-    expect(() => at("build", context)).to.throw(/a source leads to \S+ on the node/);
+    passesOrIsRefused(() => at("build", context), /a source leads to \S+ on the node/);
   });
 
   it("a build can't make buildah read or create files of the node", () => {
@@ -272,9 +281,14 @@ CMD ["cat", "/x", "/files/one"]
     expect(() => build(`ONBUILD COPY --from=tarball:${outside}/keys.tar key /`, "FROM first")).to.throw(
       "no stage or image",
     );
-    expect(() => build(`VOLUME /a,lowerdir=${outside}`, "RUN true")).to.throw("non-zero code");
-    expect(() => build(`RUN --mount=type=cache,id=${"../".repeat(20)}${outside}/new,target=/c true`)).to.throw(
-      "non-zero code",
+    const refusal = /non-zero code: (?!42)/;
+    passesOrIsRefused(
+      () => build(`VOLUME /a,lowerdir=${outside}`, "RUN ! find /a* -name key | grep . || exit 42"),
+      refusal,
+    );
+    passesOrIsRefused(
+      () => build(`RUN --mount=type=cache,id=${"../".repeat(20)}${outside}/new,target=/c true`),
+      refusal,
     );
     expect(readdirSync(outside)).to.have.members(["key", "keys.tar"]);
   });

@@ -1,15 +1,12 @@
-import { compressionOf } from "#base/compression.ts";
 import { fieldError, throwIfInvalid } from "#base/errors.ts";
-import { peek } from "#base/node/peek.ts";
-import { createQueue } from "#base/queue.ts";
-import { type BuildImageRequest, type BuildImageResponse, BuildStart, type SshData } from "#proto/gen/node.ts";
 import { flagReader } from "#specs/flags/amounts.ts";
 import { readPairs } from "#specs/flags/pairs.ts";
 import { splitPair } from "#specs/quantities.ts";
 import { readUlimit } from "#specs/ulimits.ts";
-import { connectAgents, sshSockets } from "#tsctl/build/ssh-agents.ts";
+import { runBuild } from "#tsctl/build/run-build.ts";
+import { folderSources, inputSources } from "#tsctl/build/sources.ts";
+import { sshSockets } from "#tsctl/build/ssh-agents.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
-import { disableOptimizer } from "#tsctl/disable-optimizer.ts";
 import { withIdFile } from "#tsctl/flags/id-file.ts";
 import { readFileOf } from "#tsctl/flags/read-file.ts";
 import { refusedOptions } from "#tsctl/flags/refused-options.ts";
@@ -37,8 +34,6 @@ type Options = {
   ulimit: string[];
 };
 
-const PIECE = 256 << 10;
-
 /** NAME alone passes on the variable of the user, if it is set. */
 const pairsOf = (cli: Cli, items: readonly string[]): Record<string, string> =>
   Object.fromEntries(
@@ -60,77 +55,7 @@ const secretOf = async (cli: Cli, text: string): Promise<[string, Buffer]> => {
   return [id, Buffer.from(await readFileOf(cli, "--secret", fields.get("src") ?? fields.get("source") ?? id))];
 };
 
-/** @param ssh what the SSH agents of the user answer, until the end of the build */
-async function* requests(
-  start: BuildStart,
-  files: ReturnType<Sources["files"]>,
-  ssh: AsyncIterable<SshData>,
-): AsyncGenerator<BuildImageRequest> {
-  yield { input: { $case: "start", value: start } };
-  for await (const chunk of files)
-    for (let at = 0; at < chunk.length; at += PIECE)
-      yield { input: { $case: "data", value: Buffer.from(chunk.subarray(at, at + PIECE)) } };
-  if (start.sshAgents.length === 0) return;
-  yield { input: { $case: "dataEnd", value: true } };
-  for await (const value of ssh) yield { input: { $case: "ssh", value } };
-}
-
-type Output = NonNullable<BuildImageResponse["output"]>;
-
-const show = (cli: Cli, output: Output, { quiet, tag }: Options): void => {
-  if (output.$case === "image") {
-    cli.out.write(quiet ? `${output.value}\n` : `Built ${output.value}\n`);
-    if (!quiet) for (const name of tag) cli.out.write(`Tagged ${name}\n`);
-  }
-  if (quiet) return;
-  if (output.$case === "step") {
-    const { number, count, instruction } = output.value;
-    cli.out.write(`Step ${number}/${count}: ${instruction}\n`);
-  } else if (output.$case === "cachedLayer") cli.out.write("  unchanged\n");
-  else if (output.$case === "stdout") cli.out.write(output.value);
-  else if (output.$case === "stderr") cli.err.write(output.value);
-};
-
 const PROGRESS = { flags: ["--progress <type>"], reason: "the output is always plain text", usual: ["auto", "plain"] };
-
-type Sources = Pick<BuildStart, "dockerfile" | "dockerfileText"> & {
-  readonly files: () => AsyncIterable<Uint8Array> | Uint8Array[];
-};
-
-const TAR_HEADER_BYTES = 512;
-
-/** Whether it begins like tar, or is compressed. */
-const isArchive = (head: Buffer): boolean =>
-  head.toString("latin1", 257, 262) === "ustar" || compressionOf(head) !== undefined;
-
-const EMPTY_ARCHIVE = Buffer.alloc(1_024);
-
-/** As in Docker, the folder "-" means that standard input has an archive, or a Dockerfile that needs no files. */
-const readSources = async (cli: Cli, folder: string, file: string | undefined): Promise<Sources> => {
-  if (folder === "-") {
-    const { head, whole } = await peek(cli.in.bytes(), TAR_HEADER_BYTES);
-    if (isArchive(head)) return { dockerfile: file ?? "", dockerfileText: "", files: () => whole };
-    if (file !== undefined)
-      throw fieldError("invalid", "--file", "standard input has a Dockerfile too", "Leave it out");
-    const pieces: Uint8Array[] = [];
-    for await (const piece of whole) pieces.push(piece);
-    return { dockerfile: "", dockerfileText: Buffer.concat(pieces).toString(), files: () => [EMPTY_ARCHIVE] };
-  }
-  if (cli.archives.kindOf(folder) !== "folder")
-    throw fieldError(
-      "not_found",
-      "folder",
-      `there is no folder ${folder}`,
-      "Name the folder with the files of the build",
-    );
-  const dockerfileText = Buffer.from(await readFileOf(cli, "--file", file ?? `${folder}/Dockerfile`)).toString();
-  const { contextFiles } = await import("#tsctl/build/context-files.ts");
-  return {
-    dockerfile: "",
-    dockerfileText,
-    files: () => cli.archives.packFiles(folder, contextFiles(folder, "Dockerfile")),
-  };
-};
 
 export const build: Verb = (program, cli) =>
   refusedOptions(program.command("build"), PROGRESS)
@@ -172,10 +97,10 @@ export const build: Verb = (program, cli) =>
       const ulimits = options.ulimit.flatMap((written) => readUlimit("--ulimit", written, read.issues));
       throwIfInvalid("The command", read.issues);
       const sockets = sshSockets(cli, options.ssh);
-      const { files, ...dockerfile } = await readSources(cli, folder, options.file);
-      await disableOptimizer();
-      const start = BuildStart.fromPartial({
-        ...dockerfile,
+      const { file, quiet = false } = options;
+      const sources =
+        folder === "-" ? await inputSources(cli, file) : await folderSources(cli, folder, { field: "--file", file });
+      const start = {
         names: options.tag,
         args: pairsOf(cli, options.buildArg),
         labels,
@@ -189,20 +114,14 @@ export const build: Verb = (program, cli) =>
         ulimits,
         memoryBytes,
         shmSizeBytes,
-        sshAgents: [...sockets.keys()],
         secrets: Object.fromEntries(await Promise.all(options.secret.map((secret) => secretOf(cli, secret)))),
-      });
-      const answersOfAgents = createQueue<SshData>();
-      const askAgent = connectAgents(sockets, answersOfAgents.push);
+      };
       const local = await cli.local();
       await withIdFile(cli, options.iidfile, async (saveId) => {
-        const inputs = requests(start, files(), answersOfAgents);
-        for await (const { output } of local.buildImage(inputs, { signal: cli.interrupt() })) {
-          if (output?.$case === "image") await saveId(output.value);
-          if (output?.$case === "ssh") askAgent(output.value);
-          else if (output !== undefined) show(cli, output, options);
-        }
-      }).finally(answersOfAgents.end);
+        const digest = await runBuild(cli, { start, sources, sockets }, quiet);
+        await saveId(digest);
+        if (quiet) cli.out.write(`${digest}\n`);
+      });
       for (const image of options.push ? options.tag : []) {
         await local.pushImage({ image, auth: Buffer.alloc(0) }, { signal: cli.interrupt() });
         if (!options.quiet) cli.out.write(`Pushed ${image}\n`);

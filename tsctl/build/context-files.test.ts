@@ -22,12 +22,13 @@ describe("contextFiles", () => {
   });
   afterEach(() => rmSync(dir, { recursive: true }));
 
-  it("has all files without .dockerignore", () => expect(contextFiles(dir, "Dockerfile")).to.have.length(11));
+  it("has all files without .dockerignore", () =>
+    expect(contextFiles(dir, join(dir, "Dockerfile"))).to.have.length(11));
 
   it("follows .dockerignore", () => {
     const rules = ["ignored", " spaces ", "!ignored/sub/excepted", "**/a", "", "#*"];
     writeFileSync(join(dir, ".dockerignore"), rules.join("\n"));
-    expect(contextFiles(dir, "Dockerfile").sort()).to.deep.equal([
+    expect(contextFiles(dir, join(dir, "Dockerfile")).sort()).to.deep.equal([
       ...["#file", ".dockerignore", "Dockerfile"],
       ...["ignored", "ignored/sub", "ignored/sub/excepted", "kept", "node_modules"],
     ]);
@@ -36,6 +37,6 @@ describe("contextFiles", () => {
   it("prefers the rules of the Dockerfile", () => {
     writeFileSync(join(dir, ".dockerignore"), "kept");
     writeFileSync(join(dir, "Dockerfile.dockerignore"), "*\n!spaces");
-    expect(contextFiles(dir, "Dockerfile")).to.deep.equal(["spaces"]);
+    expect(contextFiles(dir, join(dir, "Dockerfile"))).to.deep.equal(["spaces"]);
   });
 });
