@@ -21,7 +21,7 @@ import { expect } from "chai";
 import { pack } from "tar-stream";
 import { getXattr, makeWhiteout, markOpaque, setXattr } from "#node-agent/runtime/overlay-whiteout.ts";
 import { FileChangeKind } from "#proto/gen/control.ts";
-import { fileInfo } from "./file-info.ts";
+import { describeFile } from "./file-info.ts";
 import { listChanges } from "./list-changes.ts";
 import { packFiles } from "./pack-files.ts";
 import { withPlace } from "./places.ts";
@@ -48,6 +48,8 @@ const openFiles = (): string[] =>
   });
 
 /** A folder that is the root of a container, and a file of the host that no container may reach. */
+const fileInfo = (root: number, path: string) => withPlace(root, path, (place) => describeFile(root, path, place));
+
 describe("files of a container", () => {
   let dir: string;
   let rootPath: string;

@@ -1,8 +1,8 @@
 import { lstatSync, readlinkSync } from "node:fs";
 import { posix } from "node:path";
+import type { RawPath } from "#base/node/file-names.ts";
 import { closeFd, openInRoot, SyscallError } from "#node-agent/runtime/libc.ts";
 import { FileInfo } from "#proto/gen/control.ts";
-import { withPlace } from "./places.ts";
 
 /** The path to which the link at `path` finally leads. If something on the way does not exist, what the link itself says. */
 const targetOf = (root: number, path: string, link: string): string => {
@@ -24,16 +24,17 @@ const targetOf = (root: number, path: string, link: string): string => {
 /**
  * Describes a file, folder or link.
  * @param root the container's root folder
+ * @param place where this process reaches `path`, see places.ts
  * @throws Error and SyscallError with the codes ENOENT and ENOTDIR
  */
-export const fileInfo = (root: number, path: string): Promise<FileInfo> =>
-  withPlace(root, path, (place) => {
-    const stat = lstatSync(place);
-    return FileInfo.fromPartial({
-      name: posix.basename(posix.join("/", path)) || "/",
-      size: stat.size,
-      mode: stat.mode,
-      modifiedAt: Math.max(0, Math.floor(stat.mtimeMs)),
-      linkTarget: stat.isSymbolicLink() ? targetOf(root, posix.join("/", path), readlinkSync(place)) : "",
-    });
+export const describeFile = (root: number, path: string, place: RawPath): FileInfo => {
+  const stat = lstatSync(place);
+  return FileInfo.fromPartial({
+    // "PATH/." stands for the contents of a folder.
+    name: posix.basename(path) === "." ? "." : posix.basename(posix.join("/", path)) || "/",
+    size: stat.size,
+    mode: stat.mode,
+    modifiedAt: Math.max(0, Math.floor(stat.mtimeMs)),
+    linkTarget: stat.isSymbolicLink() ? targetOf(root, posix.join("/", path), readlinkSync(place)) : "",
   });
+};

@@ -33,6 +33,8 @@ export type PackOptions = {
   readonly isLayer?: boolean;
   /** Names of entries to leave out. */
   readonly omitted?: ReadonlySet<string>;
+  /** Files of the node to pack instead, by the names of entries. */
+  readonly replaced?: ReadonlyMap<string, string>;
   /** Leave out the contents of all folders where something is mounted. */
   readonly isOneFilesystem?: boolean;
 };
@@ -104,7 +106,7 @@ class Packer {
     const stat = unlessGone(() => lstatSync(path));
     const type = stat && typeOf(stat);
     if (stat === undefined || type === undefined) return;
-    if (type === "file") yield* this.#packFile(path, name);
+    if (type === "file") yield* this.#packFile(this.#options.replaced?.get(name) ?? path, name);
     else if (type === "directory") yield* this.#packFolder(path, name, stat, parentDevice);
     else if (type === "symlink") {
       const target = unlessGone(() => readlinkSync(path, "latin1"));

@@ -8,7 +8,8 @@ import type { ResolvedImage } from "#node-agent/images/store.ts";
 import type { Entry } from "#node-agent/reconcile/entry.ts";
 import type { MountImages } from "#node-agent/reconcile/image-mounts.ts";
 import { isDurable, type Rootfs } from "#node-agent/reconcile/preparation.ts";
-import { taskPaths } from "#node-agent/reconcile/task-files.ts";
+import { type TaskPaths, taskPaths } from "#node-agent/reconcile/task-files.ts";
+import { writeContainerFile } from "#node-agent/runtime/container-file.ts";
 import { closeFd, O_PATH, openInRoot } from "#node-agent/runtime/libc.ts";
 import { MS_BIND, MS_RDONLY, MS_REMOUNT, mount } from "#node-agent/runtime/mount.ts";
 import type { Volumes } from "#node-agent/volumes/volumes.ts";
@@ -23,6 +24,8 @@ export type OpenFiles = {
   readonly merged: string;
   /** The writable layer. */
   readonly upper: string;
+  /** The files on the node that a container has in /etc, by their paths there. Empty while it runs, because `root` has them. */
+  unmounted(): ReadonlyMap<string, string>;
   close(): Promise<void>;
 };
 
@@ -84,6 +87,18 @@ const bind = (root: number, { source, target, readOnly }: Pick<Mount, "source" |
     withFile(root, target, (path) => mount("", path, "", MS_REMOUNT | MS_BIND | MS_RDONLY, ""));
 };
 
+/** Those that no mount of the user replaces. As in Docker, they are empty before the first start. */
+const etcFilesOf = (task: Task, { hosts, hostname, resolvConf }: TaskPaths): ReadonlyMap<string, string> => {
+  const files = new Map([
+    ["/etc/hosts", hosts],
+    ["/etc/hostname", hostname],
+    ["/etc/resolv.conf", resolvConf],
+  ]);
+  for (const { target } of task.spec!.container!.mounts) files.delete(target);
+  for (const file of files.values()) if (!existsSync(file)) writeContainerFile(file, "");
+  return files;
+};
+
 export const createOpenFiles = ({
   entries,
   tasksDir,
@@ -143,7 +158,8 @@ export const createOpenFiles = ({
       const [found, own] = [fstatSync(root), statSync(merged)];
       const close = async (): Promise<void> => closeSync(root);
       // The container has just ended, and another process has its pid.
-      if (found.dev === own.dev && found.ino === own.ino) return { task, image, root, merged, upper, close };
+      if (found.dev === own.dev && found.ino === own.ino)
+        return { task, image, root, merged, upper, unmounted: () => new Map(), close };
       await close();
       throw new TswarmError("unavailable", `${task.name} has just ended. Try again.`);
     }
@@ -157,6 +173,7 @@ export const createOpenFiles = ({
       const root = openFolder(merged);
       return {
         ...{ task, image, root, merged, upper },
+        unmounted: () => etcFilesOf(task, taskPaths(tasksDir, task.id)),
         async close() {
           closeSync(root);
           await release(entry);

@@ -1,14 +1,13 @@
 // Serves `tsctl cp`, `diff`, `export` and `commit` for containers of this node.
 import { closeSync, constants, fstatSync, openSync } from "node:fs";
-import { posix } from "node:path";
 import { fieldError, TswarmError } from "#base/errors.ts";
 import type { Queue } from "#base/queue.ts";
 import { commitContainer } from "#node-agent/container-files/commit.ts";
-import { fileInfo } from "#node-agent/container-files/file-info.ts";
 import { listChanges } from "#node-agent/container-files/list-changes.ts";
 import { mountPointsOf } from "#node-agent/container-files/mount-points.ts";
 import { packFiles } from "#node-agent/container-files/pack-files.ts";
 import { openFolder, withPlace } from "#node-agent/container-files/places.ts";
+import { readFiles } from "#node-agent/container-files/read-files.ts";
 import { unpackFiles } from "#node-agent/container-files/unpack-files.ts";
 import { createWriteGuard } from "#node-agent/images/write-guard.ts";
 import type { OpenFiles } from "#node-agent/reconcile/open-files.ts";
@@ -46,9 +45,10 @@ const explain = (thrown: unknown, path: string, container: string): unknown => {
   return thrown;
 };
 
-/** The user of the container, as numbers. */
-const ownerOf = ({ task, image, merged }: OpenFiles): { readonly uid: number; readonly gid: number } => {
+/** The user of the container, as numbers. Undefined if none is set. */
+const ownerOf = ({ task, image, merged }: OpenFiles): { readonly uid: number; readonly gid: number } | undefined => {
   const user = task.spec!.container!.user || image.config.user;
+  if (user === "") return undefined;
   return resolveUser(user, readRootfsFile(merged, "/etc/passwd"), readRootfsFile(merged, "/etc/group"));
 };
 
@@ -162,17 +162,15 @@ export const serveFiles = async (
   };
   if (start!.volume !== "") return serveVolume(start!.volume, request, volumes, sendArchive, archiveFrom(input));
   const files = await tasks.openFiles(taskId);
-  const { root, merged, upper, image, task } = files;
+  const { merged, upper, image, task } = files;
   try {
     switch (request.$case) {
       case "stat":
-        return send({ $case: "info", value: await fileInfo(root, request.value) });
-      case "read": {
-        const path = request.value;
-        send({ $case: "info", value: await fileInfo(root, path) });
-        const name = posix.basename(path.endsWith("/.") ? path : posix.join("/", path)) || "/";
-        return await withPlace(root, path, (place) => sendArchive(packFiles(place, name)));
-      }
+      case "read":
+        return await readFiles(files, request.value, async (info, archive) => {
+          send({ $case: "info", value: info });
+          if (request.$case === "read") await sendArchive(archive);
+        });
       case "write":
         return await write(files, request.value, archiveFrom(input), signal);
       case "export":

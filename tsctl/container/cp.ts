@@ -29,7 +29,7 @@ const containerPath = (text: string): ContainerPath | undefined => {
 /** Windows accepts slashes too. */
 const withSlashes = (local: string): string => local.replaceAll(sep, "/");
 
-const isContent = (path: string): boolean => /(?:^|\/)\.$/.test(path);
+const isContent = (path: string): boolean => /(?:^|\/)\.\/*$/.test(path);
 
 /** Describes what a path in a container finally leads to. */
 const follow = async (
@@ -90,7 +90,7 @@ export const containerCp: Verb = (program, cli) =>
     .description("Copy files between a container and this machine")
     .argument("<source>", 'CONTAINER:PATH, a local path, or "-" for a tar archive from standard input')
     .argument("<destination>", 'the same; "-" writes a tar archive to standard output')
-    .option("-a, --archive", "keep the owners of files; in a container, they belong to its user")
+    .option("-a, --archive", "keep the owners of files; in a container, they belong to its user if it has one")
     .option("-L, --follow-link", "copy what links lead to, instead of the links")
     .option("-q, --quiet", "print nothing")
     .addHelpText(
