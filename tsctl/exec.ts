@@ -91,7 +91,7 @@ export const exec: Verb = (program, cli) =>
   program
     .command("exec")
     .description("Run a command in a running container or task on any node")
-    .argument("<task>", 'name such as "web.1", id or unique prefix of an id')
+    .argument("<task>", 'name such as "web.1", id, unique prefix of an id, or a service with one replica')
     .argument("<command...>", "command and its arguments")
     .option("-d, --detach", "return when the command runs, and drop its output")
     .option("-i, --interactive", "connect standard input")

@@ -104,6 +104,7 @@ import { serviceUpdate } from "#tsctl/service/update.ts";
 import { serviceWait } from "#tsctl/service/wait.ts";
 import { stackConfig } from "#tsctl/stack/config.ts";
 import { stackDeploy } from "#tsctl/stack/deploy.ts";
+import { stackLogs } from "#tsctl/stack/logs.ts";
 import { stackLs } from "#tsctl/stack/ls.ts";
 import { stackPlan } from "#tsctl/stack/plan.ts";
 import { stackPs } from "#tsctl/stack/ps.ts";
@@ -177,7 +178,7 @@ export const NOUNS: readonly Noun[] = [
     name: "stack",
     text: "Manage stacks: services and networks defined in a file",
     group: "Workloads:",
-    verbs: [stackPlan, stackDeploy, stackLs, stackPs, stackServices, stackRm, stackConfig],
+    verbs: [stackPlan, stackDeploy, stackLs, stackPs, stackServices, stackLogs, stackRm, stackConfig],
   },
   {
     name: "secret",

@@ -7,8 +7,20 @@ import { resolveTask } from "#control-plane/operations/references.ts";
 import { hasEnded, observed } from "#control-plane/state/task-life.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { ExecInput, ExecOutput } from "#proto/gen/control.ts";
-import { TaskState } from "#proto/gen/types.ts";
+import { type Task, TaskState } from "#proto/gen/types.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
+
+/** The task of the service `ref`, if it has only one. A container of the same name comes first. */
+const onlyReplica = (state: ReadTx, ref: string): Task | undefined => {
+  const service = state.serviceByName(ref);
+  if (service === undefined || state.containersByName(ref).length > 0) return undefined;
+  const tasks = [...state.tasksOfService(service.id)].filter(
+    (task) => task.desiredState <= TaskState.TASK_RUNNING && !hasEnded(task),
+  );
+  const slots = new Set(tasks.map(({ slot, fixedNodeId }) => fixedNodeId || slot));
+  // During an update, a slot has two tasks.
+  return slots.size === 1 ? tasks.sort((a, b) => observed(b) - observed(a))[0] : undefined;
+};
 
 /**
  * Runs a command in a running task and yields its output and exit code. The first input must be `start`. Throws
@@ -26,7 +38,7 @@ export async function* streamExec(
   if (start.command.length === 0)
     throw fieldError("invalid", "command", "it is empty", "Name a program: tsctl exec TASK COMMAND");
   if (start.privileged) requirePrivileged(state, "privileged", "run privileged commands");
-  const task = resolveTask(state, start.ref);
+  const task = onlyReplica(state, start.ref) ?? resolveTask(state, start.ref);
   // The container of a starting task may already run, and wait for its first successful health check.
   if (observed(task) < TaskState.TASK_STARTING || hasEnded(task))
     throw fieldError(

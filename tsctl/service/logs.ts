@@ -1,4 +1,6 @@
+import type { Command } from "commander";
 import { fieldError } from "#base/errors.ts";
+import { createTimeMerge } from "#base/time-merge.ts";
 import type { LogLine } from "#proto/gen/control.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { logAttributes } from "#specs/logging.ts";
@@ -10,7 +12,7 @@ import { nodeNameOf } from "#tsctl/node/ls.ts";
 import { escapeLine, writeLine } from "#tsctl/output/control-characters.ts";
 import { createLogWriter } from "#tsctl/output/log-writer.ts";
 
-type Options = {
+export type LogOptions = {
   follow?: true;
   tail: string;
   since?: string;
@@ -45,7 +47,7 @@ const detailsOf = ({ spec }: Task): string => {
 };
 
 /** Looks up the names of tasks and nodes when their first line arrives. */
-const createNames = (cli: Cli, { resolve }: Options) => {
+const createNames = (cli: Cli, { resolve }: LogOptions) => {
   type Named = { readonly name: string; readonly serviceId: string; readonly details: string };
   const tasks = new Map<string, Named>();
   const nodes = new Map<string, string>();
@@ -75,18 +77,15 @@ const createNames = (cli: Cli, { resolve }: Options) => {
     isAlone: ({ taskId }: LogLine): boolean => tasks.get(taskId)?.serviceId === "",
     detailsOf: ({ taskId }: LogLine): string => tasks.get(taskId)?.details ?? "",
     /** The prefix of a line, such as "web.1.k3j9x2m4p7q1@node-2", as in Docker. */
-    of({ taskId, nodeId }: LogLine, { taskIds, trunc }: Options): string {
+    of({ taskId, nodeId }: LogLine, { taskIds, trunc }: LogOptions): string {
       const id = taskIds ? `.${trunc ? taskId.slice(0, 12) : taskId}` : "";
       return `${tasks.get(taskId)?.name ?? "?"}${id}@${nodes.get(nodeId) ?? nodeId}`;
     },
   };
 };
 
-export const serviceLogs: Verb = (noun, cli) =>
-  noun
-    .command("logs")
-    .description("Show the logs of a service, task or container")
-    .argument("<service|task>", 'name or id of a service or container, or a task such as "web.1"')
+export const logOptions = (command: Command): Command =>
+  command
     .option("-f, --follow", "follow log output until the task has ended or the service is removed")
     .option("-n, --tail <lines>", "show only this number of lines from the end of each task's log", "all")
     .option("--since <time>", 'show only lines since a time, or since a duration ago such as "10m"')
@@ -96,33 +95,54 @@ export const serviceLogs: Verb = (noun, cli) =>
     .option("--raw", "show only the output, without task names")
     .option("--no-task-ids", "hide task ids")
     .option("--no-resolve", "show ids of nodes instead of names")
-    .option("--no-trunc", "show full task ids")
-    .action(async (ref: string, options: Options) => {
-      const since = options.since === undefined ? undefined : parseTime(options.since, "--since");
-      const until = options.until === undefined ? undefined : parseTime(options.until, "--until");
-      const now = since === undefined && until === undefined ? 0 : await askTime(cli);
-      const request = {
-        ref,
-        follow: options.follow ?? false,
-        tail: parseTail(options.tail),
-        since: since?.(now) ?? 0,
-        until: until?.(now),
-        stdout: true,
-        stderr: true,
-      };
-      await disableOptimizer();
-      const names = createNames(cli, options);
-      const write = createLogWriter(cli);
-      let width = 0;
-      for await (const { lines, warnings } of readLogs(cli, request)) {
+    .option("--no-trunc", "show full task ids");
+
+/** Prints the logs of services or tasks. Without `follow`, they are merged by time. */
+export const printLogs = async (cli: Cli, refs: readonly string[], options: LogOptions): Promise<void> => {
+  const since = options.since === undefined ? undefined : parseTime(options.since, "--since");
+  const until = options.until === undefined ? undefined : parseTime(options.until, "--until");
+  const now = since === undefined && until === undefined ? 0 : await askTime(cli);
+  const request = {
+    follow: options.follow ?? false,
+    tail: parseTail(options.tail),
+    since: since?.(now) ?? 0,
+    until: until?.(now),
+    stdout: true,
+    stderr: true,
+  };
+  await disableOptimizer();
+  const names = createNames(cli, options);
+  const write = createLogWriter(cli);
+  let width = 0;
+  const print = (lines: readonly LogLine[]): void => {
+    for (const line of lines) {
+      const time = options.timestamps ? `${stamp(line.atUs)} ` : "";
+      const name = options.raw || names.isAlone(line) ? "" : names.of(line, options);
+      width = Math.max(width, name.length);
+      const details = options.details ? names.detailsOf(line) : "";
+      write(line, escapeLine(`${time}${name === "" ? "" : `${name.padEnd(width)} | `}${details}`));
+    }
+  };
+  const addSource = createTimeMerge(({ atUs }: LogLine) => atUs, print);
+  const read = async (ref: string): Promise<void> => {
+    const source = addSource();
+    // A silent service must not hold back the others.
+    if (request.follow) source.caughtUp();
+    try {
+      for await (const { lines, warnings } of readLogs(cli, { ...request, ref })) {
         for (const warning of warnings) writeLine(cli.err, `warning: ${warning}`);
         if (!options.raw || options.details) await names.learn(lines);
-        for (const line of lines) {
-          const time = options.timestamps ? `${stamp(line.atUs)} ` : "";
-          const name = options.raw || names.isAlone(line) ? "" : names.of(line, options);
-          width = Math.max(width, name.length);
-          const details = options.details ? names.detailsOf(line) : "";
-          write(line, escapeLine(`${time}${name === "" ? "" : `${name.padEnd(width)} | `}${details}`));
-        }
+        await source.push(lines);
       }
-    });
+    } finally {
+      source.caughtUp();
+    }
+  };
+  await Promise.all(refs.map(read));
+};
+
+export const serviceLogs: Verb = (noun, cli) =>
+  logOptions(noun.command("logs"))
+    .description("Show the logs of a service, task or container")
+    .argument("<service|task>", 'name or id of a service or container, or a task such as "web.1"')
+    .action((ref: string, options: LogOptions) => printLogs(cli, [ref], options));

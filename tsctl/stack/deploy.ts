@@ -32,6 +32,11 @@ export const stackDeploy: Verb = (noun, cli) =>
       "[stack]",
       "name of the stack, the prefix of all its names: stack_service (default: the name in the file)",
     )
+    .addOption(
+      new Option("--build", "first build the images of the services with `build`, on the connected node").conflicts(
+        "planId",
+      ),
+    )
     .option("--plan-id <id>", "deploy only what this plan of `stack plan` has shown, and fail if anything has changed")
     .addOption(
       new Option(
@@ -48,7 +53,7 @@ export const stackDeploy: Verb = (noun, cli) =>
     .option("-q, --quiet", "hide progress output")
     .addHelpText(
       "after",
-      "\nExample:\n  tsctl stack deploy -c deploy/stacks/demo.yaml demo\n\n" +
+      "\nExamples:\n  tsctl stack deploy --build\n  tsctl stack deploy -c deploy/stacks/demo.yaml demo\n\n" +
         "Files of docker compose work too. Keys without a meaning here are ignored with a warning.\n" +
         "See docs/reference/stack-files.md.",
     )

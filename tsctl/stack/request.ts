@@ -1,9 +1,11 @@
 import { type Command, Option } from "commander";
 import { TswarmError } from "#base/errors.ts";
 import { type DeployStackResponse, ResolveImage } from "#proto/gen/control.ts";
+import type { Places } from "#specs/stack/locate.ts";
 import type { NetworkTest } from "#specs/stack/network-tests.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { type RegistryAuthFlag, registryAuth, registryAuthOption } from "#tsctl/flags/registry-auth.ts";
+import { sendToAnyVersion } from "#tsctl/stack/older-cluster.ts";
 import { readStack, type StackFileOptions } from "#tsctl/stack/read.ts";
 
 const RESOLVE_IMAGE = {
@@ -14,6 +16,8 @@ const RESOLVE_IMAGE = {
 
 export type StackRequestOptions = StackFileOptions &
   RegistryAuthFlag & {
+    readonly build?: true;
+    readonly quiet?: true;
     readonly prune?: true;
     readonly planId?: string;
     readonly test?: true;
@@ -27,6 +31,15 @@ export const registryOptions = (command: Command): Command =>
       .default("always"),
   );
 
+/** Changes the remedy for missing images that the file can build. */
+const adviseBuild = (error: TswarmError, { services }: Places): TswarmError => {
+  const fields = new Set(services.flatMap(({ isBuilt }, i) => (isBuilt ? `services[${i}].task.container.image` : [])));
+  if (!error.issues.some(({ field }) => fields.has(field))) return error;
+  const remedy = "Build it with `tsctl stack deploy --build`";
+  const issues = error.issues.map((issue) => (fields.has(issue.field) ? { ...issue, remedy } : issue));
+  return new TswarmError(error.code, error.message, { issues });
+};
+
 /**
  * Sends the stack of the user's files to the managers. Their errors name lines of the files. With the option `test`, also
  * returns the tests in the files, which are checked before.
@@ -39,9 +52,12 @@ export const sendStack = async (
   options: StackRequestOptions,
 ): Promise<DeployStackResponse & { readonly stack: string; readonly tests: readonly NetworkTest[] }> => {
   const stack = await readStack(cli, options, { name: name ?? "", needsName: true });
-  const { networks, services, files, places, merged } = stack;
+  const { networks, files, places, merged } = stack;
   const tests = options.test ? (await import("#specs/stack/network-tests.ts")).networkTestsIn(merged) : [];
   const control = await cli.control();
+  const services = options.build
+    ? await (await import("#tsctl/stack/build.ts")).buildStack(cli, stack, options.quiet ?? false)
+    : stack.services;
   const images = services.map(({ task }) => task?.container?.image ?? "");
   const request = {
     ...{ name: stack.name, networks, services, files },
@@ -50,9 +66,9 @@ export const sendStack = async (
     resolveImage: RESOLVE_IMAGE[options.resolveImage],
     registryAuth: await registryAuth(cli, options, images),
   };
-  const response = await control[method](request).catch(async (error) => {
+  const response = await sendToAnyVersion(cli.err, request, (sent) => control[method](sent)).catch(async (error) => {
     const { locateInFile } = await import("#specs/stack/locate.ts");
-    throw error instanceof TswarmError ? locateInFile(error, places) : error;
+    throw error instanceof TswarmError ? locateInFile(adviseBuild(error, places), places) : error;
   });
   for (const warning of response.warnings ?? []) cli.err.write(`warning: ${warning}\n`);
   return { ...response, stack: stack.name, tests };
