@@ -222,7 +222,8 @@ const beginSave = async (api: Api, refs: readonly string[]): Promise<string[]> =
   const { images } = await api.local.listImages({});
   const names = images.flatMap((image) => image.names);
   const expanded = refs.flatMap((ref) => {
-    const ofRepository = names.filter((name) => splitName(name).repository === ref);
+    const repository = ref.replace(/^(?:index\.)?docker\.io\/(?:library\/)?/, "");
+    const ofRepository = names.filter((name) => splitName(name).repository === repository);
     return ofRepository.length > 0 ? ofRepository : [ref];
   });
   // Errors can only be reported before the archive begins.

@@ -32,6 +32,7 @@ import { INLINE_FILES, type InlineFile } from "./heredocs.ts";
 import { ignoredFiles } from "./ignored-files.ts";
 import { labelSteps } from "./label-steps.ts";
 import { hostFlags, networkFlags, type StepNetwork } from "./network-flags.ts";
+import { listContext } from "./optional-copies.ts";
 import { INSIDE, inSandbox } from "./sandbox.ts";
 import { openWorkspaces, type Workspace, type WorkspaceOptions } from "./workspaces.ts";
 
@@ -72,6 +73,16 @@ const readDockerfile = (context: string, path: string): string => {
     readContextFile(context, path) ?? (path === "Dockerfile" ? readContextFile(context, "dockerfile") : undefined);
   if (bytes !== undefined) return decodeBuildText(bytes, path);
   throw fieldError("invalid", "dockerfile", `Cannot locate specified Dockerfile: ${path}`, "Name another one");
+};
+
+const dockerfileOf = (start: BuildStart, context: string, path: string): ParsedDockerfile => {
+  const text = start.dockerfileText || readDockerfile(context, path);
+  const predefined = platformVariables(architectureOf(start.platform), nodeArchitecture);
+  return parseDockerfile(text, start.args, start.target, {
+    predefined,
+    isClassic: start.isClassic,
+    listFolder: (folder) => listContext(context, folder),
+  });
 };
 
 /** Returns the options of buildah that make the files available. */
@@ -150,9 +161,7 @@ export const createBuilder = (options: BuilderOptions): Builder => {
   ): Promise<string> => {
     const { context, work, cgroup } = workspace;
     const path = start.dockerfile || "Dockerfile";
-    const text = start.dockerfileText || readDockerfile(context, path);
-    const predefined = platformVariables(architectureOf(start.platform), nodeArchitecture);
-    const dockerfile = parseDockerfile(text, start.args, start.target, { predefined, isClassic: start.isClassic });
+    const dockerfile = dockerfileOf(start, context, path);
     const flags = flagsOf(start);
     const args = buildArguments(start.args);
     const names = start.names.map((name) => requireName("names", name));
@@ -192,7 +201,7 @@ export const createBuilder = (options: BuilderOptions): Builder => {
       const command = commandFor(network, hostGateway);
       const sandboxed = inSandbox({ ...workspace, netns }, store, BUILD_RUNTIME, { command, env });
       return followProgram(sandboxed.command, { env: sandboxed.env, signal }, (line, isStderr) => {
-        output.add(line, isStderr);
+        output.add(line.replace(`parsing main Dockerfile: ${file}`, "dockerfile parse error"), isStderr);
         return responses.waitForRoom(MAX_WAITING_BYTES);
       });
     });

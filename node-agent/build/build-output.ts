@@ -38,6 +38,12 @@ const failedRun = (problem: string): string | undefined => {
   return `The command '${command.startsWith("[") ? command : `/bin/sh -c ${command}`}' returned a non-zero code: ${status}`;
 };
 
+const MISSING_SOURCE =
+  /checking on sources under "\/context": .{0,200}copier: stat: \[?(".{1,1000}")\]?: no such file or directory$/;
+
+const explainMissing = (problem: string): string =>
+  problem.replace(MISSING_SOURCE, "file not found in build context or excluded by .dockerignore: $1");
+
 export type BuildOutput = {
   /** Handles one line. */
   add(line: string, isStderr: boolean): void;
@@ -139,7 +145,8 @@ export const readBuildOutput = (
     stageIds: () => results,
     error(code) {
       steps.resume();
-      const message = failedRun(original(problem)) ?? (original(problem) || `buildah ended with exit code ${code}`);
+      const message =
+        failedRun(original(problem)) ?? (explainMissing(original(problem)) || `buildah ended with exit code ${code}`);
       return new TswarmError(
         "invalid",
         FAILED_WRITE.test(message) ? `${message}. The disk is full, or it has failed.` : message,

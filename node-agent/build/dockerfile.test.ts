@@ -165,3 +165,24 @@ describe("a single CR in a Dockerfile", () => {
     expect(parsed.rewrite((image) => `${image}1`, new Map())).to.equal("FROM a1\nRUN tr -d '\r'\nFROM b1\n");
   });
 });
+
+describe("sources of COPY", () => {
+  it("may be patterns without a match", () => {
+    const lines = [
+      "FROM a",
+      "COPY no* ./",
+      "COPY a* no* ./",
+      "COPY no ./",
+      "COPY --chown=1 n[o] x",
+      'COPY [ "a", "b" ]',
+    ];
+    const parsed = parseDockerfile(lines.join("\n"), {}, "", { listFolder: () => ["ab"] });
+    const rewritten = parsed.rewrite(String, new Map()).split("\n");
+    expect(lines.filter((line) => !rewritten.includes(line))).to.deep.equal([lines[1], lines[4]]);
+    expect(rewritten.map(parsed.original)).to.deep.equal(lines);
+  });
+
+  it("must be in an earlier stage", () => {
+    expect(() => parseDockerfile("FROM a\nCOPY --from=5 f /", {}, "")).to.throw("line 2: invalid from flag value 5");
+  });
+});

@@ -15,6 +15,7 @@ import { expandVariables } from "#node-agent/images/image-settings.ts";
 import { INLINE_FILES, type InlineFile, replaceHeredocs } from "./heredocs.ts";
 import { type MountOptions, mountForBuildah, optionsOf, secretId } from "./mount-options.ts";
 import { withRealTargets } from "./mount-targets.ts";
+import { copiesNothing, type ListFolder } from "./optional-copies.ts";
 import { type CommandShells, commandShells } from "./shell-commands.ts";
 import { type LookUp, type VariableSources, visitVariables } from "./stage-variables.ts";
 import { chownedWorkdirs, planStages, type StagePlan } from "./steps.ts";
@@ -187,6 +188,27 @@ const withSparePort = (instruction: Instruction): Change[] =>
 export const EMPTY_FOLDER = "empty";
 const CREATE_WORKDIR = `COPY --from=${INLINE_FILES} ${EMPTY_FOLDER} ./`;
 
+/** Such a step copies the empty folder instead, and keeps its flags. The number of slashes tells the steps apart in the output. */
+const withoutEmptyCopies = (instructions: readonly Instruction[], list: ListFolder): (Change & { before: string })[] =>
+  instructions
+    .filter((instruction) => copiesNothing(instruction, list))
+    .map((copy, i) => ({
+      range: copy.getArgumentsRange()!,
+      written: `--from=${INLINE_FILES} ${EMPTY_FOLDER}${"/".repeat(i)} /`,
+      before: copy.getArgumentsContent()!,
+    }));
+
+/** buildah crashes for the number of a stage that does not exist. */
+const checkReference = ({ image, range }: Reference, stage: number): void => {
+  if (/^\d{1,4}$/.test(image) && Number(image) >= stage)
+    throw fieldError(
+      "invalid",
+      `dockerfile, line ${range.start.line + 1}`,
+      `invalid from flag value ${image}: index out of bounds`,
+      "Name an earlier stage",
+    );
+};
+
 /** Docker ignores the case of the names of stages, and buildah doesn't. */
 const lowerCaseName = (from: From): Change[] => {
   const range = from.getBuildStageRange();
@@ -252,7 +274,7 @@ const parse = (
   written: string,
   args: Variables,
   target: string,
-  { predefined = {}, isClassic = false }: ParseOptions,
+  { predefined = {}, isClassic = false, listFolder }: ParseOptions,
 ): ParsedDockerfile => {
   const { text, files, originals } = replaceHeredocs(hideReturns(written));
   const dockerfile = DockerfileParser.parse(text);
@@ -280,6 +302,7 @@ const parse = (
       ...stage.flatMap(flagReferences),
     ];
     for (const reference of candidates) {
+      checkReference(reference, i);
       const name = reference.image.toLowerCase();
       if (name === "" || /^\d+$/.test(name)) continue;
       // With a variable in the name, buildah would skip the stage as unused.
@@ -299,6 +322,7 @@ const parse = (
     ...workdirs.map((workdir) => [workdir, [CREATE_WORKDIR]] as const),
   ]);
   const addedLines = [...added].map(([before, lines]) => appendedLines(before, lines));
+  const emptyCopies = listFolder && !isClassic ? withoutEmptyCopies(stages.flat(), listFolder) : [];
   const ofType = (type: string) => mounts.filter((mount) => mount.get("type") === type);
   return {
     secrets: [...new Set(ofType("secret").map(secretId))],
@@ -325,6 +349,7 @@ const parse = (
         ...dockerfile.getInstructions().flatMap(needlessFlags),
         ...binds.map(marked),
         ...stageNames,
+        ...emptyCopies,
         ...addedLines,
         ...stages.flat().flatMap(withSparePort),
       ]);
@@ -333,7 +358,7 @@ const parse = (
     inlineFiles: (envOf) => (files.length === 0 ? [] : expandFiles(files, stages, { args, global, envOf })),
     commandShells: (shellOf, stage = stages.length) => commandShells(stages.slice(0, stage + 1), expand, shellOf),
     original: (instruction) =>
-      [...originals].reduce(
+      [...originals, ...emptyCopies.map(({ written, before }) => [written, before] as const)].reduce(
         (shown, [ours, theirs]) => shown.replace(ours, () => theirs),
         withRealTargets(instruction).replace(ADDED_OPTIONS, "").replace(` ${SPARE_PORT}`, ""),
       ),
@@ -351,6 +376,8 @@ type ParseOptions = {
   readonly predefined?: Variables;
   /** WORKDIR creates its folder for root, as with Docker's classic builder. */
   readonly isClassic?: boolean;
+  /** With this, patterns of COPY need not match. */
+  readonly listFolder?: ListFolder;
   readonly limitMs?: number;
 };
 

@@ -5,9 +5,23 @@ import type { ImageStore } from "#node-agent/images/store.ts";
 import { commandOf, environment } from "#node-agent/reconcile/container-spec.ts";
 import type { OpenFiles } from "#node-agent/reconcile/open-files.ts";
 import type { CommitContainer } from "#proto/gen/control.ts";
+import type { HealthCheck } from "#proto/gen/types.ts";
 import { expandExposed, portKey } from "#specs/exposed-ports.ts";
 import { mountPointsOf } from "./mount-points.ts";
 import { packFiles } from "./pack-files.ts";
+
+/** Those that are set. Docker stores nanoseconds. */
+const healthSettings = (check: HealthCheck): Record<string, unknown> => {
+  const settings = {
+    Test: check.test.length > 0 && check.test,
+    Interval: check.intervalMs * 1e6,
+    Timeout: check.timeoutMs * 1e6,
+    StartPeriod: check.startPeriodMs * 1e6,
+    StartInterval: check.startIntervalMs * 1e6,
+    Retries: check.retries,
+  };
+  return Object.fromEntries(Object.entries(settings).filter(([, value]) => value));
+};
 
 /** The settings of the image, with those that the user has given to the container. */
 const settingsOf = ({ task, image }: OpenFiles, before: ImageSettings): ImageSettings => {
@@ -15,8 +29,14 @@ const settingsOf = ({ task, image }: OpenFiles, before: ImageSettings): ImageSet
   const { entrypoint, command } = commandOf(container, image.config);
   const ports = [...expandExposed(container.exposedPorts), ...task.requestedPorts];
   const exposed = Object.fromEntries(ports.map((port) => [portKey(port), {}]));
+  const anonymous = container.mounts.filter(
+    ({ type, source, anonymous }) => type === "volume" && (anonymous || source === ""),
+  );
+  const volumes = Object.fromEntries(anonymous.map(({ target }) => [target, {}]));
   return {
     ...before,
+    ...(anonymous.length > 0 && { Volumes: { ...before.Volumes, ...volumes } }),
+    ...(container.health && { Healthcheck: { ...before.Healthcheck, ...healthSettings(container.health) } }),
     ...(ports.length > 0 && { ExposedPorts: { ...before.ExposedPorts, ...exposed } }),
     Env: environment(image.config, container.env),
     Entrypoint: entrypoint.length > 0 ? entrypoint : null,

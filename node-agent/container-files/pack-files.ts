@@ -1,6 +1,17 @@
 // Writes files of a container to a tar archive. The container may change them meanwhile.
-import { closeSync, constants, fstatSync, lstatSync, openSync, readlinkSync, type Stats, statfsSync } from "node:fs";
+import {
+  closeSync,
+  constants,
+  fstatSync,
+  lstatSync,
+  openSync,
+  readFileSync,
+  readlinkSync,
+  type Stats,
+  statfsSync,
+} from "node:fs";
 import { type FileHandle, open } from "node:fs/promises";
+import { dirname } from "node:path";
 import { decodeName, namesIn, type RawPath } from "#base/node/file-names.ts";
 import { type EntryType, type NewEntry, paddingFor, tarEnd, tarHeader } from "#base/node/tar/write-header.ts";
 import { isOpaque, isWhiteout } from "#node-agent/images/find-in-layers.ts";
@@ -35,7 +46,7 @@ export type PackOptions = {
   readonly omitted?: ReadonlySet<string>;
   /** Files of the node to pack instead, by the names of entries. */
   readonly replaced?: ReadonlyMap<string, string>;
-  /** Leave out the contents of all folders where something is mounted. */
+  /** Leave out the contents of all files and folders where something is mounted. */
   readonly isOneFilesystem?: boolean;
 };
 
@@ -91,6 +102,19 @@ async function* contentOf(file: FileHandle, size: number): Pieces {
   if (padding.length > 0) yield padding;
 }
 
+const mountIdOf = (path: RawPath): string | undefined => {
+  const place = openSync(path, O_PATH | constants.O_NOFOLLOW);
+  try {
+    return /^mnt_id:.*/m.exec(readFileSync(`/proc/self/fdinfo/${place}`, "latin1"))?.[0];
+  } finally {
+    closeSync(place);
+  }
+};
+
+/** The device does not tell: in overlayfs, files may have another one than their folder. @param path from `pathIn` */
+const isMountPoint = (path: RawPath): boolean =>
+  unlessGone(() => mountIdOf(path) !== mountIdOf(`${dirname(String(path))}/.`)) ?? true;
+
 class Packer {
   readonly #options: PackOptions;
   /** The first name of each file with several ones. */
@@ -106,7 +130,10 @@ class Packer {
     const stat = unlessGone(() => lstatSync(path));
     const type = stat && typeOf(stat);
     if (stat === undefined || type === undefined) return;
-    if (type === "file") yield* this.#packFile(this.#options.replaced?.get(name) ?? path, name);
+    const isHidden =
+      type === "file" && this.#options.isOneFilesystem && stat.dev !== parentDevice && isMountPoint(path);
+    if (isHidden) yield tarHeader(entryOf(type, name, stat));
+    else if (type === "file") yield* this.#packFile(this.#options.replaced?.get(name) ?? path, name);
     else if (type === "directory") yield* this.#packFolder(path, name, stat, parentDevice);
     else if (type === "symlink") {
       const target = unlessGone(() => readlinkSync(path, "latin1"));

@@ -75,6 +75,15 @@ const dockerManifest = (images: readonly DockerEntry[]): string =>
     })),
   );
 
+/** The oldest list of names, which Docker still writes: the top layer for each repository and tag. */
+const repositories = (images: readonly DockerEntry[]): string => {
+  const tags = new Map<string, Record<string, string>>();
+  for (const { names, layers } of images)
+    for (const { repository, tag } of names.map((name) => remoteReference(name)!))
+      tags.set(repository, { ...tags.get(repository), [tag]: layers.at(-1)?.slice("sha256:".length) ?? "" });
+  return JSON.stringify(Object.fromEntries(tags));
+};
+
 /** Yields a layout as a tar archive. `paths`: the files of its blobs. `images`: for older versions of Docker. */
 export async function* layoutArchive(
   entries: readonly LayoutEntry[],
@@ -83,6 +92,8 @@ export async function* layoutArchive(
 ): AsyncGenerator<Uint8Array> {
   const archive = pack();
   if (images !== undefined) archive.entry({ name: "manifest.json", mtime }, dockerManifest(images));
+  if (images?.some(({ names }) => names.length > 0))
+    archive.entry({ name: "repositories", mtime }, repositories(images));
   archive.entry({ name: "oci-layout", mtime }, OCI_LAYOUT);
   archive.entry({ name: "index.json", mtime }, indexText(entries));
   addBlobs(archive, paths).catch((error) => archive.destroy(error));

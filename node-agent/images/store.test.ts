@@ -466,7 +466,14 @@ describe("image store", () => {
     const stop = store.onChange(() => changes++);
     await store.tag("a:1", "localhost/b");
     expect(store.describe()).to.deep.equal([
-      { digest, names: ["a:1", "localhost/b:latest"], sizeBytes: 1, indexDigests: [], pulledNames: [] },
+      {
+        digest,
+        names: ["a:1", "localhost/b:latest"],
+        sizeBytes: 1,
+        indexDigests: [],
+        pulledNames: [],
+        pushedNames: [],
+      },
     ]);
     expect(await failure(() => store.tag("a:1", "B C"))).to.match(/^invalid target: "B C" is not an image name/);
     expect(await failure(() => store.tag("none", "c"))).to.match(/^not_found none: there is no such image/);

@@ -41,7 +41,14 @@ const explain = (thrown: unknown, path: string, container: string): unknown => {
   if (code === "ENOTDIR") return fieldError("invalid", "path", `${path} is not a directory in ${container}`, remedy);
   if (code === "ELOOP") return fieldError("invalid", "path", `${path} has too many links in ${container}`, remedy);
   if (code === "EROFS")
-    return fieldError("invalid", "path", `${path} is read-only in ${container}`, "Choose another folder");
+    return fieldError("invalid", "path", `${path} is marked read-only in ${container}`, "Choose another folder");
+  if (code === "EBUSY")
+    return fieldError(
+      "invalid",
+      "path",
+      `a mount in ${path} of ${container} can't be replaced (device or resource busy)`,
+      "Change the source of the mount",
+    );
   return thrown;
 };
 

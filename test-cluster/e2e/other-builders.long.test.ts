@@ -114,6 +114,13 @@ describe("images of other builders", () => {
     "owners of cp -a": `${CREATE}; touch f; chown 2:2 f; docker cp -a f $c:/f; docker cp -a $c:/f g; stat -c %u g`,
     "files of /etc in a container that does not run": `${CREATE}; docker cp $c:/etc/hostname a; docker start -a $c
       docker cp $c:/etc/hostname b; docker cp $c:/etc .; stat -c %a b; tail a b etc/hostname`,
+    "export, without the content of mounted files": `echo private >f; c=$(docker create --network none -v $PWD/f:/f ${BUSYBOX} true)
+      docker start -a $c; docker export $c | tar xO f etc/passwd`,
+    "settings after a commit": `c=$(docker create -v /anon --health-cmd true --health-interval 3s ${BUSYBOX} true)
+      docker inspect -f '{{json .Config.Volumes}} {{json .Config.Healthcheck}}' $(docker commit $c)`,
+    "names in a saved repository": `docker tag ${BUSYBOX} two:1; docker tag two:1 two:2
+      docker save docker.io/library/two | tar xO repositories | sed -E 's/[0-9a-f]{64}//g' | tr -d '[:space:]'`,
+    "words for a missing file": `printf 'FROM ${BUSYBOX}\\nCOPY no /' | docker build - 2>&1 | grep -o 'file not found.*dockerignore'`,
     "names in archives of cp": `${CREATE}; docker start -a $c
       for path in /d d/ /d/. /d/./ /d/e/.. /l /l/ /l/. ../d; do echo $path: $(docker cp $c:$path - | tar t); done
       for path in . / /.; do docker cp $c:$path - | tar t | grep /d/e; done; docker cp $c:/d/./ .; ls`,

@@ -1,0 +1,69 @@
+import { mkdirSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { expect } from "chai";
+import { eventually, refused, tsctl } from "#test-cluster/e2e/fixture.ts";
+import { sharedCluster } from "#test-cluster/e2e/shared-cluster.ts";
+import type { TestCluster } from "#test-cluster/netns/cluster.ts";
+
+const COMPOSE = `
+name: source
+services:
+  web:
+    build: { context: web, args: { WHO: world }, labels: { a: b } }
+    stop_grace_period: 10ms
+    deploy: { update_config: { monitor: 10ms }, placement: { constraints: [node.role==worker] } }
+  twins:
+    image: localhost/busybox:1
+    command: sh -c "echo twin; sleep infinity"
+    stop_grace_period: 10ms
+    deploy: { update_config: { monitor: 10ms }, replicas: 2 }
+`;
+const DOCKERFILE =
+  "FROM localhost/busybox:1\nARG WHO\nCOPY . /$WHO\nCOPY optional* /$WHO/\nCMD cat /world/text; sleep infinity\n";
+
+describe("a stack from source", () => {
+  let cluster: TestCluster;
+  let dir: string;
+  let deploy: string[];
+  const at = (...args: string[]): string => tsctl(cluster.node("node1"), ...args);
+
+  before(async () => {
+    cluster = await sharedCluster(2);
+    dir = join(cluster.layout.dir, "source");
+    mkdirSync(join(dir, "web"), { recursive: true });
+    writeFileSync(join(dir, "compose.yaml"), COMPOSE);
+    // As PowerShell writes them.
+    writeFileSync(join(dir, "web/Dockerfile"), `\ufeff${DOCKERFILE}`, "utf16le");
+    writeFileSync(join(dir, "web/.dockerignore"), "\ufeff*\r\n! text\r\n", "utf16le");
+    writeFileSync(join(dir, "web/text"), "first\n");
+    deploy = ["stack", "deploy", "-c", join(dir, "compose.yaml")];
+  });
+
+  it("is built on one node and runs on another", () => {
+    expect(refused(cluster, "node1", ...deploy)).to.contain("stack deploy --build");
+    at(...deploy, "--build");
+    expect(at("exec", "source_web", "ls", "-A", "/world")).to.equal("text\n");
+    expect(refused(cluster, "node1", "exec", "source_twins", "true")).to.contain("source_twins.1");
+  });
+
+  it("is only updated when its source has changed", () => {
+    const container = at("exec", "source_web", "hostname");
+    at(...deploy, "--build");
+    expect(at("exec", "source_web", "hostname")).to.equal(container);
+    writeFileSync(join(dir, "web/text"), "second\n");
+    at(...deploy, "--build", "--resolve-image", "changed");
+    expect(at("exec", "source_web", "cat", "/world/text")).to.equal("second\n");
+  });
+
+  it("shows the logs of all its services by time, or of some", async () => {
+    await eventually("the last line", 5_000, () => at("stack", "logs", "--raw", "source", "web") === "first\nsecond\n");
+    const lines = at("stack", "logs", "--timestamps", "source").trimEnd().split("\n");
+    expect(lines).to.have.length(4).and.deep.equal(lines.toSorted());
+    expect(lines[3]).to.match(/source_web\.1\.\w+@node2 +\| second/);
+  });
+
+  it("names the service whose build fails", () => {
+    writeFileSync(join(dir, "web/Dockerfile"), "WRONG");
+    expect(refused(cluster, "node1", ...deploy, "--build")).to.match(/nothing was deployed: services.web.build.*WRONG/);
+  });
+});
