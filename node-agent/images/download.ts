@@ -13,6 +13,8 @@ import type { ReceivingFolders } from "./store.ts";
 export const MAX_SILENCE_MS = 300_000;
 const PROGRESS_MS = 1_000;
 const PARALLEL_LAYERS = 6;
+/** Each write waits for a thread, and TLS delivers only 16 KiB at a time. */
+const WRITE_BYTES = 1 << 20;
 
 export type Download = {
   readonly remote: Remote;
@@ -59,6 +61,8 @@ const fetchLayer = async (
   let hash = createHash("sha256");
   let received = 0;
   let canResume = true;
+  const unwritten: Buffer[] = [];
+  const flush = (): Promise<void> => file.appendFile(Buffer.concat(unwritten.splice(0)));
   await remote.run(
     async ({ request }) => {
       const offset = canResume && received < size ? received : 0;
@@ -74,19 +78,20 @@ const fetchLayer = async (
       if (received > 0 && (offset === 0 || answer.status !== 206)) {
         hash = createHash("sha256");
         received = 0;
+        unwritten.length = 0;
         await file.truncate();
       }
       for await (const chunk of answer.body) {
         if (received + chunk.length > size)
           throw startOver(`the registry sends more than the ${size} bytes that the manifest lists for ${digest}`);
-        const written = file.appendFile(chunk);
         hash.update(chunk);
-        await written;
+        unwritten.push(chunk);
         received += chunk.length;
+        if (received % WRITE_BYTES < chunk.length) await flush();
         onProgress(received);
       }
       const found = `sha256:${hash.copy().digest("hex")}`;
-      if (found === digest) return;
+      if (found === digest) return flush();
       // Without a stated length, a broken transfer can look like a complete one.
       if (received < size && answer.headers["content-length"] === undefined)
         throw new RegistryFailure(

@@ -61,9 +61,10 @@ export class MockRegistry {
 
   async start(): Promise<this> {
     this.host = await this.#listen(
+      "127.0.0.1",
       (request, response) => void this.#serve(request, response).catch(() => response.destroy()),
     );
-    this.#storage = await this.#listen((request, response) => {
+    this.#storage = await this.#listen("127.0.0.2", (request, response) => {
       if (request.headers.authorization === undefined) this.#sendBlob(request, response);
       else response.writeHead(400).end("Only one auth mechanism allowed");
     });
@@ -112,16 +113,16 @@ export class MockRegistry {
     return descriptor;
   }
 
-  async #listen(serve: RequestListener): Promise<string> {
+  async #listen(address: string, serve: RequestListener): Promise<string> {
     const server = createServer((request, response) => {
       const line = `${request.method} ${request.url}`;
       this.requests.push(line);
       const due = this.#faults.find(({ pattern, times }) => times > 0 && pattern.test(line));
       if (due !== undefined) due.times--;
       if (due === undefined || due.fault(response, request) === "pass") serve(request, response);
-    }).listen({ port: 0, host: "127.0.0.1", signal: this.#stop.signal });
+    }).listen({ port: 0, host: address, signal: this.#stop.signal });
     await once(server, "listening");
-    return `127.0.0.1:${(server.address() as AddressInfo).port}`;
+    return `${address}:${(server.address() as AddressInfo).port}`;
   }
 
   #isJoe({ headers }: IncomingMessage): boolean {
