@@ -50,17 +50,35 @@ export const watchTask = async (
   return last;
 };
 
+/** The last state of a task that was removed after `known`. Undefined if the manager no longer has the events. */
+const stateAtRemoval = async (cli: Cli, known: Task): Promise<Task | undefined> => {
+  const signal = cli.interrupt();
+  if (known.meta === undefined || signal.aborted) return undefined;
+  const request = {
+    selectors: [{ table: "task", id: known.id, serviceId: "", nodeId: "" }],
+    since: known.meta.version,
+  };
+  for await (const { events, snapshot, version } of (await cli.control()).watch(request, { signal })) {
+    if (snapshot || (events.length === 0 && version !== request.since)) break;
+    const removed = events.find(({ action }) => action === "remove")?.object?.object;
+    if (removed?.$case === "task") return removed.value;
+  }
+  return undefined;
+};
+
 /**
  * Waits until a container has started. If the container has to wait for something, prints what it is and returns.
  * @return 0, or Docker's exit code if the container failed to start
  */
 export const waitUntilStarted = async (cli: Cli, started: Task): Promise<number> => {
-  const last = await watchTask(
+  const seen = await watchTask(
     cli,
     started.id,
     (task) => stateOf(task) >= TaskState.TASK_RUNNING || pendingReason(task) !== "",
     cli.interrupt(),
   );
+  // With --rm, a container whose start has failed may be gone already.
+  const last = seen ?? (await stateAtRemoval(cli, started));
   const why = last === undefined ? "" : pendingReason(last);
   if (why !== "") writeLine(cli.err, `waiting: ${why}`);
   return last !== undefined && hasNotRun(last) ? exitCode(cli, last) : 0;
