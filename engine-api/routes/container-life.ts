@@ -26,7 +26,7 @@ import {
 import { untilTask } from "#engine-api/routes/follow-task.ts";
 import { removeServiceContainer, stopServiceContainer } from "#engine-api/routes/service-containers.ts";
 import { commandOf } from "#engine-api/translate/container-command.ts";
-import { createRequest, restartPolicy } from "#engine-api/translate/container-create.ts";
+import { createRequest, restartPolicy, withMovedFields } from "#engine-api/translate/container-create.ts";
 import { filteredLabels } from "#engine-api/translate/container-filters.ts";
 import { dockerState, hasEnded, isUp } from "#engine-api/translate/container-state.ts";
 import { weightOf } from "#engine-api/translate/disk-limits.ts";
@@ -40,6 +40,7 @@ import { checkResources } from "#engine-api/translate/resource-checks.ts";
 import { graceMsOf, timeFromDocker } from "#engine-api/translate/times.ts";
 import { checkUpdatable } from "#engine-api/translate/unsupported-settings.ts";
 import { RestartCondition, type Task, type TaskSpec, TaskState } from "#proto/gen/types.ts";
+import { checkPropagation, withDefaultPropagation } from "#specs/bind-mounts.ts";
 import { containerId } from "#specs/container-id.ts";
 import { anonymousVolumes } from "#specs/container-volumes.ts";
 import { hasLabel } from "#specs/filters.ts";
@@ -84,9 +85,9 @@ const withOwnerIds = async (api: Api, spec: TaskSpec): Promise<TaskSpec> => {
 const createContainer = async (call: Call, api: Api): Promise<Answer> => {
   const name = (call.query.get("name") ?? "").replace(/^\//, "");
   if (name !== "" && !NAME.test(name)) throw invalidName(name);
-  const body = fieldsOf(await call.body());
+  const body = withMovedFields(fieldsOf(await call.body()));
   if (Object.keys(body.sent).length === 0)
-    throw new TswarmError("invalid", "Config cannot be empty in order to create a container");
+    throw new TswarmError("invalid", "config cannot be empty in order to create a container");
   await ensureCluster(api);
   const image = body.text("Image");
   if (image === "") throw new TswarmError("invalid", "no command specified, and no image: set the field Image");
@@ -107,6 +108,8 @@ const createContainer = async (call: Call, api: Api): Promise<Answer> => {
     if (mount.type === "image") mount.imageDigest = (await readImage(api, mount.source))?.digest ?? "";
   const info = await api.local.info({});
   checkResources(body.object("HostConfig"), info);
+  for (const mount of container.mounts) checkPropagation(mount, info.dataDir);
+  container.mounts = container.mounts.map((mount) => withDefaultPropagation(mount, info.dataDir));
   request.node = info.nodeId;
   await addLinks(api, request.spec, body).catch(isNotTheImage);
   await addVolumesFrom(api, container, body).catch(isNotTheImage);

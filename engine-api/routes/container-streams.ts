@@ -1,7 +1,7 @@
 // The output and input of containers: logs, attached clients, and the end.
 
 import { uptime } from "node:os";
-import type { Duplex } from "node:stream";
+import { type Duplex, Readable } from "node:stream";
 import { TswarmError } from "#base/errors.ts";
 import { detachKeysOf } from "#engine-api/http/detach-keys.ts";
 import { frame, MULTIPLEXED_STREAM, RAW_STREAM } from "#engine-api/http/framing.ts";
@@ -117,8 +117,18 @@ const openAttachment = async (call: Call, api: Api, { stdin, stdout, stderr }: S
 };
 
 const attach = async (call: Call, api: Api): Promise<Answer> => {
-  const { tty, serve } = await openAttachment(call, api, streamsOf(call), true);
-  return { contentType: streamType(call, tty), serve };
+  try {
+    const { tty, serve } = await openAttachment(call, api, streamsOf(call), true);
+    return { contentType: streamType(call, tty), serve };
+  } catch (error) {
+    if (!isGone(error)) throw error;
+    // Docker sends no JSON here, and clients print what they get.
+    return {
+      status: 404,
+      headers: { "Content-Type": RAW_STREAM },
+      stream: Readable.from([`${(error as Error).message}\r\n`]),
+    };
+  }
 };
 
 const attachWebSocket = async (call: Call, api: Api): Promise<Answer> => {

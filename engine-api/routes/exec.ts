@@ -11,7 +11,7 @@ import { findContainer, notRunning } from "#engine-api/routes/find-container.ts"
 import { isGone } from "#engine-api/routes/next-manager.ts";
 import { openTerminal, type Terminal } from "#engine-api/routes/terminal.ts";
 import { consoleSizeOf } from "#engine-api/translate/console-size.ts";
-import { dockerState } from "#engine-api/translate/container-state.ts";
+import { dockerState, hasEnded } from "#engine-api/translate/container-state.ts";
 import { startFailureText } from "#engine-api/translate/docker-words.ts";
 import { setVariables } from "#engine-api/translate/environment.ts";
 import { containerEvent } from "#engine-api/translate/events.ts";
@@ -92,7 +92,10 @@ const explainMissingProgram = (output: Uint8Array): Uint8Array => {
 const startExec = async (call: Call, api: Api): Promise<Answer> => {
   const options = fieldsOf(await call.body());
   const exec = findExec(call.params.id!);
-  checkRunning((await findContainer(api, exec.task.id)).task);
+  const { task } = await findContainer(api, exec.task.id);
+  // A command belongs to the process for which it was created.
+  if (hasEnded(task) || task.status?.pid !== exec.task.status?.pid) throw noSuchExec(exec.id);
+  checkRunning(task);
   if (exec.state !== "created")
     throw new TswarmError(
       "conflict",

@@ -118,3 +118,27 @@ export const answerProblems = (method: string, path: string, status: number, bod
   if (response === undefined) return [`status ${status} is unknown`];
   return response.schema === undefined || body === undefined ? [] : problems(response.schema, body, "body");
 };
+
+/** A field of a request that has no fields itself. In `path`, 0 is the item of a list, and "*" the entry of a map. */
+export type RequestField = { readonly path: readonly (string | 0)[]; readonly samples: readonly unknown[] };
+
+const SAMPLES: Readonly<Record<string, readonly unknown[]>> = {
+  string: ["1234", "/a", "a=b"],
+  integer: [500, 64_000_000],
+  number: [0.5],
+  boolean: [true, false],
+  object: [{}],
+};
+
+const fieldsIn = (given: Schema, path: RequestField["path"]): RequestField[] => {
+  const { type = "object", properties = {}, items, additionalProperties, enum: words } = resolve(given);
+  if (Object.keys(properties).length > 0)
+    return Object.entries(properties).flatMap(([name, schema]) => fieldsIn(schema, [...path, name]));
+  if (items !== undefined) return fieldsIn(items, [...path, 0]);
+  if (typeof additionalProperties === "object") return fieldsIn(additionalProperties, [...path, "*"]);
+  return [{ path, samples: words ?? SAMPLES[type]! }];
+};
+
+/** All fields in the body of a POST request, with values of their types. */
+export const requestFields = (path: string): RequestField[] =>
+  fieldsIn(operationOf("POST", path).parameters!.find((parameter) => parameter.in === "body")!.schema!, []);

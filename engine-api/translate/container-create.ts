@@ -8,7 +8,7 @@ import { setVariables } from "#engine-api/translate/environment.ts";
 import { type Fields, fieldsOf } from "#engine-api/translate/fields.ts";
 import { checkConflicts } from "#engine-api/translate/host-config-checks.ts";
 import type { ImageConfig } from "#engine-api/translate/image-config.ts";
-import { subpathOf, tmpfsOptions } from "#engine-api/translate/mounts.ts";
+import { recursiveOf, subpathOf, tmpfsOptions } from "#engine-api/translate/mounts.ts";
 import { attachmentFromDocker } from "#engine-api/translate/networks.ts";
 import { graceMsOf } from "#engine-api/translate/times.ts";
 import { checkSupported } from "#engine-api/translate/unsupported-settings.ts";
@@ -161,6 +161,7 @@ const longMount = (json: Fields): Mount => {
     target,
     readOnly: json.flag("ReadOnly"),
     propagation: bind.text("Propagation"),
+    recursive: recursiveOf(json),
     createSource: bind.flag("CreateMountpoint"),
     tmpfsSizeBytes: tmpfs.integer("SizeBytes"),
     tmpfsOptions: tmpfsOptions(tmpfs),
@@ -355,6 +356,18 @@ const containerSpec = (body: Fields, host: Fields, image: ImageConfig): Containe
     memorySwappiness: swappiness < 0 ? undefined : swappiness,
     dockerSettings: settingsToKeep(body),
   });
+};
+
+/** Old clients write these beside HostConfig, and Docker still reads them there. */
+const MOVED = ["Memory", "MemorySwap", "CpuShares", "CpusetCpus", "VolumeDriver"];
+
+/** Returns the body of a request with these fields in HostConfig. */
+export const withMovedFields = (body: Fields): Fields => {
+  const host = body.object("HostConfig");
+  const moved = MOVED.filter((name) => body.value(name) && !host.value(name)).map((name) => [name, body.value(name)]);
+  return moved.length === 0
+    ? body
+    : fieldsOf({ ...body.sent, HostConfig: { ...host.sent, ...Object.fromEntries(moved) } });
 };
 
 /**

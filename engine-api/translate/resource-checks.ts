@@ -5,12 +5,12 @@ import type { InfoResponse } from "#proto/gen/node.ts";
 
 const MIN_RESERVATION = 6 << 20;
 
-/** Parses "0-2,4". The managers refuse malformed lists, so this skips what is not a range. */
-const rangesOf = (list: string): { readonly first: number; readonly last: number }[] =>
-  list.split(",").flatMap((range) => {
-    const [, first, last = first] = /^(\d+)(?:-(\d+))?$/.exec(range) ?? [];
-    return first === undefined ? [] : [{ first: Number(first), last: Number(last) }];
-  });
+/** Parses "0-2,4". The managers refuse malformed lists, so those have no ranges here. */
+const rangesOf = (list: string): { readonly first: number; readonly last: number }[] => {
+  const ranges = list.split(",").map((range) => /^(\d+)(?:-(\d+))?$/.exec(range));
+  if (!ranges.every((range) => range !== null)) return [];
+  return ranges.map(([, first, last = first]) => ({ first: Number(first), last: Number(last) }));
+};
 
 /** @param online a list of the kernel, whose ranges never touch each other */
 const checkOnline = (what: string, requested: string, online: string): void => {

@@ -48,3 +48,11 @@ describe("the resource usage of a container", () => {
       expect(containerStats(task, mode, usage, 0, 0)).not.to.have.property("networks");
   });
 });
+
+describe("statistics of a node with cgroup v1", () => {
+  it("have the time of each CPU", () => {
+    const usage = Usage.fromPartial({ cpuDetails: { perCpuUs: [7, 0] } });
+    const { cpu_stats } = containerStats(Task.fromPartial({}), "bridge", usage, 0, 0);
+    expect(cpu_stats.cpu_usage).to.deep.include({ percpu_usage: [7_000, 0] });
+  });
+});

@@ -29,7 +29,14 @@ const cpuStats = (containerNs: number, systemNs: number, { cpus, cpuDetails }: U
   };
 };
 
-const transferred = (bytes: number, op: "read" | "write") => ({ major: 0, minor: 0, op, value: bytes });
+/** Docker writes the operations with a capital if the node has cgroup v1, which alone counts the time of each CPU. */
+const transfers = ({ readBytes, writtenBytes, cpuDetails }: Usage) => {
+  const [read, write] = cpuDetails?.perCpuUs.length ? ["Read", "Write"] : ["read", "write"];
+  return [
+    { major: 0, minor: 0, op: read, value: readBytes },
+    { major: 0, minor: 0, op: write, value: writtenBytes },
+  ];
+};
 
 const NO_PACKETS = PacketCounters.fromPartial({});
 
@@ -93,7 +100,7 @@ export const containerStats = (
     preread: new Date(now - 1_000).toISOString(),
     pids_stats: { current: usage.pids },
     blkio_stats: {
-      io_service_bytes_recursive: [transferred(usage.readBytes, "read"), transferred(usage.writtenBytes, "write")],
+      io_service_bytes_recursive: transfers(usage),
     },
     cpu_stats: cpuStats(containerNs, systemNs, usage),
     // The usage is that of the last second.

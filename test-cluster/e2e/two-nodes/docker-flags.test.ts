@@ -55,6 +55,22 @@ describe("flags of Docker", function () {
     if (dir) rmSync(dir, { recursive: true, force: true });
   });
 
+  it("start removes a container with --rm if the managers refuse it", () => {
+    at("run", "-d", "--name", "holder", "-p", "18098:80", IMAGE);
+    at("create", "--rm", "--name", "second", "-p", "18098:80", IMAGE);
+    expect(refused(cluster, "node1", "start", "second")).to.contain("holder uses 18098/tcp");
+    expect(refused(cluster, "node1", "start", "second")).to.contain('there is no task "second"');
+    at("rm", "-f", "holder");
+  });
+
+  it("a worker tells Docker's clients its role and the statistics of its containers", () => {
+    const socket = join(cluster.node("node2").dir, "run/docker.sock");
+    const get = (path: string): string =>
+      cluster.onHost("node2", "curl", "-si", "--unix-socket", socket, `http://docker${path}`);
+    expect(get("/_ping")).to.contain("Swarm: active/worker");
+    expect(get("/containers/far/stats?stream=0")).to.match(/"pids_stats":\{"current":[1-9]/);
+  });
+
   it("ps shows the command of the image, and sizes of all nodes", () => {
     at("exec", "far", "dd", "if=/dev/zero", "of=/big", "bs=1M", "count=3");
     at("exec", "far", "sync");
