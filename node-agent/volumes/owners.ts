@@ -6,7 +6,7 @@ import { isReplica, writtenVolumes } from "#specs/replica-volumes.ts";
 export type Owner = Pick<VolumeOwner, "service" | "slot">;
 
 /** More replicas can share a volume, but are not recorded. Each costs a flush and a report to the managers. */
-const MAX_OWNERS = 16;
+export const MAX_OWNERS = 16;
 
 export const ownerName = ({ service, slot }: Owner): string => `${service}.${slot}`;
 

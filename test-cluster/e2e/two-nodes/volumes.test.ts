@@ -105,6 +105,44 @@ describe("volumes", () => {
     expect(missing(`source=${image}`, "image-subpath=../x")).to.contain("--mount: ../x may lead out");
   });
 
+  it("return to their slots after the service was removed, and are shared only with a warning", async () => {
+    const script = "[ -f /d/id ] || echo $SLOT >/d/id; exec sleep 999";
+    const create = (...flags: string[]) =>
+      at(
+        "service",
+        "create",
+        "-d",
+        "--name",
+        "own",
+        "-e",
+        "SLOT={{.Task.Slot}}",
+        "--mount",
+        "source=own,target=/d",
+        ...flags,
+        "localhost/tools:1",
+        "sh",
+        "-c",
+        script,
+      );
+    const idOf = (slot: number) =>
+      eventually("the replica", 20_000, () => at("exec", `own.${slot}`, "cat", "/d/id").trim() || undefined);
+    const copies = () => list(cluster, "node1", "volume", "ls", "--filter", "name=own");
+    const remove = async () => {
+      at("service", "rm", "own");
+      await eventually("unused volumes", 20_000, () => allOf(copies(), ({ Tasks }) => Tasks === ""));
+    };
+    create("--replicas", "2");
+    expect([await idOf(1), await idOf(2)]).to.deep.equal(["1", "2"]);
+    await remove();
+    expect(copies().map(({ Owners }) => Owners)).to.have.members(["own.1", "own.2"]);
+    create("--replicas", "3");
+    expect([await idOf(1), await idOf(2)]).to.deep.equal(["1", "2"]);
+    const host = await idOf(3);
+    expect(at("inspect", "own.3")).to.include(`shares volume own with own.${host}`);
+    await remove();
+    at("volume", "rm", "own");
+  });
+
   it("can't be mounted without the device, and the task says why", () => {
     const mount = "source=bad,target=/d,volume-opt=type=ext4,volume-opt=device=/dev/none";
     expect(refused(cluster, "node1", "run", "--rm", "--mount", mount, "localhost/tools:1", "true")).to.contain(
