@@ -46,6 +46,7 @@ import { MAX_REQUEST_BYTES } from "#proto/rpc/request.ts";
 import { MAX_ENTRIES, MAX_NAME, MAX_BYTES as MAX_SPEC_BYTES, MAX_TEXT } from "#specs/all-fields.ts";
 import { MAX_ADDRESSES } from "#specs/attachment-text.ts";
 import { MOST_LINK_LOCAL } from "#specs/attachments.ts";
+import { MAX_PATTERNS } from "#specs/dockerignore.ts";
 import { MAX_ENV_LINES } from "#specs/env-file.ts";
 import { MAX_FLOWS } from "#specs/flow-sums.ts";
 import { MOST_UNITS } from "#specs/generic-resources.ts";
@@ -202,7 +203,8 @@ ${HEAD}
 | time for a credential helper | ${duration(HELPER_LIMIT_MS)} | then it is skipped |
 | silence of a registry during a pull | ${duration(MAX_SILENCE_MS)} | then the pull fails |
 | disk space that unpacking leaves free | ${size(MAX_RESERVED_BYTES)}, or ${RESERVED_SHARE * 100}% of the disk if that is less | |
-| size of a Dockerfile or \`.dockerignore\` | ${size(MAX_DOCKERFILE_BYTES)}, with BuildKit's protocol ${size(MAX_TEXT_BYTES)} | |
+| size of a Dockerfile or \`.dockerignore\` | ${size(MAX_DOCKERFILE_BYTES)}, with \`tsctl\` or BuildKit's protocol ${size(MAX_TEXT_BYTES)} | |
+| patterns of a \`.dockerignore\` | ${count(MAX_PATTERNS)} | |
 | build context with BuildKit's protocol | ${size(MAX_CONTEXT_BYTES)} | |
 | time to mount [another filesystem](volumes.md#other-filesystems) | ${duration(MOUNT_LIMIT_MS)} | then the task is rejected |
 | time to copy the files of an image into a new volume | ${duration(COPY_LIMIT_MS)} | \`volume-nocopy\` skips the copy |
