@@ -5,7 +5,7 @@ import { fieldError } from "#base/errors.ts";
 import { decodeBuildText } from "#specs/build-text.ts";
 import { type IgnoreRule, ignoreRules, ignoreTest, mayHaveExceptions } from "#specs/dockerignore.ts";
 import { fileReason } from "#tsctl/output/errors.ts";
-import { readLocalFile } from "#tsctl/stack/read.ts";
+import { readLocalFile } from "#tsctl/read-limited.ts";
 
 const readOrExplain = <T>(path: string, read: (path: string) => T, remedy: string): T => {
   try {

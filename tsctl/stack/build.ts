@@ -9,7 +9,7 @@ import { type Build, runBuild } from "#tsctl/build/run-build.ts";
 import { folderSources } from "#tsctl/build/sources.ts";
 import { sshSockets } from "#tsctl/build/ssh-agents.ts";
 import type { Cli } from "#tsctl/cli.ts";
-import { readLocalFile } from "#tsctl/stack/read.ts";
+import { readLocalFile } from "#tsctl/read-limited.ts";
 import { type ServiceBuild, stackBuilds } from "#tsctl/stack/read-builds.ts";
 
 const failureOf =

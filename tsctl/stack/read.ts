@@ -6,7 +6,7 @@ import type { StackText } from "#specs/stack/load.ts";
 import type { Stack, StackOptions } from "#specs/stack/parse.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { collect } from "#tsctl/output/list.ts";
-import { MAX_FILE_BYTES, readLocalFile } from "#tsctl/read-limited.ts";
+import { readLocalFile } from "#tsctl/read-limited.ts";
 import { findStackFiles } from "#tsctl/stack/find-files.ts";
 
 export type StackFileOptions = { composeFile?: readonly string[]; profile?: readonly string[] };
@@ -20,8 +20,6 @@ export const stackFileOptions = (command: Command): Command =>
       collect,
     )
     .option("--profile <name>", "also use services with this profile (repeatable)", collect);
-
-export { MAX_FILE_BYTES, readLocalFile };
 
 /**
  * The folder to which paths in stack files are relative. As in Docker, it is that of the first file. Files from a pipe,
