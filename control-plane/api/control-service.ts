@@ -36,6 +36,7 @@ import type { ReplicatedLog } from "#control-plane/log/log.ts";
 import type { ReplicatedState } from "#control-plane/manager/replicated-state.ts";
 import { allowMissingImages, imageWarnings } from "#control-plane/operations/images.ts";
 import * as ops from "#control-plane/operations/index.ts";
+import { volumeWarnings } from "#control-plane/operations/volume-warnings.ts";
 import { isSuspended } from "#control-plane/orchestrator/modes.ts";
 import { rolloutOf } from "#control-plane/orchestrator/rollout.ts";
 import { checkManagerAddress } from "#control-plane/reports/node-report.ts";
@@ -155,8 +156,9 @@ const handlersFor = (
       checkPlan(request, plan);
       const warnings = new Set<string>();
       yield* forEachInSteps(services, (spec) => {
-        const { container } = tx.serviceByName(specName(spec))!.spec!.task!;
-        for (const warning of imageWarnings(tx, container!, answers)) warnings.add(warning);
+        const stored = tx.serviceByName(specName(spec))!.spec!;
+        for (const warning of imageWarnings(tx, stored.task!.container!, answers)) warnings.add(warning);
+        for (const warning of volumeWarnings(tx, stored)) warnings.add(warning);
       });
       return { ...plan, warnings: [...warnings] };
     };
