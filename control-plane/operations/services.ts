@@ -16,6 +16,7 @@ import {
   type PortConfig,
   PortMode,
   PullPolicy,
+  Resources,
   Service,
   type ServiceSpec,
   type Task,
@@ -194,7 +195,15 @@ const concerningRunning = (task: TaskSpec | undefined): TaskSpec | undefined => 
     pullPolicy: PullPolicy.PULL_MISSING,
     registryAuth: undefined,
   };
-  return { ...task, container, networks: task.networks.map((network) => ({ ...network, aliases: [] })) };
+  // Docker's clients send empty resources where tsctl sends none.
+  const [limits, reservations] = [task.limits, task.reservations].map((given) => Resources.fromPartial(given ?? {}));
+  return {
+    ...task,
+    container,
+    limits,
+    reservations,
+    networks: task.networks.map((network) => ({ ...network, aliases: [] })),
+  };
 };
 
 /** Each slot has had a container of the current version. Otherwise its tasks may wait for other credentials. */

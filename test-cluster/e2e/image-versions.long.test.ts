@@ -76,12 +76,13 @@ describe("versions of images", function () {
     expect(ofTsctl.Spec.TaskTemplate.Placement?.Platforms).to.deep.equal(
       ofDocker.Spec.TaskTemplate.Placement.Platforms,
     );
+    expect(ofTsctl.Spec.TaskTemplate.Placement.Platforms).to.have.length(1);
     registry.close();
     expect(docker(...deploy)).to.contain("failed to look for a newer version");
     docker("service", "update", "-d", "--image", image, "s_app");
     expect(running()).to.deep.equal(tasks);
     expect(at(...deploy)).to.contain("failed to look for a newer version");
-    expect(running()).to.have.length(1);
+    expect(running()).to.deep.equal(tasks);
   });
 
   it("an update to an image that can't be pulled leaves the task running", () => {
