@@ -12,8 +12,15 @@ const endpoint = (id: string) => ({
   key: `endpoint/n/${id}`,
   item: { $case: "endpoint" as const, value: { taskId: id } },
 });
-const message = (appliesTo: number, more: Parameters<typeof Assignments.fromPartial>[0]) =>
-  Assignments.fromPartial({ kind: Assignments_Kind.INCREMENTAL, appliesTo, sequence: appliesTo + 1, ...more });
+const message = (appliesTo: number, more: Parameters<typeof Assignments.fromPartial>[0]) => {
+  const sent = Assignments.fromPartial({
+    kind: Assignments_Kind.INCREMENTAL,
+    appliesTo,
+    sequence: appliesTo + 1,
+    ...more,
+  });
+  return Assignments.decode(Assignments.encode(sent).finish());
+};
 
 describe("view", () => {
   it("applies changes in order, and refuses a message after a gap", () => {

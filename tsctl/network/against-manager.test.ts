@@ -147,8 +147,7 @@ describe("tsctl network with a manager", () => {
     ] as const)
       expect((await run(line)).err).to.match(new RegExp(`^tsctl: ${flag}: there is no network "nosuch"`));
     expect((await run("exec web sh")).err).to.equal(
-      'tsctl: task: there is no task "web". It is a service. Use one of its tasks, such as web.1. ' +
-        "See `tsctl service ps web`.\n",
+      "tsctl: task: web.1 is not running. Find a running one with `tsctl service ps web`.\n",
     );
     expect((await run("service ps --filter current-state=failed -q web")).out).to.equal("");
   });

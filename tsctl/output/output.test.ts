@@ -234,6 +234,7 @@ describe("objects as JSON", () => {
         imageCommand: [],
         nodeRestarted: false,
         attempts: undefined,
+        warning: undefined,
         health: { state: "unhealthy", results: [{ at: "2026-01-02T00:00:00.000Z", exitCode: 1, output: "no" }] },
       },
     }));
