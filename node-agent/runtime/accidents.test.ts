@@ -103,6 +103,17 @@ describeWithCrun("a real container", import.meta.filename, () => {
     after(() => umount(join(dir, "source/sub"), MNT_DETACH));
     const bind = (recursive?: string): Mount =>
       Mount.fromPartial({ type: "bind", source: join(dir, "source"), target: "/x", readOnly: true, recursive });
+
+    it("can read a single file, and not write it", async () => {
+      await launch({ mounts: [{ ...bind(), source: join(dir, "source/sub/file"), target: "/file" }] });
+      expect(await shell("cat /file; touch /file && echo ' writable'")).to.equal("visible");
+    });
+
+    it("can have a new working directory in it", async () => {
+      await launch({ mounts: [{ ...bind(), source: join(dir, "source/sub") }], cwd: "/x/new" });
+      expect(await shell("pwd; touch a && echo writable")).to.equal("/x/new");
+    });
+
     const TRY = "cat /x/sub/file; touch /x/a && echo ' top'; touch /x/sub/a && echo ' writable'";
 
     for (const [recursive, expected] of [
