@@ -1,5 +1,5 @@
 // The CAs and the client certificate for a registry: containers-certs.d(5).
-import { existsSync, readFileSync, statSync } from "node:fs";
+import { existsSync, lstatSync, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { createSecureContext, rootCertificates, type SecureContext } from "node:tls";
 import { LRUCache } from "lru-cache";
@@ -18,14 +18,21 @@ export const secureContextFor = (config: HostConfig, { host, isInsecure }: Endpo
     const folders = [...containersPaths(config, "certs.d"), join(config.root, "etc/docker/certs.d")];
     const own = folders.flatMap((folder) => pathsIn(join(folder, host))).filter(existsSync);
     const system = SYSTEM_BUNDLES.map((path) => join(config.root, path)).filter(existsSync);
-    const key = JSON.stringify([isInsecure, [...own, ...system].map((path) => [path, statSync(path).ctimeMs])]);
+    // Go reads the whole folder. Its links lead to the CAs that the bundle has too.
+    const loose = pathsIn(join(config.root, "etc/ssl/certs")).filter(
+      (path) => !system.includes(path) && lstatSync(path).isFile(),
+    );
+    const key = JSON.stringify([
+      isInsecure,
+      [...own, ...system, ...loose].map((path) => [path, statSync(path).ctimeMs]),
+    ]);
     const known = contexts.get(key);
     if (known !== undefined) return known;
     const read = (path: string): string => readFileSync(path, "utf8");
     const roots = system.length > 0 ? system.map(read) : rootCertificates;
     const client = own.find((path) => path.endsWith(".cert"));
     const context = createSecureContext({
-      ca: isInsecure ? [] : [...roots, ...own.filter((path) => path.endsWith(".crt")).map(read)],
+      ca: isInsecure ? [] : [...roots, ...loose.map(read), ...own.filter((path) => path.endsWith(".crt")).map(read)],
       // As in Go, ca.crt may have an intermediate CA, or the server's own certificate.
       allowPartialTrustChain: true,
       cert: client && read(client),

@@ -1,11 +1,12 @@
 // Sends authenticated requests to one registry. Remembers its protocol, its kind of authentication and its tokens.
+
 import { LRUCache } from "lru-cache";
 import { basicAuth, type Credential } from "#base/registry-credentials.ts";
 import { createSharedWork } from "../shared-work.ts";
 import { REMEDIES, RegistryFailure, statusFailure } from "./failure.ts";
 import type { Endpoint } from "./registries-conf.ts";
 import { type Challenge, challengeIn, readToken, tokenRequest } from "./token.ts";
-import { ANSWER_LIMIT_MS, type Answer, type Request, readRefusal, type Transport } from "./transport.ts";
+import { ANSWER_LIMIT_MS, type Answer, isSubdomain, type Request, readRefusal, type Transport } from "./transport.ts";
 
 export type Access = {
   /** Such as "repository:library/web:pull". */
@@ -99,6 +100,8 @@ export const createConnection = (send: Transport, endpoint: Endpoint): Connectio
       if (answer.url.origin === api.origin) {
         api.challenge = challenge;
         answer = await sendWith(url, await authorize(challenge, access, request, authorization));
+      } else if (isSubdomain(url, answer.url)) {
+        answer = await sendWith(answer.url, await authorize(challenge, access, request));
       } else {
         // The registry redirects to another one, which gets none of its credentials.
         const scope = challenge?.scheme === "bearer" ? challenge.scope : "";

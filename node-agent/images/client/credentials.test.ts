@@ -83,6 +83,14 @@ describe("credentials for registries", () => {
     expect(await node.pull(name, { auth })).to.equal("web");
   });
 
+  it("that have expired don't block public images", async () => {
+    await start("hub");
+    helper("old", "joe", "yesterday");
+    node.write(".docker/config.json", { credsStore: "old" });
+    expect(await node.pull(name)).to.match(/^forbidden /);
+    expect(await node.pull(`${mock.host}/public`)).to.equal("web");
+  });
+
   it("that can't be read are named as the cause, and public images still work", async () => {
     await start("hub");
     node.write("bin/docker-credential-broken", "#!/bin/sh\necho no instance role; exit 1");

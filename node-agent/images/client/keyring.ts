@@ -35,8 +35,21 @@ export const createKeyring = (source: CredentialSource): Keyring => {
         if (!(error instanceof RegistryFailure) || error.code !== "forbidden") throw error;
         refused.push(JSON.stringify(used));
         const next = used && refused.length < MAX_CREDENTIALS ? await firstExcept(refused) : undefined;
-        if (next === undefined)
-          throw new RegistryFailure(error.code, [error.message, ...problems].join("; "), error.remedy, error.details);
+        if (next === undefined) {
+          const failure = new RegistryFailure(
+            error.code,
+            [error.message, ...problems].join("; "),
+            error.remedy,
+            error.details,
+          );
+          if (used === undefined) throw failure;
+          // The image may be public. If it is not, the refusal of the credential says more.
+          const result = await work(async () => undefined).catch((thrown) => {
+            throw thrown instanceof RegistryFailure ? failure : thrown;
+          });
+          current = Promise.resolve(undefined);
+          return result;
+        }
         current = Promise.resolve(next);
       }
     }

@@ -9,6 +9,9 @@ import { proxyFor } from "./proxy.ts";
 /** How long a registry may take for a small request. */
 export const ANSWER_LIMIT_MS = 15_000;
 const MAX_REDIRECTS = 10;
+/** For each address of a host but the last. Node's 250 ms are less than the round trip to a distant registry. */
+const ADDRESS_LIMIT_MS = 2_000;
+const MAX_HEADER_BYTES = 256 << 10;
 const MAX_ERROR_BYTES = 64 << 10;
 
 export type Request = {
@@ -52,7 +55,7 @@ export const readRefusal = async (answer: Answer): Promise<Refusal> => ({
 });
 
 const createAgent = async ({ protocol }: URL, proxy: URL | undefined): Promise<http.Agent> => {
-  const options = { keepAlive: true, timeout: ANSWER_LIMIT_MS };
+  const options = { keepAlive: true, timeout: ANSWER_LIMIT_MS, autoSelectFamilyAttemptTimeout: ADDRESS_LIMIT_MS };
   if (proxy?.protocol.startsWith("socks")) {
     const { SocksProxyAgent } = await import("socks-proxy-agent");
     // As in Go, the proxy resolves names.
@@ -119,13 +122,26 @@ export const httpUrl = (text: string, base: URL): URL => {
   throw new RegistryFailure("unavailable", `${base.host} refers to an address that is no HTTP URL`, REMEDIES.later);
 };
 
+const keepsTls = (from: URL, to: URL): boolean => to.protocol === "https:" || from.protocol === "http:";
+
+/** Also true for a redirect from HTTP to HTTPS. */
+export const isSameServer = (from: URL, to: URL): boolean => to.host === from.host && keepsTls(from, to);
+
+/** As in Go, a subdomain may have the credentials of its registry. */
+export const isSubdomain = (from: URL, to: URL): boolean => to.host.endsWith(`.${from.host}`) && keepsTls(from, to);
+
 export const createTransport = (env: Environment, secureContext: SecureContext, isInsecure: boolean): Transport => {
   const agents = new Map<string, Promise<http.Agent>>();
   const send: Transport = async (url, request) => {
     const proxy = proxyFor(url, env);
     const key = `${url.protocol} ${proxy}`;
     if (!agents.has(key)) agents.set(key, createAgent(url, proxy));
-    const options = { agent: await agents.get(key), secureContext, rejectUnauthorized: !isInsecure };
+    const options = {
+      agent: await agents.get(key),
+      secureContext,
+      rejectUnauthorized: !isInsecure,
+      maxHeaderSize: MAX_HEADER_BYTES,
+    };
     return exchange(url, request, options, proxy);
   };
   return async (first, request) => {
@@ -133,7 +149,7 @@ export const createTransport = (env: Environment, secureContext: SecureContext, 
     let url = first;
     for (let redirects = 0; redirects <= MAX_REDIRECTS; redirects++) {
       // No credential follows to another server. S3 would also refuse it.
-      const answer = await send(url, url.origin === first.origin ? request : { ...request, headers, body: "" });
+      const answer = await send(url, isSameServer(first, url) ? request : { ...request, headers, body: "" });
       const { location } = answer.headers;
       if (![301, 302, 303, 307, 308].includes(answer.status) || location === undefined) return answer;
       answer.discard();
