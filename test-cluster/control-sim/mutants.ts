@@ -52,8 +52,8 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: "a resumed watch misses changes made in between",
     file: "control-plane/api/watch.ts",
-    from: "for (const batch of missed ?? []) {",
-    to: "for (const batch of missed?.slice(1) ?? []) {",
+    from: "for (const batch of missed ?? [])",
+    to: "for (const batch of missed?.slice(1) ?? [])",
     faults: { watchers: 2, watcherLeavesEvery: 2_000 },
   },
   {
