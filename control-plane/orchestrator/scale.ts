@@ -5,6 +5,7 @@ import { changedAt, isLive, isRunning } from "#control-plane/state/task-life.ts"
 import { type Task, TaskState, UpdateState } from "#proto/gen/types.ts";
 import { matchesPlacement } from "#specs/constraint.ts";
 import { isGlobal, isJob } from "#specs/policies.ts";
+import { isLocalVolume } from "#specs/replica-volumes.ts";
 import { isBetweenRuns } from "./job-runs.ts";
 import { nodesFor } from "./modes.ts";
 import type { Pass } from "./pass.ts";
@@ -22,7 +23,8 @@ const scaleReplicated = (pass: Pass): void => {
   const { tx, ctx, service, isFull } = pass;
   const wanted = service.spec?.replicas ?? 0;
   const occupied = [...pass.slots().values()].filter(isOccupied);
-  for (const slot of surplus(occupied, occupied.length - wanted, ctx.now)) {
+  const hasData = service.spec?.task?.container?.mounts.some(isLocalVolume) ?? false;
+  for (const slot of surplus(occupied, occupied.length - wanted, ctx.now, hasData)) {
     if (isFull()) return;
     for (const task of slot.tasks) endTask(tx, task, TaskState.TASK_REMOVE);
   }
@@ -91,21 +93,22 @@ const RECENT_MS = 5 * 60_000;
 
 /**
  * Chooses the slots to remove: first those without a running task, then those whose tasks keep failing, then those on the
- * nodes with the most slots of this service, then the highest numbers.
+ * nodes with the most slots of this service, then the highest numbers. Among running slots with data only the number counts:
+ * a service that is created again has the lowest ones, and must find the current data there.
  */
-const surplus = (slots: readonly Slot[], count: number, now: number): readonly Slot[] => {
+const surplus = (slots: readonly Slot[], count: number, now: number, hasData: boolean): readonly Slot[] => {
   if (count <= 0) return [];
   const hasEndedLately = (task: Task): boolean => endedByItself(task) && changedAt(task) > now - RECENT_MS;
   const healthOf = (slot: Slot): number => {
     if (!slot.live.some(isRunning)) return 0;
-    return slot.tasks.some(hasEndedLately) ? 1 : 2;
+    return !hasData && slot.tasks.some(hasEndedLately) ? 1 : 2;
   };
   const seen = new Map<string, number>();
   const ranked = [...slots]
     .sort((a, b) => a.number - b.number)
     .map((slot) => {
       const nodeId = slot.live[0]?.nodeId ?? "";
-      const nth = (seen.get(nodeId) ?? 0) + 1;
+      const nth = hasData ? 0 : (seen.get(nodeId) ?? 0) + 1;
       seen.set(nodeId, nth);
       return { slot, nth, health: healthOf(slot) };
     });

@@ -1,5 +1,6 @@
 import { expect } from "chai";
 import { volumeWarnings } from "#control-plane/operations/volume-warnings.ts";
+import { orchestrate } from "#control-plane/orchestrator/orchestrate.ts";
 import { makeNode } from "#control-plane/orchestrator/testing/fake-cluster.ts";
 import { createState } from "#control-plane/state/state.ts";
 import type { Tx } from "#control-plane/state/types.ts";
@@ -7,6 +8,7 @@ import {
   type DeepPartial,
   type Node,
   NodeState,
+  Service,
   ServiceSpec,
   Task,
   type TaskSpec,
@@ -85,5 +87,41 @@ describe("replicas of a service that is created again", () => {
     expect(warnings("data", { replicas: 3 }) + warnings("data-{{.Task.Slot}}", { replicas: 4 })).to.equal("");
     expect(warnings("data", { replicas: 4 })).to.include("some share volume data");
     expect(warnings("data", { update: { order: UpdateOrder.START_FIRST } })).to.include("at the same time");
+  });
+});
+
+describe("a service with volumes and one replica", () => {
+  const ctx = { now: 1, newId: () => "new" };
+  const withTasks = (nodes, tasks) => {
+    const tx = clusterOf(nodes);
+    const spec = specWith("data");
+    tx.put("service", Service.fromPartial({ id: "s", spec: { annotations: { name: "db" }, task: spec, replicas: 1 } }));
+    const common = { serviceId: "s", serviceName: "db", spec, desiredState: TaskState.TASK_RUNNING };
+    for (const task of tasks) tx.put("task", Task.fromPartial({ ...common, ...task }));
+    return tx;
+  };
+
+  it("keeps its first slot when it is scaled down, although that has crashed once", () => {
+    const status = { state: TaskState.TASK_RUNNING };
+    const crashed = { desiredState: TaskState.TASK_SHUTDOWN, status: { state: TaskState.TASK_FAILED, at: 1 } };
+    const tx = withTasks(
+      [holder("a", [1]), holder("b", [2])],
+      [
+        { id: "0", slot: 1, nodeId: "a", ...crashed },
+        { id: "1", slot: 1, nodeId: "a", status },
+        { id: "2", slot: 2, nodeId: "b", status },
+      ],
+    );
+    orchestrate(tx, ctx, { services: new Set(["s"]), nodes: new Set() });
+    expect(tx.get("task", "2").desiredState).to.equal(TaskState.TASK_REMOVE);
+  });
+
+  it("takes the data of a slot that it no longer has before an empty volume", () => {
+    const tx = withTasks(
+      [makeNode("a"), holder("b", [2])],
+      [{ id: "1", slot: 1, status: { state: TaskState.TASK_PENDING } }],
+    );
+    schedule(tx, ctx, { tasks: ["1"] });
+    expect(tx.get("task", "1").nodeId).to.equal("b");
   });
 });

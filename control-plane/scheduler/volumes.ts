@@ -89,18 +89,19 @@ const nodesOfOtherSlots = (task: Task, replicas: readonly Task[], names: Readonl
  *   shared     it has joined another replica there
  *   foreign    only other replicas of its service have written there
  *   same slot  none of its service, but its slot of another one, such as the same service under a former name
- *   free       anything else, such as the volumes of earlier versions
+ *   free       anything else, such as the volumes of earlier versions, or of slots above the `wanted` replicas
  */
 type Claim = "own" | "shared" | "foreign" | "same slot" | "free";
 
-const claimOf = ({ node }: Candidate, task: Task, names: ReadonlySet<string>): Claim => {
+const claimOf = ({ node }: Candidate, task: Task, names: ReadonlySet<string>, wanted: number): Claim => {
   if (!isReplica(task)) return "free";
   const hasSlot = (owner: VolumeOwner | undefined): boolean => owner?.slot === task.slot;
   const owners = (node.description?.volumeOwners ?? []).filter(({ volume }) => names.has(volume));
   const ofService = owners.filter(({ service }) => service === task.serviceName);
   if (ofService.length === 0) return owners.some(hasSlot) ? "same slot" : "free";
   if ([...names].some((name) => hasSlot(ofService.find(({ volume }) => volume === name)))) return "own";
-  return ofService.some(hasSlot) ? "shared" : "foreign";
+  if (ofService.some(hasSlot)) return "shared";
+  return ofService.every(({ slot }) => slot > wanted) ? "free" : "foreign";
 };
 
 export type DataPlacement = { readonly nodes: readonly Candidate[]; readonly names: readonly string[] };
@@ -134,7 +135,8 @@ export const nodesWithData = (
   const taken = nodesOfOtherSlots(task, replicas, names);
   if (holders.length + taken.size === 0) return undefined;
   const isUnused = ({ node }: Candidate): boolean => !taken.has(node.id);
-  const byClaim = Map.groupBy(holders, (holder) => claimOf(holder, task, names));
+  const wanted = tx.get("service", task.serviceId)?.spec?.replicas ?? Number.POSITIVE_INFINITY;
+  const byClaim = Map.groupBy(holders, (holder) => claimOf(holder, task, names, wanted));
   const having = (claim: Claim): Candidate[] => byClaim.get(claim) ?? [];
   const choices = [
     having("own"),
