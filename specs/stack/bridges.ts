@@ -31,5 +31,6 @@ export const bridgeWarnings = (key: string, network: NetworkSpec, services: read
   const members = services.filter((service) => isOn(service, network));
   const spread = members.filter((member) => !fitsOneNode(member)).map(specName);
   const except = spread.length === 0 ? "" : `, except those of ${spread.join(", ")}`;
-  return [`${limit}. Its new tasks run on one node if their constraints and volumes allow it${except}`];
+  const addresses = "Each has a new address, which a proxy misses if it resolves names only once, as nginx does";
+  return [`${limit}. Its new tasks run on one node if their constraints and volumes allow it${except}. ${addresses}`];
 };
