@@ -135,6 +135,17 @@ describe("a running task", () => {
     expect(status().message).to.contain("can't get the image: denied");
   });
 
+  it("is restarted with its own image if it crashes while the new one is on its way", async () => {
+    const { deploy, live, answer, write, clock } = await start(1);
+    await deploy("web:2");
+    const [old] = live("web:1");
+    write((tx) => tx.put("task", { ...old, status: { ...old.status, state: TaskState.TASK_FAILED } }));
+    await clock.pass(100);
+    expect([live("web:1").length, live("web:2").length]).to.deep.equal([1, 0]);
+    await answer();
+    expect([live("web:1").length, live("web:2").length]).to.deep.equal([0, 1]);
+  });
+
   it("stays while an update that tolerates failures tries again", async () => {
     const { deploy, live, answer, status, clock } = await start(1, {
       update: { failureAction: FailureAction.FAILURE_CONTINUE },

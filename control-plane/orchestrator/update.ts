@@ -195,11 +195,9 @@ const updateSlots = (
   }
 };
 
+/** Also of a task that has crashed meanwhile, so that it is restarted with the image that its node has. */
 const imageWaitOf = ({ imageWaits }: Pass, slot: Slot): ImageWait | undefined =>
-  slot.live
-    .filter(isRunning)
-    .map(({ id }) => imageWaits?.get(id))
-    .find((wait) => wait !== undefined);
+  slot.tasks.map(({ id }) => imageWaits?.get(id)).find((wait) => wait !== undefined);
 
 const hasRunning = (slot: Slot): boolean => slot.live.some(isRunning);
 
