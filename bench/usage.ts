@@ -3,7 +3,7 @@
 // Usage, as root: node bench/usage.ts [containers = 500]
 import { readFileSync } from "node:fs";
 import { untilNextMultiple } from "#base/next-multiple.ts";
-import { SAMPLE_INTERVAL_MS } from "#specs/usage-history.ts";
+import { SAMPLE_INTERVAL_MS } from "#proto/model/usage-history.ts";
 import { sleep } from "#test-cluster/netns/system.ts";
 import { withCluster } from "./measure/cluster.ts";
 import { printFigures } from "./measure/figures.ts";

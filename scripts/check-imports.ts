@@ -10,6 +10,7 @@ const ALLOWED: Readonly<Record<string, readonly string[]>> = {
   base: [],
   "proto/gen": [],
   "proto/versions.ts": ["proto/versions.json"],
+  "proto/model": ["base", "proto/gen"],
   "proto/rpc": ["base", "proto/gen", "proto/versions.ts"],
   "proto/node-view": ["proto/gen", "net/model"],
   "net/model": ["base"],
@@ -39,14 +40,7 @@ const ALLOWED: Readonly<Record<string, readonly string[]>> = {
     "control-plane/state",
     "control-plane/reports",
   ],
-  "control-plane/scheduler": [
-    "base",
-    "proto/gen",
-    "net/model",
-    "specs",
-    "control-plane/state",
-    "control-plane/state/task-life.ts",
-  ],
+  "control-plane/scheduler": ["base", "proto/gen", "net/model", "specs", "control-plane/state"],
   "control-plane": [
     "base",
     "proto",
@@ -131,6 +125,7 @@ const ALLOWED: Readonly<Record<string, readonly string[]>> = {
 /** Folders whose code must not have side effects. */
 const PURE = [
   "base",
+  "proto/model",
   "net/model",
   "net/ipam",
   "net/plan",
@@ -193,6 +188,7 @@ for (const file of files) {
       violations.push(`${file}: imports koffi. Only net/kernel and node-agent/runtime may make system calls`);
     const path = importedPath(file, target!);
     if (path === undefined || isTest || within(path, folder)) continue;
+    if (within(path, "proto/model") && folder !== "base") continue;
     if (!ALLOWED[folder]!.some((allowed) => within(path, allowed)))
       violations.push(`${file}: imports ${path}. ${folder} may import only ${ALLOWED[folder]!.join(", ") || "itself"}`);
   }

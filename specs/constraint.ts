@@ -5,8 +5,8 @@ import { ownValue } from "#base/own-value.ts";
 import { canonicalAddress, contains } from "#net/model/cidr.ts";
 import type { Node, Placement, Platform } from "#proto/gen/types.ts";
 import { NodeRole } from "#proto/gen/types.ts";
-import { renderPlatform } from "#specs/platforms.ts";
-import { imageArchitecture } from "./architecture.ts";
+import { imageArchitecture } from "#proto/model/architecture.ts";
+import { renderPlatform } from "#proto/model/platforms.ts";
 import type { Issues } from "./issues.ts";
 
 export type Constraint = { readonly key: string; readonly equal: boolean; readonly value: string };

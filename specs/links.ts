@@ -3,11 +3,11 @@
 
 import { TswarmError } from "#base/errors.ts";
 import type { Network, Task } from "#proto/gen/types.ts";
-import { defaultHostname } from "#specs/container-id.ts";
+import { containerState } from "#proto/model/container.ts";
+import { defaultHostname } from "#proto/model/container-id.ts";
 import { hostsLine } from "#specs/etc-fields.ts";
 import { expandExposed } from "#specs/exposed-ports.ts";
 import { protocolName } from "#specs/ports.ts";
-import { containerState } from "#specs/standalone-container.ts";
 
 /**
  * Reads links such as "CONTAINER:ALIAS", also those from Docker's description of a container: "/CONTAINER:/OWN-NAME/ALIAS".

@@ -1,10 +1,10 @@
 import { throwIfInvalid } from "#base/errors.ts";
-import { specName } from "#base/object-names.ts";
 import { blockOf, overlap } from "#net/ipam/prefix.ts";
 import { canonicalOptions, isRoutedByParent } from "#net/model/driver-options.ts";
 import { CREATABLE_DRIVERS, driverProperties, isDriver } from "#net/model/drivers.ts";
 import { MTU } from "#net/model/option-values.ts";
 import { type IpamConfig, NetworkSpec } from "#proto/gen/types.ts";
+import { specName } from "#proto/model/object-names.ts";
 import { checkAllFields } from "./all-fields.ts";
 import { Issues } from "./issues.ts";
 import { checkName } from "./names.ts";

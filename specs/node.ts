@@ -1,6 +1,6 @@
 import { throwIfInvalid } from "#base/errors.ts";
-import { specName } from "#base/object-names.ts";
 import { NodeAvailability, NodeRole, NodeSpec } from "#proto/gen/types.ts";
+import { specName } from "#proto/model/object-names.ts";
 import { checkAllFields } from "./all-fields.ts";
 import { Issues } from "./issues.ts";
 import { checkLabels, checkName } from "./names.ts";

@@ -1,7 +1,7 @@
 // The parts of /proc and /sys with which a container could read or change its node. They are hidden or read-only.
 import type { ContainerSpec } from "#proto/gen/types.ts";
+import { showsSystemPaths } from "#proto/model/container.ts";
 import type { Issues } from "#specs/issues.ts";
-import { showsSystemPaths } from "#specs/standalone-container.ts";
 
 export type ProtectedPaths = { readonly masked: readonly string[]; readonly readOnly: readonly string[] };
 

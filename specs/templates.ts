@@ -1,6 +1,6 @@
 // Docker's templates in the hostname, environment and mounts of a service, such as "{{.Node.Hostname}}-{{.Task.Slot}}".
 // Reference: docker service create, "Create services using templates"; swarmkit template/context.go.
-import { specName } from "#base/object-names.ts";
+
 import { TemplateError } from "#base/template/error.ts";
 import { type Budget, executeTemplate } from "#base/template/execute.ts";
 import { format, GO_FUNCTIONS, type TemplateFunction, type TemplateFunctions } from "#base/template/functions.ts";
@@ -14,8 +14,9 @@ import {
   Task,
   type TemplateObjects,
 } from "#proto/gen/types.ts";
+import { machineArchitecture } from "#proto/model/architecture.ts";
+import { specName } from "#proto/model/object-names.ts";
 import { checkAllFields } from "./all-fields.ts";
-import { machineArchitecture } from "./architecture.ts";
 import type { Issues } from "./issues.ts";
 
 /** The objects that templates can refer to. */

@@ -1,5 +1,5 @@
 // The names of existing objects, for shell completion.
-import { nodeName, objectName, STACK_LABEL } from "#base/object-names.ts";
+import { nodeName, objectName, STACK_LABEL } from "#proto/model/object-names.ts";
 import type { Control } from "#tsctl/cli.ts";
 
 type ListNames = (control: Control) => Promise<readonly string[]>;

@@ -1,11 +1,11 @@
 // Allocates one address of each family on a network. There is no separate list of allocations: an address is in use if
 // an object in the state holds it.
 
-import { objectName } from "#base/object-names.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { capacity, insideOf, nextFree } from "#net/ipam/addresses.ts";
 import { type Family, familyOf, parseAddress } from "#net/model/cidr.ts";
 import type { Network, Subnet, Task } from "#proto/gen/types.ts";
+import { objectName } from "#proto/model/object-names.ts";
 import { pinnedAddresses } from "./pins.ts";
 
 export type Pair = { readonly ipv4: string; readonly ipv6: string };

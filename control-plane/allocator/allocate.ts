@@ -3,7 +3,6 @@
 // no state of its own.
 
 import { TswarmError } from "#base/errors.ts";
-import { objectName, specName } from "#base/object-names.ts";
 import { ADDRESS_QUARANTINE_MS } from "#control-plane/state/apply.ts";
 import { withoutLength } from "#control-plane/state/keys.ts";
 import type { Tx, WriteContext } from "#control-plane/state/types.ts";
@@ -17,6 +16,7 @@ import {
   TaskState,
   TaskStatus,
 } from "#proto/gen/types.ts";
+import { objectName, specName } from "#proto/model/object-names.ts";
 import { versionOfField } from "#proto/versions.ts";
 import { addressPair, type Lookups, newLookups, type Pair, waitText } from "./addresses.ts";
 import { attach, leavingClient, nameInterfaces } from "./attach.ts";

@@ -2,7 +2,7 @@
 // it forwards connections to published ports to the task's node.
 import type { Tx } from "#control-plane/state/types.ts";
 import type { Network } from "#proto/gen/types.ts";
-import { hasAddressList, listedAddress, withoutAddressList } from "#specs/listed-addresses.ts";
+import { hasAddressList, listedAddress, withoutAddressList } from "#proto/model/listed-addresses.ts";
 import { addressPair, newLookups } from "./addresses.ts";
 
 /** Gives the nodes the addresses that a network of format 1 lists for them. Other ones would break connections. */

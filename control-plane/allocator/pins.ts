@@ -1,10 +1,10 @@
 // Pinned addresses of services. The n-th address of a list belongs to slot n, even while that slot has no task.
 
 import { fieldError } from "#base/errors.ts";
-import { objectName, specName } from "#base/object-names.ts";
 import { hasEnded, withoutLength } from "#control-plane/state/keys.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { Network, NetworkAttachmentConfig, Service, ServiceSpec, Task } from "#proto/gen/types.ts";
+import { objectName, specName } from "#proto/model/object-names.ts";
 
 export type Pin = { readonly ipv4: string; readonly ipv6: string };
 

@@ -4,7 +4,6 @@
 
 import { fieldError } from "#base/errors.ts";
 import { MANAGER_PORT } from "#base/manager-port.ts";
-import { objectName } from "#base/object-names.ts";
 import { countsForCluster } from "#control-plane/reports/counts-for-cluster.ts";
 import { meshPorts, portKey } from "#control-plane/state/keys.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
@@ -23,8 +22,9 @@ import {
   type Task,
   type TaskSpec,
 } from "#proto/gen/types.ts";
+import { isOnlyCreated } from "#proto/model/container.ts";
+import { objectName } from "#proto/model/object-names.ts";
 import { hasAddress, hostPorts, ingressPorts, portsConflict, portText, protocolName, samePort } from "#specs/ports.ts";
-import { isOnlyCreated } from "#specs/standalone-container.ts";
 
 /** The range for ingress ports without a number, as in Swarm (manager/allocator/portallocator.go). */
 export const FIRST_DYNAMIC = 30_000;

@@ -1,7 +1,6 @@
 // Allocates subnets and VNIs for networks: those that the user requested, or free ones from the pools.
 
 import { fieldError, TswarmError } from "#base/errors.ts";
-import { specName } from "#base/object-names.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { firstAddress } from "#net/ipam/addresses.ts";
 import { freeSubnet, uniqueLocalPool } from "#net/ipam/pools.ts";
@@ -12,6 +11,7 @@ import { driverProperties } from "#net/model/drivers.ts";
 import { LAST_VNI } from "#net/model/option-values.ts";
 import { TRANSIT_PAIRS } from "#net/model/own-prefixes.ts";
 import type { IpamConfig, NetworkSpec, Subnet } from "#proto/gen/types.ts";
+import { specName } from "#proto/model/object-names.ts";
 import { usesLanAddresses } from "#specs/network.ts";
 import { avoidedPrefixes, findOnNodes, findOverlap, type Taken, takenPrefixes } from "./taken.ts";
 

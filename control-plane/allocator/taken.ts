@@ -1,10 +1,11 @@
 // Prefixes that the subnet of a new network must not overlap, with their owners.
-import { nodeName, objectName } from "#base/object-names.ts";
+
 import { countsForCluster } from "#control-plane/reports/counts-for-cluster.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { type Block, blockOf, formatBlock, overlap, readBlock } from "#net/ipam/prefix.ts";
 import { RESERVED_FOR_TRANSIT } from "#net/model/own-prefixes.ts";
 import type { Node } from "#proto/gen/types.ts";
+import { nodeName, objectName } from "#proto/model/object-names.ts";
 
 export type Taken = { readonly block: Block; readonly prefix: string; readonly owner: string };
 /** A prefix that these nodes use for themselves. */

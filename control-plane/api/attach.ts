@@ -4,11 +4,11 @@ import { fieldError, TswarmError } from "#base/errors.ts";
 import { connectClient, firstInput } from "#control-plane/api/exec.ts";
 import type { Broker } from "#control-plane/dispatcher/broker.ts";
 import { resolveTask } from "#control-plane/operations/references.ts";
-import { hasEnded, isRunning } from "#control-plane/state/task-life.ts";
 import type { ReadTx, State } from "#control-plane/state/types.ts";
 import type { ExecInput, ExecOutput } from "#proto/gen/control.ts";
 import type { AgentContainerRequest, AgentFrame } from "#proto/gen/dispatcher.ts";
 import type { Task } from "#proto/gen/types.ts";
+import { hasEnded, isRunning } from "#proto/model/task.ts";
 import { unknownOutcome } from "#proto/rpc/lost-connection.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
 

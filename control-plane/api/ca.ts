@@ -3,13 +3,13 @@
 import { newJoinToken } from "#base/join-token.ts";
 import { certificateDigest, readCa } from "#base/node/pki.ts";
 import { createCa, crossSign } from "#base/node/x509-thread.ts";
-import { nodeName } from "#base/object-names.ts";
 import type { Random } from "#base/random.ts";
 import type { ReplicatedState } from "#control-plane/manager/replicated-state.ts";
 import { beginCaRotation, existingCluster, nodesToRenew } from "#control-plane/operations/index.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { CaNode, GetCaResponse, RootCertificate } from "#proto/gen/control.ts";
 import type { Node } from "#proto/gen/types.ts";
+import { nodeName } from "#proto/model/object-names.ts";
 
 const rootCertificate = (certificatePem: Buffer): RootCertificate => {
   const pem = certificatePem.toString();

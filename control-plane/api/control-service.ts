@@ -5,7 +5,6 @@ import type { Clock } from "#base/clock.ts";
 import { fieldError } from "#base/errors.ts";
 import { newJoinToken } from "#base/join-token.ts";
 import { certificateDigest } from "#base/node/pki.ts";
-import { nodeName, objectName, specName } from "#base/object-names.ts";
 import type { Random } from "#base/random.ts";
 import { forEachInSteps, type Steps } from "#base/steps.ts";
 import { newUnlockKey } from "#base/unlock-key.ts";
@@ -53,9 +52,10 @@ import {
   ResolveImage,
 } from "#proto/gen/control.ts";
 import { type ContainerSpec, type Network, type Node, type Service, type Task, TaskState } from "#proto/gen/types.ts";
+import { nodeName, objectName, specName } from "#proto/model/object-names.ts";
+import { withDigests } from "#proto/model/used-images.ts";
 import type { Handlers, RpcContext } from "#proto/rpc/server.ts";
 import type { SpecName } from "#proto/versions.ts";
-import { withDigests } from "#specs/used-images.ts";
 
 export type ControlOptions = {
   readonly clock: Clock;

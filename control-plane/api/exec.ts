@@ -4,10 +4,10 @@ import { fieldError, TswarmError } from "#base/errors.ts";
 import type { AgentStream, Broker } from "#control-plane/dispatcher/broker.ts";
 import { requirePrivileged } from "#control-plane/operations/privileged.ts";
 import { resolveTask } from "#control-plane/operations/references.ts";
-import { hasEnded, observed } from "#control-plane/state/task-life.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { ExecInput, ExecOutput } from "#proto/gen/control.ts";
 import { type Task, TaskState } from "#proto/gen/types.ts";
+import { hasEnded, observed } from "#proto/model/task.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
 
 /** The task of the service `ref`, if it has only one. A container of the same name comes first. */

@@ -4,8 +4,8 @@ import { buildOn, isLoaded, pinImage } from "#control-plane/operations/images.ts
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { FindImageRequest, FindImageResponse } from "#proto/gen/control.ts";
 import { PullPolicy } from "#proto/gen/types.ts";
+import { isLocalImage } from "#proto/model/image-name.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
-import { isLocalImage } from "#specs/image-name.ts";
 
 /** Throws TswarmError: not_found, conflict (the nodes have several builds). */
 export const findImage = async (

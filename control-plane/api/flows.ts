@@ -2,7 +2,6 @@
 import { createBudgets } from "#base/budgets.ts";
 import type { Clock } from "#base/clock.ts";
 import { fieldError } from "#base/errors.ts";
-import { nodeName, objectName, STACK_LABEL } from "#base/object-names.ts";
 import { isSameName } from "#base/same-name.ts";
 import { askNodes, type Question } from "#control-plane/api/ask-nodes.ts";
 import type { Broker } from "#control-plane/dispatcher/broker.ts";
@@ -10,8 +9,9 @@ import { containerByName } from "#control-plane/operations/references.ts";
 import type { ReadTx, State } from "#control-plane/state/types.ts";
 import { type Flow, type FlowEnd, type FlowsRequest, FlowsResponse } from "#proto/gen/control.ts";
 import type { Service } from "#proto/gen/types.ts";
+import { failedAttempts, MAX_FLOWS } from "#proto/model/flow-sums.ts";
+import { nodeName, objectName, STACK_LABEL } from "#proto/model/object-names.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
-import { failedAttempts, MAX_FLOWS } from "#specs/flow-sums.ts";
 
 /**
  * A node sends up to MAX_FLOWS per second, and those of several seconds may arrive together. More are dropped, so that a

@@ -1,10 +1,10 @@
 // Clients change an object by sending its whole spec. One that is older than a setting sends the spec without it. Such a
 // change is refused, because its user can't know that it removes something.
 import { type Issue, validationError } from "#base/errors.ts";
-import { specName } from "#base/object-names.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { DeployStackRequest } from "#proto/gen/control.ts";
 import type { ServiceSpec } from "#proto/gen/types.ts";
+import { specName } from "#proto/model/object-names.ts";
 import { SETTINGS_VERSION, type SpecName, settingsNewerThan } from "#proto/versions.ts";
 
 /** A stored spec, and the one with which a client wants to replace it. Nothing is lost if either is absent. */

@@ -1,7 +1,6 @@
 // Finds out which digests registries have for the images of new services and containers. This takes place before the
 // transaction that pins them, because transactions can't wait.
 import { TswarmError } from "#base/errors.ts";
-import { specName } from "#base/object-names.ts";
 import type { Broker } from "#control-plane/dispatcher/broker.ts";
 import { buildOn, isLoaded, isLoadedName, isPresent, type RegistryAnswers } from "#control-plane/operations/images.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
@@ -13,8 +12,9 @@ import {
   type RegistryAuth,
   type ServiceSpec,
 } from "#proto/gen/types.ts";
-import { isLocalImage, registryOf } from "#specs/image-name.ts";
-import { type UsedImage, usedImages, withDigests, withoutDigest } from "#specs/used-images.ts";
+import { isLocalImage, registryOf } from "#proto/model/image-name.ts";
+import { specName } from "#proto/model/object-names.ts";
+import { type UsedImage, usedImages, withDigests, withoutDigest } from "#proto/model/used-images.ts";
 
 /** Requests the digest from the agent of the node `nodeId`, which asks the registry. */
 const resolveImage = async (

@@ -6,8 +6,8 @@ import { hasEnded } from "#control-plane/state/keys.ts";
 import type { ReadTx, State } from "#control-plane/state/types.ts";
 import { type StatsRequest, StatsResponse, type UsageHistory } from "#proto/gen/control.ts";
 import type { Task } from "#proto/gen/types.ts";
+import { MAX_SAMPLES } from "#proto/model/usage-history.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
-import { MAX_SAMPLES } from "#specs/usage-history.ts";
 
 /** A node reports only about itself and the services of its tasks, once for each. */
 const ownHistories = (state: ReadTx, nodeId: string, { histories }: StatsResponse): UsageHistory[] => {

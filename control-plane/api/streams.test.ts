@@ -1,5 +1,4 @@
 import { expect } from "chai";
-import { STACK_LABEL } from "#base/object-names.ts";
 import { createQueue } from "#base/queue.ts";
 import { createManualClock } from "#base/testing/manual-clock.ts";
 import { streamDoctor } from "#control-plane/api/doctor.ts";
@@ -28,6 +27,7 @@ import {
 } from "#proto/gen/control.ts";
 import type { AgentFrame } from "#proto/gen/dispatcher.ts";
 import { Network, Node, Service, Task, TaskSpec, TaskState } from "#proto/gen/types.ts";
+import { STACK_LABEL } from "#proto/model/object-names.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
 
 const contextOf = (nodeId: string): RpcContext => ({

@@ -16,8 +16,8 @@ import {
 } from "#proto/gen/control.ts";
 import type { AgentVolumesRequest, StreamRequest } from "#proto/gen/dispatcher.ts";
 import type { Node } from "#proto/gen/types.ts";
+import { keepersOf } from "#proto/model/container-volumes.ts";
 import { unknownOutcome } from "#proto/rpc/lost-connection.ts";
-import { keepersOf } from "#specs/container-volumes.ts";
 import { selectVolumes } from "#specs/filters.ts";
 import { checkVolume } from "#specs/volume-options.ts";
 

@@ -4,15 +4,15 @@
 // leaves that task alone meanwhile. Nothing is stored: a new leader finds out the same in its first pass.
 import type { Clock } from "#base/clock.ts";
 import { TswarmError } from "#base/errors.ts";
-import { nodeName } from "#base/object-names.ts";
 import type { Prefetch } from "#control-plane/dispatcher/prefetch.ts";
 import { nodesFor } from "#control-plane/orchestrator/modes.ts";
 import type { ImageWait } from "#control-plane/orchestrator/pass.ts";
 import { hasImages } from "#control-plane/scheduler/filters.ts";
-import { isLive, isLost, isRunning } from "#control-plane/state/task-life.ts";
 import type { StateBatch, Tx } from "#control-plane/state/types.ts";
 import type { Node, Task } from "#proto/gen/types.ts";
-import { usedImages } from "#specs/used-images.ts";
+import { nodeName } from "#proto/model/object-names.ts";
+import { isLive, isLost, isRunning } from "#proto/model/task.ts";
+import { usedImages } from "#proto/model/used-images.ts";
 
 /** How long a node's answer counts. By then its description has the image, or it should try again. */
 const ANSWER_MS = 30_000;

@@ -6,7 +6,6 @@ import { makeNode, makeSpec, setSpec } from "#control-plane/orchestrator/testing
 import { MAX_PROPOSAL_BYTES } from "#control-plane/raft-host/loop.ts";
 import { ADDRESS_QUARANTINE_MS } from "#control-plane/state/apply.ts";
 import { createState } from "#control-plane/state/state.ts";
-import { isLive, observed } from "#control-plane/state/task-life.ts";
 import type { ApplyResult, Tx } from "#control-plane/state/types.ts";
 import { Change_Kind, Command } from "#proto/gen/store.ts";
 import {
@@ -22,6 +21,7 @@ import {
   TaskState,
   UpdateState,
 } from "#proto/gen/types.ts";
+import { isLive, observed } from "#proto/model/task.ts";
 import { createManualClock } from "../../base/testing/manual-clock.ts";
 import { bundlesOf } from "./bundles.ts";
 import { createLeaderLoop, type LeaderLoopOptions } from "./leader-loop.ts";

@@ -8,8 +8,8 @@ import type { Dispatcher } from "#control-plane/dispatcher/dispatcher.ts";
 import type { LeaderComponent } from "#control-plane/manager/leadership.ts";
 import type { ReplicatedState } from "#control-plane/manager/replicated-state.ts";
 import { nextRekeyStep, type RekeyStep, takeRekeyStep } from "#control-plane/operations/encryption.ts";
-import { isLost } from "#control-plane/state/task-life.ts";
 import type { StateBatch, StateEvent } from "#control-plane/state/types.ts";
+import { isLost } from "#proto/model/task.ts";
 
 /** How long a node may take to apply a step until it is asked again. It is not ignored unless it is down. */
 const APPLY_MS = 10_000;

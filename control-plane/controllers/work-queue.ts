@@ -1,10 +1,11 @@
 // The work queue of the leader loop. It collects the ids of changed objects and returns them in limited amounts. A pass
 // blocks the manager while it computes, and a leader that does not respond for half a second is replaced.
-import { objectName } from "#base/object-names.ts";
+
 import { affectsNodes, Candidates } from "#control-plane/scheduler/candidates.ts";
-import { observed } from "#control-plane/state/task-life.ts";
 import type { ReadTx, StateBatch, StateEvent } from "#control-plane/state/types.ts";
 import { type Service, type Task, TaskState } from "#proto/gen/types.ts";
+import { objectName } from "#proto/model/object-names.ts";
+import { observed } from "#proto/model/task.ts";
 import { isGlobal } from "#specs/policies.ts";
 
 /** The maximum number of tasks that get an address and a node in one pass. */

@@ -8,8 +8,8 @@ import type { Prefetch } from "#control-plane/dispatcher/prefetch.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { FetchImageRequest, ImagePiece } from "#proto/gen/dispatcher.ts";
 import { type ContainerSpec, type Node, NodeState } from "#proto/gen/types.ts";
+import { usedImages } from "#proto/model/used-images.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
-import { usedImages } from "#specs/used-images.ts";
 
 /** The leader has other things to do. Further nodes wait, or pull the image from its registry. */
 const MAX_TRANSFERS = 3;

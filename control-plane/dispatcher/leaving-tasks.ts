@@ -2,12 +2,12 @@
 // have them as backends, and informs the tasks' own nodes when they are drained.
 
 import type { NetworkChange, ViewChanges, ViewUpdate } from "#control-plane/node-view/node-views.ts";
-import { hasEnded, isLeaving, isLost } from "#control-plane/state/task-life.ts";
 import type { ReadTx, StateEvent } from "#control-plane/state/types.ts";
 import type { Task } from "#proto/gen/types.ts";
+import { hasEnded, isLeaving, isLost } from "#proto/model/task.ts";
+import { isWithdrawn } from "#proto/model/withdrawn-task.ts";
 import { drainedKey, endpointKey, type ViewItem } from "#proto/node-view/keys.ts";
 import { ingressPorts } from "#specs/ports.ts";
-import { isWithdrawn } from "#specs/withdrawn-task.ts";
 import { createDrains, WITHOUT_SESSION } from "./drains.ts";
 
 /** Informs a task's node that the task gets no new connections, so it can be stopped. */

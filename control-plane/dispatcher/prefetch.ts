@@ -2,7 +2,7 @@
 import { TswarmError } from "#base/errors.ts";
 import type { Broker } from "#control-plane/dispatcher/broker.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
-import type { UsedImage } from "#specs/used-images.ts";
+import type { UsedImage } from "#proto/model/used-images.ts";
 
 export type Prefetch = {
   /**

@@ -5,8 +5,8 @@ import { createCallLimit } from "#control-plane/identity/call-limit.ts";
 import { keptElsewhere } from "#control-plane/reports/image-copies.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { ServiceImages } from "#proto/gen/dispatcher.ts";
+import { refersTo, usedImages } from "#proto/model/used-images.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
-import { refersTo, usedImages } from "#specs/used-images.ts";
 
 /** Returns the handler of Dispatcher.FindServiceImages. A node learns nothing about digests that it does not know. */
 export const createServiceImages = (state: Pick<ReadTx, "all" | "get">, clock: Clock) => {

@@ -1,13 +1,13 @@
 // What the event bus gets besides events, and how it is measured.
 import type { Clock } from "#base/clock.ts";
-import { nodeName } from "#base/object-names.ts";
 import { sleepWith } from "#base/sleep.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { Finding } from "#dashboard/model/findings.ts";
 import { type ControlDefinition, type Flow, FlowsRequest, StatsRequest, type Usage } from "#proto/gen/control.ts";
 import { PortProtocol } from "#proto/gen/types.ts";
+import { createFlowSums } from "#proto/model/flow-sums.ts";
+import { nodeName } from "#proto/model/object-names.ts";
 import type { RpcClient } from "#proto/rpc/client.ts";
-import { createFlowSums } from "#specs/flow-sums.ts";
 import type { SampleSource } from "./samples.ts";
 
 const EVERY_MS = 10_000;

@@ -1,8 +1,9 @@
 // What the event kinds see of a command: the changes of its objects, and the state after it.
-import { nodeName, specName } from "#base/object-names.ts";
+
 import { kindOfFile } from "#control-plane/state/keys.ts";
 import type { ReadTx, StateBatch, TableName, Tables } from "#control-plane/state/types.ts";
 import type { SharedFile } from "#proto/gen/types.ts";
+import { nodeName, specName } from "#proto/model/object-names.ts";
 
 export type AppliedCommand = {
   /** The state right after the command. */

@@ -1,12 +1,13 @@
 // The table of all kinds of events, with the state changes that cause them. docs/reference/events.md is generated from
 // it. Types and actions have the names of `docker events` where Docker has the event.
-import { specName } from "#base/object-names.ts";
+
 import { sameData } from "#base/same-data.ts";
 import { kindOfFile } from "#control-plane/state/keys.ts";
-import { hasEnded, isWanted, observed } from "#control-plane/state/task-life.ts";
 import type { TableName } from "#control-plane/state/types.ts";
 import type { Event } from "#proto/gen/control.ts";
 import { HealthState, NodeRole, NodeState, type Service, TaskState, UpdateState } from "#proto/gen/types.ts";
+import { specName } from "#proto/model/object-names.ts";
+import { hasEnded, isWanted, observed } from "#proto/model/task.ts";
 import type { Change } from "./command.ts";
 import {
   evictionReason,

@@ -1,8 +1,7 @@
 // The reasons in events: why a task was stopped, and what an update has changed.
-import { nodeName, objectName } from "#base/object-names.ts";
+
 import { sameData } from "#base/same-data.ts";
 import { networkChanges, serviceChanges } from "#control-plane/operations/spec-changes.ts";
-import { isDrained, isLost, isRebalanced, isRunning } from "#control-plane/state/task-life.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { SpecChange } from "#proto/gen/control.ts";
 import {
@@ -14,6 +13,8 @@ import {
   type Task,
   TaskState,
 } from "#proto/gen/types.ts";
+import { nodeName, objectName } from "#proto/model/object-names.ts";
+import { isDrained, isLost, isRebalanced, isRunning } from "#proto/model/task.ts";
 import { matchesConstraints } from "#specs/constraint.ts";
 
 /**

@@ -4,9 +4,9 @@ import { createManualClock } from "#base/testing/manual-clock.ts";
 import { createReadLimits } from "#control-plane/identity/read-limits.ts";
 import { startTestManager, type TestManager } from "#control-plane/manager/testing/manager.ts";
 import { Flow, FlowsResponse, ListNetworksRequest } from "#proto/gen/control.ts";
+import { MAX_FLOWS } from "#proto/model/flow-sums.ts";
 import type { Identity } from "#proto/rpc/security.ts";
 import type { Peer } from "#proto/rpc/server.ts";
-import { MAX_FLOWS } from "#specs/flow-sums.ts";
 
 const worker = (nodeId: string): Peer => ({ nodeId, clusterId: "c", role: "worker" });
 /** Field 1 as an empty message, and field 15 as a number, which no request has. */

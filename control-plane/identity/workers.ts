@@ -4,7 +4,6 @@
 
 import type { Clock } from "#base/clock.ts";
 import { fieldError, type TswarmError } from "#base/errors.ts";
-import { specName } from "#base/object-names.ts";
 import { isSameName } from "#base/same-name.ts";
 import { createCallLimit } from "#control-plane/identity/call-limit.ts";
 import type { ReplicatedState } from "#control-plane/manager/replicated-state.ts";
@@ -20,6 +19,7 @@ import type { ReadTx } from "#control-plane/state/types.ts";
 import { driverProperties } from "#net/model/drivers.ts";
 import { ControlDefinition, type Filter, type WatchEvent, type WatchSelector } from "#proto/gen/control.ts";
 import { type ContainerSpec, type Network, NetworkAttachmentConfig, type Task } from "#proto/gen/types.ts";
+import { specName } from "#proto/model/object-names.ts";
 import type { Handlers, RpcContext } from "#proto/rpc/server.ts";
 import { isDefaultNetwork } from "#specs/links.ts";
 

@@ -1,13 +1,13 @@
 // Collects the metrics of this manager from the components that count them.
 import type { HistogramCounts } from "#base/histogram.ts";
 import { formatMetrics, type MetricValues } from "#base/metrics.ts";
-import { nodeName } from "#base/object-names.ts";
 import type { ReplicatedLog } from "#control-plane/log/log.ts";
 import { MANAGER_METRICS } from "#control-plane/metrics/definitions.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { Finding } from "#dashboard/model/findings.ts";
 import { type Node, NodeState, TaskState } from "#proto/gen/types.ts";
-import { countNodeStates, countTaskStates } from "#specs/state-counts.ts";
+import { nodeName } from "#proto/model/object-names.ts";
+import { countNodeStates, countTaskStates } from "#proto/model/state-counts.ts";
 
 export type ManagerMetricsOptions = {
   readonly log: Pick<ReplicatedLog, "status" | "health" | "onStatus">;

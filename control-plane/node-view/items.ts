@@ -1,17 +1,17 @@
 // Creates the items of a node view from the state. The functions return undefined if the object belongs in no view.
 
-import { STACK_LABEL, specName } from "#base/object-names.ts";
 import { encryptionOf } from "#control-plane/operations/encryption.ts";
 import { meshPorts, withoutLength } from "#control-plane/state/keys.ts";
-import { hasEnded, isLost, isRunning, observed } from "#control-plane/state/task-life.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { driverProperties } from "#net/model/drivers.ts";
 import type { Assignment, Endpoint } from "#proto/gen/dispatcher.ts";
 import { EndpointMode, type NetworkAttachment, type Service, type Task, TaskState } from "#proto/gen/types.ts";
+import { listedAddress } from "#proto/model/listed-addresses.ts";
+import { STACK_LABEL, specName } from "#proto/model/object-names.ts";
+import { hasEnded, isLost, isRunning, observed } from "#proto/model/task.ts";
 import { ENCRYPTION_KEY, fileKey, taskKey, type ViewItem } from "#proto/node-view/keys.ts";
 import { usualMac } from "#proto/node-view/network-items.ts";
 import { encryptionObstacle, isEncrypted } from "#specs/encrypted-network.ts";
-import { listedAddress } from "#specs/listed-addresses.ts";
 
 /** The task was assigned to a node. Ended tasks stay in the node view until they are deleted, for logs and clean-up. */
 export const isForAgent = (task: Task): boolean => task.nodeId !== "" && observed(task) >= TaskState.TASK_ASSIGNED;

@@ -5,9 +5,9 @@ import { allocate } from "#control-plane/allocator/allocate.ts";
 import { onlyLacksAddress } from "#control-plane/scheduler/degraded.ts";
 import { HostPorts } from "#control-plane/scheduler/host-ports.ts";
 import { schedule } from "#control-plane/scheduler/schedule.ts";
-import { hasEnded } from "#control-plane/state/task-life.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import { type Node, NodeAvailability, NodeState, type Task, TaskState, TaskStatus } from "#proto/gen/types.ts";
+import { hasEnded } from "#proto/model/task.ts";
 import { portsConflict, portText } from "#specs/ports.ts";
 
 export const nodeName = (node: Node | undefined, id: string): string => node?.description?.hostname || id;

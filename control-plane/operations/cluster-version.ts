@@ -2,9 +2,9 @@
 // cluster version has it. Its first use is recorded in `Cluster.required_version`, and older nodes are refused from then
 // on. So all nodes have the required version, and only a request for something newer has to look at them.
 import { fieldError } from "#base/errors.ts";
-import { objectName } from "#base/object-names.ts";
 import type { ReadTx, Tx } from "#control-plane/state/types.ts";
 import type { Node, NodeDescription, Service, StoreObject } from "#proto/gen/types.ts";
+import { objectName } from "#proto/model/object-names.ts";
 import {
   CLUSTER_VERSION,
   newerSettings,

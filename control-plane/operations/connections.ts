@@ -2,12 +2,10 @@
 // as it is, so other tasks of the service and the task's replacement are not affected.
 
 import { fieldError, throwIfInvalid } from "#base/errors.ts";
-import { objectName } from "#base/object-names.ts";
 import { addressPair, fullText, newLookups } from "#control-plane/allocator/addresses.ts";
 import { attach, nameInterfaces } from "#control-plane/allocator/attach.ts";
 import { checkPins, holderText, pinHolder } from "#control-plane/allocator/pins.ts";
 import { needsSubnet } from "#control-plane/allocator/subnets.ts";
-import { isLost, isRunning } from "#control-plane/state/task-life.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import { parentFor } from "#net/model/driver-options.ts";
 import { driverProperties } from "#net/model/drivers.ts";
@@ -19,11 +17,13 @@ import {
   ServiceSpec,
   type Task,
 } from "#proto/gen/types.ts";
+import { isAtRest } from "#proto/model/container.ts";
+import { objectName } from "#proto/model/object-names.ts";
+import { isLost, isRunning } from "#proto/model/task.ts";
 import { checkAllFields } from "#specs/all-fields.ts";
 import { attachmentDefaults, checkAttachments } from "#specs/attachments.ts";
 import { encryptionObstacle, isEncrypted } from "#specs/encrypted-network.ts";
 import { Issues } from "#specs/issues.ts";
-import { isAtRest } from "#specs/standalone-container.ts";
 import { refuseUnattachable } from "./containers.ts";
 import { resolveNetwork, resolveTask } from "./references.ts";
 import { checkPinned, checkTarget } from "./services.ts";

@@ -13,8 +13,8 @@ import {
   type Task,
   TaskState,
 } from "#proto/gen/types.ts";
-import { defaultHostname } from "#specs/container-id.ts";
-import { AUTO_REMOVE_LABEL } from "#specs/standalone-container.ts";
+import { AUTO_REMOVE_LABEL } from "#proto/model/container.ts";
+import { defaultHostname } from "#proto/model/container-id.ts";
 import * as ops from "./index.ts";
 import { refused, report, running, start } from "./testing/container-fixture.ts";
 import { cluster, commit, create, ctx, joins, network, pass, service } from "./testing/network-fixture.ts";

@@ -2,7 +2,6 @@
 // container keeps its name until it is removed. See container-runs.ts for what happens to it later.
 
 import { fieldError } from "#base/errors.ts";
-import { STACK_LABEL, specName } from "#base/object-names.ts";
 import { checkPins } from "#control-plane/allocator/pins.ts";
 import { allocatePorts } from "#control-plane/allocator/ports.ts";
 import { homeOf, nodeConstraint } from "#control-plane/state/keys.ts";
@@ -10,10 +9,11 @@ import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import { driverProperties } from "#net/model/drivers.ts";
 import type { RunContainerRequest } from "#proto/gen/control.ts";
 import { PortMode, ServiceSpec, Task, TaskState, TaskStatus } from "#proto/gen/types.ts";
-import { withLetterInShortId } from "#specs/container-id.ts";
+import { withLetterInShortId } from "#proto/model/container-id.ts";
+import { STACK_LABEL, specName } from "#proto/model/object-names.ts";
+import { withDigests } from "#proto/model/used-images.ts";
 import { containerRestart } from "#specs/policies.ts";
 import { checkServiceSpec } from "#specs/service.ts";
-import { withDigests } from "#specs/used-images.ts";
 import { checkFree, checkNode, nextRun, place } from "./begin-run.ts";
 import { withoutUnsupported } from "./cgroup-features.ts";
 import { generatedName } from "./generated-name.ts";

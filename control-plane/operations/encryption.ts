@@ -9,10 +9,10 @@
 
 import { fieldError } from "#base/errors.ts";
 import { existingCluster } from "#control-plane/operations/cluster.ts";
-import { isLost } from "#control-plane/state/task-life.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import { overlayOptions } from "#net/model/driver-options.ts";
 import type { Cluster, Encryption, Node } from "#proto/gen/types.ts";
+import { isLost } from "#proto/model/task.ts";
 
 /** After this time the keys are changed, if there is an encrypted network. */
 const KEY_LIFE_MS = 12 * 3_600_000;

@@ -1,12 +1,12 @@
 // Secrets and configs. Their data never changes: a new version is a new object with the same name, and services refer to
 // a version by its id. So a changed file is rolled out like any other change of a service.
 import { fieldError, throwIfInvalid } from "#base/errors.ts";
-import { objectName, STACK_LABEL, specName } from "#base/object-names.ts";
 import { sameData } from "#base/same-data.ts";
 import { isSameName } from "#base/same-name.ts";
 import { kindOfFile } from "#control-plane/state/keys.ts";
 import type { FileKind, ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import { type FileReference, type Service, type ServiceSpec, SharedFile, SharedFileSpec } from "#proto/gen/types.ts";
+import { objectName, STACK_LABEL, specName } from "#proto/model/object-names.ts";
 import { Issues } from "#specs/issues.ts";
 import { checkName } from "#specs/names.ts";
 import { checkVersion } from "./nodes.ts";

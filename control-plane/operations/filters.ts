@@ -1,10 +1,8 @@
 // The filters of each kind of object in the state.
 
 import { isNameOrId } from "#base/name-or-id.ts";
-import { specName } from "#base/object-names.ts";
 import { isCurrent } from "#control-plane/orchestrator/slot.ts";
 import { hasEnded, kindOfFile } from "#control-plane/state/keys.ts";
-import { createdAt } from "#control-plane/state/task-life.ts";
 import type { FileKind, ReadTx } from "#control-plane/state/types.ts";
 import { DRIVERS } from "#net/model/drivers.ts";
 import type { Filter } from "#proto/gen/control.ts";
@@ -21,12 +19,14 @@ import {
   type Task,
   TaskState,
 } from "#proto/gen/types.ts";
-import { isIdPrefix } from "#specs/container-id.ts";
+import { containerState } from "#proto/model/container.ts";
+import { isIdPrefix } from "#proto/model/container-id.ts";
+import { scopeOf } from "#proto/model/network-scope.ts";
+import { specName } from "#proto/model/object-names.ts";
+import { createdAt } from "#proto/model/task.ts";
 import { expandExposed } from "#specs/exposed-ports.ts";
 import { BOOLEANS, hasLabel, isTrue, select } from "#specs/filters.ts";
-import { scopeOf } from "#specs/network-scope.ts";
 import { SERVICE_MODES } from "#specs/policies.ts";
-import { containerState } from "#specs/standalone-container.ts";
 import { usesImage } from "./images.ts";
 import { resolveTask } from "./references.ts";
 

@@ -9,8 +9,8 @@ import {
   type Platform,
   PullPolicy,
 } from "#proto/gen/types.ts";
-import { isLocalImage } from "#specs/image-name.ts";
-import { type UsedImage, usedImages, withoutDigest } from "#specs/used-images.ts";
+import { isLocalImage } from "#proto/model/image-name.ts";
+import { type UsedImage, usedImages, withoutDigest } from "#proto/model/used-images.ts";
 
 /**
  * What registries know of images, by the names that the user wrote: a digest, an error, or "" if they should not be

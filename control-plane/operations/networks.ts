@@ -1,5 +1,4 @@
 import { fieldError, type Issue, type TswarmError, throwIfInvalid } from "#base/errors.ts";
-import { objectName, specName } from "#base/object-names.ts";
 import { sameData } from "#base/same-data.ts";
 import { subnetUsage } from "#control-plane/allocator/addresses.ts";
 import { addSubnets, allocateSubnets, allocateVni } from "#control-plane/allocator/subnets.ts";
@@ -7,16 +6,17 @@ import { previousOnPresentNetworks } from "#control-plane/orchestrator/present-n
 import { countsForCluster } from "#control-plane/reports/counts-for-cluster.ts";
 import { withSameBridge } from "#control-plane/scheduler/bridge-names.ts";
 import { hasEnded } from "#control-plane/state/keys.ts";
-import { isLeaving, isLost } from "#control-plane/state/task-life.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import { bridgeOptions } from "#net/model/driver-options.ts";
 import { driverProperties } from "#net/model/drivers.ts";
 import type { Filter, NetworkView } from "#proto/gen/control.ts";
 import { Network, type NetworkSpec, type Task, TaskState } from "#proto/gen/types.ts";
+import { isOnlyCreated } from "#proto/model/container.ts";
+import { objectName, specName } from "#proto/model/object-names.ts";
+import { isLeaving, isLost } from "#proto/model/task.ts";
 import { hasLabel } from "#specs/filters.ts";
 import { Issues } from "#specs/issues.ts";
 import { applyConfigFrom, checkNetworkSpec } from "#specs/network.ts";
-import { isOnlyCreated } from "#specs/standalone-container.ts";
 import { checkVersion } from "./nodes.ts";
 import { resolveNetwork, resolveNode } from "./references.ts";
 import { isBridge } from "./worker-limits.ts";

@@ -1,5 +1,4 @@
 import { fieldError } from "#base/errors.ts";
-import { specName } from "#base/object-names.ts";
 import { sameData } from "#base/same-data.ts";
 import { isSameName } from "#base/same-name.ts";
 import { rekeyAfterRemoval } from "#control-plane/operations/encryption.ts";
@@ -17,7 +16,8 @@ import {
   type Task,
   TaskStatus,
 } from "#proto/gen/types.ts";
-import { withLanAddresses } from "#specs/lan-addresses.ts";
+import { withLanAddresses } from "#proto/model/lan-addresses.ts";
+import { specName } from "#proto/model/object-names.ts";
 import { checkNodeSpec } from "#specs/node.ts";
 import { claimHostname, releaseHostname } from "./node-claims.ts";
 import { resolveNode } from "./references.ts";

@@ -2,12 +2,12 @@
 // While it does not, neither services and containers have these settings, nor the specs that a rollback restores.
 
 import { fieldError } from "#base/errors.ts";
-import { specName } from "#base/object-names.ts";
 import { hasEnded } from "#control-plane/state/keys.ts";
 import type { ReadTx, Tx } from "#control-plane/state/types.ts";
 import type { ContainerSpec, TaskSpec } from "#proto/gen/types.ts";
+import { showsSystemPaths } from "#proto/model/container.ts";
+import { specName } from "#proto/model/object-names.ts";
 import { isOwnProfile, seccompSetting } from "#specs/seccomp-profile.ts";
-import { showsSystemPaths } from "#specs/standalone-container.ts";
 import { DEFAULT_PATHS, lacksDefault } from "#specs/system-paths.ts";
 
 /** The settings that need the permission, with what containers would do. */

@@ -1,6 +1,5 @@
 import { expect } from "chai";
 import { TswarmError } from "#base/errors.ts";
-import { STACK_LABEL } from "#base/object-names.ts";
 import { finish } from "#base/steps.ts";
 import { claimsOf } from "#control-plane/state/keys.ts";
 import { createState } from "#control-plane/state/state.ts";
@@ -18,6 +17,7 @@ import {
   ServiceSpec,
   UpdateOrder,
 } from "#proto/gen/types.ts";
+import { STACK_LABEL } from "#proto/model/object-names.ts";
 import { CLUSTER_VERSION } from "#proto/versions.ts";
 import { requireVersions } from "./cluster-version.ts";
 import * as ops from "./index.ts";

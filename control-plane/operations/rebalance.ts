@@ -1,12 +1,12 @@
 // Rebalancing: moves tasks of replicated services to nodes with fewer tasks. The plan is written to the tasks, and the
 // orchestrator carries it out as it drains nodes (orchestrator/drain.ts).
 
-import { nodeName, objectName } from "#base/object-names.ts";
 import { type Move, planRebalance } from "#control-plane/orchestrator/rebalance.ts";
-import { byAge, isLive, isRebalanced, observed } from "#control-plane/state/task-life.ts";
 import type { ReadTx, Tx } from "#control-plane/state/types.ts";
 import type { RebalanceClusterResponse, TaskMove } from "#proto/gen/control.ts";
 import { type Task, TaskState } from "#proto/gen/types.ts";
+import { nodeName, objectName } from "#proto/model/object-names.ts";
+import { byAge, isLive, isRebalanced, observed } from "#proto/model/task.ts";
 
 const nameOf = (tx: ReadTx, nodeId: string): string => {
   const node = tx.get("node", nodeId);

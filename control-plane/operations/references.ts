@@ -1,12 +1,12 @@
 // Resolves references in user input: an id, a name or an id prefix. An ambiguous reference is an error.
 
 import { fieldError } from "#base/errors.ts";
-import { nodeName, specName } from "#base/object-names.ts";
 import { isSameName } from "#base/same-name.ts";
 import { homeOf } from "#control-plane/state/keys.ts";
 import type { ReadTx, TableName, Tables } from "#control-plane/state/types.ts";
 import type { Network, Node, Service, Task } from "#proto/gen/types.ts";
-import { isIdPrefix, taskIdOf } from "#specs/container-id.ts";
+import { isIdPrefix, taskIdOf } from "#proto/model/container-id.ts";
+import { nodeName, specName } from "#proto/model/object-names.ts";
 import { isGlobal } from "#specs/policies.ts";
 
 const pick = <O extends { id: string }>(

@@ -1,9 +1,9 @@
 import { expect } from "chai";
 import { finish } from "#base/steps.ts";
 import { createFakeCluster, type FakeCluster } from "#control-plane/orchestrator/testing/fake-cluster.ts";
-import { isLive } from "#control-plane/state/task-life.ts";
 import { type DeployStackResponse, type RollBackStackResponse, RunContainerRequest } from "#proto/gen/control.ts";
 import { FailureAction, NetworkSpec, type Service, ServiceSpec } from "#proto/gen/types.ts";
+import { isLive } from "#proto/model/task.ts";
 import * as ops from "./index.ts";
 import { deleteRetiredNetworks } from "./networks.ts";
 

@@ -1,11 +1,11 @@
 // Undoes the deployment of a stack: its services and networks return to what they were before.
 import { TswarmError } from "#base/errors.ts";
-import { objectName } from "#base/object-names.ts";
 import { forEachInSteps, type Steps } from "#base/steps.ts";
 import type { Tx, WriteContext } from "#control-plane/state/types.ts";
 import { type RollBackStackRequest, type RollBackStackResponse, StackAction } from "#proto/gen/control.ts";
 import type { Network, Service, ServiceSpec } from "#proto/gen/types.ts";
-import { usedImages } from "#specs/used-images.ts";
+import { objectName } from "#proto/model/object-names.ts";
+import { usedImages } from "#proto/model/used-images.ts";
 import { refuseLeftBehind, restoreNetwork } from "./networks.ts";
 import { updateService } from "./services.ts";
 

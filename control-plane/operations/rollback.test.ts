@@ -2,7 +2,6 @@ import { expect } from "chai";
 import { finish } from "#base/steps.ts";
 import { rolloutOf } from "#control-plane/orchestrator/rollout.ts";
 import { createFakeCluster, type FakeCluster } from "#control-plane/orchestrator/testing/fake-cluster.ts";
-import { isLive } from "#control-plane/state/task-life.ts";
 import { RolloutPhase } from "#proto/gen/control.ts";
 import {
   type DeepPartial,
@@ -13,6 +12,7 @@ import {
   ServiceSpec,
   UpdateState,
 } from "#proto/gen/types.ts";
+import { isLive } from "#proto/model/task.ts";
 import * as ops from "./index.ts";
 
 const spec = (version: string, more: DeepPartial<ServiceSpec> = {}): ServiceSpec =>

@@ -1,7 +1,7 @@
-import { objectName } from "#base/object-names.ts";
 import { forEachInSteps, type Steps } from "#base/steps.ts";
 import type { FileKind, Tx, WriteContext } from "#control-plane/state/types.ts";
 import type { FileReference, ServiceSpec, SharedFile } from "#proto/gen/types.ts";
+import { objectName } from "#proto/model/object-names.ts";
 import { replaceFile, resolveFile, usersOf } from "./files.ts";
 import { updateService } from "./services.ts";
 

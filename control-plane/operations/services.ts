@@ -1,12 +1,10 @@
 import { fieldError } from "#base/errors.ts";
-import { specName } from "#base/object-names.ts";
 import { sameData } from "#base/same-data.ts";
 import { checkPins } from "#control-plane/allocator/pins.ts";
 import { addressWarnings, allocateServicePorts, listenersIn, needsIngress } from "#control-plane/allocator/ports.ts";
 import { allocateVips } from "#control-plane/allocator/vips.ts";
 import { rescheduled } from "#control-plane/orchestrator/job-runs.ts";
 import { slotsOf } from "#control-plane/orchestrator/slot.ts";
-import { observed } from "#control-plane/state/task-life.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import { contains, familyOf } from "#net/model/cidr.ts";
 import { driverProperties } from "#net/model/drivers.ts";
@@ -26,12 +24,14 @@ import {
   UpdateState,
   type UpdateStatus,
 } from "#proto/gen/types.ts";
+import { specName } from "#proto/model/object-names.ts";
+import { observed } from "#proto/model/task.ts";
+import { withPlainName } from "#proto/model/used-images.ts";
 import { checkSysctlsOnDrivers } from "#specs/container.ts";
 import { usesLanAddresses } from "#specs/network.ts";
 import { isJob } from "#specs/policies.ts";
 import { checkPortsOnDrivers, hostPorts, ingressPorts } from "#specs/ports.ts";
 import { checkServiceSpec } from "#specs/service.ts";
-import { withPlainName } from "#specs/used-images.ts";
 import { resolveReferences } from "./files.ts";
 import { generatedName } from "./generated-name.ts";
 import { imageWarnings, type RegistryAnswers } from "./images.ts";

@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import { containerId } from "#specs/container-id.ts";
+import { containerId } from "#proto/model/container-id.ts";
 import * as ops from "./index.ts";
 import { refused, running, start } from "./testing/container-fixture.ts";
 import { cluster, commit, ctx, joins } from "./testing/network-fixture.ts";

@@ -1,14 +1,14 @@
 // Checks standalone containers that use the namespaces of other containers. Their names are replaced by ids, so that a
 // container that gets the name later is not joined.
 import { fieldError, TswarmError, throwIfInvalid } from "#base/errors.ts";
-import { nodeName } from "#base/object-names.ts";
 import { sameData } from "#base/same-data.ts";
 import { homeOf } from "#control-plane/state/keys.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { NetworkAttachmentConfig, type Node, type ServiceSpec, type Task } from "#proto/gen/types.ts";
+import { nodeName } from "#proto/model/object-names.ts";
+import { namespaceOwner, namespaceOwners, withNamespaceOwners } from "#proto/model/shared-namespaces.ts";
 import { checkSysctlsOnDrivers } from "#specs/container.ts";
 import { Issues } from "#specs/issues.ts";
-import { namespaceOwner, namespaceOwners, withNamespaceOwners } from "#specs/shared-namespaces.ts";
 import { resolveTask } from "./references.ts";
 
 /** The error is the same for containers of other nodes, because workers must not learn about them. */

@@ -1,8 +1,9 @@
 // Describes the difference between two stored specs in the words of stack files, for the plan of a deployment.
-import { specName } from "#base/object-names.ts";
+
 import { sameData } from "#base/same-data.ts";
 import type { SpecChange } from "#proto/gen/control.ts";
 import { type Dependency, type IpamConfig, type NetworkSpec, ServiceSpec, type VirtualIp } from "#proto/gen/types.ts";
+import { specName } from "#proto/model/object-names.ts";
 import { mapping } from "#specs/settings/lists.ts";
 import type { List, Setting } from "#specs/settings/setting.ts";
 import { GROUPS, valueAt } from "#specs/settings/spec-path.ts";

@@ -1,8 +1,8 @@
 // Volumes are folders on the nodes, not objects in the state. So the services that use them say to which stack they belong.
 import { fieldError } from "#base/errors.ts";
-import { STACK_LABEL } from "#base/object-names.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { Mount, ServiceSpec } from "#proto/gen/types.ts";
+import { STACK_LABEL } from "#proto/model/object-names.ts";
 
 const mountsOf = (spec: ServiceSpec | undefined): readonly Mount[] => spec?.task?.container?.mounts ?? [];
 

@@ -1,8 +1,6 @@
 import { expect } from "chai";
-import { STACK_LABEL } from "#base/object-names.ts";
 import { finish } from "#base/steps.ts";
 import { orchestrate } from "#control-plane/orchestrator/orchestrate.ts";
-import { isLive } from "#control-plane/state/task-life.ts";
 import type { State } from "#control-plane/state/types.ts";
 import {
   EndpointMode,
@@ -15,6 +13,8 @@ import {
   SharedFileSpec,
   TaskState,
 } from "#proto/gen/types.ts";
+import { STACK_LABEL } from "#proto/model/object-names.ts";
+import { isLive } from "#proto/model/task.ts";
 import * as ops from "./index.ts";
 import { deleteRetiredNetworks } from "./networks.ts";
 import { cluster, commit, create, ctx, named, network, pass, service } from "./testing/network-fixture.ts";

@@ -3,12 +3,10 @@
 
 import { type ErrorCode, fieldError, type Issue, TswarmError, validationError } from "#base/errors.ts";
 import { naturalOrder } from "#base/natural-order.ts";
-import { nodeName, objectName, STACK_LABEL, specName } from "#base/object-names.ts";
 import { sameData } from "#base/same-data.ts";
 import { forEachInSteps, type Steps } from "#base/steps.ts";
 import { isCurrent } from "#control-plane/orchestrator/slot.ts";
 import { kindOfFile } from "#control-plane/state/keys.ts";
-import { isLive } from "#control-plane/state/task-life.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import { type ReplacedTask, StackAction } from "#proto/gen/control.ts";
 import type {
@@ -21,6 +19,8 @@ import type {
   SharedFile,
   SharedFileSpec,
 } from "#proto/gen/types.ts";
+import { nodeName, objectName, STACK_LABEL, specName } from "#proto/model/object-names.ts";
+import { isLive } from "#proto/model/task.ts";
 import { portDefaults } from "#specs/ports.ts";
 import { createFile, replaceFile, retireFile } from "./files.ts";
 import type { RegistryAnswers } from "./images.ts";

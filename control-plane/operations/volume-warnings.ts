@@ -1,10 +1,11 @@
 // Warns about a service whose tasks will write to the same volume. That may be intended, so it is accepted.
-import { specName } from "#base/object-names.ts";
-import { isDrained, isLost } from "#control-plane/state/task-life.ts";
+
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { ServiceMode, type ServiceSpec, UpdateOrder } from "#proto/gen/types.ts";
+import { specName } from "#proto/model/object-names.ts";
+import { writtenVolumes } from "#proto/model/replica-volumes.ts";
+import { isDrained, isLost } from "#proto/model/task.ts";
 import { matchesPlacement } from "#specs/constraint.ts";
-import { writtenVolumes } from "#specs/replica-volumes.ts";
 
 const tooManyReplicas = (tx: ReadTx, spec: ServiceSpec): string[] => {
   const volume = writtenVolumes(spec.task).find((name) => !name.includes(".Task."));

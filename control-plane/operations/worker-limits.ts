@@ -1,7 +1,6 @@
 // What a worker can use of the cluster for its own containers and networks, so that a compromised one leaves enough for
 // the others.
 import { fieldError } from "#base/errors.ts";
-import { objectName } from "#base/object-names.ts";
 import { subnetsOf } from "#control-plane/allocator/addresses.ts";
 import { networksOfTask } from "#control-plane/allocator/ports.ts";
 import { hasEnded, homeOf } from "#control-plane/state/keys.ts";
@@ -9,7 +8,8 @@ import type { ReadTx } from "#control-plane/state/types.ts";
 import { capacity } from "#net/ipam/addresses.ts";
 import { familyOf } from "#net/model/cidr.ts";
 import { type Network, NetworkSpec, Task } from "#proto/gen/types.ts";
-import { isOnlyCreated } from "#specs/standalone-container.ts";
+import { isOnlyCreated } from "#proto/model/container.ts";
+import { objectName } from "#proto/model/object-names.ts";
 
 export const WORKER_LIMITS = {
   /** A bridge has only 1,023 ports, so few nodes have more. */

@@ -1,7 +1,7 @@
 import { expect } from "chai";
-import { isRunning } from "#control-plane/state/task-life.ts";
 import { RolloutPhase } from "#proto/gen/control.ts";
 import { Dependency, RestartCondition, type Task, TaskState } from "#proto/gen/types.ts";
+import { isRunning } from "#proto/model/task.ts";
 import { rolloutOf } from "./rollout.ts";
 import { createFakeCluster, type FakeCluster, makeSpec, setSpec } from "./testing/fake-cluster.ts";
 

@@ -2,9 +2,9 @@
 // for jobs, which may prepare what the new version needs, such as the schema of a database. Running tasks are never stopped
 // because of a dependency that fails later.
 
-import { isRunning, observed } from "#control-plane/state/task-life.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { type Dependency, type Service, TaskState } from "#proto/gen/types.ts";
+import { isRunning, observed } from "#proto/model/task.ts";
 import { wantedSlots } from "./modes.ts";
 import type { TaskPass } from "./pass.ts";
 import { isOutdated, type Slot, slotsOf } from "./slot.ts";

@@ -7,8 +7,8 @@
 // moves, so a task stays where it is if the other node can't take it any more, or if its replacement fails there.
 
 import { canTake } from "#control-plane/scheduler/schedule.ts";
-import { changedAt, isAssigned, isDrained, isLive, isRebalanced, isRunning } from "#control-plane/state/task-life.ts";
 import { RestartCondition, type Task, TaskState } from "#proto/gen/types.ts";
+import { changedAt, isAssigned, isDrained, isLive, isRebalanced, isRunning } from "#proto/model/task.ts";
 import { isGlobal } from "#specs/policies.ts";
 import type { Pass } from "./pass.ts";
 import { isCurrent, isFinal } from "./slot.ts";

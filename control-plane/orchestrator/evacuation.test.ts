@@ -1,6 +1,6 @@
 import { expect } from "chai";
-import { hasEnded, isLive, isRunning } from "#control-plane/state/task-life.ts";
 import { RestartCondition, ServiceMode, TaskState, UpdateOrder } from "#proto/gen/types.ts";
+import { hasEnded, isLive, isRunning } from "#proto/model/task.ts";
 import { beginEvacuation, isEvacuating } from "./evacuation.ts";
 import { createFakeCluster, type FakeCluster, makeSpec, setSpec } from "./testing/fake-cluster.ts";
 

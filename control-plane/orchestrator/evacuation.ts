@@ -1,8 +1,9 @@
 // Moves the tasks off a node that shuts down. Unlike in a drain, a task stays if no other node can take it. Its agent stops it, and
 // can start it again after the boot even if no manager answers then. drain.ts carries out the moves.
-import { hasEnded, isLive, isRebalanced, isRunning } from "#control-plane/state/task-life.ts";
+
 import type { ReadTx, Tx } from "#control-plane/state/types.ts";
 import type { Task } from "#proto/gen/types.ts";
+import { hasEnded, isLive, isRebalanced, isRunning } from "#proto/model/task.ts";
 import { planEvacuation } from "./rebalance.ts";
 
 /** Moves that have begun keep their target, so this can be repeated. */

@@ -1,6 +1,5 @@
 import { expect } from "chai";
 import * as ops from "#control-plane/operations/index.ts";
-import { createdAt, isLive, observed } from "#control-plane/state/task-life.ts";
 import { RolloutPhase } from "#proto/gen/control.ts";
 import {
   type DeepPartial,
@@ -14,6 +13,7 @@ import {
   ServiceSpec,
   TaskState,
 } from "#proto/gen/types.ts";
+import { createdAt, isLive, observed } from "#proto/model/task.ts";
 import { rolloutOf } from "./rollout.ts";
 import { createFakeCluster, type FakeCluster, makeNode } from "./testing/fake-cluster.ts";
 

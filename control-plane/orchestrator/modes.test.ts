@@ -1,8 +1,8 @@
 import { expect } from "chai";
 import { rolloutOf } from "#control-plane/orchestrator/rollout.ts";
-import { hasEnded, isLive, isRunning, observed } from "#control-plane/state/task-life.ts";
 import { RolloutPhase } from "#proto/gen/control.ts";
 import { NodeAvailability, NodeState, RestartCondition, ServiceMode, type Task, TaskState } from "#proto/gen/types.ts";
+import { hasEnded, isLive, isRunning, observed } from "#proto/model/task.ts";
 import { createFakeCluster, type FakeCluster, makeNode, makeSpec, setSpec } from "./testing/fake-cluster.ts";
 
 const deploy = (cluster: FakeCluster, serviceMode: ServiceMode, replicas = 0, more = {}, version = "1"): void =>

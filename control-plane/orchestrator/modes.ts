@@ -1,9 +1,9 @@
 // How many tasks a service should have, and where. Replicated services have a number of replicas. Global services have
 // one task on each suitable node, which can run on no other node.
 
-import { isLost } from "#control-plane/state/task-life.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { type Node, NodeAvailability, type Service, type Task } from "#proto/gen/types.ts";
+import { isLost } from "#proto/model/task.ts";
 import { matchesPlacement } from "#specs/constraint.ts";
 import { isGlobal } from "#specs/policies.ts";
 import type { Slot } from "./slot.ts";

@@ -1,5 +1,4 @@
 import { expect } from "chai";
-import { changedAt, hasEnded, isLive, isRunning, observed } from "#control-plane/state/task-life.ts";
 import {
   FailureAction,
   Network,
@@ -16,6 +15,7 @@ import {
   UpdateOrder,
   UpdateState,
 } from "#proto/gen/types.ts";
+import { changedAt, hasEnded, isLive, isRunning, observed } from "#proto/model/task.ts";
 import { orchestrate } from "./orchestrate.ts";
 import { createFakeCluster, type FakeCluster, makeNode, makeSpec, setSpec } from "./testing/fake-cluster.ts";
 import { DEFAULT_UPDATE } from "./update.ts";

@@ -1,8 +1,8 @@
 // Sets the desired state of waiting tasks to RUNNING. A task may start once its delay is over and all earlier tasks of
 // its slot have ended. A lost node can't report the end of a task, so tasks on lost nodes don't block the slot.
 
-import { isLeaving, isLive, isLost } from "#control-plane/state/task-life.ts";
 import { TaskState } from "#proto/gen/types.ts";
+import { isLeaving, isLive, isLost } from "#proto/model/task.ts";
 import type { Pass } from "./pass.ts";
 
 export const promote = ({ tx, ctx, tasks, isFull, wake }: Pass): void => {

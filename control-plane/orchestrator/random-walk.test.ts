@@ -1,9 +1,9 @@
 import { expect } from "chai";
 import { repetitions } from "#base/testing/repetitions.ts";
 import { rebalance } from "#control-plane/operations/index.ts";
-import { hasEnded, isLeaving, isLost, isRunning } from "#control-plane/state/task-life.ts";
 import type { StateBatch } from "#control-plane/state/types.ts";
 import { TaskState, UpdateState } from "#proto/gen/types.ts";
+import { hasEnded, isLeaving, isLost, isRunning } from "#proto/model/task.ts";
 import type { FakeCluster } from "./testing/fake-cluster.ts";
 import { createWalk } from "./testing/random-walk.ts";
 

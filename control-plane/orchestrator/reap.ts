@@ -1,8 +1,8 @@
 // Deletes ended tasks: those that should be removed, and history beyond the limit.
 
-import { byAge, hasEnded, isAssigned, isWanted } from "#control-plane/state/task-life.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { RestartCondition, type Service, type Task, TaskState, UpdateState } from "#proto/gen/types.ts";
+import { byAge, hasEnded, isAssigned, isWanted } from "#proto/model/task.ts";
 import type { Pass, TaskPass } from "./pass.ts";
 import { isCurrent, isFinal } from "./slot.ts";
 

@@ -1,7 +1,6 @@
 import { expect } from "chai";
 import { seededRandom } from "#base/random.ts";
 import * as ops from "#control-plane/operations/index.ts";
-import { isLive, isRunning } from "#control-plane/state/task-life.ts";
 import {
   type DeepPartial,
   Mount,
@@ -14,6 +13,7 @@ import {
   type Task,
   UpdateOrder,
 } from "#proto/gen/types.ts";
+import { isLive, isRunning } from "#proto/model/task.ts";
 import { planRebalance } from "./rebalance.ts";
 import { createFakeCluster, type FakeCluster, makeNode, makeSpec, setSpec } from "./testing/fake-cluster.ts";
 

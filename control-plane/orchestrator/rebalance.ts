@@ -9,9 +9,9 @@ import { countingFilters, type Filter, fixedFilters, type Wanted } from "#contro
 import { nodeGroupOf } from "#control-plane/scheduler/same-node.ts";
 import { reasons, requirementsOf } from "#control-plane/scheduler/schedule.ts";
 import { meshPorts } from "#control-plane/state/keys.ts";
-import { isDrained, isLive, isLost, isRunning } from "#control-plane/state/task-life.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { type Node, NodeAvailability, NodeState, RestartCondition, type Service, type Task } from "#proto/gen/types.ts";
+import { isDrained, isLive, isLost, isRunning } from "#proto/model/task.ts";
 import { nodeValue } from "#specs/constraint.ts";
 import { isGlobal, isJob } from "#specs/policies.ts";
 import { hostPorts } from "#specs/ports.ts";

@@ -2,20 +2,11 @@
 // the constraints. A replacement keeps the spec of the old task. Only the updater (update.ts) moves tasks to a new
 // spec.
 
-import {
-  byAge,
-  createdAt,
-  hasEnded,
-  isAssigned,
-  isLive,
-  isLost,
-  isWanted,
-  observed,
-} from "#control-plane/state/task-life.ts";
 import type { Node, Task } from "#proto/gen/types.ts";
 import { NodeAvailability, RestartCondition, TaskState, TaskStatus } from "#proto/gen/types.ts";
+import { countedAttempts, mayRestart, withAnotherAttempt } from "#proto/model/restart-attempts.ts";
+import { byAge, createdAt, hasEnded, isAssigned, isLive, isLost, isWanted, observed } from "#proto/model/task.ts";
 import { matchesConstraints } from "#specs/constraint.ts";
-import { countedAttempts, mayRestart, withAnotherAttempt } from "#specs/restart-attempts.ts";
 import type { Pass, TaskPass } from "./pass.ts";
 import { yieldsTo } from "./takeover.ts";
 import { createTask, endTask } from "./write-task.ts";

@@ -1,9 +1,9 @@
 import { expect } from "chai";
 import { repetitions } from "#base/testing/repetitions.ts";
-import { createdAt, isRunning, observed } from "#control-plane/state/task-life.ts";
 import { RolloutPhase, type ServiceRollout } from "#proto/gen/control.ts";
 import { RestartCondition, ServiceMode, type Task, type TaskSpec, TaskState, UpdateState } from "#proto/gen/types.ts";
-import { PROGRAM_ENDED } from "#specs/program-ended.ts";
+import { PROGRAM_ENDED } from "#proto/model/program-ended.ts";
+import { createdAt, isRunning, observed } from "#proto/model/task.ts";
 import { rolloutOf } from "./rollout.ts";
 import { createFakeCluster, type FakeCluster, makeSpec, setSpec } from "./testing/fake-cluster.ts";
 import { createWalk } from "./testing/random-walk.ts";

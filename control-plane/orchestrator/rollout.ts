@@ -1,11 +1,11 @@
 // Describes how far a service's rollout is, for users and scripts that wait for it. It uses the same predicates as the
 // updater, so the phase is never WORKING when the orchestrator has nothing left to do.
 
-import { byAge, isLive, isRunning, isWanted, observed } from "#control-plane/state/task-life.ts";
 import { RolloutPhase, type RolloutReason, ServiceRollout, type SlotRollout } from "#proto/gen/control.ts";
 import { type Service, type Task, TaskState, UpdateState } from "#proto/gen/types.ts";
+import { PROGRAM_ENDED } from "#proto/model/program-ended.ts";
+import { byAge, isLive, isRunning, isWanted, observed } from "#proto/model/task.ts";
 import { isJob } from "#specs/policies.ts";
-import { PROGRAM_ENDED } from "#specs/program-ended.ts";
 import { isBetweenRuns } from "./job-runs.ts";
 import { wantedSlots } from "./modes.ts";
 import { isOccupied, isOutdated, type ServiceInState, type Slot, settledSince, slotsOf } from "./slot.ts";

@@ -1,11 +1,11 @@
 // Gives a service the slots that it should have. Replicated services have as many as replicas, global ones one for each
 // suitable node. New slots get the lowest free numbers.
 
-import { changedAt, isLive, isRunning } from "#control-plane/state/task-life.ts";
 import { type Task, TaskState, UpdateState } from "#proto/gen/types.ts";
+import { isLocalVolume } from "#proto/model/replica-volumes.ts";
+import { changedAt, isLive, isRunning } from "#proto/model/task.ts";
 import { matchesPlacement } from "#specs/constraint.ts";
 import { isGlobal, isJob } from "#specs/policies.ts";
-import { isLocalVolume } from "#specs/replica-volumes.ts";
 import { isBetweenRuns } from "./job-runs.ts";
 import { nodesFor } from "./modes.ts";
 import type { Pass } from "./pass.ts";

@@ -1,14 +1,14 @@
 // Groups a service's tasks by slot. The state of a slot is derived from its tasks only, so a new leader sees the same.
 
 import { sameData } from "#base/same-data.ts";
-import { changedAt, isLive, isRunning } from "#control-plane/state/task-life.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { FileReference, PortConfig, Service, Task, TaskSpec } from "#proto/gen/types.ts";
 import { RestartCondition, TaskState } from "#proto/gen/types.ts";
+import { changedAt, isLive, isRunning } from "#proto/model/task.ts";
+import { withPlainName } from "#proto/model/used-images.ts";
 import { matchesPlacement } from "#specs/constraint.ts";
 import { isGlobal } from "#specs/policies.ts";
 import { hostPorts, ingressPorts } from "#specs/ports.ts";
-import { withPlainName } from "#specs/used-images.ts";
 import { isSuspended } from "./modes.ts";
 
 export type Slot = {

@@ -1,8 +1,8 @@
 // Standalone containers are tasks without a service. They are never replaced or moved.
 
-import { hasEnded } from "#control-plane/state/task-life.ts";
 import { TaskState } from "#proto/gen/types.ts";
-import { isAutoRemoved } from "#specs/standalone-container.ts";
+import { isAutoRemoved } from "#proto/model/container.ts";
+import { hasEnded } from "#proto/model/task.ts";
 import type { TaskPass } from "./pass.ts";
 import { endTask } from "./write-task.ts";
 

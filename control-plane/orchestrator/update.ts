@@ -2,11 +2,9 @@
 // and service.update_status, so a new leader continues where the old one stopped. It uses the leader's times from the
 // log, so a wrong clock on a node can't delay an update.
 
-import { objectName } from "#base/object-names.ts";
 import { hasImages, lacksNetwork, missingImages } from "#control-plane/scheduler/filters.ts";
 import { networksFor } from "#control-plane/scheduler/schedule.ts";
 import { meshPorts } from "#control-plane/state/keys.ts";
-import { createdAt, isAssigned, isLive, isLost, isRunning, observed } from "#control-plane/state/task-life.ts";
 import type { Service, Task } from "#proto/gen/types.ts";
 import {
   FailureAction,
@@ -17,6 +15,8 @@ import {
   UpdateOrder,
   UpdateState,
 } from "#proto/gen/types.ts";
+import { objectName } from "#proto/model/object-names.ts";
+import { createdAt, isAssigned, isLive, isLost, isRunning, observed } from "#proto/model/task.ts";
 import { matchesPlacement, platformsText } from "#specs/constraint.ts";
 import { isJob } from "#specs/policies.ts";
 import type { ImageWait, Pass } from "./pass.ts";

@@ -4,7 +4,6 @@ import { randomBytes } from "node:crypto";
 import type { Client } from "@grpc/grpc-js";
 import type { Clock } from "#base/clock.ts";
 import { fieldError, TswarmError } from "#base/errors.ts";
-import { nodeName } from "#base/object-names.ts";
 import { parseUnlockKey } from "#base/unlock-key.ts";
 import { VERSION } from "#base/version.ts";
 import { withoutSecrets } from "#control-plane/api/without-secrets.ts";
@@ -17,6 +16,7 @@ import { lockWarnings, quorumView, rotationWarnings, versionWarnings } from "#co
 import { SALT_BYTES } from "#control-plane/raft-host/keys.ts";
 import type { State } from "#control-plane/state/types.ts";
 import { type EventBusStatus, QuorumDefinition, type QuorumMember } from "#proto/gen/quorum.ts";
+import { nodeName } from "#proto/model/object-names.ts";
 import { createClient } from "#proto/rpc/client.ts";
 import type { Handlers } from "#proto/rpc/server.ts";
 

@@ -4,7 +4,6 @@ import { join } from "node:path";
 import { fieldError, TswarmError } from "#base/errors.ts";
 import type { Logger } from "#base/log.ts";
 import { writeFileDurably } from "#base/node/files.ts";
-import { nodeName } from "#base/object-names.ts";
 import { createMemberFromSnapshot } from "#control-plane/raft-host/fresh-member.ts";
 import { hasKeyFile } from "#control-plane/raft-host/key-file.ts";
 import type { DataKeys } from "#control-plane/raft-host/keys.ts";
@@ -15,6 +14,7 @@ import { finishFolderSwap, installFolder, liveFolder, unfinishedFolder } from "#
 import { applyWithoutLog, becomeOnlyManager, INDEX_GAP } from "#control-plane/recovery/only-manager.ts";
 import { replay } from "#control-plane/recovery/replay.ts";
 import type { WriteContext } from "#control-plane/state/types.ts";
+import { nodeName } from "#proto/model/object-names.ts";
 
 /**
  * The recovered member gets a new raft id, so that it ignores messages of former members, which are addressed to the

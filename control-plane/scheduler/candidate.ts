@@ -1,10 +1,10 @@
 // The scheduler's view of a node: free resources and task counts. It is updated with each placement instead of being
 // computed again.
 
-import { changedAt, hasEnded, isLive, observed } from "#control-plane/state/task-life.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { Node, Resources, Task } from "#proto/gen/types.ts";
 import { TaskState } from "#proto/gen/types.ts";
+import { changedAt, hasEnded, isLive, observed } from "#proto/model/task.ts";
 import { FreeResources } from "./generic-resources.ts";
 import { HostPorts, type InMesh } from "./host-ports.ts";
 

@@ -1,8 +1,9 @@
 // Caches the scheduler's view of all nodes between runs. Only nodes whose tasks or description have changed are
 // computed again.
-import { hasEnded, isLive } from "#control-plane/state/task-life.ts";
+
 import type { Tx } from "#control-plane/state/types.ts";
 import type { Node, PortProtocol, Task } from "#proto/gen/types.ts";
+import { hasEnded, isLive } from "#proto/model/task.ts";
 import { type Candidate, candidateOf } from "./candidate.ts";
 
 /** Checks whether a change of a task affects the resources or task counts of a node. Most status reports don't. */

@@ -3,17 +3,17 @@
 // depend on earlier placements and run again for every task.
 
 import { naturalOrder } from "#base/natural-order.ts";
-import { nodeName, objectName } from "#base/object-names.ts";
 import { bridgeOptions, parentFor } from "#net/model/driver-options.ts";
 import { driverProperties } from "#net/model/drivers.ts";
 import { vlanOf } from "#net/model/ifname.ts";
 import type { Network, Node, PortConfig, TaskSpec } from "#proto/gen/types.ts";
 import { NodeAvailability, NodeState, PullPolicy } from "#proto/gen/types.ts";
+import { isLocalImage } from "#proto/model/image-name.ts";
+import { nodeName, objectName } from "#proto/model/object-names.ts";
+import { type UsedImage, usedImages } from "#proto/model/used-images.ts";
 import { matchesConstraints, matchesPlatforms, platformsText } from "#specs/constraint.ts";
 import { encryptionObstacle, isEncrypted } from "#specs/encrypted-network.ts";
-import { isLocalImage } from "#specs/image-name.ts";
 import { hasAddress } from "#specs/ports.ts";
-import { type UsedImage, usedImages } from "#specs/used-images.ts";
 import type { Candidate } from "./candidate.ts";
 import { onlyLacksAddress } from "./degraded.ts";
 import { portsText } from "./host-ports.ts";

@@ -1,9 +1,9 @@
 import { expect } from "chai";
-import { specName } from "#base/object-names.ts";
 import { planRebalance } from "#control-plane/orchestrator/rebalance.ts";
 import { createFakeCluster, type FakeCluster, setSpec } from "#control-plane/orchestrator/testing/fake-cluster.ts";
-import { isRunning } from "#control-plane/state/task-life.ts";
 import { Network, NodeAvailability } from "#proto/gen/types.ts";
+import { specName } from "#proto/model/object-names.ts";
+import { isRunning } from "#proto/model/task.ts";
 import { parseStack } from "#specs/stack/parse.ts";
 
 /** The proxy and the database have no network in common. */

@@ -1,8 +1,9 @@
 // Keeps the services of a bridge network on one node, if the network has the label for that (specs/same-node.ts).
-import { objectName } from "#base/object-names.ts";
-import { isDrained, isLive, isLost } from "#control-plane/state/task-life.ts";
+
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { type Service, Task } from "#proto/gen/types.ts";
+import { objectName } from "#proto/model/object-names.ts";
+import { isDrained, isLive, isLost } from "#proto/model/task.ts";
 import { matchesPlacement } from "#specs/constraint.ts";
 import { fitsOneNode, keepsTogether } from "#specs/same-node.ts";
 import type { Candidate } from "./candidate.ts";

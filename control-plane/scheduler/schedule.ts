@@ -2,10 +2,10 @@
 // its status. The caller tries it again after changes of nodes and tasks.
 
 import { homeOf, meshPorts } from "#control-plane/state/keys.ts";
-import { isLive, isWanted, observed } from "#control-plane/state/task-life.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import type { FileReference, Network, Node, PortConfig, Service, Task, TaskSpec } from "#proto/gen/types.ts";
 import { TaskState, TaskStatus } from "#proto/gen/types.ts";
+import { isLive, isWanted, observed } from "#proto/model/task.ts";
 import { hostPorts } from "#specs/ports.ts";
 import { expandTemplates, templateObjects } from "#specs/templates.ts";
 import { nodesWithSameBridge } from "./bridge-names.ts";

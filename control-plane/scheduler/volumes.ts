@@ -1,11 +1,12 @@
 // Keeps tasks with their data. The files of a volume are on the node where a task first used it, so later tasks must
 // run there too.
-import { byAge, isLive, isLost } from "#control-plane/state/task-life.ts";
+
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { Task, VolumeOwner } from "#proto/gen/types.ts";
 import { Node, Service } from "#proto/gen/types.ts";
+import { isLocalVolume, isReplica } from "#proto/model/replica-volumes.ts";
+import { byAge, isLive, isLost } from "#proto/model/task.ts";
 import { matchesPlacement } from "#specs/constraint.ts";
-import { isLocalVolume, isReplica } from "#specs/replica-volumes.ts";
 import { expandText, newBudget } from "#specs/templates.ts";
 import type { Candidate } from "./candidate.ts";
 

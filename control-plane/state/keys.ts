@@ -1,5 +1,5 @@
 // The index entries of an object: the unique keys it claims, and the groups it belongs to.
-import { specName } from "#base/object-names.ts";
+
 import { nameKey } from "#base/same-name.ts";
 import {
   type Network,
@@ -14,6 +14,7 @@ import {
   type Task,
   TaskState,
 } from "#proto/gen/types.ts";
+import { specName } from "#proto/model/object-names.ts";
 import type { FileKind, TableName, Tables } from "./types.ts";
 
 /**

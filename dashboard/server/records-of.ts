@@ -1,6 +1,5 @@
 // Converts objects of the cluster to records for the page.
 
-import { nodeName, objectName, STACK_LABEL, specName } from "#base/object-names.ts";
 import type {
   ClusterRecord,
   Difference,
@@ -34,12 +33,13 @@ import {
   UpdateOrder,
   UpdateState,
 } from "#proto/gen/types.ts";
-import { diskWarningText } from "#specs/disk-warning.ts";
+import { isAtRest } from "#proto/model/container.ts";
+import { diskWarningText } from "#proto/model/disk-warning.ts";
+import { nodeName, objectName, STACK_LABEL, specName } from "#proto/model/object-names.ts";
+import { PROGRAM_ENDED } from "#proto/model/program-ended.ts";
+import { statusTime } from "#proto/model/status-time.ts";
 import { SERVICE_MODES } from "#specs/policies.ts";
 import { protocolName } from "#specs/ports.ts";
-import { PROGRAM_ENDED } from "#specs/program-ended.ts";
-import { isAtRest } from "#specs/standalone-container.ts";
-import { statusTime } from "#specs/status-time.ts";
 
 const AVAILABILITIES: Readonly<Partial<Record<NodeAvailability, string>>> = {
   [NodeAvailability.PAUSE]: "pause",

@@ -3,7 +3,7 @@ import type { UsageRecord } from "#dashboard/model/records.ts";
 import { type Point, pastUsage, sharesOf } from "#dashboard/server/past-usage.ts";
 import { polled, type SourceContext } from "#dashboard/server/sources.ts";
 import { StatsRequest, type StatsResponse, type Usage } from "#proto/gen/control.ts";
-import { SAMPLE_INTERVAL_MS } from "#specs/usage-history.ts";
+import { SAMPLE_INTERVAL_MS } from "#proto/model/usage-history.ts";
 
 const INTERVAL_MS = 4_000;
 const MAX_HISTORY = 40;

@@ -5,7 +5,7 @@ import { lifeRoutes } from "#engine-api/routes/container-life.ts";
 import type { DockerEvent } from "#engine-api/translate/events.ts";
 import { InfoResponse } from "#proto/gen/node.ts";
 import { Task, TaskState } from "#proto/gen/types.ts";
-import { AUTO_REMOVE_LABEL } from "#specs/standalone-container.ts";
+import { AUTO_REMOVE_LABEL } from "#proto/model/container.ts";
 
 const web = Task.fromPartial({
   id: "t1",

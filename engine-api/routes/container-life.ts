@@ -40,12 +40,12 @@ import { checkResources } from "#engine-api/translate/resource-checks.ts";
 import { graceMsOf, timeFromDocker } from "#engine-api/translate/times.ts";
 import { checkUpdatable } from "#engine-api/translate/unsupported-settings.ts";
 import { RestartCondition, type Task, type TaskSpec, TaskState } from "#proto/gen/types.ts";
+import { isAutoRemoved } from "#proto/model/container.ts";
+import { containerId } from "#proto/model/container-id.ts";
+import { anonymousVolumes } from "#proto/model/container-volumes.ts";
+import { namespaceOwners, withNamespaceOwners } from "#proto/model/shared-namespaces.ts";
 import { checkPropagation, withDefaultPropagation } from "#specs/bind-mounts.ts";
-import { containerId } from "#specs/container-id.ts";
-import { anonymousVolumes } from "#specs/container-volumes.ts";
 import { hasLabel } from "#specs/filters.ts";
-import { namespaceOwners, withNamespaceOwners } from "#specs/shared-namespaces.ts";
-import { isAutoRemoved } from "#specs/standalone-container.ts";
 
 const NAME = /^[a-zA-Z0-9][a-zA-Z0-9_.-]+$/;
 

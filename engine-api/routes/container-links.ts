@@ -3,8 +3,8 @@ import type { Answer, Api, Call } from "#engine-api/http/route.ts";
 import { findContainer, noSuchContainer, untilKnown } from "#engine-api/routes/find-container.ts";
 import type { Fields } from "#engine-api/translate/fields.ts";
 import type { Task, TaskSpec } from "#proto/gen/types.ts";
+import { containerState } from "#proto/model/container.ts";
 import { checkLinkedRuns, isDefaultNetwork, parseLinks } from "#specs/links.ts";
-import { containerState } from "#specs/standalone-container.ts";
 
 /**
  * Adds the links in HostConfig of `POST /containers/create` to a container. As in Docker, the linked containers only have to exist

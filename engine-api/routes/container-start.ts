@@ -8,10 +8,10 @@ import { isGone } from "#engine-api/routes/next-manager.ts";
 import { dockerState, hasEnded, isUp } from "#engine-api/translate/container-state.ts";
 import { startFailureText } from "#engine-api/translate/docker-words.ts";
 import type { Task, TaskStatus } from "#proto/gen/types.ts";
-import { containerId } from "#specs/container-id.ts";
-import { portRefusal } from "#specs/port-refusal.ts";
-import { namespaceOwner } from "#specs/shared-namespaces.ts";
-import { isAutoRemoved } from "#specs/standalone-container.ts";
+import { isAutoRemoved } from "#proto/model/container.ts";
+import { containerId } from "#proto/model/container-id.ts";
+import { portRefusal } from "#proto/model/port-refusal.ts";
+import { namespaceOwner } from "#proto/model/shared-namespaces.ts";
 
 /** Asks the managers for a run. */
 type Begin = () => Promise<{ task?: Task }>;

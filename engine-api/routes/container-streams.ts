@@ -21,9 +21,9 @@ import { containerStats, NO_EARLIER_READING } from "#engine-api/translate/stats.
 import { createExitWatch, isExitCondition } from "#engine-api/translate/wait.ts";
 import type { Usage } from "#proto/gen/control.ts";
 import type { Task } from "#proto/gen/types.ts";
-import { containerId } from "#specs/container-id.ts";
+import { isAutoRemoved } from "#proto/model/container.ts";
+import { containerId } from "#proto/model/container-id.ts";
 import { logAttributes } from "#specs/logging.ts";
-import { isAutoRemoved } from "#specs/standalone-container.ts";
 
 /** Clients up to version 1.41 know from the container whether its output is framed. */
 const streamType = ({ version }: Call, tty: boolean): string => (tty || version < 42 ? RAW_STREAM : MULTIPLEXED_STREAM);

@@ -5,8 +5,8 @@ import type { Api } from "#engine-api/http/route.ts";
 import { findContainer } from "#engine-api/routes/find-container.ts";
 import type { Fields } from "#engine-api/translate/fields.ts";
 import type { ContainerSpec } from "#proto/gen/types.ts";
-import { containerId } from "#specs/container-id.ts";
-import { keepersOf, mountsFrom, parseVolumesFrom } from "#specs/container-volumes.ts";
+import { containerId } from "#proto/model/container-id.ts";
+import { keepersOf, mountsFrom, parseVolumesFrom } from "#proto/model/container-volumes.ts";
 
 /** Adds the mounts of the containers in `VolumesFrom`, such as "db:ro". */
 export const addVolumesFrom = async (api: Api, container: ContainerSpec, body: Fields): Promise<void> => {

@@ -13,7 +13,7 @@ import { orNull } from "#engine-api/translate/container-parts.ts";
 import { containerSummary, linkNames } from "#engine-api/translate/container-summary.ts";
 import { containerSizes } from "#engine-api/translate/disk-usage.ts";
 import type { Task } from "#proto/gen/types.ts";
-import { defaultHostname } from "#specs/container-id.ts";
+import { defaultHostname } from "#proto/model/container-id.ts";
 
 /** Finds the digests of the images that the filter `ancestor` names. */
 const readAncestors = async (api: Api, images: readonly string[]): Promise<ReadonlyMap<string, string | undefined>> =>

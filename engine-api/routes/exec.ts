@@ -18,7 +18,7 @@ import { containerEvent } from "#engine-api/translate/events.ts";
 import { type Fields, fieldsOf } from "#engine-api/translate/fields.ts";
 import type { TerminalSize } from "#proto/gen/control.ts";
 import type { Task } from "#proto/gen/types.ts";
-import { containerId } from "#specs/container-id.ts";
+import { containerId } from "#proto/model/container-id.ts";
 
 type Exec = {
   readonly id: string;

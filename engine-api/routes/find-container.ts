@@ -8,7 +8,7 @@ import type { Surroundings } from "#engine-api/translate/container-summary.ts";
 import { type ImageConfig, parseImageConfig } from "#engine-api/translate/image-config.ts";
 import type { ListContainersResponse } from "#proto/gen/node.ts";
 import type { Network, Task } from "#proto/gen/types.ts";
-import { containerId } from "#specs/container-id.ts";
+import { containerId } from "#proto/model/container-id.ts";
 
 /** The error that clients of Docker expect for a container that is not on this node. */
 export const noSuchContainer = (ref: string): TswarmError => new TswarmError("not_found", `No such container: ${ref}`);

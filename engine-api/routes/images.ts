@@ -17,10 +17,10 @@ import {
 import { registryAuth } from "#engine-api/translate/registry-auth.ts";
 import type { Image, ImportImageRequest, LoadImageRequest, RemoveImageResponse } from "#proto/gen/node.ts";
 import type { Task } from "#proto/gen/types.ts";
+import { imageSharing } from "#proto/model/image-sizes.ts";
+import { usedImages } from "#proto/model/used-images.ts";
 import { isTrue } from "#specs/filters.ts";
 import { checkImageFilters, filterImages, isRepository, LIST_FILTERS, splitName } from "#specs/image-filters.ts";
-import { imageSharing } from "#specs/image-sizes.ts";
-import { usedImages } from "#specs/used-images.ts";
 
 /** Messages of gRPC should be small, because both sides hold them in memory. */
 const PIECE = 256 << 10;

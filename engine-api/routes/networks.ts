@@ -1,5 +1,4 @@
 import { TswarmError } from "#base/errors.ts";
-import { specName } from "#base/object-names.ts";
 import { limitFilter } from "#engine-api/http/limit-filter.ts";
 import { requireSwarm } from "#engine-api/http/own-cluster.ts";
 import { filtersOf, flagOf } from "#engine-api/http/query.ts";
@@ -23,8 +22,9 @@ import { pickNamed } from "#engine-api/translate/references.ts";
 import { timeFromDocker } from "#engine-api/translate/times.ts";
 import { driverProperties } from "#net/model/drivers.ts";
 import type { Network } from "#proto/gen/types.ts";
-import { containerId } from "#specs/container-id.ts";
-import { dockerNetworkId, scopeOf } from "#specs/network-scope.ts";
+import { containerId } from "#proto/model/container-id.ts";
+import { dockerNetworkId, scopeOf } from "#proto/model/network-scope.ts";
+import { specName } from "#proto/model/object-names.ts";
 
 const FILTERS = ["dangling", "driver", "id", "label", "name", "scope", "type"];
 

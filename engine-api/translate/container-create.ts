@@ -25,6 +25,7 @@ import {
   RestartCondition,
   RestartPolicy,
 } from "#proto/gen/types.ts";
+import { AUTO_REMOVE_LABEL } from "#proto/model/container.ts";
 import { DOMAIN_SYSCTL } from "#specs/container.ts";
 import { ALL_PERMISSIONS } from "#specs/devices.ts";
 import { publishOthers } from "#specs/exposed-ports.ts";
@@ -34,7 +35,6 @@ import { isLogDriver } from "#specs/logging.ts";
 import { MOUNT_TYPES, parseTmpfs, parseVolumeFlag } from "#specs/mount-text.ts";
 import { PROTOCOLS } from "#specs/ports.ts";
 import { quotaToNanoCpus } from "#specs/quantities.ts";
-import { AUTO_REMOVE_LABEL } from "#specs/standalone-container.ts";
 import { driverProblem } from "#specs/volume-options.ts";
 
 const invalid = (message: string): TswarmError => new TswarmError("invalid", message);

@@ -6,7 +6,7 @@ import { dockerHealth, dockerState } from "#engine-api/translate/container-state
 import type { ImageConfig } from "#engine-api/translate/image-config.ts";
 import { matchesPattern } from "#engine-api/translate/name-filter.ts";
 import type { PortConfig, Task } from "#proto/gen/types.ts";
-import { containerId, isIdPrefix } from "#specs/container-id.ts";
+import { containerId, isIdPrefix } from "#proto/model/container-id.ts";
 import { expandExposed } from "#specs/exposed-ports.ts";
 import { hasLabel, isTrue } from "#specs/filters.ts";
 import { protocolName } from "#specs/ports.ts";

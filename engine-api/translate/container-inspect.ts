@@ -31,11 +31,11 @@ import { envToDocker, healthToDocker } from "#engine-api/translate/task-spec.ts"
 import { NEVER, stopTimeoutOf, timeText } from "#engine-api/translate/times.ts";
 import type { ContainerPaths, HealthLog } from "#proto/gen/node.ts";
 import { type ContainerSpec, type Mount, RestartCondition, type Task, TaskState } from "#proto/gen/types.ts";
+import { isAutoRemoved } from "#proto/model/container.ts";
+import { containerId, defaultHostname } from "#proto/model/container-id.ts";
 import { DOMAIN_SYSCTL } from "#specs/container.ts";
-import { containerId, defaultHostname } from "#specs/container-id.ts";
 import { portKey } from "#specs/exposed-ports.ts";
 import { defaultLinks, parseLinks } from "#specs/links.ts";
-import { isAutoRemoved } from "#specs/standalone-container.ts";
 import { protectedPaths } from "#specs/system-paths.ts";
 
 /** A restarted agent only has the checks before the last change of the health. */

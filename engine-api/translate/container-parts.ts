@@ -12,13 +12,13 @@ import {
   type PortConfig,
   type Task,
 } from "#proto/gen/types.ts";
+import { AUTO_REMOVE_LABEL } from "#proto/model/container.ts";
+import { containerId, shortContainerId } from "#proto/model/container-id.ts";
+import { dockerNetworkId } from "#proto/model/network-scope.ts";
+import { namespaceOwner, sharingMode } from "#proto/model/shared-namespaces.ts";
 import { endpointOptions } from "#specs/attachment-text.ts";
-import { containerId, shortContainerId } from "#specs/container-id.ts";
 import { expandExposed, portKey } from "#specs/exposed-ports.ts";
 import { isDefaultNetwork } from "#specs/links.ts";
-import { dockerNetworkId } from "#specs/network-scope.ts";
-import { namespaceOwner, sharingMode } from "#specs/shared-namespaces.ts";
-import { AUTO_REMOVE_LABEL } from "#specs/standalone-container.ts";
 
 /** Finds the networks of containers by id. */
 export type Networks = ReadonlyMap<string, Network>;

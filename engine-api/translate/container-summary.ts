@@ -14,8 +14,8 @@ import {
 import { dockerState, statusText, withHeldAddresses } from "#engine-api/translate/container-state.ts";
 import type { ImageConfig } from "#engine-api/translate/image-config.ts";
 import type { Task } from "#proto/gen/types.ts";
-import { commandText } from "#specs/command-text.ts";
-import { containerId } from "#specs/container-id.ts";
+import { commandText } from "#proto/model/command-text.ts";
+import { containerId } from "#proto/model/container-id.ts";
 import { defaultLinks } from "#specs/links.ts";
 import { protocolName } from "#specs/ports.ts";
 

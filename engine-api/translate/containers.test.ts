@@ -7,8 +7,8 @@ import { dockerState, statusText } from "#engine-api/translate/container-state.t
 import { containerSummary, type Surroundings } from "#engine-api/translate/container-summary.ts";
 import { fieldsOf } from "#engine-api/translate/fields.ts";
 import { HealthState, Network, PortMode, PortProtocol, Task, TaskState } from "#proto/gen/types.ts";
-import { containerId, isIdPrefix, taskIdOf } from "#specs/container-id.ts";
-import { AUTO_REMOVE_LABEL } from "#specs/standalone-container.ts";
+import { AUTO_REMOVE_LABEL } from "#proto/model/container.ts";
+import { containerId, isIdPrefix, taskIdOf } from "#proto/model/container-id.ts";
 
 const NOW = 1_797_522_000_000;
 const { TASK_COMPLETE, TASK_FAILED, TASK_READY, TASK_REJECTED, TASK_RUNNING, TASK_SHUTDOWN, TASK_STARTING } = TaskState;

@@ -2,7 +2,7 @@ import { expect } from "chai";
 import { changesOf, clusterEvents } from "#engine-api/translate/events.ts";
 import { Event } from "#proto/gen/control.ts";
 import { Network, Task, TaskState } from "#proto/gen/types.ts";
-import { containerId } from "#specs/container-id.ts";
+import { containerId } from "#proto/model/container-id.ts";
 
 const networks = new Map([
   ["n1", Network.fromPartial({ id: "n1", spec: { annotations: { name: "front" }, driver: "bridge", node: "a" } })],

@@ -5,9 +5,9 @@ import { dockerHealth, dockerState, isOomKilled } from "#engine-api/translate/co
 import { driverToDocker } from "#engine-api/translate/networks.ts";
 import type { Event } from "#proto/gen/control.ts";
 import { type Task, TaskState } from "#proto/gen/types.ts";
-import { containerId } from "#specs/container-id.ts";
+import { containerId } from "#proto/model/container-id.ts";
+import { dockerNetworkId } from "#proto/model/network-scope.ts";
 import { withLatest } from "#specs/image-filters.ts";
-import { dockerNetworkId } from "#specs/network-scope.ts";
 
 export type DockerEvent = {
   readonly Type: string;

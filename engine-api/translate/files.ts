@@ -1,11 +1,11 @@
 // Secrets and configs.
 
 import { fieldError } from "#base/errors.ts";
-import { specName } from "#base/object-names.ts";
 import { fieldsOf } from "#engine-api/translate/fields.ts";
 import { metaToDocker } from "#engine-api/translate/meta.ts";
 import { refuseIfSet } from "#engine-api/translate/unsupported-settings.ts";
 import { type SharedFile, SharedFileSpec } from "#proto/gen/types.ts";
+import { specName } from "#proto/model/object-names.ts";
 
 /** Reads the body of a request to create or update a secret or config. The data is in Base64. */
 export const fileFromDocker = (body: Record<string, unknown>, secret: boolean): SharedFileSpec => {

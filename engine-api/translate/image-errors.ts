@@ -1,9 +1,9 @@
 // Clients recognize errors about images by Docker's words.
 import { TswarmError } from "#base/errors.ts";
 import type { Task } from "#proto/gen/types.ts";
-import { containerId } from "#specs/container-id.ts";
+import { containerState } from "#proto/model/container.ts";
+import { containerId } from "#proto/model/container-id.ts";
 import { withLatest } from "#specs/image-filters.ts";
-import { containerState } from "#specs/standalone-container.ts";
 
 const ID = /^(?:sha256:)?[0-9a-f]{4,64}$/;
 

@@ -8,7 +8,7 @@ import {
 } from "#engine-api/translate/networks.ts";
 import { NetworkView } from "#proto/gen/control.ts";
 import { Network, type NetworkSpec, Node, TaskState } from "#proto/gen/types.ts";
-import { containerId } from "#specs/container-id.ts";
+import { containerId } from "#proto/model/container-id.ts";
 import { checkNetworkSpec } from "#specs/network.ts";
 
 const stored = (spec: NetworkSpec, more: Parameters<typeof Network.fromPartial>[0] = {}): Network =>

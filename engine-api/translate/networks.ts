@@ -1,6 +1,5 @@
 // Docker's networks: those of this node (scope "local"), and those of the cluster (scope "swarm").
 
-import { specName } from "#base/object-names.ts";
 import { containerName } from "#engine-api/translate/container-parts.ts";
 import { type Fields, fieldsOf } from "#engine-api/translate/fields.ts";
 import { ignoredOptions, optionsFromDocker } from "#engine-api/translate/network-options.ts";
@@ -18,10 +17,11 @@ import {
   type Task,
   TaskState,
 } from "#proto/gen/types.ts";
+import { containerId } from "#proto/model/container-id.ts";
+import { dockerNetworkId, scopeOf } from "#proto/model/network-scope.ts";
+import { specName } from "#proto/model/object-names.ts";
 import { setEndpointOption } from "#specs/attachment-text.ts";
-import { containerId } from "#specs/container-id.ts";
 import { parseLinks } from "#specs/links.ts";
-import { dockerNetworkId, scopeOf } from "#specs/network-scope.ts";
 
 const BRIDGE = "com.docker.network.bridge.";
 

@@ -1,4 +1,3 @@
-import { specName } from "#base/object-names.ts";
 import { type Fields, fieldsOf } from "#engine-api/translate/fields.ts";
 import { metaToDocker } from "#engine-api/translate/meta.ts";
 import { omitEmpty } from "#engine-api/translate/omit-empty.ts";
@@ -7,6 +6,7 @@ import { enumFromDocker, enumToDocker, resourcesToDocker } from "#engine-api/tra
 import { CREATABLE_DRIVERS } from "#net/model/drivers.ts";
 import type { NodeView } from "#proto/gen/control.ts";
 import { type Cluster, NodeAvailability, NodeRole, NodeSpec, NodeState } from "#proto/gen/types.ts";
+import { specName } from "#proto/model/object-names.ts";
 import { LOG_DRIVERS } from "#specs/logging.ts";
 
 const ROLES = { worker: NodeRole.WORKER, manager: NodeRole.MANAGER } as const;

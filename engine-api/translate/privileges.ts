@@ -1,8 +1,8 @@
 // The `Privileges` of services. Containers have the same settings as security options.
 import type { Fields } from "#engine-api/translate/fields.ts";
 import { omitEmpty } from "#engine-api/translate/omit-empty.ts";
+import { forbidsNewPrivileges } from "#proto/model/container.ts";
 import { isOwnProfile, seccompSetting } from "#specs/seccomp-profile.ts";
-import { forbidsNewPrivileges } from "#specs/standalone-container.ts";
 
 const SELINUX_PARTS = ["User", "Role", "Type", "Level"];
 

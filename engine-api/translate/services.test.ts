@@ -2,7 +2,7 @@ import { expect } from "chai";
 import { serviceFromDocker, serviceSpecToDocker, serviceToDocker } from "#engine-api/translate/services.ts";
 import { taskToDocker } from "#engine-api/translate/tasks.ts";
 import { Network, Service, ServiceMode, Task, TaskState, UpdateState } from "#proto/gen/types.ts";
-import { containerId } from "#specs/container-id.ts";
+import { containerId } from "#proto/model/container-id.ts";
 import { checkServiceSpec } from "#specs/service.ts";
 
 /** What `docker service create` with a network, a secret, a config and a port sends (20.10.24). */

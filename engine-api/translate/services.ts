@@ -1,5 +1,4 @@
 import { fieldError } from "#base/errors.ts";
-import { specName } from "#base/object-names.ts";
 import { sameData } from "#base/same-data.ts";
 import { type Fields, fieldsOf } from "#engine-api/translate/fields.ts";
 import { metaToDocker } from "#engine-api/translate/meta.ts";
@@ -23,6 +22,7 @@ import {
   UpdateConfig,
   UpdateState,
 } from "#proto/gen/types.ts";
+import { specName } from "#proto/model/object-names.ts";
 import { isDefaultNetwork } from "#specs/links.ts";
 import { FAILURE_ACTIONS, isJob, UPDATE_ORDERS } from "#specs/policies.ts";
 import { ingressPorts } from "#specs/ports.ts";

@@ -2,7 +2,7 @@
 import { NEVER } from "#engine-api/translate/times.ts";
 import { CpuDetails, type InterfaceUsage, PacketCounters, type Usage } from "#proto/gen/control.ts";
 import type { Task } from "#proto/gen/types.ts";
-import { containerId } from "#specs/container-id.ts";
+import { containerId } from "#proto/model/container-id.ts";
 
 const NS_PER_US = 1e3;
 const NS_PER_S = 1e9;

@@ -1,4 +1,3 @@
-import { specName } from "#base/object-names.ts";
 import { metaToDocker } from "#engine-api/translate/meta.ts";
 import { networkToDocker } from "#engine-api/translate/networks.ts";
 import { omitEmpty } from "#engine-api/translate/omit-empty.ts";
@@ -6,7 +5,8 @@ import { portToDocker } from "#engine-api/translate/services.ts";
 import { genericToDocker, taskSpecToDocker } from "#engine-api/translate/task-spec.ts";
 import { timeText } from "#engine-api/translate/times.ts";
 import { type Network, type NetworkAttachment, type Task, TaskSpec, TaskState } from "#proto/gen/types.ts";
-import { containerId } from "#specs/container-id.ts";
+import { containerId } from "#proto/model/container-id.ts";
+import { specName } from "#proto/model/object-names.ts";
 
 /** "running", "complete": the states have the same names in Docker. */
 const stateToDocker = (state: TaskState): string =>

@@ -8,7 +8,7 @@ import type { View } from "#node-agent/session/view.ts";
 import type { TaskStatusUpdate } from "#proto/gen/dispatcher.ts";
 import type { ContainerPaths, HealthLog, ListContainersResponse, WatchContainersResponse } from "#proto/gen/node.ts";
 import type { Task } from "#proto/gen/types.ts";
-import { isIdPrefix, taskIdOf } from "#specs/container-id.ts";
+import { isIdPrefix, taskIdOf } from "#proto/model/container-id.ts";
 
 /** A client that has not read this much is disconnected, so that it can't fill the agent's memory. */
 const MAX_UNREAD_BYTES = 16 << 20;

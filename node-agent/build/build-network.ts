@@ -15,8 +15,8 @@ import { makeNode } from "#node-agent/runtime/overlay-whiteout.ts";
 import { ControlDefinition, RunContainerRequest } from "#proto/gen/control.ts";
 import type { BuildStart } from "#proto/gen/node.ts";
 import { type Task, TaskState } from "#proto/gen/types.ts";
+import { AUTO_REMOVE_LABEL } from "#proto/model/container.ts";
 import { createClient } from "#proto/rpc/client.ts";
-import { AUTO_REMOVE_LABEL } from "#specs/standalone-container.ts";
 import type { StepNetwork } from "./network-flags.ts";
 import { PROGRAMS } from "./sandbox.ts";
 

@@ -13,7 +13,7 @@ import { ownersOf } from "#node-agent/flows/owners.ts";
 import type { View } from "#node-agent/session/view.ts";
 import { type Flow, FlowsResponse } from "#proto/gen/control.ts";
 import type { AgentFrame } from "#proto/gen/dispatcher.ts";
-import { createFlowSums, failedAttempts, flowKey, MAX_FLOWS } from "#specs/flow-sums.ts";
+import { createFlowSums, failedAttempts, flowKey, MAX_FLOWS } from "#proto/model/flow-sums.ts";
 
 /** A failure is urgent if its flow has had none for this time. The dashboard may show such a flow as working. */
 const URGENT_AFTER_MS = 3_000;

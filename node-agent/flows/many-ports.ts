@@ -1,6 +1,6 @@
 // Combines flows to very many ports, as a port scan or a protocol with changing ports causes them. Pure.
 import type { Flow } from "#proto/gen/control.ts";
-import { createFlowSums } from "#specs/flow-sums.ts";
+import { createFlowSums } from "#proto/model/flow-sums.ts";
 
 /** Between two ends, on one network, and within a second. */
 const MAX_PORTS = 50;

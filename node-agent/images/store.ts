@@ -28,7 +28,7 @@ import type { Logger } from "#base/log.ts";
 import { syncFilesystem } from "#node-agent/runtime/overlay-whiteout.ts";
 import { Image } from "#proto/gen/node.ts";
 import { NodeImage } from "#proto/gen/types.ts";
-import { refersTo } from "#specs/used-images.ts";
+import { refersTo } from "#proto/model/used-images.ts";
 import { type ArchivedImage, readArchive } from "./archive.ts";
 import { archiveError } from "./archive-error.ts";
 import { expectImage } from "./expected-files.ts";

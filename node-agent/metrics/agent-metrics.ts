@@ -14,8 +14,8 @@ import type { TaskRunner } from "#node-agent/reconcile/task-runner.ts";
 import type { Meter } from "#node-agent/usage/meter.ts";
 import { QuorumDefinition } from "#proto/gen/quorum.ts";
 import { NodeRole, TaskState } from "#proto/gen/types.ts";
+import { countTaskStates } from "#proto/model/state-counts.ts";
 import { createClient } from "#proto/rpc/client.ts";
-import { countTaskStates } from "#specs/state-counts.ts";
 
 type ValueOf<M> = M extends ReadonlyMap<string, infer V> ? V : never;
 

@@ -1,6 +1,5 @@
 // Computes the desired state of the host networking from the node view. Pure.
 
-import { specName } from "#base/object-names.ts";
 import { parentFor } from "#net/model/driver-options.ts";
 import { type Driver, driverProperties } from "#net/model/drivers.ts";
 import type {
@@ -22,7 +21,8 @@ import type { LanPlan } from "#node-agent/networking/lan-attachment.ts";
 import type { View } from "#node-agent/session/view.ts";
 import type { Endpoint, PublishedService, ServiceEndpoint } from "#proto/gen/dispatcher.ts";
 import { type Network, type PortConfig, PortProtocol, type Task, TaskState } from "#proto/gen/types.ts";
-import { listedAddress } from "#specs/listed-addresses.ts";
+import { listedAddress } from "#proto/model/listed-addresses.ts";
+import { specName } from "#proto/model/object-names.ts";
 import { sameHostIp } from "#specs/ports.ts";
 
 /** The networking part of the node view. */

@@ -3,7 +3,6 @@
 import type { Clock } from "#base/clock.ts";
 import { TswarmError } from "#base/errors.ts";
 import type { Logger } from "#base/log.ts";
-import { specName } from "#base/object-names.ts";
 import type { Random } from "#base/random.ts";
 import { macBytes } from "#net/codec/address.ts";
 import { dhcpClient } from "#net/dhcp/client.ts";
@@ -18,6 +17,7 @@ import { readAddresses, watchIpv6 } from "#node-agent/networking/ipv6-watch.ts";
 import type { LeaseRecord } from "#node-agent/networking/lease-files.ts";
 import { type LeaseKeeper, type LeaseProtocol, startLeaseKeeper } from "#node-agent/networking/lease-keeper.ts";
 import type { Network, NetworkAttachment, Task } from "#proto/gen/types.ts";
+import { specName } from "#proto/model/object-names.ts";
 
 const MOST_LOST = 8;
 /** The hardware type of Ethernet, which comes before a MAC in client identifiers (RFC 2132 section 9.14). */

@@ -7,7 +7,6 @@ import { TswarmError } from "#base/errors.ts";
 import type { HistogramCounts } from "#base/histogram.ts";
 import type { Logger } from "#base/log.ts";
 import { realClock, systemRandom } from "#base/node/system.ts";
-import { specName } from "#base/object-names.ts";
 import type { Supervisor } from "#base/supervisor.ts";
 import { Forwarder } from "#net/dns/forwarder.ts";
 import { hostResolvers } from "#net/dns/host-resolvers.ts";
@@ -38,6 +37,7 @@ import type { ContainerSpec } from "#node-agent/runtime/runtime.ts";
 import { emptyView, type View } from "#node-agent/session/view.ts";
 import type { LanAddress } from "#proto/gen/dispatcher.ts";
 import type { EncryptionKey, Network, Task, TaskStatus } from "#proto/gen/types.ts";
+import { specName } from "#proto/model/object-names.ts";
 
 const UPSTREAM_TIMEOUT_MS = 2_000;
 

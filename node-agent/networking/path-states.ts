@@ -1,8 +1,9 @@
 // Which containers of other nodes answer pings from the containers of this node, and what the failures have in common.
 // Pure: path-probes.ts sends the pings.
-import { objectName } from "#base/object-names.ts";
+
 import type { View } from "#node-agent/session/view.ts";
 import type { Task } from "#proto/gen/types.ts";
+import { objectName } from "#proto/model/object-names.ts";
 import { fullKey, serviceKey } from "#proto/node-view/keys.ts";
 
 /** A running container of another node, on a network that a container of this node is on too. */

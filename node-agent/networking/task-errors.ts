@@ -1,11 +1,12 @@
 // Finds the errors of an apply that affect a task: those in its namespace and in the namespaces of its overlays, and on
 // the host those of its links and of everything that all tasks share. Pure.
-import { specName } from "#base/object-names.ts";
+
 import type { ApplyError } from "#net/exec/reconciler.ts";
 import { bridgeOptions, overlayOptions } from "#net/model/driver-options.ts";
 import { ESP_LINK } from "#net/model/encryption.ts";
 import { bridgeName, containerNs, egressName, hostEndName, overlayNs, shimName } from "#net/model/ifname.ts";
 import type { Network, Task } from "#proto/gen/types.ts";
+import { specName } from "#proto/model/object-names.ts";
 
 export const errorsForTask = (
   task: Task,

@@ -1,7 +1,6 @@
 // Computes the DNS zones of the containers from the node view. The names of a network are shared by all its containers.
 // An update compares all services, but converts only those that have changed.
 
-import { specName } from "#base/object-names.ts";
 import { nameKey } from "#base/same-name.ts";
 import { NetworkNames } from "#net/dns/network-names.ts";
 import type { Zone, ZoneNetwork } from "#net/dns/zone.ts";
@@ -10,7 +9,8 @@ import { driverProperties } from "#net/model/drivers.ts";
 import type { View } from "#node-agent/session/view.ts";
 import type { ServiceEndpoint } from "#proto/gen/dispatcher.ts";
 import { type Network, type NetworkAttachment, PortProtocol, type Task } from "#proto/gen/types.ts";
-import { shortContainerId } from "#specs/container-id.ts";
+import { shortContainerId } from "#proto/model/container-id.ts";
+import { specName } from "#proto/model/object-names.ts";
 
 export type ZoneView = Pick<View, "networks" | "services" | "tasks">;
 

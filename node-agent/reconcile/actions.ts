@@ -19,7 +19,7 @@ import type { ManagerContact } from "#node-agent/session/manager-contact.ts";
 import type { Action } from "#node-agent/task/step.ts";
 import type { Volumes } from "#node-agent/volumes/volumes.ts";
 import type { Task } from "#proto/gen/types.ts";
-import { volumesRemovedWith } from "#specs/container-volumes.ts";
+import { volumesRemovedWith } from "#proto/model/container-volumes.ts";
 
 const DEFAULT_GRACE_MS = 10_000;
 /** How long a container waits for the client that has started it and wants all of its output. */

@@ -12,8 +12,8 @@ import type { View } from "#node-agent/session/view.ts";
 import { isAhead, isRepeatable, newerTask } from "#node-agent/task/saved-tasks.ts";
 import { isEnded } from "#node-agent/task/step.ts";
 import { type Task, TaskState, TaskStatus } from "#proto/gen/types.ts";
-import { isOnlyCreated } from "#specs/standalone-container.ts";
-import { isWithdrawn } from "#specs/withdrawn-task.ts";
+import { isOnlyCreated } from "#proto/model/container.ts";
+import { isWithdrawn } from "#proto/model/withdrawn-task.ts";
 
 const { TASK_ASSIGNED, TASK_READY, TASK_RUNNING, TASK_STARTING } = TaskState;
 

@@ -6,11 +6,11 @@ import type { TaskPaths } from "#node-agent/reconcile/task-files.ts";
 import { SHARED_MEMORY } from "#node-agent/runtime/oci/bundle.ts";
 import type { ContainerSpec } from "#node-agent/runtime/runtime.ts";
 import type { ContainerSpec as ContainerConfig, Task } from "#proto/gen/types.ts";
+import { forbidsNewPrivileges } from "#proto/model/container.ts";
+import { namespaceOwner } from "#proto/model/shared-namespaces.ts";
 import { resourceVariables } from "#specs/generic-resources.ts";
 import { logLimits } from "#specs/logging.ts";
 import { parseSeccompProfile, seccompSetting } from "#specs/seccomp-profile.ts";
-import { namespaceOwner } from "#specs/shared-namespaces.ts";
-import { forbidsNewPrivileges } from "#specs/standalone-container.ts";
 import { protectedPaths } from "#specs/system-paths.ts";
 
 /** The variables of the image and the container, as NAME=value. */

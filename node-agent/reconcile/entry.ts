@@ -9,7 +9,7 @@ import { isEnded, type Observed, type Shutdown } from "#node-agent/task/step.ts"
 import type { Counters } from "#node-agent/usage/counters.ts";
 import type { HealthLog } from "#proto/gen/node.ts";
 import { HealthState, type Task, TaskState, TaskStatus } from "#proto/gen/types.ts";
-import { isOnlyCreated } from "#specs/standalone-container.ts";
+import { isOnlyCreated } from "#proto/model/container.ts";
 
 /** The status message of a task that waits for its clients to disconnect before it stops. */
 export const DRAINING = "draining";

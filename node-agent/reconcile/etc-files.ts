@@ -10,8 +10,8 @@ import type { TaskPaths } from "#node-agent/reconcile/task-files.ts";
 import { readContainerFile, writeContainerFile } from "#node-agent/runtime/container-file.ts";
 import type { ContainerSpec } from "#node-agent/runtime/runtime.ts";
 import type { Task } from "#proto/gen/types.ts";
+import { defaultHostname } from "#proto/model/container-id.ts";
 import { DOMAIN_SYSCTL } from "#specs/container.ts";
-import { defaultHostname } from "#specs/container-id.ts";
 import { checkEtcFields, hostsLine } from "#specs/etc-fields.ts";
 
 const HOSTS = "/etc/hosts";

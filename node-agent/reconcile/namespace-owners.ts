@@ -4,7 +4,7 @@ import { fieldError } from "#base/errors.ts";
 import { containerNamed, type Entry, isWanted } from "#node-agent/reconcile/entry.ts";
 import { isEnded } from "#node-agent/task/step.ts";
 import { TaskState } from "#proto/gen/types.ts";
-import { namespaceOwners } from "#specs/shared-namespaces.ts";
+import { namespaceOwners } from "#proto/model/shared-namespaces.ts";
 
 export type NamespaceOwners = {
   /** Returns a running container by its id or name. Throws `conflict` if there is none. */

@@ -33,8 +33,8 @@ import { readCounters } from "#node-agent/usage/container.ts";
 import type { Counters } from "#node-agent/usage/counters.ts";
 import type { Volumes } from "#node-agent/volumes/volumes.ts";
 import type { Task } from "#proto/gen/types.ts";
-import { isAutoRemoved, isOnlyCreated } from "#specs/standalone-container.ts";
-import { mountedImages, type UsedImage } from "#specs/used-images.ts";
+import { isAutoRemoved, isOnlyCreated } from "#proto/model/container.ts";
+import { mountedImages, type UsedImage } from "#proto/model/used-images.ts";
 
 export type Rootfs = {
   readonly create: typeof createRootfs;

@@ -1,7 +1,7 @@
 // Keeps two tasks of a service from writing to one volume unnoticed.
 import { type Entry, isWanted } from "#node-agent/reconcile/entry.ts";
 import type { Runtime } from "#node-agent/runtime/runtime.ts";
-import { writtenVolumes } from "#specs/replica-volumes.ts";
+import { writtenVolumes } from "#proto/model/replica-volumes.ts";
 
 /**
  * To be called before a task starts. Waits for a former task of its slot that is being stopped, such as one of a removed service

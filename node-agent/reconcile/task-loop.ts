@@ -18,8 +18,8 @@ import { isResumable, mayRestartLocally, mayStartFromSavedView } from "#node-age
 import { isRestarted } from "#node-agent/task/restart.ts";
 import { type Action, isEnded, type Observed, type Step, step } from "#node-agent/task/step.ts";
 import { HealthState, TaskState } from "#proto/gen/types.ts";
-import { isOnlyCreated } from "#specs/standalone-container.ts";
-import { isWithdrawn } from "#specs/withdrawn-task.ts";
+import { isOnlyCreated } from "#proto/model/container.ts";
+import { isWithdrawn } from "#proto/model/withdrawn-task.ts";
 
 /** The delay before a failed step is retried. It doubles with each failure, from the first to the second value. */
 const RETRY_MIN_MS = 1_000;

@@ -1,7 +1,7 @@
 // Decides which tasks of services the agent restarts itself while no manager answers. The managers may be alive behind a
 // partition, and may have replaced the task. So only tasks are restarted of which two can run for a while.
 import { type Mount, type RestartAttempts, RestartCondition, type Task } from "#proto/gen/types.ts";
-import { countedAttempts, mayRestart, withAnotherAttempt } from "#specs/restart-attempts.ts";
+import { countedAttempts, mayRestart, withAnotherAttempt } from "#proto/model/restart-attempts.ts";
 
 /** Keeps a container that ends immediately from using a whole CPU. */
 const MIN_DELAY_MS = 100;

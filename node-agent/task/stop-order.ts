@@ -1,6 +1,6 @@
 // The order in which a node that shuts down stops its containers: each one before those that it depends on.
 import type { Task } from "#proto/gen/types.ts";
-import { namespaceOwners } from "#specs/shared-namespaces.ts";
+import { namespaceOwners } from "#proto/model/shared-namespaces.ts";
 
 const COMPOSE = "com.docker.compose";
 

@@ -9,9 +9,9 @@ import type { Volumes } from "#node-agent/volumes/volumes.ts";
 import { type DiskPruning, type DiskRequest, DiskResponse, type DiskShare } from "#proto/gen/control.ts";
 import type { Image, ListContainersResponse } from "#proto/gen/node.ts";
 import { TaskState } from "#proto/gen/types.ts";
+import { imageBytes } from "#proto/model/image-sizes.ts";
+import { usedImages } from "#proto/model/used-images.ts";
 import { filterImages } from "#specs/image-filters.ts";
-import { imageBytes } from "#specs/image-sizes.ts";
-import { usedImages } from "#specs/used-images.ts";
 
 export type DiskOptions = {
   readonly images: Pick<ImageStore, "list" | "remove">;

@@ -1,6 +1,6 @@
 import { expect } from "chai";
 import { createHistory, type Measured } from "#node-agent/usage/history.ts";
-import { MAX_SAMPLES } from "#specs/usage-history.ts";
+import { MAX_SAMPLES } from "#proto/model/usage-history.ts";
 
 /** A task that has used half a CPU and 100 bytes per second since second 0. */
 const task = (taskId: string, second: number): Measured => ({

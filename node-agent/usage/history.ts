@@ -1,7 +1,7 @@
 // The usage of the last minutes, of the node and of each service on it. Pure.
 import { type Counters, usageSince } from "#node-agent/usage/counters.ts";
 import type { UsageHistory, UsageSample } from "#proto/gen/control.ts";
-import { MAX_SAMPLES } from "#specs/usage-history.ts";
+import { MAX_SAMPLES } from "#proto/model/usage-history.ts";
 
 /** The counters of a task, or of the host. That has "" as both ids. */
 export type Measured = { readonly taskId: string; readonly serviceId: string; readonly counters: Counters };

@@ -13,7 +13,7 @@ import { type DiskSpace, usedPercent } from "#node-agent/usage/disk-space.ts";
 import { createRegistryCopies } from "#node-agent/usage/registry-copies.ts";
 import type { ServiceImages } from "#proto/gen/dispatcher.ts";
 import type { Task } from "#proto/gen/types.ts";
-import { refersTo, usedImages } from "#specs/used-images.ts";
+import { refersTo, usedImages } from "#proto/model/used-images.ts";
 
 const PERIOD_MS = 5_000;
 /** The time that a filesystem gets to show the space that was freed. */

@@ -16,7 +16,7 @@ import { readHost } from "#node-agent/usage/host.ts";
 import { writtenBytes } from "#node-agent/usage/written-bytes.ts";
 import { StatsResponse } from "#proto/gen/control.ts";
 import type { AgentFrame, AgentStatsRequest } from "#proto/gen/dispatcher.ts";
-import { SAMPLE_INTERVAL_MS } from "#specs/usage-history.ts";
+import { SAMPLE_INTERVAL_MS } from "#proto/model/usage-history.ts";
 
 const INTERVAL_MS = 1_000;
 /** The agent measures less often if this much data waits for the manager. */

@@ -5,7 +5,6 @@ import { dirname, join } from "node:path";
 import { isDeepStrictEqual } from "node:util";
 import { fieldError } from "#base/errors.ts";
 import type { Logger } from "#base/log.ts";
-import { STACK_LABEL } from "#base/object-names.ts";
 import {
   checkBindSource,
   checkFilesystem,
@@ -33,8 +32,9 @@ import {
   writeSpec,
 } from "#node-agent/volumes/volume-folder.ts";
 import type { Mount, Task } from "#proto/gen/types.ts";
+import { STACK_LABEL } from "#proto/model/object-names.ts";
+import { writtenVolumes } from "#proto/model/replica-volumes.ts";
 import { withDefaultPropagation } from "#specs/bind-mounts.ts";
-import { writtenVolumes } from "#specs/replica-volumes.ts";
 import { ownSocketFor } from "./api-sockets.ts";
 
 export type PreparedMounts = {

@@ -11,6 +11,7 @@ import {
   type PortConfig,
   type Ulimit,
 } from "#proto/gen/types.ts";
+import { isSamePlatform, parsePlatform, renderPlatform } from "#proto/model/platforms.ts";
 import { plainConstraint } from "#specs/constraint.ts";
 import { plainCapability } from "#specs/container.ts";
 import { deviceProblem, parseDevice, renderDevice } from "#specs/devices.ts";
@@ -22,7 +23,6 @@ import { changePorts, matchesPort, parsePublish, renderPublish } from "#specs/fl
 import { parseReservation, renderGenericResource } from "#specs/generic-resources.ts";
 import { parseGpus, renderGpu } from "#specs/gpus.ts";
 import { parseHook, renderHook } from "#specs/hooks.ts";
-import { isSamePlatform, parsePlatform, renderPlatform } from "#specs/platforms.ts";
 import { formatSize, splitPair } from "#specs/quantities.ts";
 import { hostEntry } from "#specs/resolver.ts";
 import { attachments } from "#specs/stack/attachments.ts";

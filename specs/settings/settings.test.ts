@@ -1,8 +1,8 @@
 import { expect } from "chai";
 import fc from "fast-check";
-import { STACK_LABEL } from "#base/object-names.ts";
 import { repetitions } from "#base/testing/repetitions.ts";
 import { ServiceSpec } from "#proto/gen/types.ts";
+import { STACK_LABEL } from "#proto/model/object-names.ts";
 import { splitFields } from "#specs/flags/csv.ts";
 import { changedServiceSpec, newServiceSpec } from "#specs/flags/service.ts";
 import { splitPair } from "#specs/quantities.ts";

@@ -1,7 +1,8 @@
 // Files for Compose often have `driver: bridge`. The services on such a network reach each other only on one node.
-import { specName } from "#base/object-names.ts";
+
 import { driverProperties } from "#net/model/drivers.ts";
 import type { NetworkSpec, ServiceSpec } from "#proto/gen/types.ts";
+import { specName } from "#proto/model/object-names.ts";
 import { fitsOneNode, keepsTogether, SAME_NODE_LABEL } from "#specs/same-node.ts";
 
 const isOn = ({ task }: ServiceSpec, network: NetworkSpec): boolean =>

@@ -1,10 +1,10 @@
 // Reads an entry of `networks:`, which describes a network of the stack or names an existing one.
 
-import { STACK_LABEL } from "#base/object-names.ts";
 import { SHORT_OPTIONS } from "#net/model/driver-options.ts";
 import { driverProperties } from "#net/model/drivers.ts";
 import { ENCRYPTED } from "#net/model/option-values.ts";
 import { NetworkSpec } from "#proto/gen/types.ts";
+import { STACK_LABEL } from "#proto/model/object-names.ts";
 import { closestName } from "#specs/stack/closest.ts";
 import { externalName } from "#specs/stack/external.ts";
 import { IPAM, IPAM_CONFIG, NETWORK } from "#specs/stack/keys.ts";

@@ -1,7 +1,8 @@
 // Converts an entry of `services:` to a service spec. Keys have the same meaning as in the compose loader of
 // docker/cli.
-import { STACK_LABEL } from "#base/object-names.ts";
+
 import { EndpointMode, PullPolicy, RestartCondition, ServiceSpec, type TaskSpec } from "#proto/gen/types.ts";
+import { STACK_LABEL } from "#proto/model/object-names.ts";
 import { DOMAIN_SYSCTL } from "#specs/container.ts";
 import { isLogDriver } from "#specs/logging.ts";
 import { presetReplicas, restartPolicy } from "#specs/policies.ts";

@@ -1,6 +1,7 @@
 // Reads an entry of `volumes:` of the file, which names a volume of the stack or an existing one.
-import { STACK_LABEL } from "#base/object-names.ts";
+
 import type { Mount } from "#proto/gen/types.ts";
+import { STACK_LABEL } from "#proto/model/object-names.ts";
 import { externalName } from "#specs/stack/external.ts";
 import { VOLUME } from "#specs/stack/keys.ts";
 import { fields, pairs, text, type Value } from "#specs/stack/reader.ts";

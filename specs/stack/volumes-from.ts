@@ -1,7 +1,7 @@
 // Reads `volumes_from` of a service. Its containers get the volumes and bind mounts of another service in the file, as if
 // both had them in `volumes`.
 import type { Mount } from "#proto/gen/types.ts";
-import { sharedMounts, splitVolumesFrom } from "#specs/container-volumes.ts";
+import { sharedMounts, splitVolumesFrom } from "#proto/model/container-volumes.ts";
 import type { Placed } from "#specs/settings/setting.ts";
 import { withValue } from "#specs/settings/spec-path.ts";
 import { addIssue, text, textOrItems, type Value, valueAt } from "#specs/stack/reader.ts";

@@ -2,9 +2,9 @@
 // --format is run against a cluster whose answers have all fields.
 import type { Registry } from "@bufbuild/protobuf";
 import type { Command } from "commander";
-import { STACK_LABEL } from "#base/object-names.ts";
 import { ListServicesResponse } from "#proto/gen/control.ts";
 import { QuorumStatusResponse } from "#proto/gen/quorum.ts";
+import { STACK_LABEL } from "#proto/model/object-names.ts";
 import type { Control, NodeLocal, Quorum } from "#tsctl/cli.ts";
 import { FakeCluster, type FakeOptions, tsctl } from "#tsctl/testing/fake-cluster.ts";
 import { fullClient, TEXT } from "./full-messages.ts";

@@ -1,17 +1,18 @@
 // Checks, after all faults have ended, whether the cluster has reached its desired state. Each difference is one line
 // of text.
-import { objectName, specName } from "#base/object-names.ts";
+
 import { allocate } from "#control-plane/allocator/allocate.ts";
 import { nodeView } from "#control-plane/node-view/testing/node-view.ts";
 import { orchestrate } from "#control-plane/orchestrator/orchestrate.ts";
 import { schedule } from "#control-plane/scheduler/schedule.ts";
 import { createState } from "#control-plane/state/state.ts";
-import { hasEnded, isRunning } from "#control-plane/state/task-life.ts";
 import { hashState } from "#control-plane/state/testing/hash.ts";
 import type { State } from "#control-plane/state/types.ts";
 import { Assignment } from "#proto/gen/dispatcher.ts";
 import { NodeRole, NodeState, RestartCondition, type Service, type Task, UpdateState } from "#proto/gen/types.ts";
-import { isOnlyCreated } from "#specs/standalone-container.ts";
+import { isOnlyCreated } from "#proto/model/container.ts";
+import { objectName, specName } from "#proto/model/object-names.ts";
+import { hasEnded, isRunning } from "#proto/model/task.ts";
 import type { SimHost } from "#test-cluster/control-sim/host.ts";
 import type { SimManager } from "#test-cluster/control-sim/manager.ts";
 import { EPOCH } from "#test-cluster/control-sim/world.ts";

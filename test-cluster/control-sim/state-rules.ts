@@ -1,8 +1,9 @@
 // Checks properties of the state after each command, from the events of the reference state.
-import { hasEnded, isLeaving, isLive, isLost, isRunning, observed } from "#control-plane/state/task-life.ts";
+
 import type { State, StateEvent } from "#control-plane/state/types.ts";
 import { type Node, RestartCondition, type Service, type Task, TaskState, UpdateOrder } from "#proto/gen/types.ts";
-import { isOnlyCreated } from "#specs/standalone-container.ts";
+import { isOnlyCreated } from "#proto/model/container.ts";
+import { hasEnded, isLeaving, isLive, isLost, isRunning, observed } from "#proto/model/task.ts";
 import { ClaimChecks } from "#test-cluster/control-sim/claims.ts";
 import type { Commit } from "#test-cluster/control-sim/reference.ts";
 

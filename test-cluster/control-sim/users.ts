@@ -2,7 +2,6 @@
 // Acknowledged changes must be in the state, refused ones must never appear in it.
 
 import { TswarmError } from "#base/errors.ts";
-import { specName } from "#base/object-names.ts";
 import type { Random } from "#base/random.ts";
 import { ControlDefinition } from "#proto/gen/control.ts";
 import {
@@ -19,6 +18,7 @@ import {
   TaskSpec,
   UpdateOrder,
 } from "#proto/gen/types.ts";
+import { specName } from "#proto/model/object-names.ts";
 import { createClient, type RpcClient } from "#proto/rpc/client.ts";
 import type { SimNet } from "#test-cluster/control-sim/grpc.ts";
 import { IMAGE } from "#test-cluster/control-sim/host.ts";

@@ -1,7 +1,7 @@
 import { humanDuration } from "#base/human-duration.ts";
-import { nodeName } from "#base/object-names.ts";
 import type { CaNode, CaRotationView, GetCaResponse, RootCertificate, WatchEvent } from "#proto/gen/control.ts";
 import { type Node, NodeState } from "#proto/gen/types.ts";
+import { nodeName } from "#proto/model/object-names.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
 import { follow } from "#tsctl/connection/watch.ts";
 import { escapeLine } from "#tsctl/output/control-characters.ts";

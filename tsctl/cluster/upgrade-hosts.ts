@@ -1,8 +1,8 @@
 // The hosts of `tsctl cluster upgrade`: connects to them, and checks that each is the expected node.
 import { type Issue, TswarmError } from "#base/errors.ts";
-import { nodeName } from "#base/object-names.ts";
 import type { InfoResponse } from "#proto/gen/node.ts";
 import type { Node } from "#proto/gen/types.ts";
+import { nodeName } from "#proto/model/object-names.ts";
 import type { Cli, NodeLocal } from "#tsctl/cli.ts";
 import { asIssue, limited } from "#tsctl/cluster/upgrade-health.ts";
 import { type SshChoices, sshHostOf } from "#tsctl/cluster/upgrade-plan.ts";

@@ -3,10 +3,10 @@
 // interrupted one. No I/O.
 import { isIP, isIPv6 } from "node:net";
 import { fieldError, type Issue } from "#base/errors.ts";
-import { nodeName, objectName } from "#base/object-names.ts";
 import { compareVersions } from "#base/version.ts";
 import type { QuorumManager, QuorumStatusResponse } from "#proto/gen/quorum.ts";
 import { type Node, NodeRole, NodeState, type Task, TaskState } from "#proto/gen/types.ts";
+import { nodeName, objectName } from "#proto/model/object-names.ts";
 import { SSH_LABEL } from "#tsctl/host/ssh-host.ts";
 
 export type ClusterState = { readonly nodes: readonly Node[]; readonly quorum: QuorumStatusResponse };

@@ -1,8 +1,8 @@
 // Upgrades the hosts of a cluster over SSH, one after the other. upgrade-plan.ts makes the decisions.
 import { join } from "node:path";
 import { fieldError, type Issue, TswarmError, throwIfInvalid } from "#base/errors.ts";
-import { nodeName } from "#base/object-names.ts";
 import type { Node } from "#proto/gen/types.ts";
+import { nodeName } from "#proto/model/object-names.ts";
 import { flagReader } from "#specs/flags/amounts.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
 import { saveBackup, tryBackup } from "#tsctl/cluster/backup.ts";

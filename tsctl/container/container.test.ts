@@ -11,7 +11,7 @@ import {
   StatsResponse,
 } from "#proto/gen/control.ts";
 import { HealthState, NetworkAttachmentConfig, NodeImage, PortMode, Task, TaskState } from "#proto/gen/types.ts";
-import { AUTO_REMOVE_LABEL } from "#specs/standalone-container.ts";
+import { AUTO_REMOVE_LABEL } from "#proto/model/container.ts";
 import type { Control } from "#tsctl/cli.ts";
 import { FakeCluster, type FakeOptions, NOW, tsctl } from "#tsctl/testing/fake-cluster.ts";
 

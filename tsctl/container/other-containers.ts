@@ -4,10 +4,10 @@
 import { fieldError } from "#base/errors.ts";
 import type { RunContainerRequest } from "#proto/gen/control.ts";
 import type { Task } from "#proto/gen/types.ts";
-import { mountsFrom, parseVolumesFrom } from "#specs/container-volumes.ts";
+import { mountsFrom, parseVolumesFrom } from "#proto/model/container-volumes.ts";
+import { namespaceOwners } from "#proto/model/shared-namespaces.ts";
 import type { RunFlags } from "#specs/flags/container.ts";
 import { checkLinkedRuns, parseLinks } from "#specs/links.ts";
-import { namespaceOwners } from "#specs/shared-namespaces.ts";
 import type { Cli } from "#tsctl/cli.ts";
 
 /** A container, and the flag or field that names it. */

@@ -3,13 +3,13 @@
 import { throwIfInvalid } from "#base/errors.ts";
 import { humanDuration } from "#base/human-duration.ts";
 import { naturalOrder } from "#base/natural-order.ts";
-import { specName } from "#base/object-names.ts";
 import type { NodeView } from "#proto/gen/control.ts";
 import { type Task, TaskState } from "#proto/gen/types.ts";
-import { commandText } from "#specs/command-text.ts";
+import { commandText } from "#proto/model/command-text.ts";
+import { containerState, isOnlyCreated } from "#proto/model/container.ts";
+import { specName } from "#proto/model/object-names.ts";
+import { statusTime } from "#proto/model/status-time.ts";
 import { flagReader } from "#specs/flags/amounts.ts";
-import { containerState, isOnlyCreated } from "#specs/standalone-container.ts";
-import { statusTime } from "#specs/status-time.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { type FileSizes, fileSizesText, readFileSizes } from "#tsctl/container/file-sizes.ts";
 import { downSince, nodeNameOf } from "#tsctl/node/ls.ts";

@@ -1,5 +1,5 @@
 import { TswarmError } from "#base/errors.ts";
-import { anonymousVolumes, keepersOf } from "#specs/container-volumes.ts";
+import { anonymousVolumes, keepersOf } from "#proto/model/container-volumes.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
 import { waitUntilRemoved } from "#tsctl/connection/wait-until-removed.ts";
 import { refusedOptions } from "#tsctl/flags/refused-options.ts";

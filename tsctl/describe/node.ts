@@ -1,6 +1,6 @@
 import type { NodeView } from "#proto/gen/control.ts";
 import { NodeAvailability, NodeRole, NodeState } from "#proto/gen/types.ts";
-import { diskWarningText } from "#specs/disk-warning.ts";
+import { diskWarningText } from "#proto/model/disk-warning.ts";
 import type { Condition, Description } from "#tsctl/describe/description.ts";
 import { type Examined, networking } from "#tsctl/describe/networking.ts";
 import { freeResources, nodeNameOf } from "#tsctl/node/ls.ts";

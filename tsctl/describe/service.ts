@@ -1,9 +1,9 @@
-import { specName } from "#base/object-names.ts";
 import { isSameName } from "#base/same-name.ts";
 import type { ServiceView } from "#proto/gen/control.ts";
 import { HealthState, type Task, TaskState, UpdateState } from "#proto/gen/types.ts";
+import { specName } from "#proto/model/object-names.ts";
+import { statusTime } from "#proto/model/status-time.ts";
 import { isJob } from "#specs/policies.ts";
-import { statusTime } from "#specs/status-time.ts";
 import type { Cause, Condition, Description } from "#tsctl/describe/description.ts";
 import { stable } from "#tsctl/describe/stable.ts";
 import { modeText } from "#tsctl/service/ls.ts";

@@ -1,6 +1,6 @@
 import type { NodeView } from "#proto/gen/control.ts";
 import { HealthState, NodeState, type Task, TaskState, type TaskStatus } from "#proto/gen/types.ts";
-import { statusTime } from "#specs/status-time.ts";
+import { statusTime } from "#proto/model/status-time.ts";
 import type { Condition, Description } from "#tsctl/describe/description.ts";
 import { stable } from "#tsctl/describe/stable.ts";
 import { nodeNameOf } from "#tsctl/node/ls.ts";

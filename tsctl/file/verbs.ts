@@ -1,8 +1,8 @@
 // The commands `tsctl secret …` and `tsctl config …`. Both kinds are files that the managers give to containers.
 
 import { naturalOrder } from "#base/natural-order.ts";
-import { specName } from "#base/object-names.ts";
 import { type SharedFile, SharedFileSpec } from "#proto/gen/types.ts";
+import { specName } from "#proto/model/object-names.ts";
 import { labelPairs } from "#specs/flags/pairs.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { readFileOf } from "#tsctl/flags/read-file.ts";

@@ -1,8 +1,9 @@
 // What the managers know about the tasks and networks of a cluster, with the questions that the commands of `tsctl net`
 // ask about it.
-import { objectName, STACK_LABEL, specName } from "#base/object-names.ts";
+
 import { driverProperties } from "#net/model/drivers.ts";
 import { type Network, type Node, type Service, type Task, TaskState } from "#proto/gen/types.ts";
+import { objectName, STACK_LABEL, specName } from "#proto/model/object-names.ts";
 import type { Control } from "#tsctl/cli.ts";
 
 export type ClusterView = {

@@ -2,7 +2,7 @@
 import { naturalOrder } from "#base/natural-order.ts";
 import { type Flow, FlowsRequest } from "#proto/gen/control.ts";
 import { PortProtocol } from "#proto/gen/types.ts";
-import { createFlowSums, failedAttempts } from "#specs/flow-sums.ts";
+import { createFlowSums, failedAttempts } from "#proto/model/flow-sums.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
 import { acrossLeaders } from "#tsctl/connection/watch.ts";
 import { escapeLine, writeLine } from "#tsctl/output/control-characters.ts";

@@ -1,7 +1,8 @@
 // Completes the diagnosis of lost packets with what the doctor finds in the firewalls of the nodes on the path.
-import { nodeName } from "#base/object-names.ts";
+
 import type { Finding } from "#proto/gen/control.ts";
 import type { Node } from "#proto/gen/types.ts";
+import { nodeName } from "#proto/model/object-names.ts";
 import type { Control } from "#tsctl/cli.ts";
 import type { Diagnosis } from "#tsctl/net/diagnose.ts";
 import { backendsOf, nodeOf, type Path, publishedFor } from "#tsctl/net/path.ts";

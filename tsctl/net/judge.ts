@@ -1,6 +1,7 @@
 // Compares the results of probes with the tests of a file. Pure.
-import { objectName } from "#base/object-names.ts";
+
 import { type Probe, ProbeKind, type ProbeResult } from "#proto/gen/control.ts";
+import { objectName } from "#proto/model/object-names.ts";
 import type { Expected, NetworkTest } from "#specs/stack/network-tests.ts";
 import { addressesOf, isAnswered, milliseconds, named, outcomeText } from "#tsctl/net/checks/check.ts";
 import { addressOn, type ClusterView, commonNetworks, isRunning, networksOfTask } from "#tsctl/net/cluster-view.ts";

@@ -2,11 +2,11 @@
 
 import { TswarmError } from "#base/errors.ts";
 import { naturalOrder } from "#base/natural-order.ts";
-import { objectName, specName } from "#base/object-names.ts";
 import { connectsContainers, protectsContainers } from "#net/model/driver-options.ts";
 import { driverProperties } from "#net/model/drivers.ts";
 import { type Probe, ProbeKind, type ProbeResult } from "#proto/gen/control.ts";
 import type { Network, Service, Task } from "#proto/gen/types.ts";
+import { objectName, specName } from "#proto/model/object-names.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
 import { isAnswered, outcomeText } from "#tsctl/net/checks/check.ts";
 import {

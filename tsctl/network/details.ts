@@ -1,8 +1,9 @@
 // The details that `network inspect --verbose` adds, and the warnings that every `network inspect` shows.
-import { specName } from "#base/object-names.ts";
+
 import { conflictText, routeConflicts } from "#control-plane/reports/route-conflicts.ts";
 import type { NetworkView, NodeView } from "#proto/gen/control.ts";
 import { type Network, type Node, type Task, TaskState } from "#proto/gen/types.ts";
+import { specName } from "#proto/model/object-names.ts";
 import { encryptionObstacle, isEncrypted } from "#specs/encrypted-network.ts";
 import { enumName } from "#tsctl/output/plain.ts";
 

@@ -1,7 +1,7 @@
-import { specName } from "#base/object-names.ts";
 import type { NetworkView, NodeView } from "#proto/gen/control.ts";
 import type { Network, Node, Task } from "#proto/gen/types.ts";
-import { listedAddress } from "#specs/listed-addresses.ts";
+import { listedAddress } from "#proto/model/listed-addresses.ts";
+import { specName } from "#proto/model/object-names.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { networkDetails, networkWarnings } from "#tsctl/network/details.ts";
 import { encryptionDetails } from "#tsctl/network/encryption.ts";

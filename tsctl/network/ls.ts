@@ -1,6 +1,6 @@
 import { naturalOrder } from "#base/natural-order.ts";
-import { specName } from "#base/object-names.ts";
-import { scopeOf } from "#specs/network-scope.ts";
+import { scopeOf } from "#proto/model/network-scope.ts";
+import { specName } from "#proto/model/object-names.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { type ListOptions, listOptions, printList, shortId, toFilters } from "#tsctl/output/list.ts";
 

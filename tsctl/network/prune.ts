@@ -1,5 +1,5 @@
-import { objectName } from "#base/object-names.ts";
 import type { Filter } from "#proto/gen/control.ts";
+import { objectName } from "#proto/model/object-names.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
 import { confirm } from "#tsctl/output/confirm.ts";
 import { filterOption } from "#tsctl/output/list.ts";

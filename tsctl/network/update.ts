@@ -1,8 +1,8 @@
 // Changes a network that is in use. The update names the version that was read, and is repeated after a conflict.
 
 import { fieldError, type Issue, throwIfInvalid } from "#base/errors.ts";
-import { specName } from "#base/object-names.ts";
 import { NetworkSpec } from "#proto/gen/types.ts";
+import { specName } from "#proto/model/object-names.ts";
 import { readPairs } from "#specs/flags/pairs.ts";
 import type { Missing } from "#specs/settings/setting.ts";
 import type { Verb } from "#tsctl/cli.ts";

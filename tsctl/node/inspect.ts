@@ -1,7 +1,7 @@
 import { humanDuration } from "#base/human-duration.ts";
 import type { NodeView } from "#proto/gen/control.ts";
 import { NodeAvailability, NodeRole, NodeState } from "#proto/gen/types.ts";
-import { diskWarningText } from "#specs/disk-warning.ts";
+import { diskWarningText } from "#proto/model/disk-warning.ts";
 import { renderGenericResource, unitsOf } from "#specs/generic-resources.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { freeResources, nodeNameOf, resourcesText } from "#tsctl/node/ls.ts";

@@ -1,7 +1,7 @@
 import { naturalOrder } from "#base/natural-order.ts";
-import { nodeName } from "#base/object-names.ts";
 import type { NodeView } from "#proto/gen/control.ts";
 import { NodeAvailability, NodeRole, NodeState } from "#proto/gen/types.ts";
+import { nodeName } from "#proto/model/object-names.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { escapeLine } from "#tsctl/output/control-characters.ts";
 import { capitalize, humanMemory } from "#tsctl/output/human.ts";

@@ -1,7 +1,7 @@
 import { Option } from "commander";
 import { fieldError, throwIfInvalid } from "#base/errors.ts";
-import { specName } from "#base/object-names.ts";
 import { NodeAvailability, NodeRole, type NodeSpec } from "#proto/gen/types.ts";
+import { specName } from "#proto/model/object-names.ts";
 import { flagReader } from "#specs/flags/amounts.ts";
 import { labelPairs } from "#specs/flags/pairs.ts";
 import type { Missing } from "#specs/settings/setting.ts";

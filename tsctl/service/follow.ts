@@ -2,9 +2,9 @@
 // services that are restarted without end (crash-loops.ts).
 
 import { TswarmError } from "#base/errors.ts";
-import { objectName } from "#base/object-names.ts";
 import { RolloutPhase, type ServiceRollout } from "#proto/gen/control.ts";
 import type { Service } from "#proto/gen/types.ts";
+import { objectName } from "#proto/model/object-names.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { acrossLeaders } from "#tsctl/connection/watch.ts";
 import { escapeLine, writeLine } from "#tsctl/output/control-characters.ts";

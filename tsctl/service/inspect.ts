@@ -1,5 +1,5 @@
-import { objectName, specName } from "#base/object-names.ts";
 import type { Service, ServiceSpec } from "#proto/gen/types.ts";
+import { objectName, specName } from "#proto/model/object-names.ts";
 import { isGlobal } from "#specs/policies.ts";
 import type { Setting } from "#specs/settings/setting.ts";
 import { GROUPS, valueAt } from "#specs/settings/spec-path.ts";

@@ -1,7 +1,7 @@
 import { naturalOrder } from "#base/natural-order.ts";
-import { specName } from "#base/object-names.ts";
 import type { ServiceView } from "#proto/gen/control.ts";
 import { Service, ServiceMode } from "#proto/gen/types.ts";
+import { specName } from "#proto/model/object-names.ts";
 import { isJob, SERVICE_MODES } from "#specs/policies.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { type ListOptions, listOptions, printList, type Row, shortId, toFilters } from "#tsctl/output/list.ts";

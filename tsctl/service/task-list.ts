@@ -4,7 +4,7 @@ import type { Command } from "commander";
 import { naturalOrder } from "#base/natural-order.ts";
 import type { Filter, NodeView } from "#proto/gen/control.ts";
 import { type Task, TaskState } from "#proto/gen/types.ts";
-import { statusTime } from "#specs/status-time.ts";
+import { statusTime } from "#proto/model/status-time.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { downSince, nodeNameOf } from "#tsctl/node/ls.ts";
 import { writeLine } from "#tsctl/output/control-characters.ts";

@@ -1,5 +1,5 @@
-import { specName } from "#base/object-names.ts";
 import { type Service, UpdateState } from "#proto/gen/types.ts";
+import { specName } from "#proto/model/object-names.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { writeLine } from "#tsctl/output/control-characters.ts";
 import { ago } from "#tsctl/output/human.ts";

@@ -1,7 +1,7 @@
 import { fieldError } from "#base/errors.ts";
-import { specName } from "#base/object-names.ts";
 import { isSameName } from "#base/same-name.ts";
 import { type Service, ServiceSpec } from "#proto/gen/types.ts";
+import { specName } from "#proto/model/object-names.ts";
 import { changedServiceSpec, type Flags } from "#specs/flags/service.ts";
 import type { Missing } from "#specs/settings/setting.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";

@@ -1,5 +1,5 @@
 import { fieldError } from "#base/errors.ts";
-import { specName } from "#base/object-names.ts";
+import { specName } from "#proto/model/object-names.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { type LogOptions, logOptions, printLogs } from "#tsctl/service/logs.ts";
 import { servicesOfStack } from "#tsctl/stack/services.ts";

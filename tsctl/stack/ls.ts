@@ -1,5 +1,5 @@
 import { naturalOrder } from "#base/natural-order.ts";
-import { STACK_LABEL } from "#base/object-names.ts";
+import { STACK_LABEL } from "#proto/model/object-names.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { type ListOptions, listOptions, printList } from "#tsctl/output/list.ts";
 

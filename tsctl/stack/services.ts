@@ -1,6 +1,6 @@
 import { TswarmError } from "#base/errors.ts";
-import { STACK_LABEL } from "#base/object-names.ts";
 import type { Filter, ServiceView } from "#proto/gen/control.ts";
+import { STACK_LABEL } from "#proto/model/object-names.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
 import { type ListOptions, listOptions, printList, toFilters } from "#tsctl/output/list.ts";
 import { SERVICE_LAYOUT, serviceRows } from "#tsctl/service/ls.ts";

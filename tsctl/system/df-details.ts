@@ -1,8 +1,8 @@
 // `tsctl system df --verbose`: the disk usage of each image, container and volume of the connected node.
 import { fieldError } from "#base/errors.ts";
 import { naturalOrder } from "#base/natural-order.ts";
-import { imageSharing } from "#specs/image-sizes.ts";
-import { containerState } from "#specs/standalone-container.ts";
+import { containerState } from "#proto/model/container.ts";
+import { imageSharing } from "#proto/model/image-sizes.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { imageRows } from "#tsctl/image/ls.ts";
 import { humanSize } from "#tsctl/output/human.ts";

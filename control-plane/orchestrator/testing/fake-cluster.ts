@@ -4,7 +4,6 @@ import { assert } from "#base/assert.ts";
 import { type Random, seededRandom } from "#base/random.ts";
 import { schedule } from "#control-plane/scheduler/schedule.ts";
 import { createState } from "#control-plane/state/state.ts";
-import { hasEnded, isLost, observed } from "#control-plane/state/task-life.ts";
 import type { State, StateBatch, Tx, WriteContext } from "#control-plane/state/types.ts";
 import {
   Cluster,
@@ -22,6 +21,7 @@ import {
   TaskState,
   TaskStatus,
 } from "#proto/gen/types.ts";
+import { hasEnded, isLost, observed } from "#proto/model/task.ts";
 import { type Dirty, type Limits, orchestrate } from "../orchestrate.ts";
 
 export type FakeCluster = {

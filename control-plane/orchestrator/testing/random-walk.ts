@@ -1,7 +1,6 @@
 // Random walks over a fake cluster for tests: random actions of users, nodes and agents, and random steps of time. The
 // leader runs in between and processes only dirty services, as in production.
 import * as ops from "#control-plane/operations/index.ts";
-import { hasEnded, isRunning, isWanted } from "#control-plane/state/task-life.ts";
 import type { StateBatch } from "#control-plane/state/types.ts";
 import {
   FailureAction,
@@ -18,6 +17,7 @@ import {
   TaskState,
   UpdateOrder,
 } from "#proto/gen/types.ts";
+import { hasEnded, isRunning, isWanted } from "#proto/model/task.ts";
 import {
   createFakeCluster,
   type FakeCluster,

@@ -1,8 +1,8 @@
 // The form of a check, and the words of its results.
 
-import { nodeName, specName } from "#base/object-names.ts";
 import type { ProbeResult } from "#proto/gen/control.ts";
 import type { Task } from "#proto/gen/types.ts";
+import { nodeName, specName } from "#proto/model/object-names.ts";
 import type { End } from "#tsctl/net/ends.ts";
 import { nodeOf, type Path, type Results } from "#tsctl/net/path.ts";
 

@@ -1,7 +1,8 @@
 // Finds out where packets are lost: between the nodes, or in a firewall.
-import { nodeName, objectName } from "#base/object-names.ts";
+
 import { driverProperties } from "#net/model/drivers.ts";
 import type { Network, Task } from "#proto/gen/types.ts";
+import { nodeName, objectName } from "#proto/model/object-names.ts";
 import type { Target } from "#specs/target.ts";
 import {
   type Check,

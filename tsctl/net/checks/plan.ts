@@ -1,5 +1,5 @@
 // Checks of what the managers know: networks, published ports and the states of tasks.
-import { nodeName, objectName, specName } from "#base/object-names.ts";
+
 import { driverProperties } from "#net/model/drivers.ts";
 import {
   type Network,
@@ -10,6 +10,7 @@ import {
   type Task,
   TaskState,
 } from "#proto/gen/types.ts";
+import { nodeName, objectName, specName } from "#proto/model/object-names.ts";
 import { portDefaults, portsConflict, portText } from "#specs/ports.ts";
 import {
   type Check,

@@ -1,6 +1,6 @@
 import type { TswarmError } from "#base/errors.ts";
 import type { Task } from "#proto/gen/types.ts";
-import { containerId } from "#specs/container-id.ts";
+import { containerId } from "#proto/model/container-id.ts";
 
 /** Describes a start that was refused because of a port, in the words that Docker's clients look for. Undefined for other errors. */
 export const portRefusal = (

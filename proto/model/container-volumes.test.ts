@@ -1,6 +1,6 @@
 import { expect } from "chai";
 import { Mount, Task } from "#proto/gen/types.ts";
-import { AUTO_REMOVE_LABEL } from "#specs/standalone-container.ts";
+import { AUTO_REMOVE_LABEL } from "#proto/model/container.ts";
 import { anonymousVolumes, mountsFrom, parseVolumesFrom, volumesRemovedWith } from "./container-volumes.ts";
 
 const ANONYMOUS = "f".repeat(64);

@@ -1,7 +1,7 @@
 // Volumes of containers that others use too, or that go with them.
 import { fieldError } from "#base/errors.ts";
 import type { Mount, Task } from "#proto/gen/types.ts";
-import { containerState, isAutoRemoved } from "#specs/standalone-container.ts";
+import { containerState, isAutoRemoved } from "#proto/model/container.ts";
 
 const mountsOf = ({ expanded, spec }: Task): readonly Mount[] => (expanded ?? spec?.container)?.mounts ?? [];
 

@@ -1,6 +1,6 @@
 import { expect } from "chai";
 import { Flow } from "#proto/gen/control.ts";
-import { createFlowSums } from "#specs/flow-sums.ts";
+import { createFlowSums } from "#proto/model/flow-sums.ts";
 
 describe("sums of flows", () => {
   const flow = (port: number, more: Partial<Flow>): Flow =>

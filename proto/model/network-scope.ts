@@ -1,5 +1,5 @@
 import type { Network } from "#proto/gen/types.ts";
-import { containerId } from "#specs/container-id.ts";
+import { containerId } from "#proto/model/container-id.ts";
 
 /**
  * Docker's scope of a network. `docker stack deploy` only accepts external networks of the scope "swarm". Those that Docker has on
