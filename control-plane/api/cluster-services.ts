@@ -9,7 +9,7 @@ import { createReadLimits } from "#control-plane/identity/read-limits.ts";
 import type { Refusals } from "#control-plane/identity/refusals.ts";
 import { admitViewers, controlForViewers, quorumForViewers } from "#control-plane/identity/viewers.ts";
 import { controlByRole, controlForWorkers } from "#control-plane/identity/workers.ts";
-import type { ReplicatedState } from "#control-plane/manager/replicated-state.ts";
+import type { ReplicatedState } from "#control-plane/replicated/replicated-state.ts";
 import { CaDefinition } from "#proto/gen/ca.ts";
 import { ControlDefinition } from "#proto/gen/control.ts";
 import { DispatcherDefinition, type ManagerMessage } from "#proto/gen/dispatcher.ts";

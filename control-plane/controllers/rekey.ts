@@ -5,9 +5,9 @@ import type { Clock } from "#base/clock.ts";
 import type { Logger } from "#base/log.ts";
 import { sameData } from "#base/same-data.ts";
 import type { Dispatcher } from "#control-plane/dispatcher/dispatcher.ts";
-import type { LeaderComponent } from "#control-plane/manager/leadership.ts";
-import type { ReplicatedState } from "#control-plane/manager/replicated-state.ts";
 import { nextRekeyStep, type RekeyStep, takeRekeyStep } from "#control-plane/operations/encryption.ts";
+import type { LeaderComponent } from "#control-plane/replicated/leadership.ts";
+import type { ReplicatedState } from "#control-plane/replicated/replicated-state.ts";
 import type { StateBatch, StateEvent } from "#control-plane/state/types.ts";
 import { isLost } from "#proto/model/task.ts";
 

@@ -6,10 +6,10 @@ import type { DescriptionLimit } from "#control-plane/dispatcher/description-lim
 import { type Operation, writeAll } from "#control-plane/dispatcher/write-all.ts";
 import { isVoid } from "#control-plane/identity/present-peer.ts";
 import type { Refusals } from "#control-plane/identity/refusals.ts";
-import type { ReplicatedState } from "#control-plane/manager/replicated-state.ts";
 import { checkNodeVersion } from "#control-plane/operations/cluster-version.ts";
 import { claimAddress } from "#control-plane/operations/node-claims.ts";
 import { applyNodeSession, applyTaskStatuses, recordCertificate } from "#control-plane/operations/nodes.ts";
+import type { ReplicatedState } from "#control-plane/replicated/replicated-state.ts";
 import {
   type AcceptedDescription,
   acceptDescription,

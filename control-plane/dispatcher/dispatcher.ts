@@ -24,9 +24,9 @@ import { createUnsentView, type UnsentView } from "#control-plane/dispatcher/uns
 import { type Operation, writeAll } from "#control-plane/dispatcher/write-all.ts";
 import { trustedRoots } from "#control-plane/identity/issuing-ca.ts";
 import type { Refusals } from "#control-plane/identity/refusals.ts";
-import type { ReplicatedState } from "#control-plane/manager/replicated-state.ts";
 import { createNodeViews, type NodeViews, type ViewChanges } from "#control-plane/node-view/node-views.ts";
 import { applyNodeSession, leaveNode } from "#control-plane/operations/nodes.ts";
+import type { ReplicatedState } from "#control-plane/replicated/replicated-state.ts";
 import { comesFrom } from "#control-plane/reports/node-report.ts";
 import type { StateBatch } from "#control-plane/state/types.ts";
 import type {

@@ -2,8 +2,8 @@
 import type { Clock } from "#base/clock.ts";
 import { TswarmError } from "#base/errors.ts";
 import { createCallLimit } from "#control-plane/identity/call-limit.ts";
-import type { ReplicatedState } from "#control-plane/manager/replicated-state.ts";
 import { beginEvacuation, isEvacuating } from "#control-plane/orchestrator/evacuation.ts";
+import type { ReplicatedState } from "#control-plane/replicated/replicated-state.ts";
 import type { MoveTasksRequest, MoveTasksResponse } from "#proto/gen/dispatcher.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
 

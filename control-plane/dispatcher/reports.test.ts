@@ -9,7 +9,6 @@ import { allocate } from "#control-plane/allocator/allocate.ts";
 import { createDispatcher } from "#control-plane/dispatcher/dispatcher.ts";
 import { createRefusals } from "#control-plane/identity/refusals.ts";
 import { createMemoryLog } from "#control-plane/log/testing/memory-log.ts";
-import { createReplicatedState } from "#control-plane/manager/replicated-state.ts";
 import { nodeView } from "#control-plane/node-view/testing/node-view.ts";
 import {
   createNetwork,
@@ -19,6 +18,7 @@ import {
   registerNode,
   setNodeState,
 } from "#control-plane/operations/index.ts";
+import { createReplicatedState } from "#control-plane/replicated/replicated-state.ts";
 import { absurdIn, FIELDS, HONEST } from "#control-plane/reports/testing/absurd-reports.ts";
 import { schedule } from "#control-plane/scheduler/schedule.ts";
 import { createState } from "#control-plane/state/state.ts";

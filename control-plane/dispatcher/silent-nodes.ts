@@ -3,8 +3,8 @@
 import type { Clock } from "#base/clock.ts";
 import type { Logger } from "#base/log.ts";
 import { type Operation, writeAll } from "#control-plane/dispatcher/write-all.ts";
-import type { ReplicatedState } from "#control-plane/manager/replicated-state.ts";
 import { setNodeState } from "#control-plane/operations/nodes.ts";
+import type { ReplicatedState } from "#control-plane/replicated/replicated-state.ts";
 import { NodeState } from "#proto/gen/types.ts";
 
 /** A command ends with the node that reaches this number of tasks. They take some 20 ms. */

@@ -2,7 +2,7 @@ import { expect } from "chai";
 import { seededRandom } from "#base/random.ts";
 import { createManualClock } from "#base/testing/manual-clock.ts";
 import { createMemoryLog } from "#control-plane/log/testing/memory-log.ts";
-import { createReplicatedState } from "#control-plane/manager/replicated-state.ts";
+import { createReplicatedState } from "#control-plane/replicated/replicated-state.ts";
 import { createState } from "#control-plane/state/state.ts";
 import { Task } from "#proto/gen/types.ts";
 import { type Operation, writeAll } from "./write-all.ts";

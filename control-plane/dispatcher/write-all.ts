@@ -1,5 +1,5 @@
 import { TswarmError } from "#base/errors.ts";
-import type { ReplicatedState } from "#control-plane/manager/replicated-state.ts";
+import type { ReplicatedState } from "#control-plane/replicated/replicated-state.ts";
 
 /** Reads and writes the state within one transaction. */
 export type Operation = Parameters<ReplicatedState["write"]>[0];

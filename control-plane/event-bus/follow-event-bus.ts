@@ -2,8 +2,8 @@
 import type { Clock } from "#base/clock.ts";
 import type { Logger } from "#base/log.ts";
 import { createSupervisor, type Supervised } from "#base/supervisor.ts";
-import type { LeaderComponent } from "#control-plane/manager/leadership.ts";
-import type { ReplicatedState } from "#control-plane/manager/replicated-state.ts";
+import type { LeaderComponent } from "#control-plane/replicated/leadership.ts";
+import type { ReplicatedState } from "#control-plane/replicated/replicated-state.ts";
 import type { StateBatch } from "#control-plane/state/types.ts";
 import type { EventBusStatus } from "#proto/gen/quorum.ts";
 import type { BusCluster } from "./cloud-event.ts";

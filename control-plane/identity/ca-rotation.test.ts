@@ -13,9 +13,9 @@ import { followCaRotation } from "#control-plane/identity/follow-ca-rotation.ts"
 import { issuingCa, trustedRoots } from "#control-plane/identity/issuing-ca.ts";
 import { isVoid } from "#control-plane/identity/present-peer.ts";
 import { createMemoryLog } from "#control-plane/log/testing/memory-log.ts";
-import { createReplicatedState } from "#control-plane/manager/replicated-state.ts";
 import { initCluster, registerNode, removeNode, setNodeState } from "#control-plane/operations/index.ts";
 import { createQuorumService } from "#control-plane/quorum/quorum-service.ts";
+import { createReplicatedState } from "#control-plane/replicated/replicated-state.ts";
 import { createState } from "#control-plane/state/state.ts";
 import { GetCaResponse, GetClusterResponse, WatchResponse } from "#proto/gen/control.ts";
 import type { AgentMessage } from "#proto/gen/dispatcher.ts";

@@ -4,9 +4,9 @@
 import type { Clock } from "#base/clock.ts";
 import type { Logger } from "#base/log.ts";
 import type { Dispatcher } from "#control-plane/dispatcher/dispatcher.ts";
-import type { LeaderComponent } from "#control-plane/manager/leadership.ts";
-import type { ReplicatedState } from "#control-plane/manager/replicated-state.ts";
 import { endCaRotation, nodesToRenew } from "#control-plane/operations/index.ts";
+import type { LeaderComponent } from "#control-plane/replicated/leadership.ts";
+import type { ReplicatedState } from "#control-plane/replicated/replicated-state.ts";
 import type { StateBatch, StateEvent } from "#control-plane/state/types.ts";
 
 /** Delay before another attempt to end the rotation, such as after a loss of the quorum. */

@@ -5,7 +5,6 @@ import { createManualClock } from "#base/testing/manual-clock.ts";
 import { isVoid, presentPeer, renewingPeer } from "#control-plane/identity/present-peer.ts";
 import { raftAuthority } from "#control-plane/identity/raft-authority.ts";
 import { createMemoryLog } from "#control-plane/log/testing/memory-log.ts";
-import { createReplicatedState } from "#control-plane/manager/replicated-state.ts";
 import {
   initCluster,
   recordCertificate,
@@ -14,6 +13,7 @@ import {
   updateNode,
 } from "#control-plane/operations/index.ts";
 import { becomeOnlyManager } from "#control-plane/recovery/only-manager.ts";
+import { createReplicatedState } from "#control-plane/replicated/replicated-state.ts";
 import { createState } from "#control-plane/state/state.ts";
 import { ClusterSpec, NodeRole } from "#proto/gen/types.ts";
 import type { Peer } from "#proto/rpc/server.ts";

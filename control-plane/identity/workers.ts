@@ -6,7 +6,6 @@ import type { Clock } from "#base/clock.ts";
 import { fieldError, type TswarmError } from "#base/errors.ts";
 import { isSameName } from "#base/same-name.ts";
 import { createCallLimit } from "#control-plane/identity/call-limit.ts";
-import type { ReplicatedState } from "#control-plane/manager/replicated-state.ts";
 import { linkingTo } from "#control-plane/operations/links.ts";
 import {
   checkAddressShare,
@@ -14,6 +13,7 @@ import {
   checkWorkerUpdate,
   isBridge,
 } from "#control-plane/operations/worker-limits.ts";
+import type { ReplicatedState } from "#control-plane/replicated/replicated-state.ts";
 import { homeOf } from "#control-plane/state/keys.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { driverProperties } from "#net/model/drivers.ts";

@@ -7,7 +7,7 @@ import { seededRandom } from "#base/random.ts";
 import { createManualClock } from "#base/testing/manual-clock.ts";
 import { createMemoryLog } from "#control-plane/log/testing/memory-log.ts";
 import { bootstrapCluster, hasBootstrap } from "#control-plane/manager/bootstrap.ts";
-import { createReplicatedState } from "#control-plane/manager/replicated-state.ts";
+import { createReplicatedState } from "#control-plane/replicated/replicated-state.ts";
 import { createState } from "#control-plane/state/state.ts";
 import { NodeRole } from "#proto/gen/types.ts";
 

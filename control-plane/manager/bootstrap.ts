@@ -3,8 +3,8 @@
 import { existsSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { decodeOrThrow, TswarmError } from "#base/errors.ts";
-import type { ReplicatedState } from "#control-plane/manager/replicated-state.ts";
 import { initCluster, registerNode } from "#control-plane/operations/index.ts";
+import type { ReplicatedState } from "#control-plane/replicated/replicated-state.ts";
 import { ClusterSpec, NodeRole } from "#proto/gen/types.ts";
 
 /** The bootstrap file, which the agent writes as JSON with mode 0600. */

@@ -6,7 +6,7 @@ import { realClock } from "#base/node/system.ts";
 import { type Random, seededRandom } from "#base/random.ts";
 import { repetitions } from "#base/testing/repetitions.ts";
 import type { StateMachine } from "#control-plane/log/log.ts";
-import { createReplicatedState } from "#control-plane/manager/replicated-state.ts";
+import { createReplicatedState } from "#control-plane/replicated/replicated-state.ts";
 import { createState } from "#control-plane/state/state.ts";
 import { TABLE_NAMES } from "#control-plane/state/tables.ts";
 import { hashState } from "#control-plane/state/testing/hash.ts";

@@ -3,7 +3,7 @@ import fc from "fast-check";
 import { seededRandom } from "#base/random.ts";
 import { createManualClock } from "#base/testing/manual-clock.ts";
 import { createMemoryLog } from "#control-plane/log/testing/memory-log.ts";
-import { createReplicatedState } from "#control-plane/manager/replicated-state.ts";
+import { createReplicatedState } from "#control-plane/replicated/replicated-state.ts";
 import { encodeCommand } from "#control-plane/state/codec.ts";
 import { createState } from "#control-plane/state/state.ts";
 import { Command } from "#proto/gen/store.ts";

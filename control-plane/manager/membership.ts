@@ -5,7 +5,7 @@ import type { Clock } from "#base/clock.ts";
 import type { Logger } from "#base/log.ts";
 import type { Dispatcher } from "#control-plane/dispatcher/dispatcher.ts";
 import type { ReplicatedLog } from "#control-plane/log/log.ts";
-import type { LeaderComponent } from "#control-plane/manager/leadership.ts";
+import type { LeaderComponent } from "#control-plane/replicated/leadership.ts";
 import type { State } from "#control-plane/state/types.ts";
 import { NodeRole } from "#proto/gen/types.ts";
 

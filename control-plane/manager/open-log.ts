@@ -13,13 +13,13 @@ import type { ReplicatedLog } from "#control-plane/log/log.ts";
 import { hasBootstrap } from "#control-plane/manager/bootstrap.ts";
 import type { ManagerConfig } from "#control-plane/manager/config.ts";
 import { joinQuorum } from "#control-plane/manager/join-quorum.ts";
-import type { ReplicatedState } from "#control-plane/manager/replicated-state.ts";
 import { grpcTransport } from "#control-plane/raft-host/grpc-transport.ts";
 import type { DataKeys } from "#control-plane/raft-host/keys.ts";
 import type { InitialMembers } from "#control-plane/raft-host/member-files.ts";
 import { requestJoin } from "#control-plane/raft-host/membership-client.ts";
 import { openRaftLog, type RaftLog, readRaftIdentity } from "#control-plane/raft-host/raft-log.ts";
 import { raftServiceDefinition, raftServiceHandlers } from "#control-plane/raft-host/raft-service.ts";
+import type { ReplicatedState } from "#control-plane/replicated/replicated-state.ts";
 
 const FIRST_RAFT_ID = 1;
 

@@ -3,9 +3,9 @@
 import type { Clock } from "#base/clock.ts";
 import type { Logger } from "#base/log.ts";
 import type { ReplicatedLog } from "#control-plane/log/log.ts";
-import type { LeaderComponent } from "#control-plane/manager/leadership.ts";
-import type { ReplicatedState } from "#control-plane/manager/replicated-state.ts";
 import { expireRegistration } from "#control-plane/operations/index.ts";
+import type { LeaderComponent } from "#control-plane/replicated/leadership.ts";
+import type { ReplicatedState } from "#control-plane/replicated/replicated-state.ts";
 import { type Node, NodeState } from "#proto/gen/types.ts";
 
 /** Time until a registration expires. Workers need seconds; managers join the quorum first, which can take longer. */

@@ -15,7 +15,6 @@ import { TswarmError } from "#base/errors.ts";
 import { silentLogger } from "#base/log.ts";
 import { realClock, systemRandom } from "#base/node/system.ts";
 import { newUnlockKey } from "#base/unlock-key.ts";
-import { createReplicatedState } from "#control-plane/manager/replicated-state.ts";
 import { createKeyFile, openKeyFile, unlockWrappingKey } from "#control-plane/raft-host/key-file.ts";
 import type { DataKeys } from "#control-plane/raft-host/keys.ts";
 import { nodeDisk } from "#control-plane/raft-host/node-disk.ts";
@@ -25,6 +24,7 @@ import { finishFolderSwap } from "#control-plane/recovery/folder-swap.ts";
 import { INDEX_GAP } from "#control-plane/recovery/only-manager.ts";
 import { recoverLog } from "#control-plane/recovery/recover.ts";
 import { CLUSTER, context, makeOldManager } from "#control-plane/recovery/testing/old-manager.ts";
+import { createReplicatedState } from "#control-plane/replicated/replicated-state.ts";
 import { createState } from "#control-plane/state/state.ts";
 import { NodeRole } from "#proto/gen/types.ts";
 

@@ -8,12 +8,12 @@ import { type KeyAndCertificate, readCertificate } from "#base/node/pki.ts";
 import { realClock, systemRandom } from "#base/node/system.ts";
 import { createCa } from "#base/node/x509.ts";
 import { encodeBackup } from "#control-plane/backup/format.ts";
-import { createReplicatedState } from "#control-plane/manager/replicated-state.ts";
 import { openRaftLog, type RaftLog, readRaftIdentity } from "#control-plane/raft-host/raft-log.ts";
 import { testKeys } from "#control-plane/raft-host/testing/keys.ts";
 import { applyWithoutLog, INDEX_GAP } from "#control-plane/recovery/only-manager.ts";
 import { restoreBackup } from "#control-plane/recovery/restore.ts";
 import { CLUSTER, context, oldState } from "#control-plane/recovery/testing/old-manager.ts";
+import { createReplicatedState } from "#control-plane/replicated/replicated-state.ts";
 import { createState } from "#control-plane/state/state.ts";
 import { NodeRole, NodeState, Task } from "#proto/gen/types.ts";
 

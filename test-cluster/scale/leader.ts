@@ -11,8 +11,8 @@ import { encodeManagerMessage } from "#control-plane/dispatcher/encode-views.ts"
 import { createSilentNodes } from "#control-plane/dispatcher/silent-nodes.ts";
 import { createRefusals } from "#control-plane/identity/refusals.ts";
 import { createMemoryLog } from "#control-plane/log/testing/memory-log.ts";
-import { createReplicatedState, type ReplicatedState } from "#control-plane/manager/replicated-state.ts";
 import { applyNodeSession, initCluster, registerNode } from "#control-plane/operations/index.ts";
+import { createReplicatedState, type ReplicatedState } from "#control-plane/replicated/replicated-state.ts";
 import { createState } from "#control-plane/state/state.ts";
 import type { AgentMessage, TaskStatusUpdate } from "#proto/gen/dispatcher.ts";
 import { ClusterSpec, NodeDescription, NodeRole, type Task, TaskState, TaskStatus } from "#proto/gen/types.ts";

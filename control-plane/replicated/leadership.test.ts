@@ -2,7 +2,7 @@ import { expect } from "chai";
 import { silentLogger } from "#base/log.ts";
 import { createManualClock } from "#base/testing/manual-clock.ts";
 import { createMemoryLog, member } from "#control-plane/log/testing/memory-log.ts";
-import { followLeadership, type LeaderComponent } from "#control-plane/manager/leadership.ts";
+import { followLeadership, type LeaderComponent } from "#control-plane/replicated/leadership.ts";
 
 const nothing = { apply: () => {}, restore: async () => {}, snapshot: () => [] };
 

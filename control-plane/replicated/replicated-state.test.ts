@@ -3,7 +3,7 @@ import { TswarmError } from "#base/errors.ts";
 import { seededRandom } from "#base/random.ts";
 import { createManualClock } from "#base/testing/manual-clock.ts";
 import { createMemoryLog } from "#control-plane/log/testing/memory-log.ts";
-import { createReplicatedState } from "#control-plane/manager/replicated-state.ts";
+import { createReplicatedState } from "#control-plane/replicated/replicated-state.ts";
 import { createState } from "#control-plane/state/state.ts";
 import type { Tx } from "#control-plane/state/types.ts";
 import { Service } from "#proto/gen/types.ts";
