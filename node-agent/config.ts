@@ -8,8 +8,8 @@ import { VERSION } from "#base/version.ts";
 import { canonicalPrefix } from "#net/ipam/prefix.ts";
 import { TRANSIT_V4 } from "#net/model/own-prefixes.ts";
 import type { GenericResource } from "#proto/gen/types.ts";
-import { transitRangeIssues } from "#specs/address-ranges.ts";
 import { parseNodeResources } from "#specs/generic-resources.ts";
+import { transitRangeIssues } from "#specs/network/address-ranges.ts";
 import { parseDuration } from "#specs/quantities.ts";
 
 const DEFAULT_RUN_DIR = "/run/tswarm";

@@ -12,7 +12,7 @@ import { captureProgram } from "#node-agent/runtime/program.ts";
 import { PROGRAM_ENV } from "#node-agent/runtime/spawn.ts";
 import { fstabLine } from "#node-agent/volumes/filesystem.ts";
 import { Task } from "#proto/gen/types.ts";
-import { linkHosts } from "#specs/links.ts";
+import { linkHosts } from "#specs/container/links.ts";
 
 /** The fields of each line, as the C library reads them. */
 const fieldsOf = (file) =>

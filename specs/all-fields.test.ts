@@ -1,7 +1,7 @@
 import { expect } from "chai";
 import { TswarmError } from "#base/errors.ts";
 import { type DeepPartial, NetworkSpec, NodeSpec, ServiceSpec } from "#proto/gen/types.ts";
-import { checkNetworkSpec } from "./network.ts";
+import { checkNetworkSpec } from "#specs/network/network.ts";
 import { checkNodeSpec } from "./node.ts";
 import { checkServiceSpec } from "./service.ts";
 

@@ -1,6 +1,7 @@
 // Decodes Dockerfiles and .dockerignore files, wherever they are read.
-import { decodeText } from "#base/decode-text.ts";
+
 import { fieldError } from "#base/errors.ts";
+import { decodeText } from "#base/text/decode-text.ts";
 
 /** Docker accepts any bytes. In these lines a replaced character does no harm, such as one of an author's name in Latin-1. */
 const DESCRIPTION = /^\s*(?:#|(?:LABEL|MAINTAINER)\s)/i;

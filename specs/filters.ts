@@ -1,9 +1,9 @@
 // Filters of list requests. Every key must match; the values of one key are alternatives. Unknown keys are an error.
 
 import { fieldError } from "#base/errors.ts";
-import { isNameOrId } from "#base/name-or-id.ts";
 import { ownValue } from "#base/own-value.ts";
 import type { Filter, Volume } from "#proto/gen/control.ts";
+import { isNameOrId } from "#proto/model/name-or-id.ts";
 
 type Matcher<O> = (object: O, value: string) => boolean;
 /** A filter with a fixed set of values. Upper and lower case don't matter. */

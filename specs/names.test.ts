@@ -1,6 +1,6 @@
 import { expect } from "chai";
 import { NetworkSpec, ServiceSpec } from "#proto/gen/types.ts";
-import { checkNetworkSpec } from "./network.ts";
+import { checkNetworkSpec } from "#specs/network/network.ts";
 import { checkServiceSpec } from "./service.ts";
 
 const spec = (name: string): ServiceSpec =>

@@ -1,5 +1,5 @@
 // Parses and formats amounts in flags and stack files. The parsers return undefined if the text is invalid.
-import { shellWord } from "#base/shell-word.ts";
+import { shellWord } from "#base/text/shell-word.ts";
 
 /** Rounds to an integer, limited to the largest that messages can contain. The managers refuse numbers of this size. */
 const whole = (amount: number): number => Math.min(Math.round(amount), Number.MAX_SAFE_INTEGER);

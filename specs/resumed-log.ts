@@ -1,7 +1,8 @@
 // Reads logs across interruptions, such as a change of the leader: what to request next, and which of the received lines are
 // new. Pure.
-import { createLogCursor } from "#base/log-cursor.ts";
+
 import type { LogLine, LogsRequest } from "#proto/gen/control.ts";
+import { createLogCursor } from "#proto/model/log-cursor.ts";
 
 export type ResumedLog = {
   /** Returns the request for the next stream. Must be called before each one. */

@@ -14,13 +14,13 @@ import {
   UpdateOrder,
 } from "#proto/gen/types.ts";
 import { plainConstraint } from "#specs/constraint.ts";
-import { checkProtectedPaths } from "#specs/system-paths.ts";
+import { checkProtectedPaths } from "#specs/container/system-paths.ts";
+import { attachmentDefaults } from "#specs/network/attachments.ts";
+import { portDefaults } from "#specs/network/ports.ts";
 import { checkAllFields } from "./all-fields.ts";
-import { attachmentDefaults } from "./attachments.ts";
 import { Issues } from "./issues.ts";
 import { checkName } from "./names.ts";
 import { isJob } from "./policies.ts";
-import { portDefaults } from "./ports.ts";
 import { valueAt } from "./settings/spec-path.ts";
 import { SETTINGS } from "./settings/table.ts";
 import { checkTemplates } from "./templates.ts";

@@ -1,9 +1,10 @@
 // Connects the user's terminal, or pipes, with a program in a container. Bytes are passed on unchanged.
-import { parseDetachKeys, untilDetached } from "#base/detach-keys.ts";
+
 import { TswarmError } from "#base/errors.ts";
 import { messageBytes } from "#base/message-bytes.ts";
 import { createQueue, type Queue } from "#base/queue.ts";
 import type { ExecInput, ExecOutput } from "#proto/gen/control.ts";
+import { parseDetachKeys, untilDetached } from "#specs/container/detach-keys.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { writeLine } from "#tsctl/output/control-characters.ts";
 

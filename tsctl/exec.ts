@@ -1,7 +1,8 @@
 // Runs a command in a task's container on any node, connected to the user's terminal.
-import { DETACH_KEYS } from "#base/detach-keys.ts";
+
 import { type Issue, throwIfInvalid } from "#base/errors.ts";
 import type { ExecInput, ExecStart } from "#proto/gen/control.ts";
+import { DETACH_KEYS } from "#specs/container/detach-keys.ts";
 import { splitPair } from "#specs/quantities.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
 import { connectTerminal, needTerminal } from "#tsctl/connect-terminal.ts";

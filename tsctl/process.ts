@@ -4,12 +4,12 @@ import { createReadStream, existsSync, mkdirSync, realpathSync, rmSync } from "n
 import type { Socket } from "node:net";
 import { constants, homedir } from "node:os";
 import { dirname, join, resolve } from "node:path";
-import { decodeText } from "#base/decode-text.ts";
 import { TswarmError } from "#base/errors.ts";
 import { writeFileDurably } from "#base/node/files.ts";
 import { requireKnownFormat, STORED_FORMAT } from "#base/node/stored-format.ts";
 import { after } from "#base/node/timer.ts";
 import { sleepWith } from "#base/sleep.ts";
+import { decodeText } from "#base/text/decode-text.ts";
 import { VERSION } from "#base/version.ts";
 import type { Cli, Input, Output } from "#tsctl/cli.ts";
 import type { Endpoint } from "#tsctl/connection/client.ts";

@@ -3,8 +3,8 @@ import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from "node
 import { tmpdir } from "node:os";
 import { expect } from "chai";
 import fc from "fast-check";
-import { shellWord } from "#base/shell-word.ts";
 import { awkwardArgument } from "#base/testing/awkward-text.ts";
+import { shellWord } from "#base/text/shell-word.ts";
 import { asRoot } from "#tsctl/connection/ssh.ts";
 import { checkOverlayPort, unreachableManagers } from "#tsctl/host/checks.ts";
 import { localArchives } from "#tsctl/local-archives.ts";

@@ -2,7 +2,6 @@
 import { execFile } from "node:child_process";
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
-import { decodeText } from "#base/decode-text.ts";
 import {
   type AuthFile,
   type Credential,
@@ -11,6 +10,7 @@ import {
   parseSecretJson,
   registryAt,
 } from "#base/registry-credentials.ts";
+import { decodeText } from "#base/text/decode-text.ts";
 
 export type Environment = Readonly<Record<string, string | undefined>>;
 

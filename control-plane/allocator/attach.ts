@@ -13,7 +13,7 @@ import {
   type Task,
   TaskState,
 } from "#proto/gen/types.ts";
-import { usesLanAddresses } from "#specs/network.ts";
+import { usesLanAddresses } from "#specs/network/network.ts";
 import { type Pair, subnetsOf } from "./addresses.ts";
 
 const prefixOf = (network: Network, address: string): string => {

@@ -24,7 +24,15 @@ import {
 } from "#proto/gen/types.ts";
 import { isOnlyCreated } from "#proto/model/container.ts";
 import { objectName } from "#proto/model/object-names.ts";
-import { hasAddress, hostPorts, ingressPorts, portsConflict, portText, protocolName, samePort } from "#specs/ports.ts";
+import {
+  hasAddress,
+  hostPorts,
+  ingressPorts,
+  portsConflict,
+  portText,
+  protocolName,
+  samePort,
+} from "#specs/network/ports.ts";
 
 /** The range for ingress ports without a number, as in Swarm (manager/allocator/portallocator.go). */
 export const FIRST_DYNAMIC = 30_000;

@@ -12,7 +12,7 @@ import { LAST_VNI } from "#net/model/option-values.ts";
 import { TRANSIT_PAIRS } from "#net/model/own-prefixes.ts";
 import type { IpamConfig, NetworkSpec, Subnet } from "#proto/gen/types.ts";
 import { specName } from "#proto/model/object-names.ts";
-import { usesLanAddresses } from "#specs/network.ts";
+import { usesLanAddresses } from "#specs/network/network.ts";
 import { avoidedPrefixes, findOnNodes, findOverlap, type Taken, takenPrefixes } from "./taken.ts";
 
 /** Like Swarm, IPv4 networks get a /24 of 10.0.0.0/8. IPv6 networks get a /64 of a unique local prefix (RFC 4193). */

@@ -1,6 +1,5 @@
 // Shows the cluster's CA to operators and begins its rotation.
 
-import { newJoinToken } from "#base/join-token.ts";
 import { certificateDigest, readCa } from "#base/node/pki.ts";
 import { createCa, crossSign } from "#base/node/x509-thread.ts";
 import type { Random } from "#base/random.ts";
@@ -9,6 +8,7 @@ import type { ReplicatedState } from "#control-plane/replicated/replicated-state
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { CaNode, GetCaResponse, RootCertificate } from "#proto/gen/control.ts";
 import type { Node } from "#proto/gen/types.ts";
+import { newJoinToken } from "#proto/model/join-token.ts";
 import { nodeName } from "#proto/model/object-names.ts";
 
 const rootCertificate = (certificatePem: Buffer): RootCertificate => {

@@ -3,7 +3,6 @@
 
 import type { Clock } from "#base/clock.ts";
 import { fieldError } from "#base/errors.ts";
-import { newJoinToken } from "#base/join-token.ts";
 import { certificateDigest } from "#base/node/pki.ts";
 import type { Random } from "#base/random.ts";
 import { forEachInSteps, type Steps } from "#base/steps.ts";
@@ -52,6 +51,7 @@ import {
   ResolveImage,
 } from "#proto/gen/control.ts";
 import { type ContainerSpec, type Network, type Node, type Service, type Task, TaskState } from "#proto/gen/types.ts";
+import { newJoinToken } from "#proto/model/join-token.ts";
 import { nodeName, objectName, specName } from "#proto/model/object-names.ts";
 import { withDigests } from "#proto/model/used-images.ts";
 import type { Handlers, RpcContext } from "#proto/rpc/server.ts";

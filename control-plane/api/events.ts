@@ -1,5 +1,5 @@
 // Streams the events of the cluster to clients.
-import { createOutbox } from "#base/outbox.ts";
+import { createOutbox } from "#base/flow-control/outbox.ts";
 import type { EventLog } from "#control-plane/events/event-log.ts";
 import { eventFilter } from "#control-plane/events/filter.ts";
 import type { EventsRequest, EventsResponse } from "#proto/gen/control.ts";

@@ -1,8 +1,9 @@
 // `tsctl net flows`: streams who talks to whom, as the nodes count it.
-import { createBudgets } from "#base/budgets.ts";
+
 import type { Clock } from "#base/clock.ts";
 import { fieldError } from "#base/errors.ts";
-import { isSameName } from "#base/same-name.ts";
+import { createBudgets } from "#base/flow-control/budgets.ts";
+import { isSameName } from "#base/text/same-name.ts";
 import { askNodes, type Question } from "#control-plane/api/ask-nodes.ts";
 import type { Broker } from "#control-plane/dispatcher/broker.ts";
 import { containerByName } from "#control-plane/operations/references.ts";

@@ -1,5 +1,5 @@
 // Streams the progress of a service's rollout to clients that wait for it.
-import { createOutbox } from "#base/outbox.ts";
+import { createOutbox } from "#base/flow-control/outbox.ts";
 import { rolloutOf } from "#control-plane/orchestrator/rollout.ts";
 import type { State } from "#control-plane/state/types.ts";
 import { type FollowServiceRequest, RolloutPhase, ServiceRollout } from "#proto/gen/control.ts";

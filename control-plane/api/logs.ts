@@ -3,7 +3,6 @@
 // that.
 import type { Clock } from "#base/clock.ts";
 import { TswarmError } from "#base/errors.ts";
-import { createLogCursor } from "#base/log-cursor.ts";
 import { messageBytes } from "#base/message-bytes.ts";
 import { createQueue } from "#base/queue.ts";
 import { createTimeMerge } from "#base/time-merge.ts";
@@ -14,6 +13,7 @@ import type { ReadTx, State, StateBatch } from "#control-plane/state/types.ts";
 import type { LogLine, LogsRequest, LogsResponse } from "#proto/gen/control.ts";
 import type { AgentLogsRequest } from "#proto/gen/dispatcher.ts";
 import { type Task, TaskState } from "#proto/gen/types.ts";
+import { createLogCursor } from "#proto/model/log-cursor.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
 
 /** Backpressure: if this much data waits for the client, the manager stops reading from the nodes. */

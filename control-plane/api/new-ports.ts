@@ -4,7 +4,7 @@ import type { Clock } from "#base/clock.ts";
 import type { Broker } from "#control-plane/dispatcher/broker.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { NodeState, type PortConfig, type ServiceSpec } from "#proto/gen/types.ts";
-import { ingressPorts, portDefaults, portsConflict } from "#specs/ports.ts";
+import { ingressPorts, portDefaults, portsConflict } from "#specs/network/ports.ts";
 
 /** Slower nodes count with their last description. */
 const TIMEOUT_MS = 2_000;

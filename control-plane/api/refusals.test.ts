@@ -2,7 +2,6 @@ import type { Client } from "@grpc/grpc-js";
 import { expect } from "chai";
 import { TswarmError } from "#base/errors.ts";
 import { newId } from "#base/ids.ts";
-import { newJoinToken } from "#base/join-token.ts";
 import { readCertificate } from "#base/node/pki.ts";
 import { createKeyAndRequest } from "#base/node/x509.ts";
 import { seededRandom } from "#base/random.ts";
@@ -12,6 +11,7 @@ import { CaDefinition } from "#proto/gen/ca.ts";
 import { ControlDefinition } from "#proto/gen/control.ts";
 import { DispatcherDefinition } from "#proto/gen/dispatcher.ts";
 import { NodeRole, NodeSpec, ServiceSpec } from "#proto/gen/types.ts";
+import { newJoinToken } from "#proto/model/join-token.ts";
 import { createClient, type RpcClient } from "#proto/rpc/client.ts";
 
 type Control = RpcClient<ControlDefinition>;

@@ -18,8 +18,8 @@ import type { AgentVolumesRequest, StreamRequest } from "#proto/gen/dispatcher.t
 import type { Node } from "#proto/gen/types.ts";
 import { keepersOf } from "#proto/model/container-volumes.ts";
 import { unknownOutcome } from "#proto/rpc/lost-connection.ts";
+import { checkVolume } from "#specs/container/volume-options.ts";
 import { selectVolumes } from "#specs/filters.ts";
-import { checkVolume } from "#specs/volume-options.ts";
 
 type Asking = Pick<Broker, "ask">;
 

@@ -1,7 +1,8 @@
 // Limits how often the description of a node is written. Each change is an entry in the replicated log, which a node
 // that changes its description all the time must not fill.
-import { createBudgets } from "#base/budgets.ts";
+
 import type { Clock } from "#base/clock.ts";
+import { createBudgets } from "#base/flow-control/budgets.ts";
 import { messageBytes } from "#base/message-bytes.ts";
 import type { AcceptedDescription } from "#control-plane/reports/node-report.ts";
 

@@ -4,9 +4,9 @@
 
 import type { Clock } from "#base/clock.ts";
 import { fieldError, TswarmError } from "#base/errors.ts";
+import { createOutbox, type Outbox } from "#base/flow-control/outbox.ts";
 import type { Logger } from "#base/log.ts";
 import { messageBytes } from "#base/message-bytes.ts";
-import { createOutbox, type Outbox } from "#base/outbox.ts";
 import { createHeartbeats, type Heartbeats, heartbeatPeriodMs } from "#control-plane/controllers/heartbeats.ts";
 import { createAdmission, statusWrites } from "#control-plane/dispatcher/admission.ts";
 import { type Broker, createBroker } from "#control-plane/dispatcher/broker.ts";

@@ -7,7 +7,7 @@ import type { Task } from "#proto/gen/types.ts";
 import { hasEnded, isLeaving, isLost } from "#proto/model/task.ts";
 import { isWithdrawn } from "#proto/model/withdrawn-task.ts";
 import { drainedKey, endpointKey, type ViewItem } from "#proto/node-view/keys.ts";
-import { ingressPorts } from "#specs/ports.ts";
+import { ingressPorts } from "#specs/network/ports.ts";
 import { createDrains, WITHOUT_SESSION } from "./drains.ts";
 
 /** Informs a task's node that the task gets no new connections, so it can be stopped. */

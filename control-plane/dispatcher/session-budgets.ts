@@ -1,7 +1,8 @@
 // Limits how much work a node causes with its sessions: a compromised one must not keep the leader busy, or fill the log with
 // statuses of its tasks. If it sends too much, its messages are read later. Each of them still counts as a heartbeat.
-import { createBudgets } from "#base/budgets.ts";
+
 import type { Clock } from "#base/clock.ts";
+import { createBudgets } from "#base/flow-control/budgets.ts";
 import { messageBytes } from "#base/message-bytes.ts";
 import { sleepWith } from "#base/sleep.ts";
 import type { SessionStart } from "#proto/gen/dispatcher.ts";

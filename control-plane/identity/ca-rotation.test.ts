@@ -1,6 +1,5 @@
 import { expect } from "chai";
 import { TswarmError } from "#base/errors.ts";
-import { newJoinToken, parseJoinToken } from "#base/join-token.ts";
 import { silentLogger } from "#base/log.ts";
 import { certificateDigest, readCa } from "#base/node/pki.ts";
 import { createCa } from "#base/node/x509.ts";
@@ -21,6 +20,7 @@ import { GetCaResponse, GetClusterResponse, WatchResponse } from "#proto/gen/con
 import type { AgentMessage } from "#proto/gen/dispatcher.ts";
 import { QuorumStatusResponse } from "#proto/gen/quorum.ts";
 import { type Cluster, ClusterSpec, NodeDescription, NodeRole, NodeState } from "#proto/gen/types.ts";
+import { newJoinToken, parseJoinToken } from "#proto/model/join-token.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
 
 const NODES = ["m1", "w1", "w2"];

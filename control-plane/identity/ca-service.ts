@@ -3,10 +3,9 @@
 // request is ignored.
 import { timingSafeEqual } from "node:crypto";
 import { isIP } from "node:net";
-import { createBudgets } from "#base/budgets.ts";
 import type { Clock } from "#base/clock.ts";
 import { fieldError, TswarmError } from "#base/errors.ts";
-import { parseJoinToken } from "#base/join-token.ts";
+import { createBudgets } from "#base/flow-control/budgets.ts";
 import { certificateDigest } from "#base/node/pki.ts";
 import { requestKeyDigest } from "#base/node/x509-thread.ts";
 import { issueNodeCertificate, issuingCa } from "#control-plane/identity/issuing-ca.ts";
@@ -16,6 +15,7 @@ import type { ReplicatedState } from "#control-plane/replicated/replicated-state
 import { acceptDescription, callerAddress, checkNodeAddress, comesFrom } from "#control-plane/reports/node-report.ts";
 import type { CaDefinition, IssueCertificateRequest } from "#proto/gen/ca.ts";
 import { type Cluster, type Node, NodeDescription, NodeRole } from "#proto/gen/types.ts";
+import { parseJoinToken } from "#proto/model/join-token.ts";
 import type { Handlers } from "#proto/rpc/server.ts";
 
 const sameSecret = (a: string, b: string): boolean =>

@@ -1,8 +1,9 @@
 // Limits how often a worker changes its containers and networks, and begins to watch them. Each change is an entry in the
 // replicated log, which a compromised worker must not fill, and each watch begins with a look at the whole state.
-import { createBudgets } from "#base/budgets.ts";
+
 import type { Clock } from "#base/clock.ts";
 import { fieldError } from "#base/errors.ts";
+import { createBudgets } from "#base/flow-control/budgets.ts";
 import { messageBytes } from "#base/message-bytes.ts";
 import { sleepWith } from "#base/sleep.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";

@@ -1,7 +1,8 @@
 // Limits how much time a manager spends on decoding the messages of workers and of clients without a certificate. Otherwise
 // one of them could block the leader until the other managers elect another one, and then block that one.
-import { createBudgets } from "#base/budgets.ts";
+
 import type { Clock } from "#base/clock.ts";
+import { createBudgets } from "#base/flow-control/budgets.ts";
 import { sleepWith } from "#base/sleep.ts";
 import { CountingReader, noReadLimit, type ReadLimit } from "#proto/rpc/read-limit.ts";
 import type { Peer } from "#proto/rpc/server.ts";

@@ -4,7 +4,7 @@
 
 import type { Clock } from "#base/clock.ts";
 import { fieldError, type TswarmError } from "#base/errors.ts";
-import { isSameName } from "#base/same-name.ts";
+import { isSameName } from "#base/text/same-name.ts";
 import { createCallLimit } from "#control-plane/identity/call-limit.ts";
 import { linkingTo } from "#control-plane/operations/links.ts";
 import {
@@ -21,7 +21,7 @@ import { ControlDefinition, type Filter, type WatchEvent, type WatchSelector } f
 import { type ContainerSpec, type Network, NetworkAttachmentConfig, type Task } from "#proto/gen/types.ts";
 import { specName } from "#proto/model/object-names.ts";
 import type { Handlers, RpcContext } from "#proto/rpc/server.ts";
-import { isDefaultNetwork } from "#specs/links.ts";
+import { isDefaultNetwork } from "#specs/container/links.ts";
 
 const ON_A_MANAGER = "Run the command on a manager";
 

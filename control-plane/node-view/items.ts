@@ -11,7 +11,7 @@ import { STACK_LABEL, specName } from "#proto/model/object-names.ts";
 import { hasEnded, isLost, isRunning, observed } from "#proto/model/task.ts";
 import { ENCRYPTION_KEY, fileKey, taskKey, type ViewItem } from "#proto/node-view/keys.ts";
 import { usualMac } from "#proto/node-view/network-items.ts";
-import { encryptionObstacle, isEncrypted } from "#specs/encrypted-network.ts";
+import { encryptionObstacle, isEncrypted } from "#specs/network/encrypted-network.ts";
 
 /** The task was assigned to a node. Ended tasks stay in the node view until they are deleted, for logs and clean-up. */
 export const isForAgent = (task: Task): boolean => task.nodeId !== "" && observed(task) >= TaskState.TASK_ASSIGNED;

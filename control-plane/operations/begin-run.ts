@@ -8,7 +8,7 @@ import { schedule } from "#control-plane/scheduler/schedule.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import { type Node, NodeAvailability, NodeState, type Task, TaskState, TaskStatus } from "#proto/gen/types.ts";
 import { hasEnded } from "#proto/model/task.ts";
-import { portsConflict, portText } from "#specs/ports.ts";
+import { portsConflict, portText } from "#specs/network/ports.ts";
 
 export const nodeName = (node: Node | undefined, id: string): string => node?.description?.hostname || id;
 

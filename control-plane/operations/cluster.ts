@@ -1,4 +1,3 @@
-import { clusterTimeIssues } from "#base/cluster-times.ts";
 import { fieldError, throwIfInvalid } from "#base/errors.ts";
 import { allocateSubnets, allocateVni, DEFAULT_POOLS } from "#control-plane/allocator/subnets.ts";
 import { checkVersion } from "#control-plane/operations/nodes.ts";
@@ -7,8 +6,9 @@ import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import { uniqueLocalPool } from "#net/ipam/pools.ts";
 import { driverProperties } from "#net/model/drivers.ts";
 import { Cluster, ClusterSpec, Network, NetworkSpec, NodeAvailability } from "#proto/gen/types.ts";
-import { ingressSubnetIssues } from "#specs/address-ranges.ts";
+import { clusterTimeIssues } from "#proto/model/cluster-times.ts";
 import { eventBusIssues } from "#specs/event-bus.ts";
+import { ingressSubnetIssues } from "#specs/network/address-ranges.ts";
 import { retireFile } from "./files.ts";
 import { removeService } from "./services.ts";
 

@@ -3,8 +3,8 @@
 
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { sameData } from "#base/same-data.ts";
-import { isSameName } from "#base/same-name.ts";
 import { parseSignal } from "#base/signal.ts";
+import { isSameName } from "#base/text/same-name.ts";
 import { allocatePorts } from "#control-plane/allocator/ports.ts";
 import { isDispensable } from "#control-plane/orchestrator/reap.ts";
 import { endTask } from "#control-plane/orchestrator/write-task.ts";

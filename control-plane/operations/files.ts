@@ -2,7 +2,7 @@
 // a version by its id. So a changed file is rolled out like any other change of a service.
 import { fieldError, throwIfInvalid } from "#base/errors.ts";
 import { sameData } from "#base/same-data.ts";
-import { isSameName } from "#base/same-name.ts";
+import { isSameName } from "#base/text/same-name.ts";
 import { kindOfFile } from "#control-plane/state/keys.ts";
 import type { FileKind, ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import { type FileReference, type Service, type ServiceSpec, SharedFile, SharedFileSpec } from "#proto/gen/types.ts";

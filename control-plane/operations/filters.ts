@@ -1,6 +1,5 @@
 // The filters of each kind of object in the state.
 
-import { isNameOrId } from "#base/name-or-id.ts";
 import { isCurrent } from "#control-plane/orchestrator/slot.ts";
 import { hasEnded, kindOfFile } from "#control-plane/state/keys.ts";
 import type { FileKind, ReadTx } from "#control-plane/state/types.ts";
@@ -21,11 +20,12 @@ import {
 } from "#proto/gen/types.ts";
 import { containerState } from "#proto/model/container.ts";
 import { isIdPrefix } from "#proto/model/container-id.ts";
+import { isNameOrId } from "#proto/model/name-or-id.ts";
 import { scopeOf } from "#proto/model/network-scope.ts";
 import { specName } from "#proto/model/object-names.ts";
 import { createdAt } from "#proto/model/task.ts";
-import { expandExposed } from "#specs/exposed-ports.ts";
 import { BOOLEANS, hasLabel, isTrue, select } from "#specs/filters.ts";
+import { expandExposed } from "#specs/network/exposed-ports.ts";
 import { SERVICE_MODES } from "#specs/policies.ts";
 import { usesImage } from "./images.ts";
 import { resolveTask } from "./references.ts";

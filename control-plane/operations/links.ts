@@ -2,7 +2,7 @@
 import { homeOf } from "#control-plane/state/keys.ts";
 import type { ReadTx, Tx } from "#control-plane/state/types.ts";
 import type { NetworkAttachmentConfig, Task } from "#proto/gen/types.ts";
-import { isDefaultNetwork } from "#specs/links.ts";
+import { isDefaultNetwork } from "#specs/container/links.ts";
 import { checkWorkerUpdate } from "./worker-limits.ts";
 
 type Links = readonly (readonly [alias: string, name: string])[];

@@ -16,7 +16,7 @@ import { objectName, specName } from "#proto/model/object-names.ts";
 import { isLeaving, isLost } from "#proto/model/task.ts";
 import { hasLabel } from "#specs/filters.ts";
 import { Issues } from "#specs/issues.ts";
-import { applyConfigFrom, checkNetworkSpec } from "#specs/network.ts";
+import { applyConfigFrom, checkNetworkSpec } from "#specs/network/network.ts";
 import { checkVersion } from "./nodes.ts";
 import { resolveNetwork, resolveNode } from "./references.ts";
 import { isBridge } from "./worker-limits.ts";

@@ -1,6 +1,6 @@
 import { fieldError } from "#base/errors.ts";
 import { sameData } from "#base/same-data.ts";
-import { isSameName } from "#base/same-name.ts";
+import { isSameName } from "#base/text/same-name.ts";
 import { rekeyAfterRemoval } from "#control-plane/operations/encryption.ts";
 import { hasEnded } from "#control-plane/state/keys.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";

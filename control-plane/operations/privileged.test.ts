@@ -3,7 +3,7 @@ import { finish } from "#base/steps.ts";
 import type { State } from "#control-plane/state/types.ts";
 import { RunContainerRequest } from "#proto/gen/control.ts";
 import { type DeepPartial, type ServiceSpec, type TaskSpec, TaskState } from "#proto/gen/types.ts";
-import { DEFAULT_PATHS } from "#specs/system-paths.ts";
+import { DEFAULT_PATHS } from "#specs/container/system-paths.ts";
 import * as ops from "./index.ts";
 import { refused, report, start } from "./testing/container-fixture.ts";
 import { cluster, commit, ctx, service } from "./testing/network-fixture.ts";

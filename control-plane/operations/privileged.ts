@@ -7,8 +7,8 @@ import type { ReadTx, Tx } from "#control-plane/state/types.ts";
 import type { ContainerSpec, TaskSpec } from "#proto/gen/types.ts";
 import { showsSystemPaths } from "#proto/model/container.ts";
 import { specName } from "#proto/model/object-names.ts";
-import { isOwnProfile, seccompSetting } from "#specs/seccomp-profile.ts";
-import { DEFAULT_PATHS, lacksDefault } from "#specs/system-paths.ts";
+import { isOwnProfile, seccompSetting } from "#specs/container/seccomp-profile.ts";
+import { DEFAULT_PATHS, lacksDefault } from "#specs/container/system-paths.ts";
 
 /** The settings that need the permission, with what containers would do. */
 const NEEDED: readonly (readonly [field: string, what: string, has: (spec: ContainerSpec) => boolean])[] = [

@@ -1,7 +1,7 @@
 // Resolves references in user input: an id, a name or an id prefix. An ambiguous reference is an error.
 
 import { fieldError } from "#base/errors.ts";
-import { isSameName } from "#base/same-name.ts";
+import { isSameName } from "#base/text/same-name.ts";
 import { homeOf } from "#control-plane/state/keys.ts";
 import type { ReadTx, TableName, Tables } from "#control-plane/state/types.ts";
 import type { Network, Node, Service, Task } from "#proto/gen/types.ts";

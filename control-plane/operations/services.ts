@@ -27,10 +27,10 @@ import {
 import { specName } from "#proto/model/object-names.ts";
 import { observed } from "#proto/model/task.ts";
 import { withPlainName } from "#proto/model/used-images.ts";
-import { checkSysctlsOnDrivers } from "#specs/container.ts";
-import { usesLanAddresses } from "#specs/network.ts";
+import { checkSysctlsOnDrivers } from "#specs/container/container.ts";
+import { usesLanAddresses } from "#specs/network/network.ts";
+import { checkPortsOnDrivers, hostPorts, ingressPorts } from "#specs/network/ports.ts";
 import { isJob } from "#specs/policies.ts";
-import { checkPortsOnDrivers, hostPorts, ingressPorts } from "#specs/ports.ts";
 import { checkServiceSpec } from "#specs/service.ts";
 import { resolveReferences } from "./files.ts";
 import { generatedName } from "./generated-name.ts";

@@ -7,7 +7,7 @@ import type { ReadTx } from "#control-plane/state/types.ts";
 import { NetworkAttachmentConfig, type Node, type ServiceSpec, type Task } from "#proto/gen/types.ts";
 import { nodeName } from "#proto/model/object-names.ts";
 import { namespaceOwner, namespaceOwners, withNamespaceOwners } from "#proto/model/shared-namespaces.ts";
-import { checkSysctlsOnDrivers } from "#specs/container.ts";
+import { checkSysctlsOnDrivers } from "#specs/container/container.ts";
 import { Issues } from "#specs/issues.ts";
 import { resolveTask } from "./references.ts";
 

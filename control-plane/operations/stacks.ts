@@ -2,9 +2,9 @@
 // completely or not at all.
 
 import { type ErrorCode, fieldError, type Issue, TswarmError, validationError } from "#base/errors.ts";
-import { naturalOrder } from "#base/natural-order.ts";
 import { sameData } from "#base/same-data.ts";
 import { forEachInSteps, type Steps } from "#base/steps.ts";
+import { naturalOrder } from "#base/text/natural-order.ts";
 import { isCurrent } from "#control-plane/orchestrator/slot.ts";
 import { kindOfFile } from "#control-plane/state/keys.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
@@ -21,7 +21,7 @@ import type {
 } from "#proto/gen/types.ts";
 import { nodeName, objectName, STACK_LABEL, specName } from "#proto/model/object-names.ts";
 import { isLive } from "#proto/model/task.ts";
-import { portDefaults } from "#specs/ports.ts";
+import { portDefaults } from "#specs/network/ports.ts";
 import { createFile, replaceFile, retireFile } from "./files.ts";
 import type { RegistryAnswers } from "./images.ts";
 import {

@@ -13,8 +13,8 @@ import type { ReadTx } from "#control-plane/state/types.ts";
 import { type Node, NodeAvailability, NodeState, RestartCondition, type Service, type Task } from "#proto/gen/types.ts";
 import { isDrained, isLive, isLost, isRunning } from "#proto/model/task.ts";
 import { nodeValue } from "#specs/constraint.ts";
+import { hostPorts } from "#specs/network/ports.ts";
 import { isGlobal, isJob } from "#specs/policies.ts";
-import { hostPorts } from "#specs/ports.ts";
 import { isUpdating } from "./update.ts";
 
 export type Move = { readonly task: Task; readonly from: Node; readonly to: Node };

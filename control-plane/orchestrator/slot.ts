@@ -7,8 +7,8 @@ import { RestartCondition, TaskState } from "#proto/gen/types.ts";
 import { changedAt, isLive, isRunning } from "#proto/model/task.ts";
 import { withPlainName } from "#proto/model/used-images.ts";
 import { matchesPlacement } from "#specs/constraint.ts";
+import { hostPorts, ingressPorts } from "#specs/network/ports.ts";
 import { isGlobal } from "#specs/policies.ts";
-import { hostPorts, ingressPorts } from "#specs/ports.ts";
 import { isSuspended } from "./modes.ts";
 
 export type Slot = {

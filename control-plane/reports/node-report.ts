@@ -24,9 +24,9 @@ import {
   type TaskStatus,
   type VolumeOwner,
 } from "#proto/gen/types.ts";
+import { MOST_HOOKS } from "#specs/container/hooks.ts";
+import { isVolumeName } from "#specs/container/mount-text.ts";
 import { isGenericResource } from "#specs/generic-resources.ts";
-import { MOST_HOOKS } from "#specs/hooks.ts";
-import { isVolumeName } from "#specs/mount-text.ts";
 
 /**
  * The maximum size of each list or map. A whole description is then well below the maximum size of a command (2 MiB).

@@ -2,7 +2,7 @@
 // nodes it rejects. Fixed filters depend on the node and the spec only and run once per group of tasks. Counting filters
 // depend on earlier placements and run again for every task.
 
-import { naturalOrder } from "#base/natural-order.ts";
+import { naturalOrder } from "#base/text/natural-order.ts";
 import { bridgeOptions, parentFor } from "#net/model/driver-options.ts";
 import { driverProperties } from "#net/model/drivers.ts";
 import { vlanOf } from "#net/model/ifname.ts";
@@ -12,8 +12,8 @@ import { isLocalImage } from "#proto/model/image-name.ts";
 import { nodeName, objectName } from "#proto/model/object-names.ts";
 import { type UsedImage, usedImages } from "#proto/model/used-images.ts";
 import { matchesConstraints, matchesPlatforms, platformsText } from "#specs/constraint.ts";
-import { encryptionObstacle, isEncrypted } from "#specs/encrypted-network.ts";
-import { hasAddress } from "#specs/ports.ts";
+import { encryptionObstacle, isEncrypted } from "#specs/network/encrypted-network.ts";
+import { hasAddress } from "#specs/network/ports.ts";
 import type { Candidate } from "./candidate.ts";
 import { onlyLacksAddress } from "./degraded.ts";
 import { portsText } from "./host-ports.ts";

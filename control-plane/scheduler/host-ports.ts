@@ -2,7 +2,7 @@
 // don't conflict if the protocol or the address differs.
 
 import type { Node, PortConfig, PortProtocol, PortRange, Task } from "#proto/gen/types.ts";
-import { hostPorts, portText } from "#specs/ports.ts";
+import { hostPorts, portText } from "#specs/network/ports.ts";
 
 /** Linux's default ip_local_port_range. Docker allocates published ports from it too. */
 export const DYNAMIC: PortRange = { first: 32_768, last: 60_999 };

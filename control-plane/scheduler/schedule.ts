@@ -6,7 +6,7 @@ import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import type { FileReference, Network, Node, PortConfig, Service, Task, TaskSpec } from "#proto/gen/types.ts";
 import { TaskState, TaskStatus } from "#proto/gen/types.ts";
 import { isLive, isWanted, observed } from "#proto/model/task.ts";
-import { hostPorts } from "#specs/ports.ts";
+import { hostPorts } from "#specs/network/ports.ts";
 import { expandTemplates, templateObjects } from "#specs/templates.ts";
 import { nodesWithSameBridge } from "./bridge-names.ts";
 import { type Candidate, candidateOf, countForService, hash, reserve } from "./candidate.ts";

@@ -1,6 +1,6 @@
 // The index entries of an object: the unique keys it claims, and the groups it belongs to.
 
-import { nameKey } from "#base/same-name.ts";
+import { nameKey } from "#base/text/same-name.ts";
 import {
   type Network,
   type Node,

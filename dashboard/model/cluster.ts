@@ -1,6 +1,6 @@
 // Joins the records to what the views show: objects with their names, tasks and state.
 
-import { naturalOrder } from "#base/natural-order.ts";
+import { naturalOrder } from "#base/text/natural-order.ts";
 import type { Records } from "./changes.ts";
 import { type FailingFlow, type Finding, findingsOf, managerFindings, OUTSIDE } from "./findings.ts";
 import { probesOfNodes } from "./node-probes.ts";

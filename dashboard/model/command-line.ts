@@ -1,4 +1,4 @@
-import { shellWord } from "#base/shell-word.ts";
+import { shellWord } from "#base/text/shell-word.ts";
 
 /** What tsctl calls a node. Its name on the page ends with the beginning of its id if others have the same hostname. */
 export const nodeRef = (name: string): string => / \((\w+)\)$/.exec(name)?.[1] ?? name;

@@ -1,6 +1,6 @@
 // Nodes whose containers can't reach each other. Each of these nodes reports it, and pings and connections between services
 // fail too. So these reports are joined, with one finding for the node that they have in common.
-import { naturalOrder } from "#base/natural-order.ts";
+import { naturalOrder } from "#base/text/natural-order.ts";
 import type { Node } from "./cluster.ts";
 import { commandLine, nodeRef } from "./command-line.ts";
 import type { Finding } from "./findings.ts";

@@ -1,6 +1,6 @@
 // What the map shows: rows that talk to each other over networks, and columns with the tasks of the rows. Rows are
 // services and columns are nodes, or the other way round.
-import { naturalOrder } from "#base/natural-order.ts";
+import { naturalOrder } from "#base/text/natural-order.ts";
 import type { Cluster, Node, Service, Status, Task } from "./cluster.ts";
 import { isPath } from "./lost-paths.ts";
 import type { FlowRecord } from "./records.ts";

@@ -1,5 +1,5 @@
 // Pings between services whose result the networks don't explain, with one finding for each cause.
-import { naturalOrder } from "#base/natural-order.ts";
+import { naturalOrder } from "#base/text/natural-order.ts";
 import type { Node } from "./cluster.ts";
 import { commandLine } from "./command-line.ts";
 import type { Finding } from "./findings.ts";

@@ -1,6 +1,7 @@
 // Collects the data while at least one browser is connected, and sends it to all of them.
+
+import { CHECK_MS, createPacer, watchSeconds } from "#base/flow-control/pacer.ts";
 import { untilNextMultiple } from "#base/next-multiple.ts";
-import { CHECK_MS, createPacer, watchSeconds } from "#base/pacer.ts";
 import type { Feed, IdentifiedMessage } from "#dashboard/server/feed.ts";
 import { type Cluster, runSource, type Source } from "#dashboard/server/sources.ts";
 

@@ -4,7 +4,7 @@ import type { FlowRecord, ServiceRecord } from "#dashboard/model/records.ts";
 import { createFailingNames } from "#dashboard/server/failing-names.ts";
 import type { Source } from "#dashboard/server/sources.ts";
 import { type Flow, FlowsRequest } from "#proto/gen/control.ts";
-import { protocolName } from "#specs/ports.ts";
+import { protocolName } from "#specs/network/ports.ts";
 
 const WINDOW_MS = 5_000;
 /** After this time without other failures, a flow works again of which only some connections have failed. */

@@ -38,8 +38,8 @@ import { diskWarningText } from "#proto/model/disk-warning.ts";
 import { nodeName, objectName, STACK_LABEL, specName } from "#proto/model/object-names.ts";
 import { PROGRAM_ENDED } from "#proto/model/program-ended.ts";
 import { statusTime } from "#proto/model/status-time.ts";
+import { protocolName } from "#specs/network/ports.ts";
 import { SERVICE_MODES } from "#specs/policies.ts";
-import { protocolName } from "#specs/ports.ts";
 
 const AVAILABILITIES: Readonly<Partial<Record<NodeAvailability, string>>> = {
   [NodeAvailability.PAUSE]: "pause",

@@ -2,9 +2,9 @@
 import { once } from "node:events";
 import { posix } from "node:path";
 import { pack } from "tar-stream";
-import { MAX_TEXT_FILE_BYTES } from "#base/decode-text.ts";
 import { fieldError } from "#base/errors.ts";
 import { createQueue } from "#base/queue.ts";
+import { MAX_TEXT_FILE_BYTES } from "#base/text/decode-text.ts";
 import { type Entry, MAX_PATH_LENGTH, type Piece, receiveFiles } from "#engine-api/buildkit/file-sync.ts";
 import type { Selection, Session } from "#engine-api/buildkit/session.ts";
 import { decodeBuildText } from "#specs/build-text.ts";

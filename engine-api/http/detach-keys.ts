@@ -1,5 +1,5 @@
-import { DETACH_KEYS, parseDetachKeys } from "#base/detach-keys.ts";
 import { TswarmError } from "#base/errors.ts";
+import { DETACH_KEYS, parseDetachKeys } from "#specs/container/detach-keys.ts";
 
 /** Parses the detach keys of a request. Empty: those of Docker. Throws `invalid`. */
 export const detachKeysOf = (text: string): Buffer => {

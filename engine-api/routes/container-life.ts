@@ -44,7 +44,7 @@ import { isAutoRemoved } from "#proto/model/container.ts";
 import { containerId } from "#proto/model/container-id.ts";
 import { anonymousVolumes } from "#proto/model/container-volumes.ts";
 import { namespaceOwners, withNamespaceOwners } from "#proto/model/shared-namespaces.ts";
-import { checkPropagation, withDefaultPropagation } from "#specs/bind-mounts.ts";
+import { checkPropagation, withDefaultPropagation } from "#specs/container/bind-mounts.ts";
 import { hasLabel } from "#specs/filters.ts";
 
 const NAME = /^[a-zA-Z0-9][a-zA-Z0-9_.-]+$/;

@@ -4,7 +4,7 @@ import { findContainer, noSuchContainer, untilKnown } from "#engine-api/routes/f
 import type { Fields } from "#engine-api/translate/fields.ts";
 import type { Task, TaskSpec } from "#proto/gen/types.ts";
 import { containerState } from "#proto/model/container.ts";
-import { checkLinkedRuns, isDefaultNetwork, parseLinks } from "#specs/links.ts";
+import { checkLinkedRuns, isDefaultNetwork, parseLinks } from "#specs/container/links.ts";
 
 /**
  * Adds the links in HostConfig of `POST /containers/create` to a container. As in Docker, the linked containers only have to exist

@@ -23,7 +23,7 @@ import type { Usage } from "#proto/gen/control.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { isAutoRemoved } from "#proto/model/container.ts";
 import { containerId } from "#proto/model/container-id.ts";
-import { logAttributes } from "#specs/logging.ts";
+import { logAttributes } from "#specs/container/logging.ts";
 
 /** Clients up to version 1.41 know from the container whether its output is framed. */
 const streamType = ({ version }: Call, tty: boolean): string => (tty || version < 42 ? RAW_STREAM : MULTIPLEXED_STREAM);

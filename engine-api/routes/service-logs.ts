@@ -8,7 +8,7 @@ import { readLogs } from "#engine-api/routes/read-logs.ts";
 import { detailsText, type LogSelection, logSelection, logText } from "#engine-api/translate/logs.ts";
 import type { LogLine } from "#proto/gen/control.ts";
 import type { ContainerSpec } from "#proto/gen/types.ts";
-import { logAttributes } from "#specs/logging.ts";
+import { logAttributes } from "#specs/container/logging.ts";
 
 /** The service or task whose log is read. */
 type Writer = { readonly ref: string; readonly serviceId: string; readonly container: ContainerSpec };

@@ -1,11 +1,11 @@
 // Connects a hijacked connection of a client to a program in a container. `exec` and `attach` have the same messages.
 import type { Duplex } from "node:stream";
-import { untilDetached } from "#base/detach-keys.ts";
 import { createLatch } from "#base/latch.ts";
 import { messageBytes } from "#base/message-bytes.ts";
 import { createQueue } from "#base/queue.ts";
 import { frame } from "#engine-api/http/framing.ts";
 import type { ExecInput, ExecOutput, TerminalSize } from "#proto/gen/control.ts";
+import { untilDetached } from "#specs/container/detach-keys.ts";
 
 /** Input that waits for the container. Above it, nothing more is read from the client. */
 const MAX_WAITING_BYTES = 1 << 20;

@@ -2,8 +2,8 @@
 import { fieldError, type Issue, type TswarmError, throwIfInvalid } from "#base/errors.ts";
 import type { Exporter } from "#proto/gen/buildkit-control.ts";
 import { BuildStart } from "#proto/gen/node.ts";
+import { readUlimit } from "#specs/container/ulimits.ts";
 import { splitPair } from "#specs/quantities.ts";
-import { readUlimit } from "#specs/ulimits.ts";
 
 type Options = Readonly<Record<string, string>>;
 

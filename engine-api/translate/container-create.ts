@@ -26,16 +26,16 @@ import {
   RestartPolicy,
 } from "#proto/gen/types.ts";
 import { AUTO_REMOVE_LABEL } from "#proto/model/container.ts";
-import { DOMAIN_SYSCTL } from "#specs/container.ts";
-import { ALL_PERMISSIONS } from "#specs/devices.ts";
-import { publishOthers } from "#specs/exposed-ports.ts";
-import { gpuDevices, gpuIds } from "#specs/gpus.ts";
-import { parseLinks } from "#specs/links.ts";
-import { isLogDriver } from "#specs/logging.ts";
-import { MOUNT_TYPES, parseTmpfs, parseVolumeFlag } from "#specs/mount-text.ts";
-import { PROTOCOLS } from "#specs/ports.ts";
+import { DOMAIN_SYSCTL } from "#specs/container/container.ts";
+import { ALL_PERMISSIONS } from "#specs/container/devices.ts";
+import { gpuDevices, gpuIds } from "#specs/container/gpus.ts";
+import { parseLinks } from "#specs/container/links.ts";
+import { isLogDriver } from "#specs/container/logging.ts";
+import { MOUNT_TYPES, parseTmpfs, parseVolumeFlag } from "#specs/container/mount-text.ts";
+import { driverProblem } from "#specs/container/volume-options.ts";
+import { publishOthers } from "#specs/network/exposed-ports.ts";
+import { PROTOCOLS } from "#specs/network/ports.ts";
 import { quotaToNanoCpus } from "#specs/quantities.ts";
-import { driverProblem } from "#specs/volume-options.ts";
 
 const invalid = (message: string): TswarmError => new TswarmError("invalid", message);
 

@@ -7,9 +7,9 @@ import type { ImageConfig } from "#engine-api/translate/image-config.ts";
 import { matchesPattern } from "#engine-api/translate/name-filter.ts";
 import type { PortConfig, Task } from "#proto/gen/types.ts";
 import { containerId, isIdPrefix } from "#proto/model/container-id.ts";
-import { expandExposed } from "#specs/exposed-ports.ts";
 import { hasLabel, isTrue } from "#specs/filters.ts";
-import { protocolName } from "#specs/ports.ts";
+import { expandExposed } from "#specs/network/exposed-ports.ts";
+import { protocolName } from "#specs/network/ports.ts";
 
 export type FilterContext = {
   readonly networks: Networks;

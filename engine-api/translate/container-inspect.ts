@@ -33,10 +33,10 @@ import type { ContainerPaths, HealthLog } from "#proto/gen/node.ts";
 import { type ContainerSpec, type Mount, RestartCondition, type Task, TaskState } from "#proto/gen/types.ts";
 import { isAutoRemoved } from "#proto/model/container.ts";
 import { containerId, defaultHostname } from "#proto/model/container-id.ts";
-import { DOMAIN_SYSCTL } from "#specs/container.ts";
-import { portKey } from "#specs/exposed-ports.ts";
-import { defaultLinks, parseLinks } from "#specs/links.ts";
-import { protectedPaths } from "#specs/system-paths.ts";
+import { DOMAIN_SYSCTL } from "#specs/container/container.ts";
+import { defaultLinks, parseLinks } from "#specs/container/links.ts";
+import { protectedPaths } from "#specs/container/system-paths.ts";
+import { portKey } from "#specs/network/exposed-ports.ts";
 
 /** A restarted agent only has the checks before the last change of the health. */
 const recordedLog = ({ status }: Task): HealthLog => {

@@ -16,9 +16,9 @@ import { AUTO_REMOVE_LABEL } from "#proto/model/container.ts";
 import { containerId, shortContainerId } from "#proto/model/container-id.ts";
 import { dockerNetworkId } from "#proto/model/network-scope.ts";
 import { namespaceOwner, sharingMode } from "#proto/model/shared-namespaces.ts";
-import { endpointOptions } from "#specs/attachment-text.ts";
-import { expandExposed, portKey } from "#specs/exposed-ports.ts";
-import { isDefaultNetwork } from "#specs/links.ts";
+import { isDefaultNetwork } from "#specs/container/links.ts";
+import { endpointOptions } from "#specs/network/attachment-text.ts";
+import { expandExposed, portKey } from "#specs/network/exposed-ports.ts";
 
 /** Finds the networks of containers by id. */
 export type Networks = ReadonlyMap<string, Network>;

@@ -1,5 +1,5 @@
 // The state of a container in Docker's words.
-import { humanDuration } from "#base/human-duration.ts";
+import { humanDuration } from "#base/text/human-duration.ts";
 import { startFailureText } from "#engine-api/translate/docker-words.ts";
 import { HealthState, type Task, TaskState } from "#proto/gen/types.ts";
 

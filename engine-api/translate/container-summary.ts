@@ -16,8 +16,8 @@ import type { ImageConfig } from "#engine-api/translate/image-config.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { commandText } from "#proto/model/command-text.ts";
 import { containerId } from "#proto/model/container-id.ts";
-import { defaultLinks } from "#specs/links.ts";
-import { protocolName } from "#specs/ports.ts";
+import { defaultLinks } from "#specs/container/links.ts";
+import { protocolName } from "#specs/network/ports.ts";
 
 /** What the containers of a list refer to. */
 export type Surroundings = {

@@ -4,7 +4,7 @@ import { NETWORK_DRIVERS } from "#engine-api/translate/nodes.ts";
 import { clusterToDocker } from "#engine-api/translate/swarm.ts";
 import type { InfoResponse } from "#proto/gen/node.ts";
 import { type Cluster, NodeRole, type Task } from "#proto/gen/types.ts";
-import { LOG_DRIVERS } from "#specs/logging.ts";
+import { LOG_DRIVERS } from "#specs/container/logging.ts";
 
 export type InfoInput = {
   readonly info: InfoResponse;

@@ -2,7 +2,7 @@ import { expect } from "chai";
 import { optionWarnings } from "#engine-api/translate/network-options.ts";
 import { networkFromDocker, networkToDocker } from "#engine-api/translate/networks.ts";
 import { Network } from "#proto/gen/types.ts";
-import { checkNetworkSpec } from "#specs/network.ts";
+import { checkNetworkSpec } from "#specs/network/network.ts";
 
 describe("options of a network that have no effect", () => {
   const Options = { owner: "ci", "com.docker.network.driver.mtu": "1400" };

@@ -9,7 +9,7 @@ import {
 import { NetworkView } from "#proto/gen/control.ts";
 import { Network, type NetworkSpec, Node, TaskState } from "#proto/gen/types.ts";
 import { containerId } from "#proto/model/container-id.ts";
-import { checkNetworkSpec } from "#specs/network.ts";
+import { checkNetworkSpec } from "#specs/network/network.ts";
 
 const stored = (spec: NetworkSpec, more: Parameters<typeof Network.fromPartial>[0] = {}): Network =>
   Network.fromPartial({ id: "n1", meta: { version: 1, createdAt: 1_000 }, spec: checkNetworkSpec(spec), ...more });

@@ -20,8 +20,8 @@ import {
 import { containerId } from "#proto/model/container-id.ts";
 import { dockerNetworkId, scopeOf } from "#proto/model/network-scope.ts";
 import { specName } from "#proto/model/object-names.ts";
-import { setEndpointOption } from "#specs/attachment-text.ts";
-import { parseLinks } from "#specs/links.ts";
+import { parseLinks } from "#specs/container/links.ts";
+import { setEndpointOption } from "#specs/network/attachment-text.ts";
 
 const BRIDGE = "com.docker.network.bridge.";
 

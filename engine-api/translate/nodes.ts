@@ -7,7 +7,7 @@ import { CREATABLE_DRIVERS } from "#net/model/drivers.ts";
 import type { NodeView } from "#proto/gen/control.ts";
 import { type Cluster, NodeAvailability, NodeRole, NodeSpec, NodeState } from "#proto/gen/types.ts";
 import { specName } from "#proto/model/object-names.ts";
-import { LOG_DRIVERS } from "#specs/logging.ts";
+import { LOG_DRIVERS } from "#specs/container/logging.ts";
 
 const ROLES = { worker: NodeRole.WORKER, manager: NodeRole.MANAGER } as const;
 const AVAILABILITIES = {

@@ -2,7 +2,7 @@
 import type { Fields } from "#engine-api/translate/fields.ts";
 import { omitEmpty } from "#engine-api/translate/omit-empty.ts";
 import { forbidsNewPrivileges } from "#proto/model/container.ts";
-import { isOwnProfile, seccompSetting } from "#specs/seccomp-profile.ts";
+import { isOwnProfile, seccompSetting } from "#specs/container/seccomp-profile.ts";
 
 const SELINUX_PARTS = ["User", "Role", "Type", "Level"];
 

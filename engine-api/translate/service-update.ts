@@ -3,7 +3,7 @@
 import { sameData } from "#base/same-data.ts";
 import { serviceFromDocker, serviceSpecToDocker } from "#engine-api/translate/services.ts";
 import type { PortConfig, ServiceSpec } from "#proto/gen/types.ts";
-import { portDefaults } from "#specs/ports.ts";
+import { portDefaults } from "#specs/network/ports.ts";
 
 type Data = Readonly<Record<string, unknown>>;
 

@@ -23,9 +23,9 @@ import {
   UpdateState,
 } from "#proto/gen/types.ts";
 import { specName } from "#proto/model/object-names.ts";
-import { isDefaultNetwork } from "#specs/links.ts";
+import { isDefaultNetwork } from "#specs/container/links.ts";
+import { ingressPorts } from "#specs/network/ports.ts";
 import { FAILURE_ACTIONS, isJob, UPDATE_ORDERS } from "#specs/policies.ts";
-import { ingressPorts } from "#specs/ports.ts";
 import { withDefaults } from "#specs/service.ts";
 
 const PROTOCOLS = { tcp: PortProtocol.TCP, udp: PortProtocol.UDP, sctp: PortProtocol.SCTP } as const;

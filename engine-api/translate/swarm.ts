@@ -10,8 +10,8 @@ import type { GetJoinTokensResponse } from "#proto/gen/control.ts";
 import { InitRequest, JoinRequest } from "#proto/gen/node.ts";
 import { type Cluster, ClusterSpec, type LogConfig, ServiceSpec } from "#proto/gen/types.ts";
 import { checkAllFields } from "#specs/all-fields.ts";
+import { checkLogDriver, checkLogOptions } from "#specs/container/logging.ts";
 import { Issues } from "#specs/issues.ts";
-import { checkLogDriver, checkLogOptions } from "#specs/logging.ts";
 
 /** What Docker's command line sends if the user has not chosen an address. */
 const DEFAULT_LISTEN = /^(0\.0\.0\.0|\[::\])?(:2377)?$/;

@@ -19,9 +19,9 @@ import {
   RestartPolicy,
   TaskSpec,
 } from "#proto/gen/types.ts";
-import { endpointOptions } from "#specs/attachment-text.ts";
+import { driverProblem } from "#specs/container/volume-options.ts";
+import { endpointOptions } from "#specs/network/attachment-text.ts";
 import { RESTART_CONDITIONS } from "#specs/policies.ts";
-import { driverProblem } from "#specs/volume-options.ts";
 
 /** Looks up a word in Docker's requests, such as "on-failure". Returns 0, which means the default, for an absent field. */
 export const enumFromDocker = <T extends number>(

@@ -2,7 +2,7 @@ import { TswarmError } from "#base/errors.ts";
 import { fieldsOf } from "#engine-api/translate/fields.ts";
 import { refuseIfSet } from "#engine-api/translate/unsupported-settings.ts";
 import { CreateVolumeRequest, type Volume } from "#proto/gen/control.ts";
-import { driverProblem } from "#specs/volume-options.ts";
+import { driverProblem } from "#specs/container/volume-options.ts";
 
 /** Docker marks volumes without a name with this label. */
 export const ANONYMOUS = "com.docker.volume.anonymous";

@@ -8,7 +8,7 @@
 //   <slot>.S, S.<slot>                    one backend
 //   <container name>, <task id>, <first 12 characters of it>   one backend; the last is the container's default hostname
 //   <short id in Docker's form>           one backend; the default hostname if a client of Docker has created it
-import { nameKey } from "#base/same-name.ts";
+import { nameKey } from "#base/text/same-name.ts";
 import type { DnsBackend, DnsService } from "#net/model/dns.ts";
 
 /** The kinds of names. If several services have a name, the one with the smallest kind answers. */

@@ -6,7 +6,7 @@
 // service there. Then the kind of name decides (a service's name, an alias, a derived name), then the order of the
 // networks. Services that are still equal answer together.
 import type { Random } from "#base/random.ts";
-import { nameKey } from "#base/same-name.ts";
+import { nameKey } from "#base/text/same-name.ts";
 import { contains } from "#net/model/cidr.ts";
 import type { DnsBackend, DnsService } from "#net/model/dns.ts";
 import { backendName, type Holder, type NetworkNames, some } from "./network-names.ts";

@@ -1,7 +1,7 @@
 // Names the firewall that has dropped a probe, and says how to let such packets pass. Commands are in backticks. Pure.
 
 import { MANAGER_PORT } from "#base/manager-port.ts";
-import { shellWord } from "#base/shell-word.ts";
+import { shellWord } from "#base/text/shell-word.ts";
 import type { Probe } from "#net/firewall/probes.ts";
 import type { Fate, Rule } from "#net/firewall/trace.ts";
 import { familyOf } from "#net/model/cidr.ts";

@@ -27,8 +27,8 @@ import {
 import type { NodeDescription } from "#proto/gen/types.ts";
 import { TaskState } from "#proto/gen/types.ts";
 import type { Handlers } from "#proto/rpc/server.ts";
+import { checkVolume } from "#specs/container/volume-options.ts";
 import { selectVolumes } from "#specs/filters.ts";
-import { checkVolume } from "#specs/volume-options.ts";
 
 export type LocalOptions = {
   readonly node: ClusterNode;

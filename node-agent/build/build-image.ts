@@ -15,7 +15,7 @@ import { isInstalled } from "#node-agent/runtime/spawn.ts";
 import { type BuildImageRequest, BuildImageResponse, type BuildStart } from "#proto/gen/node.ts";
 import { registryOf } from "#proto/model/image-name.ts";
 import { decodeBuildText } from "#specs/build-text.ts";
-import { renderUlimit } from "#specs/ulimits.ts";
+import { renderUlimit } from "#specs/container/ulimits.ts";
 import { buildArguments, platformVariables } from "./build-arguments.ts";
 import { type BuildClient, followClient } from "./build-client.ts";
 import type { BuildNetworks } from "./build-network.ts";

@@ -1,7 +1,7 @@
 // Replaces the here-documents of a Dockerfile by instructions that the buildah of Debian 12 knows. Pure. Their meaning is that of
 // "Here-Documents" in the Dockerfile reference. The parser of dockerfile.ts misses the end of some of them, so this comes first.
 import { fieldError } from "#base/errors.ts";
-import { shellWord } from "#base/shell-word.ts";
+import { shellWord } from "#base/text/shell-word.ts";
 
 /** The name of the additional build context that must have the files. */
 export const INLINE_FILES = "tswarm-heredocs";

@@ -6,7 +6,7 @@ import { commandOf, environment } from "#node-agent/reconcile/container-spec.ts"
 import type { OpenFiles } from "#node-agent/reconcile/open-files.ts";
 import type { CommitContainer } from "#proto/gen/control.ts";
 import type { HealthCheck } from "#proto/gen/types.ts";
-import { expandExposed, portKey } from "#specs/exposed-ports.ts";
+import { expandExposed, portKey } from "#specs/network/exposed-ports.ts";
 import { mountPointsOf } from "./mount-points.ts";
 import { packFiles } from "./pack-files.ts";
 

@@ -1,8 +1,8 @@
 // Serves `tsctl net flows`: reports who talks to the containers of this node. Nothing is counted while no client asks.
 import type { Clock } from "#base/clock.ts";
 import { TswarmError } from "#base/errors.ts";
+import { CHECK_MS, createPacer, watchSeconds } from "#base/flow-control/pacer.ts";
 import { untilNextMultiple } from "#base/next-multiple.ts";
-import { CHECK_MS, createPacer, watchSeconds } from "#base/pacer.ts";
 import type { Queue } from "#base/queue.ts";
 import type { FlowCounter } from "#net/flows/counter.ts";
 import { flowOf, flowOfLookup } from "#node-agent/flows/attribution.ts";

@@ -1,6 +1,6 @@
 // What a node does with registries. It reads from them with its own client (client/), and pushes with skopeo.
 import { fieldError } from "#base/errors.ts";
-import { createFairLimiter } from "#base/fair-limiter.ts";
+import { createFairLimiter } from "#base/flow-control/fair-limiter.ts";
 import { type Logger, silentLogger } from "#base/log.ts";
 import { realClock } from "#base/node/system.ts";
 import { sleepWith } from "#base/sleep.ts";

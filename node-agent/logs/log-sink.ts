@@ -19,7 +19,7 @@ import {
   logAttributes,
   parseLogAddress,
   SYSLOG_PORT,
-} from "#specs/logging.ts";
+} from "#specs/container/logging.ts";
 
 export type LogSink = {
   /** Whether to pass `send` all lines that are waiting, because each call waits for an acknowledgement. */

@@ -4,7 +4,7 @@ import { isIPv6 } from "node:net";
 import { openTcpConnection } from "#node-agent/logs/tcp-connection.ts";
 import { closeFd, sendDatagram, unixDatagramSocket } from "#node-agent/runtime/libc.ts";
 import { lookUpHost } from "#node-agent/runtime/look-up-host.ts";
-import type { LogAddress } from "#specs/logging.ts";
+import type { LogAddress } from "#specs/container/logging.ts";
 
 export type LogTransport = {
   /**

@@ -1,10 +1,8 @@
 // Creates a cluster with this node as its first manager. The agent writes the initial state to bootstrap.json, and the
 // manager process creates the cluster from this file.
 import { mkdirSync } from "node:fs";
-import { clusterTimeIssues } from "#base/cluster-times.ts";
 import { throwIfInvalid } from "#base/errors.ts";
 import { newId } from "#base/ids.ts";
-import { newJoinToken } from "#base/join-token.ts";
 import { MANAGER_PORT } from "#base/manager-port.ts";
 import { writeFileDurably } from "#base/node/files.ts";
 import { certificateDigest } from "#base/node/pki.ts";
@@ -16,7 +14,9 @@ import { chooseAddresses, enterCluster } from "#node-agent/membership/enter-clus
 import { identityOf } from "#node-agent/membership/identity.ts";
 import type { NodeParts } from "#node-agent/membership/node-parts.ts";
 import type { InitRequest, InitResponse } from "#proto/gen/node.ts";
-import { ingressSubnetIssues } from "#specs/address-ranges.ts";
+import { clusterTimeIssues } from "#proto/model/cluster-times.ts";
+import { newJoinToken } from "#proto/model/join-token.ts";
+import { ingressSubnetIssues } from "#specs/network/address-ranges.ts";
 
 /** The same as the control plane's default for the certificates of other nodes. */
 const DEFAULT_VALIDITY_MS = 90 * 24 * 3_600_000;

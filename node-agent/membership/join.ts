@@ -1,7 +1,6 @@
 // Joins a cluster. A node that is already a member but can't reach its managers gets their new addresses in the same
 // way.
 import { type ErrorCode, fieldError, TswarmError } from "#base/errors.ts";
-import { parseJoinToken } from "#base/join-token.ts";
 import { certificateDigest } from "#base/node/pki.ts";
 import { hostOf, managerAddress } from "#node-agent/membership/advertise-address.ts";
 import { chooseAddresses, enterCluster } from "#node-agent/membership/enter-cluster.ts";
@@ -15,6 +14,7 @@ import { alreadyMember, roleOf } from "#node-agent/membership/state/commands.ts"
 import { type Identity, withCertificate } from "#node-agent/membership/state/node-state.ts";
 import { CaDefinition, type IssueCertificateResponse } from "#proto/gen/ca.ts";
 import type { JoinRequest, JoinResponse } from "#proto/gen/node.ts";
+import { parseJoinToken } from "#proto/model/join-token.ts";
 import { createClient, openChannel } from "#proto/rpc/client.ts";
 import { anonymousCredentials, fetchCa } from "#proto/rpc/security.ts";
 

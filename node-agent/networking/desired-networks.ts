@@ -23,7 +23,7 @@ import type { Endpoint, PublishedService, ServiceEndpoint } from "#proto/gen/dis
 import { type Network, type PortConfig, PortProtocol, type Task, TaskState } from "#proto/gen/types.ts";
 import { listedAddress } from "#proto/model/listed-addresses.ts";
 import { specName } from "#proto/model/object-names.ts";
-import { sameHostIp } from "#specs/ports.ts";
+import { sameHostIp } from "#specs/network/ports.ts";
 
 /** The networking part of the node view. */
 export type NetworkView = Pick<View, "tasks" | "networks" | "endpoints" | "services" | "published"> & {

@@ -6,7 +6,7 @@
 import { TswarmError } from "#base/errors.ts";
 import { type Listener, releasePort, takePort } from "#net/kernel/listeners.ts";
 import type { PublishedPort } from "#net/model/host-networks.ts";
-import { hasAddress } from "#specs/ports.ts";
+import { hasAddress } from "#specs/network/ports.ts";
 
 export type PublishedPorts = {
   /** Binds new ports and releases those that are no longer wanted. Returns the ports that need rules. */

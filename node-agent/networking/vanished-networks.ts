@@ -1,7 +1,7 @@
 // A node that returns after its tasks were removed gets a view without their networks. The containers lose their interfaces
 // at once, but run until their grace period ends. So for them, these networks count as if they had been disconnected.
 import type { Network, Task } from "#proto/gen/types.ts";
-import { isEncrypted } from "#specs/encrypted-network.ts";
+import { isEncrypted } from "#specs/network/encrypted-network.ts";
 
 /**
  * Returns a function that must be called with each version of the node's tasks and networks. It adds the subnets of encrypted

@@ -1,7 +1,7 @@
 // Computes the DNS zones of the containers from the node view. The names of a network are shared by all its containers.
 // An update compares all services, but converts only those that have changed.
 
-import { nameKey } from "#base/same-name.ts";
+import { nameKey } from "#base/text/same-name.ts";
 import { NetworkNames } from "#net/dns/network-names.ts";
 import type { Zone, ZoneNetwork } from "#net/dns/zone.ts";
 import type { DnsService } from "#net/model/dns.ts";

@@ -8,10 +8,10 @@ import type { ContainerSpec } from "#node-agent/runtime/runtime.ts";
 import type { ContainerSpec as ContainerConfig, Task } from "#proto/gen/types.ts";
 import { forbidsNewPrivileges } from "#proto/model/container.ts";
 import { namespaceOwner } from "#proto/model/shared-namespaces.ts";
+import { logLimits } from "#specs/container/logging.ts";
+import { parseSeccompProfile, seccompSetting } from "#specs/container/seccomp-profile.ts";
+import { protectedPaths } from "#specs/container/system-paths.ts";
 import { resourceVariables } from "#specs/generic-resources.ts";
-import { logLimits } from "#specs/logging.ts";
-import { parseSeccompProfile, seccompSetting } from "#specs/seccomp-profile.ts";
-import { protectedPaths } from "#specs/system-paths.ts";
 
 /** The variables of the image and the container, as NAME=value. */
 export const environment = (image: Pick<OciImageConfig, "env">, own: Readonly<Record<string, string>>): string[] => {

@@ -1,7 +1,7 @@
 // The state that the task runner keeps for each task.
 
 import type { Clock } from "#base/clock.ts";
-import { isSameName } from "#base/same-name.ts";
+import { isSameName } from "#base/text/same-name.ts";
 import { type Changes, createChanges } from "#node-agent/reconcile/changes.ts";
 import type { ContainerSpec, ExitStatus } from "#node-agent/runtime/runtime.ts";
 import type { End } from "#node-agent/task/local-restart.ts";

@@ -11,8 +11,8 @@ import { readContainerFile, writeContainerFile } from "#node-agent/runtime/conta
 import type { ContainerSpec } from "#node-agent/runtime/runtime.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { defaultHostname } from "#proto/model/container-id.ts";
-import { DOMAIN_SYSCTL } from "#specs/container.ts";
-import { checkEtcFields, hostsLine } from "#specs/etc-fields.ts";
+import { DOMAIN_SYSCTL } from "#specs/container/container.ts";
+import { checkEtcFields, hostsLine } from "#specs/container/etc-fields.ts";
 
 const HOSTS = "/etc/hosts";
 const RESOLV_CONF = "/etc/resolv.conf";

@@ -2,7 +2,7 @@
 
 import type { Clock } from "#base/clock.ts";
 import { TswarmError } from "#base/errors.ts";
-import { createFairLimiter } from "#base/fair-limiter.ts";
+import { createFairLimiter } from "#base/flow-control/fair-limiter.ts";
 import type { Logger } from "#base/log.ts";
 import type { Entry } from "#node-agent/reconcile/entry.ts";
 import type { Preparation } from "#node-agent/reconcile/preparation.ts";

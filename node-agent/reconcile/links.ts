@@ -7,7 +7,7 @@ import { editHosts, withLinkLines } from "#node-agent/reconcile/etc-files.ts";
 import { taskPaths } from "#node-agent/reconcile/task-files.ts";
 import type { View } from "#node-agent/session/view.ts";
 import type { Task } from "#proto/gen/types.ts";
-import { defaultLinks, type Link, linkAddresses, linkHosts, linkVariables } from "#specs/links.ts";
+import { defaultLinks, type Link, linkAddresses, linkHosts, linkVariables } from "#specs/container/links.ts";
 
 export type Links = {
   /** The variables of a container's links, as NAME=value. */

@@ -4,7 +4,6 @@
 import { mkdirSync } from "node:fs";
 import type { Clock } from "#base/clock.ts";
 import { fieldError, TswarmError } from "#base/errors.ts";
-import { hostnameProblem } from "#base/hostname.ts";
 import type { Logger } from "#base/log.ts";
 import {
   type createRootfs,
@@ -35,6 +34,7 @@ import type { Volumes } from "#node-agent/volumes/volumes.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { isAutoRemoved, isOnlyCreated } from "#proto/model/container.ts";
 import { mountedImages, type UsedImage } from "#proto/model/used-images.ts";
+import { hostnameProblem } from "#specs/container/hostname.ts";
 
 export type Rootfs = {
   readonly create: typeof createRootfs;

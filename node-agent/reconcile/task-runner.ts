@@ -1,7 +1,7 @@
 // Runs the tasks of this node. Each task has its own reconcile loop (task-loop.ts), so tasks don't wait for each other.
 
 import type { Clock } from "#base/clock.ts";
-import { createFairLimiter, type FairLimiter } from "#base/fair-limiter.ts";
+import { createFairLimiter, type FairLimiter } from "#base/flow-control/fair-limiter.ts";
 import type { Logger } from "#base/log.ts";
 import type { Supervisor } from "#base/supervisor.ts";
 import {

@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
-import { parseGpus } from "#specs/gpus.ts";
+import { parseGpus } from "#specs/container/gpus.ts";
 import { resolveCdi, withCdiEdits } from "./cdi.ts";
 import type { OciConfig } from "./oci/bundle.ts";
 

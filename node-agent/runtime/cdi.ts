@@ -2,10 +2,10 @@
 // what a container needs for a device: device nodes, libraries, variables and hooks.
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
-import { decodeText } from "#base/decode-text.ts";
 import { fieldError } from "#base/errors.ts";
+import { decodeText } from "#base/text/decode-text.ts";
 import type { Device } from "#proto/gen/types.ts";
-import { ALL_PERMISSIONS, isCdiName } from "#specs/devices.ts";
+import { ALL_PERMISSIONS, isCdiName } from "#specs/container/devices.ts";
 import type { OciConfig } from "./oci/bundle.ts";
 
 /** The second folder is for files that don't outlive a reboot. They have more weight. */

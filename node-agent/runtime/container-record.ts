@@ -1,7 +1,7 @@
 // The file record.json in the bundle of a container: what the next agent needs to find its processes.
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { DEFAULT_LIMITS, type LogLimits } from "#specs/logging.ts";
+import { DEFAULT_LIMITS, type LogLimits } from "#specs/container/logging.ts";
 import type { ProcessId } from "./pidfd.ts";
 
 export type ContainerRecord = {

@@ -15,7 +15,7 @@ import { fieldError, TswarmError } from "#base/errors.ts";
 import { type Logger, silentLogger } from "#base/log.ts";
 import { parseSignal } from "#base/signal.ts";
 import { type Rotation, startLogRotation } from "#node-agent/logs/rotate.ts";
-import type { LogLimits } from "#specs/logging.ts";
+import type { LogLimits } from "#specs/container/logging.ts";
 import { attachToConmon } from "./attach.ts";
 import { resolveCdi, withCdiEdits } from "./cdi.ts";
 import {

@@ -3,7 +3,7 @@ import { readdirSync, type Stats, statSync } from "node:fs";
 import { join } from "node:path";
 import { fieldError } from "#base/errors.ts";
 import type { Device } from "#proto/gen/types.ts";
-import { ALL_PERMISSIONS } from "#specs/devices.ts";
+import { ALL_PERMISSIONS } from "#specs/container/devices.ts";
 import type { GrantedDevice } from "./oci/bundle.ts";
 import type { ContainerSpec } from "./runtime.ts";
 

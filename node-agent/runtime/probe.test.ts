@@ -5,7 +5,7 @@ import { mock } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { expect } from "chai";
-import { parseSeccompProfile } from "#specs/seccomp-profile.ts";
+import { parseSeccompProfile } from "#specs/container/seccomp-profile.ts";
 import { type CrunRuntime, openRuntime } from "./crun-runtime.ts";
 import type { ContainerSpec } from "./runtime.ts";
 import { idleContainer } from "./testing/idle-container.ts";

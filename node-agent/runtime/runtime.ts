@@ -4,9 +4,9 @@
 
 import type { CpuDetails, MemoryDetails } from "#proto/gen/control.ts";
 import type { Device, DiskLimits, DiskRate, Mount, Ulimit } from "#proto/gen/types.ts";
-import type { LogLimits } from "#specs/logging.ts";
-import type { SeccompProfile } from "#specs/seccomp-profile.ts";
-import type { ProtectedPaths } from "#specs/system-paths.ts";
+import type { LogLimits } from "#specs/container/logging.ts";
+import type { SeccompProfile } from "#specs/container/seccomp-profile.ts";
+import type { ProtectedPaths } from "#specs/container/system-paths.ts";
 
 export type Limits = {
   /** 0: no limit. */
@@ -97,7 +97,7 @@ export type ContainerSpec = {
   /** The rates are weights. */
   readonly deviceWeights?: readonly DiskRate[];
   readonly oomKillDisable?: boolean;
-  /** For config.json. None may be one that the runtime acts on, see specs/runtime-annotations.ts. */
+  /** For config.json. None may be one that the runtime acts on, see specs/container/runtime-annotations.ts. */
   readonly annotations?: Readonly<Record<string, string>>;
   readonly sysctls: Readonly<Record<string, string>>;
   /** Namespaces that are not the container's own: that of the node, or the one at a path. */

@@ -1,6 +1,6 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { expect } from "chai";
-import { createOutbox } from "#base/outbox.ts";
+import { createOutbox } from "#base/flow-control/outbox.ts";
 import { createDescriptions } from "#node-agent/session/descriptions.ts";
 import type { AgentMessage } from "#proto/gen/dispatcher.ts";
 import { NodeDescription } from "#proto/gen/types.ts";

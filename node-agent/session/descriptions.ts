@@ -1,5 +1,5 @@
 // The descriptions of the node that are sent on one stream. The leader says how many of them it has committed.
-import type { Outbox } from "#base/outbox.ts";
+import type { Outbox } from "#base/flow-control/outbox.ts";
 import type { AgentMessage } from "#proto/gen/dispatcher.ts";
 import type { NodeDescription } from "#proto/gen/types.ts";
 

@@ -1,6 +1,6 @@
 // The streams to managers, one at a time. The manager sends assignments, and the agent sends the statuses of its tasks.
 import type { Client } from "@grpc/grpc-js";
-import { createOutbox, type Outbox } from "#base/outbox.ts";
+import { createOutbox, type Outbox } from "#base/flow-control/outbox.ts";
 import { createDescriptions, type Descriptions } from "#node-agent/session/descriptions.ts";
 import { createGathering } from "#node-agent/session/gathering.ts";
 import { createHeartbeat } from "#node-agent/session/heartbeat.ts";

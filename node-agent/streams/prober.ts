@@ -5,7 +5,7 @@ import { createReadStream } from "node:fs";
 import { isIP } from "node:net";
 import type { Clock } from "#base/clock.ts";
 import { TswarmError } from "#base/errors.ts";
-import { createFairLimiter } from "#base/fair-limiter.ts";
+import { createFairLimiter } from "#base/flow-control/fair-limiter.ts";
 import type { Queue } from "#base/queue.ts";
 import { runningThread } from "#net/kernel/running-thread.ts";
 import { dropRules } from "#net/probe/drop-rules.ts";

@@ -34,7 +34,7 @@ import {
 import type { Mount, Task } from "#proto/gen/types.ts";
 import { STACK_LABEL } from "#proto/model/object-names.ts";
 import { writtenVolumes } from "#proto/model/replica-volumes.ts";
-import { withDefaultPropagation } from "#specs/bind-mounts.ts";
+import { withDefaultPropagation } from "#specs/container/bind-mounts.ts";
 import { ownSocketFor } from "./api-sockets.ts";
 
 export type PreparedMounts = {

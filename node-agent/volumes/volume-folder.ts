@@ -31,7 +31,7 @@ import { programOutput, runProgram } from "#node-agent/runtime/program.ts";
 import { mountPoints } from "#node-agent/volumes/filesystem.ts";
 import type { Owner } from "#node-agent/volumes/owners.ts";
 import { Volume } from "#proto/gen/control.ts";
-import { isVolumeName } from "#specs/mount-text.ts";
+import { isVolumeName } from "#specs/container/mount-text.ts";
 
 /** Type, device and mount options of a filesystem. Empty: the volume's files are in its folder. */
 export type DriverOptions = Readonly<Record<string, string>>;

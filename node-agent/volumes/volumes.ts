@@ -40,7 +40,7 @@ import {
 import { type CreateVolumeRequest, Volume } from "#proto/gen/control.ts";
 import type { WatchVolumesResponse } from "#proto/gen/node.ts";
 import type { Task, VolumeOwner } from "#proto/gen/types.ts";
-import { isVolumeName } from "#specs/mount-text.ts";
+import { isVolumeName } from "#specs/container/mount-text.ts";
 
 /** To link all files of a volume. */
 const FOLDER_LIMIT_MS = 3_600_000;

@@ -817,7 +817,7 @@ export interface ContainerSpec {
   deviceRules: string[];
   /** "80/tcp": ports on which the container listens, besides those of its image */
   exposedPorts: string[];
-  /** Paths in the container that are hidden, and that are read-only. They replace the defaults, see specs/system-paths.ts. */
+  /** Paths in the container that are hidden, and that are read-only. They replace the defaults, see specs/container/system-paths.ts. */
   maskedPaths?: PathList | undefined;
   readonlyPaths?:
     | PathList

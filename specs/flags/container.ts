@@ -4,12 +4,12 @@ import { type Issue, TswarmError, throwIfInvalid } from "#base/errors.ts";
 import { RunContainerRequest } from "#proto/gen/control.ts";
 import { NetworkAttachmentConfig, PortMode, RestartCondition, type ServiceSpec } from "#proto/gen/types.ts";
 import { AUTO_REMOVE_LABEL } from "#proto/model/container.ts";
-import { DOMAIN_SYSCTL } from "#specs/container.ts";
+import { DOMAIN_SYSCTL } from "#specs/container/container.ts";
+import { parseLinks } from "#specs/container/links.ts";
 import { flagReader } from "#specs/flags/amounts.ts";
 import { type CpuQuotaFlags, readCpuQuota } from "#specs/flags/cpu-quota.ts";
 import { readRestart } from "#specs/flags/restart.ts";
 import { type Flags, newServiceSpec } from "#specs/flags/service.ts";
-import { parseLinks } from "#specs/links.ts";
 
 /** The flags of `run`, including those that are not settings. */
 export type RunFlags = Flags &

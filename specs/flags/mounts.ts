@@ -1,11 +1,11 @@
 // Parses the flags --mount, --volume and --tmpfs.
 import type { Issue } from "#base/errors.ts";
 import { Mount } from "#proto/gen/types.ts";
-import { recursiveMode, recursiveProblem } from "#specs/bind-mounts.ts";
+import { recursiveMode, recursiveProblem } from "#specs/container/bind-mounts.ts";
+import { areTmpfsOptions, MOUNT_TYPES, parseTmpfs, parseVolumeFlag } from "#specs/container/mount-text.ts";
+import { driverProblem } from "#specs/container/volume-options.ts";
 import { joinFields, splitFields } from "#specs/flags/csv.ts";
-import { areTmpfsOptions, MOUNT_TYPES, parseTmpfs, parseVolumeFlag } from "#specs/mount-text.ts";
 import { formatSize, parseSize, splitPair } from "#specs/quantities.ts";
-import { driverProblem } from "#specs/volume-options.ts";
 
 const SWITCHES: readonly string[] = ["readonly", "ro", "volume-nocopy", "bind-nonrecursive"];
 

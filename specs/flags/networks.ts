@@ -1,6 +1,7 @@
 // Parses the flag --network.
 import type { Issue } from "#base/errors.ts";
 import { NetworkAttachmentConfig } from "#proto/gen/types.ts";
+import { joinFields, splitFields } from "#specs/flags/csv.ts";
 import {
   MAX_ADDRESSES,
   OPTION_REMEDY,
@@ -8,8 +9,7 @@ import {
   parsePinned,
   setEndpointOption,
   setSysctl,
-} from "#specs/attachment-text.ts";
-import { joinFields, splitFields } from "#specs/flags/csv.ts";
+} from "#specs/network/attachment-text.ts";
 import { splitPair } from "#specs/quantities.ts";
 
 const NETWORK_KEYS = "name, alias, ip, ip6, mac-address, interface, gw-priority, driver-opt and sysctl";

@@ -2,8 +2,8 @@
 import type { Issue } from "#base/errors.ts";
 import type { PortConfig } from "#proto/gen/types.ts";
 import { joinFields, splitFields } from "#specs/flags/csv.ts";
-import { type PortProblem, pairRanges, parsePortRange, parseShortPort } from "#specs/port-text.ts";
-import { MODES, PROTOCOLS, protocolName } from "#specs/ports.ts";
+import { type PortProblem, pairRanges, parsePortRange, parseShortPort } from "#specs/network/port-text.ts";
+import { MODES, PROTOCOLS, protocolName } from "#specs/network/ports.ts";
 import { splitPair } from "#specs/quantities.ts";
 
 const KEYS = ["published", "target", "protocol", "mode", "host_ip", "name"] as const;

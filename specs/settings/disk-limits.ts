@@ -1,7 +1,7 @@
 // Settings that limit the use of disks. As in Docker, `service create` has no flags for them.
 
 import type { DiskRate } from "#proto/gen/types.ts";
-import { checkDeviceWeights, checkDiskRates, checkDiskWeight, parseDiskRate } from "#specs/disk-limits.ts";
+import { checkDeviceWeights, checkDiskRates, checkDiskWeight, parseDiskRate } from "#specs/container/disk-limits.ts";
 import { formatSize, parseInteger, parseSize } from "#specs/quantities.ts";
 import { DISK_RATE } from "#specs/stack/keys.ts";
 import { addIssue, fields, items, missing, text, type Value } from "#specs/stack/reader.ts";

@@ -1,10 +1,10 @@
 // Settings for namespaces, security and CPUs. As in Docker, `service create` has no flags for them.
 
-import { checkDeviceRules } from "#specs/devices.ts";
-import { checkExposed } from "#specs/exposed-ports.ts";
+import { checkDeviceRules } from "#specs/container/devices.ts";
+import { checkRuntimeAnnotations } from "#specs/container/runtime-annotations.ts";
+import { profileProblem, seccompValue } from "#specs/container/seccomp-profile.ts";
 import type { Issues } from "#specs/issues.ts";
-import { checkRuntimeAnnotations } from "#specs/runtime-annotations.ts";
-import { profileProblem, seccompValue } from "#specs/seccomp-profile.ts";
+import { checkExposed } from "#specs/network/exposed-ports.ts";
 import { text as textOf } from "#specs/stack/reader.ts";
 import { mapping, texts } from "./lists.ts";
 import { count, size, text, toggle } from "./scalars.ts";

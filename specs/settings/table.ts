@@ -3,7 +3,6 @@
 // --pretty` and docs/reference/settings.md. A new setting needs a field in the spec, a row here, and code in the agent
 // that applies it.
 import { EndpointMode, FailureAction, RestartCondition, ServiceMode } from "#proto/gen/types.ts";
-import { checkAttachments } from "#specs/attachments.ts";
 import { checkConstraints, checkSpread } from "#specs/constraint.ts";
 import {
   checkCapabilities,
@@ -14,14 +13,18 @@ import {
   checkMounts,
   checkSignal,
   checkSysctls,
-} from "#specs/container.ts";
-import { checkDevices } from "#specs/devices.ts";
-import { checkReferences } from "#specs/file-references.ts";
+} from "#specs/container/container.ts";
+import { checkDevices } from "#specs/container/devices.ts";
+import { checkReferences } from "#specs/container/file-references.ts";
+import { checkHooks } from "#specs/container/hooks.ts";
+import { checkLogDriver, checkLogOptions } from "#specs/container/logging.ts";
+import { checkHosts, checkNameServers, checkResolverOptions, checkSearchDomains } from "#specs/container/resolver.ts";
+import { checkUlimits } from "#specs/container/ulimits.ts";
 import { checkReservedResources } from "#specs/generic-resources.ts";
-import { checkHooks } from "#specs/hooks.ts";
 import type { Issues } from "#specs/issues.ts";
-import { checkLogDriver, checkLogOptions } from "#specs/logging.ts";
 import { checkLabels } from "#specs/names.ts";
+import { checkAttachments } from "#specs/network/attachments.ts";
+import { checkPorts } from "#specs/network/ports.ts";
 import {
   FAILURE_ACTIONS,
   isGlobal,
@@ -32,10 +35,7 @@ import {
   SERVICE_MODES,
   UPDATE_ORDERS,
 } from "#specs/policies.ts";
-import { checkPorts } from "#specs/ports.ts";
-import { checkHosts, checkNameServers, checkResolverOptions, checkSearchDomains } from "#specs/resolver.ts";
 import { checkCron, checkTimeZone } from "#specs/schedule.ts";
-import { checkUlimits } from "#specs/ulimits.ts";
 import { diskLimits } from "./disk-limits.ts";
 import { checkHealthTest, healthTest, noHealthCheck } from "./health.ts";
 import { isolation } from "./isolation.ts";

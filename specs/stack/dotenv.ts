@@ -1,6 +1,6 @@
 // Reads files with variables: `.env`, whose variables replace those in stack files, and the files of `env_file`.
 // Reference: Compose, "Syntax for environment files". The flag --env-file has Docker's simpler format
-// (specs/env-file.ts).
+// (specs/container/env-file.ts).
 import { fieldError } from "#base/errors.ts";
 import { ownValue } from "#base/own-value.ts";
 import { interpolate, type Report, type Variables } from "#specs/stack/interpolate.ts";

@@ -2,8 +2,8 @@
 // ${NAME:?message}, ${NAME?message}, ${NAME:+other}, ${NAME+other}. $$ is a literal dollar, and so is one that starts
 // no variable. Reference: Compose Specification, 12-interpolation.
 
-import { MAX_TEXT_FILE_BYTES } from "#base/decode-text.ts";
 import { ownValue } from "#base/own-value.ts";
+import { MAX_TEXT_FILE_BYTES } from "#base/text/decode-text.ts";
 
 export type Variables = Readonly<Record<string, string | undefined>>;
 

@@ -3,7 +3,7 @@ import { expect } from "chai";
 import { SETTINGS } from "#specs/settings/table.ts";
 import type { Keys } from "#specs/stack/key-set.ts";
 import * as tables from "#specs/stack/keys.ts";
-import { SERVICE_KEYS } from "#specs/stack/service-keys.ts";
+import { SERVICE_KEYS } from "#specs/stack/service/service-keys.ts";
 
 const reference = readFileSync(new URL("../../docs/reference/stack-files.md", import.meta.url), "utf8");
 const sections = new Map(

@@ -1,6 +1,6 @@
 // Reads lists of a service that have a special format in stack files.
 
-import { hostEntry } from "#specs/resolver.ts";
+import { hostEntry } from "#specs/container/resolver.ts";
 import type { Placed } from "#specs/settings/setting.ts";
 import { PREFERENCE } from "#specs/stack/keys.ts";
 import { addIssue, entries, fields, items, text, textOrItems, type Value } from "#specs/stack/reader.ts";

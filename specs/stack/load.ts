@@ -1,8 +1,8 @@
 // Reads stack files and the files that they refer to, and merges them to one tree. Afterwards `include` and `extends`
 // are resolved, variables are replaced, and paths are absolute.
 
-import { decodeText, MAX_TEXT_FILE_BYTES } from "#base/decode-text.ts";
 import { fieldError } from "#base/errors.ts";
+import { decodeText, MAX_TEXT_FILE_BYTES } from "#base/text/decode-text.ts";
 import { MAX_DEPTH } from "#specs/stack/budget.ts";
 import { readDotenv } from "#specs/stack/dotenv.ts";
 import type { Variables } from "#specs/stack/interpolate.ts";

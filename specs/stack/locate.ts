@@ -6,8 +6,8 @@ import { GROUPS } from "#specs/settings/spec-path.ts";
 import { SETTINGS } from "#specs/settings/table.ts";
 import { placeText } from "#specs/stack/place.ts";
 import { type Value, valueAt } from "#specs/stack/reader.ts";
-import type { StackService } from "#specs/stack/service.ts";
-import { SHORT_KEYS } from "#specs/stack/service-keys.ts";
+import type { StackService } from "#specs/stack/service/service.ts";
+import { SHORT_KEYS } from "#specs/stack/service/service-keys.ts";
 import type { Child, Node } from "#specs/stack/yaml.ts";
 
 /**

@@ -1,7 +1,7 @@
 // Merges stack files, and services with the ones that they extend. Mappings are merged, lists are appended, and other
 // values are replaced, with exceptions for some keys. Reference: Compose Specification, 13-merge.
-import { parseDevice } from "#specs/devices.ts";
-import { parseShortRanges } from "#specs/port-text.ts";
+import { parseDevice } from "#specs/container/devices.ts";
+import { parseShortRanges } from "#specs/network/port-text.ts";
 import type { Child, ListNode, MapNode, Node, TextNode } from "#specs/stack/yaml.ts";
 
 const isNull = (node: Node): boolean => node.kind === "text" && node.isNull;

@@ -1,6 +1,7 @@
 // Reads `x-tests` of a stack file: which connections the network should allow. `tsctl net test` checks them.
 
 import { fieldError, TswarmError } from "#base/errors.ts";
+import { parseTarget, TARGET_EXAMPLES, type Target } from "#specs/network/target.ts";
 import { keys } from "#specs/stack/key-set.ts";
 import { loadStack, type StackText, withDotenv } from "#specs/stack/load.ts";
 import { type StackOptions, throwIfFound } from "#specs/stack/parse.ts";
@@ -22,7 +23,6 @@ import {
   valueAt,
 } from "#specs/stack/reader.ts";
 import type { Node } from "#specs/stack/yaml.ts";
-import { parseTarget, TARGET_EXAMPLES, type Target } from "#specs/target.ts";
 
 /** `unreachable`: neither an answer nor a refusal, because packets are dropped or there is no way to the target. */
 export type Expected = "reachable" | "refused" | "unreachable";

@@ -3,7 +3,7 @@
 
 import { firstOf, type Issue, TswarmError, throwIfInvalid } from "#base/errors.ts";
 import type { NetworkSpec, ServiceSpec, SharedFileSpec } from "#proto/gen/types.ts";
-import { checkNetworkSpec } from "#specs/network.ts";
+import { checkNetworkSpec } from "#specs/network/network.ts";
 import { checkServiceSpec } from "#specs/service.ts";
 import { bridgeWarnings, withSameNodeLabels } from "#specs/stack/bridges.ts";
 import { withReadLimit } from "#specs/stack/budget.ts";
@@ -25,11 +25,11 @@ import {
   type Value,
   valueAt,
 } from "#specs/stack/reader.ts";
-import { relationsOf } from "#specs/stack/relations.ts";
-import { type StackService, stackService } from "#specs/stack/service.ts";
+import { relationsOf } from "#specs/stack/service/relations.ts";
+import { type StackService, stackService } from "#specs/stack/service/service.ts";
+import { withVolumesFrom } from "#specs/stack/service/volumes-from.ts";
 import { secretsOnlyOfBuilds, stackFile } from "#specs/stack/shared-files.ts";
 import { stackVolume } from "#specs/stack/volume.ts";
-import { withVolumesFrom } from "#specs/stack/volumes-from.ts";
 import type { Node } from "#specs/stack/yaml.ts";
 
 export type Stack = {

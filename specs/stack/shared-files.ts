@@ -1,7 +1,7 @@
 // Reads `secrets:` and `configs:`, both those of the file and those of a service.
 import { ownValue } from "#base/own-value.ts";
 import { type FileReference, SharedFileSpec } from "#proto/gen/types.ts";
-import { fileReference, parseMode, READ_BY_ALL } from "#specs/file-references.ts";
+import { fileReference, parseMode, READ_BY_ALL } from "#specs/container/file-references.ts";
 import type { Placed, StackScope } from "#specs/settings/setting.ts";
 import { externalName } from "#specs/stack/external.ts";
 import { SHARED_FILE, USED_FILE } from "#specs/stack/keys.ts";

@@ -2,10 +2,10 @@
 
 import type { Mount } from "#proto/gen/types.ts";
 import { STACK_LABEL } from "#proto/model/object-names.ts";
+import { driverProblem } from "#specs/container/volume-options.ts";
 import { externalName } from "#specs/stack/external.ts";
 import { VOLUME } from "#specs/stack/keys.ts";
 import { fields, pairs, text, type Value } from "#specs/stack/reader.ts";
-import { driverProblem } from "#specs/volume-options.ts";
 
 /** `name`: the name on the nodes. The volume is created on each node where a task uses it. */
 export type StackVolume = Pick<Mount, "driverOpts" | "labels"> & { readonly name: string };

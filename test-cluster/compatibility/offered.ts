@@ -7,7 +7,7 @@ import { unsupportedRoutes } from "#engine-api/routes/unsupported.ts";
 import { AGENT_FLAGS } from "#node-agent/config.ts";
 import { AGENT_METRICS } from "#node-agent/metrics/definitions.ts";
 import * as stackKeys from "#specs/stack/keys.ts";
-import { SERVICE_KEYS } from "#specs/stack/service-keys.ts";
+import { SERVICE_KEYS } from "#specs/stack/service/service-keys.ts";
 import { outputItems } from "./command-output.ts";
 import { allCommands, commandItems } from "./commands.ts";
 import { eventItems } from "./events.ts";

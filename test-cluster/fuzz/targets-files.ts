@@ -3,7 +3,6 @@
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
-import { newJoinToken, parseJoinToken } from "#base/join-token.ts";
 import { loadIdentity, lockedSubject, saveIdentity } from "#base/node/identity-files.ts";
 import { appendRecord, readLastRecord } from "#base/node/last-record.ts";
 import { boxKey } from "#base/node/sealed-box.ts";
@@ -22,6 +21,7 @@ import { parseResolvConf } from "#net/dns/resolv-conf.ts";
 import { fitted, lifetimesOf, optOf, questionOf } from "#net/dns/wire.ts";
 import { loadView, withChecksum } from "#node-agent/session/view.ts";
 import { Assignments } from "#proto/gen/dispatcher.ts";
+import { newJoinToken, parseJoinToken } from "#proto/model/join-token.ts";
 import { parseStack } from "#specs/stack/parse.ts";
 import { renderStack } from "#specs/stack/render.ts";
 import type { OpenTarget, Target } from "#test-cluster/fuzz/target.ts";

@@ -5,7 +5,6 @@
 // Prints "ready" when all agents have a session. Ends with its standard input.
 import { TswarmError } from "#base/errors.ts";
 import { newId } from "#base/ids.ts";
-import { parseJoinToken } from "#base/join-token.ts";
 import { silentLogger } from "#base/log.ts";
 import { realClock, systemRandom } from "#base/node/system.ts";
 import { createKeyAndRequest } from "#base/node/x509.ts";
@@ -14,6 +13,7 @@ import { type Session, startSession } from "#node-agent/session/session.ts";
 import { CaDefinition } from "#proto/gen/ca.ts";
 import type { TaskStatusUpdate } from "#proto/gen/dispatcher.ts";
 import { NodeDescription, type Task, TaskState, TaskStatus } from "#proto/gen/types.ts";
+import { parseJoinToken } from "#proto/model/join-token.ts";
 import { taskKey } from "#proto/node-view/keys.ts";
 import { createClient, openChannel } from "#proto/rpc/client.ts";
 import { anonymousCredentials, clientCredentials, fetchCa } from "#proto/rpc/security.ts";

@@ -1,8 +1,8 @@
 import { fieldError, throwIfInvalid } from "#base/errors.ts";
+import { readUlimit } from "#specs/container/ulimits.ts";
 import { flagReader } from "#specs/flags/amounts.ts";
 import { readPairs } from "#specs/flags/pairs.ts";
 import { splitPair } from "#specs/quantities.ts";
-import { readUlimit } from "#specs/ulimits.ts";
 import { runBuild } from "#tsctl/build/run-build.ts";
 import { folderSources, inputSources } from "#tsctl/build/sources.ts";
 import { sshSockets } from "#tsctl/build/ssh-agents.ts";

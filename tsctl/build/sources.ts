@@ -1,8 +1,8 @@
 // Finds the Dockerfile and the files of a build.
 import { compressionOf } from "#base/compression.ts";
-import { MAX_TEXT_FILE_BYTES } from "#base/decode-text.ts";
 import { fieldError } from "#base/errors.ts";
 import { peek } from "#base/node/peek.ts";
+import { MAX_TEXT_FILE_BYTES } from "#base/text/decode-text.ts";
 import type { BuildStart } from "#proto/gen/node.ts";
 import { decodeBuildText } from "#specs/build-text.ts";
 import type { Cli } from "#tsctl/cli.ts";

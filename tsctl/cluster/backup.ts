@@ -1,8 +1,8 @@
 import { resolve } from "node:path";
 import { Readable } from "node:stream";
-import { decodeText } from "#base/decode-text.ts";
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { systemRandom } from "#base/node/system.ts";
+import { decodeText } from "#base/text/decode-text.ts";
 import { newUnlockKey, parseUnlockKey } from "#base/unlock-key.ts";
 import type { BackupContents } from "#control-plane/backup/contents.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";

@@ -1,4 +1,4 @@
-import { humanDuration } from "#base/human-duration.ts";
+import { humanDuration } from "#base/text/human-duration.ts";
 import type { CaNode, CaRotationView, GetCaResponse, RootCertificate, WatchEvent } from "#proto/gen/control.ts";
 import { type Node, NodeState } from "#proto/gen/types.ts";
 import { nodeName } from "#proto/model/object-names.ts";

@@ -1,7 +1,7 @@
 import { type Issue, throwIfInvalid } from "#base/errors.ts";
 import { ClusterSpec } from "#proto/gen/types.ts";
-import { ingressSubnetIssues } from "#specs/address-ranges.ts";
 import { flagReader } from "#specs/flags/amounts.ts";
+import { ingressSubnetIssues } from "#specs/network/address-ranges.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { joinCommand } from "#tsctl/cluster/join-token.ts";
 import { unlockHelp } from "#tsctl/cluster/unlock-key.ts";

@@ -1,4 +1,4 @@
-import { naturalOrder } from "#base/natural-order.ts";
+import { naturalOrder } from "#base/text/natural-order.ts";
 import type { RebalanceClusterResponse, TaskStay } from "#proto/gen/control.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { type InspectOptions, inspectOptions, printInspect } from "#tsctl/output/inspect.ts";

@@ -2,10 +2,10 @@
 // token.
 
 import { X509Certificate } from "node:crypto";
-import { decodeText } from "#base/decode-text.ts";
 import { fieldError } from "#base/errors.ts";
 import { newId } from "#base/ids.ts";
 import { systemRandom } from "#base/node/system.ts";
+import { decodeText } from "#base/text/decode-text.ts";
 import { credentialOf } from "#dashboard/server/credential.ts";
 import { Viewer } from "#proto/gen/types.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";

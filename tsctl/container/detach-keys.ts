@@ -1,6 +1,6 @@
 import type { Command } from "commander";
-import { DETACH_KEYS, parseDetachKeys } from "#base/detach-keys.ts";
 import { fieldError } from "#base/errors.ts";
+import { DETACH_KEYS, parseDetachKeys } from "#specs/container/detach-keys.ts";
 
 /** Throws `invalid` if the value of `--detach-keys` is not a sequence of keys. */
 export const checkKeys = (written: string): string => {

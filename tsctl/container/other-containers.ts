@@ -6,8 +6,8 @@ import type { RunContainerRequest } from "#proto/gen/control.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { mountsFrom, parseVolumesFrom } from "#proto/model/container-volumes.ts";
 import { namespaceOwners } from "#proto/model/shared-namespaces.ts";
+import { checkLinkedRuns, parseLinks } from "#specs/container/links.ts";
 import type { RunFlags } from "#specs/flags/container.ts";
-import { checkLinkedRuns, parseLinks } from "#specs/links.ts";
 import type { Cli } from "#tsctl/cli.ts";
 
 /** A container, and the flag or field that names it. */

@@ -1,6 +1,6 @@
 import { fieldError } from "#base/errors.ts";
 import type { PortConfig } from "#proto/gen/types.ts";
-import { hostPorts, protocolName } from "#specs/ports.ts";
+import { hostPorts, protocolName } from "#specs/network/ports.ts";
 import type { Verb } from "#tsctl/cli.ts";
 
 /** The addresses at which the node accepts connections for a port, as Docker shows them. */

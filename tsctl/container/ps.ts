@@ -1,8 +1,8 @@
 // Lists the containers of the whole cluster, including those of services, as `docker ps` does for one host.
 
 import { throwIfInvalid } from "#base/errors.ts";
-import { humanDuration } from "#base/human-duration.ts";
-import { naturalOrder } from "#base/natural-order.ts";
+import { humanDuration } from "#base/text/human-duration.ts";
+import { naturalOrder } from "#base/text/natural-order.ts";
 import type { NodeView } from "#proto/gen/control.ts";
 import { type Task, TaskState } from "#proto/gen/types.ts";
 import { commandText } from "#proto/model/command-text.ts";

@@ -2,7 +2,7 @@ import { expect } from "chai";
 import { fieldError } from "#base/errors.ts";
 import type { RunContainerRequest } from "#proto/gen/control.ts";
 import { Task, TaskState } from "#proto/gen/types.ts";
-import { portKey } from "#specs/exposed-ports.ts";
+import { portKey } from "#specs/network/exposed-ports.ts";
 import type { Control, NodeLocal } from "#tsctl/cli.ts";
 import { FakeCluster, type FakeOptions, tsctl } from "#tsctl/testing/fake-cluster.ts";
 

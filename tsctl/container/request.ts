@@ -4,9 +4,9 @@
 import { fieldError, TswarmError } from "#base/errors.ts";
 import type { RunContainerRequest, RunContainerResponse } from "#proto/gen/control.ts";
 import { type ContainerSpec, PullPolicy } from "#proto/gen/types.ts";
-import { publishOthers } from "#specs/exposed-ports.ts";
+import { isOwnProfile, seccompValue } from "#specs/container/seccomp-profile.ts";
 import { type RunFlags, runRequest } from "#specs/flags/container.ts";
-import { isOwnProfile, seccompValue } from "#specs/seccomp-profile.ts";
+import { publishOthers } from "#specs/network/exposed-ports.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { useOtherContainers } from "#tsctl/container/other-containers.ts";
 import { readEnvFiles, readPairFiles } from "#tsctl/flags/env-file.ts";

@@ -1,6 +1,6 @@
 // Shows the resource usage of containers on all nodes, as `docker stats` does for one host.
 
-import { naturalOrder } from "#base/natural-order.ts";
+import { naturalOrder } from "#base/text/natural-order.ts";
 import type { StatsResponse } from "#proto/gen/control.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { filterOption, type Row, shortId, toFilters } from "#tsctl/output/list.ts";

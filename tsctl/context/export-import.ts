@@ -1,6 +1,7 @@
 // Copies a context to another machine, as JSON with its certificates and its private key.
-import { decodeText } from "#base/decode-text.ts";
+
 import { fieldError } from "#base/errors.ts";
+import { decodeText } from "#base/text/decode-text.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
 import { newNameIssues, requireContext, saveContext } from "#tsctl/context/saved.ts";
 import type { Context } from "#tsctl/context.ts";

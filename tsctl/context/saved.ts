@@ -1,9 +1,9 @@
 // Reads, checks and writes the contexts of the configuration file.
 
 import type { Command } from "commander";
-import { decodeText } from "#base/decode-text.ts";
 import { fieldError, type Issue, throwIfInvalid } from "#base/errors.ts";
 import { ownValue } from "#base/own-value.ts";
+import { decodeText } from "#base/text/decode-text.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { type Context, isSshHost, normalizeHost } from "#tsctl/context.ts";
 import { refusedOptions } from "#tsctl/flags/refused-options.ts";

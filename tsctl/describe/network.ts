@@ -1,7 +1,7 @@
-import { shellWord } from "#base/shell-word.ts";
+import { shellWord } from "#base/text/shell-word.ts";
 import type { NetworkView, NodeView } from "#proto/gen/control.ts";
 import { objectName } from "#proto/model/object-names.ts";
-import { usesLanAddresses } from "#specs/network.ts";
+import { usesLanAddresses } from "#specs/network/network.ts";
 import type { Description } from "#tsctl/describe/description.ts";
 import { concerning, type Examined, networking } from "#tsctl/describe/networking.ts";
 import { networkWarnings } from "#tsctl/network/details.ts";

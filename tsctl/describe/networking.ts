@@ -1,6 +1,6 @@
 // What `tsctl net doctor` finds on nodes, as conditions of nodes and networks.
 
-import { shellWord } from "#base/shell-word.ts";
+import { shellWord } from "#base/text/shell-word.ts";
 import { isPath } from "#dashboard/model/lost-paths.ts";
 import type { Difference } from "#dashboard/model/records.ts";
 import { driftRecord } from "#dashboard/server/records-of.ts";

@@ -1,4 +1,4 @@
-import { isSameName } from "#base/same-name.ts";
+import { isSameName } from "#base/text/same-name.ts";
 import type { ServiceView } from "#proto/gen/control.ts";
 import { HealthState, type Task, TaskState, UpdateState } from "#proto/gen/types.ts";
 import { specName } from "#proto/model/object-names.ts";

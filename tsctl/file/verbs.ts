@@ -1,6 +1,6 @@
 // The commands `tsctl secret …` and `tsctl config …`. Both kinds are files that the managers give to containers.
 
-import { naturalOrder } from "#base/natural-order.ts";
+import { naturalOrder } from "#base/text/natural-order.ts";
 import { type SharedFile, SharedFileSpec } from "#proto/gen/types.ts";
 import { specName } from "#proto/model/object-names.ts";
 import { labelPairs } from "#specs/flags/pairs.ts";

@@ -1,4 +1,4 @@
-import { parseEnvFile } from "#specs/env-file.ts";
+import { parseEnvFile } from "#specs/container/env-file.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { readTextOf } from "#tsctl/flags/read-file.ts";
 

@@ -1,5 +1,5 @@
-import { decodeText } from "#base/decode-text.ts";
 import { fieldError } from "#base/errors.ts";
+import { decodeText } from "#base/text/decode-text.ts";
 import type { Cli } from "#tsctl/cli.ts";
 
 /** Reads the file that a flag names. Throws `invalid`. */

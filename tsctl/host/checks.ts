@@ -2,7 +2,7 @@
 
 import { isIP } from "node:net";
 import { TswarmError } from "#base/errors.ts";
-import { shellWord } from "#base/shell-word.ts";
+import { shellWord } from "#base/text/shell-word.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import type { RemoteHost } from "#tsctl/connection/remote-host.ts";
 

@@ -1,7 +1,7 @@
 // Installs the Debian package on a host with deploy/install.sh.
 
 import { TswarmError } from "#base/errors.ts";
-import { shellWord } from "#base/shell-word.ts";
+import { shellWord } from "#base/text/shell-word.ts";
 import { NodeRole } from "#proto/gen/types.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import type { RemoteHost } from "#tsctl/connection/remote-host.ts";

@@ -1,4 +1,4 @@
-import { naturalOrder } from "#base/natural-order.ts";
+import { naturalOrder } from "#base/text/natural-order.ts";
 import type { Image } from "#proto/gen/node.ts";
 import { filterImages, splitName } from "#specs/image-filters.ts";
 import type { Verb } from "#tsctl/cli.ts";

@@ -1,6 +1,6 @@
 // Finds what the ends of a connection are: services, tasks, containers and nodes, or something outside of the cluster.
 import { fieldError } from "#base/errors.ts";
-import { isSameName, nameKey } from "#base/same-name.ts";
+import { isSameName, nameKey } from "#base/text/same-name.ts";
 import type { Node, Service, Task } from "#proto/gen/types.ts";
 import { nodeName, objectName, specName } from "#proto/model/object-names.ts";
 import { closestName } from "#specs/stack/closest.ts";

@@ -1,5 +1,5 @@
 // Shows who talks to whom in the cluster, as the nodes count it.
-import { naturalOrder } from "#base/natural-order.ts";
+import { naturalOrder } from "#base/text/natural-order.ts";
 import { type Flow, FlowsRequest } from "#proto/gen/control.ts";
 import { PortProtocol } from "#proto/gen/types.ts";
 import { createFlowSums, failedAttempts } from "#proto/model/flow-sums.ts";

@@ -1,7 +1,7 @@
 // Compares which services reach each other with what their networks say: `tsctl net matrix`.
 
 import { TswarmError } from "#base/errors.ts";
-import { naturalOrder } from "#base/natural-order.ts";
+import { naturalOrder } from "#base/text/natural-order.ts";
 import { connectsContainers, protectsContainers } from "#net/model/driver-options.ts";
 import { driverProperties } from "#net/model/drivers.ts";
 import { type Probe, ProbeKind, type ProbeResult } from "#proto/gen/control.ts";

@@ -1,8 +1,8 @@
 // A path that `tsctl net why` explains, and the probes that examine it.
 import { type Probe, ProbeKind, type ProbeResult } from "#proto/gen/control.ts";
 import { type Node, type PortConfig, PortMode, PortProtocol, type Service, type Task } from "#proto/gen/types.ts";
-import { sameHostIp } from "#specs/ports.ts";
-import type { Target } from "#specs/target.ts";
+import { sameHostIp } from "#specs/network/ports.ts";
+import type { Target } from "#specs/network/target.ts";
 import { addressOn, type ClusterView, commonNetworks, isOnHostNetwork, isRunning } from "#tsctl/net/cluster-view.ts";
 import type { End } from "#tsctl/net/ends.ts";
 

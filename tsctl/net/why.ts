@@ -1,7 +1,7 @@
 // Explains why a connection works or does not: `tsctl net why web.1 db:5432`.
 import { fieldError } from "#base/errors.ts";
 import { nodeName } from "#proto/model/object-names.ts";
-import { parseTarget, TARGET_EXAMPLES } from "#specs/target.ts";
+import { parseTarget, TARGET_EXAMPLES } from "#specs/network/target.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
 import { targetText } from "#tsctl/net/checks/check.ts";
 import { readCluster, stackOf } from "#tsctl/net/cluster-view.ts";

@@ -1,7 +1,7 @@
 import { type Issue, throwIfInvalid } from "#base/errors.ts";
 import { NetworkAttachmentConfig } from "#proto/gen/types.ts";
-import { OPTION_REMEDY, setEndpointOption } from "#specs/attachment-text.ts";
-import { parseLinks } from "#specs/links.ts";
+import { parseLinks } from "#specs/container/links.ts";
+import { OPTION_REMEDY, setEndpointOption } from "#specs/network/attachment-text.ts";
 import { splitPair } from "#specs/quantities.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { collect } from "#tsctl/output/list.ts";

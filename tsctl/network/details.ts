@@ -4,7 +4,7 @@ import { conflictText, routeConflicts } from "#control-plane/reports/route-confl
 import type { NetworkView, NodeView } from "#proto/gen/control.ts";
 import { type Network, type Node, type Task, TaskState } from "#proto/gen/types.ts";
 import { specName } from "#proto/model/object-names.ts";
-import { encryptionObstacle, isEncrypted } from "#specs/encrypted-network.ts";
+import { encryptionObstacle, isEncrypted } from "#specs/network/encrypted-network.ts";
 import { enumName } from "#tsctl/output/plain.ts";
 
 const MTU = "com.docker.network.driver.mtu";

@@ -1,6 +1,6 @@
 // The connections between the nodes of an encrypted network, as `network inspect --verbose` shows them.
 import type { DoctorResponse, NetworkView, NodeView } from "#proto/gen/control.ts";
-import { isEncrypted } from "#specs/encrypted-network.ts";
+import { isEncrypted } from "#specs/network/encrypted-network.ts";
 import type { Control } from "#tsctl/cli.ts";
 import { eachOnce } from "#tsctl/connection/each-once.ts";
 

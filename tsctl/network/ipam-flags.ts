@@ -1,8 +1,8 @@
 // Converts --subnet, --gateway, --ip-range and --aux-address to a configuration for each subnet.
 import type { Issue } from "#base/errors.ts";
 import type { IpamConfig } from "#proto/gen/types.ts";
+import { subnetOf } from "#specs/network/subnet-of.ts";
 import { splitPair } from "#specs/quantities.ts";
-import { subnetOf } from "#specs/subnet-of.ts";
 
 export type IpamFlags = {
   readonly gateway: readonly string[];

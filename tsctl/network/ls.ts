@@ -1,4 +1,4 @@
-import { naturalOrder } from "#base/natural-order.ts";
+import { naturalOrder } from "#base/text/natural-order.ts";
 import { scopeOf } from "#proto/model/network-scope.ts";
 import { specName } from "#proto/model/object-names.ts";
 import type { Verb } from "#tsctl/cli.ts";

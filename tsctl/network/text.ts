@@ -1,10 +1,10 @@
 // Formats `network inspect --pretty`: the services and containers on a network with their names, addresses and ports.
 
-import { naturalOrder } from "#base/natural-order.ts";
+import { naturalOrder } from "#base/text/natural-order.ts";
 import type { NetworkView, NodeView } from "#proto/gen/control.ts";
 import { type Service, type Task, TaskState } from "#proto/gen/types.ts";
 import { objectName, specName } from "#proto/model/object-names.ts";
-import { usesLanAddresses } from "#specs/network.ts";
+import { usesLanAddresses } from "#specs/network/network.ts";
 import { networkWarnings } from "#tsctl/network/details.ts";
 import { nodeNameOf } from "#tsctl/node/ls.ts";
 import { renderFields } from "#tsctl/output/fields.ts";

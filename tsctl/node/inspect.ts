@@ -1,4 +1,4 @@
-import { humanDuration } from "#base/human-duration.ts";
+import { humanDuration } from "#base/text/human-duration.ts";
 import type { NodeView } from "#proto/gen/control.ts";
 import { NodeAvailability, NodeRole, NodeState } from "#proto/gen/types.ts";
 import { diskWarningText } from "#proto/model/disk-warning.ts";

@@ -1,4 +1,4 @@
-import { naturalOrder } from "#base/natural-order.ts";
+import { naturalOrder } from "#base/text/natural-order.ts";
 import type { NodeView } from "#proto/gen/control.ts";
 import { NodeAvailability, NodeRole, NodeState } from "#proto/gen/types.ts";
 import { nodeName } from "#proto/model/object-names.ts";

@@ -1,4 +1,4 @@
-import { naturalOrder } from "#base/natural-order.ts";
+import { naturalOrder } from "#base/text/natural-order.ts";
 import type { StatsResponse } from "#proto/gen/control.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { resolveSelf } from "#tsctl/node/self.ts";

@@ -1,5 +1,5 @@
-import { decodeText, encodingOf } from "#base/decode-text.ts";
 import { decodeOrThrow, fieldError } from "#base/errors.ts";
+import { decodeText, encodingOf } from "#base/text/decode-text.ts";
 import type { Cli } from "#tsctl/cli.ts";
 
 const CTRL_C = 0x03;

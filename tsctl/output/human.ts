@@ -1,5 +1,5 @@
 // Formats times and sizes as Docker does (github.com/docker/go-units).
-import { humanDuration } from "#base/human-duration.ts";
+import { humanDuration } from "#base/text/human-duration.ts";
 
 /** Both times in ms since the epoch. Clocks of hosts differ, so a time in the future counts as now. */
 export const ago = (at: number, now: number): string => `${humanDuration(Math.max(0, now - at))} ago`.toLowerCase();

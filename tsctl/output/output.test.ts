@@ -1,6 +1,6 @@
 import { expect } from "chai";
 import { TswarmError } from "#base/errors.ts";
-import { humanDuration } from "#base/human-duration.ts";
+import { humanDuration } from "#base/text/human-duration.ts";
 import {
   EndpointMode,
   HealthState,

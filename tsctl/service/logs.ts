@@ -3,7 +3,7 @@ import { fieldError } from "#base/errors.ts";
 import { createTimeMerge } from "#base/time-merge.ts";
 import type { LogLine } from "#proto/gen/control.ts";
 import type { Task } from "#proto/gen/types.ts";
-import { logAttributes } from "#specs/logging.ts";
+import { logAttributes } from "#specs/container/logging.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
 import { readLogs } from "#tsctl/connection/logs.ts";
 import { disableOptimizer } from "#tsctl/disable-optimizer.ts";

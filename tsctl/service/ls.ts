@@ -1,4 +1,4 @@
-import { naturalOrder } from "#base/natural-order.ts";
+import { naturalOrder } from "#base/text/natural-order.ts";
 import type { ServiceView } from "#proto/gen/control.ts";
 import { Service, ServiceMode } from "#proto/gen/types.ts";
 import { specName } from "#proto/model/object-names.ts";

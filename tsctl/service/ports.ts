@@ -1,6 +1,6 @@
 // Formats published ports for lists and details.
 import { type PortConfig, PortMode, PortProtocol } from "#proto/gen/types.ts";
-import { hostPorts, ingressPorts, protocolName } from "#specs/ports.ts";
+import { hostPorts, ingressPorts, protocolName } from "#specs/network/ports.ts";
 import { enumName } from "#tsctl/output/plain.ts";
 
 const hostOf = (ip: string): string => {

@@ -1,6 +1,6 @@
 // Describes the runs of jobs with a schedule.
 
-import { humanDuration } from "#base/human-duration.ts";
+import { humanDuration } from "#base/text/human-duration.ts";
 import type { Service } from "#proto/gen/types.ts";
 import { ago } from "#tsctl/output/human.ts";
 

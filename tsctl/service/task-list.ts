@@ -1,7 +1,7 @@
 // Lists tasks. The table shows the newest task of each slot, with the earlier ones nested below it.
 
 import type { Command } from "commander";
-import { naturalOrder } from "#base/natural-order.ts";
+import { naturalOrder } from "#base/text/natural-order.ts";
 import type { Filter, NodeView } from "#proto/gen/control.ts";
 import { type Task, TaskState } from "#proto/gen/types.ts";
 import { statusTime } from "#proto/model/status-time.ts";

@@ -1,5 +1,5 @@
 import { fieldError } from "#base/errors.ts";
-import { isSameName } from "#base/same-name.ts";
+import { isSameName } from "#base/text/same-name.ts";
 import { type Service, ServiceSpec } from "#proto/gen/types.ts";
 import { specName } from "#proto/model/object-names.ts";
 import { changedServiceSpec, type Flags } from "#specs/flags/service.ts";

@@ -1,4 +1,4 @@
-import { naturalOrder } from "#base/natural-order.ts";
+import { naturalOrder } from "#base/text/natural-order.ts";
 import { STACK_LABEL } from "#proto/model/object-names.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { type ListOptions, listOptions, printList } from "#tsctl/output/list.ts";

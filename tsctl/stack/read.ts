@@ -1,7 +1,7 @@
 import { dirname, relative, resolve } from "node:path";
 import type { Command } from "commander";
-import { decodeText } from "#base/decode-text.ts";
 import { TswarmError } from "#base/errors.ts";
+import { decodeText } from "#base/text/decode-text.ts";
 import type { StackText } from "#specs/stack/load.ts";
 import type { Stack, StackOptions } from "#specs/stack/parse.ts";
 import type { Cli } from "#tsctl/cli.ts";

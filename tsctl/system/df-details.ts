@@ -1,6 +1,6 @@
 // `tsctl system df --verbose`: the disk usage of each image, container and volume of the connected node.
 import { fieldError } from "#base/errors.ts";
-import { naturalOrder } from "#base/natural-order.ts";
+import { naturalOrder } from "#base/text/natural-order.ts";
 import { containerState } from "#proto/model/container.ts";
 import { imageSharing } from "#proto/model/image-sizes.ts";
 import type { Cli } from "#tsctl/cli.ts";

@@ -1,6 +1,6 @@
 // The choice of nodes for commands about disk space.
 import { type Command, Option } from "commander";
-import { naturalOrder } from "#base/natural-order.ts";
+import { naturalOrder } from "#base/text/natural-order.ts";
 import type { DiskPruning, DiskResponse } from "#proto/gen/control.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { writeLine } from "#tsctl/output/control-characters.ts";

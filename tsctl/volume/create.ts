@@ -1,6 +1,6 @@
 import { TswarmError, throwIfInvalid } from "#base/errors.ts";
+import { driverProblem } from "#specs/container/volume-options.ts";
 import { labelPairs } from "#specs/flags/pairs.ts";
-import { driverProblem } from "#specs/volume-options.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { refusedOptions } from "#tsctl/flags/refused-options.ts";
 import { connectedNode } from "#tsctl/node/self.ts";

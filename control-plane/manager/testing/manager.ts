@@ -2,7 +2,6 @@
 // an in-memory log with one member.
 import type { Client } from "@grpc/grpc-js";
 import { newId } from "#base/ids.ts";
-import { newJoinToken } from "#base/join-token.ts";
 import { silentLogger } from "#base/log.ts";
 import { type CertificateRole, certificateDigest } from "#base/node/pki.ts";
 import { realClock } from "#base/node/system.ts";
@@ -20,6 +19,7 @@ import { createQuorumService } from "#control-plane/quorum/quorum-service.ts";
 import { createReplicatedState, type ReplicatedState } from "#control-plane/replicated/replicated-state.ts";
 import { createState } from "#control-plane/state/state.ts";
 import { ClusterSpec, NodeDescription, NodeRole } from "#proto/gen/types.ts";
+import { newJoinToken } from "#proto/model/join-token.ts";
 import { openChannel } from "#proto/rpc/client.ts";
 import { createServers, listenSecurely } from "#proto/rpc/listener.ts";
 import { anonymousCredentials, clientCredentials, type Identity, identitySource } from "#proto/rpc/security.ts";

@@ -3,8 +3,8 @@
 // resolved user.
 
 import { fieldError } from "#base/errors.ts";
-import { parseDeviceRule } from "#specs/devices.ts";
-import { DEFAULT_PATHS } from "#specs/system-paths.ts";
+import { parseDeviceRule } from "#specs/container/devices.ts";
+import { DEFAULT_PATHS } from "#specs/container/system-paths.ts";
 import type { ContainerSpec, Limits } from "../runtime.ts";
 import { containerCapabilities } from "./capabilities.ts";
 import { isAtLeast, ownSeccomp } from "./own-seccomp.ts";

@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import { parseSeccompProfile } from "#specs/seccomp-profile.ts";
+import { parseSeccompProfile } from "#specs/container/seccomp-profile.ts";
 import { ownSeccomp } from "./own-seccomp.ts";
 
 const target = { arch: "x64", kernel: "6.1.0-18-amd64", capabilities: ["CAP_CHOWN", "CAP_KILL"] } as const;

@@ -1,5 +1,5 @@
 // Selects the rules of a user's seccomp profile that apply to a container on this node.
-import type { ProfileRule, SeccompProfile } from "#specs/seccomp-profile.ts";
+import type { ProfileRule, SeccompProfile } from "#specs/container/seccomp-profile.ts";
 import type { Seccomp } from "./seccomp.ts";
 
 type Target = {

@@ -7,7 +7,7 @@
 // release, run node-agent/runtime/testing/compare-seccomp.ts on it. It prints the differences and the fingerprint for
 // seccomp.test.ts.
 
-import type { Operand } from "#specs/seccomp-profile.ts";
+import type { Operand } from "#specs/container/seccomp-profile.ts";
 
 const PLAIN: Readonly<Record<string, string>> = {
   files: `access faccessat faccessat2 open openat openat2 creat close close_range read readv pread64 preadv preadv2 write writev

@@ -3,7 +3,7 @@
 import { driverProperties } from "#net/model/drivers.ts";
 import type { Network, Task } from "#proto/gen/types.ts";
 import { nodeName, objectName } from "#proto/model/object-names.ts";
-import type { Target } from "#specs/target.ts";
+import type { Target } from "#specs/network/target.ts";
 import {
   type Check,
   isAnswered,

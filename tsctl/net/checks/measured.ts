@@ -1,6 +1,6 @@
 // Checks of what the probes have measured: names, listening programs, connections and the size of packets.
 
-import { isSameName } from "#base/same-name.ts";
+import { isSameName } from "#base/text/same-name.ts";
 import {
   addressesOf,
   type Check,

@@ -11,7 +11,7 @@ import {
   TaskState,
 } from "#proto/gen/types.ts";
 import { nodeName, objectName, specName } from "#proto/model/object-names.ts";
-import { portDefaults, portsConflict, portText } from "#specs/ports.ts";
+import { portDefaults, portsConflict, portText } from "#specs/network/ports.ts";
 import {
   type Check,
   connectClient,

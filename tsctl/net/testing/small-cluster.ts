@@ -1,7 +1,7 @@
 // A small cluster for tests of `tsctl net`: web and db on node1 and node2, client on node1, with two overlay networks.
 import { ProbeResult } from "#proto/gen/control.ts";
 import { Network, Node, NodeState, PortProtocol, Service, Task, TaskState } from "#proto/gen/types.ts";
-import { parseTarget } from "#specs/target.ts";
+import { parseTarget } from "#specs/network/target.ts";
 import type { ClusterView } from "#tsctl/net/cluster-view.ts";
 import { findClient, findEnd } from "#tsctl/net/ends.ts";
 import { clientsOf } from "#tsctl/net/explain.ts";

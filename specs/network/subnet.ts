@@ -1,0 +1,93 @@
+import { insideOf } from "#net/ipam/addresses.ts";
+import { blockOf, canonicalPrefix, hasHostBits, within } from "#net/ipam/prefix.ts";
+import { SPECIAL } from "#net/ipam/special-use.ts";
+import { canonicalAddress, type Family, parseAddress } from "#net/model/cidr.ts";
+import type { IpamConfig } from "#proto/gen/types.ts";
+import type { Issues } from "#specs/issues.ts";
+
+export const PREFIX_LENGTHS = { 4: { shortest: 8, longest: 29 }, 6: { shortest: 16, longest: 125 } } as const;
+
+const parses = (read: () => unknown): boolean => {
+  try {
+    read();
+    return true;
+  } catch {
+    return false;
+  }
+};
+
+/**
+ * Returns the canonical form of the address. Adds an issue and returns undefined if hosts in the subnet can't use it.
+ */
+const checkAddress = (issues: Issues, field: string, subnet: string, address: string): string | undefined => {
+  if (
+    !issues.check(
+      parses(() => parseAddress(address)),
+      field,
+      `${address} is not an IP address`,
+      `Use an address of ${subnet}`,
+    )
+  )
+    return undefined;
+  const remedy = `Use an address of ${subnet}`;
+  const inside = issues.check(
+    insideOf({ subnet, range: "" })(address),
+    field,
+    `${address} is not a host address of ${subnet}`,
+    remedy,
+  );
+  return inside ? canonicalAddress(address) : undefined;
+};
+
+/**
+ * Validates a subnet with its range, gateway and reserved addresses. Returns its family, or undefined if it is
+ * malformed.
+ */
+export const checkIpam = (issues: Issues, path: string, config: IpamConfig): Family | undefined => {
+  const { subnet, range, gateway, reserved } = config;
+  const field = `${path}.subnet`;
+  const readable = parses(() => blockOf(subnet));
+  if (
+    !issues.check(
+      readable,
+      field,
+      `${JSON.stringify(subnet)} is not a subnet`,
+      "Write ADDRESS/LENGTH, such as 10.77.0.0/24",
+    )
+  )
+    return undefined;
+  const block = blockOf(subnet);
+  issues.check(!hasHostBits(subnet), field, `${subnet} has host bits set`, `Write ${canonicalPrefix(subnet)}`);
+  const { shortest, longest } = PREFIX_LENGTHS[block.family];
+  issues.check(block.length <= longest, field, `${subnet} is too small`, `Use /${longest} or larger`);
+  issues.check(block.length >= shortest, field, `${subnet} is too large`, `Use /${shortest} or smaller`);
+  for (const [prefix, what] of SPECIAL)
+    issues.check(
+      !within(blockOf(prefix), block),
+      field,
+      `${subnet} contains ${what} addresses`,
+      "Use a private subnet, such as 10.77.0.0/24",
+    );
+  if (range !== "") {
+    const ok = parses(() => blockOf(range));
+    if (issues.check(ok, `${path}.range`, `${JSON.stringify(range)} is not a subnet`, `Use a part of ${subnet}`))
+      issues.check(
+        within(block, blockOf(range)),
+        `${path}.range`,
+        `${range} is outside ${subnet}`,
+        `Use a part of ${subnet}`,
+      );
+  }
+  const owners = new Map<string, string>();
+  const note = (at: string, address: string, owner: string): void => {
+    const canonical = checkAddress(issues, at, subnet, address);
+    if (canonical === undefined) return;
+    const other = owners.get(canonical);
+    issues.check(other === undefined, at, `${address} is already ${other}`, "Use another address");
+    owners.set(canonical, owner);
+  };
+  if (gateway !== "") note(`${path}.gateway`, gateway, "the gateway");
+  for (const [name, address] of Object.entries(reserved))
+    note(`${path}.reserved.${name}`, address, `reserved as ${name}`);
+  return block.family;
+};

@@ -1,0 +1,69 @@
+// Reads `ports:` of a service, in the short and the long syntax of Compose.
+
+import { ownValue } from "#base/own-value.ts";
+import type { PortConfig } from "#proto/gen/types.ts";
+import { MAX_ENTRIES } from "#specs/all-fields.ts";
+import {
+  type PortProblem,
+  pairRanges,
+  parsePortRange,
+  parseShortPort,
+  TOO_MANY_PORTS,
+} from "#specs/network/port-text.ts";
+import { MODES, PROTOCOLS } from "#specs/network/ports.ts";
+import type { Placed } from "#specs/settings/setting.ts";
+import { PORT } from "#specs/stack/keys.ts";
+import { lastOfEach } from "#specs/stack/lists.ts";
+import { addIssue, fields, items, missing, text, type Value } from "#specs/stack/reader.ts";
+
+const range = (value: Value | undefined) => {
+  const written = text(value);
+  if (value === undefined || written === "") return undefined;
+  const read = parsePortRange(written);
+  if (read === undefined) addIssue(value, `"${written}" is not a port`, 'Write it like 8080 or "8000-8010"');
+  return read;
+};
+
+/** As in Docker, unknown words have the meaning of the default. */
+const choose = <T>(value: Value | undefined, choices: Readonly<Record<string, T>>, preset: string): T => {
+  const written = text(value) || preset;
+  const found = ownValue(choices, written.toLowerCase());
+  if (found === undefined)
+    value!.found.warnings.add(`${value!.path} is ${preset} as in Docker, because "${written}" does not exist`);
+  return found ?? choices[preset]!;
+};
+
+const longPort = (value: Value): PortConfig[] | PortProblem => {
+  const given = fields(value, PORT);
+  if (text(given.target) === "") addIssue(missing(value, "target"), "is missing", "Specify the port in the container");
+  const target = range(given.target);
+  const published = range(given.published);
+  const rest = {
+    name: text(given.name),
+    protocol: choose(given.protocol, PROTOCOLS, "tcp"),
+    mode: choose(given.mode, MODES, "ingress"),
+    hostIp: text(given.host_ip),
+  };
+  if (target === undefined) return [];
+  return pairRanges(published, target, rest, "the ranges of published and target");
+};
+
+/** Reads the ports. Several ports of a range have the same place in the file. */
+export const ports = (list: Value | undefined): Placed<PortConfig>[] => {
+  const placed: Placed<PortConfig>[] = [];
+  for (const at of items(list)) {
+    const read = at.node.kind === "mapping" ? longPort(at) : parseShortPort(text(at));
+    if ("reason" in read) {
+      addIssue(at, read.reason, read.remedy);
+      continue;
+    }
+    at.found.budget.spend("values", read.length, at.path);
+    placed.push(...read.map((item) => ({ item, at })));
+    if (placed.length > MAX_ENTRIES) {
+      addIssue(list!, TOO_MANY_PORTS.reason, TOO_MANY_PORTS.remedy);
+      return [];
+    }
+  }
+  // Each entry without a number gets another free port.
+  return lastOfEach(placed, (port, i) => (port.published === 0 ? i : JSON.stringify(port)));
+};
