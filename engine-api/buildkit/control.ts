@@ -17,7 +17,7 @@ import type { Session } from "#engine-api/buildkit/session.ts";
 import { findSession, SESSION_HEADER, serveSession } from "#engine-api/buildkit/sessions.ts";
 import { transportOver } from "#engine-api/buildkit/transport.ts";
 import type { Api } from "#engine-api/http/route.ts";
-import { needsBuildKit, OTHER_BUILDER, solveStart } from "#engine-api/translate/buildkit.ts";
+import { needsBuildKit, OTHER_BUILDER, solveStart } from "#engine-api/translate/image/buildkit.ts";
 import {
   type Bytes,
   ControlDefinition,

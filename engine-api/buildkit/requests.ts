@@ -8,8 +8,8 @@ import { type Build, createStatusQueue, runBuild } from "#engine-api/buildkit/ru
 import { findSession, SESSION_HEADER, serveSession } from "#engine-api/buildkit/sessions.ts";
 import { flagOf } from "#engine-api/http/query.ts";
 import type { Api, Call, HijackAnswer } from "#engine-api/http/route.ts";
-import { buildStart, outputTypes } from "#engine-api/translate/build.ts";
-import { checkOutputs } from "#engine-api/translate/buildkit.ts";
+import { buildStart, outputTypes } from "#engine-api/translate/image/build.ts";
+import { checkOutputs } from "#engine-api/translate/image/buildkit.ts";
 import { StatusResponse } from "#proto/gen/buildkit-control.ts";
 import { encodeMessage } from "#proto/rpc/encode.ts";
 

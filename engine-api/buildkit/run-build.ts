@@ -8,8 +8,8 @@ import { createProgress, type Progress } from "#engine-api/buildkit/progress.ts"
 import type { Session } from "#engine-api/buildkit/session.ts";
 import { connectAgents } from "#engine-api/buildkit/ssh-agents.ts";
 import type { Api } from "#engine-api/http/route.ts";
-import { checkSyntax } from "#engine-api/translate/buildkit.ts";
 import { tagEvents } from "#engine-api/translate/events.ts";
+import { checkSyntax } from "#engine-api/translate/image/buildkit.ts";
 import type { StatusResponse } from "#proto/gen/buildkit-control.ts";
 import type { BuildImageRequest, BuildStart } from "#proto/gen/node.ts";
 

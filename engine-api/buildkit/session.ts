@@ -2,7 +2,7 @@
 import { type ClientHttp2Session, connect, type OutgoingHttpHeaders } from "node:http2";
 import type { Duplex } from "node:stream";
 import { TswarmError } from "#base/errors.ts";
-import { authFile } from "#engine-api/translate/registry-auth.ts";
+import { authFile } from "#engine-api/translate/image/registry-auth.ts";
 import { AuthDefinition, FileSyncDefinition, type Packet } from "#proto/gen/buildkit-files.ts";
 import { SecretsDefinition } from "#proto/gen/buildkit-secrets.ts";
 import { type Bytes, SSHDefinition } from "#proto/gen/buildkit-ssh.ts";

@@ -6,9 +6,9 @@ import { buildRequests, remoteFiles } from "#engine-api/build-input.ts";
 import { errorLine, jsonLines } from "#engine-api/http/json-lines.ts";
 import { flagOf } from "#engine-api/http/query.ts";
 import type { Api, Call, Route } from "#engine-api/http/route.ts";
-import { buildLines, buildStart, cacheImages, exitCodeOf } from "#engine-api/translate/build.ts";
 import { tagEvents } from "#engine-api/translate/events.ts";
-import { explainName } from "#engine-api/translate/image-errors.ts";
+import { buildLines, buildStart, cacheImages, exitCodeOf } from "#engine-api/translate/image/build.ts";
+import { explainName } from "#engine-api/translate/image/errors.ts";
 import { DiskRequest } from "#proto/gen/control.ts";
 import type { BuildStart } from "#proto/gen/node.ts";
 

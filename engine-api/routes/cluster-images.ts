@@ -2,7 +2,7 @@
 
 import { TswarmError } from "#base/errors.ts";
 import type { Api } from "#engine-api/http/route.ts";
-import { readImage } from "#engine-api/routes/find-container.ts";
+import { readImage } from "#engine-api/routes/container/find-container.ts";
 import type { FindImageResponse } from "#proto/gen/control.ts";
 import { isLocalImage, registryOf } from "#proto/model/image-name.ts";
 

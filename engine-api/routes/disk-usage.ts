@@ -1,7 +1,7 @@
 import { TswarmError } from "#base/errors.ts";
 import type { Route } from "#engine-api/http/route.ts";
-import { readSurroundings } from "#engine-api/routes/find-container.ts";
-import { containerSummary } from "#engine-api/translate/container-summary.ts";
+import { readSurroundings } from "#engine-api/routes/container/find-container.ts";
+import { containerSummary } from "#engine-api/translate/container/summary.ts";
 import { containerSizes, imageUsage } from "#engine-api/translate/disk-usage.ts";
 import { volumeToDocker } from "#engine-api/translate/volumes.ts";
 import { imageBytes } from "#proto/model/image-sizes.ts";

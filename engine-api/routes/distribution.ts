@@ -1,8 +1,8 @@
 import { TswarmError } from "#base/errors.ts";
 import type { Api, Route } from "#engine-api/http/route.ts";
 import { findOnNodes } from "#engine-api/routes/cluster-images.ts";
-import { distributionToDocker, loadedImageToDocker } from "#engine-api/translate/distribution.ts";
-import { registryAuth } from "#engine-api/translate/registry-auth.ts";
+import { distributionToDocker, loadedImageToDocker } from "#engine-api/translate/image/distribution.ts";
+import { registryAuth } from "#engine-api/translate/image/registry-auth.ts";
 import type { InspectImageResponse } from "#proto/gen/node.ts";
 import { isLocalImage } from "#proto/model/image-name.ts";
 

@@ -3,7 +3,7 @@
 
 import type { Api } from "#engine-api/http/route.ts";
 import { beforeNextManager, isGone } from "#engine-api/routes/next-manager.ts";
-import { hasEnded } from "#engine-api/translate/container-state.ts";
+import { hasEnded } from "#engine-api/translate/container/state.ts";
 import type { Task } from "#proto/gen/types.ts";
 
 /** Returns undefined if the task was removed. */

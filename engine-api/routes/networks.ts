@@ -3,12 +3,13 @@ import { limitFilter } from "#engine-api/http/limit-filter.ts";
 import { requireSwarm } from "#engine-api/http/own-cluster.ts";
 import { filtersOf, flagOf } from "#engine-api/http/query.ts";
 import type { Api, Route } from "#engine-api/http/route.ts";
-import { findContainer } from "#engine-api/routes/find-container.ts";
-import { isUp } from "#engine-api/translate/container-state.ts";
+import { findContainer } from "#engine-api/routes/container/find-container.ts";
+import { scopeWarnings } from "#engine-api/translate/container/ignored-settings.ts";
+import { isUp } from "#engine-api/translate/container/state.ts";
 import { pruneEvent } from "#engine-api/translate/events.ts";
 import { fieldsOf } from "#engine-api/translate/fields.ts";
 import { toFilters } from "#engine-api/translate/filters.ts";
-import { scopeWarnings } from "#engine-api/translate/ignored-settings.ts";
+import { pickNamed } from "#engine-api/translate/image/references.ts";
 import { filterByName } from "#engine-api/translate/name-filter.ts";
 import { optionWarnings } from "#engine-api/translate/network-options.ts";
 import {
@@ -18,7 +19,6 @@ import {
   networkFromDocker,
   networkToDocker,
 } from "#engine-api/translate/networks.ts";
-import { pickNamed } from "#engine-api/translate/references.ts";
 import { timeFromDocker } from "#engine-api/translate/times.ts";
 import { driverProperties } from "#net/model/drivers.ts";
 import type { Network } from "#proto/gen/types.ts";

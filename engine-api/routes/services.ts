@@ -4,10 +4,10 @@ import { readCluster } from "#engine-api/http/own-cluster.ts";
 import { filtersOf, flagOf } from "#engine-api/http/query.ts";
 import type { Api, Call, Route } from "#engine-api/http/route.ts";
 import { jsonList } from "#engine-api/routes/json-list.ts";
+import { serviceWarnings } from "#engine-api/translate/container/ignored-settings.ts";
 import { fieldsOf } from "#engine-api/translate/fields.ts";
 import { toFilters } from "#engine-api/translate/filters.ts";
-import { serviceWarnings } from "#engine-api/translate/ignored-settings.ts";
-import { registryAuth } from "#engine-api/translate/registry-auth.ts";
+import { registryAuth } from "#engine-api/translate/image/registry-auth.ts";
 import { updatedService } from "#engine-api/translate/service-update.ts";
 import {
   keepingForms,

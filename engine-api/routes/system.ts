@@ -4,8 +4,8 @@ import { TswarmError } from "#base/errors.ts";
 import type { Api, Headers, Route } from "#engine-api/http/route.ts";
 import { NEWEST_VERSION, OLDEST_VERSION, versionText } from "#engine-api/http/versions.ts";
 import { fieldsOf } from "#engine-api/translate/fields.ts";
+import { registryAt } from "#engine-api/translate/image/registry-auth.ts";
 import { engineInfo, type InfoInput } from "#engine-api/translate/info.ts";
-import { registryAt } from "#engine-api/translate/registry-auth.ts";
 import { NodeRole } from "#proto/gen/types.ts";
 
 const MANAGER_LIMIT_MS = 2_000;

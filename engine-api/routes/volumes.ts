@@ -2,7 +2,7 @@ import { TswarmError } from "#base/errors.ts";
 import { limitFilter } from "#engine-api/http/limit-filter.ts";
 import { type Filters, filtersOf, flagOf } from "#engine-api/http/query.ts";
 import type { Api, Route } from "#engine-api/http/route.ts";
-import { readVolumeUsers, removeUnused } from "#engine-api/routes/container-volumes.ts";
+import { readVolumeUsers, removeUnused } from "#engine-api/routes/container/volumes.ts";
 import { prefixedWith } from "#engine-api/translate/docker-words.ts";
 import { pruneEvent } from "#engine-api/translate/events.ts";
 import { toFilters } from "#engine-api/translate/filters.ts";

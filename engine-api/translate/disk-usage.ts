@@ -1,5 +1,5 @@
 // The disk usage of a node in Docker's JSON.
-import { type ImageSummary, imageSummary } from "#engine-api/translate/images.ts";
+import { type ImageSummary, imageSummary } from "#engine-api/translate/image/images.ts";
 import type { Image } from "#proto/gen/node.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { imageSharing, imageSizes } from "#proto/model/image-sizes.ts";

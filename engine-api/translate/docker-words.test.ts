@@ -1,6 +1,6 @@
 import { expect } from "chai";
 import { TswarmError } from "#base/errors.ts";
-import { createRequest } from "#engine-api/translate/container-create.ts";
+import { createRequest } from "#engine-api/translate/container/create.ts";
 import { inDockerWords, startFailureText } from "#engine-api/translate/docker-words.ts";
 import { fieldsOf } from "#engine-api/translate/fields.ts";
 import { ServiceSpec } from "#proto/gen/types.ts";

@@ -1,7 +1,7 @@
 // What happens on the node, in the words of `docker events`.
 
-import { containerLabels, containerName, type Networks, networkName } from "#engine-api/translate/container-parts.ts";
-import { dockerHealth, dockerState, isOomKilled } from "#engine-api/translate/container-state.ts";
+import { containerLabels, containerName, type Networks, networkName } from "#engine-api/translate/container/parts.ts";
+import { dockerHealth, dockerState, isOomKilled } from "#engine-api/translate/container/state.ts";
 import { driverToDocker } from "#engine-api/translate/networks.ts";
 import type { Event } from "#proto/gen/control.ts";
 import { type Task, TaskState } from "#proto/gen/types.ts";

@@ -1,9 +1,9 @@
 // Secrets and configs.
 
 import { fieldError } from "#base/errors.ts";
+import { refuseIfSet } from "#engine-api/translate/container/unsupported-settings.ts";
 import { fieldsOf } from "#engine-api/translate/fields.ts";
 import { metaToDocker } from "#engine-api/translate/meta.ts";
-import { refuseIfSet } from "#engine-api/translate/unsupported-settings.ts";
 import { type SharedFile, SharedFileSpec } from "#proto/gen/types.ts";
 import { specName } from "#proto/model/object-names.ts";
 

@@ -1,5 +1,5 @@
 // Translates what `docker info` shows.
-import { dockerState } from "#engine-api/translate/container-state.ts";
+import { dockerState } from "#engine-api/translate/container/state.ts";
 import { NETWORK_DRIVERS } from "#engine-api/translate/nodes.ts";
 import { clusterToDocker } from "#engine-api/translate/swarm.ts";
 import type { InfoResponse } from "#proto/gen/node.ts";

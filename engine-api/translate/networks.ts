@@ -1,6 +1,6 @@
 // Docker's networks: those of this node (scope "local"), and those of the cluster (scope "swarm").
 
-import { containerName } from "#engine-api/translate/container-parts.ts";
+import { containerName } from "#engine-api/translate/container/parts.ts";
 import { type Fields, fieldsOf } from "#engine-api/translate/fields.ts";
 import { ignoredOptions, optionsFromDocker } from "#engine-api/translate/network-options.ts";
 import { driverProperties } from "#net/model/drivers.ts";

@@ -1,8 +1,8 @@
 // The template from which the tasks of a service are created.
 
 import { fieldError } from "#base/errors.ts";
+import { mountFromDocker, mountToDocker } from "#engine-api/translate/container/mounts.ts";
 import type { Fields } from "#engine-api/translate/fields.ts";
-import { mountFromDocker, mountToDocker } from "#engine-api/translate/mounts.ts";
 import { attachmentFromDocker } from "#engine-api/translate/networks.ts";
 import { omitEmpty } from "#engine-api/translate/omit-empty.ts";
 import { privilegesFromDocker, privilegesToDocker } from "#engine-api/translate/privileges.ts";

@@ -1,6 +1,6 @@
 import { TswarmError } from "#base/errors.ts";
+import { refuseIfSet } from "#engine-api/translate/container/unsupported-settings.ts";
 import { fieldsOf } from "#engine-api/translate/fields.ts";
-import { refuseIfSet } from "#engine-api/translate/unsupported-settings.ts";
 import { CreateVolumeRequest, type Volume } from "#proto/gen/control.ts";
 import { driverProblem } from "#specs/container/volume-options.ts";
 

@@ -1,0 +1,90 @@
+// The containers of this node.
+import { hostname } from "node:os";
+import { limitFilter } from "#engine-api/http/limit-filter.ts";
+import { filtersOf, flagOf, integerOf } from "#engine-api/http/query.ts";
+import type { Api, Call, Route } from "#engine-api/http/route.ts";
+import { execIdsOf } from "#engine-api/routes/container/exec.ts";
+import { findContainer, readImage, readSurroundings } from "#engine-api/routes/container/find-container.ts";
+import { createSummaryCache } from "#engine-api/routes/container/summary-cache.ts";
+import { isGone } from "#engine-api/routes/next-manager.ts";
+import { CONTAINER_FILTERS, filterContainers, isListed, newestFirst } from "#engine-api/translate/container/filters.ts";
+import { containerInspect } from "#engine-api/translate/container/inspect.ts";
+import { orNull } from "#engine-api/translate/container/parts.ts";
+import { containerSummary, linkNames } from "#engine-api/translate/container/summary.ts";
+import { containerSizes } from "#engine-api/translate/disk-usage.ts";
+import type { Task } from "#proto/gen/types.ts";
+import { defaultHostname } from "#proto/model/container-id.ts";
+
+/** Finds the digests of the images that the filter `ancestor` names. */
+const readAncestors = async (api: Api, images: readonly string[]): Promise<ReadonlyMap<string, string | undefined>> =>
+  new Map(await Promise.all(images.map(async (ref) => [ref, (await readImage(api, ref))?.digest] as const)));
+
+const readSizes = async ({ local }: Api) => {
+  const [{ images }, { containers }] = await Promise.all([local.listImages({}), local.diskUsage({})]);
+  return containerSizes(images, containers);
+};
+
+const encodeSummaries = createSummaryCache();
+
+const listContainers = async ({ query }: Call, api: Api) => {
+  const filters = filtersOf(query, CONTAINER_FILTERS);
+  const limit = integerOf(query, "limit") ?? 0;
+  const { tasks, networks } = await api.local.listContainers({ ref: "" });
+  const references = [...(filters.get("before") ?? []), ...(filters.get("since") ?? [])];
+  const [ancestors, surroundings, others] = await Promise.all([
+    readAncestors(api, filters.get("ancestor") ?? []),
+    readSurroundings(api, tasks, networks),
+    Promise.all(references.map(async (ref) => [ref, (await findContainer(api, ref)).task] as const)),
+  ]);
+  const byRef = new Map(others);
+  const isAll = flagOf(query, "all") || limit > 0;
+  const context = {
+    networks: surroundings.networks,
+    images: surroundings.images,
+    digestOf: (image: string) => ancestors.get(image),
+    find: (ref: string) => byRef.get(ref)!,
+  };
+  const found = limitFilter(() => filterContainers(tasks, filters, context))
+    .filter((task) => isAll || isListed(task, filters))
+    .sort(newestFirst);
+  const selected = limit > 0 ? found.slice(0, limit) : found;
+  const names = linkNames(tasks, surroundings.networks);
+  if (!flagOf(query, "size")) return { json: encodeSummaries(selected, surroundings, names) };
+  const sizeOf = await readSizes(api);
+  return {
+    body: selected.map((task) => ({ ...containerSummary(task, surroundings, names.get(task.name)), ...sizeOf(task) })),
+  };
+};
+
+/** The hostname of a container that has it from its node, or from the container whose network it uses. */
+const sharedHostname = async (
+  api: Api,
+  { spec, networkOwner }: Task,
+  networkMode: string,
+): Promise<string | undefined> => {
+  if (spec!.container!.hostname !== "") return undefined;
+  if (networkMode === "host") return hostname();
+  if (networkOwner === "") return undefined;
+  const owner = await findContainer(api, networkOwner).catch((error) => {
+    if (!isGone(error)) throw error;
+  });
+  return owner ? owner.task.spec!.container!.hostname || defaultHostname(owner.task) : undefined;
+};
+
+const inspectContainer = async ({ params, query }: Call, api: Api) => {
+  const { task, networks, paths, healthLog } = await findContainer(api, params.id!);
+  const sizeOf = flagOf(query, "size") ? await readSizes(api) : () => ({});
+  const details = containerInspect(task, await readSurroundings(api, [task], networks), paths, healthLog);
+  const Config = {
+    ...details.Config,
+    Hostname: (await sharedHostname(api, task, details.HostConfig.NetworkMode)) ?? details.Config.Hostname,
+  };
+  return {
+    body: { ...details, Config, ExecIDs: details.State.Running ? orNull(execIdsOf(task.id)) : null, ...sizeOf(task) },
+  };
+};
+
+export const containerRoutes: readonly Route[] = [
+  { method: "GET", path: "/containers/json", handle: listContainers },
+  { method: "GET", path: "/containers/{id}/json", handle: inspectContainer },
+];

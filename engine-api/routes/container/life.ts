@@ -1,0 +1,394 @@
+// Creates, starts, stops and removes the containers of this node.
+
+import { TswarmError } from "#base/errors.ts";
+import { parseSignal } from "#base/signal.ts";
+import { ensureCluster } from "#engine-api/http/own-cluster.ts";
+import { filtersOf, flagOf, integerOf } from "#engine-api/http/query.ts";
+import type { Answer, Api, Call, Route } from "#engine-api/http/route.ts";
+import {
+  findContainer,
+  notRunning,
+  readImage,
+  readSurroundings,
+  removeTask,
+  untilGone,
+  untilKnown,
+} from "#engine-api/routes/container/find-container.ts";
+import { addLinks, removeLink } from "#engine-api/routes/container/links.ts";
+import { removeServiceContainer, stopServiceContainer } from "#engine-api/routes/container/service-containers.ts";
+import { startRun } from "#engine-api/routes/container/start.ts";
+import {
+  addVolumesFrom,
+  createNamedVolumes,
+  nameVolumes,
+  readVolumeUsers,
+  removeVolumes,
+} from "#engine-api/routes/container/volumes.ts";
+import { untilTask } from "#engine-api/routes/follow-task.ts";
+import { commandOf } from "#engine-api/translate/container/command.ts";
+import { createRequest, restartPolicy, withMovedFields } from "#engine-api/translate/container/create.ts";
+import { weightOf } from "#engine-api/translate/container/disk-limits.ts";
+import { limitsUpdate } from "#engine-api/translate/container/docker-settings.ts";
+import { filteredLabels } from "#engine-api/translate/container/filters.ts";
+import { checkConflicts } from "#engine-api/translate/container/host-config-checks.ts";
+import { createWarnings, updateWarnings } from "#engine-api/translate/container/ignored-settings.ts";
+import { checkResources } from "#engine-api/translate/container/resource-checks.ts";
+import { dockerState, hasEnded, isUp } from "#engine-api/translate/container/state.ts";
+import { checkUpdatable } from "#engine-api/translate/container/unsupported-settings.ts";
+import { inDockerWords, prefixedWith } from "#engine-api/translate/docker-words.ts";
+import { containerEvent, pruneEvent } from "#engine-api/translate/events.ts";
+import { fieldsOf } from "#engine-api/translate/fields.ts";
+import { graceMsOf, timeFromDocker } from "#engine-api/translate/times.ts";
+import { RestartCondition, type Task, type TaskSpec, TaskState } from "#proto/gen/types.ts";
+import { isAutoRemoved } from "#proto/model/container.ts";
+import { containerId } from "#proto/model/container-id.ts";
+import { anonymousVolumes } from "#proto/model/container-volumes.ts";
+import { namespaceOwners, withNamespaceOwners } from "#proto/model/shared-namespaces.ts";
+import { checkPropagation, withDefaultPropagation } from "#specs/container/bind-mounts.ts";
+import { hasLabel } from "#specs/filters.ts";
+
+const NAME = /^[a-zA-Z0-9][a-zA-Z0-9_.-]+$/;
+
+const invalidName = (name: string): TswarmError =>
+  new TswarmError("invalid", `Invalid container name (${name}), only [a-zA-Z0-9][a-zA-Z0-9_.-] are allowed`);
+
+/** Throws the error of Docker, which says who has the name. Clients look for its words. */
+const nameConflict = async (api: Api, name: string, refusal: unknown): Promise<never> => {
+  // The other name may differ in case. Clients would take `not_found` for a missing image.
+  const { task } = await findContainer(api, name).catch(() => Promise.reject(refusal));
+  throw new TswarmError(
+    "name_conflict",
+    `Conflict. The container name "/${name}" is already in use by container "${containerId(task.id)}". ` +
+      "You have to remove (or rename) that container to be able to reuse that name.",
+  );
+};
+
+const hasCode = (error: unknown, code: TswarmError["code"]): boolean =>
+  error instanceof TswarmError && error.code === code;
+
+/** Clients answer the status 404 with a pull of the image, so other missing objects have another one. */
+const isNotTheImage = (error: unknown): never => {
+  if (!hasCode(error, "not_found")) throw error;
+  throw new TswarmError("invalid", inDockerWords(error as TswarmError).message, { cause: error });
+};
+
+/** The managers don't know all names that Docker's clients have for containers, such as "/db" and "web.1.ID". */
+const withOwnerIds = async (api: Api, spec: TaskSpec): Promise<TaskSpec> => {
+  const ids = new Map<string, string>();
+  for (const { ref } of namespaceOwners(spec)) {
+    if (ref === "") throw new TswarmError("invalid", "invalid container format container:<name|id>");
+    ids.set(ref, (await findContainer(api, ref)).task.id);
+  }
+  return withNamespaceOwners(spec, ids);
+};
+
+const createContainer = async (call: Call, api: Api): Promise<Answer> => {
+  const name = (call.query.get("name") ?? "").replace(/^\//, "");
+  if (name !== "" && !NAME.test(name)) throw invalidName(name);
+  const body = withMovedFields(fieldsOf(await call.body()));
+  if (Object.keys(body.sent).length === 0)
+    throw new TswarmError("invalid", "config cannot be empty in order to create a container");
+  await ensureCluster(api);
+  const image = body.text("Image");
+  if (image === "") throw new TswarmError("invalid", "no command specified, and no image: set the field Image");
+  const platform = call.query.get("platform") ?? "";
+  const found = await readImage(api, image, platform);
+  // Exactly this status makes clients pull the image.
+  if (found === undefined)
+    throw new TswarmError("not_found", `No such image: ${image}${platform === "" ? "" : ` for ${platform}`}`);
+  const request = createRequest(name, body, found.config);
+  request.spec = await withOwnerIds(api, request.spec!).catch(isNotTheImage);
+  const container = request.spec.container!;
+  if (call.version < 40) container.ipcMode ||= "shareable";
+  const { entrypoint, args } = commandOf(container, found.config);
+  if (entrypoint.length + args.length === 0) throw new TswarmError("invalid", "no command specified");
+  container.imageDigest = found.digest;
+  // The managers find the others.
+  for (const mount of container.mounts)
+    if (mount.type === "image") mount.imageDigest = (await readImage(api, mount.source))?.digest ?? "";
+  const info = await api.local.info({});
+  checkResources(body.object("HostConfig"), info);
+  for (const mount of container.mounts) checkPropagation(mount, info.dataDir);
+  container.mounts = container.mounts.map((mount) => withDefaultPropagation(mount, info.dataDir));
+  request.node = info.nodeId;
+  await addLinks(api, request.spec, body).catch(isNotTheImage);
+  await addVolumesFrom(api, container, body).catch(isNotTheImage);
+  const volumes = await nameVolumes(api, container);
+  const { task, warnings } = await api.control.runContainer(request).catch(async (error) => {
+    await removeVolumes(api, volumes);
+    if (hasCode(error, "name_conflict")) return nameConflict(api, name, error);
+    return isNotTheImage(error);
+  });
+  const prepared = await untilTask(
+    api,
+    task!.id,
+    call.signal,
+    (now) => (now.status?.state ?? 0) >= TaskState.TASK_READY || (now.nodeId === "" && now.status?.error !== ""),
+  );
+  try {
+    if (prepared !== undefined && dockerState(prepared) === "created" && prepared.status?.error)
+      throw new TswarmError("invalid", prepared.status.error);
+    await createNamedVolumes(api, container);
+  } catch (error) {
+    await removeTask(api, task!.id);
+    await removeVolumes(api, volumes);
+    throw error;
+  }
+  return { status: 201, body: { Id: containerId(task!.id), Warnings: [...createWarnings(body), ...warnings] } };
+};
+
+const NOT_MODIFIED: Answer = { status: 304 };
+
+/** Some clients send "{}" or "null". */
+const LONGEST_EMPTY_BODY = 7;
+
+const startContainer = async (call: Call, api: Api): Promise<Answer> => {
+  // Very old clients send HostConfig here. It would have no effect.
+  if (Number(call.request.headers["content-length"]) > LONGEST_EMPTY_BODY)
+    throw new TswarmError(
+      "invalid",
+      "starting container with non-empty request body was deprecated since API v1.22 and removed in v1.24",
+    );
+  const { task } = await findContainer(api, call.params.id!);
+  if (dockerState(task) === "paused")
+    throw new TswarmError("conflict", "cannot start a paused container, try unpause instead");
+  if (isUp(task)) return NOT_MODIFIED;
+  await startRun(call, api, task, () => api.control.startContainer({ ref: task.id, awaitAttach: false }));
+  return {};
+};
+
+/** The seconds until SIGKILL, and the signal before it. -1: no SIGKILL. */
+const stopOptions = ({ query }: Call): { readonly graceMs: number | undefined; readonly signal: string } => {
+  const seconds = integerOf(query, "t");
+  const graceMs = seconds === undefined ? undefined : graceMsOf(seconds);
+  return { graceMs, signal: query.get("signal") ?? "" };
+};
+
+const stopSignalOf = async (api: Api, task: Task, requested: string): Promise<number | undefined> => {
+  const { stopSignal = "", imageDigest = "" } = task.spec?.container ?? {};
+  return parseSignal(requested || stopSignal || (await readImage(api, imageDigest))?.config.StopSignal || "TERM");
+};
+
+/** Records the signal with which a container is asked to end. Monitors tell a stop from a crash by this event. */
+const recordStopSignal = async (api: Api, task: Task, requested: string): Promise<void> => {
+  if (!isUp(task)) return;
+  const signal = await stopSignalOf(api, task, requested);
+  if (signal !== undefined) api.events.add(containerEvent(task, "kill", Date.now(), { signal: String(signal) }));
+};
+
+const stopContainer = async (call: Call, api: Api): Promise<Answer> => {
+  const { task } = await findContainer(api, call.params.id!);
+  if (!isUp(task)) return NOT_MODIFIED;
+  const request = { ref: task.id, ...stopOptions(call) };
+  await recordStopSignal(api, task, request.signal);
+  if (task.serviceId !== "") {
+    const signal = (await stopSignalOf(api, task, request.signal)) ?? request.signal;
+    await stopServiceContainer(api, task, String(signal), request.graceMs ?? task.spec!.container!.stopGraceMs ?? 0);
+    return {};
+  }
+  const { run } = (await api.control.stopContainer(request)).task!;
+  // Another client may have started it again.
+  await untilTask(api, task.id, call.signal, (now) => hasEnded(now) || (now.run > run && isUp(now)));
+  return {};
+};
+
+const restartContainer = async (call: Call, api: Api): Promise<Answer> => {
+  const { task } = await findContainer(api, call.params.id!);
+  // Its service starts the next one.
+  if (task.serviceId !== "" && isUp(task)) return stopContainer(call, api);
+  const request = { ref: task.id, ...stopOptions(call) };
+  await startRun(call, api, task, async () => {
+    await recordStopSignal(api, task, request.signal);
+    return api.control.restartContainer(request);
+  });
+  api.events.add(containerEvent(task, "restart", Date.now()));
+  return {};
+};
+
+const KILL_SIGNALS = new Set(["", "KILL", "SIGKILL", "9"]);
+
+/** Returns false if the container has no process, because it waits for its restart or has just ended. */
+const sendSignal = async (api: Api, task: Task, signal: string): Promise<boolean> => {
+  try {
+    await api.control.killContainer({ ref: task.id, signal });
+    return true;
+  } catch (error) {
+    if (hasCode(error, "conflict") && task.serviceId === "") return false;
+    throw error;
+  }
+};
+
+const killContainer = async (call: Call, api: Api): Promise<Answer> => {
+  const { task } = await findContainer(api, call.params.id!).catch(
+    prefixedWith(`Cannot kill container: ${call.params.id}`),
+  );
+  const signal = call.query.get("signal") ?? "";
+  const number = parseSignal(signal || "KILL");
+  if (number === undefined)
+    throw new TswarmError("invalid", `invalid signal: ${signal}. Use a name such as SIGHUP, or a number.`);
+  if (!isUp(task))
+    throw new TswarmError(
+      "conflict",
+      `Cannot kill container: ${call.params.id}: Container ${containerId(task.id)} is not running`,
+    );
+  if (!(await sendSignal(api, task, signal))) {
+    // A signal that would have ended the container ends its restarts.
+    if (number !== parseSignal("KILL") && number !== (await stopSignalOf(api, task, ""))) return {};
+    await api.control.stopContainer({ ref: task.id, graceMs: 0, signal: "" });
+    await untilTask(api, task.id, call.signal, hasEnded);
+    return {};
+  }
+  api.events.add(containerEvent(task, "kill", Date.now(), { signal: String(number) }));
+  if (KILL_SIGNALS.has(signal.toUpperCase()))
+    await untilTask(api, task.id, call.signal, (now) => hasEnded(now) || now.status?.pid !== task.status?.pid);
+  return {};
+};
+
+const pauseContainer =
+  (unpause: boolean) =>
+  async (call: Call, api: Api): Promise<Answer> => {
+    const { task } = await findContainer(api, call.params.id!);
+    const state = dockerState(task);
+    const id = containerId(task.id);
+    if (unpause !== (state === "paused"))
+      throw new TswarmError("conflict", `Container ${id} ${unpause ? "is not paused" : "is already paused"}`);
+    if (!unpause && state !== "running") throw notRunning(task);
+    await api.control.pauseContainer({ ref: task.id, unpause });
+    await untilTask(api, task.id, call.signal, (now) => now.status?.paused !== unpause || hasEnded(now));
+    return {};
+  };
+
+const renameContainer = async (call: Call, api: Api): Promise<Answer> => {
+  const name = (call.query.get("name") ?? "").replace(/^\//, "");
+  if (name === "") throw new TswarmError("invalid", "Neither old nor new names may be empty");
+  const failed = prefixedWith("Error when allocating new name");
+  if (!NAME.test(name)) failed(invalidName(name));
+  const { task } = await findContainer(api, call.params.id!);
+  if (name === task.name)
+    throw new TswarmError("invalid", "Renaming a container with the same name as its current name");
+  const renamed = await api.control.updateContainer({ ref: task.id, name, restart: undefined }).catch((error) => {
+    if (hasCode(error, "name_conflict")) return nameConflict(api, name, error).catch(failed);
+    throw error;
+  });
+  await untilKnown(api, renamed.task!, (known) => known.name, call.signal);
+  return {};
+};
+
+/** What `POST /containers/{id}/update` can change. */
+const updatableSettings = ({ spec }: Task) => {
+  const { memorySwapBytes, cpuShares, cpusetCpus, cpusetMems, diskWeight, dockerSettings } = spec!.container!;
+  const { limits, reservations, restart } = spec!;
+  return {
+    limits,
+    reservations,
+    restart,
+    memorySwapBytes,
+    cpuShares,
+    cpusetCpus,
+    cpusetMems,
+    diskWeight,
+    dockerSettings,
+  };
+};
+
+const updateContainer = async (call: Call, api: Api): Promise<Answer> => {
+  const body = fieldsOf(await call.body());
+  checkUpdatable(body);
+  checkConflicts(body);
+  checkResources(body, await api.local.info({}));
+  const { task } = await findContainer(api, call.params.id!);
+  const restart = body.object("RestartPolicy").text("Name") === "" ? undefined : restartPolicy(body);
+  if (isAutoRemoved(task) && restart !== undefined && restart.condition !== RestartCondition.RESTART_NONE)
+    throw new TswarmError(
+      "conflict",
+      "Restart policy cannot be updated because AutoRemove is enabled for the container",
+    );
+  const given = (field: string): number | undefined => body.integer(field) || undefined;
+  const { task: updated, warnings } = await api.control.updateContainer({
+    ref: task.id,
+    name: "",
+    ...limitsUpdate(task, body, call.version),
+    memoryBytes: given("Memory"),
+    memoryReservationBytes: given("MemoryReservation"),
+    memorySwapBytes: given("MemorySwap"),
+    cpuShares: given("CpuShares"),
+    diskWeight: weightOf(body, "BlkioWeight") || undefined,
+    cpusetCpus: body.text("CpusetCpus") || undefined,
+    cpusetMems: body.text("CpusetMems") || undefined,
+    restart,
+  });
+  await untilKnown(api, updated!, updatableSettings, call.signal);
+  api.events.add(containerEvent(task, "update", Date.now()));
+  return { body: { Warnings: [...updateWarnings(body), ...warnings] } };
+};
+
+const removeContainer = async (call: Call, api: Api): Promise<Answer> => {
+  if (flagOf(call.query, "link")) return removeLink(call, api);
+  const { task } = await findContainer(api, call.params.id!);
+  const force = flagOf(call.query, "force");
+  if (isUp(task) && !force)
+    throw new TswarmError(
+      "conflict",
+      `You cannot remove a ${dockerState(task)} container ${containerId(task.id)}: container is ${dockerState(task)}` +
+        `${dockerState(task) === "paused" ? " and must be unpaused first" : ""}. ` +
+        "Stop the container before attempting removal or force remove",
+    );
+  await recordStopSignal(api, task, "KILL");
+  if (task.serviceId !== "") {
+    await removeServiceContainer(api, task, call.signal);
+    return {};
+  }
+  await removeTask(api, task.id);
+  const volumes = flagOf(call.query, "v") ? anonymousVolumes(task) : [];
+  await untilGone(api, task.id, call.signal);
+  if (volumes.length === 0) return {};
+  const usersOf = await readVolumeUsers(api);
+  await removeVolumes(
+    api,
+    volumes.filter((name) => usersOf(name).length === 0),
+  );
+  return {};
+};
+
+const PRUNE_FILTERS = ["until", "label", "label!"];
+
+const pruneContainers = async ({ query }: Call, api: Api): Promise<Answer> => {
+  const filters = filtersOf(query, PRUNE_FILTERS);
+  const now = Date.now();
+  const until = Math.min(now, ...(filters.get("until") ?? []).map((text) => timeFromDocker("until", text, now)));
+  const [{ tasks, networks }, { containers: sizes }] = await Promise.all([
+    api.local.listContainers({ ref: "" }),
+    api.local.diskUsage({}),
+  ]);
+  const { images } = await readSurroundings(api, tasks, networks);
+  const removed = tasks.filter(
+    (task) =>
+      task.serviceId === "" &&
+      !isUp(task) &&
+      (task.meta?.createdAt ?? 0) <= until &&
+      (filters.get("label") ?? []).every((label) => hasLabel(filteredLabels(task, images), label)) &&
+      !(filters.get("label!") ?? []).some((label) => hasLabel(filteredLabels(task, images), label)),
+  );
+  const gone = removed.map(async ({ id }) => {
+    await removeTask(api, id);
+    await untilGone(api, id);
+  });
+  await Promise.all(gone);
+  const SpaceReclaimed = removed.reduce((sum, { id }) => sum + (sizes[id] ?? 0), 0);
+  api.events.add(pruneEvent("container", SpaceReclaimed, Date.now()));
+  return { body: { ContainersDeleted: removed.map(({ id }) => containerId(id)), SpaceReclaimed } };
+};
+
+export const lifeRoutes: readonly Route[] = [
+  { method: "POST", path: "/containers/create", handle: createContainer },
+  { method: "POST", path: "/containers/{id}/start", handle: startContainer },
+  { method: "POST", path: "/containers/{id}/stop", handle: stopContainer },
+  { method: "POST", path: "/containers/{id}/restart", handle: restartContainer },
+  { method: "POST", path: "/containers/{id}/kill", handle: killContainer },
+  { method: "POST", path: "/containers/{id}/pause", handle: pauseContainer(false) },
+  { method: "POST", path: "/containers/{id}/unpause", handle: pauseContainer(true) },
+  { method: "POST", path: "/containers/{id}/rename", handle: renameContainer },
+  { method: "POST", path: "/containers/{id}/update", handle: updateContainer },
+  { method: "DELETE", path: "/containers/{id}", handle: removeContainer },
+  { method: "POST", path: "/containers/prune", handle: pruneContainers },
+];

@@ -1,0 +1,92 @@
+// Begins runs of standalone containers. Whoever refuses a start, the client finds the same state afterwards.
+import { TswarmError } from "#base/errors.ts";
+import type { Api, Call } from "#engine-api/http/route.ts";
+import { findContainer, untilGone, untilKnown } from "#engine-api/routes/container/find-container.ts";
+import { checkLinks } from "#engine-api/routes/container/links.ts";
+import { followTask, readTask, untilEndIsKnown } from "#engine-api/routes/follow-task.ts";
+import { isGone } from "#engine-api/routes/next-manager.ts";
+import { dockerState, hasEnded, isUp } from "#engine-api/translate/container/state.ts";
+import { startFailureText } from "#engine-api/translate/docker-words.ts";
+import type { Task, TaskStatus } from "#proto/gen/types.ts";
+import { isAutoRemoved } from "#proto/model/container.ts";
+import { containerId } from "#proto/model/container-id.ts";
+import { portRefusal } from "#proto/model/port-refusal.ts";
+import { namespaceOwner } from "#proto/model/shared-namespaces.ts";
+
+/** Asks the managers for a run. */
+type Begin = () => Promise<{ task?: Task }>;
+
+/** The exit codes of shells for a program that they can't execute, and for a missing one. */
+const CANNOT_EXECUTE = 126;
+const NOT_FOUND = 127;
+
+/** Docker has the status 500 for a start that fails because of the host. Unlike `internal`, this code reports no bug. */
+const hostError = (message: string): TswarmError => new TswarmError("exhausted", message);
+
+/** Docker's error if a container whose namespace this one joins does not run. */
+const ownerError = async (api: Api, { networkOwner, spec }: Task): Promise<TswarmError | undefined> => {
+  const { pidMode = "", ipcMode = "" } = spec?.container ?? {};
+  const owners = { network: networkOwner, PID: namespaceOwner(pidMode), IPC: namespaceOwner(ipcMode) };
+  for (const [kind, ref] of Object.entries(owners)) {
+    const owner = ref ? (await findContainer(api, ref).catch(() => undefined))?.task : undefined;
+    if (owner === undefined || isUp(owner)) continue;
+    const [id, remedy] = [containerId(owner.id), `Start ${owner.name} first.`];
+    if (kind === "network")
+      return new TswarmError("conflict", `cannot join network of a non running container: ${id}. ${remedy}`);
+    return hostError(`failed to join ${kind} namespace: container ${id} is not running. ${remedy}`);
+  }
+  return undefined;
+};
+
+/** Docker's command line chooses its exit code by these words. */
+const startError = ({ error = "", exitCode = 0 }: Partial<TaskStatus>): TswarmError => {
+  const why = exitCode === CANNOT_EXECUTE ? `${error}: permission denied` : startFailureText(error || "it was stopped");
+  if (exitCode !== CANNOT_EXECUTE && exitCode !== NOT_FOUND) return hostError(why);
+  return new TswarmError("invalid", `failed to create task for container: ${why}`);
+};
+
+const untilStarted = async (call: Call, api: Api, task: Task, begin: Begin): Promise<void> => {
+  const states = followTask(api, task.id, call.signal);
+  try {
+    // The managers delete such a container as soon as its start has failed. Only those who already follow it learn the reason.
+    let now: Task | undefined = isAutoRemoved(task) ? (await states.next()).value : undefined;
+    const { run } = (await begin()).task!;
+    // Another client may have begun this run, so that it has no further change.
+    while (now === undefined || (now.status?.run ?? 0) < run || !(isUp(now) || hasEnded(now))) {
+      now = (await states.next()).value;
+      if (now === undefined) return;
+    }
+    if (dockerState(now) === "created") throw (await ownerError(api, now)) ?? startError(now.status ?? {});
+  } finally {
+    await states.return(undefined);
+  }
+};
+
+/** Removes a container with `--rm`, for which its client waits. Of others, waits until this node shows the reason. */
+const cleanUp = async ({ signal }: Call, api: Api, task: Task): Promise<void> => {
+  if (isAutoRemoved(task)) {
+    // Without force, because another client may have started it.
+    await api.control.removeContainer({ ref: task.id, force: false }).catch((error) => {
+      if (!isGone(error)) throw error;
+    });
+    return untilGone(api, task.id, signal);
+  }
+  const stored = await readTask(api, task.id);
+  if (stored?.startRefusal) await untilKnown(api, stored, ({ startRefusal }) => startRefusal, signal);
+};
+
+/** Begins a run, and waits until it has a process or has ended. Throws if the program could not be started. */
+export const startRun = async (call: Call, api: Api, task: Task, begin: Begin): Promise<void> => {
+  try {
+    await checkLinks(api, task);
+    await untilEndIsKnown(api, task, call.signal);
+    await untilStarted(call, api, task, begin);
+  } catch (thrown) {
+    const error = TswarmError.from(thrown);
+    const port = portRefusal(task, error);
+    const failure = port === undefined ? error : hostError(port);
+    // The client needs the reason of the failed start, and not that of a failed clean-up.
+    await cleanUp(call, api, task).catch(() => Promise.reject(failure));
+    throw failure;
+  }
+};

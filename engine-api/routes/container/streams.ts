@@ -1,0 +1,257 @@
+// The output and input of containers: logs, attached clients, and the end.
+
+import { uptime } from "node:os";
+import { type Duplex, Readable } from "node:stream";
+import { TswarmError } from "#base/errors.ts";
+import { detachKeysOf } from "#engine-api/http/detach-keys.ts";
+import { frame, MULTIPLEXED_STREAM, RAW_STREAM } from "#engine-api/http/framing.ts";
+import { flagOf } from "#engine-api/http/query.ts";
+import type { Answer, Api, Call, Route } from "#engine-api/http/route.ts";
+import { sizeFrom } from "#engine-api/routes/container/exec.ts";
+import { findContainer, notRunning, removeTask, untilGone } from "#engine-api/routes/container/find-container.ts";
+import { openTerminal, untilDrained } from "#engine-api/routes/container/terminal.ts";
+import { followTask, untilEndIsKnown } from "#engine-api/routes/follow-task.ts";
+import { beforeNextManager, isGone } from "#engine-api/routes/next-manager.ts";
+import { readLogs } from "#engine-api/routes/read-logs.ts";
+import { networkMode } from "#engine-api/translate/container/parts.ts";
+import { dockerState, hasEnded, startFailure } from "#engine-api/translate/container/state.ts";
+import { containerStats, NO_EARLIER_READING } from "#engine-api/translate/container/stats.ts";
+import { createExitWatch, isExitCondition } from "#engine-api/translate/container/wait.ts";
+import { containerEvent } from "#engine-api/translate/events.ts";
+import { detailsText, type LogSelection, logSelection, logText } from "#engine-api/translate/logs.ts";
+import type { Usage } from "#proto/gen/control.ts";
+import type { Task } from "#proto/gen/types.ts";
+import { isAutoRemoved } from "#proto/model/container.ts";
+import { containerId } from "#proto/model/container-id.ts";
+import { logAttributes } from "#specs/container/logging.ts";
+
+/** Clients up to version 1.41 know from the container whether its output is framed. */
+const streamType = ({ version }: Call, tty: boolean): string => (tty || version < 42 ? RAW_STREAM : MULTIPLEXED_STREAM);
+
+const isTty = ({ spec }: Task): boolean => spec?.container?.tty ?? false;
+
+/** @param isRaw whether to leave out the frames that say which output a line is from */
+async function* containerLog(
+  call: Call,
+  api: Api,
+  task: Task,
+  selection: LogSelection,
+  isRaw: boolean,
+): AsyncGenerator<Uint8Array> {
+  const { timestamps, ...request } = selection;
+  const details = flagOf(call.query, "details") ? detailsText(logAttributes(task.spec!.container!)) : "";
+  for await (const line of readLogs(api, { ...request, ref: task.id }, call.signal)) {
+    const text = logText(line, timestamps, details);
+    yield isRaw ? text : frame(text, line.stderr);
+  }
+}
+
+const containerLogs = async (call: Call, api: Api): Promise<Answer> => {
+  const selection = logSelection(call.query, Date.now());
+  const { task } = await findContainer(api, call.params.id!);
+  const driver = task.spec?.container?.logging?.driver;
+  if (driver === "none") throw new TswarmError("unsupported", "configured logging driver does not support reading");
+  const headers = { "Content-Type": streamType(call, isTty(task)) };
+  // Docker does not wait for a start.
+  const follow = selection.follow && dockerState(task) !== "created";
+  return { headers, stream: containerLog(call, api, task, { ...selection, follow }, isTty(task)) };
+};
+
+type Streams = { readonly stdin: boolean; readonly stdout: boolean; readonly stderr: boolean };
+
+const streamsOf = ({ query }: Call): Streams => ({
+  stdin: flagOf(query, "stdin"),
+  stdout: flagOf(query, "stdout"),
+  stderr: flagOf(query, "stderr"),
+});
+
+/** Attaches to a container. The caller must `serve` the client, or `leave`. */
+const openAttachment = async (call: Call, api: Api, { stdin, stdout, stderr }: Streams, hasFrames: boolean) => {
+  const { query } = call;
+  const { task } = await findContainer(api, call.params.id!);
+  const tty = isTty(task);
+  const detachKeys = detachKeysOf(query.get("detachKeys") ?? "");
+  if (dockerState(task) === "paused")
+    throw new TswarmError(
+      "conflict",
+      `Container ${containerId(task.id)} is paused, unpause the container before attach.`,
+    );
+  const isRaw = tty || !hasFrames;
+  const earlier = { follow: false, tail: -1, since: 0, stdout, stderr, timestamps: false };
+  const run = hasEnded(task) ? task.status!.run + 1 : undefined;
+  const isStreaming = flagOf(query, "stream");
+  const terminal = isStreaming
+    ? openTerminal({
+        first: {
+          input: {
+            $case: "attach",
+            value: { ref: task.id, nodeId: task.nodeId, stdin, stdout, stderr, size: undefined, run },
+          },
+        },
+        open: (inputs, signal) => api.control.attach(inputs, { signal }),
+        stdin,
+        isRaw,
+        detachKeys: tty ? detachKeys : undefined,
+        onExit: () => {},
+      })
+    : undefined;
+  await terminal?.started;
+  api.events.add(containerEvent(task, "attach", Date.now()));
+  const leave = (): void => terminal?.leave();
+  return {
+    tty,
+    leave,
+    async serve(connection: Duplex): Promise<void> {
+      try {
+        if (flagOf(query, "logs"))
+          for await (const piece of containerLog(call, api, task, earlier, isRaw)) {
+            if (connection.destroyed) return;
+            if (!connection.write(piece)) await untilDrained(connection);
+          }
+        await terminal?.serve(connection);
+      } finally {
+        leave();
+      }
+    },
+  };
+};
+
+const attach = async (call: Call, api: Api): Promise<Answer> => {
+  try {
+    const { tty, serve } = await openAttachment(call, api, streamsOf(call), true);
+    return { contentType: streamType(call, tty), serve };
+  } catch (error) {
+    if (!isGone(error)) throw error;
+    // Docker sends no JSON here, and clients print what they get.
+    return {
+      status: 404,
+      headers: { "Content-Type": RAW_STREAM },
+      stream: Readable.from([`${(error as Error).message}\r\n`]),
+    };
+  }
+};
+
+const attachWebSocket = async (call: Call, api: Api): Promise<Answer> => {
+  // Before version 1.42, clients could not choose.
+  const streams = call.version < 42 ? { stdin: true, stdout: true, stderr: true } : streamsOf(call);
+  const { serve, leave } = await openAttachment(call, api, streams, false);
+  if (call.signal.aborted) leave();
+  call.signal.addEventListener("abort", leave);
+  return { serveMessages: serve };
+};
+
+const resize = async (call: Call, api: Api): Promise<Answer> => {
+  const size = sizeFrom(call.query);
+  const { task } = await findContainer(api, call.params.id!);
+  if (!["running", "paused"].includes(dockerState(task))) throw notRunning(task);
+  const start = { ref: task.id, nodeId: task.nodeId, stdin: false, stdout: false, stderr: false, size };
+  const leave = new AbortController();
+  const inputs = async function* () {
+    yield { input: { $case: "attach" as const, value: start } };
+  };
+  try {
+    // The size is set when the client is attached.
+    for await (const _ of api.control.attach(inputs(), { signal: leave.signal })) break;
+  } finally {
+    leave.abort();
+  }
+  api.events.add(
+    containerEvent(task, "resize", Date.now(), { height: String(size.rows), width: String(size.columns) }),
+  );
+  return { status: 200 };
+};
+
+/**
+ * Docker's clients wait before they start the container, and need the headers before that. So the first state is read before the
+ * answer begins.
+ */
+const wait = async (call: Call, api: Api): Promise<Answer> => {
+  // Conditions came with version 1.30.
+  const condition = (call.version >= 30 && call.query.get("condition")) || "not-running";
+  if (!isExitCondition(condition)) throw new TswarmError("invalid", `invalid condition: "${condition}"`);
+  const { task } = await findContainer(api, call.params.id!);
+  if (condition === "next-exit") await untilEndIsKnown(api, task, call.signal);
+  const states = followTask(api, task.id, call.signal);
+  const first = await states.next();
+  const exits = createExitWatch(condition, first.value ?? task);
+  const result = (StatusCode: number, Message = ""): string =>
+    `${JSON.stringify(Message === "" ? { StatusCode } : { StatusCode, Error: { Message } })}\n`;
+  const stream = async function* (): AsyncGenerator<string> {
+    if (first.done) return yield result(exits.last);
+    if (exits.code !== undefined) return yield result(exits.code, startFailure(first.value));
+    for await (const state of states) {
+      exits.see(state);
+      if (exits.code !== undefined) return yield result(exits.code);
+      if (exits.isRestarted) return yield result(api.events.lastExitCode(containerId(task.id)) ?? exits.last);
+      // The managers keep it for some seconds, so that its output can be read. This client gets the output already.
+      if (condition === "removed" && exits.hasEnded && isAutoRemoved(state)) await removeTask(api, task.id);
+    }
+    await untilGone(api, task.id, call.signal);
+    return yield result(exits.last);
+  };
+  return { headers: { "Content-Type": "application/json" }, stream: stream() };
+};
+
+const top = async ({ params, query }: Call, api: Api): Promise<Answer> => {
+  const { task } = await findContainer(api, params.id!);
+  if (!["running", "paused"].includes(dockerState(task))) throw notRunning(task);
+  const psArgs = (query.get("ps_args") ?? "").split(/\s+/).filter((word) => word !== "");
+  const { titles, processes } = await api.control.processes({ ref: task.id, psArgs });
+  api.events.add(containerEvent(task, "top", Date.now()));
+  return { body: { Titles: titles, Processes: processes.map(({ values }) => values) } };
+};
+
+/** Measures once, or every second until the client leaves or the container is removed. `mode` is its NetworkMode. */
+async function* readStats(
+  { query, signal }: Call,
+  { control }: Api,
+  task: Task,
+  mode: string,
+  watch: boolean,
+): AsyncGenerator<string> {
+  const request = { refs: [task.id], nodes: [task.nodeId], hosts: false, all: true, watch };
+  let earlier: Usage | undefined;
+  while (!signal.aborted)
+    try {
+      for await (const { containers, error } of control.stats(request, { signal })) {
+        const container = containers.find(({ taskId }) => taskId === task.id);
+        // The managers list it until it is removed, also without a process.
+        if (watch && container === undefined && !error) return;
+        const usage = container?.usage;
+        const reading = containerStats(task, mode, usage, Date.now(), uptime() * 1_000, earlier);
+        earlier = usage;
+        yield `${JSON.stringify(flagOf(query, "one-shot") ? { ...reading, ...NO_EARLIER_READING } : reading)}\n`;
+      }
+      return;
+    } catch (error) {
+      if (watch && isGone(error)) return;
+      if (!watch && !signal.aborted) throw error;
+      await beforeNextManager(error, signal);
+    }
+}
+
+const stats = async (call: Call, api: Api): Promise<Answer> => {
+  const { task, networks } = await findContainer(api, call.params.id!);
+  const mode = networkMode(task, new Map(networks.map((network) => [network.id, network])));
+  const isStream = flagOf(call.query, "stream", true);
+  if (isStream && flagOf(call.query, "one-shot"))
+    throw new TswarmError("invalid", "cannot have stream=true and one-shot=true");
+  return { headers: { "Content-Type": "application/json" }, stream: readStats(call, api, task, mode, isStream) };
+};
+
+export const streamRoutes: readonly Route[] = [
+  { method: "GET", path: "/containers/{id}/logs", handle: containerLogs },
+  { method: "POST", path: "/containers/{id}/attach", handle: attach },
+  // Clients can type into the container.
+  { method: "GET", path: "/containers/{id}/attach/ws", isPrivileged: true, handle: attachWebSocket },
+  { method: "POST", path: "/containers/{id}/resize", handle: resize },
+  { method: "POST", path: "/containers/{id}/wait", handle: wait },
+  {
+    method: "GET",
+    path: "/containers/{id}/top",
+    // ps(1) can show the environment, to which many programs add secrets that they have read from files.
+    isPrivileged: (query) => query.has("ps_args"),
+    handle: top,
+  },
+  { method: "GET", path: "/containers/{id}/stats", handle: stats },
+];

@@ -1,0 +1,404 @@
+// Translates the body of `POST /containers/create` into the spec of a standalone container.
+
+import { fieldError, TswarmError } from "#base/errors.ts";
+import { consoleSizeOf } from "#engine-api/translate/container/console-size.ts";
+import {
+  deviceWeightsFromDocker,
+  diskLimitsFromDocker,
+  weightOf,
+} from "#engine-api/translate/container/disk-limits.ts";
+import { settingsToKeep } from "#engine-api/translate/container/docker-settings.ts";
+import { setVariables } from "#engine-api/translate/container/environment.ts";
+import { checkConflicts } from "#engine-api/translate/container/host-config-checks.ts";
+import { recursiveOf, subpathOf, tmpfsOptions } from "#engine-api/translate/container/mounts.ts";
+import { checkSupported } from "#engine-api/translate/container/unsupported-settings.ts";
+import { type Fields, fieldsOf } from "#engine-api/translate/fields.ts";
+import type { ImageConfig } from "#engine-api/translate/image/config.ts";
+import { attachmentFromDocker } from "#engine-api/translate/networks.ts";
+import { graceMsOf } from "#engine-api/translate/times.ts";
+import { RunContainerRequest } from "#proto/gen/control.ts";
+import {
+  ContainerSpec,
+  type Device,
+  type HealthCheck,
+  Mount,
+  NetworkAttachmentConfig,
+  type PathList,
+  PortConfig,
+  PortMode,
+  RestartCondition,
+  RestartPolicy,
+} from "#proto/gen/types.ts";
+import { AUTO_REMOVE_LABEL } from "#proto/model/container.ts";
+import { DOMAIN_SYSCTL } from "#specs/container/container.ts";
+import { ALL_PERMISSIONS } from "#specs/container/devices.ts";
+import { gpuDevices, gpuIds } from "#specs/container/gpus.ts";
+import { parseLinks } from "#specs/container/links.ts";
+import { isLogDriver } from "#specs/container/logging.ts";
+import { MOUNT_TYPES, parseTmpfs, parseVolumeFlag } from "#specs/container/mount-text.ts";
+import { driverProblem } from "#specs/container/volume-options.ts";
+import { publishOthers } from "#specs/network/exposed-ports.ts";
+import { PROTOCOLS } from "#specs/network/ports.ts";
+import { quotaToNanoCpus } from "#specs/quantities.ts";
+
+const invalid = (message: string): TswarmError => new TswarmError("invalid", message);
+
+const NS_PER_MS = 1e6;
+
+const healthCheck = (config: Fields): HealthCheck | undefined => {
+  const json = config.object("Healthcheck");
+  if (Object.keys(json.sent).length === 0) return undefined;
+  const ms = (field: string): number => {
+    const ns = json.integer(field);
+    if (ns !== 0 && ns < NS_PER_MS) throw invalid(`${field} in Healthcheck cannot be less than 1ms`);
+    return Math.round(ns / NS_PER_MS);
+  };
+  if (json.integer("Retries") < 0) throw invalid("Retries in Healthcheck cannot be negative");
+  return {
+    test: json.texts("Test"),
+    intervalMs: ms("Interval"),
+    timeoutMs: ms("Timeout"),
+    retries: json.integer("Retries"),
+    startPeriodMs: ms("StartPeriod"),
+    startIntervalMs: ms("StartInterval"),
+  };
+};
+
+const PORT = /^(\d{1,5})(?:-(\d{1,5}))?(?:\/(\w+))?$/;
+
+/** Parses "80/tcp" or "8000-8010/udp". */
+const parsePorts = (text: string): { readonly first: number; readonly last: number; readonly protocol: string } => {
+  const [, first = "", last = first, protocol = "tcp"] = PORT.exec(text.toLowerCase()) ?? [];
+  const [from, to] = [Number(first), Number(last)];
+  if (first === "" || !Object.hasOwn(PROTOCOLS, protocol) || from < 1 || to > 65_535 || to < from)
+    throw invalid(`invalid port specification: "${text}"`);
+  return { first: from, last: to, protocol };
+};
+
+const usesHostNetwork = (host: Fields): boolean => host.text("NetworkMode") === "host";
+
+/**
+ * The bindings of a port. An empty list means any free port. "0.0.0.0" and "::" both mean all addresses here, so only one of them is
+ * kept for each port of the node.
+ */
+const distinctBindings = (bindings: Fields, key: string): Fields[] => {
+  const given = bindings.objects(key);
+  if (given.length === 0) return bindings.has(key) ? [fieldsOf({})] : [];
+  const ofIpv4 = given.filter((binding) => ["", "0.0.0.0"].includes(binding.text("HostIp")));
+  const ports = new Set(ofIpv4.map((binding) => binding.text("HostPort")));
+  return given.filter((binding) => binding.text("HostIp") !== "::" || !ports.has(binding.text("HostPort")));
+};
+
+const publishedPorts = (config: Fields, host: Fields, image: ImageConfig): PortConfig[] => {
+  if (usesHostNetwork(host) || host.text("NetworkMode") === "none" || config.flag("NetworkDisabled")) return [];
+  const bindings = host.object("PortBindings");
+  const port = (target: number, protocol: string, published: number, hostIp = ""): PortConfig =>
+    PortConfig.fromPartial({ target, protocol: PROTOCOLS[protocol]!, published, hostIp, mode: PortMode.HOST });
+  const bound = Object.keys(bindings.sent).flatMap((key) => {
+    const { first, protocol } = parsePorts(key);
+    return distinctBindings(bindings, key).map((binding) => {
+      const hostPort = binding.text("HostPort");
+      const { first: from, last: to } = ["", "0"].includes(hostPort) ? { first: 0, last: 0 } : parsePorts(hostPort);
+      const hostIp = binding.text("HostIp");
+      if (from === to) return port(first, protocol, from, hostIp);
+      return { ...port(first, protocol, 0, hostIp), range: { first: from, last: to } };
+    });
+  });
+  if (!host.flag("PublishAllPorts")) return bound;
+  return [...bound, ...publishOthers([...Object.keys(image.ExposedPorts ?? {}), ...exposedBy(config)], bound)];
+};
+
+const exposedBy = (config: Fields): string[] => {
+  const ports = Object.keys(config.object("ExposedPorts").sent);
+  for (const port of ports) parsePorts(port);
+  return ports;
+};
+
+/** The size of this folder is that of a tmpfs, which covers the default one. */
+export const SHM = "/dev/shm";
+
+const parsedMount = (mount: ReturnType<typeof parseVolumeFlag>): Mount => {
+  if ("reason" in mount) throw invalid(`invalid volume specification: ${mount.reason}. ${mount.remedy}.`);
+  return mount;
+};
+
+const shortMount = (text: string): Mount => {
+  const [source = "", target = source, mode] = text.split(":");
+  const wrong = (reason: string): TswarmError => invalid(`invalid volume specification: '${text}': ${reason}`);
+  if (cleanTarget(target) === "/") throw wrong("invalid specification: destination can't be '/'");
+  const mount = parseVolumeFlag(text);
+  if (!("reason" in mount)) return mount;
+  if (!target.startsWith("/")) throw wrong(`invalid mount path: '${target}' mount path must be absolute`);
+  if (mode !== undefined && !("reason" in parseVolumeFlag(`${source}:${target}`)))
+    throw invalid(`invalid mode: ${mode}. ${mount.remedy}.`);
+  throw wrong(`${mount.reason}. ${mount.remedy}.`);
+};
+
+const tmpfsMount = (target: string, options: string): Mount => {
+  if (!target.startsWith("/")) throw invalid(`invalid mount path: '${target}' mount path must be absolute`);
+  return parsedMount(parseTmpfs(options === "" ? target : `${target}:${options}`));
+};
+
+const MOUNT_OPTIONS = { bind: "BindOptions", volume: "VolumeOptions" };
+
+const longMount = (json: Fields): Mount => {
+  const type = json.text("Type");
+  const wrong = (reason: string): TswarmError => invalid(`invalid mount config for type "${type}": ${reason}`);
+  const target = json.text("Target");
+  if (target === "") throw wrong("field Target must not be empty");
+  if (!MOUNT_TYPES.includes(type)) throw wrong(`mount type unknown. Use ${MOUNT_TYPES.join(", ")}`);
+  if (cleanTarget(target) === "/") throw wrong("invalid specification: destination can't be '/'");
+  const source = json.text("Source");
+  if (["bind", "image"].includes(type) && source === "") throw wrong("field Source must not be empty");
+  for (const path of type === "bind" ? [target, source] : [target])
+    if (!path.startsWith("/")) throw wrong(`invalid mount path: '${path}' mount path must be absolute`);
+  for (const [other, options] of Object.entries(MOUNT_OPTIONS))
+    if (other !== type && json.has(options)) throw wrong(`field ${options} must not be specified`);
+  const volume = json.object("VolumeOptions");
+  const problem = driverProblem(volume.object("DriverConfig").text("Name"));
+  if (problem !== undefined) throw invalid(`invalid mount config: ${problem.reason}. ${problem.remedy}.`);
+  const bind = json.object("BindOptions");
+  const tmpfs = json.object("TmpfsOptions");
+  return Mount.fromPartial({
+    type,
+    source,
+    target,
+    readOnly: json.flag("ReadOnly"),
+    propagation: bind.text("Propagation"),
+    recursive: recursiveOf(json),
+    createSource: bind.flag("CreateMountpoint"),
+    tmpfsSizeBytes: tmpfs.integer("SizeBytes"),
+    tmpfsOptions: tmpfsOptions(tmpfs),
+    noCopy: volume.flag("NoCopy"),
+    subpath: subpathOf(type, json),
+    labels: volume.map("Labels"),
+    driverOpts: volume.object("DriverConfig").map("Options"),
+  });
+};
+
+/** "/data/" and "/data" are the same mount point. */
+export const cleanTarget = (path: string): string => path.replace(/\/+/g, "/").replace(/(?<=.)\/$/, "");
+
+/** All mounts, with a volume for each path that the image declares and nothing else is mounted at. */
+const mountsOf = (config: Fields, host: Fields, image: ImageConfig): Mount[] => {
+  const given = [
+    ...host.texts("Binds").map(shortMount),
+    ...host.objects("Mounts").map(longMount),
+    ...Object.entries(host.map("Tmpfs")).map(([target, options]) => tmpfsMount(target, options)),
+  ].map((mount) => ({ ...mount, target: cleanTarget(mount.target) }));
+  const shmSize = host.integer("ShmSize");
+  if (shmSize < 0) throw invalid("SHM size can not be less than 0");
+  if (shmSize > 0 && !given.some(({ target }) => target === SHM))
+    given.push(Mount.fromPartial({ type: "tmpfs", target: SHM, tmpfsSizeBytes: shmSize }));
+  const targets = new Set<string>();
+  for (const { target } of given) {
+    if (target === "/") throw invalid("invalid specification: destination can't be '/'");
+    if (targets.has(target)) throw invalid(`Duplicate mount point: ${target}`);
+    targets.add(target);
+  }
+  const declared = Object.keys({ ...image.Volumes, ...config.object("Volumes").sent }).map(cleanTarget);
+  const anonymous = [...new Set(declared)].filter((target) => !targets.has(target));
+  return [...given, ...anonymous.map((target) => Mount.fromPartial({ type: "volume", target }))];
+};
+
+/** Docker's names for the network of a container that has not chosen one. */
+const DEFAULT_NETWORKS = new Set(["", "default", "bridge"]);
+
+const networksOf = (body: Fields, host: Fields): NetworkAttachmentConfig[] => {
+  const mode = host.text("NetworkMode");
+  if (body.flag("NetworkDisabled")) return [NetworkAttachmentConfig.fromPartial({ target: "none" })];
+  const first = DEFAULT_NETWORKS.has(mode) ? "bridge" : mode;
+  const attachments = body
+    .object("NetworkingConfig")
+    .entries("EndpointsConfig")
+    .map(([name, settings]) => attachmentFromDocker(DEFAULT_NETWORKS.has(name) ? "bridge" : name, settings));
+  // As in Docker, endpoints replace the network of NetworkMode, which may be the default, or the id of one of them.
+  const replacement = /^(host|none|container:.*)$/.test(mode) ? undefined : attachments[0];
+  const main =
+    attachments.find(({ target }) => target === first) ??
+    replacement ??
+    NetworkAttachmentConfig.fromPartial({ target: first });
+  main.mac ||= body.text("MacAddress");
+  main.links = { ...parseLinks(host.texts("Links")), ...main.links };
+  return [main, ...attachments.filter((attachment) => attachment !== main)];
+};
+
+const CONDITIONS: Readonly<Record<string, RestartCondition>> = {
+  "": RestartCondition.RESTART_NONE,
+  no: RestartCondition.RESTART_NONE,
+  "on-failure": RestartCondition.RESTART_ON_FAILURE,
+  always: RestartCondition.RESTART_ANY,
+  "unless-stopped": RestartCondition.RESTART_UNLESS_STOPPED,
+};
+
+/** @param host the object with the field `RestartPolicy` */
+export const restartPolicy = (host: Fields): RestartPolicy => {
+  const json = host.object("RestartPolicy");
+  const name = json.text("Name");
+  const maxAttempts = json.integer("MaximumRetryCount");
+  const condition = Object.hasOwn(CONDITIONS, name) ? CONDITIONS[name] : undefined;
+  if (condition === undefined)
+    throw invalid(
+      `invalid restart policy: unknown policy '${name}'; use one of 'no', 'always', 'on-failure', or 'unless-stopped'`,
+    );
+  if (maxAttempts !== 0 && condition !== RestartCondition.RESTART_ON_FAILURE)
+    throw invalid("invalid restart policy: maximum retry count can only be used with 'on-failure'");
+  if (maxAttempts < 0) throw invalid("invalid restart policy: maximum retry count cannot be negative");
+  return RestartPolicy.fromPartial({ condition, maxAttempts });
+};
+
+/** CPUs are a number, or a quota of microseconds in each period. */
+const nanoCpusOf = (host: Fields): number =>
+  host.integer("NanoCpus") || quotaToNanoCpus(host.integer("CpuQuota"), host.integer("CpuPeriod"));
+
+/** Clients look for these words. */
+const logDriver = (log: Fields): string => {
+  const driver = log.text("Type") || "json-file";
+  if (!isLogDriver(driver)) throw invalid(`logger: no log driver named '${driver}' is registered`);
+  return driver;
+};
+
+/** Clients send GPUs and CDI devices, such as "nvidia.com/gpu=all", as requests to a driver. */
+const requestedDevices = (request: Fields): Device[] => {
+  const [driver, named, count] = [request.text("Driver"), request.texts("DeviceIDs"), request.integer("Count")];
+  if (named.length === 0 && count === 0) return [];
+  const ids = named.length > 0 ? named : gpuIds(String(count));
+  if (ids === undefined)
+    throw fieldError(
+      "invalid",
+      request.path("Count"),
+      `${count} is not a number of GPUs`,
+      "Use 1 to 99, or -1 for all",
+    );
+  const devices = gpuDevices(ids, driver);
+  if (devices !== undefined) return devices;
+  const reason = `could not select device driver ${JSON.stringify(driver)}`;
+  throw fieldError("invalid", request.path("Driver"), reason, "Use nvidia, amd or cdi");
+};
+
+const deviceOf = (json: Fields): Device => ({
+  source: json.text("PathOnHost"),
+  target: json.text("PathInContainer") || json.text("PathOnHost"),
+  permissions: json.text("CgroupPermissions") || ALL_PERMISSIONS,
+});
+
+/**
+ * Clients remove the entrypoint of the image in two ways. Docker's command line sends [""], which also drops the command of the
+ * image. Compose sends [], which keeps it.
+ */
+const programOf = (body: Fields, image: ImageConfig): Pick<ContainerSpec, "command" | "args"> => {
+  const entrypoint = body.command("Entrypoint");
+  const args = body.command("Cmd") ?? [];
+  if (entrypoint?.length !== 0) return { command: entrypoint ?? [], args };
+  return { command: [""], args: args.length > 0 ? args : [...(image.Cmd ?? [])] };
+};
+
+/** An empty list removes the defaults. Docker's command line sends two for the option systempaths=unconfined. */
+const pathList = (host: Fields, name: string): PathList | undefined =>
+  host.has(name) ? { paths: host.texts(name) } : undefined;
+
+const containerSpec = (body: Fields, host: Fields, image: ImageConfig): ContainerSpec => {
+  const domain = body.text("Domainname");
+  const labels = body.map("Labels");
+  const log = host.object("LogConfig");
+  // -1 means the node's default, as in Docker's command line.
+  const swappiness = host.optionalInteger("MemorySwappiness") ?? -1;
+  const stopTimeout = body.optionalInteger("StopTimeout");
+  return ContainerSpec.fromPartial({
+    image: body.text("Image"),
+    ...programOf(body, image),
+    env: setVariables(body.texts("Env")),
+    dir: cleanTarget(body.text("WorkingDir")),
+    user: body.text("User"),
+    hostname: body.text("Hostname"),
+    labels: host.flag("AutoRemove") ? { ...labels, [AUTO_REMOVE_LABEL]: "true" } : labels,
+    tty: body.flag("Tty"),
+    consoleSize: consoleSizeOf(host),
+    openStdin: body.flag("OpenStdin"),
+    stdinOnce: body.flag("StdinOnce"),
+    readOnly: host.flag("ReadonlyRootfs"),
+    init: host.flag("Init"),
+    stopSignal: body.text("StopSignal"),
+    stopGraceMs: stopTimeout === undefined ? undefined : graceMsOf(stopTimeout),
+    capAdd: host.command("CapAdd") ?? [],
+    capDrop: host.command("CapDrop") ?? [],
+    sysctls: { ...(domain !== "" && { [DOMAIN_SYSCTL]: domain }), ...host.map("Sysctls") },
+    hosts: host.texts("ExtraHosts"),
+    dns: host.texts("Dns"),
+    dnsSearch: host.texts("DnsSearch"),
+    dnsOptions: host.texts("DnsOptions"),
+    mounts: mountsOf(body, host, image),
+    ulimits: host.objects("Ulimits").map((json) => ({
+      name: json.text("Name"),
+      soft: json.integer("Soft"),
+      hard: json.integer("Hard"),
+    })),
+    logging: { driver: logDriver(log), options: log.map("Config") },
+    oomScoreAdj: host.integer("OomScoreAdj"),
+    health: healthCheck(body),
+    groups: host.texts("GroupAdd"),
+    devices: [...host.objects("Devices").map(deviceOf), ...host.objects("DeviceRequests").flatMap(requestedDevices)],
+    privileged: host.flag("Privileged"),
+    memorySwapBytes: host.integer("MemorySwap"),
+    pidMode: host.text("PidMode"),
+    ipcMode: host.text("IpcMode"),
+    utsMode: host.text("UTSMode"),
+    cgroupMode: host.text("CgroupnsMode"),
+    securityOpts: host.texts("SecurityOpt"),
+    maskedPaths: pathList(host, "MaskedPaths"),
+    readonlyPaths: pathList(host, "ReadonlyPaths"),
+    deviceRules: host.texts("DeviceCgroupRules"),
+    diskLimits: diskLimitsFromDocker(host),
+    diskWeight: weightOf(host, "BlkioWeight"),
+    deviceWeights: deviceWeightsFromDocker(host),
+    oomKillDisable: host.flag("OomKillDisable"),
+    runtimeAnnotations: host.map("Annotations"),
+    exposedPorts: exposedBy(body),
+    cpuShares: host.integer("CpuShares"),
+    cpusetCpus: host.text("CpusetCpus"),
+    cpusetMems: host.text("CpusetMems"),
+    memorySwappiness: swappiness < 0 ? undefined : swappiness,
+    dockerSettings: settingsToKeep(body),
+  });
+};
+
+/** Old clients write these beside HostConfig, and Docker still reads them there. */
+const MOVED = ["Memory", "MemorySwap", "CpuShares", "CpusetCpus", "VolumeDriver"];
+
+/** Returns the body of a request with these fields in HostConfig. */
+export const withMovedFields = (body: Fields): Fields => {
+  const host = body.object("HostConfig");
+  const moved = MOVED.filter((name) => body.value(name) && !host.value(name)).map((name) => [name, body.value(name)]);
+  return moved.length === 0
+    ? body
+    : fieldsOf({ ...body.sent, HostConfig: { ...host.sent, ...Object.fromEntries(moved) } });
+};
+
+/**
+ * Returns the request for the managers, which only creates the container. Throws `invalid` for fields with wrong values.
+ * @param image the configuration of the image
+ */
+export const createRequest = (name: string, body: Fields, image: ImageConfig): RunContainerRequest => {
+  const host = body.object("HostConfig");
+  checkSupported(host);
+  checkConflicts(host);
+  const restart = restartPolicy(host);
+  if (host.flag("AutoRemove") && restart.condition !== RestartCondition.RESTART_NONE)
+    throw invalid("can't create 'AutoRemove' container with restart policy");
+  return RunContainerRequest.fromPartial({
+    name,
+    noStart: true,
+    spec: {
+      container: containerSpec(body, host, image),
+      limits: {
+        nanoCpus: nanoCpusOf(host),
+        memoryBytes: host.integer("Memory"),
+        pids: Math.max(0, host.integer("PidsLimit")),
+      },
+      reservations: { memoryBytes: host.integer("MemoryReservation") },
+      restart,
+      networks: networksOf(body, host),
+    },
+    ports: publishedPorts(body, host, image),
+  });
+};
