@@ -1,6 +1,6 @@
 // Writes the start of a standalone container, or its refusal.
 import { TswarmError } from "#base/errors.ts";
-import { recordRefusedStart } from "#control-plane/operations/container-runs.ts";
+import { recordRefusedStart } from "#control-plane/operations/container/container-runs.ts";
 import type { Tx, WriteContext } from "#control-plane/state/types.ts";
 import type { Task } from "#proto/gen/types.ts";
 

@@ -6,7 +6,7 @@ import type { Clock } from "#base/clock.ts";
 import { fieldError, type TswarmError } from "#base/errors.ts";
 import { isSameName } from "#base/text/same-name.ts";
 import { createCallLimit } from "#control-plane/identity/call-limit.ts";
-import { linkingTo } from "#control-plane/operations/links.ts";
+import { linkingTo } from "#control-plane/operations/container/links.ts";
 import {
   checkAddressShare,
   checkWorkerNetwork,

@@ -1,3 +1,13 @@
+export { connectNetwork, disconnectNetwork } from "#control-plane/operations/container/connections.ts";
+export {
+  removeContainer,
+  restartContainer,
+  startContainer,
+  stopContainer,
+  updateContainer,
+} from "#control-plane/operations/container/container-runs.ts";
+export { containerWarnings } from "#control-plane/operations/container/container-warnings.ts";
+export { runContainer } from "#control-plane/operations/container/containers.ts";
 export { beginCaRotation, endCaRotation, listNodes, nodesToRenew } from "./ca-rotation.ts";
 export { discardWarnings } from "./cgroup-features.ts";
 export {
@@ -10,10 +20,6 @@ export {
   updateCluster,
 } from "./cluster.ts";
 export { checkNodeVersion, clusterVersion, requireVersions } from "./cluster-version.ts";
-export { connectNetwork, disconnectNetwork } from "./connections.ts";
-export { removeContainer, restartContainer, startContainer, stopContainer, updateContainer } from "./container-runs.ts";
-export { containerWarnings } from "./container-warnings.ts";
-export { runContainer } from "./containers.ts";
 export { beginRekey } from "./encryption.ts";
 export { createFile, removeFile, resolveFile, updateFile, usersOf, withoutData } from "./files.ts";
 export { selectFiles, selectNetworks, selectNodes, selectServices, selectTasks } from "./filters.ts";

@@ -3,6 +3,7 @@ import { sameData } from "#base/same-data.ts";
 import { checkPins } from "#control-plane/allocator/pins.ts";
 import { addressWarnings, allocateServicePorts, listenersIn, needsIngress } from "#control-plane/allocator/ports.ts";
 import { allocateVips } from "#control-plane/allocator/vips.ts";
+import { generatedName } from "#control-plane/operations/container/generated-name.ts";
 import { rescheduled } from "#control-plane/orchestrator/job-runs.ts";
 import { slotsOf } from "#control-plane/orchestrator/slot.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
@@ -33,7 +34,6 @@ import { checkPortsOnDrivers, hostPorts, ingressPorts } from "#specs/network/por
 import { isJob } from "#specs/policies.ts";
 import { checkServiceSpec } from "#specs/service.ts";
 import { resolveReferences } from "./files.ts";
-import { generatedName } from "./generated-name.ts";
 import { imageWarnings, type RegistryAnswers } from "./images.ts";
 import { checkVersion } from "./nodes.ts";
 import { refusePrivileged } from "./privileged.ts";

@@ -15,10 +15,10 @@ import {
 import { join } from "node:path";
 import { TswarmError } from "#base/errors.ts";
 import { packFiles } from "#node-agent/container-files/pack-files.ts";
-import { layerType, PLAIN_LAYER } from "#node-agent/images/layer-type.ts";
+import { layerType, PLAIN_LAYER } from "#node-agent/images/layers/layer-type.ts";
+import { writeLayer } from "#node-agent/images/layers/write-layer.ts";
 import { indexText } from "#node-agent/images/layout.ts";
 import type { ImageStore, ReceivingFolders } from "#node-agent/images/store.ts";
-import { writeLayer } from "#node-agent/images/write-layer.ts";
 import { sizesOf } from "#node-agent/runtime/folder-sizes.ts";
 import { captureProgram } from "#node-agent/runtime/program.ts";
 import { removeFolders } from "#node-agent/runtime/remove-folders.ts";

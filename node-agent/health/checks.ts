@@ -7,7 +7,7 @@ import { mountRootfs, removeRootfs } from "#node-agent/images/rootfs.ts";
 import { captureProgram } from "#node-agent/runtime/program.ts";
 import { readDiskSpace } from "#node-agent/usage/disk-space.ts";
 
-/** A container needs some dozen small files. Pulls stop much earlier, see images/write-guard.ts. */
+/** A container needs some dozen small files. Pulls stop much earlier, see node-agent/images/layers/write-guard.ts. */
 const MIN_FREE_BYTES = 1 << 20;
 const MIN_FREE_INODES = 64;
 /** More than a filesystem stores within its metadata. */

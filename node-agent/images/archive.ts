@@ -5,6 +5,7 @@ import { createHash } from "node:crypto";
 import { readFile } from "node:fs/promises";
 import { posix } from "node:path";
 import { fieldError } from "#base/errors.ts";
+import { layerType } from "#node-agent/images/layers/layer-type.ts";
 import { checkImageConfig } from "./check-config.ts";
 import {
   asArray,
@@ -15,7 +16,6 @@ import {
   parseJson,
   parseJsonObject,
 } from "./image-config.ts";
-import { layerType } from "./layer-type.ts";
 import { ANY_ARCHITECTURE, bestFirst, canRun, platformIn } from "./platform.ts";
 import { assignableName, isDigest } from "./reference.ts";
 import type { SpooledArchive, SpooledFile } from "./spool.ts";

@@ -2,12 +2,12 @@
 import { createHash } from "node:crypto";
 import { readFileSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { layerType } from "#node-agent/images/layers/layer-type.ts";
+import { writeLayer } from "#node-agent/images/layers/write-layer.ts";
 import type { ImageSettings } from "./image-settings.ts";
-import { layerType } from "./layer-type.ts";
 import { indexText } from "./layout.ts";
 import { requireName } from "./reference.ts";
 import type { ImageStore } from "./store.ts";
-import { writeLayer } from "./write-layer.ts";
 
 type Blob = { readonly digest: string; readonly size: number };
 type Manifest = { readonly layers: readonly (Blob & { readonly mediaType: string })[]; readonly config: Blob };

@@ -1,8 +1,8 @@
 import { TswarmError } from "#base/errors.ts";
+import { decompress } from "#node-agent/images/layers/decompress.ts";
 import type { ImportImageRequest, ImportImageResponse } from "#proto/gen/node.ts";
 import { archiveError } from "./archive-error.ts";
 import { createImage } from "./create-image.ts";
-import { decompress } from "./decompress.ts";
 import { changeSettings } from "./image-settings.ts";
 import { architectureOf } from "./platform.ts";
 import type { ImageStore } from "./store.ts";

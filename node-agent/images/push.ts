@@ -1,11 +1,11 @@
 // Pushes an image of the store with skopeo, which compresses layers and knows the ways in which registries take uploads.
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { layerType } from "#node-agent/images/layers/layer-type.ts";
 import type { Call } from "./client/client.ts";
 import { digestOf } from "./client/documents.ts";
 import type { Endpoint } from "./client/registries-conf.ts";
 import { addDocument, blobFile } from "./download.ts";
-import { layerType } from "./layer-type.ts";
 import { type Descriptor, descriptorOf, indexText } from "./layout.ts";
 import type { SkopeoCopy } from "./skopeo.ts";
 import type { ReceivingFolders } from "./store.ts";

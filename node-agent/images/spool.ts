@@ -3,9 +3,9 @@
 import { createHash } from "node:crypto";
 import { open } from "node:fs/promises";
 import { join, posix } from "node:path";
+import { tarEntries } from "#node-agent/images/layers/tar-entries.ts";
+import { ENTRY_BYTES, type WriteGuard } from "#node-agent/images/layers/write-guard.ts";
 import type { ExpectedFiles } from "./expected-files.ts";
-import { tarEntries } from "./tar-entries.ts";
-import { ENTRY_BYTES, type WriteGuard } from "./write-guard.ts";
 
 export type SpooledFile = { readonly path: string; readonly digest: string; readonly sizeBytes: number };
 

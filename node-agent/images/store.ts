@@ -25,6 +25,10 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { fieldError, TswarmError } from "#base/errors.ts";
 import type { Logger } from "#base/log.ts";
+import { withLayerThread } from "#node-agent/images/layers/layer-thread.ts";
+import { layersInUse } from "#node-agent/images/layers/layers-in-use.ts";
+import { unpackMissing } from "#node-agent/images/layers/unpack-missing.ts";
+import { createWriteGuard } from "#node-agent/images/layers/write-guard.ts";
 import { syncFilesystem } from "#node-agent/runtime/overlay-whiteout.ts";
 import { Image } from "#proto/gen/node.ts";
 import { NodeImage } from "#proto/gen/types.ts";
@@ -45,8 +49,6 @@ import {
   withoutImage,
   writeIndex,
 } from "./image-index.ts";
-import { withLayerThread } from "./layer-thread.ts";
-import { layersInUse } from "./layers-in-use.ts";
 import {
   type DockerEntry,
   descriptorOf,
@@ -61,8 +63,6 @@ import { ANY_ARCHITECTURE, nodeArchitecture } from "./platform.ts";
 import { assignableName, canonicalName, digestPrefix, remoteReference, requireName } from "./reference.ts";
 import { sourcesOf } from "./sources.ts";
 import { spoolArchive } from "./spool.ts";
-import { unpackMissing } from "./unpack-missing.ts";
-import { createWriteGuard } from "./write-guard.ts";
 
 export type ResolvedImage = {
   readonly digest: string;

@@ -9,7 +9,7 @@ import { packFiles } from "#node-agent/container-files/pack-files.ts";
 import { openFolder, withPlace } from "#node-agent/container-files/places.ts";
 import { readFiles } from "#node-agent/container-files/read-files.ts";
 import { unpackFiles } from "#node-agent/container-files/unpack-files.ts";
-import { createWriteGuard } from "#node-agent/images/write-guard.ts";
+import { createWriteGuard } from "#node-agent/images/layers/write-guard.ts";
 import type { OpenFiles } from "#node-agent/reconcile/open-files.ts";
 import type { TaskRunner } from "#node-agent/reconcile/task-runner.ts";
 import { closeFd } from "#node-agent/runtime/libc.ts";

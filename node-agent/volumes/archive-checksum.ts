@@ -9,7 +9,7 @@ import { createHash } from "node:crypto";
 import { fieldError } from "#base/errors.ts";
 import { paxRecord } from "#base/node/tar/pax.ts";
 import { archiveError } from "#node-agent/images/archive-error.ts";
-import { decompress } from "#node-agent/images/decompress.ts";
+import { decompress } from "#node-agent/images/layers/decompress.ts";
 
 const BLOCK = 512;
 const NAME = "pax_global_header";

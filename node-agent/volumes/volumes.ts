@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { isDeepStrictEqual } from "node:util";
 import { fieldError, TswarmError } from "#base/errors.ts";
 import type { Logger } from "#base/log.ts";
-import { checkArchive } from "#node-agent/images/tar-entries.ts";
+import { checkArchive } from "#node-agent/images/layers/tar-entries.ts";
 import { sizesOf } from "#node-agent/runtime/folder-sizes.ts";
 import { exchangePaths } from "#node-agent/runtime/libc.ts";
 import { syncFilesystem } from "#node-agent/runtime/overlay-whiteout.ts";

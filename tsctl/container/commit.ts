@@ -1,6 +1,6 @@
 import type { Verb } from "#tsctl/cli.ts";
+import { askFiles } from "#tsctl/container/files/files.ts";
 import { collect } from "#tsctl/output/list.ts";
-import { askFiles } from "./files.ts";
 
 type Options = { author?: string; change: string[]; message?: string; pause: boolean };
 

@@ -2,10 +2,10 @@ import { sep } from "node:path";
 import { fieldError } from "#base/errors.ts";
 import type { FileInfo } from "#proto/gen/control.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
+import { type CopySource, copyTarget, splitPath } from "#tsctl/container/files/copy-target.ts";
+import { archiveOf, askFiles, callFiles, statFile } from "#tsctl/container/files/files.ts";
+import { renameEntries } from "#tsctl/container/files/rename-entries.ts";
 import { disableOptimizer } from "#tsctl/disable-optimizer.ts";
-import { type CopySource, copyTarget, splitPath } from "./copy-target.ts";
-import { archiveOf, askFiles, callFiles, statFile } from "./files.ts";
-import { renameEntries } from "./rename-entries.ts";
 
 type Options = { archive?: true; followLink?: true };
 type ContainerPath = { readonly ref: string; readonly path: string };

@@ -1,7 +1,7 @@
 import { FileChangeKind } from "#proto/gen/control.ts";
 import type { Verb } from "#tsctl/cli.ts";
+import { askFiles } from "#tsctl/container/files/files.ts";
 import { writeLine } from "#tsctl/output/control-characters.ts";
-import { askFiles } from "./files.ts";
 
 const LETTERS: Readonly<Record<number, string>> = {
   [FileChangeKind.FILE_ADDED]: "A",

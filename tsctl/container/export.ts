@@ -1,7 +1,7 @@
 import { fieldError } from "#base/errors.ts";
 import type { Verb } from "#tsctl/cli.ts";
+import { archiveOf, callFiles } from "#tsctl/container/files/files.ts";
 import { disableOptimizer } from "#tsctl/disable-optimizer.ts";
-import { archiveOf, callFiles } from "./files.ts";
 
 export const containerExport: Verb = (program, cli) =>
   program

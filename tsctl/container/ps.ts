@@ -11,7 +11,7 @@ import { specName } from "#proto/model/object-names.ts";
 import { statusTime } from "#proto/model/status-time.ts";
 import { flagReader } from "#specs/flags/amounts.ts";
 import type { Verb } from "#tsctl/cli.ts";
-import { type FileSizes, fileSizesText, readFileSizes } from "#tsctl/container/file-sizes.ts";
+import { type FileSizes, fileSizesText, readFileSizes } from "#tsctl/container/files/file-sizes.ts";
 import { downSince, nodeNameOf } from "#tsctl/node/ls.ts";
 import { healthText } from "#tsctl/output/health.ts";
 import { ago, capitalize } from "#tsctl/output/human.ts";

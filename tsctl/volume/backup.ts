@@ -1,6 +1,6 @@
 import { fieldError } from "#base/errors.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
-import { archiveOf, callFiles } from "#tsctl/container/files.ts";
+import { archiveOf, callFiles } from "#tsctl/container/files/files.ts";
 import { disableOptimizer } from "#tsctl/disable-optimizer.ts";
 import { writeLine } from "#tsctl/output/control-characters.ts";
 

@@ -1,6 +1,6 @@
 import { fieldError, TswarmError } from "#base/errors.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
-import { askFiles } from "#tsctl/container/files.ts";
+import { askFiles } from "#tsctl/container/files/files.ts";
 import { disableOptimizer } from "#tsctl/disable-optimizer.ts";
 import { connectedNode } from "#tsctl/node/self.ts";
 

@@ -1,4 +1,16 @@
 import { expect } from "chai";
+import * as ops from "#control-plane/operations/index.ts";
+import { refused, report, running, start } from "#control-plane/operations/testing/container-fixture.ts";
+import {
+  cluster,
+  commit,
+  create,
+  ctx,
+  joins,
+  network,
+  pass,
+  service,
+} from "#control-plane/operations/testing/network-fixture.ts";
 import { orchestrate } from "#control-plane/orchestrator/orchestrate.ts";
 import { schedule } from "#control-plane/scheduler/schedule.ts";
 import type { State } from "#control-plane/state/types.ts";
@@ -15,9 +27,6 @@ import {
 } from "#proto/gen/types.ts";
 import { AUTO_REMOVE_LABEL } from "#proto/model/container.ts";
 import { defaultHostname } from "#proto/model/container-id.ts";
-import * as ops from "./index.ts";
-import { refused, report, running, start } from "./testing/container-fixture.ts";
-import { cluster, commit, create, ctx, joins, network, pass, service } from "./testing/network-fixture.ts";
 
 const orchestrated = (state: State) => commit(state, (tx) => orchestrate(tx, ctx, { services: [""], nodes: [] }));
 

@@ -2,7 +2,7 @@
 // when its request is cancelled, or before the node has no room for its own state and the logs of containers.
 import { statfsSync } from "node:fs";
 import { fieldError, TswarmError } from "#base/errors.ts";
-import { REMEDIES } from "./client/failure.ts";
+import { REMEDIES } from "#node-agent/images/client/failure.ts";
 
 /** Throws `cancelled` or `exhausted`. */
 export type WriteGuard = (bytes: number) => void;

@@ -3,7 +3,7 @@
 import { createReadStream, rmSync } from "node:fs";
 import { dirname } from "node:path";
 import { serveCalls } from "#base/node/thread.ts";
-import { archiveError } from "./archive-error.ts";
+import { archiveError } from "#node-agent/images/archive-error.ts";
 import { inheritFiles } from "./inherit-files.ts";
 import type { LayerCalls } from "./layer-thread.ts";
 import { diffIdOf, unpackLayer } from "./unpack-layer.ts";

@@ -5,9 +5,8 @@ import { join } from "node:path";
 import { expect } from "chai";
 import fc from "fast-check";
 import { TswarmError } from "#base/errors.ts";
-import { emptyIndex } from "./image-index.ts";
-import { inheritFiles } from "./inherit-files.ts";
-import { mountRootfs, unmountRootfs } from "./rootfs.ts";
+import { emptyIndex } from "#node-agent/images/image-index.ts";
+import { mountRootfs, unmountRootfs } from "#node-agent/images/rootfs.ts";
 import {
   archivesOf,
   BASE_ENTRIES,
@@ -17,8 +16,9 @@ import {
   hardLink,
   LAYER_SHAPES,
   symlink,
-} from "./testing/layer-shapes.ts";
-import { digestOf, inPieces, tar } from "./testing/testdata-archives.ts";
+} from "#node-agent/images/testing/layer-shapes.ts";
+import { digestOf, inPieces, tar } from "#node-agent/images/testing/testdata-archives.ts";
+import { inheritFiles } from "./inherit-files.ts";
 import { unpackLayer } from "./unpack-layer.ts";
 import { unpackMissing } from "./unpack-missing.ts";
 

@@ -1,8 +1,8 @@
 import { expect } from "chai";
+import * as ops from "#control-plane/operations/index.ts";
+import { refused, running, start } from "#control-plane/operations/testing/container-fixture.ts";
+import { cluster, commit, ctx, joins } from "#control-plane/operations/testing/network-fixture.ts";
 import { containerId } from "#proto/model/container-id.ts";
-import * as ops from "./index.ts";
-import { refused, running, start } from "./testing/container-fixture.ts";
-import { cluster, commit, ctx, joins } from "./testing/network-fixture.ts";
 
 const joining = (owner: string, settings: object = {}, networks: object[] = [{ target: `container:${owner}` }]) =>
   running(`beside-${owner}`, [], { spec: { container: { image: "localhost/web:1", ...settings }, networks } });

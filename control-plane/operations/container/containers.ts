@@ -4,6 +4,12 @@
 import { fieldError } from "#base/errors.ts";
 import { checkPins } from "#control-plane/allocator/pins.ts";
 import { allocatePorts } from "#control-plane/allocator/ports.ts";
+import { withoutUnsupported } from "#control-plane/operations/cgroup-features.ts";
+import { pinImage, type RegistryAnswers } from "#control-plane/operations/images.ts";
+import { refusePrivileged } from "#control-plane/operations/privileged.ts";
+import { resolveNode } from "#control-plane/operations/references.ts";
+import { checkOnNetworks, resolveNetworks } from "#control-plane/operations/services.ts";
+import { checkAddressShare, checkWorkerContainer } from "#control-plane/operations/worker-limits.ts";
 import { homeOf, nodeConstraint } from "#control-plane/state/keys.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import { driverProperties } from "#net/model/drivers.ts";
@@ -15,14 +21,8 @@ import { withDigests } from "#proto/model/used-images.ts";
 import { containerRestart } from "#specs/policies.ts";
 import { checkServiceSpec } from "#specs/service.ts";
 import { checkFree, checkNode, nextRun, place } from "./begin-run.ts";
-import { withoutUnsupported } from "./cgroup-features.ts";
 import { generatedName } from "./generated-name.ts";
-import { pinImage, type RegistryAnswers } from "./images.ts";
-import { refusePrivileged } from "./privileged.ts";
-import { resolveNode } from "./references.ts";
-import { checkOnNetworks, resolveNetworks } from "./services.ts";
 import { resolveSharedNamespaces } from "./shared-namespaces.ts";
-import { checkAddressShare, checkWorkerContainer } from "./worker-limits.ts";
 
 /**
  * Throws `name_conflict` if a container on the same node has the name.

@@ -2,6 +2,7 @@
 // container that gets the name later is not joined.
 import { fieldError, TswarmError, throwIfInvalid } from "#base/errors.ts";
 import { sameData } from "#base/same-data.ts";
+import { resolveTask } from "#control-plane/operations/references.ts";
 import { homeOf } from "#control-plane/state/keys.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { NetworkAttachmentConfig, type Node, type ServiceSpec, type Task } from "#proto/gen/types.ts";
@@ -9,7 +10,6 @@ import { nodeName } from "#proto/model/object-names.ts";
 import { namespaceOwner, namespaceOwners, withNamespaceOwners } from "#proto/model/shared-namespaces.ts";
 import { checkSysctlsOnDrivers } from "#specs/container/container.ts";
 import { Issues } from "#specs/issues.ts";
-import { resolveTask } from "./references.ts";
 
 /** The error is the same for containers of other nodes, because workers must not learn about them. */
 const findOwner = (tx: ReadTx, field: string, ref: string, node: Node | undefined): Task => {

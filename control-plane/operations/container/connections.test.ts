@@ -3,6 +3,9 @@ import fc from "fast-check";
 import { repetitions } from "#base/testing/repetitions.ts";
 import { allocate } from "#control-plane/allocator/allocate.ts";
 import { nodeView } from "#control-plane/node-view/testing/node-view.ts";
+import * as ops from "#control-plane/operations/index.ts";
+import { refused, report, running, start } from "#control-plane/operations/testing/container-fixture.ts";
+import { cluster, commit, create, ctx, network, service } from "#control-plane/operations/testing/network-fixture.ts";
 import { orchestrate } from "#control-plane/orchestrator/orchestrate.ts";
 import { isCurrent } from "#control-plane/orchestrator/slot.ts";
 import { schedule } from "#control-plane/scheduler/schedule.ts";
@@ -10,9 +13,6 @@ import { ADDRESS_QUARANTINE_MS } from "#control-plane/state/apply.ts";
 import type { State } from "#control-plane/state/types.ts";
 import { EncryptionKey, NetworkAttachmentConfig, NodeState, type Task, TaskState } from "#proto/gen/types.ts";
 import { hasEnded } from "#proto/model/task.ts";
-import * as ops from "./index.ts";
-import { refused, report, running, start } from "./testing/container-fixture.ts";
-import { cluster, commit, create, ctx, network, service } from "./testing/network-fixture.ts";
 
 const config = (more: Parameters<typeof NetworkAttachmentConfig.fromPartial>[0] = {}) =>
   NetworkAttachmentConfig.fromPartial(more);

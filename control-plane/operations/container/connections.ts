@@ -6,6 +6,8 @@ import { addressPair, fullText, newLookups } from "#control-plane/allocator/addr
 import { attach, nameInterfaces } from "#control-plane/allocator/attach.ts";
 import { checkPins, holderText, pinHolder } from "#control-plane/allocator/pins.ts";
 import { needsSubnet } from "#control-plane/allocator/subnets.ts";
+import { resolveNetwork, resolveTask } from "#control-plane/operations/references.ts";
+import { checkPinned, checkTarget } from "#control-plane/operations/services.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import { parentFor } from "#net/model/driver-options.ts";
 import { driverProperties } from "#net/model/drivers.ts";
@@ -25,8 +27,6 @@ import { Issues } from "#specs/issues.ts";
 import { attachmentDefaults, checkAttachments } from "#specs/network/attachments.ts";
 import { encryptionObstacle, isEncrypted } from "#specs/network/encrypted-network.ts";
 import { refuseUnattachable } from "./containers.ts";
-import { resolveNetwork, resolveTask } from "./references.ts";
-import { checkPinned, checkTarget } from "./services.ts";
 
 const hostOf = (node: Node | undefined, id: string): string => node?.description?.hostname || id;
 

@@ -37,7 +37,7 @@ export const withLayerThread = async <T>(
   signal?: AbortSignal,
 ): Promise<T> => {
   const { bind, end } = createThread<LayerCalls>(
-    import.meta.resolve("#node-agent/images/layer-worker.ts"),
+    import.meta.resolve("#node-agent/images/layers/layer-worker.ts"),
     "image layers",
   );
   const cancelled = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));

@@ -1,6 +1,6 @@
 // Reads tar archives that may be compressed.
 import { plainTarEntries, type TarEntry } from "#base/node/tar/read-entries.ts";
-import { archiveError } from "./archive-error.ts";
+import { archiveError } from "#node-agent/images/archive-error.ts";
 import { decompress } from "./decompress.ts";
 
 /** Like `plainTarEntries`, but the stream may be compressed. */

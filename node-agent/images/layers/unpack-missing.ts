@@ -6,8 +6,8 @@ import { hash } from "node:crypto";
 import { existsSync, mkdirSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { fieldError } from "#base/errors.ts";
-import type { ArchivedImage } from "./archive.ts";
-import type { ImageIndex } from "./image-index.ts";
+import type { ArchivedImage } from "#node-agent/images/archive.ts";
+import type { ImageIndex } from "#node-agent/images/image-index.ts";
 import type { Inherited } from "./inherit-files.ts";
 import { type LayerJob, runLayerJobs, withLayerThread } from "./layer-thread.ts";
 

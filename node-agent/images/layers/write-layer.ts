@@ -1,9 +1,9 @@
 import { createHash } from "node:crypto";
 import { open, rename } from "node:fs/promises";
 import { join } from "node:path";
+import type { Descriptor } from "#node-agent/images/layout.ts";
+import type { ReceivingFolders } from "#node-agent/images/store.ts";
 import { PLAIN_LAYER } from "./layer-type.ts";
-import type { Descriptor } from "./layout.ts";
-import type { ReceivingFolders } from "./store.ts";
 import { createWriteGuard } from "./write-guard.ts";
 
 /** Adds an uncompressed archive to the blobs. It is complete when it gets its name. */

@@ -1,4 +1,7 @@
 import { expect } from "chai";
+import * as ops from "#control-plane/operations/index.ts";
+import { refused, report, running, start } from "#control-plane/operations/testing/container-fixture.ts";
+import { cluster, commit, create, ctx, network } from "#control-plane/operations/testing/network-fixture.ts";
 import { orchestrate } from "#control-plane/orchestrator/orchestrate.ts";
 import { affectsNodes } from "#control-plane/scheduler/candidates.ts";
 import type { State } from "#control-plane/state/types.ts";
@@ -11,9 +14,6 @@ import {
   TaskState,
   TaskStatus,
 } from "#proto/gen/types.ts";
-import * as ops from "./index.ts";
-import { refused, report, running, start } from "./testing/container-fixture.ts";
-import { cluster, commit, create, ctx, network } from "./testing/network-fixture.ts";
 
 const { TASK_ASSIGNED, TASK_COMPLETE, TASK_FAILED, TASK_READY, TASK_RUNNING, TASK_SHUTDOWN } = TaskState;
 

@@ -1,9 +1,10 @@
 // Changes the links of standalone containers on the default network. Links on other networks are only names.
+
+import { checkWorkerUpdate } from "#control-plane/operations/worker-limits.ts";
 import { homeOf } from "#control-plane/state/keys.ts";
 import type { ReadTx, Tx } from "#control-plane/state/types.ts";
 import type { NetworkAttachmentConfig, Task } from "#proto/gen/types.ts";
 import { isDefaultNetwork } from "#specs/container/links.ts";
-import { checkWorkerUpdate } from "./worker-limits.ts";
 
 type Links = readonly (readonly [alias: string, name: string])[];
 

@@ -6,6 +6,10 @@ import { sameData } from "#base/same-data.ts";
 import { parseSignal } from "#base/signal.ts";
 import { isSameName } from "#base/text/same-name.ts";
 import { allocatePorts } from "#control-plane/allocator/ports.ts";
+import { withoutUnsupported } from "#control-plane/operations/cgroup-features.ts";
+import { refusePrivileged } from "#control-plane/operations/privileged.ts";
+import { resolveTask } from "#control-plane/operations/references.ts";
+import { checkAddressShare, checkWorkerUpdate } from "#control-plane/operations/worker-limits.ts";
 import { isDispensable } from "#control-plane/orchestrator/reap.ts";
 import { endTask } from "#control-plane/orchestrator/write-task.ts";
 import { reservedBy } from "#control-plane/scheduler/candidate.ts";
@@ -20,12 +24,8 @@ import { hasEnded, isAssigned, isLost, isWanted } from "#proto/model/task.ts";
 import { containerRestart } from "#specs/policies.ts";
 import { checkServiceSpec } from "#specs/service.ts";
 import { checkFree, checkNode, nextRun, nodeName, place } from "./begin-run.ts";
-import { withoutUnsupported } from "./cgroup-features.ts";
 import { refuseTakenName } from "./containers.ts";
 import { followRename, withoutLink } from "./links.ts";
-import { refusePrivileged } from "./privileged.ts";
-import { resolveTask } from "./references.ts";
-import { checkAddressShare, checkWorkerUpdate } from "./worker-limits.ts";
 
 /** Finds a standalone container by name, id or unique id prefix. */
 const resolveContainer = (tx: ReadTx, ref: string): Task => {

@@ -5,8 +5,8 @@ import { buffer } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
 import { zstdCompressSync } from "node:zlib";
 import { expect } from "chai";
+import { inPieces } from "#node-agent/images/testing/testdata-archives.ts";
 import { decompress } from "./decompress.ts";
-import { inPieces } from "./testing/testdata-archives.ts";
 
 const children = (): string[] =>
   readFileSync(`/proc/self/task/${process.pid}/children`, "utf8")
