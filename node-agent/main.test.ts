@@ -3,8 +3,8 @@ import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync 
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
+import { lockFolder } from "#base/linux/libc.ts";
 import { detectCgroups } from "#node-agent/runtime/cgroup.ts";
-import { lockFolder } from "#node-agent/runtime/libc.ts";
 
 const MAIN = join(import.meta.dirname, "main.ts");
 

@@ -146,7 +146,7 @@ const PURE = [
   "node-agent/membership/state",
   "dashboard/model",
 ];
-const IMPURE_BELOW_PURE = ["base/node", "base/queue.ts"];
+const IMPURE_BELOW_PURE = ["base/linux", "base/node", "base/queue.ts"];
 
 /** What pure code must not use, and the alternative. */
 const BANS: readonly [RegExp, string][] = [
@@ -184,8 +184,10 @@ for (const file of files) {
     .filter((k) => within(file, k))
     .sort((a, b) => b.length - a.length)[0]!;
   for (const [, target] of text.matchAll(/(?:from|import\() ?"([^"]+)"/g)) {
-    if (target === "koffi" && !within(file, "net/kernel") && !within(file, "node-agent/runtime"))
-      violations.push(`${file}: imports koffi. Only net/kernel and node-agent/runtime may make system calls`);
+    if (target === "koffi" && !["base/linux", "net/kernel", "node-agent/runtime"].some((p) => within(file, p)))
+      violations.push(
+        `${file}: imports koffi. Only base/linux, net/kernel and node-agent/runtime may make system calls`,
+      );
     const path = importedPath(file, target!);
     if (path === undefined || isTest || within(path, folder)) continue;
     if (within(path, "proto/model") && folder !== "base") continue;

@@ -2,8 +2,8 @@ import { appendFileSync, mkdtempSync, readFileSync, rmSync, statSync, truncateSy
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
+import { MS_BIND, MS_RDONLY, MS_REMOUNT, mount, umount } from "#base/linux/mount.ts";
 import { appendRecord, readLastRecord } from "#base/node/last-record.ts";
-import { MS_BIND, MS_RDONLY, MS_REMOUNT, mount, umount } from "#node-agent/runtime/mount.ts";
 
 describe("the last record of a file", () => {
   let dir: string;

@@ -1,6 +1,7 @@
 // Reads the state of the host's namespace and of ours from the kernel.
 
 import { existsSync, readFileSync } from "node:fs";
+import { errnoOf } from "#base/linux/errno.ts";
 import type { Link } from "#net/codec/link.ts";
 import type { ReportedFdbEntry } from "#net/codec/neigh.ts";
 import type { Rule } from "#net/codec/rule.ts";
@@ -10,7 +11,6 @@ import { type Listing, listOurTables } from "#net/exec/listing.ts";
 import { readOwnForwarding } from "#net/exec/own-forwarding.ts";
 import { NO_TABLE, namespaceInode } from "#net/exec/tables.ts";
 import { readFlows } from "#net/kernel/conntrack.ts";
-import { errnoOf } from "#net/kernel/errno.ts";
 import { withNetns } from "#net/kernel/netns.ts";
 import type { Rtnl } from "#net/kernel/rtnl.ts";
 import type { Xfrm } from "#net/kernel/xfrm.ts";

@@ -5,11 +5,11 @@
 // namespace. Every transaction increments their generation, so an unchanged generation proves that nothing has changed.
 
 import { statSync } from "node:fs";
+import { errnoOf } from "#base/linux/errno.ts";
 import { addressBytes, macBytes } from "#net/codec/address.ts";
 import { encodeChanges, type NftChange } from "#net/codec/nft-transaction.ts";
 import { backendValue, indexKey, translation } from "#net/codec/nft-translation.ts";
 import type { Kernel, SeenTable } from "#net/exec/kernel.ts";
-import { errnoOf } from "#net/kernel/errno.ts";
 import type { IndexedBackends } from "#net/model/host-state.ts";
 import { type BackendSetChange, modulusOf } from "#net/plan/nat/backend-sets.ts";
 import { deleteTables } from "#net/plan/nat/ruleset.ts";

@@ -4,12 +4,12 @@
 import { existsSync, readFileSync } from "node:fs";
 import { resolve } from "node:path";
 import { TswarmError } from "#base/errors.ts";
+import { errnoOf } from "#base/linux/errno.ts";
 import type { Link } from "#net/codec/link.ts";
 import { type FirewallFinding, judge } from "#net/firewall/judge.ts";
 import { chooseProbes, type HostRoutes, subnetOf } from "#net/firewall/probes.ts";
 import { isCustomLink, type RemedyContext } from "#net/firewall/remedies.ts";
 import { sendProbes } from "#net/firewall/send.ts";
-import { errnoOf } from "#net/kernel/errno.ts";
 import { withNetns } from "#net/kernel/netns.ts";
 import { NftSession } from "#net/kernel/nft.ts";
 import { Rtnl } from "#net/kernel/rtnl.ts";

@@ -4,9 +4,9 @@ import { mkdtempSync, rmdirSync } from "node:fs";
 import { constants, tmpdir } from "node:os";
 import { join } from "node:path";
 import koffi from "koffi";
+import { systemError } from "#base/linux/errno.ts";
 import { assemble, call as callHelper, exit, move } from "#net/codec/bpf.ts";
 import { presentCgroupOptions } from "./cgroup-options.ts";
-import { systemError } from "./errno.ts";
 import { call, closeFd, lastErrno, libc, MNT_DETACH, openFd, ownFd } from "./libc.ts";
 
 const SYSCALL_NUMBER = process.arch === "arm64" ? 280 : 321;

@@ -1,5 +1,6 @@
 // Lists and deletes the conntrack flows of one namespace.
 import { readFileSync } from "node:fs";
+import { errnoOf } from "#base/linux/errno.ts";
 import {
   decodeFlow,
   decodeFlowCount,
@@ -10,7 +11,6 @@ import {
   hasPorts,
   parseFlowTable,
 } from "#net/codec/conntrack.ts";
-import { errnoOf } from "./errno.ts";
 import { NETLINK_NETFILTER, NetlinkSocket } from "./netlink-socket.ts";
 import { withNetns } from "./netns.ts";
 

@@ -1,6 +1,6 @@
 // Sends ICMP echo requests (ping) from a namespace. The packets forbid fragments, so large ones test whether a path
 // carries them.
-import { errnoName } from "./errno.ts";
+import { errnoName } from "#base/linux/errno.ts";
 import * as c from "./libc.ts";
 import { withNetns } from "./netns.ts";
 import { watchReadable } from "./readable.ts";

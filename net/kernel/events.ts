@@ -1,6 +1,8 @@
 // Netlink notifications of a namespace, delivered on Node's event loop.
 //
 // The event `{ topic: "overrun" }` means that notifications were lost. The listener then has to read the state again.
+
+import { errnoOf } from "#base/linux/errno.ts";
 import { AF } from "#net/codec/address.ts";
 import { decodeAddr, type ReportedAddress, RTM_ADDR } from "#net/codec/address-message.ts";
 import { decodeLink, decodeLinkIndex, type Link, RTM_LINK } from "#net/codec/link.ts";
@@ -16,7 +18,6 @@ import { messagesOf, type NetlinkMessage, parseAttributes, readU32 } from "#net/
 import { decodeRoute, type ReportedRoute, RTM_ROUTE } from "#net/codec/route.ts";
 import { decodeRule, RTM_RULE, type Rule } from "#net/codec/rule.ts";
 import type { XfrmEvent } from "#net/codec/xfrm.ts";
-import { errnoOf } from "./errno.ts";
 import { NETLINK_ROUTE, NetlinkSocket } from "./netlink-socket.ts";
 import { watchReadable } from "./readable.ts";
 

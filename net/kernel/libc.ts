@@ -5,7 +5,7 @@
 // `ssize_t` is declared as `long`.
 import { isMainThread } from "node:worker_threads";
 import koffi from "koffi";
-import { systemError } from "./errno.ts";
+import { systemError } from "#base/linux/errno.ts";
 
 const lib = koffi.load("libc.so.6");
 

@@ -4,8 +4,8 @@
 import { readdirSync, readFileSync, readlinkSync } from "node:fs";
 import { basename } from "node:path";
 import { TswarmError } from "#base/errors.ts";
+import { errnoOf } from "#base/linux/errno.ts";
 import { formatIpv4, formatIpv6 } from "#net/model/cidr.ts";
-import { errnoOf } from "./errno.ts";
 import { closeFd } from "./libc.ts";
 import { withNetns } from "./netns.ts";
 import { boundSocketIn } from "./sockets.ts";

@@ -5,11 +5,11 @@
 // The caller has to poll with `drain`, which takes 2 µs when nothing has happened. koffi's poll is not used, because a
 // callback of it ends the process if it arrives while its worker thread is being terminated.
 import koffi from "koffi";
+import { errnoName, errnoOf, systemError } from "#base/linux/errno.ts";
 import { nftGenerationOf, tableOfNftEvent } from "#net/codec/nft-event.ts";
 import { messagesOf, type NetlinkMessage } from "#net/codec/nlmsg.ts";
 import { decodeNsid, encodeNsidAssign, encodeNsidGet } from "#net/codec/nsid.ts";
 import { decodeXfrmEvent } from "#net/codec/xfrm.ts";
-import { errnoName, errnoOf, systemError } from "./errno.ts";
 import { eventOf, type KernelEvent } from "./events.ts";
 import * as c from "./libc.ts";
 import { NETLINK_NETFILTER, NETLINK_ROUTE, NETLINK_XFRM, NetlinkSocket } from "./netlink-socket.ts";

@@ -4,8 +4,8 @@
 // The kernel handles a request inside send(2), and the answer is there when the call returns. Receiving therefore never
 // blocks.
 import { TswarmError } from "#base/errors.ts";
+import { errnoName, systemError } from "#base/linux/errno.ts";
 import { messagesOf, NLMSG, parseAcknowledgement, ReplyReader, setSequence } from "#net/codec/nlmsg.ts";
-import { errnoName, systemError } from "./errno.ts";
 import * as c from "./libc.ts";
 import { withNetns } from "./netns.ts";
 

@@ -6,7 +6,7 @@ import { closeSync, existsSync, mkdirSync, openSync, stat, statSync, unlinkSync,
 import { constants } from "node:os";
 import { dirname } from "node:path";
 import { assert } from "#base/assert.ts";
-import { errnoName, errnoOf, systemError } from "./errno.ts";
+import { errnoName, errnoOf, systemError } from "#base/linux/errno.ts";
 import { CLONE_NEWNET, call, closeFd, lastErrno, libc, MNT_DETACH, MS_BIND, openFd } from "./libc.ts";
 
 const THREAD_NS = "/proc/thread-self/ns/net";

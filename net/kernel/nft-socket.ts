@@ -1,9 +1,10 @@
 // nftables transactions by raw nfnetlink. They take tens of microseconds, however large the ruleset is. libnftables
 // would read the whole ruleset first.
+
+import { systemError } from "#base/linux/errno.ts";
 import { nftGenerationOf } from "#net/codec/nft-event.ts";
 import { transaction } from "#net/codec/nft-transaction.ts";
 import { type Acknowledgement, message, messagesOf, NLM_F, NLMSG, parseAcknowledgement } from "#net/codec/nlmsg.ts";
-import { systemError } from "./errno.ts";
 import { NETLINK_NETFILTER, NetlinkSocket } from "./netlink-socket.ts";
 
 // linux/netfilter/nf_tables.h

@@ -1,7 +1,7 @@
 // A packet socket (packet(7)): sends and receives whole Ethernet frames on one interface of a namespace, even if the
 // interface has no address. Frames arrive on Node's event loop.
 import { TswarmError } from "#base/errors.ts";
-import { errnoName, systemError } from "./errno.ts";
+import { errnoName, systemError } from "#base/linux/errno.ts";
 import * as c from "./libc.ts";
 import { withNetns } from "./netns.ts";
 import { watchReadable } from "./readable.ts";

@@ -2,8 +2,8 @@
 // sender. Connections open there, and then hang with the first full packet.
 import { randomInt } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
+import { errnoOf } from "#base/linux/errno.ts";
 import { openEchoSocket } from "#net/kernel/echo-socket.ts";
-import { errnoOf } from "#net/kernel/errno.ts";
 import { type Measured, outcomeOf } from "#net/probe/outcome.ts";
 
 export type PathMtu = Measured & {

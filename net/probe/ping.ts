@@ -1,7 +1,7 @@
 // Sends small ICMP echo requests from a namespace.
 import { randomInt } from "node:crypto";
+import { errnoOf } from "#base/linux/errno.ts";
 import { type EchoSocket, openEchoSocket } from "#net/kernel/echo-socket.ts";
-import { errnoOf } from "#net/kernel/errno.ts";
 import { afterAnswers } from "#net/probe/deadline.ts";
 import { type Measured, outcomeOf } from "#net/probe/outcome.ts";
 

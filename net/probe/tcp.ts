@@ -1,6 +1,6 @@
 // Connects by TCP from a namespace, and optionally asks for a page by HTTP.
 import { Socket } from "node:net";
-import { errnoOf } from "#net/kernel/errno.ts";
+import { errnoOf } from "#base/linux/errno.ts";
 import { roundTripUs, tcpSocketIn } from "#net/kernel/sockets.ts";
 import { afterAnswers } from "#net/probe/deadline.ts";
 import { type Measured, outcomeOf } from "#net/probe/outcome.ts";

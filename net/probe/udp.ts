@@ -1,8 +1,8 @@
 // Sends a datagram from a namespace. Most servers don't answer unknown datagrams, so no answer is a result of its own:
 // only a port without a server is certain, because the kernel reports it.
 import { createSocket } from "node:dgram";
+import { errnoOf } from "#base/linux/errno.ts";
 import { addressQuery } from "#net/dns/packet.ts";
-import { errnoOf } from "#net/kernel/errno.ts";
 import { udpSocketIn } from "#net/kernel/sockets.ts";
 import { afterAnswers } from "#net/probe/deadline.ts";
 import { type Measured, outcomeOf } from "#net/probe/outcome.ts";

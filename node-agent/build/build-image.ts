@@ -2,6 +2,8 @@
 import { chmodSync, closeSync, constants, mkdirSync, openSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { fieldError, TswarmError } from "#base/errors.ts";
+import { followProgram } from "#base/linux/program.ts";
+import { isInstalled } from "#base/linux/spawn.ts";
 import { messageBytes } from "#base/message-bytes.ts";
 import { createQueue, type Queue } from "#base/queue.ts";
 import { unpackFiles } from "#node-agent/container-files/unpack-files.ts";
@@ -10,8 +12,6 @@ import { architectureOf, nodeArchitecture } from "#node-agent/images/platform.ts
 import { requireName } from "#node-agent/images/reference.ts";
 import type { Registry } from "#node-agent/images/registry.ts";
 import type { ImageStore } from "#node-agent/images/store.ts";
-import { followProgram } from "#node-agent/runtime/program.ts";
-import { isInstalled } from "#node-agent/runtime/spawn.ts";
 import { type BuildImageRequest, BuildImageResponse, type BuildStart } from "#proto/gen/node.ts";
 import { registryOf } from "#proto/model/image-name.ts";
 import { decodeBuildText } from "#specs/build-text.ts";

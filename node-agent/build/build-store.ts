@@ -14,15 +14,15 @@ import {
 } from "node:fs";
 import { join } from "node:path";
 import { TswarmError } from "#base/errors.ts";
+import { sizesOf } from "#base/linux/folder-sizes.ts";
+import { captureProgram } from "#base/linux/program.ts";
+import { removeFolders } from "#base/linux/remove-folders.ts";
+import { PROGRAM_ENV } from "#base/linux/spawn.ts";
 import { packFiles } from "#node-agent/container-files/pack-files.ts";
 import { layerType, PLAIN_LAYER } from "#node-agent/images/layers/layer-type.ts";
 import { writeLayer } from "#node-agent/images/layers/write-layer.ts";
 import { indexText } from "#node-agent/images/layout.ts";
 import type { ImageStore, ReceivingFolders } from "#node-agent/images/store.ts";
-import { sizesOf } from "#node-agent/runtime/folder-sizes.ts";
-import { captureProgram } from "#node-agent/runtime/program.ts";
-import { removeFolders } from "#node-agent/runtime/remove-folders.ts";
-import { PROGRAM_ENV } from "#node-agent/runtime/spawn.ts";
 import {
   BASES,
   type Configuration,

@@ -2,7 +2,7 @@
 // pipes in place of any file.
 import { closeSync, constants, fstatSync, openSync, readFileSync } from "node:fs";
 import { fieldError } from "#base/errors.ts";
-import { closeFd, openInRoot, SyscallError } from "#node-agent/runtime/libc.ts";
+import { closeFd, openInRoot, SyscallError } from "#base/linux/libc.ts";
 
 export const MAX_BYTES = 4 << 20;
 

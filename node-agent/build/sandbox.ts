@@ -13,7 +13,7 @@ import {
   writeFileSync,
 } from "node:fs";
 import { dirname, join } from "node:path";
-import { PROGRAM_ENV } from "#node-agent/runtime/spawn.ts";
+import { PROGRAM_ENV } from "#base/linux/spawn.ts";
 import type { BuildStore } from "./build-store.ts";
 import { CACHE_FOLDERS, type Workspace } from "./workspaces.ts";
 

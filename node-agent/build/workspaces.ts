@@ -3,9 +3,9 @@
 import { existsSync, mkdirSync, readdirSync } from "node:fs";
 import { chmod, mkdtemp } from "node:fs/promises";
 import { basename, join } from "node:path";
+import { removeFolders } from "#base/linux/remove-folders.ts";
 import type { Logger } from "#base/log.ts";
 import { detectCgroups, endCgroup, removeStrayFiles } from "#node-agent/runtime/cgroup.ts";
-import { removeFolders } from "#node-agent/runtime/remove-folders.ts";
 import type { BuildStore } from "./build-store.ts";
 
 export type Workspace = {

@@ -1,7 +1,7 @@
 import { lstatSync, readlinkSync } from "node:fs";
 import { posix } from "node:path";
+import { closeFd, openInRoot, SyscallError } from "#base/linux/libc.ts";
 import type { RawPath } from "#base/node/file-names.ts";
-import { closeFd, openInRoot, SyscallError } from "#node-agent/runtime/libc.ts";
 import { FileInfo } from "#proto/gen/control.ts";
 
 /** The path to which the link at `path` finally leads. If something on the way does not exist, what the link itself says. */

@@ -12,10 +12,10 @@ import {
 } from "node:fs";
 import { type FileHandle, open } from "node:fs/promises";
 import { dirname } from "node:path";
+import { O_PATH } from "#base/linux/libc.ts";
 import { decodeName, namesIn, type RawPath } from "#base/node/file-names.ts";
 import { type EntryType, type NewEntry, paddingFor, tarEnd, tarHeader } from "#base/node/tar/write-header.ts";
 import { isOpaque, isWhiteout } from "#node-agent/images/layers/find-in-layers.ts";
-import { O_PATH } from "#node-agent/runtime/libc.ts";
 import { getXattr } from "#node-agent/runtime/overlay-whiteout.ts";
 import { checkLength, pathIn, unlessGone } from "./places.ts";
 

@@ -4,8 +4,8 @@
 import { constants, mkdirSync } from "node:fs";
 import { posix } from "node:path";
 import { fieldError } from "#base/errors.ts";
+import { closeFd, openInRoot, SyscallError } from "#base/linux/libc.ts";
 import { type RawPath, rawPath } from "#base/node/file-names.ts";
-import { closeFd, openInRoot, SyscallError } from "#node-agent/runtime/libc.ts";
 
 /** A path with which this process reaches what `name` is in an open folder. */
 export const pathIn = (folder: number, name: string): RawPath => rawPath(`/proc/self/fd/${folder}/${name}`);

@@ -17,6 +17,7 @@ import {
 import { open } from "node:fs/promises";
 import { posix } from "node:path";
 import { fieldError } from "#base/errors.ts";
+import { closeFd, O_PATH } from "#base/linux/libc.ts";
 import { namesIn, type RawPath, rawPath } from "#base/node/file-names.ts";
 import { xattrsOf } from "#base/node/tar/read-entries.ts";
 import type { TarHeader } from "#base/node/tar/read-header.ts";
@@ -24,7 +25,6 @@ import { archiveError } from "#node-agent/images/archive-error.ts";
 import { tarEntries } from "#node-agent/images/layers/tar-entries.ts";
 import { ownerOf } from "#node-agent/images/layers/unpack-layer.ts";
 import { ENTRY_BYTES, type WriteGuard } from "#node-agent/images/layers/write-guard.ts";
-import { closeFd, O_PATH } from "#node-agent/runtime/libc.ts";
 import { makeNode, setXattr } from "#node-agent/runtime/overlay-whiteout.ts";
 import { makeFolder, openFolder, pathIn, unlessGone } from "./places.ts";
 

@@ -3,8 +3,8 @@
 import { constants } from "node:fs";
 import { access, open } from "node:fs/promises";
 import { TswarmError } from "#base/errors.ts";
+import { captureProgram } from "#base/linux/program.ts";
 import { mountRootfs, removeRootfs } from "#node-agent/images/rootfs.ts";
-import { captureProgram } from "#node-agent/runtime/program.ts";
 import { readDiskSpace } from "#node-agent/usage/disk-space.ts";
 
 /** A container needs some dozen small files. Pulls stop much earlier, see node-agent/images/layers/write-guard.ts. */

@@ -2,6 +2,7 @@
 import { statSync } from "node:fs";
 import { join } from "node:path";
 import type { Clock } from "#base/clock.ts";
+import { findProgram } from "#base/linux/spawn.ts";
 import type { Logger } from "#base/log.ts";
 import { createSupervisor, type Supervisor } from "#base/supervisor.ts";
 import type { ContainerFeed } from "#node-agent/api/container-feed.ts";
@@ -14,7 +15,6 @@ import type { ImageStore } from "#node-agent/images/store.ts";
 import type { ClusterNode } from "#node-agent/membership/cluster-node.ts";
 import { kernelAddresses } from "#node-agent/membership/kernel-addresses.ts";
 import type { Networking } from "#node-agent/networking/networking.ts";
-import { findProgram } from "#node-agent/runtime/spawn.ts";
 import { readDiskSpace } from "#node-agent/usage/disk-space.ts";
 import { createDiskWatch, type DiskWatch } from "#node-agent/usage/disk-watch.ts";
 import { createImageGc } from "#node-agent/usage/image-gc.ts";

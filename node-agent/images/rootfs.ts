@@ -19,8 +19,8 @@ import {
 import { open } from "node:fs/promises";
 import { dirname, join, relative } from "node:path";
 import { fieldError } from "#base/errors.ts";
-import { MNT_DETACH, MOUNT_DATA_MAX, mount, UMOUNT_NOFOLLOW, umount } from "#node-agent/runtime/mount.ts";
-import { removeFolders } from "#node-agent/runtime/remove-folders.ts";
+import { MNT_DETACH, MOUNT_DATA_MAX, mount, UMOUNT_NOFOLLOW, umount } from "#base/linux/mount.ts";
+import { removeFolders } from "#base/linux/remove-folders.ts";
 import type { ResolvedImage } from "./store.ts";
 
 export type Rootfs = { readonly merged: string; readonly upper: string };

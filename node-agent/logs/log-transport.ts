@@ -1,9 +1,9 @@
 // Connections to log receivers: UDP, TCP, and Unix datagrams, which journald and the local syslog use.
 import { createSocket } from "node:dgram";
 import { isIPv6 } from "node:net";
+import { closeFd, sendDatagram, unixDatagramSocket } from "#base/linux/libc.ts";
+import { lookUpHost } from "#base/linux/look-up-host.ts";
 import { openTcpConnection } from "#node-agent/logs/tcp-connection.ts";
-import { closeFd, sendDatagram, unixDatagramSocket } from "#node-agent/runtime/libc.ts";
-import { lookUpHost } from "#node-agent/runtime/look-up-host.ts";
 import type { LogAddress } from "#specs/container/logging.ts";
 
 export type LogTransport = {

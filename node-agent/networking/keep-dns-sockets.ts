@@ -2,12 +2,12 @@
 import { existsSync, readdirSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { fieldError } from "#base/errors.ts";
+import { closeFd, pidfdGetFd, pidfdOpen } from "#base/linux/libc.ts";
 import { netnsPathOf } from "#net/exec/kernel.ts";
 import { socketFdsOf, udpSocketInode } from "#net/kernel/listeners.ts";
 import { taskOfContainerNs } from "#net/model/ifname.ts";
 import { DNS_ADDRESS, DNS_PORT, dnsHandoverPath } from "#node-agent/networking/dns-servers.ts";
 import { handOver, type Sockets } from "#node-agent/runtime/handover.ts";
-import { closeFd, pidfdGetFd, pidfdOpen } from "#node-agent/runtime/libc.ts";
 
 /** The agent keeps using the sockets until it stops. */
 export const keepDnsSockets = (agentPid: number, runDirOfAgent: string): void => {

@@ -2,10 +2,10 @@
 // container.
 import { closeSync, openSync, readlinkSync } from "node:fs";
 import { fieldError } from "#base/errors.ts";
+import { closeFd, openInRoot, SyscallError } from "#base/linux/libc.ts";
 import { imageFolder, mergedPath } from "#node-agent/images/rootfs.ts";
 import type { ImageStore } from "#node-agent/images/store.ts";
 import type { Rootfs } from "#node-agent/reconcile/preparation.ts";
-import { closeFd, openInRoot, SyscallError } from "#node-agent/runtime/libc.ts";
 import type { Mount } from "#proto/gen/types.ts";
 
 /** The path of a file or folder of an image. Links in the image can't lead to files of the node. */

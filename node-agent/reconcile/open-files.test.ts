@@ -2,13 +2,13 @@ import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
+import { MNT_DETACH, MS_BIND, mount, umount } from "#base/linux/mount.ts";
 import { realClock } from "#base/node/system.ts";
 import type { ResolvedImage } from "#node-agent/images/store.ts";
 import { newEntry } from "#node-agent/reconcile/entry.ts";
 import { createOpenFiles } from "#node-agent/reconcile/open-files.ts";
 import type { Rootfs } from "#node-agent/reconcile/preparation.ts";
 import { taskPaths } from "#node-agent/reconcile/task-files.ts";
-import { MNT_DETACH, MS_BIND, mount, umount } from "#node-agent/runtime/mount.ts";
 import { Task } from "#proto/gen/types.ts";
 
 describe("files of a container that does not run", () => {

@@ -3,6 +3,8 @@
 import { closeSync, constants, existsSync, fstatSync, lstatSync, openSync, statSync } from "node:fs";
 import { join, posix } from "node:path";
 import { fieldError, TswarmError } from "#base/errors.ts";
+import { closeFd, O_PATH, openInRoot } from "#base/linux/libc.ts";
+import { MS_BIND, MS_RDONLY, MS_REMOUNT, mount } from "#base/linux/mount.ts";
 import { makeFolder, pathIn } from "#node-agent/container-files/places.ts";
 import type { ResolvedImage } from "#node-agent/images/store.ts";
 import type { Entry } from "#node-agent/reconcile/entry.ts";
@@ -10,8 +12,6 @@ import type { MountImages } from "#node-agent/reconcile/image-mounts.ts";
 import { isDurable, type Rootfs } from "#node-agent/reconcile/preparation.ts";
 import { type TaskPaths, taskPaths } from "#node-agent/reconcile/task-files.ts";
 import { writeContainerFile } from "#node-agent/runtime/container-file.ts";
-import { closeFd, O_PATH, openInRoot } from "#node-agent/runtime/libc.ts";
-import { MS_BIND, MS_RDONLY, MS_REMOUNT, mount } from "#node-agent/runtime/mount.ts";
 import type { Volumes } from "#node-agent/volumes/volumes.ts";
 import type { Mount, Task } from "#proto/gen/types.ts";
 

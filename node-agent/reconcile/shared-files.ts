@@ -3,8 +3,8 @@
 import { chmodSync, chownSync, existsSync, mkdirSync, rmSync, statfsSync } from "node:fs";
 import { join } from "node:path";
 import { fieldError } from "#base/errors.ts";
+import { MS_NODEV, MS_NOEXEC, MS_NOSUID, mount } from "#base/linux/mount.ts";
 import { readContainerFile, writeContainerFile } from "#node-agent/runtime/container-file.ts";
-import { MS_NODEV, MS_NOEXEC, MS_NOSUID, mount } from "#node-agent/runtime/mount.ts";
 import type { FileMount } from "#node-agent/runtime/runtime.ts";
 import type { View } from "#node-agent/session/view.ts";
 import type { FileData } from "#proto/gen/dispatcher.ts";

@@ -2,11 +2,11 @@ import { appendFileSync, mkdirSync, readFileSync, statSync, writeFileSync } from
 import { join } from "node:path";
 import { expect } from "chai";
 import { TswarmError } from "#base/errors.ts";
+import { MS_BIND, MS_RDONLY, MS_REMOUNT, mount, umount } from "#base/linux/mount.ts";
 import { readLastRecord } from "#base/node/last-record.ts";
 import { checkRecordsWritable } from "#node-agent/reconcile/task-files.ts";
 import type { AssignedView } from "#node-agent/reconcile/task-runner.ts";
 import { createFakeHost, fakeTask, settle } from "#node-agent/reconcile/testing/fake-host.ts";
-import { MS_BIND, MS_RDONLY, MS_REMOUNT, mount, umount } from "#node-agent/runtime/mount.ts";
 import { emptyView } from "#node-agent/session/view.ts";
 import { ServiceEndpoint } from "#proto/gen/dispatcher.ts";
 import { NetworkAttachment, PortConfig, PortProtocol, Task, TaskState } from "#proto/gen/types.ts";

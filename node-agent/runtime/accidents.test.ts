@@ -2,10 +2,10 @@ import { closeSync, mkdirSync, mkdtempSync, openSync, readFileSync, rmSync, writ
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { expect } from "chai";
+import { MNT_DETACH, mount, umount } from "#base/linux/mount.ts";
 import { Mount } from "#proto/gen/types.ts";
 import { type CrunOptions, type CrunRuntime, openRuntime } from "./crun-runtime.ts";
 import { isEnterProcess } from "./enter.ts";
-import { MNT_DETACH, mount, umount } from "./mount.ts";
 import type { ContainerSpec } from "./runtime.ts";
 import { DAMAGES } from "./testing/damages.ts";
 import { idleContainer } from "./testing/idle-container.ts";

@@ -5,8 +5,16 @@ import { once } from "node:events";
 import { join } from "node:path";
 import { PassThrough, Writable } from "node:stream";
 import koffi, { type node } from "koffi";
+import {
+  closeFd,
+  connectPackets,
+  duplicateFd,
+  endConnection,
+  endOutput,
+  receivePacket,
+  sendPacket,
+} from "#base/linux/libc.ts";
 import { resizeTerminal } from "./conmon.ts";
-import { closeFd, connectPackets, duplicateFd, endConnection, endOutput, receivePacket, sendPacket } from "./libc.ts";
 import type { AttachHandle } from "./runtime.ts";
 
 /** conmon reads at most so much at a time, and the rest of a packet would be lost. */

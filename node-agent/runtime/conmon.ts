@@ -5,10 +5,10 @@ import { readdirSync, readFileSync, type Stats, statfsSync, statSync } from "nod
 import { open } from "node:fs/promises";
 import { join } from "node:path";
 import { TswarmError } from "#base/errors.ts";
-import { closeFd, pipe } from "./libc.ts";
-import { cleanMessage, readLine, withinLimit } from "./program.ts";
+import { closeFd, pipe } from "#base/linux/libc.ts";
+import { cleanMessage, readLine, withinLimit } from "#base/linux/program.ts";
+import { type Child, PROGRAM_ENV, spawn } from "#base/linux/spawn.ts";
 import type { TerminalSize } from "./runtime.ts";
-import { type Child, PROGRAM_ENV, spawn } from "./spawn.ts";
 
 export type ConmonOptions = {
   readonly conmonPath: string;

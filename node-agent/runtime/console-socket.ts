@@ -2,7 +2,7 @@
 // receive file descriptors, so this one uses system calls and polls its descriptors on Node's event loop.
 import { rmSync } from "node:fs";
 import koffi, { type node } from "koffi";
-import { acceptConnection, closeFd, receiveFd, unixListener } from "./libc.ts";
+import { acceptConnection, closeFd, receiveFd, unixListener } from "#base/linux/libc.ts";
 
 export type ConsoleSocket = {
   /** The master end of the terminal. The caller must close it. Never settles when `close` is called first. */

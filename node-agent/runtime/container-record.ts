@@ -1,8 +1,8 @@
 // The file record.json in the bundle of a container: what the next agent needs to find its processes.
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import type { ProcessId } from "#base/linux/pidfd.ts";
 import { DEFAULT_LIMITS, type LogLimits } from "#specs/container/logging.ts";
-import type { ProcessId } from "./pidfd.ts";
 
 export type ContainerRecord = {
   /** Pids and start times are only valid during the boot in which they were recorded. */

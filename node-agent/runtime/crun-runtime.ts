@@ -12,6 +12,16 @@ import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fieldError, TswarmError } from "#base/errors.ts";
+import {
+  isAlive,
+  type ProcessId,
+  type ProcessWatch,
+  sendSignal,
+  signalNumber,
+  startTicks,
+  watchProcess,
+} from "#base/linux/pidfd.ts";
+import { runProgram } from "#base/linux/program.ts";
 import { type Logger, silentLogger } from "#base/log.ts";
 import { parseSignal } from "#base/signal.ts";
 import { type Rotation, startLogRotation } from "#node-agent/logs/rotate.ts";
@@ -47,17 +57,7 @@ import { withNestedMounts } from "./nested-mounts.ts";
 import { cgroupPathOf, isTerm, type OciConfig, ociConfig, parseConfig, SHARED_MEMORY } from "./oci/bundle.ts";
 import { resolveUser } from "./oci/user.ts";
 import { type MemoryOfContainer, ranOutOfMemory, watchOomKillsOfExec } from "./out-of-memory.ts";
-import {
-  isAlive,
-  type ProcessId,
-  type ProcessWatch,
-  sendSignal,
-  signalNumber,
-  startTicks,
-  watchProcess,
-} from "./pidfd.ts";
 import { createProbe } from "./probe.ts";
-import { runProgram } from "./program.ts";
 import { remountSockets } from "./remount.ts";
 import { readRootfsFile } from "./rootfs-file.ts";
 import type {

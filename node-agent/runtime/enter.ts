@@ -2,11 +2,11 @@
 import { closeSync, openSync, readFileSync, writeSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { TswarmError } from "#base/errors.ts";
-import { closeFd, highFd, pidfdOpen, sealableFile, sealFile } from "./libc.ts";
+import { closeFd, highFd, pidfdOpen, sealableFile, sealFile } from "#base/linux/libc.ts";
+import { isAlive, type ProcessId } from "#base/linux/pidfd.ts";
+import { type Child, spawn } from "#base/linux/spawn.ts";
 import type { OciProcess } from "./oci/bundle.ts";
 import { ALL_CAPABILITIES } from "./oci/capabilities.ts";
-import { isAlive, type ProcessId } from "./pidfd.ts";
-import { type Child, spawn } from "./spawn.ts";
 
 /** The resources of setrlimit(2). The index is the kernel's number. */
 const RESOURCES =

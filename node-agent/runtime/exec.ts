@@ -7,16 +7,16 @@ import { PassThrough, Writable } from "node:stream";
 import { setTimeout as sleep } from "node:timers/promises";
 import { ReadStream } from "node:tty";
 import { TswarmError } from "#base/errors.ts";
+import { closeFd, openPairs, pipe, setWindowSize } from "#base/linux/libc.ts";
+import { signalGroup, signalNumber, startTicks } from "#base/linux/pidfd.ts";
+import { cleanMessage } from "#base/linux/program.ts";
+import { type Child, PROGRAM_ENV, spawn } from "#base/linux/spawn.ts";
 import { listenForTerminal } from "./console-socket.ts";
-import { closeFd, openPairs, pipe, setWindowSize } from "./libc.ts";
 import { execProcess, type OciProcess } from "./oci/bundle.ts";
 import { resolveUser } from "./oci/user.ts";
-import { signalGroup, signalNumber, startTicks } from "./pidfd.ts";
-import { cleanMessage } from "./program.ts";
 import { copyOutput } from "./program-output.ts";
 import { readRootfsFile } from "./rootfs-file.ts";
 import type { ExecHandle, ExecSpec, TerminalSize } from "./runtime.ts";
-import { type Child, PROGRAM_ENV, spawn } from "./spawn.ts";
 
 export type ExecTarget = {
   readonly id: string;

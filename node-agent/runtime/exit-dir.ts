@@ -3,7 +3,7 @@
 import { mkdirSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { TswarmError } from "#base/errors.ts";
-import { MNT_DETACH, MS_NODEV, MS_NOEXEC, MS_NOSUID, mount, UMOUNT_NOFOLLOW, umount } from "./mount.ts";
+import { MNT_DETACH, MS_NODEV, MS_NOEXEC, MS_NOSUID, mount, UMOUNT_NOFOLLOW, umount } from "#base/linux/mount.ts";
 
 /** Enough for 16,000 exit codes of containers that were not removed yet. It only takes the memory that they need. */
 const SIZE = "64m";

@@ -1,9 +1,9 @@
 // Keeps sockets open between the end of one agent and the start of the next. Packets then wait in the sockets instead of
 // being refused. The agent that stops gives them to a process that only sleeps, and the next one takes them from there.
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
-import { closeFd, highFd, pidfdGetFd, pidfdOpen } from "./libc.ts";
-import { isAlive, type ProcessId, sendSignal, startTicks } from "./pidfd.ts";
-import { PROGRAM_ENV, spawn } from "./spawn.ts";
+import { closeFd, highFd, pidfdGetFd, pidfdOpen } from "#base/linux/libc.ts";
+import { isAlive, type ProcessId, sendSignal, startTicks } from "#base/linux/pidfd.ts";
+import { PROGRAM_ENV, spawn } from "#base/linux/spawn.ts";
 
 /**
  * How long the sockets stay open without an agent. glibc waits this long for a DNS answer. An agent of format 2 does not

@@ -8,12 +8,12 @@
 import { closeSync, existsSync, mkdirSync, openSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { closeFd, pipe } from "#base/linux/libc.ts";
+import { isAlive, type ProcessId, signalGroup, startTicks, watchProcess } from "#base/linux/pidfd.ts";
+import { cleanMessage } from "#base/linux/program.ts";
+import { PROGRAM_ENV, spawn } from "#base/linux/spawn.ts";
 import { type ExecTarget, processOf } from "./exec.ts";
-import { closeFd, pipe } from "./libc.ts";
-import { isAlive, type ProcessId, signalGroup, startTicks, watchProcess } from "./pidfd.ts";
-import { cleanMessage } from "./program.ts";
 import type { ExecSpec, HookRun } from "./runtime.ts";
-import { PROGRAM_ENV, spawn } from "./spawn.ts";
 
 const SIGKILL = 9;
 /** As in health checks. The end of the output usually says why a command has failed. */

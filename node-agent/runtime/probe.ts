@@ -2,12 +2,12 @@
 import { Socket } from "node:net";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { TswarmError } from "#base/errors.ts";
+import { closeFd, highFd, openPairs, pipe, socketPair } from "#base/linux/libc.ts";
+import { sessionOf } from "#base/linux/pidfd.ts";
+import type { Child } from "#base/linux/spawn.ts";
 import { type Entrance, enterContainer } from "./enter.ts";
-import { closeFd, highFd, openPairs, pipe, socketPair } from "./libc.ts";
-import { sessionOf } from "./pidfd.ts";
 import { readLater } from "./program-output.ts";
 import type { Probe, ProbeResult } from "./runtime.ts";
-import type { Child } from "./spawn.ts";
 
 /** As in Docker, more output is ignored. */
 export const MAX_PROBE_OUTPUT = 4_096;

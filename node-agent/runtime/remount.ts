@@ -3,9 +3,9 @@
 import { realpathSync, statSync } from "node:fs";
 import { dirname } from "node:path";
 import { fileURLToPath } from "node:url";
+import { isAlive, type ProcessId } from "#base/linux/pidfd.ts";
+import { runProgram } from "#base/linux/program.ts";
 import type { OciConfig } from "./oci/bundle.ts";
-import { isAlive, type ProcessId } from "./pidfd.ts";
-import { runProgram } from "./program.ts";
 
 const LIMIT_MS = 30_000;
 

@@ -1,8 +1,8 @@
 // Reads files of an image or container safely: its symbolic links can't lead to files of the host.
 import { closeSync, fstatSync, openSync } from "node:fs";
 import { fieldError } from "#base/errors.ts";
+import { closeFd, openInRoot, SyscallError } from "#base/linux/libc.ts";
 import { readContainerFile } from "./container-file.ts";
-import { closeFd, openInRoot, SyscallError } from "./libc.ts";
 
 const MAX_BYTES = 4 << 20;
 

@@ -2,7 +2,7 @@
 // mounted on the node, in the container's state directory, and all containers that share it bind that.
 import { existsSync, mkdirSync, statSync } from "node:fs";
 import { join } from "node:path";
-import { MNT_DETACH, MS_NODEV, MS_NOEXEC, MS_NOSUID, mount, UMOUNT_NOFOLLOW, umount } from "./mount.ts";
+import { MNT_DETACH, MS_NODEV, MS_NOEXEC, MS_NOSUID, mount, UMOUNT_NOFOLLOW, umount } from "#base/linux/mount.ts";
 
 export const shareablePath = (bundle: string): string => join(bundle, "shm");
 

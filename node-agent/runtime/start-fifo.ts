@@ -1,7 +1,7 @@
 // A created container waits for a byte on a FIFO. It counts as started when the FIFO is gone. So the FIFO is deleted before
 // the byte is written, as `crun start` does it, and a program never runs while its container counts as created.
 import { closeSync, constants, fstatSync, openSync, readdirSync, readlinkSync, rmSync, writeSync } from "node:fs";
-import { isBeforeExec, type ProcessId, sendSignal, signalNumber } from "./pidfd.ts";
+import { isBeforeExec, type ProcessId, sendSignal, signalNumber } from "#base/linux/pidfd.ts";
 
 export const START_FIFO = "exec.fifo";
 

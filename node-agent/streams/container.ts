@@ -1,7 +1,7 @@
 // Serves `tsctl kill`, `pause`, `unpause` and `top` for the containers of this node.
 import { fieldError, TswarmError } from "#base/errors.ts";
+import { programOutput } from "#base/linux/program.ts";
 import { isEnterProcess } from "#node-agent/runtime/enter.ts";
-import { programOutput } from "#node-agent/runtime/program.ts";
 import type { StreamContext } from "#node-agent/streams/stream-context.ts";
 import type { ProcessesResponse } from "#proto/gen/control.ts";
 import type { AgentContainerRequest, AgentFrame } from "#proto/gen/dispatcher.ts";

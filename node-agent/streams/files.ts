@@ -1,6 +1,7 @@
 // Serves `tsctl cp`, `diff`, `export` and `commit` for containers of this node.
 import { closeSync, constants, fstatSync, openSync } from "node:fs";
 import { fieldError, TswarmError } from "#base/errors.ts";
+import { closeFd } from "#base/linux/libc.ts";
 import type { Queue } from "#base/queue.ts";
 import { commitContainer } from "#node-agent/container-files/commit.ts";
 import { listChanges } from "#node-agent/container-files/list-changes.ts";
@@ -12,7 +13,6 @@ import { unpackFiles } from "#node-agent/container-files/unpack-files.ts";
 import { createWriteGuard } from "#node-agent/images/layers/write-guard.ts";
 import type { OpenFiles } from "#node-agent/reconcile/open-files.ts";
 import type { TaskRunner } from "#node-agent/reconcile/task-runner.ts";
-import { closeFd } from "#node-agent/runtime/libc.ts";
 import { resolveUser } from "#node-agent/runtime/oci/user.ts";
 import { readRootfsFile } from "#node-agent/runtime/rootfs-file.ts";
 import { MAX_WAITING_BYTES, type StreamContext } from "#node-agent/streams/stream-context.ts";

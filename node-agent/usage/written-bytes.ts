@@ -1,7 +1,7 @@
 import { existsSync, readdirSync } from "node:fs";
 import { join } from "node:path";
+import { sizesOf } from "#base/linux/folder-sizes.ts";
 import { taskPaths } from "#node-agent/reconcile/task-files.ts";
-import { sizesOf } from "#node-agent/runtime/folder-sizes.ts";
 
 /** The sizes of the files that containers have written, by task id. Sizes that can't be found in time are absent. */
 export const writtenBytes = async (tasksDir: string): Promise<Record<string, number>> => {

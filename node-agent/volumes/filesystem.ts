@@ -2,8 +2,8 @@
 // is down. So programs of util-linux call it, which the agent gives up after a while.
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { TswarmError } from "#base/errors.ts";
-import { lookUpHost } from "#node-agent/runtime/look-up-host.ts";
-import { runProgram } from "#node-agent/runtime/program.ts";
+import { lookUpHost } from "#base/linux/look-up-host.ts";
+import { runProgram } from "#base/linux/program.ts";
 import type { DriverOptions } from "#node-agent/volumes/volume-folder.ts";
 
 /** A server that answers at all mounts a filesystem within this time. */

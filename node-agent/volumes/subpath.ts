@@ -13,9 +13,9 @@ import {
 } from "node:fs";
 import { join } from "node:path";
 import { fieldError, TswarmError } from "#base/errors.ts";
-import { closeFd, openInRoot, SyscallError } from "#node-agent/runtime/libc.ts";
-import { MNT_DETACH, MS_BIND, mount, UMOUNT_NOFOLLOW, umount } from "#node-agent/runtime/mount.ts";
-import { runProgram } from "#node-agent/runtime/program.ts";
+import { closeFd, openInRoot, SyscallError } from "#base/linux/libc.ts";
+import { MNT_DETACH, MS_BIND, mount, UMOUNT_NOFOLLOW, umount } from "#base/linux/mount.ts";
+import { runProgram } from "#base/linux/program.ts";
 import { isMounted } from "#node-agent/volumes/filesystem.ts";
 
 /** How long to wait for a network filesystem whose server may be down. */

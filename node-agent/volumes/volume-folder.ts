@@ -24,10 +24,10 @@ import {
 } from "node:fs";
 import { dirname, join } from "node:path";
 import { decodeOrThrow, fieldError } from "#base/errors.ts";
+import { closeFd, openInRoot, SyscallError } from "#base/linux/libc.ts";
+import { programOutput, runProgram } from "#base/linux/program.ts";
 import { syncFolder, writeFileDurably } from "#base/node/files.ts";
-import { closeFd, openInRoot, SyscallError } from "#node-agent/runtime/libc.ts";
 import { syncFilesystem } from "#node-agent/runtime/overlay-whiteout.ts";
-import { programOutput, runProgram } from "#node-agent/runtime/program.ts";
 import { mountPoints } from "#node-agent/volumes/filesystem.ts";
 import type { Owner } from "#node-agent/volumes/owners.ts";
 import { Volume } from "#proto/gen/control.ts";

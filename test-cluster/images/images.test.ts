@@ -3,10 +3,10 @@ import { constants, createReadStream, mkdirSync, mkdtempSync, rmSync, symlinkSyn
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
+import { MNT_DETACH, mount, umount } from "#base/linux/mount.ts";
 import { silentLogger } from "#base/log.ts";
 import { mountRootfs, unmountRootfs } from "#node-agent/images/rootfs.ts";
 import { type ImageStore, openImageStore } from "#node-agent/images/store.ts";
-import { MNT_DETACH, mount, umount } from "#node-agent/runtime/mount.ts";
 import { makeNode } from "#node-agent/runtime/overlay-whiteout.ts";
 import { ensureImages, testImages } from "./images.ts";
 

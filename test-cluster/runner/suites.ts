@@ -49,6 +49,7 @@ const RULES: readonly (readonly [pattern: string, home: Home])[] = [
   ["test-cluster/nemesis/**", "faults"],
   ["test-cluster/hosts/**", "hosts"],
   ["test-cluster/install/**", "install"],
+  ["base/linux/**", "components"],
   ["test-cluster/runner/**", "unit"],
   ["test-cluster/compatibility/**", "unit"],
   ["{base,proto,specs,control-plane,dashboard,engine-api,tsctl,scripts}/**", "unit"],
@@ -67,7 +68,7 @@ export const suiteOf = (file: string): Home => {
 
 /** Tests of components whose result depends on the kernel also run in a virtual machine. */
 export const runsInMachine = (file: string): boolean =>
-  suiteOf(file) === "vm" || matchesGlob(file, "{**/*.kernel.test.ts,net/kernel/*,node-agent/runtime/*}");
+  suiteOf(file) === "vm" || matchesGlob(file, "{**/*.kernel.test.ts,base/linux/*,net/kernel/*,node-agent/runtime/*}");
 
 /** The files in each of these folders share one cluster, and therefore one process. */
 const SHARED_CLUSTERS = "test-cluster/e2e/*";

@@ -5,10 +5,10 @@ import { pipeline } from "node:stream/promises";
 import { createGunzip, createZstdDecompress } from "node:zlib";
 import { type Compression, compressionOf, MAGIC_BYTES } from "#base/compression.ts";
 import { fieldError } from "#base/errors.ts";
+import { closeFd, openPairs, pipe } from "#base/linux/libc.ts";
+import { cleanMessage, readPipe } from "#base/linux/program.ts";
+import { type Child, isInstalled, PROGRAM_ENV, spawn } from "#base/linux/spawn.ts";
 import { peek } from "#base/node/peek.ts";
-import { closeFd, openPairs, pipe } from "#node-agent/runtime/libc.ts";
-import { cleanMessage, readPipe } from "#node-agent/runtime/program.ts";
-import { type Child, isInstalled, PROGRAM_ENV, spawn } from "#node-agent/runtime/spawn.ts";
 import { zstdFrames } from "./zstd-frames.ts";
 
 type Bytes = AsyncIterable<Uint8Array>;

@@ -2,7 +2,7 @@
 // too, and with several names a DNS server that does not answer would block all of them.
 import { isIP } from "node:net";
 import { TswarmError } from "#base/errors.ts";
-import { programOutput } from "#node-agent/runtime/program.ts";
+import { programOutput } from "#base/linux/program.ts";
 
 const LIMIT_MS = 30_000;
 

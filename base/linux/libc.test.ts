@@ -3,8 +3,8 @@ import { closeSync, constants, fstatSync, mkdtempSync, openSync, readdirSync, rm
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
+import { makeNode } from "#node-agent/runtime/overlay-whiteout.ts";
 import { closeFd, lockFolder, openInRoot, openPairs, pipe } from "./libc.ts";
-import { makeNode } from "./overlay-whiteout.ts";
 
 describe("lockFolder", () => {
   it("locks a folder only once", () => {

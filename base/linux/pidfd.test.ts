@@ -1,8 +1,8 @@
 import { expect } from "chai";
+import { forbidFiles } from "#node-agent/runtime/testing/forbid-files.ts";
+import { startWithoutFirstThread } from "#node-agent/runtime/testing/without-first-thread.ts";
 import { isAlive, sendSignal, startTicks, watchProcess } from "./pidfd.ts";
 import { PROGRAM_ENV, spawn } from "./spawn.ts";
-import { forbidFiles } from "./testing/forbid-files.ts";
-import { startWithoutFirstThread } from "./testing/without-first-thread.ts";
 
 describe("pidfd", () => {
   it("reports the end of a process that Node has not started itself, and its exit code", async () => {
