@@ -55,7 +55,7 @@ IS_OTHER_VERSION = $(shell $(NODEJS) scripts/version.ts 2>/dev/null | cmp -s - d
 
 # bin/tswarm-agent only runs the bundle if none of these files is newer. Keep its list equal to this one,
 # without the dashboard.
-dist/.built: $(shell find base control-plane dashboard engine-api net node-agent proto specs tsctl -name '*.ts' ! -name '*.test.ts' -o -name '*.c' -o -path 'dashboard/page/*') $(wildcard scripts/*.ts scripts/deb/*) bin/tswarm-compile-helpers package-lock.json $(if $(IS_OTHER_VERSION),other-version)
+dist/.built: $(shell find base client control-plane dashboard diagnosis engine-api net node-agent proto specs tsctl -name '*.ts' ! -name '*.test.ts' -o -name '*.c' -o -path 'dashboard/page/*') $(wildcard scripts/*.ts scripts/deb/*) bin/tswarm-compile-helpers package-lock.json $(if $(IS_OTHER_VERSION),other-version)
 	@$(call apt_install,$(BUILD_PACKAGES))
 	@mkdir -p dist && touch dist/.building && $(NODEJS) scripts/build.ts && mv dist/.building $@
 

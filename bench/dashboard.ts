@@ -3,13 +3,13 @@
 // and CHANGES another number of changes.
 import { resolve } from "node:path";
 import { chromium } from "playwright-core";
-import type { TableName } from "#dashboard/model/records.ts";
 import { readPage } from "#dashboard/server/answers.ts";
 import { createBrowsers } from "#dashboard/server/browsers.ts";
-import { createFeed } from "#dashboard/server/feed.ts";
 import { startHttpServer } from "#dashboard/server/http-server.ts";
-import type { Cluster } from "#dashboard/server/sources.ts";
 import { sampleCluster } from "#dashboard/testing/sample-cluster.ts";
+import type { TableName } from "#diagnosis/records/records.ts";
+import { createFeed } from "#diagnosis/sources/feed.ts";
+import type { Cluster } from "#diagnosis/sources/sources.ts";
 
 const changes = Number(process.env.CHANGES ?? 1_000);
 const seconds = Number(process.env.SECONDS ?? 20);

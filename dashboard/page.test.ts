@@ -3,9 +3,9 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { gzipSync } from "node:zlib";
 import { expect } from "chai";
-import type { Changes } from "#dashboard/model/changes.ts";
 import { bundlePage, renderPage } from "#dashboard/testing/render-page.ts";
 import { sampleAbout, sampleCluster, sampleFlow, sampleTask } from "#dashboard/testing/sample-cluster.ts";
+import type { Changes } from "#diagnosis/records/changes.ts";
 
 const current = () => ({ at: Date.now(), error: "" });
 const sample = (size: { nodes: number; services: number }, more: Changes = {}): Changes => {

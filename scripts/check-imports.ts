@@ -25,6 +25,10 @@ const ALLOWED: Readonly<Record<string, readonly string[]>> = {
   "net/flows": ["base", "net/model", "net/codec", "net/kernel"],
   "net/probe": ["base", "net/codec", "net/kernel", "net/dns"],
   specs: ["base", "proto/gen", "net/model", "net/ipam"],
+  client: ["base", "proto", "specs"],
+  "diagnosis/findings": ["base", "proto/gen", "diagnosis/records"],
+  "diagnosis/records": ["base", "proto/gen", "net/model", "specs", "diagnosis/findings"],
+  diagnosis: ["base", "proto", "net/model", "specs", "client"],
   "control-plane/log": ["base"],
   "control-plane/raft": ["base"],
   "control-plane/raft-host": ["base", "proto", "control-plane/raft", "control-plane/log"],
@@ -41,26 +45,15 @@ const ALLOWED: Readonly<Record<string, readonly string[]>> = {
     "control-plane/reports",
   ],
   "control-plane/scheduler": ["base", "proto/gen", "net/model", "specs", "control-plane/state"],
-  "control-plane": [
-    "base",
-    "proto",
-    "net/model",
-    "net/ipam",
-    "specs",
-    "control-plane",
-    // What is wrong in the cluster, as `tsctl status` shows it.
-    "dashboard/model/findings.ts",
-    "dashboard/server/read-cluster.ts",
-    "dashboard/server/sources.ts",
-  ],
+  "control-plane": ["base", "proto", "net/model", "net/ipam", "specs", "control-plane", "client", "diagnosis"],
   "engine-api/translate": ["base", "proto/gen", "net/model", "specs", "engine-api/http/query.ts"],
-  "engine-api": ["base", "proto", "net/model", "specs"],
+  "engine-api": ["client", "base", "proto", "net/model", "specs"],
   "node-agent/task": ["base", "proto/gen", "proto/node-view", "specs"],
   "node-agent/membership/state": ["base", "proto/gen"],
-  "node-agent": ["base", "proto", "net", "specs", "node-agent", "engine-api/serve.ts"],
-  "dashboard/model": ["base"],
-  "dashboard/page": ["dashboard/model"],
-  "dashboard/server": ["base", "proto", "net/model", "specs", "dashboard/model"],
+  "node-agent": ["client", "base", "proto", "net", "specs", "node-agent", "engine-api/serve.ts"],
+  "dashboard/model": ["base", "diagnosis/findings", "diagnosis/records"],
+  "dashboard/page": ["diagnosis/findings", "diagnosis/records", "dashboard/model"],
+  "dashboard/server": ["base", "proto", "net/model", "specs", "client", "diagnosis", "dashboard/model"],
   tsctl: [
     "base",
     "proto",
@@ -69,10 +62,13 @@ const ALLOWED: Readonly<Record<string, readonly string[]>> = {
     "specs",
     "control-plane/reports",
     "control-plane/backup",
+    "client",
+    "diagnosis",
     "dashboard/server",
-    "dashboard/model",
   ],
   "test-cluster": [
+    "client",
+    "diagnosis",
     "engine-api",
     "base",
     "proto",
@@ -84,6 +80,8 @@ const ALLOWED: Readonly<Record<string, readonly string[]>> = {
     "test-cluster",
   ],
   bench: [
+    "client",
+    "diagnosis",
     "engine-api",
     "base",
     "proto",
@@ -97,6 +95,8 @@ const ALLOWED: Readonly<Record<string, readonly string[]>> = {
   ],
   // The page of limits imports the constants that enforce them.
   "scripts/reference/limits.ts": [
+    "client",
+    "diagnosis",
     "base",
     "proto",
     "net",
@@ -108,6 +108,7 @@ const ALLOWED: Readonly<Record<string, readonly string[]>> = {
     "tsctl",
   ],
   scripts: [
+    "diagnosis",
     "test-cluster/runner/results.ts",
     "base",
     "proto",
@@ -145,6 +146,8 @@ const PURE = [
   "node-agent/task",
   "node-agent/membership/state",
   "dashboard/model",
+  "diagnosis/findings",
+  "diagnosis/records",
 ];
 const IMPURE_BELOW_PURE = ["base/linux", "base/node", "base/queue.ts"];
 

@@ -1,7 +1,8 @@
 // The environment of a command: terminal, files and connections. process.ts implements it for the real process,
 // fake-cluster.ts for tests.
+
 import type { Command } from "commander";
-import type { ControlDefinition } from "#proto/gen/control.ts";
+import type { Control } from "#client/connection.ts";
 import type { NodeLocalDefinition } from "#proto/gen/node.ts";
 import type { QuorumDefinition } from "#proto/gen/quorum.ts";
 import type { RpcClient } from "#proto/rpc/client.ts";
@@ -10,7 +11,6 @@ import type { RemoteHost } from "#tsctl/connection/remote-host.ts";
 import type { ContextFiles } from "#tsctl/context.ts";
 import type { LocalArchives } from "#tsctl/local-archives.ts";
 
-export type Control = RpcClient<ControlDefinition>;
 export type NodeLocal = RpcClient<NodeLocalDefinition>;
 /** Answered by the connected manager itself, not by the leader. */
 export type Quorum = RpcClient<QuorumDefinition>;

@@ -1,6 +1,7 @@
 // The names of existing objects, for shell completion.
+
+import type { Control } from "#client/connection.ts";
 import { nodeName, objectName, STACK_LABEL } from "#proto/model/object-names.ts";
-import type { Control } from "#tsctl/cli.ts";
 
 type ListNames = (control: Control) => Promise<readonly string[]>;
 

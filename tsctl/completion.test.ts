@@ -3,8 +3,8 @@ import { chmodSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
+import type { Control } from "#client/connection.ts";
 import { Task } from "#proto/gen/types.ts";
-import type { Control } from "#tsctl/cli.ts";
 import { FakeCluster, tsctl } from "#tsctl/testing/fake-cluster.ts";
 
 describe("tsctl completion", () => {

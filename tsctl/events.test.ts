@@ -1,7 +1,7 @@
 import { expect } from "chai";
 import { TswarmError } from "#base/errors.ts";
+import type { Control } from "#client/connection.ts";
 import { Event, type EventsRequest, EventsResponse } from "#proto/gen/control.ts";
-import type { Control } from "#tsctl/cli.ts";
 import { FakeCluster, NOW, tsctl } from "#tsctl/testing/fake-cluster.ts";
 
 const event = (name: string, fields: Partial<Event> = {}): Event =>

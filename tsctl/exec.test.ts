@@ -1,7 +1,7 @@
 import { expect } from "chai";
+import type { Control } from "#client/connection.ts";
 import type { ExecInput, ExecOutput } from "#proto/gen/control.ts";
 import { Task } from "#proto/gen/types.ts";
-import type { Control } from "#tsctl/cli.ts";
 import { FakeCluster, type FakeOptions, tsctl } from "#tsctl/testing/fake-cluster.ts";
 
 describe("flags of tsctl exec", () => {

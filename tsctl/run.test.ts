@@ -1,5 +1,6 @@
 import { expect } from "chai";
 import { fieldError, TswarmError } from "#base/errors.ts";
+import type { Control } from "#client/connection.ts";
 import { type DiskRequest, DiskResponse, type ExecInput, ResolveImage } from "#proto/gen/control.ts";
 import { InfoResponse } from "#proto/gen/node.ts";
 import {
@@ -15,7 +16,7 @@ import {
   TaskState,
   UpdateState,
 } from "#proto/gen/types.ts";
-import type { Control, NodeLocal } from "#tsctl/cli.ts";
+import type { NodeLocal } from "#tsctl/cli.ts";
 import { FakeCluster, NOW, tsctl } from "#tsctl/testing/fake-cluster.ts";
 
 const { TASK_FAILED, TASK_PREPARING, TASK_RUNNING } = TaskState;

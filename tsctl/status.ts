@@ -1,6 +1,6 @@
 // `tsctl status` prints what the head of the dashboard shows. The exit code is 1 if something is wrong.
-import { ageText, type Finding } from "#dashboard/model/findings.ts";
-import { count } from "#dashboard/model/text.ts";
+import { ageText, type Finding } from "#diagnosis/findings/findings.ts";
+import { count } from "#diagnosis/records/text.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { escapeLine } from "#tsctl/output/control-characters.ts";
 
@@ -29,7 +29,7 @@ export const status: Verb = (program, cli) =>
     )
     .action(async ({ format }: { format?: string }) => {
       // Loaded when it is needed, so that other commands start faster.
-      const { readCluster } = await import("#dashboard/server/read-cluster.ts");
+      const { readCluster } = await import("#diagnosis/sources/read-cluster.ts");
       const { findings, isComplete, nodes, services, tasks, now } = await readCluster(cli);
       const { wrong = [], change = [] } = Object.groupBy(findings, ({ kind }) => kind);
       if (format === "json") for (const finding of findings) cli.out.write(`${JSON.stringify(finding)}\n`);

@@ -2,7 +2,7 @@
 import type { Clock } from "#base/clock.ts";
 import { sleepWith } from "#base/sleep.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
-import type { Finding } from "#dashboard/model/findings.ts";
+import type { Finding } from "#diagnosis/findings/findings.ts";
 import { type ControlDefinition, type Flow, FlowsRequest, StatsRequest, type Usage } from "#proto/gen/control.ts";
 import { PortProtocol } from "#proto/gen/types.ts";
 import { createFlowSums } from "#proto/model/flow-sums.ts";

@@ -1,7 +1,7 @@
 import { expect } from "chai";
 import { silentLogger } from "#base/log.ts";
 import { createManualClock } from "#base/testing/manual-clock.ts";
-import type { Finding } from "#dashboard/model/findings.ts";
+import type { Finding } from "#diagnosis/findings/findings.ts";
 import { createFindings } from "./findings.ts";
 
 describe("the findings of a leader", () => {

@@ -3,7 +3,7 @@
 import type { Clock } from "#base/clock.ts";
 import type { Logger } from "#base/log.ts";
 import { sleepWith } from "#base/sleep.ts";
-import type { Finding } from "#dashboard/model/findings.ts";
+import type { Finding } from "#diagnosis/findings/findings.ts";
 
 /** Making the list takes each node about 0.2 s of CPU time with 100 containers. */
 const MAX_AGE_MS = 60_000;

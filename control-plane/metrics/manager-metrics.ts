@@ -4,7 +4,7 @@ import { formatMetrics, type MetricValues } from "#base/metrics.ts";
 import type { ReplicatedLog } from "#control-plane/log/log.ts";
 import { MANAGER_METRICS } from "#control-plane/metrics/definitions.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
-import type { Finding } from "#dashboard/model/findings.ts";
+import type { Finding } from "#diagnosis/findings/findings.ts";
 import { type Node, NodeState, TaskState } from "#proto/gen/types.ts";
 import { nodeName } from "#proto/model/object-names.ts";
 import { countNodeStates, countTaskStates } from "#proto/model/state-counts.ts";

@@ -1,7 +1,7 @@
 // Events in words, with similar ones combined, and together with what the nodes have repaired.
-import type { Cluster, Node } from "./cluster.ts";
-import type { Difference, EventRecord } from "./records.ts";
-import { shortImage, taskName } from "./text.ts";
+import type { Cluster, Node } from "#diagnosis/records/cluster.ts";
+import type { Difference, EventRecord } from "#diagnosis/records/records.ts";
+import { shortImage, taskName } from "#diagnosis/records/text.ts";
 
 export type EventKind = "wrong" | "change" | "repaired" | "info";
 

@@ -1,8 +1,8 @@
 // On the map of a very large cluster, a stack is one row. It is opened by a click, and stays open while something in it is
 // wrong.
-import type { Service, Task } from "./cluster.ts";
+import type { Service, Task } from "#diagnosis/records/cluster.ts";
+import { count } from "#diagnosis/records/text.ts";
 import { flowId, type MapFlow, type MapModel, type MapRow, sumOf } from "./map.ts";
-import { count } from "./text.ts";
 
 const MAX_ROWS = 60;
 

@@ -1,8 +1,8 @@
 import { expect } from "chai";
 import { type EventSelection, pageOf, shownEvents } from "#dashboard/model/events.ts";
 import { historyOf } from "#dashboard/model/history.ts";
-import type { EventRecord } from "#dashboard/model/records.ts";
 import { NOW, sampleTask } from "#dashboard/testing/sample-cluster.ts";
+import type { EventRecord } from "#diagnosis/records/records.ts";
 
 const MINUTE = 60_000;
 const HOUR_AGO = NOW - 60 * MINUTE;

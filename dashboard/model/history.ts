@@ -1,7 +1,7 @@
 // What happened in a slot, as a strip of time: an update is a staircase, a crash loop a comb.
-import type { Service } from "./cluster.ts";
+import type { Service } from "#diagnosis/records/cluster.ts";
+import type { EventRecord, TaskRecord } from "#diagnosis/records/records.ts";
 import { isCompletion } from "./events.ts";
-import type { EventRecord, TaskRecord } from "./records.ts";
 
 export type Segment = {
   /** ms */

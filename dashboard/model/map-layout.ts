@@ -1,6 +1,6 @@
 // Places the map on the screen. Each row is a horizontal line, each network a vertical band, and each flow a vertical
 // line with a place of its own, so that two flows never cover each other.
-import type { Network } from "./cluster.ts";
+import type { Network } from "#diagnosis/records/cluster.ts";
 import { flowId, type MapColumn, type MapFlow, type MapModel, type MapRow, PORTS, portText, sumOf } from "./map.ts";
 
 export type DrawnFlow = {

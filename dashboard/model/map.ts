@@ -1,11 +1,11 @@
 // What the map shows: rows that talk to each other over networks, and columns with the tasks of the rows. Rows are
 // services and columns are nodes, or the other way round.
 import { naturalOrder } from "#base/text/natural-order.ts";
-import type { Cluster, Node, Service, Status, Task } from "./cluster.ts";
-import { isPath } from "./lost-paths.ts";
-import type { FlowRecord } from "./records.ts";
-import { isWithoutNode, type Look } from "./slots.ts";
-import { count, percent, short, shortImage, size } from "./text.ts";
+import { isPath } from "#diagnosis/findings/lost-paths.ts";
+import type { Cluster, Node, Service, Status, Task } from "#diagnosis/records/cluster.ts";
+import type { FlowRecord } from "#diagnosis/records/records.ts";
+import { isWithoutNode, type Look } from "#diagnosis/records/slots.ts";
+import { count, percent, short, shortImage, size } from "#diagnosis/records/text.ts";
 
 /** The row for hosts outside of the cluster. No service can have this name. */
 export const OUTSIDE = "*";

@@ -1,7 +1,7 @@
 // Who reaches whom: what the networks say, against what was measured.
-import type { Cluster, Network } from "./cluster.ts";
-import { probesOfNodes } from "./node-probes.ts";
-import type { ProbeRecord } from "./records.ts";
+import type { Cluster, Network } from "#diagnosis/records/cluster.ts";
+import { probesOfNodes } from "#diagnosis/records/node-probes.ts";
+import type { ProbeRecord } from "#diagnosis/records/records.ts";
 
 export type Cell = {
   readonly from: string;

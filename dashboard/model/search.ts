@@ -1,6 +1,6 @@
 // Finds any object by its name, address, image or id.
-import type { Cluster } from "./cluster.ts";
-import { shortImage, taskName } from "./text.ts";
+import type { Cluster } from "#diagnosis/records/cluster.ts";
+import { shortImage, taskName } from "#diagnosis/records/text.ts";
 
 export type Found = {
   readonly kind: "view" | "service" | "task" | "node" | "network";

@@ -1,6 +1,7 @@
 // The command of tsctl that shows or changes what a view shows.
-import type { Cluster } from "../model/cluster.ts";
-import { commandLine, nodeRef } from "../model/command-line.ts";
+
+import { commandLine, nodeRef } from "#diagnosis/findings/command-line.ts";
+import type { Cluster } from "#diagnosis/records/cluster.ts";
 import { OUTSIDE } from "../model/map.ts";
 import type { Route } from "./route.ts";
 

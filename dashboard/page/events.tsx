@@ -1,6 +1,7 @@
 // What happened before it broke?
 import { useEffect, useState } from "preact/hooks";
-import type { Cluster } from "../model/cluster.ts";
+import type { Cluster } from "#diagnosis/records/cluster.ts";
+import { clock, day } from "#diagnosis/records/text.ts";
 import {
   type EventKind,
   MAX_RECENT_EVENTS,
@@ -10,7 +11,6 @@ import {
   shownEvents,
   singleEvents,
 } from "../model/events.ts";
-import { clock, day } from "../model/text.ts";
 import { useAnswer } from "./answer.ts";
 import { Filter, Head, Missing, Switch } from "./parts.tsx";
 import { here, linkTo, route } from "./route.ts";

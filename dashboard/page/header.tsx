@@ -1,7 +1,7 @@
 // Where am I, and is anything wrong?
-import { oldData } from "../model/cluster.ts";
-import type { SourceName } from "../model/records.ts";
-import { duration } from "../model/text.ts";
+import { oldData } from "#diagnosis/records/cluster.ts";
+import type { SourceName } from "#diagnosis/records/records.ts";
+import { duration } from "#diagnosis/records/text.ts";
 import { hasToken, interruption, signOut } from "./connection.ts";
 import { isPaletteOpen } from "./palette.tsx";
 import { linkTo, route, TITLES, VIEWS } from "./route.ts";

@@ -1,8 +1,9 @@
 // Beside the map: what is wrong or changes now, or everything about the picked row or flow.
 import type { ComponentChildren } from "preact";
-import type { Cluster } from "../model/cluster.ts";
-import { commandLine, nodeRef } from "../model/command-line.ts";
-import { ageText, type Finding } from "../model/findings.ts";
+import { commandLine, nodeRef } from "#diagnosis/findings/command-line.ts";
+import { ageText, type Finding } from "#diagnosis/findings/findings.ts";
+import type { Cluster } from "#diagnosis/records/cluster.ts";
+import { count, short } from "#diagnosis/records/text.ts";
 import {
   exchangeText,
   flowId,
@@ -16,7 +17,6 @@ import {
   portText,
   rowName,
 } from "../model/map.ts";
-import { count, short } from "../model/text.ts";
 import { CommandLink, DifferenceDetails, NetworkLink, networksOf } from "./parts.tsx";
 import { here, linkTo } from "./route.ts";
 import { now } from "./store.ts";

@@ -1,5 +1,6 @@
 // Draws the map as SVG.
-import type { Task } from "../model/cluster.ts";
+import type { Task } from "#diagnosis/records/cluster.ts";
+import { fitted } from "#diagnosis/records/text.ts";
 import { flowId, flowNumber, flowTitle, type MapColumn, type MapRow, rowName, worstLook } from "../model/map.ts";
 import {
   type Band,
@@ -11,7 +12,6 @@ import {
   type MapLayout,
   NAME_CHARACTER,
 } from "../model/map-layout.ts";
-import { fitted } from "../model/text.ts";
 import { taskTitle } from "./parts.tsx";
 import { go, here, linkTo, route } from "./route.ts";
 

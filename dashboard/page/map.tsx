@@ -1,6 +1,6 @@
 // Who talks to whom. The drawing is at the left, and what is picked or wrong at the right.
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
-import { type Cluster, sizeText } from "../model/cluster.ts";
+import { type Cluster, sizeText } from "#diagnosis/records/cluster.ts";
 import { foldStacks } from "../model/fold-stacks.ts";
 import { callOrder, flowId, MANY_ROWS, mapByNode, mapByService } from "../model/map.ts";
 import { layoutMap, type MapLayout } from "../model/map-layout.ts";

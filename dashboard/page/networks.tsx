@@ -1,8 +1,9 @@
 // The networks, and below them who reaches whom: expected against measured.
-import type { Cluster, Network, Node } from "../model/cluster.ts";
-import { commandLine, nodeRef } from "../model/command-line.ts";
+
+import { commandLine, nodeRef } from "#diagnosis/findings/command-line.ts";
+import type { Cluster, Network, Node } from "#diagnosis/records/cluster.ts";
+import { count, duration } from "#diagnosis/records/text.ts";
 import { type Cell, cellKey, type Matrix, matrixOf } from "../model/matrix.ts";
-import { count, duration } from "../model/text.ts";
 import { Bar, CommandLink, Head, Missing, NetworkLink, Switch } from "./parts.tsx";
 import { here, linkTo, route } from "./route.ts";
 import { now } from "./store.ts";

@@ -1,7 +1,8 @@
 // Which node is wrong? Versions that differ from most are amber, and drift is written out below its node.
-import type { Cluster, Node } from "../model/cluster.ts";
-import { commandLine, nodeRef } from "../model/command-line.ts";
-import { count, percent, shortImage, size, taskName } from "../model/text.ts";
+
+import { commandLine, nodeRef } from "#diagnosis/findings/command-line.ts";
+import type { Cluster, Node } from "#diagnosis/records/cluster.ts";
+import { count, percent, shortImage, size, taskName } from "#diagnosis/records/text.ts";
 import { CommandLink, DifferenceDetails, Filter, Head, matchesFilter, Spark, TIGHT, taskTitle } from "./parts.tsx";
 import { linkTo, route } from "./route.ts";
 import { type Column, RowLink, Table } from "./table.tsx";

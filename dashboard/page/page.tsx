@@ -1,6 +1,6 @@
 import { render } from "preact";
 import { useEffect, useLayoutEffect, useRef } from "preact/hooks";
-import type { Cluster } from "../model/cluster.ts";
+import type { Cluster } from "#diagnosis/records/cluster.ts";
 import { interruption, isSignInNeeded } from "./connection.ts";
 import { Events } from "./events.tsx";
 import { focusMain } from "./focus.ts";

@@ -1,9 +1,9 @@
 // Small parts that several views use. The same thing looks the same everywhere.
 import type { ComponentChildren } from "preact";
-import type { Cluster, Network, Service, Task } from "../model/cluster.ts";
-import type { Difference } from "../model/records.ts";
-import type { Look } from "../model/slots.ts";
-import { clock, count, shortImage, taskName } from "../model/text.ts";
+import type { Cluster, Network, Service, Task } from "#diagnosis/records/cluster.ts";
+import type { Difference } from "#diagnosis/records/records.ts";
+import type { Look } from "#diagnosis/records/slots.ts";
+import { clock, count, shortImage, taskName } from "#diagnosis/records/text.ts";
 import { copyText } from "./footer.tsx";
 import { here, linkTo, replaceQuery, route } from "./route.ts";
 

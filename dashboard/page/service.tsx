@@ -1,10 +1,10 @@
 // Did my deploy converge? The slots of one service over time, with its networks, logs and events.
-import type { Cluster, Service as ServiceOfCluster, Task } from "../model/cluster.ts";
+import type { Cluster, Service as ServiceOfCluster, Task } from "#diagnosis/records/cluster.ts";
+import type { LogRecord } from "#diagnosis/records/records.ts";
+import { isWithoutNode, type Look } from "#diagnosis/records/slots.ts";
+import { clock, duration, shortImage, size, taskName } from "#diagnosis/records/text.ts";
 import { shownEvents } from "../model/events.ts";
 import { historyOf, type Segment } from "../model/history.ts";
-import type { LogRecord } from "../model/records.ts";
-import { isWithoutNode, type Look } from "../model/slots.ts";
-import { clock, duration, shortImage, size, taskName } from "../model/text.ts";
 import { useAnswer } from "./answer.ts";
 import { Head, NetworkLink, networksOf, runningText, Spark } from "./parts.tsx";
 import { linkTo } from "./route.ts";

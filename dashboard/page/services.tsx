@@ -1,8 +1,9 @@
 // Is everything as wanted? One line for each service, and a second one only for an update or an error.
-import type { Cluster, Service } from "../model/cluster.ts";
-import { failureText } from "../model/findings.ts";
-import type { UpdateRecord } from "../model/records.ts";
-import { duration, shortImage, size, taskName } from "../model/text.ts";
+
+import { failureText } from "#diagnosis/findings/findings.ts";
+import type { Cluster, Service } from "#diagnosis/records/cluster.ts";
+import type { UpdateRecord } from "#diagnosis/records/records.ts";
+import { duration, shortImage, size, taskName } from "#diagnosis/records/text.ts";
 import { Filter, Head, matchesFilter, NetworkLink, networksOf, Slots, Spark } from "./parts.tsx";
 import { linkTo } from "./route.ts";
 import { now } from "./store.ts";

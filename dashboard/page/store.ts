@@ -1,7 +1,7 @@
 // The state of the cluster as this page knows it, from the server's stream of events.
 import { computed, signal } from "@preact/signals";
-import { applyMessage, emptyRecords, type Message } from "../model/changes.ts";
-import { type Cluster, clusterOf, oldData } from "../model/cluster.ts";
+import { applyMessage, emptyRecords, type Message } from "#diagnosis/records/changes.ts";
+import { type Cluster, clusterOf, oldData } from "#diagnosis/records/cluster.ts";
 import { follow, isSignInNeeded } from "./connection.ts";
 
 const records = emptyRecords();

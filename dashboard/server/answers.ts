@@ -4,8 +4,8 @@ import type { IncomingMessage, ServerResponse } from "node:http";
 import { join } from "node:path";
 import { gzipSync } from "node:zlib";
 import { TswarmError } from "#base/errors.ts";
-import type { IdentifiedMessage } from "#dashboard/server/feed.ts";
 import type { Session } from "#dashboard/server/session.ts";
+import type { IdentifiedMessage } from "#diagnosis/sources/feed.ts";
 
 export type DashboardFile = { readonly type: string; readonly data: Uint8Array; readonly gzipped: Uint8Array };
 /** The files of the page by name. The page itself has the name "". */

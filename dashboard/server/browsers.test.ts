@@ -2,7 +2,7 @@ import { expect } from "chai";
 import { sleepWith } from "#base/sleep.ts";
 import { createManualClock } from "#base/testing/manual-clock.ts";
 import { createBrowsers } from "#dashboard/server/browsers.ts";
-import { createFeed } from "#dashboard/server/feed.ts";
+import { createFeed } from "#diagnosis/sources/feed.ts";
 
 describe("the browsers of the dashboard", () => {
   it("get a message soon after each full second, or earlier if it is urgent", async () => {

@@ -2,8 +2,8 @@
 
 import { CHECK_MS, createPacer, watchSeconds } from "#base/flow-control/pacer.ts";
 import { untilNextMultiple } from "#base/next-multiple.ts";
-import type { Feed, IdentifiedMessage } from "#dashboard/server/feed.ts";
-import { type Cluster, runSource, type Source } from "#dashboard/server/sources.ts";
+import type { Feed, IdentifiedMessage } from "#diagnosis/sources/feed.ts";
+import { type Cluster, runSource, type Source } from "#diagnosis/sources/sources.ts";
 
 /** The nodes count connections by full seconds. Their answers are here after this time, and are sent on at once. */
 const ANSWERS_MS = 150;

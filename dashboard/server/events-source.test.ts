@@ -1,8 +1,8 @@
 import { expect } from "chai";
 import { eventsSource } from "#dashboard/server/events-source.ts";
-import { createFeed } from "#dashboard/server/feed.ts";
-import type { Cluster } from "#dashboard/server/sources.ts";
 import { NOW } from "#dashboard/testing/sample-cluster.ts";
+import { createFeed } from "#diagnosis/sources/feed.ts";
+import type { Cluster } from "#diagnosis/sources/sources.ts";
 import { Event } from "#proto/gen/control.ts";
 
 describe("recent events of the dashboard", () => {

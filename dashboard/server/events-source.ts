@@ -1,7 +1,7 @@
 import { TswarmError } from "#base/errors.ts";
 import { excessEvents, RECENT_MS } from "#dashboard/model/events.ts";
-import { eventRecord } from "#dashboard/server/records-of.ts";
-import type { Source } from "#dashboard/server/sources.ts";
+import { eventRecord } from "#diagnosis/records/records-of.ts";
+import type { Source } from "#diagnosis/sources/sources.ts";
 
 /** What happened in the last hour, and what happens now. */
 export const eventsSource: Source = {

@@ -1,12 +1,12 @@
 import { request } from "node:http";
 import { expect } from "chai";
-import type { Message } from "#dashboard/model/changes.ts";
 import { toFile } from "#dashboard/server/answers.ts";
 import { createBrowsers } from "#dashboard/server/browsers.ts";
-import { createFeed } from "#dashboard/server/feed.ts";
 import { type DashboardServer, startHttpServer } from "#dashboard/server/http-server.ts";
-import type { Cluster, SourceContext } from "#dashboard/server/sources.ts";
 import { sampleNode } from "#dashboard/testing/sample-cluster.ts";
+import type { Message } from "#diagnosis/records/changes.ts";
+import { createFeed } from "#diagnosis/sources/feed.ts";
+import type { Cluster, SourceContext } from "#diagnosis/sources/sources.ts";
 
 const CLUSTER: Pick<Cluster, "now" | "sleep"> = {
   now: Date.now,

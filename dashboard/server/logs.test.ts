@@ -1,6 +1,6 @@
 import { expect } from "chai";
 import { readLogs } from "#dashboard/server/logs.ts";
-import type { Cluster } from "#dashboard/server/sources.ts";
+import type { Cluster } from "#diagnosis/sources/sources.ts";
 
 describe("logs of the dashboard", () => {
   it("have no escape sequences, also if a long line comes in pieces", async () => {

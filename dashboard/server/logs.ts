@@ -1,7 +1,7 @@
 // The last log lines of a service, for the page of that service.
 import { stripVTControlCharacters } from "node:util";
-import type { LogRecord } from "#dashboard/model/records.ts";
-import type { Cluster } from "#dashboard/server/sources.ts";
+import type { LogRecord } from "#diagnosis/records/records.ts";
+import type { Cluster } from "#diagnosis/sources/sources.ts";
 import type { LogLine } from "#proto/gen/control.ts";
 
 const MAX_LINES = 200;

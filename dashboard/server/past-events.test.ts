@@ -1,7 +1,7 @@
 import { expect } from "chai";
 import { readPastEvents } from "#dashboard/server/past-events.ts";
-import type { Cluster } from "#dashboard/server/sources.ts";
 import { NOW } from "#dashboard/testing/sample-cluster.ts";
+import type { Cluster } from "#diagnosis/sources/sources.ts";
 import { Event, type EventsRequest } from "#proto/gen/control.ts";
 
 const DAY_MS = 86_400_000;

@@ -1,8 +1,8 @@
 // Older events than those of the stream, for whoever pages back.
 import { type EventSelection, type PastEvents, pageOf } from "#dashboard/model/events.ts";
-import type { EventRecord } from "#dashboard/model/records.ts";
-import { eventRecord } from "#dashboard/server/records-of.ts";
-import type { Cluster } from "#dashboard/server/sources.ts";
+import type { EventRecord } from "#diagnosis/records/records.ts";
+import { eventRecord } from "#diagnosis/records/records-of.ts";
+import type { Cluster } from "#diagnosis/sources/sources.ts";
 
 /** The managers send the oldest events first. So a short time before the page's end is read, and a longer one if it has too few. */
 const FIRST_SPAN_MS = 3_600_000;

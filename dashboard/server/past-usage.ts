@@ -1,5 +1,5 @@
 // Converts what the nodes remember of their usage to the first points of the page's curves. Pure.
-import type { UsageRecord } from "#dashboard/model/records.ts";
+import type { UsageRecord } from "#diagnosis/records/records.ts";
 import type { StatsResponse, Usage, UsageSample } from "#proto/gen/control.ts";
 
 export type Point = Pick<UsageRecord, "cpu" | "memory" | "traffic">;

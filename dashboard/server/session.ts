@@ -1,18 +1,18 @@
 // What one user of the page gets: the stream of data and logs, read with the rights of `cluster`.
 import { randomBytes } from "node:crypto";
 import type { EventSelection, PastEvents } from "#dashboard/model/events.ts";
-import type { LogRecord } from "#dashboard/model/records.ts";
 import { type Browsers, createBrowsers } from "#dashboard/server/browsers.ts";
-import { driftSource } from "#dashboard/server/drift-source.ts";
 import { eventsSource } from "#dashboard/server/events-source.ts";
-import { createFeed } from "#dashboard/server/feed.ts";
-import { flowsSource } from "#dashboard/server/flows-source.ts";
 import { readLogs } from "#dashboard/server/logs.ts";
 import { readPastEvents } from "#dashboard/server/past-events.ts";
-import { probesSource } from "#dashboard/server/probes-source.ts";
-import type { Cluster, Source } from "#dashboard/server/sources.ts";
-import { stateSource } from "#dashboard/server/state-source.ts";
 import { createUsageSource } from "#dashboard/server/usage-source.ts";
+import type { LogRecord } from "#diagnosis/records/records.ts";
+import { driftSource } from "#diagnosis/sources/drift-source.ts";
+import { createFeed } from "#diagnosis/sources/feed.ts";
+import { flowsSource } from "#diagnosis/sources/flows-source.ts";
+import { probesSource } from "#diagnosis/sources/probes-source.ts";
+import type { Cluster, Source } from "#diagnosis/sources/sources.ts";
+import { stateSource } from "#diagnosis/sources/state-source.ts";
 
 export type Session = {
   readonly browsers: Browsers;

@@ -2,7 +2,7 @@
 // decide who may look, and end the calls of a viewer that is removed.
 import { TswarmError } from "#base/errors.ts";
 import { createSession, type Session } from "#dashboard/server/session.ts";
-import type { Cluster } from "#dashboard/server/sources.ts";
+import type { Cluster } from "#diagnosis/sources/sources.ts";
 
 export type Sessions = {
   /** @return undefined if nobody has signed in with this credential yet, or if its viewer was removed */

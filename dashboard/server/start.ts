@@ -3,8 +3,8 @@ import { readPage } from "#dashboard/server/answers.ts";
 import { type DashboardServer, startHttpServer } from "#dashboard/server/http-server.ts";
 import { createSession } from "#dashboard/server/session.ts";
 import { createSessions } from "#dashboard/server/sessions.ts";
-import type { Cluster } from "#dashboard/server/sources.ts";
 import { startTeamServer, type TeamOptions } from "#dashboard/server/team-server.ts";
+import type { Cluster } from "#diagnosis/sources/sources.ts";
 
 /** @param folder the bundled page, see scripts/build.ts */
 export const startDashboard = async (cluster: Cluster, folder: string): Promise<DashboardServer> =>

@@ -10,8 +10,8 @@ import { toFile } from "#dashboard/server/answers.ts";
 import { credentialOf } from "#dashboard/server/credential.ts";
 import type { DashboardServer } from "#dashboard/server/http-server.ts";
 import { createSessions } from "#dashboard/server/sessions.ts";
-import type { Cluster } from "#dashboard/server/sources.ts";
 import { startTeamServer } from "#dashboard/server/team-server.ts";
+import type { Cluster } from "#diagnosis/sources/sources.ts";
 
 const DAY_MS = 24 * 3_600_000;
 

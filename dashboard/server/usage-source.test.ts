@@ -1,8 +1,8 @@
 import { expect } from "chai";
-import { createFeed } from "#dashboard/server/feed.ts";
-import type { Cluster } from "#dashboard/server/sources.ts";
 import { createUsageSource } from "#dashboard/server/usage-source.ts";
 import { sampleTask } from "#dashboard/testing/sample-cluster.ts";
+import { createFeed } from "#diagnosis/sources/feed.ts";
+import type { Cluster } from "#diagnosis/sources/sources.ts";
 import { type StatsRequest, StatsResponse } from "#proto/gen/control.ts";
 
 describe("usage in the dashboard", () => {

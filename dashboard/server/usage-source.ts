@@ -1,7 +1,8 @@
 // CPU, memory and traffic of nodes and services. The curves begin with what the nodes remember.
-import type { UsageRecord } from "#dashboard/model/records.ts";
+
 import { type Point, pastUsage, sharesOf } from "#dashboard/server/past-usage.ts";
-import { polled, type SourceContext } from "#dashboard/server/sources.ts";
+import type { UsageRecord } from "#diagnosis/records/records.ts";
+import { polled, type SourceContext } from "#diagnosis/sources/sources.ts";
 import { StatsRequest, type StatsResponse, type Usage } from "#proto/gen/control.ts";
 import { SAMPLE_INTERVAL_MS } from "#proto/model/usage-history.ts";
 

@@ -2,8 +2,8 @@
 import { join } from "node:path";
 import { createContext, runInContext } from "node:vm";
 import { build } from "esbuild";
-import type { Changes, Message } from "#dashboard/model/changes.ts";
 import { type FakeNode, fakeDocument } from "#dashboard/testing/fake-dom.ts";
+import type { Changes, Message } from "#diagnosis/records/changes.ts";
 
 /** The same settings as in scripts/build.ts. Stack traces are only readable without `minify`. */
 export const bundlePage = async (minify: boolean): Promise<string> => {

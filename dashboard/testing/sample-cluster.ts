@@ -1,5 +1,5 @@
 // A made-up cluster of any size for tests and measurements: the same one for the same numbers.
-import type { Changes } from "#dashboard/model/changes.ts";
+import type { Changes } from "#diagnosis/records/changes.ts";
 import type {
   ClusterRecord,
   FlowRecord,
@@ -8,7 +8,7 @@ import type {
   ProbeRecord,
   ServiceRecord,
   TaskRecord,
-} from "#dashboard/model/records.ts";
+} from "#diagnosis/records/records.ts";
 
 export const NOW = Date.UTC(2026, 4, 26, 15, 20);
 const DAY_MS = 86_400_000;

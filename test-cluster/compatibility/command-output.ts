@@ -2,10 +2,11 @@
 // --format is run against a cluster whose answers have all fields.
 import type { Registry } from "@bufbuild/protobuf";
 import type { Command } from "commander";
+import type { Control } from "#client/connection.ts";
 import { ListServicesResponse } from "#proto/gen/control.ts";
 import { QuorumStatusResponse } from "#proto/gen/quorum.ts";
 import { STACK_LABEL } from "#proto/model/object-names.ts";
-import type { Control, NodeLocal, Quorum } from "#tsctl/cli.ts";
+import type { NodeLocal, Quorum } from "#tsctl/cli.ts";
 import { FakeCluster, type FakeOptions, tsctl } from "#tsctl/testing/fake-cluster.ts";
 import { fullClient, TEXT } from "./full-messages.ts";
 import { jsonKeys } from "./json-keys.ts";

@@ -52,7 +52,7 @@ const RULES: readonly (readonly [pattern: string, home: Home])[] = [
   ["base/linux/**", "components"],
   ["test-cluster/runner/**", "unit"],
   ["test-cluster/compatibility/**", "unit"],
-  ["{base,proto,specs,control-plane,dashboard,engine-api,tsctl,scripts}/**", "unit"],
+  ["{base,proto,specs,client,diagnosis,control-plane,dashboard,engine-api,tsctl,scripts}/**", "unit"],
   ["net/{model,ipam,plan,codec,flows}/**", "unit"],
   ["node-agent/{flows,logs,membership/state,runtime/oci,session,task}/**", "unit"],
   ["{net,node-agent,test-cluster/images}/**", "components"],

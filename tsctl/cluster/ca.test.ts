@@ -1,8 +1,8 @@
 import { expect } from "chai";
 import { fieldError } from "#base/errors.ts";
+import type { Control } from "#client/connection.ts";
 import { GetCaResponse } from "#proto/gen/control.ts";
 import { Cluster, Node, NodeState } from "#proto/gen/types.ts";
-import type { Control } from "#tsctl/cli.ts";
 import { rotationLines } from "#tsctl/cluster/ca.ts";
 import { FakeCluster, NOW, tsctl } from "#tsctl/testing/fake-cluster.ts";
 

@@ -2,8 +2,9 @@ import { expect } from "chai";
 import { fieldError } from "#base/errors.ts";
 import { seededRandom } from "#base/random.ts";
 import { newUnlockKey } from "#base/unlock-key.ts";
+import type { Control } from "#client/connection.ts";
 import { Cluster, type ClusterSpec } from "#proto/gen/types.ts";
-import type { Control, NodeLocal } from "#tsctl/cli.ts";
+import type { NodeLocal } from "#tsctl/cli.ts";
 import { FakeCluster, tsctl } from "#tsctl/testing/fake-cluster.ts";
 
 const KEY = newUnlockKey(seededRandom(1));

@@ -1,11 +1,11 @@
 // Runs the command against a real manager in this process. There is no leader loop, so the moves don't begin.
 import { expect } from "chai";
+import type { Control } from "#client/connection.ts";
 import { startTestManager, type TestManager } from "#control-plane/manager/testing/manager.ts";
 import { applyNodeSession } from "#control-plane/operations/index.ts";
 import { ControlDefinition } from "#proto/gen/control.ts";
 import { NodeDescription, Service, Task, TaskState } from "#proto/gen/types.ts";
 import { createClient } from "#proto/rpc/client.ts";
-import type { Control } from "#tsctl/cli.ts";
 import { FakeCluster, tsctl } from "#tsctl/testing/fake-cluster.ts";
 
 describe("tsctl cluster rebalance", () => {

@@ -2,13 +2,14 @@
 import { text } from "node:stream/consumers";
 import { expect } from "chai";
 import { TswarmError } from "#base/errors.ts";
+import type { Control } from "#client/connection.ts";
 import { encodeBackup } from "#control-plane/backup/format.ts";
 import { CLUSTER, oldState } from "#control-plane/recovery/testing/old-manager.ts";
 import { GetNodeResponse, GetUnlockKeyResponse, ListNodesResponse } from "#proto/gen/control.ts";
 import { InfoResponse } from "#proto/gen/node.ts";
 import { QuorumStatusResponse } from "#proto/gen/quorum.ts";
 import { Node, NodeRole, NodeState } from "#proto/gen/types.ts";
-import type { Control, NodeLocal, Quorum } from "#tsctl/cli.ts";
+import type { NodeLocal, Quorum } from "#tsctl/cli.ts";
 import type { RemoteHost, ScriptOptions } from "#tsctl/connection/remote-host.ts";
 import { type CommandResult, FakeCluster, tsctl } from "#tsctl/testing/fake-cluster.ts";
 

@@ -6,9 +6,10 @@ import { createInterface } from "node:readline";
 import { Readable } from "node:stream";
 import { pipeline } from "node:stream/promises";
 import { TswarmError } from "#base/errors.ts";
+import type { Control } from "#client/connection.ts";
 import { ControlDefinition } from "#proto/gen/control.ts";
 import { NodeLocalDefinition } from "#proto/gen/node.ts";
-import type { Control, NodeLocal } from "#tsctl/cli.ts";
+import type { NodeLocal } from "#tsctl/cli.ts";
 import { type Connection, connectOver } from "#tsctl/connection/client.ts";
 import { asRoot, dialSsh, sshReason, startSsh } from "#tsctl/connection/ssh.ts";
 

@@ -1,8 +1,9 @@
 // Follows objects over the watch stream: loads the current state, then applies events. After an interruption, such as a
 // change of the leader, the stream continues after the last received event.
 import { TswarmError } from "#base/errors.ts";
+import type { Control } from "#client/connection.ts";
 import type { WatchEvent, WatchSelector } from "#proto/gen/control.ts";
-import type { Cli, Control } from "#tsctl/cli.ts";
+import type { Cli } from "#tsctl/cli.ts";
 import { createRetry } from "#tsctl/connection/retry.ts";
 
 export type Follower = {

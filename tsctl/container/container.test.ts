@@ -1,5 +1,6 @@
 import { expect } from "chai";
 import { fieldError, TswarmError } from "#base/errors.ts";
+import type { Control } from "#client/connection.ts";
 import {
   type ConnectNetworkRequest,
   type ExecInput,
@@ -12,7 +13,6 @@ import {
 } from "#proto/gen/control.ts";
 import { HealthState, NetworkAttachmentConfig, NodeImage, PortMode, Task, TaskState } from "#proto/gen/types.ts";
 import { AUTO_REMOVE_LABEL } from "#proto/model/container.ts";
-import type { Control } from "#tsctl/cli.ts";
 import { FakeCluster, type FakeOptions, NOW, tsctl } from "#tsctl/testing/fake-cluster.ts";
 
 const ID = "box-0123456789abcdefghijk";

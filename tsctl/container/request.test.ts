@@ -1,9 +1,10 @@
 import { expect } from "chai";
 import { fieldError } from "#base/errors.ts";
+import type { Control } from "#client/connection.ts";
 import type { RunContainerRequest } from "#proto/gen/control.ts";
 import { Task, TaskState } from "#proto/gen/types.ts";
 import { portKey } from "#specs/network/exposed-ports.ts";
-import type { Control, NodeLocal } from "#tsctl/cli.ts";
+import type { NodeLocal } from "#tsctl/cli.ts";
 import { FakeCluster, type FakeOptions, tsctl } from "#tsctl/testing/fake-cluster.ts";
 
 const ID = "box-0123456789abcdefghijk";

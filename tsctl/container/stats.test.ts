@@ -1,7 +1,7 @@
 import { expect } from "chai";
 import { TswarmError } from "#base/errors.ts";
+import type { Control } from "#client/connection.ts";
 import { type StatsRequest, StatsResponse } from "#proto/gen/control.ts";
-import type { Control } from "#tsctl/cli.ts";
 import { FakeCluster, type FakeOptions, tsctl } from "#tsctl/testing/fake-cluster.ts";
 
 const usage = {

@@ -1,5 +1,6 @@
 import { expect } from "chai";
 import { fieldError } from "#base/errors.ts";
+import type { Control } from "#client/connection.ts";
 import { DoctorResponse, Event, EventsResponse, type NetworkView, type NodeView } from "#proto/gen/control.ts";
 import {
   Network,
@@ -12,7 +13,6 @@ import {
   TaskState,
   UpdateState,
 } from "#proto/gen/types.ts";
-import type { Control } from "#tsctl/cli.ts";
 import { FakeCluster, NOW, tsctl } from "#tsctl/testing/fake-cluster.ts";
 
 const MINUTE = 60_000;

@@ -1,12 +1,12 @@
 // What `tsctl net doctor` finds on nodes, as conditions of nodes and networks.
 
 import { shellWord } from "#base/text/shell-word.ts";
-import { isPath } from "#dashboard/model/lost-paths.ts";
-import type { Difference } from "#dashboard/model/records.ts";
-import { driftRecord } from "#dashboard/server/records-of.ts";
+import type { Control } from "#client/connection.ts";
+import { isPath } from "#diagnosis/findings/lost-paths.ts";
+import type { Difference } from "#diagnosis/records/records.ts";
+import { driftRecord } from "#diagnosis/records/records-of.ts";
 import { type Node, NodeState } from "#proto/gen/types.ts";
 import { nodeName } from "#proto/model/object-names.ts";
-import type { Control } from "#tsctl/cli.ts";
 import type { Condition } from "#tsctl/describe/description.ts";
 
 export type Examined = {

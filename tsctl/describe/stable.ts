@@ -1,7 +1,7 @@
 // A task that fails again and again runs part of the time. This says so, by the same rule as `tsctl status`.
-import { failureText } from "#dashboard/model/findings.ts";
-import { slotsOf } from "#dashboard/model/slots.ts";
-import { taskRecord } from "#dashboard/server/records-of.ts";
+import { failureText } from "#diagnosis/findings/findings.ts";
+import { taskRecord } from "#diagnosis/records/records-of.ts";
+import { slotsOf } from "#diagnosis/records/slots.ts";
 import type { Task } from "#proto/gen/types.ts";
 import type { Condition } from "#tsctl/describe/description.ts";
 

@@ -1,7 +1,9 @@
 // `tsctl describe` shows on one screen what an operator needs to know about an object.
+
+import type { Control } from "#client/connection.ts";
 import type { Event, Filter, NodeView } from "#proto/gen/control.ts";
 import { type Task, TaskState } from "#proto/gen/types.ts";
-import type { Cli, Control, Verb } from "#tsctl/cli.ts";
+import type { Cli, Verb } from "#tsctl/cli.ts";
 import { readEvents } from "#tsctl/connection/events.ts";
 import { type Description, latestEvents, nextCommand, stateText } from "#tsctl/describe/description.ts";
 import { describeNetwork } from "#tsctl/describe/network.ts";

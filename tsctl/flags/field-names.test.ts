@@ -1,8 +1,9 @@
 import { expect } from "chai";
 import { fieldError, TswarmError, throwIfInvalid } from "#base/errors.ts";
+import type { Control } from "#client/connection.ts";
 import { Network, NetworkSpec, type ServiceSpec } from "#proto/gen/types.ts";
 import { flagsOf } from "#specs/settings/flags.ts";
-import type { Cli, Control } from "#tsctl/cli.ts";
+import type { Cli } from "#tsctl/cli.ts";
 import { flagOf, withFlagNames } from "#tsctl/flags/field-names.ts";
 import { makeProgram } from "#tsctl/program.ts";
 import { FakeCluster, tsctl } from "#tsctl/testing/fake-cluster.ts";

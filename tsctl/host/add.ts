@@ -1,8 +1,9 @@
 import { Option } from "commander";
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { compareVersions } from "#base/version.ts";
+import type { Control } from "#client/connection.ts";
 import { type ClusterSpec, NodeSpec } from "#proto/gen/types.ts";
-import type { Cli, Control, NodeLocal, Verb } from "#tsctl/cli.ts";
+import type { Cli, NodeLocal, Verb } from "#tsctl/cli.ts";
 import { clusterSpec } from "#tsctl/cluster/init.ts";
 import type { RemoteHost } from "#tsctl/connection/remote-host.ts";
 import { retryConflicts } from "#tsctl/connection/retry-conflicts.ts";

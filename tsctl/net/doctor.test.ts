@@ -1,7 +1,7 @@
 import { expect } from "chai";
 import { TswarmError } from "#base/errors.ts";
+import type { Control } from "#client/connection.ts";
 import { type DoctorRequest, DoctorResponse, Finding } from "#proto/gen/control.ts";
-import type { Control } from "#tsctl/cli.ts";
 import { FakeCluster, tsctl } from "#tsctl/testing/fake-cluster.ts";
 
 const SINCE = Date.UTC(2026, 10, 21, 11, 59);

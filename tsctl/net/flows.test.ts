@@ -1,7 +1,7 @@
 import { expect } from "chai";
+import type { Control } from "#client/connection.ts";
 import { type FlowsRequest, FlowsResponse } from "#proto/gen/control.ts";
 import { PortProtocol } from "#proto/gen/types.ts";
-import type { Control } from "#tsctl/cli.ts";
 import { FakeCluster, type FakeOptions, tsctl } from "#tsctl/testing/fake-cluster.ts";
 
 const flow = (from: string, to: string, more = {}) => ({

@@ -2,13 +2,7 @@
 
 import { TswarmError } from "#base/errors.ts";
 import { naturalOrder } from "#base/text/natural-order.ts";
-import { connectsContainers, protectsContainers } from "#net/model/driver-options.ts";
-import { driverProperties } from "#net/model/drivers.ts";
-import { type Probe, ProbeKind, type ProbeResult } from "#proto/gen/control.ts";
-import type { Network, Service, Task } from "#proto/gen/types.ts";
-import { objectName, specName } from "#proto/model/object-names.ts";
-import type { Cli, Verb } from "#tsctl/cli.ts";
-import { isAnswered, outcomeText } from "#tsctl/net/checks/check.ts";
+import { isAnswered, outcomeText } from "#diagnosis/paths/checks/check.ts";
 import {
   addressOn,
   type ClusterView,
@@ -17,8 +11,14 @@ import {
   networksOfTask,
   readCluster,
   stackOf,
-} from "#tsctl/net/cluster-view.ts";
-import { sendProbes } from "#tsctl/net/send-probes.ts";
+} from "#diagnosis/paths/cluster-view.ts";
+import { sendProbes } from "#diagnosis/paths/send-probes.ts";
+import { connectsContainers, protectsContainers } from "#net/model/driver-options.ts";
+import { driverProperties } from "#net/model/drivers.ts";
+import { type Probe, ProbeKind, type ProbeResult } from "#proto/gen/control.ts";
+import type { Network, Service, Task } from "#proto/gen/types.ts";
+import { objectName, specName } from "#proto/model/object-names.ts";
+import type { Cli, Verb } from "#tsctl/cli.ts";
 import { layoutTable } from "#tsctl/output/table.ts";
 
 /** Most of the probes should get no answer, so this is what the command takes. */

@@ -1,9 +1,9 @@
 import { expect } from "chai";
+import type { Control } from "#client/connection.ts";
+import { smallCluster } from "#diagnosis/paths/testing/small-cluster.ts";
 import { type Probe, ProbeKind, ProbeResult } from "#proto/gen/control.ts";
 import { PortProtocol, Task } from "#proto/gen/types.ts";
-import type { Control } from "#tsctl/cli.ts";
 import { renderMatrix } from "#tsctl/net/matrix.ts";
-import { smallCluster } from "#tsctl/net/testing/small-cluster.ts";
 import { FakeCluster, tsctl } from "#tsctl/testing/fake-cluster.ts";
 
 const CLIENT = "10.0.1.2:40000";

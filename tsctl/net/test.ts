@@ -2,13 +2,11 @@
 
 import { Option } from "commander";
 import { TswarmError } from "#base/errors.ts";
-import { ProbeKind } from "#proto/gen/control.ts";
-import type { NetworkTest } from "#specs/stack/network-tests.ts";
-import type { Cli, Control, Verb } from "#tsctl/cli.ts";
-import { targetText } from "#tsctl/net/checks/check.ts";
-import { readCluster } from "#tsctl/net/cluster-view.ts";
-import { findClient, findEnd, servicesOn } from "#tsctl/net/ends.ts";
-import { clientsOf, explain } from "#tsctl/net/explain.ts";
+import type { Control } from "#client/connection.ts";
+import { targetText } from "#diagnosis/paths/checks/check.ts";
+import { readCluster } from "#diagnosis/paths/cluster-view.ts";
+import { findClient, findEnd, servicesOn } from "#diagnosis/paths/ends.ts";
+import { clientsOf, explain } from "#diagnosis/paths/explain.ts";
 import {
   closedProbes,
   heldProbe,
@@ -16,10 +14,13 @@ import {
   type Judgement,
   judgeClosed,
   judgeReachable,
-} from "#tsctl/net/judge.ts";
-import { backendsOf, type Path } from "#tsctl/net/path.ts";
+} from "#diagnosis/paths/judge.ts";
+import { backendsOf, type Path } from "#diagnosis/paths/path.ts";
+import { HELD_BATCH, holdConnections, sendProbes } from "#diagnosis/paths/send-probes.ts";
+import { ProbeKind } from "#proto/gen/control.ts";
+import type { NetworkTest } from "#specs/stack/network-tests.ts";
+import type { Cli, Verb } from "#tsctl/cli.ts";
 import { FORMATS, type Format, type TestResult } from "#tsctl/net/report.ts";
-import { HELD_BATCH, holdConnections, sendProbes } from "#tsctl/net/send-probes.ts";
 import { collect } from "#tsctl/output/list.ts";
 import { readLocalFile } from "#tsctl/read-limited.ts";
 import { folderOf, readStackFiles } from "#tsctl/stack/read.ts";

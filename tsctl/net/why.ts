@@ -1,15 +1,15 @@
 // Explains why a connection works or does not: `tsctl net why web.1 db:5432`.
 import { fieldError } from "#base/errors.ts";
+import { targetText } from "#diagnosis/paths/checks/check.ts";
+import { readCluster, stackOf } from "#diagnosis/paths/cluster-view.ts";
+import type { Diagnosis } from "#diagnosis/paths/diagnose.ts";
+import { findClient, findEnd } from "#diagnosis/paths/ends.ts";
+import { clientsOf, explain } from "#diagnosis/paths/explain.ts";
+import { withHostFirewalls } from "#diagnosis/paths/host-firewalls.ts";
+import type { Path } from "#diagnosis/paths/path.ts";
 import { nodeName } from "#proto/model/object-names.ts";
 import { parseTarget, TARGET_EXAMPLES } from "#specs/network/target.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
-import { targetText } from "#tsctl/net/checks/check.ts";
-import { readCluster, stackOf } from "#tsctl/net/cluster-view.ts";
-import type { Diagnosis } from "#tsctl/net/diagnose.ts";
-import { findClient, findEnd } from "#tsctl/net/ends.ts";
-import { clientsOf, explain } from "#tsctl/net/explain.ts";
-import { withHostFirewalls } from "#tsctl/net/host-firewalls.ts";
-import type { Path } from "#tsctl/net/path.ts";
 import { escapeLine } from "#tsctl/output/control-characters.ts";
 import { layoutTable } from "#tsctl/output/table.ts";
 

@@ -2,11 +2,11 @@
 import { expect } from "chai";
 import { silentLogger } from "#base/log.ts";
 import { realClock } from "#base/node/system.ts";
+import type { Control } from "#client/connection.ts";
 import { createLeaderLoop } from "#control-plane/controllers/leader-loop.ts";
 import { startTestManager, type TestManager } from "#control-plane/manager/testing/manager.ts";
 import { ControlDefinition } from "#proto/gen/control.ts";
 import { createClient } from "#proto/rpc/client.ts";
-import type { Control } from "#tsctl/cli.ts";
 import { FakeCluster, type FakeOptions, tsctl } from "#tsctl/testing/fake-cluster.ts";
 
 describe("tsctl network with a manager", () => {

@@ -1,7 +1,7 @@
 import { expect } from "chai";
+import type { Control } from "#client/connection.ts";
 import { DoctorResponse, NetworkView } from "#proto/gen/control.ts";
 import { Cluster, Encryption } from "#proto/gen/types.ts";
-import type { Control } from "#tsctl/cli.ts";
 import { FakeCluster, NOW, tsctl } from "#tsctl/testing/fake-cluster.ts";
 
 describe("encrypted networks", () => {

@@ -1,7 +1,8 @@
 // The connections between the nodes of an encrypted network, as `network inspect --verbose` shows them.
+
+import type { Control } from "#client/connection.ts";
 import type { DoctorResponse, NetworkView, NodeView } from "#proto/gen/control.ts";
 import { isEncrypted } from "#specs/network/encrypted-network.ts";
-import type { Control } from "#tsctl/cli.ts";
 import { eachOnce } from "#tsctl/connection/each-once.ts";
 
 /** In the output, times are text and unknown ones are left out. */

@@ -1,7 +1,7 @@
 import { expect } from "chai";
 import { fieldError } from "#base/errors.ts";
+import type { Control } from "#client/connection.ts";
 import { Network, NetworkSpec, Service, Task, TaskState } from "#proto/gen/types.ts";
-import type { Control } from "#tsctl/cli.ts";
 import { FakeCluster, type FakeOptions, NOW, tsctl } from "#tsctl/testing/fake-cluster.ts";
 
 const words = (line: string): string[] => line.split(" ");

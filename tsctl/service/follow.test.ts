@@ -1,8 +1,8 @@
 import { expect } from "chai";
 import { TswarmError } from "#base/errors.ts";
+import type { Control } from "#client/connection.ts";
 import { RolloutPhase, ServiceRollout } from "#proto/gen/control.ts";
 import { type Service, Task, TaskState, UpdateState } from "#proto/gen/types.ts";
-import type { Control } from "#tsctl/cli.ts";
 import { FakeCluster, NOW, tsctl } from "#tsctl/testing/fake-cluster.ts";
 
 const { TASK_COMPLETE, TASK_FAILED, TASK_PENDING, TASK_RUNNING } = TaskState;

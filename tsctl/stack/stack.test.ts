@@ -1,8 +1,8 @@
 import { expect } from "chai";
 import { fieldError } from "#base/errors.ts";
+import type { Control } from "#client/connection.ts";
 import { type RollBackStackRequest, StackAction } from "#proto/gen/control.ts";
 import { TaskState, TaskStatus } from "#proto/gen/types.ts";
-import type { Control } from "#tsctl/cli.ts";
 import { FakeCluster, tsctl } from "#tsctl/testing/fake-cluster.ts";
 
 const files = {

@@ -1,7 +1,7 @@
 import { expect } from "chai";
+import type { Control } from "#client/connection.ts";
 import { ProbeResult } from "#proto/gen/control.ts";
 import { ServiceSpec } from "#proto/gen/types.ts";
-import type { Control } from "#tsctl/cli.ts";
 import { FakeCluster, tsctl } from "#tsctl/testing/fake-cluster.ts";
 
 describe("tsctl stack deploy --test", () => {

@@ -2,11 +2,12 @@
 // proceed.
 
 import { fieldError, type TswarmError } from "#base/errors.ts";
+import type { Control } from "#client/connection.ts";
 import { rolloutOf } from "#control-plane/orchestrator/rollout.ts";
 import type { ServiceRollout, WatchEvent, WatchResponse } from "#proto/gen/control.ts";
 import { Node, Service, type ServiceSpec, type StoreObject, Task, TaskState, UpdateState } from "#proto/gen/types.ts";
 import { specName } from "#proto/model/object-names.ts";
-import type { Cli, Control, NodeLocal, Quorum } from "#tsctl/cli.ts";
+import type { Cli, NodeLocal, Quorum } from "#tsctl/cli.ts";
 import type { RemoteHost } from "#tsctl/connection/remote-host.ts";
 import type { Configuration, Context } from "#tsctl/context.ts";
 import { localArchives } from "#tsctl/local-archives.ts";

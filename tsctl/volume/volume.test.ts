@@ -1,12 +1,12 @@
 import { expect } from "chai";
 import { fieldError, type TswarmError } from "#base/errors.ts";
+import type { Control } from "#client/connection.ts";
 import {
   type CreateVolumeRequest,
   type ListVolumesRequest,
   type RemoveVolumeRequest,
   Volume,
 } from "#proto/gen/control.ts";
-import type { Control } from "#tsctl/cli.ts";
 import { FakeCluster, type FakeOptions, tsctl } from "#tsctl/testing/fake-cluster.ts";
 
 const anonymous = { "com.docker.volume.anonymous": "" };

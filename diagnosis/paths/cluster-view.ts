@@ -1,0 +1,85 @@
+// What the managers know about the tasks and networks of a cluster, with the questions that the commands of `tsctl net`
+// ask about it.
+
+import type { Control } from "#client/connection.ts";
+import { driverProperties } from "#net/model/drivers.ts";
+import { type Network, type Node, type Service, type Task, TaskState } from "#proto/gen/types.ts";
+import { objectName, STACK_LABEL, specName } from "#proto/model/object-names.ts";
+
+export type ClusterView = {
+  readonly nodes: readonly Node[];
+  readonly networks: readonly Network[];
+  readonly services: readonly Service[];
+  readonly tasks: readonly Task[];
+  /** The UDP port of overlay networks. Encrypted ones use the next two. */
+  readonly dataPathPort: number;
+};
+
+export const readCluster = async (control: Control): Promise<ClusterView> => {
+  const all = { filters: [] };
+  const [{ nodes }, { networks }, { services }, { tasks }, { view }] = await Promise.all([
+    control.listNodes(all),
+    control.listNetworks(all),
+    control.listServices(all),
+    control.listTasks(all),
+    control.getCluster({}),
+  ]);
+  return {
+    nodes: nodes.flatMap(({ node }) => node ?? []),
+    networks,
+    services: services.flatMap(({ service }) => service ?? []),
+    tasks,
+    dataPathPort: view?.cluster?.spec?.dataPathPort ?? 0,
+  };
+};
+
+export const isRunning = ({ status, desiredState }: Task): boolean =>
+  status?.state === TaskState.TASK_RUNNING && desiredState === TaskState.TASK_RUNNING;
+
+export const stackOf = (service: Service): string => service.spec?.annotations?.labels[STACK_LABEL] ?? "";
+
+/** The name of a service in its stack file. */
+export const shortName = (service: Service): string => {
+  const name = specName(service.spec);
+  const prefix = `${stackOf(service)}_`;
+  return prefix !== "_" && name.startsWith(prefix) ? name.slice(prefix.length) : name;
+};
+
+export const networkNamed = ({ networks }: ClusterView, id: string): string => {
+  const network = networks.find((known) => known.id === id);
+  return network === undefined ? id : objectName(network);
+};
+
+/** The ids of the networks on which a task and others can have a connection. Published ports use the ingress network. */
+export const meetingNetworks = (cluster: ClusterView, networkIds: readonly string[]): Network[] =>
+  cluster.networks.filter(
+    ({ id, spec }) => networkIds.includes(id) && !spec?.ingress && driverProperties(spec?.driver).interfaces === "own",
+  );
+
+export const networksOfTask = (cluster: ClusterView, { attachments }: Task): Network[] =>
+  meetingNetworks(
+    cluster,
+    attachments.map(({ networkId }) => networkId),
+  );
+
+/** Whether the container uses the interfaces of its node (network `host`). */
+export const isOnHostNetwork = ({ networks }: ClusterView, { attachments }: Task): boolean =>
+  attachments.some(
+    ({ networkId }) =>
+      driverProperties(networks.find(({ id }) => id === networkId)?.spec?.driver).interfaces === "node",
+  );
+
+/** The networks of which both tasks are members, if packets can pass between their nodes there. */
+export const commonNetworks = (cluster: ClusterView, a: Task, b: Task): Network[] => {
+  const ofB = new Set(b.attachments.map(({ networkId }) => networkId));
+  return networksOfTask(cluster, a).filter(
+    ({ id, spec }) => ofB.has(id) && (a.nodeId === b.nodeId || !driverProperties(spec?.driver).isPerNode),
+  );
+};
+
+/** The address of a task on one of the networks, without prefix length. Prefers IPv4. */
+export const addressOn = ({ attachments }: Task, networks: readonly Network[]): string | undefined => {
+  const found = attachments.filter(({ networkId }) => networks.some(({ id }) => id === networkId));
+  const texts = [...found.map(({ ipv4 }) => ipv4), ...found.map(({ ipv6 }) => ipv6)];
+  return texts.find((text) => text !== "")?.split("/")[0];
+};

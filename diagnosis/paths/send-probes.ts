@@ -1,0 +1,52 @@
+import type { Control } from "#client/connection.ts";
+import { Probe, ProbeResult } from "#proto/gen/control.ts";
+
+/** The managers accept 20,000 probes at a time, and 200 that stay open. */
+const BATCH = 10_000;
+export const HELD_BATCH = 100;
+
+const sendBatch = async (
+  control: Control,
+  probes: readonly Partial<Probe>[],
+  whileOpen?: (results: readonly ProbeResult[]) => Promise<void>,
+): Promise<ProbeResult[]> => {
+  const results = probes.map((_, index) => ProbeResult.fromPartial({ index, outcome: "failed", error: "no result" }));
+  if (probes.length === 0) return results;
+  const controller = new AbortController();
+  const request = { probes: probes.map((probe) => Probe.fromPartial(probe)), hold: whileOpen !== undefined };
+  let missing = probes.length;
+  for await (const result of control.probe(request, { signal: controller.signal })) {
+    results[result.index] = result;
+    missing--;
+    if (missing > 0) continue;
+    await whileOpen?.(results);
+    break;
+  }
+  controller.abort();
+  return results;
+};
+
+/** Sends the probes, and returns their results in the same order. Equal probes are sent only once. */
+export const sendProbes = async (control: Control, probes: readonly Partial<Probe>[]): Promise<ProbeResult[]> => {
+  const keys = probes.map((probe) => JSON.stringify(probe));
+  const different = [...new Map(keys.map((key, i) => [key, probes[i]!]))];
+  const results = new Map<string, ProbeResult>();
+  for (let at = 0; at < different.length; at += BATCH) {
+    const batch = different.slice(at, at + BATCH);
+    const answers = await sendBatch(
+      control,
+      batch.map(([, probe]) => probe),
+    );
+    for (const [i, [key]] of batch.entries()) results.set(key, answers[i]!);
+  }
+  return keys.map((key) => results.get(key)!);
+};
+
+/** Sends at most `HELD_BATCH` probes, and calls `whileOpen` with the results while their TCP connections are open. */
+export const holdConnections = async (
+  control: Control,
+  probes: readonly Partial<Probe>[],
+  whileOpen: (results: readonly ProbeResult[]) => Promise<void>,
+): Promise<void> => {
+  await sendBatch(control, probes, whileOpen);
+};

@@ -1,0 +1,258 @@
+// Joins the records to what the views show: objects with their names, tasks and state.
+
+import { naturalOrder } from "#base/text/natural-order.ts";
+import { type FailingFlow, type Finding, findingsOf, managerFindings, OUTSIDE } from "#diagnosis/findings/findings.ts";
+import type { WrongPing } from "#diagnosis/findings/ping-findings.ts";
+import type { Records } from "./changes.ts";
+import { probesOfNodes } from "./node-probes.ts";
+import type {
+  AddressesRecord,
+  ClusterRecord,
+  DriftRecord,
+  EventRecord,
+  FlowRecord,
+  ManagerRecord,
+  NetworkRecord,
+  NodeRecord,
+  ServiceRecord,
+  SourceName,
+  SourceRecord,
+  UsageRecord,
+} from "./records.ts";
+import { type Look, type Slot, slotsOf } from "./slots.ts";
+import { count } from "./text.ts";
+
+export type Status = "ok" | "change" | "wrong";
+
+export type Task = Slot & { readonly service: string; readonly node: string };
+
+export type Service = ServiceRecord & {
+  readonly id: string;
+  readonly tasks: readonly Task[];
+  readonly status: Status;
+  readonly isUpdating: boolean;
+  /** The most frequent reason why tasks don't run. */
+  readonly error: string;
+  readonly usage: UsageRecord | undefined;
+};
+
+export type Node = NodeRecord & {
+  readonly id: string;
+  readonly tasks: readonly Task[];
+  readonly status: Status;
+  readonly manager: ManagerRecord | undefined;
+  readonly usage: UsageRecord | undefined;
+  readonly drift: DriftRecord | undefined;
+};
+
+export type Network = NetworkRecord & {
+  readonly id: string;
+  /** The number of its colour, 1 to 4. All others are grey: 0. */
+  readonly hue: number;
+  readonly tasks: readonly Task[];
+  readonly nodes: number;
+  readonly addresses: AddressesRecord | undefined;
+};
+
+export type Cluster = {
+  /** ms, clock of the server: when this state was sent */
+  readonly now: number;
+  /** All nodes, services, networks and tasks are known. Before that, lists would look as if some were missing. */
+  readonly isComplete: boolean;
+  readonly about: ClusterRecord | undefined;
+  readonly nodes: readonly Node[];
+  readonly services: readonly Service[];
+  readonly networks: readonly Network[];
+  /** One for each slot, and the standalone containers. */
+  readonly tasks: readonly Task[];
+  /** Newest first. */
+  readonly events: readonly EventRecord[];
+  readonly findings: readonly Finding[];
+  readonly records: Records;
+  readonly sources: ReadonlyMap<string, SourceRecord>;
+};
+
+/** "6 tasks of 2 services on 3 nodes, and 1 standalone container" */
+export const sizeText = ({ tasks, services, nodes }: Cluster): string => {
+  const standalone = tasks.filter(({ service }) => service === "").length;
+  const text = `${count(tasks.length - standalone, "task")} of ${count(services.length, "service")} on ${count(nodes.length, "node")}`;
+  return standalone === 0 ? text : `${text}, and ${count(standalone, "standalone container")}`;
+};
+
+const HUES = 4;
+
+const byName = <T extends { readonly name: string }>(items: T[]): T[] =>
+  items.sort((a, b) => naturalOrder(a.name, b.name));
+
+/** Two hosts may have the same name. The page needs different ones, because they are part of its links. */
+const uniqueNames = (nodes: ReadonlyMap<string, NodeRecord>): ReadonlyMap<string, string> => {
+  const counts = new Map<string, number>();
+  for (const { name } of nodes.values()) counts.set(name, (counts.get(name) ?? 0) + 1);
+  return new Map(
+    [...nodes].map(([id, { name }]) => [id, counts.get(name) === 1 ? name : `${name} (${id.slice(0, 6)})`]),
+  );
+};
+
+const statusOfService = (record: ServiceRecord, tasks: readonly Slot[]): Status => {
+  const isFailing = tasks.some(({ look }) => look === "failed");
+  if (isFailing || record.hasFailed || record.update?.isPaused) return "wrong";
+  if (record.isBetweenRuns) return "ok";
+  const isChanging = record.update?.endedAt === 0 || tasks.some(({ look }) => look === "starting");
+  // Old tasks of a job are removed, but still counted as completed.
+  return isChanging || Math.max(tasks.length, record.running) < record.desired ? "change" : "ok";
+};
+
+/** Some tasks on a lost node are not replaced, such as those of global services. Their last state says nothing. */
+const knownLook = ({ look, task }: Slot, { node: nodes }: Records): Look =>
+  task.state === "running" && nodes.get(task.node)?.isReady === false ? "unknown" : look;
+
+const makeServices = ({ service: services, usage }: Records, tasksOf: ReadonlyMap<string, Task[]>): Service[] =>
+  byName(
+    [...services].map(([id, record]) => {
+      const tasks = tasksOf.get(id) ?? [];
+      const failed = tasks.find(({ look, error }) => look === "failed" && error !== "");
+      return {
+        ...record,
+        id,
+        tasks,
+        status: statusOfService(record, tasks),
+        isUpdating: record.update?.endedAt === 0,
+        error: failed?.error ?? record.reasons[0] ?? "",
+        usage: usage.get(id),
+      };
+    }),
+  );
+
+const makeNodes = ({ node: nodes, manager, usage, drift }: Records, tasks: readonly Task[]): Node[] => {
+  const names = uniqueNames(nodes);
+  const tasksOf = Map.groupBy(tasks, ({ node }) => node);
+  return byName(
+    [...nodes].map(([id, record]) => {
+      const isWrong = record.problem !== "" || (drift.get(id)?.differences.length ?? 0) > 0;
+      return {
+        ...record,
+        id,
+        name: names.get(id)!,
+        tasks: tasksOf.get(id) ?? [],
+        status: isWrong ? "wrong" : "ok",
+        manager: manager.get(id),
+        usage: usage.get(id),
+        drift: drift.get(id),
+      };
+    }),
+  );
+};
+
+const makeNetworks = (
+  { network: networks, addresses, service: services }: Records,
+  tasks: readonly Task[],
+): Network[] => {
+  const members = new Map<string, Task[]>();
+  for (const task of tasks)
+    for (const id of Object.keys(task.task.addresses)) {
+      const known = members.get(id);
+      if (known) known.push(task);
+      else members.set(id, [task]);
+    }
+  // Networks without subnets, such as that of the host, connect nothing.
+  const shown = [...networks].filter(([, { subnets }]) => subnets.length > 0);
+  const isBuiltIn = ([, { isPredefined, isIngress }]: (typeof shown)[number]): boolean => isPredefined || isIngress;
+  // In the order of their creation, a network keeps its place and colour when others are added.
+  const ordered = shown.sort(
+    (a, b) => Number(isBuiltIn(a)) - Number(isBuiltIn(b)) || a[1].createdAt - b[1].createdAt || (a[0] < b[0] ? -1 : 1),
+  );
+  /** Networks that nobody uses are not on the map, and need no colour. */
+  const used = new Set([...services.values()].flatMap((service) => service.networks));
+  const coloured = ordered.filter((entry) => used.has(entry[0]) && !isBuiltIn(entry)).map(([id]) => id);
+  return ordered.map(([id, record]) => {
+    const own = members.get(id) ?? [];
+    const hue = coloured.indexOf(id) + 1;
+    return {
+      ...record,
+      id,
+      hue: hue <= HUES ? hue : 0,
+      tasks: own,
+      nodes: new Set(own.flatMap(({ node }) => node || [])).size,
+      addresses: addresses.get(id),
+    };
+  });
+};
+
+/** Of many hosts outside of the cluster, some never answer. So it is only a problem if none does. */
+const isFailing = ({ from, to, failed, rate }: FlowRecord): boolean =>
+  failed > 0 && (rate === 0 || (from !== "" && to !== ""));
+
+const failingFlows = ({ flow: flows, service }: Records, nodes: readonly Node[]): FailingFlow[] =>
+  [...flows.values()].filter(isFailing).map(({ from, to, port, node: at, reason, since }) => ({
+    from: service.get(from)?.name ?? OUTSIDE,
+    to: service.get(to)?.name ?? OUTSIDE,
+    node: nodes.find(({ id }) => id === at)?.name ?? "",
+    ...{ port, reason, since },
+  }));
+
+const wrongPings = ({ probe: probes, service: services }: Records, nodes: readonly Node[]): WrongPing[] => {
+  const wrong = [...probes.values()].filter((probe) => probe.wrong > 0);
+  if (wrong.length === 0) return [];
+  const ofNodes = probesOfNodes(probes);
+  return wrong.flatMap(({ from, to, nodes: ids, isExpected, since }): WrongPing[] => {
+    const [client, server] = [services.get(from), services.get(to)];
+    const [sender, receiver] = ids.map((id) => nodes.find((node) => node.id === id));
+    if (!client || !server || !sender?.isReady || !receiver?.isReady) return [];
+    const between = ofNodes.get(ids.join(">"));
+    const isBetweenNodes = sender !== receiver && between !== undefined && between.wrong === between.pairs;
+    return [{ from: client.name, to: server.name, nodes: [sender, receiver], isExpected, isBetweenNodes, since }];
+  });
+};
+
+/** @param now ms, clock of the server */
+export const clusterOf = (records: Records, now: number): Cluster => {
+  const byService = Map.groupBy(records.task, ([, { service }]) => service);
+  const tasksOf = new Map<string, Task[]>();
+  for (const [id, all] of byService) {
+    const slots = slotsOf(records.service.get(id), all, now);
+    tasksOf.set(
+      id,
+      slots
+        .map((slot) => ({ ...slot, look: knownLook(slot, records), service: id, node: slot.task.node }))
+        .sort((a, b) => a.task.slot - b.task.slot || naturalOrder(a.task.name, b.task.name)),
+    );
+  }
+  const tasks = [...tasksOf.values()].flat();
+  const services = makeServices(records, tasksOf);
+  const nodes = makeNodes(records, tasks);
+  const about = records.cluster.get("cluster");
+  const isComplete = (records.source.get("state")?.at ?? 0) > 0;
+  const flows = failingFlows(records, nodes);
+  const lookups = [...records.lookup.values()];
+  const pings = wrongPings(records, nodes);
+  return {
+    ...{ now, isComplete },
+    about,
+    nodes,
+    services,
+    networks: makeNetworks(records, tasks),
+    tasks,
+    events: [...records.event.values()].reverse(),
+    findings: isComplete ? findingsOf({ about, nodes, services, flows, lookups, pings, now }) : managerFindings(about),
+    records,
+    sources: records.source,
+  };
+};
+
+const STALE_MS = 10_000;
+
+export type OldData = { readonly name: SourceName; readonly ageMs: number; readonly reason: string };
+
+/**
+ * The sources whose data is older than it should be. Only "state" if that is one of them, because everything else depends on
+ * it. Short interruptions, such as a change of the leader, are not worth mentioning.
+ */
+export const oldData = ({ sources }: Pick<Cluster, "sources">, now: number): OldData[] => {
+  const old = [...sources].flatMap(([name, { at, error }]): OldData[] => {
+    // Some sources have news only twice a minute. The state has them all the time while there is a connection.
+    const isLate = at > 0 && now - at > STALE_MS && (error !== "" || name === "state");
+    return isLate ? [{ name: name as SourceName, ageMs: now - at, reason: error }] : [];
+  });
+  const state = old.find(({ name }) => name === "state");
+  return state === undefined ? old : [state];
+};

@@ -1,0 +1,269 @@
+// Converts objects of the cluster to records for the page.
+
+import type {
+  ClusterRecord,
+  Difference,
+  DriftRecord,
+  EventRecord,
+  ManagerRecord,
+  NetworkRecord,
+  NodeRecord,
+  ServiceRecord,
+  TaskState as ShownState,
+  TaskRecord,
+  UpdateRecord,
+} from "#diagnosis/records/records.ts";
+import { connectsContainers, overlayOptions, protectsContainers } from "#net/model/driver-options.ts";
+import { driverProperties } from "#net/model/drivers.ts";
+import { type DoctorResponse, type Event, type Finding, RolloutPhase, type ServiceView } from "#proto/gen/control.ts";
+import type { QuorumManager, QuorumStatusResponse } from "#proto/gen/quorum.ts";
+import {
+  FailureAction,
+  HealthState,
+  type Network,
+  type Node,
+  NodeAvailability,
+  NodeRole,
+  NodeState,
+  RestartCondition,
+  type Service,
+  type Task,
+  TaskState,
+  type UpdateConfig,
+  UpdateOrder,
+  UpdateState,
+} from "#proto/gen/types.ts";
+import { isAtRest } from "#proto/model/container.ts";
+import { diskWarningText } from "#proto/model/disk-warning.ts";
+import { nodeName, objectName, STACK_LABEL, specName } from "#proto/model/object-names.ts";
+import { PROGRAM_ENDED } from "#proto/model/program-ended.ts";
+import { statusTime } from "#proto/model/status-time.ts";
+import { protocolName } from "#specs/network/ports.ts";
+import { SERVICE_MODES } from "#specs/policies.ts";
+
+const AVAILABILITIES: Readonly<Partial<Record<NodeAvailability, string>>> = {
+  [NodeAvailability.PAUSE]: "pause",
+  [NodeAvailability.DRAIN]: "drain",
+};
+
+/** Why the node is not as it should be, or "". It may have left the cluster on purpose. */
+const problemOf = ({ status, description }: Node): string => {
+  if (status?.state === NodeState.NODE_READY) return description?.componentErrors.join("; ") ?? "";
+  return status?.left ? "" : status?.message || "not ready";
+};
+
+export const nodeRecord = (node: Node): NodeRecord => {
+  const { spec, status, description } = node;
+  const warning = status?.state === NodeState.NODE_READY ? description?.diskWarning : undefined;
+  return {
+    name: nodeName(node),
+    role: spec?.role === NodeRole.MANAGER ? "manager" : "worker",
+    availability: AVAILABILITIES[spec?.availability ?? NodeAvailability.ACTIVE] ?? "active",
+    isReady: status?.state === NodeState.NODE_READY,
+    problem: problemOf(node),
+    since: status?.since ?? 0,
+    address: status?.addr ?? "",
+    agent: description?.engineVersion ?? "",
+    kernel: description?.kernel ?? "",
+    ...(warning && { diskWarning: { text: diskWarningText(warning), since: warning.since } }),
+  };
+};
+
+export const networkRecord = (network: Network): NetworkRecord => {
+  const { spec, subnets, vni, predefined } = network;
+  return {
+    name: objectName(network),
+    driver: spec?.driver ?? "",
+    parent: spec?.options.parent ?? "",
+    subnets: subnets.map(({ subnet }) => subnet),
+    vni,
+    cipher: overlayOptions(spec?.options ?? {}).cipher ?? "",
+    isIngress: spec?.ingress ?? false,
+    isConnecting: connectsContainers(spec?.options ?? {}),
+    isProtected: protectsContainers(spec?.options ?? {}) && !driverProperties(spec?.driver).needsParent,
+    isPredefined: predefined,
+    createdAt: network.meta?.createdAt ?? 0,
+  };
+};
+
+const ON_FAILURE: Readonly<Partial<Record<FailureAction, string>>> = {
+  [FailureAction.FAILURE_PAUSE]: "pause after failures",
+  [FailureAction.FAILURE_ROLLBACK]: "roll back after failures",
+  [FailureAction.FAILURE_CONTINUE]: "continue after failures",
+};
+
+const policyText = ({ parallelism, order, failureAction }: UpdateConfig): string =>
+  [
+    parallelism === 0 ? "all at once" : `${parallelism} at a time`,
+    order === UpdateOrder.START_FIRST ? "start-first" : "stop-first",
+    ON_FAILURE[failureAction],
+  ].join(", ");
+
+const PAUSED: readonly UpdateState[] = [UpdateState.UPDATE_PAUSED, UpdateState.UPDATE_ROLLBACK_PAUSED];
+const ROLLBACKS: readonly UpdateState[] = [
+  UpdateState.UPDATE_ROLLBACK_STARTED,
+  UpdateState.UPDATE_ROLLBACK_PAUSED,
+  UpdateState.UPDATE_ROLLBACK_COMPLETED,
+];
+
+const updateRecord = ({ spec, previousSpec, updateStatus }: Service): UpdateRecord | null => {
+  if (!updateStatus?.startedAt) return null;
+  const { state, startedAt, completedAt, message } = updateStatus;
+  const isRollback = ROLLBACKS.includes(state);
+  const config = isRollback ? spec?.rollback : spec?.update;
+  return {
+    isRollback,
+    from: isRollback ? "" : (previousSpec?.task?.container?.image ?? ""),
+    to: spec?.task?.container?.image ?? "",
+    startedAt,
+    endedAt: completedAt,
+    isPaused: PAUSED.includes(state),
+    message,
+    policy: config === undefined ? "" : policyText(config),
+  };
+};
+
+const modeName = (service: Service): string =>
+  Object.keys(SERVICE_MODES).find((name) => SERVICE_MODES[name] === service.spec?.serviceMode) ?? "replicated";
+
+const FAILED_PHASES: readonly RolloutPhase[] = [RolloutPhase.ROLLOUT_FAILED, RolloutPhase.ROLLOUT_BLOCKED];
+
+export const serviceRecord = (service: Service, { rollout, running, desired }: ServiceView): ServiceRecord => ({
+  name: specName(service.spec),
+  stack: service.spec?.annotations?.labels[STACK_LABEL] ?? "",
+  image: service.spec?.task?.container?.image ?? "",
+  mode: modeName(service),
+  createdAt: service.meta?.createdAt ?? 0,
+  networks: service.spec?.task?.networks.map(({ target }) => target) ?? [],
+  addresses: Object.fromEntries(service.vips.map(({ networkId, ipv4, ipv6 }) => [networkId, ipv4 || ipv6])),
+  ports: service.ports.map(({ published, target, protocol }) => ({
+    published,
+    target,
+    protocol: protocolName(protocol),
+  })),
+  version: service.specVersion,
+  desired: rollout?.desired ?? desired,
+  running: running + (rollout?.completed ?? 0),
+  updated: rollout?.updated ?? 0,
+  hasFailed: FAILED_PHASES.includes(rollout?.phase ?? RolloutPhase.ROLLOUT_WORKING),
+  isBetweenRuns: service.runs !== undefined && (service.runs.specVersion === 0 || service.runs.endedAt > 0),
+  memoryLimit: service.spec?.task?.limits?.memoryBytes ?? 0,
+  reasons: rollout?.reasons.map(({ error }) => withoutPrefix(error)) ?? [],
+  update: updateRecord(service),
+});
+
+/** Some errors begin with the message of crun, which begins with the kind of object. */
+const withoutPrefix = (error: string): string => error.replace(/^task: /, "");
+
+const shownState = ({ status, nodeId }: Task): ShownState => {
+  const state = status?.state ?? TaskState.TASK_NEW;
+  if (state === TaskState.TASK_RUNNING)
+    return status?.health?.state === HealthState.HEALTH_UNHEALTHY ? "unhealthy" : "running";
+  if (state < TaskState.TASK_RUNNING) return nodeId === "" ? "waiting" : "starting";
+  if (state === TaskState.TASK_COMPLETE) return "completed";
+  return state === TaskState.TASK_SHUTDOWN || state === TaskState.TASK_REMOVE ? "stopped" : "failed";
+};
+
+const wasReplacedAfterItsEnd = ({ status, desiredState }: Task): boolean =>
+  status?.state === TaskState.TASK_COMPLETE && desiredState > TaskState.TASK_COMPLETE;
+
+/** The restart policy allows no other attempt. A container that a user has killed is not restarted either. */
+const hasGivenUp = ({ spec, status }: Task): boolean =>
+  status?.state === TaskState.TASK_FAILED &&
+  spec?.restart?.condition === RestartCondition.RESTART_ON_FAILURE &&
+  spec.restart.maxAttempts > 0 &&
+  status.restarts >= spec.restart.maxAttempts;
+
+/** How often a standalone container has ended, and why the last time. Its node restarts it, so it stays the same task. */
+const restartsOf = (task: Task): Pick<TaskRecord, "failures" | "error"> => {
+  const { state = 0, restarts = 0, restartReason = "", health } = task.status ?? {};
+  const isUnhealthy = health?.state === HealthState.HEALTH_UNHEALTHY;
+  const error = isUnhealthy ? `unhealthy: ${health?.results.at(-1)?.output.trim() || "the health check fails"}` : "";
+  if (restarts === 0) return { failures: 0, error };
+  if (state >= TaskState.TASK_COMPLETE) return { failures: hasGivenUp(task) ? restarts + 1 : 0, error: "" };
+  return { failures: restarts, error: error || withoutPrefix(restartReason) || "the program ends with exit code 0" };
+};
+
+/** The same for the tasks of services, which the managers replace. */
+const replacementsOf = (task: Task): Pick<TaskRecord, "failures" | "error"> => ({
+  failures: task.attempts,
+  error: wasReplacedAfterItsEnd(task) ? PROGRAM_ENDED : "",
+});
+
+export const taskRecord = (task: Task): TaskRecord => {
+  const { failures, error } = task.serviceId === "" ? restartsOf(task) : replacementsOf(task);
+  return {
+    name: task.name,
+    service: task.serviceId,
+    slot: task.slot,
+    node: task.nodeId,
+    state: shownState(task),
+    // The tasks of jobs should end by themselves.
+    isWanted: task.desiredState <= TaskState.TASK_COMPLETE && (failures > 0 || !isAtRest(task)),
+    error: withoutPrefix(task.status?.error ?? "") || error,
+    image: task.spec?.container?.image ?? "",
+    version: task.specVersion,
+    addresses: Object.fromEntries(
+      task.attachments.map(({ networkId, ipv4, ipv6 }) => [networkId, (ipv4 || ipv6).split("/")[0]!]),
+    ),
+    since: statusTime(task),
+    createdAt: task.meta?.createdAt ?? 0,
+    startAfter: task.startAfter,
+    failures,
+    failingSince: task.attemptsSince,
+  };
+};
+
+export const eventRecord = (event: Event): EventRecord => {
+  const { at, type, action, id, name, reason, service, node, image, user } = event;
+  return { at, type, action, id, name, reason, service, node, image, user };
+};
+
+/** When the manager was last heard of whose loss has ended the quorum. With a quorum, the first one that is missing. */
+const missingSince = ({ members, voters, reachableVoters, needed }: QuorumStatusResponse): number => {
+  const missing = members.filter(({ reachable }) => !reachable).sort((a, b) => a.heardAt - b.heardAt);
+  if (reachableVoters < needed) return missing.filter(({ voter }) => voter)[voters - needed]?.heardAt ?? 0;
+  return missing.find(({ heardAt }) => heardAt > 0)?.heardAt ?? 0;
+};
+
+const busStatus = ({ members }: QuorumStatusResponse) => members.find(({ leader }) => leader)?.own?.eventBus;
+
+export const clusterRecord = (status: QuorumStatusResponse): ClusterRecord => ({
+  name: status.cluster?.spec?.name ?? "",
+  term: status.term,
+  index: status.commit,
+  canLose: status.canLose,
+  managers: status.voters,
+  hasQuorum: status.reachableVoters >= status.needed,
+  keysSince: status.cluster?.encryption?.since ?? 0,
+  warnings: status.warnings,
+  missingSince: missingSince(status),
+  busError: busStatus(status)?.error ?? "",
+  busFailingSince: busStatus(status)?.failingSince ?? 0,
+});
+
+export const managerRecord = ({ leader, reachable, lag, own }: QuorumManager): ManagerRecord => ({
+  isLeader: leader,
+  isReachable: reachable,
+  lag,
+  syncMs: own?.syncP50Ms ?? 0,
+});
+
+const difference = ({ kind, object, problem, expected, found, since, action }: Finding): Difference => ({
+  kind,
+  object,
+  problem,
+  expected,
+  found,
+  since,
+  action,
+});
+
+export const driftRecord = ({ checked, findings }: DoctorResponse): DriftRecord => {
+  const isRepaired = ({ action }: Finding): boolean => action.startsWith("repaired");
+  return {
+    checked,
+    differences: findings.filter((finding) => !isRepaired(finding)).map(difference),
+    repaired: findings.filter(isRepaired).map(difference),
+  };
+};

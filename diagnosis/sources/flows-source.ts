@@ -1,0 +1,176 @@
+// Who talks to whom, from what the nodes count. A rate is the average of the last seconds, so that it does not flicker.
+import { TswarmError } from "#base/errors.ts";
+import type { FlowRecord, ServiceRecord } from "#diagnosis/records/records.ts";
+import { createFailingNames } from "#diagnosis/sources/failing-names.ts";
+import type { Source } from "#diagnosis/sources/sources.ts";
+import { type Flow, FlowsRequest } from "#proto/gen/control.ts";
+import { protocolName } from "#specs/network/ports.ts";
+
+const WINDOW_MS = 5_000;
+/** After this time without other failures, a flow works again of which only some connections have failed. */
+const RECOVERED_S = 2;
+/** Without packets for this time, a flow is removed. */
+const IDLE_MS = 60_000;
+
+/** What one node has counted since its previous answer. `second`: that of the clock, at whose beginning it was due. */
+type Count = { readonly at: number; readonly second: number; readonly node: string; readonly flow: Flow };
+
+export type FlowRates = {
+  /**
+   * Returns whether a flow fails that has worked so far.
+   * @param isEarly the node has not waited for the end of the second
+   */
+  add(node: string, flows: readonly Flow[], now: number, isEarly?: boolean): boolean;
+  /** The current records by key. */
+  all(now: number): Map<string, FlowRecord>;
+};
+
+/** Only services have rows on the map. Everything else is outside. */
+const endId = (end: Flow["from"]): string => (end?.kind === "service" ? end.id : "");
+
+/** The network, or "" for a published port. */
+const networkOf = ({ from, to, networkId }: Flow): string => (endId(from) === "" && endId(to) !== "" ? "" : networkId);
+
+const reasonOf = ({ refused, unanswered }: Flow): string => {
+  if (refused === 0 && unanswered === 0) return "";
+  return refused >= unanswered ? "refused" : "no answer";
+};
+
+/** The average of the last seconds. */
+const rateOf = (counts: readonly Count[], value: (flow: Flow) => number): number => {
+  const total = counts.reduce((sum, { flow }) => sum + value(flow), 0);
+  return Number(((total * 1_000) / WINDOW_MS).toPrecision(3));
+};
+
+const failures = ({ refused, unanswered }: Flow): number => refused + unanswered;
+
+/** Nodes count by full seconds, and their answers arrive soon after. */
+const secondOf = (at: number): number => Math.floor((at + 250) / 1_000);
+
+type Second = { readonly second: number; connections: number; failures: number };
+
+/** By the time of the attempts, in order. One without an answer is counted a second after its beginning. */
+const bySecond = (counts: readonly Count[]): Second[] => {
+  const seconds = new Map<number, Second>();
+  const of = (second: number): Second =>
+    seconds.get(second) ?? seconds.set(second, { second, connections: 0, failures: 0 }).get(second)!;
+  for (const count of counts) {
+    of(count.second).connections += count.flow.connections;
+    of(count.second).failures += count.flow.refused;
+    of(count.second - 1).failures += count.flow.unanswered;
+  }
+  return [...seconds.values()].sort((a, b) => a.second - b.second);
+};
+
+/**
+ * Whether connections work again, from the counts of the last seconds. If none did before, the first ones prove it. If only some
+ * have failed, such as those to one of several tasks, it takes longer. Otherwise the failures would come and go.
+ */
+const worksAgain = (counts: readonly Count[], now: number): boolean => {
+  const seconds = bySecond(counts);
+  const last = seconds.findLast((second) => second.failures > 0);
+  if (last === undefined) return true;
+  const worksSince = seconds.some(({ second, connections }) => second > last.second && connections > 0);
+  // The failures can have ended in the middle of their last second.
+  const before = seconds.findLast(({ second, failures }) => second < last.second && failures > 0) ?? last;
+  const hasWorked = seconds.some(
+    ({ second, connections }) =>
+      connections > 0 && second >= before.second && second <= Math.max(before.second, last.second - 1),
+  );
+  if (!hasWorked) return worksSince || last.connections > last.failures;
+  const lastSeen = counts.findLast(({ flow }) => failures(flow) > 0)!;
+  return worksSince && secondOf(now) - lastSeen.second >= RECOVERED_S;
+};
+
+export const createFlowRates = (): FlowRates => {
+  const counts = new Map<string, Count[]>();
+  /** When the present failures were first seen. */
+  const failingSince = new Map<string, number>();
+
+  const recordOf = (key: string, known: readonly Count[], now: number): FlowRecord => {
+    const recent = known.filter(({ at }) => at > now - WINDOW_MS);
+    const failing = worksAgain(recent, now) ? [] : recent.filter(({ flow }) => failures(flow) > 0);
+    const { flow } = known.at(-1)!;
+    const [from, to] = [endId(flow.from), endId(flow.to)];
+    if (failing.length === 0) failingSince.delete(key);
+    for (const { at, flow: failed } of failing)
+      failingSince.set(key, Math.min(failingSince.get(key) ?? at, at - failed.failingMs));
+    return {
+      from,
+      to,
+      network: networkOf(flow),
+      port: flow.port,
+      protocol: protocolName(flow.protocol),
+      rate: rateOf(recent, ({ connections }) => connections),
+      traffic: rateOf(recent, ({ sentBytes, receivedBytes }) => sentBytes + receivedBytes),
+      packets: rateOf(recent, ({ sentPackets, receivedPackets }) => sentPackets + receivedPackets),
+      rttMs: (recent.findLast(({ flow: { rttUs } }) => rttUs > 0)?.flow.rttUs ?? 0) / 1_000,
+      failed: rateOf(failing, failures),
+      reason: failing.length === 0 ? "" : reasonOf(failing.at(-1)!.flow),
+      node: failing.at(-1)?.node ?? "",
+      since: failingSince.get(key) ?? 0,
+    };
+  };
+
+  return {
+    add(node, flows, now, isEarly = false) {
+      const second = isEarly ? Math.floor(now / 1_000) + 1 : secondOf(now);
+      let hasNewFailure = false;
+      for (const flow of flows) {
+        const [from, to] = [endId(flow.from), endId(flow.to)];
+        if (from === to || flow.to?.kind === "name") continue;
+        const key = [from, to, networkOf(flow), flow.protocol, flow.port].join("/");
+        const known = counts.get(key) ?? [];
+        known.push({ at: now, second, node, flow });
+        counts.set(key, known);
+        hasNewFailure ||= failures(flow) > 0 && !failingSince.has(key) && !worksAgain(known, now);
+      }
+      return hasNewFailure;
+    },
+    all(now) {
+      const records = new Map<string, FlowRecord>();
+      for (const [key, known] of counts) {
+        const last = known.at(-1)!;
+        // The last count is kept: it says what the flow is.
+        const kept = known.filter(({ at }) => at > now - WINDOW_MS);
+        counts.set(key, kept.length > 0 ? kept : [last]);
+        if (last.at > now - IDLE_MS) records.set(key, recordOf(key, known, now));
+        else counts.delete(key);
+      }
+      return records;
+    },
+  };
+};
+
+/** A client that was removed or scaled to 0 tries no more connections. The failures of its last seconds are over. */
+const isOver = ({ from, to }: FlowRecord, services: ReadonlyMap<string, Pick<ServiceRecord, "desired">>): boolean =>
+  (from !== "" && !services.get(from)?.desired) || (to !== "" && !services.has(to));
+
+export const flowsSource: Source = {
+  name: "flows",
+  read: async ({ cluster, feed, signal, isCurrent }) => {
+    const rates = createFlowRates();
+    const names = createFailingNames();
+    const control = await cluster.control();
+    const stop = feed.beforeNext((now) => {
+      const services = feed.all("service");
+      feed.replace(
+        "flow",
+        [...rates.all(now)].filter(([, flow]) => !isOver(flow, services)),
+      );
+      feed.replace("lookup", names.all(now));
+      isCurrent();
+    });
+    try {
+      feed.retain("uncounted", new Set());
+      for await (const { nodeId, flows, error, early } of control.flows(FlowsRequest.fromPartial({}), { signal })) {
+        feed.put("uncounted", nodeId, error === "" ? null : { reason: error });
+        if (rates.add(nodeId, flows, cluster.now(), early)) feed.hurry();
+        names.add(flows, cluster.now());
+      }
+    } finally {
+      stop();
+    }
+    throw new TswarmError("unavailable", "the managers ended the stream of flows");
+  },
+};

@@ -1,0 +1,60 @@
+// Reads the state of the cluster once, for commands that show what the page shows.
+import { TswarmError } from "#base/errors.ts";
+import { untilNextMultiple } from "#base/next-multiple.ts";
+import { applyMessage, emptyRecords } from "#diagnosis/records/changes.ts";
+import { type Cluster as ClusterView, clusterOf } from "#diagnosis/records/cluster.ts";
+import { driftSource } from "#diagnosis/sources/drift-source.ts";
+import { createFeed } from "#diagnosis/sources/feed.ts";
+import { flowsSource } from "#diagnosis/sources/flows-source.ts";
+import { createProbes } from "#diagnosis/sources/probes-source.ts";
+import type { Cluster, Source, SourceContext } from "#diagnosis/sources/sources.ts";
+import { stateSource } from "#diagnosis/sources/state-source.ts";
+
+/** Resolves as soon as the source has complete data. Rejects if it can't be read. */
+const untilCurrent = ({ read }: Source, context: Omit<SourceContext, "isCurrent">): Promise<void> =>
+  new Promise((resolve, reject) => {
+    read({ ...context, isCurrent: resolve }).then(resolve, reject);
+  });
+
+/** Nodes report connections when a second of their clocks begins. This is how long the answers may take. */
+const ANSWERS_MS = 200;
+
+/** Counts connections during a full second, and what remains of the present one. Nodes that can't count them are left out. */
+const countFlows = async (context: Omit<SourceContext, "isCurrent">): Promise<void> => {
+  const { cluster, feed, signal } = context;
+  flowsSource.read({ ...context, isCurrent: () => {} }).catch(() => {});
+  await cluster.sleep(untilNextMultiple(cluster.now(), 1_000) + 1_000 + ANSWERS_MS, signal);
+  feed.next(cluster.now());
+};
+
+/** A change of the leader ends the calls. The managers usually have a new one by the next attempt. */
+const ATTEMPTS = 3;
+
+const read = async (cluster: Cluster, attempt: number): Promise<ClusterView> => {
+  const feed = createFeed("");
+  const ended = new AbortController();
+  const context = { cluster, feed, signal: ended.signal };
+  try {
+    const drift = untilCurrent(driftSource, context);
+    const probes = untilCurrent(stateSource, context).then(() => createProbes(context).measure());
+    await Promise.all([drift, probes, countFlows(context)]);
+    feed.put("source", "state", { at: cluster.now(), error: "" });
+  } catch (error) {
+    const managers = [...feed.all("manager").values()];
+    const hadLeader = managers.some(({ isLeader }) => isLeader);
+    if (hadLeader && attempt < ATTEMPTS && TswarmError.from(error).retryable) return read(cluster, attempt + 1);
+    if (managers.length === 0 || hadLeader) throw error;
+  } finally {
+    ended.abort();
+  }
+  const now = cluster.now();
+  const records = emptyRecords();
+  applyMessage(records, feed.catchUp(undefined, now).message);
+  return clusterOf(records, now);
+};
+
+/**
+ * Takes about two seconds, in which the nodes count connections. Without a leader, only the managers themselves can be
+ * asked. The result then has their problems, and is not complete. Rejects if no manager can be reached.
+ */
+export const readCluster = (cluster: Cluster): Promise<ClusterView> => read(cluster, 1);

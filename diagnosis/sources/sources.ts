@@ -1,0 +1,64 @@
+// Where the records come from. Each source follows or polls one API of the managers, and runs only while somebody looks.
+import { TswarmError } from "#base/errors.ts";
+import type { SourceName } from "#diagnosis/records/records.ts";
+import type { Feed } from "#diagnosis/sources/feed.ts";
+import type { ControlDefinition } from "#proto/gen/control.ts";
+import type { QuorumDefinition } from "#proto/gen/quorum.ts";
+import type { RpcClient } from "#proto/rpc/client.ts";
+
+/** The connection to the cluster, and the time. */
+export type Cluster = {
+  control(): Promise<RpcClient<ControlDefinition>>;
+  quorum(): Promise<RpcClient<QuorumDefinition>>;
+  /** ms since the epoch */
+  now(): number;
+  /** Resolves after `ms`, or as soon as `signal` is aborted. */
+  sleep(ms: number, signal?: AbortSignal): Promise<void>;
+};
+
+export type SourceContext = {
+  readonly cluster: Cluster;
+  readonly feed: Feed;
+  readonly signal: AbortSignal;
+  /** Must be called when the data is known to be current. */
+  readonly isCurrent: () => void;
+};
+
+export type Source = {
+  readonly name: SourceName;
+  /** Reads until `signal` is aborted or an error is thrown. It is then called again. */
+  readonly read: (context: SourceContext) => Promise<void>;
+};
+
+const RETRY_MS = 1_000;
+
+/** Runs a source until `signal` is aborted. After an error it continues, and the page shows the age of its data. */
+export const runSource = async ({ name, read }: Source, context: Omit<SourceContext, "isCurrent">): Promise<void> => {
+  const { cluster, feed, signal } = context;
+  const isCurrent = (): void => feed.put("source", name, { at: cluster.now(), error: "" });
+  // The records can be from hours ago, if nobody has looked since then.
+  const before = feed.get("source", name);
+  if (before !== undefined) feed.put("source", name, { at: before.at, error: "reading the cluster again" });
+  while (!signal.aborted) {
+    try {
+      await read({ ...context, isCurrent });
+    } catch (thrown) {
+      if (signal.aborted) return;
+      const at = feed.get("source", name)?.at ?? 0;
+      feed.put("source", name, { at, error: TswarmError.from(thrown).message });
+    }
+    await cluster.sleep(RETRY_MS, signal);
+  }
+};
+
+/** A source that asks again and again, with `everyMs` between the answers. */
+export const polled = (name: SourceName, everyMs: number, ask: (context: SourceContext) => Promise<void>): Source => ({
+  name,
+  read: async (context) => {
+    while (!context.signal.aborted) {
+      await ask(context);
+      context.isCurrent();
+      await context.cluster.sleep(everyMs, context.signal);
+    }
+  },
+});
