@@ -52,13 +52,13 @@ import {
 import { stopOnSignals } from "#node-agent/shutdown/signals.ts";
 import { createProber } from "#node-agent/streams/prober.ts";
 import { type LeaderStreamContext, serveStream } from "#node-agent/streams/serve-stream.ts";
-import { isEnded } from "#node-agent/task/step.ts";
 import { type DiskOptions, deleteRemovedImages } from "#node-agent/usage/disk.ts";
 import { createMeter } from "#node-agent/usage/meter.ts";
 import { findServiceImages } from "#node-agent/usage/service-images.ts";
 import { openVolumes } from "#node-agent/volumes/volumes.ts";
 import { DispatcherDefinition, type SessionAccepted } from "#proto/gen/dispatcher.ts";
 import { NodeRole } from "#proto/gen/types.ts";
+import { isEnded } from "#proto/model/task.ts";
 import { createClient } from "#proto/rpc/client.ts";
 
 const readConfig = (): AgentConfig => {

@@ -2,10 +2,10 @@ import { expect } from "chai";
 import fc from "fast-check";
 import { repetitions } from "#base/testing/repetitions.ts";
 import { ADDRESS_QUARANTINE_MS } from "#control-plane/state/apply.ts";
-import { hasEnded } from "#control-plane/state/keys.ts";
 import { createState } from "#control-plane/state/state.ts";
 import type { State, Tx } from "#control-plane/state/types.ts";
 import { Network, Node, NodeState, Service, Task, TaskState } from "#proto/gen/types.ts";
+import { hasEnded } from "#proto/model/task.ts";
 import { allocate } from "./allocate.ts";
 
 let ids = 0;

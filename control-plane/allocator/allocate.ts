@@ -16,7 +16,7 @@ import {
   TaskState,
   TaskStatus,
 } from "#proto/gen/types.ts";
-import { objectName, specName } from "#proto/model/object-names.ts";
+import { nodeName, objectName, specName } from "#proto/model/object-names.ts";
 import { versionOfField } from "#proto/versions.ts";
 import { addressPair, type Lookups, newLookups, type Pair, waitText } from "./addresses.ts";
 import { attach, leavingClient, nameInterfaces } from "./attach.ts";
@@ -35,7 +35,7 @@ const pinHeldText = (tx: Tx, network: Network, address: string, holder: string):
   const node = task === undefined ? undefined : tx.get("node", task.nodeId);
   const text = `network ${name}: the pinned address ${address} is held by ${holderText(tx, holder)}.`;
   if (node?.status?.state !== NodeState.NODE_DOWN) return `${text} This task gets it when that one has ended.`;
-  const hostname = node.description?.hostname || node.id;
+  const hostname = nodeName(node);
   return `${text} That node is down: bring it back, or remove it (tsctl node rm --force ${hostname}).`;
 };
 

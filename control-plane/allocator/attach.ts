@@ -1,5 +1,5 @@
 // Creates the attachment of a task to a network from its allocated addresses.
-import { hasEnded } from "#control-plane/state/keys.ts";
+
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { withLength } from "#net/ipam/addresses.ts";
 import { contains, familyOf } from "#net/model/cidr.ts";
@@ -13,6 +13,7 @@ import {
   type Task,
   TaskState,
 } from "#proto/gen/types.ts";
+import { hasEnded } from "#proto/model/task.ts";
 import { usesLanAddresses } from "#specs/network/network.ts";
 import { type Pair, subnetsOf } from "./addresses.ts";
 

@@ -3,10 +3,11 @@ import { expect } from "chai";
 import fc from "fast-check";
 import { repetitions } from "#base/testing/repetitions.ts";
 import { ADDRESS_QUARANTINE_MS } from "#control-plane/state/apply.ts";
-import { hasEnded, withoutLength } from "#control-plane/state/keys.ts";
+import { withoutLength } from "#control-plane/state/keys.ts";
 import { createState } from "#control-plane/state/state.ts";
 import type { State, Tx } from "#control-plane/state/types.ts";
 import { EndpointMode, Network, Node, NodeState, Service, Task, TaskState } from "#proto/gen/types.ts";
+import { hasEnded } from "#proto/model/task.ts";
 import { allocate } from "./allocate.ts";
 
 const PINS = ["10.0.0.6", "10.0.1.5"];

@@ -1,10 +1,11 @@
 // Pinned addresses of services. The n-th address of a list belongs to slot n, even while that slot has no task.
 
 import { fieldError } from "#base/errors.ts";
-import { hasEnded, withoutLength } from "#control-plane/state/keys.ts";
+import { withoutLength } from "#control-plane/state/keys.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { Network, NetworkAttachmentConfig, Service, ServiceSpec, Task } from "#proto/gen/types.ts";
-import { objectName, specName } from "#proto/model/object-names.ts";
+import { nodeNameOr, objectName, specName } from "#proto/model/object-names.ts";
+import { hasEnded, isStandalone } from "#proto/model/task.ts";
 
 export type Pin = { readonly ipv4: string; readonly ipv6: string };
 
@@ -37,7 +38,7 @@ export const holderText = (tx: ReadTx, holder: string): string => {
   if (kind === "gateway") return "the gateway";
   if (kind === "reserved") return `the reserved address ${id}`;
   if (kind === "service") return `the virtual address of service ${specName(tx.get("service", id)?.spec) || id}`;
-  if (kind === "node") return `node ${tx.get("node", id)?.description?.hostname || id}`;
+  if (kind === "node") return `node ${nodeNameOr(tx.get("node", id), id)}`;
   const task = tx.get("task", id);
   if (task === undefined) return `${kind} ${id}`;
   const node = tx.get("node", task.nodeId)?.description?.hostname;
@@ -53,7 +54,7 @@ const taskOf = (tx: ReadTx, holder: string): Task | undefined =>
  */
 const isPredecessor = (tx: ReadTx, holder: string, serviceId: string, slot: number): boolean => {
   const task = taskOf(tx, holder);
-  if (task === undefined || task.serviceId === "") return false;
+  if (task === undefined || isStandalone(task)) return false;
   return (
     (task.serviceId === serviceId && task.slot === slot) || tx.get("service", task.serviceId)?.pendingDelete === true
   );
@@ -137,7 +138,7 @@ export const pinHolder = (tx: ReadTx, network: Network, address: string, task: T
     attachments.some(
       ({ networkId, ipv4, ipv6 }) => networkId === network.id && [ipv4, ipv6].map(withoutLength).includes(address),
     );
-  if (task.serviceId === "") {
+  if (isStandalone(task)) {
     // Something else may have had the address since the last run.
     const isOwn = tx.get("lease", `${network.id}/${address}`)?.formerHolder === `task/${task.id}`;
     return isOwn && hadAddress(task) ? undefined : holder;

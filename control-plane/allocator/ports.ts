@@ -23,7 +23,8 @@ import {
   type TaskSpec,
 } from "#proto/gen/types.ts";
 import { isOnlyCreated } from "#proto/model/container.ts";
-import { objectName } from "#proto/model/object-names.ts";
+import { nodeName, objectName } from "#proto/model/object-names.ts";
+import { isStandalone } from "#proto/model/task.ts";
 import {
   hasAddress,
   hostPorts,
@@ -88,7 +89,7 @@ const usesIn = (tx: ReadTx): ((protocol: PortProtocol, published: number) => Use
     programs ??= Map.groupBy(ofPrograms(), ({ port }) => portKey(port.protocol, port.published));
     const uses = [...(programs.get(portKey(protocol, published)) ?? [])];
     for (const user of tx.tasksByPort(protocol, published)) {
-      const node = user.serviceId === "" ? tx.get("node", user.nodeId) : undefined;
+      const node = isStandalone(user) ? tx.get("node", user.nodeId) : undefined;
       if (node === undefined) continue;
       for (const port of user.ports)
         if (port.protocol === protocol && port.published === published) uses.push({ port, node, user });
@@ -114,7 +115,7 @@ export const listenersIn = (tx: ReadTx): ((port: PortConfig) => Listening[]) => 
   return (port) =>
     [...Map.groupBy(relevant(port), ({ node }) => node).values()].map((uses) => {
       const { port: used, node, user } = uses[0]!;
-      const name = node.description?.hostname || node.id;
+      const name = nodeName(node);
       if (typeof user === "string")
         return { node, text: `${user || "a program"} on node ${name} listens on ${portText(used)}` };
       return { node, text: `container ${user.name} on node ${name} publishes ${portText(port)}` };
@@ -211,7 +212,7 @@ function* freeNumbers(
   const isTaken = (published: number): boolean =>
     used.has(published) ||
     tx.serviceByPort(protocol, published) !== undefined ||
-    tx.tasksByPort(protocol, published).some((task) => task.serviceId !== "") ||
+    tx.tasksByPort(protocol, published).some((task) => !isStandalone(task)) ||
     tx.servicesByHostPort(protocol, published).some(({ id }) => id !== serviceId);
   const isOnManager = ({ node }: Use): boolean => node.spec?.role === NodeRole.MANAGER;
   for (const isAvoided of [() => true, isOnManager])
@@ -309,7 +310,7 @@ export const needsIngress = (tx: ReadTx, task: TaskSpec | undefined, ports: read
 };
 
 const portsFor = (tx: ReadTx, task: Task): readonly PortConfig[] =>
-  task.serviceId === "" ? requestedPorts(task) : (tx.get("service", task.serviceId)?.ports ?? []);
+  isStandalone(task) ? requestedPorts(task) : (tx.get("service", task.serviceId)?.ports ?? []);
 
 const requestedPorts = (task: Task): readonly PortConfig[] => (isOnlyCreated(task) ? [] : task.requestedPorts);
 

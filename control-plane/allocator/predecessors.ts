@@ -1,8 +1,10 @@
 // A container that replaces one of the same name gets its addresses, because proxies such as nginx resolve a name only once.
 // This is a hint in each manager's memory: without it, the container gets another free address.
+
 import { homeOf } from "#control-plane/state/keys.ts";
 import type { Predecessor, State } from "#control-plane/state/types.ts";
 import type { Task } from "#proto/gen/types.ts";
+import { isStandalone } from "#proto/model/task.ts";
 
 export const KEPT_NAMES: number = 2_000;
 
@@ -13,7 +15,7 @@ export const watchPredecessors = (state: Pick<State, "watch">): ((task: Task) =>
   const known = new Map<string, Predecessor>();
   state.watch(({ events }) => {
     for (const { table, action, object, previous } of events) {
-      if (table !== "task" || object.serviceId !== "") continue;
+      if (table !== "task" || !isStandalone(object)) continue;
       const task = previous ?? object;
       const isLeaving = action === "remove" || task.name !== object.name || task.desiredState !== object.desiredState;
       if (!isLeaving || task.attachments.length === 0) continue;
@@ -23,5 +25,5 @@ export const watchPredecessors = (state: Pick<State, "watch">): ((task: Task) =>
       if (known.size > KEPT_NAMES) known.delete(known.keys().next().value!);
     }
   });
-  return (task) => (task.serviceId === "" ? known.get(keyOf(task)) : undefined);
+  return (task) => (isStandalone(task) ? known.get(keyOf(task)) : undefined);
 };

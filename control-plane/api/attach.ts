@@ -8,7 +8,7 @@ import type { ReadTx, State } from "#control-plane/state/types.ts";
 import type { ExecInput, ExecOutput } from "#proto/gen/control.ts";
 import type { AgentContainerRequest, AgentFrame } from "#proto/gen/dispatcher.ts";
 import type { Task } from "#proto/gen/types.ts";
-import { hasEnded, isRunning } from "#proto/model/task.ts";
+import { hasEnded, isRunning, isStandalone } from "#proto/model/task.ts";
 import { unknownOutcome } from "#proto/rpc/lost-connection.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
 
@@ -44,7 +44,7 @@ export async function* streamAttach(
   const { first, rest } = await firstInput(inputs);
   if (first?.$case !== "attach") throw new TswarmError("invalid", "the first message of attach must be `attach`");
   const task = resolveTask(state, first.value.ref);
-  if (task.serviceId !== "" && !isRunning(task))
+  if (!isStandalone(task) && !isRunning(task))
     throw fieldError(
       "conflict",
       "task",

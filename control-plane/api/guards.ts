@@ -1,8 +1,10 @@
 // Authorisation: guards for `addService` that decide who may call a service. Authentication is in
 // identity/present-peer.ts.
+
 import { fieldError } from "#base/errors.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { type Node, NodeRole, NodeState } from "#proto/gen/types.ts";
+import { nodeNameOr } from "#proto/model/object-names.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
 
 type Guard = (method: string, context: Pick<RpcContext, "peer">) => void;
@@ -21,7 +23,7 @@ export const nodesOnly: Guard = (_method, { peer }) => {
 /** Users of a worker can't look up the managers, so the error names up to this many of them. */
 const MOST_NAMED = 5;
 
-const hostOf = (node: Node | undefined): string => node?.description?.hostname || (node?.id ?? "");
+const hostOf = (node: Node | undefined): string => nodeNameOr(node, "");
 
 const managersOf = (state: ReadTx): string => {
   const managers = [...state.all("node")].filter(

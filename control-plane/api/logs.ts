@@ -8,12 +8,12 @@ import { createQueue } from "#base/queue.ts";
 import { createTimeMerge } from "#base/time-merge.ts";
 import type { Broker } from "#control-plane/dispatcher/broker.ts";
 import { resolveWriter } from "#control-plane/operations/references.ts";
-import { hasEnded } from "#control-plane/state/keys.ts";
 import type { ReadTx, State, StateBatch } from "#control-plane/state/types.ts";
 import type { LogLine, LogsRequest, LogsResponse } from "#proto/gen/control.ts";
 import type { AgentLogsRequest } from "#proto/gen/dispatcher.ts";
 import { type Task, TaskState } from "#proto/gen/types.ts";
 import { createLogCursor } from "#proto/model/log-cursor.ts";
+import { hasEnded } from "#proto/model/task.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
 
 /** Backpressure: if this much data waits for the client, the manager stops reading from the nodes. */

@@ -2,10 +2,10 @@
 import { askNodes, chosenNodes, type Question } from "#control-plane/api/ask-nodes.ts";
 import type { Broker } from "#control-plane/dispatcher/broker.ts";
 import { resolveWriter } from "#control-plane/operations/references.ts";
-import { hasEnded } from "#control-plane/state/keys.ts";
 import type { ReadTx, State } from "#control-plane/state/types.ts";
 import { type StatsRequest, StatsResponse, type UsageHistory } from "#proto/gen/control.ts";
 import type { Task } from "#proto/gen/types.ts";
+import { hasEnded } from "#proto/model/task.ts";
 import { MAX_SAMPLES } from "#proto/model/usage-history.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
 

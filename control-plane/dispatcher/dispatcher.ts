@@ -40,6 +40,7 @@ import type {
   TaskStatusUpdate,
 } from "#proto/gen/dispatcher.ts";
 import { NodeState } from "#proto/gen/types.ts";
+import { nodeNameOr } from "#proto/model/object-names.ts";
 import type { Handlers, RpcContext } from "#proto/rpc/server.ts";
 
 /** How long statuses are collected. Longer than a burst of them, and much shorter than a container start. */
@@ -523,7 +524,7 @@ export const createDispatcher = ({
     },
     newId,
     clock,
-    (nodeId) => state.get("node", nodeId)?.description?.hostname || nodeId,
+    (nodeId) => nodeNameOr(state.get("node", nodeId), nodeId),
   );
 
   const prefetch = createPrefetch(state, broker);

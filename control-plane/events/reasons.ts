@@ -14,7 +14,7 @@ import {
   TaskState,
 } from "#proto/gen/types.ts";
 import { nodeName, objectName } from "#proto/model/object-names.ts";
-import { isDrained, isLost, isRebalanced, isRunning } from "#proto/model/task.ts";
+import { isDrained, isLost, isRebalanced, isRunning, isStandalone } from "#proto/model/task.ts";
 import { matchesConstraints } from "#specs/constraint.ts";
 
 /**
@@ -68,7 +68,7 @@ export const evictionReason = (state: ReadTx, task: Task): string | undefined =>
 
 /** Why the managers stop a task. Empty if a user stopped its container. `task`: after the change */
 export const stopReason = (state: ReadTx, task: Task): string => {
-  if (task.serviceId === "") return "";
+  if (isStandalone(task)) return "";
   const service = state.get("service", task.serviceId);
   if (service === undefined || service.pendingDelete) return "its service was removed";
   const eviction = evictionReason(state, task);

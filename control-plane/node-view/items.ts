@@ -8,7 +8,7 @@ import type { Assignment, Endpoint } from "#proto/gen/dispatcher.ts";
 import { EndpointMode, type NetworkAttachment, type Service, type Task, TaskState } from "#proto/gen/types.ts";
 import { listedAddress } from "#proto/model/listed-addresses.ts";
 import { STACK_LABEL, specName } from "#proto/model/object-names.ts";
-import { hasEnded, isLost, isRunning, observed } from "#proto/model/task.ts";
+import { hasEnded, isLost, isRunning, isStandalone, observed } from "#proto/model/task.ts";
 import { ENCRYPTION_KEY, fileKey, taskKey, type ViewItem } from "#proto/node-view/keys.ts";
 import { usualMac } from "#proto/node-view/network-items.ts";
 import { encryptionObstacle, isEncrypted } from "#specs/network/encrypted-network.ts";
@@ -165,7 +165,7 @@ export const serviceItem = (state: ReadTx, networkId: string, serviceId: string)
  * standalone containers, and for tasks that were connected to the network while they ran.
  */
 const hasOwnName = (state: ReadTx, networkId: string, task: Task): boolean => {
-  if (task.serviceId === "") return true;
+  if (isStandalone(task)) return true;
   const service = state.get("service", task.serviceId);
   if (service === undefined || service.pendingDelete || state.get("network", networkId)?.spec?.ingress) return false;
   return !networksOfService(service).has(networkId);

@@ -1,10 +1,12 @@
 // The cluster version is the lowest version of all nodes (proto/versions.ts). A table or setting may only be used when the
 // cluster version has it. Its first use is recorded in `Cluster.required_version`, and older nodes are refused from then
 // on. So all nodes have the required version, and only a request for something newer has to look at them.
+
 import { fieldError } from "#base/errors.ts";
 import type { ReadTx, Tx } from "#control-plane/state/types.ts";
 import type { Node, NodeDescription, Service, StoreObject } from "#proto/gen/types.ts";
 import { objectName } from "#proto/model/object-names.ts";
+import { isStandalone } from "#proto/model/task.ts";
 import {
   CLUSTER_VERSION,
   newerSettings,
@@ -67,7 +69,7 @@ const settingsOf = (known: number, { $case, value }: Stored): Setting[] => {
   if ($case === "service") return [...newerSettings(known, "ServiceSpec", value.spec), ...sharedPorts(known, value)];
   if ($case === "file") return newerSettings(known, "SharedFileSpec", value.spec);
   // The tasks of a service have its settings.
-  if ($case !== "task" || value.serviceId !== "") return [];
+  if ($case !== "task" || !isStandalone(value)) return [];
   return newerSettings(known, "ServiceSpec", { task: value.spec, ports: value.requestedPorts });
 };
 

@@ -12,6 +12,7 @@ import { existingCluster } from "#control-plane/operations/cluster.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import { overlayOptions } from "#net/model/driver-options.ts";
 import type { Cluster, Encryption, Node } from "#proto/gen/types.ts";
+import { nodeName } from "#proto/model/object-names.ts";
 import { isLost } from "#proto/model/task.ts";
 
 /** After this time the keys are changed, if there is an encrypted network. */
@@ -75,7 +76,7 @@ export const beginRekey = (tx: Tx, ctx: WriteContext): Cluster => {
   const encryption = encryptionOf(cluster);
   if (encryption.next !== 0 || encryption.former !== 0) {
     const missing = encryption.next === 0 ? [] : nodesWithoutNextKey(tx, encryption);
-    const names = missing.slice(0, 3).map((node) => node.description?.hostname || node.id);
+    const names = missing.slice(0, 3).map((node) => nodeName(node));
     throw fieldError(
       "conflict",
       "encryption",

@@ -1,7 +1,7 @@
 // The filters of each kind of object in the state.
 
 import { isCurrent } from "#control-plane/orchestrator/slot.ts";
-import { hasEnded, kindOfFile } from "#control-plane/state/keys.ts";
+import { kindOfFile } from "#control-plane/state/keys.ts";
 import type { FileKind, ReadTx } from "#control-plane/state/types.ts";
 import { DRIVERS } from "#net/model/drivers.ts";
 import type { Filter } from "#proto/gen/control.ts";
@@ -23,7 +23,7 @@ import { isIdPrefix } from "#proto/model/container-id.ts";
 import { isNameOrId } from "#proto/model/name-or-id.ts";
 import { scopeOf } from "#proto/model/network-scope.ts";
 import { specName } from "#proto/model/object-names.ts";
-import { createdAt } from "#proto/model/task.ts";
+import { createdAt, hasEnded, isStandalone } from "#proto/model/task.ts";
 import { BOOLEANS, hasLabel, isTrue, select } from "#specs/filters.ts";
 import { expandExposed } from "#specs/network/exposed-ports.ts";
 import { SERVICE_MODES } from "#specs/policies.ts";
@@ -163,7 +163,7 @@ export const selectTasks = (state: ReadTx, filters: readonly Filter[]): Task[] =
     ip: (t, v) => t.attachments.some((a) => [a.ipv4, a.ipv6].some((ip) => ip !== "" && sameAddress(ip, v))),
     stack: (t, v) => t.stack === v,
     label: (t, v) => hasLabel(t.spec?.container?.labels, v),
-    "is-task": { values: BOOLEANS, matches: (t, v) => isTrue(v) === (t.serviceId !== "") },
+    "is-task": { values: BOOLEANS, matches: (t, v) => isTrue(v) === !isStandalone(t) },
     // The last two states of Docker are valid, but containers never have them here.
     status: {
       values: ["created", "running", "exited", "paused", "restarting", "removing", "dead"],

@@ -10,6 +10,7 @@ import {
   PullPolicy,
 } from "#proto/gen/types.ts";
 import { isLocalImage } from "#proto/model/image-name.ts";
+import { nodeName } from "#proto/model/object-names.ts";
 import { type UsedImage, usedImages, withoutDigest } from "#proto/model/used-images.ts";
 
 /**
@@ -269,7 +270,7 @@ export const allowMissingImages = (
 };
 
 const namesOf = (nodes: readonly Node[]): string => {
-  const names = nodes.map((node) => node.description?.hostname || node.id).sort();
+  const names = nodes.map((node) => nodeName(node)).sort();
   return names.length > 5 ? `${names.slice(0, 5).join(", ")} and ${names.length - 5} more` : names.join(", ");
 };
 

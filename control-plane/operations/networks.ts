@@ -5,15 +5,14 @@ import { addSubnets, allocateSubnets, allocateVni } from "#control-plane/allocat
 import { previousOnPresentNetworks } from "#control-plane/orchestrator/present-networks.ts";
 import { countsForCluster } from "#control-plane/reports/counts-for-cluster.ts";
 import { withSameBridge } from "#control-plane/scheduler/bridge-names.ts";
-import { hasEnded } from "#control-plane/state/keys.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import { bridgeOptions } from "#net/model/driver-options.ts";
 import { driverProperties } from "#net/model/drivers.ts";
 import type { Filter, NetworkView } from "#proto/gen/control.ts";
 import { Network, type NetworkSpec, type Task, TaskState } from "#proto/gen/types.ts";
 import { isOnlyCreated } from "#proto/model/container.ts";
-import { objectName, specName } from "#proto/model/object-names.ts";
-import { isLeaving, isLost } from "#proto/model/task.ts";
+import { nodeNameOr, objectName, specName } from "#proto/model/object-names.ts";
+import { hasEnded, isLeaving, isLost, isStandalone } from "#proto/model/task.ts";
 import { hasLabel } from "#specs/filters.ts";
 import { Issues } from "#specs/issues.ts";
 import { applyConfigFrom, checkNetworkSpec } from "#specs/network/network.ts";
@@ -189,9 +188,7 @@ const listSome = (names: readonly string[]): string =>
 export const removalInProgress = (tx: ReadTx, network: Network): TswarmError => {
   const withNode = (task: Task): string => {
     const node = tx.get("node", task.nodeId);
-    return isLost(node)
-      ? `${task.name} on node ${node?.description?.hostname || task.nodeId}, which is down`
-      : task.name;
+    return isLost(node) ? `${task.name} on node ${nodeNameOr(node, task.nodeId)}, which is down` : task.name;
   };
   const tasks = leavingTasks(tx, network).map(withNode);
   return fieldError(
@@ -203,7 +200,7 @@ export const removalInProgress = (tx: ReadTx, network: Network): TswarmError => 
 };
 
 const isBeingRemoved = (tx: ReadTx, task: Task): boolean =>
-  isLeaving(task) || (task.serviceId !== "" && tx.get("service", task.serviceId)?.pendingDelete !== false);
+  isLeaving(task) || (!isStandalone(task) && tx.get("service", task.serviceId)?.pendingDelete !== false);
 
 const leavingTasks = (tx: ReadTx, network: Network): Task[] =>
   tx.tasksOfNetwork(network.id).filter((task) => !hasEnded(task) && isBeingRemoved(tx, task));
@@ -317,7 +314,7 @@ export const restoreNetwork = (tx: Tx, network: Network): Network => {
 const containersOn = (tx: ReadTx, network: Network): string[] =>
   tx
     .tasksOfNetwork(network.id)
-    .filter((task) => task.serviceId === "" && !hasEnded(task) && !isLeaving(task))
+    .filter((task) => isStandalone(task) && !hasEnded(task) && !isLeaving(task))
     .map((task) => `container ${task.name}`);
 
 /** Throws TswarmError `conflict` if services or standalone containers still use a network that was replaced. */

@@ -1,8 +1,10 @@
 // An address or hostname belongs to one node at a time. Nodes report their own address and hostname, so such a claim
 // must not take either from another node that is still there.
+
 import { fieldError } from "#base/errors.ts";
 import type { Tx, WriteContext } from "#control-plane/state/types.ts";
 import { type Node, NodeState } from "#proto/gen/types.ts";
+import { nodeName } from "#proto/model/object-names.ts";
 
 const stateOf = (node: Node): NodeState => node.status?.state ?? NodeState.NODE_STATE_UNKNOWN;
 
@@ -21,7 +23,7 @@ export const claimAddress = (
 ): void => {
   for (const other of tx.nodesByAddress(addr)) {
     if (other.id === nodeId || stateOf(other) === NodeState.NODE_STATE_UNKNOWN || other.status?.left) continue;
-    const name = other.description?.hostname || other.id;
+    const name = nodeName(other);
     if (!mayTake(other.id))
       throw fieldError(
         "conflict",

@@ -2,7 +2,6 @@ import { fieldError } from "#base/errors.ts";
 import { sameData } from "#base/same-data.ts";
 import { isSameName } from "#base/text/same-name.ts";
 import { rekeyAfterRemoval } from "#control-plane/operations/encryption.ts";
-import { hasEnded } from "#control-plane/state/keys.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import type { TaskStatusUpdate } from "#proto/gen/dispatcher.ts";
 import {
@@ -17,7 +16,8 @@ import {
   TaskStatus,
 } from "#proto/gen/types.ts";
 import { withLanAddresses } from "#proto/model/lan-addresses.ts";
-import { specName } from "#proto/model/object-names.ts";
+import { nodeName, specName } from "#proto/model/object-names.ts";
+import { hasEnded } from "#proto/model/task.ts";
 import { checkNodeSpec } from "#specs/node.ts";
 import { claimHostname, releaseHostname } from "./node-claims.ts";
 import { resolveNode } from "./references.ts";
@@ -259,7 +259,7 @@ export const removeNode = (
   input: { readonly ref: string; readonly force: boolean; readonly members: readonly string[] },
 ): Node => {
   const node = resolveNode(tx, input.ref);
-  const name = node.description?.hostname || node.id;
+  const name = nodeName(node);
   const hasFailedToJoin = stateOf(node) === NodeState.NODE_STATE_UNKNOWN && managersOf(tx).length > 1;
   if (node.spec?.role === NodeRole.MANAGER && !(input.force && hasFailedToJoin))
     throw fieldError("conflict", "node", `${name} is a manager`, `Demote it first (tsctl node demote ${name})`);

@@ -2,11 +2,11 @@
 // While it does not, neither services and containers have these settings, nor the specs that a rollback restores.
 
 import { fieldError } from "#base/errors.ts";
-import { hasEnded } from "#control-plane/state/keys.ts";
 import type { ReadTx, Tx } from "#control-plane/state/types.ts";
 import type { ContainerSpec, TaskSpec } from "#proto/gen/types.ts";
 import { showsSystemPaths } from "#proto/model/container.ts";
 import { specName } from "#proto/model/object-names.ts";
+import { hasEnded } from "#proto/model/task.ts";
 import { isOwnProfile, seccompSetting } from "#specs/container/seccomp-profile.ts";
 import { DEFAULT_PATHS, lacksDefault } from "#specs/container/system-paths.ts";
 

@@ -25,7 +25,7 @@ import {
   UpdateState,
   type UpdateStatus,
 } from "#proto/gen/types.ts";
-import { specName } from "#proto/model/object-names.ts";
+import { nodeNameOr, specName } from "#proto/model/object-names.ts";
 import { observed } from "#proto/model/task.ts";
 import { withPlainName } from "#proto/model/used-images.ts";
 import { checkSysctlsOnDrivers } from "#specs/container/container.ts";
@@ -52,7 +52,7 @@ const DEFAULT_NETWORK = "bridge";
 export const checkTarget = (tx: ReadTx, at: string, { spec, pendingDelete }: Network, node: string): void => {
   const name = specName(spec);
   if (spec !== undefined && spec.node !== "" && spec.node !== node) {
-    const owner = tx.get("node", spec.node)?.description?.hostname || spec.node;
+    const owner = nodeNameOr(tx.get("node", spec.node), spec.node);
     throw fieldError(
       "invalid",
       at,

@@ -3,13 +3,14 @@
 import { fieldError } from "#base/errors.ts";
 import { subnetsOf } from "#control-plane/allocator/addresses.ts";
 import { networksOfTask } from "#control-plane/allocator/ports.ts";
-import { hasEnded, homeOf } from "#control-plane/state/keys.ts";
+import { homeOf } from "#control-plane/state/keys.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { capacity } from "#net/ipam/addresses.ts";
 import { familyOf } from "#net/model/cidr.ts";
 import { type Network, NetworkSpec, Task } from "#proto/gen/types.ts";
 import { isOnlyCreated } from "#proto/model/container.ts";
 import { objectName } from "#proto/model/object-names.ts";
+import { hasEnded } from "#proto/model/task.ts";
 
 export const WORKER_LIMITS = {
   /** A bridge has only 1,023 ports, so few nodes have more. */

@@ -2,6 +2,7 @@ import { blockOf, formatBlock, overlap, readBlock } from "#net/ipam/prefix.ts";
 import { bridgeOptions } from "#net/model/driver-options.ts";
 import { driverProperties } from "#net/model/drivers.ts";
 import type { Network, Node } from "#proto/gen/types.ts";
+import { nodeName } from "#proto/model/object-names.ts";
 
 /**
  * A subnet of a network overlaps a route of a node. This happens when the node or its route is newer than the network.
@@ -44,6 +45,6 @@ export const routeConflicts = (
     for (const route of prefixesOf(node, byNode.get(node.id)))
       for (const { subnet } of network.subnets)
         if (overlap(blockOf(subnet), blockOf(route)) && !isItsOwn(network, subnet, route))
-          conflicts.push({ hostname: node.description?.hostname || node.id, route, subnet });
+          conflicts.push({ hostname: nodeName(node), route, subnet });
   return conflicts;
 };

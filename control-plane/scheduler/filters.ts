@@ -192,9 +192,7 @@ const shortage = (
 ): string[] => {
   const most = refused.reduce((a, b) => (b[key] > a[key] ? b : a));
   if (wanted <= Math.max(most[key], 0)) return [];
-  return [
-    `${text(wanted)} requested, at most ${text(most[key])} free (${most.node.description?.hostname || most.node.id})`,
-  ];
+  return [`${text(wanted)} requested, at most ${text(most[key])} free (${nodeName(most.node)})`];
 };
 
 const resources: Filter = {

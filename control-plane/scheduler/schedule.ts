@@ -5,7 +5,8 @@ import { homeOf, meshPorts } from "#control-plane/state/keys.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import type { FileReference, Network, Node, PortConfig, Service, Task, TaskSpec } from "#proto/gen/types.ts";
 import { TaskState, TaskStatus } from "#proto/gen/types.ts";
-import { isLive, isWanted, observed } from "#proto/model/task.ts";
+import { nodeName } from "#proto/model/object-names.ts";
+import { isLive, isStandalone, isWanted, observed } from "#proto/model/task.ts";
 import { hostPorts } from "#specs/network/ports.ts";
 import { expandTemplates, templateObjects } from "#specs/templates.ts";
 import { nodesWithSameBridge } from "./bridge-names.ts";
@@ -45,11 +46,7 @@ export const schedule = (
   const services = new Set(waiting.map(({ serviceId }) => serviceId));
   const tied = new Map([...services].map((id) => [id, nodeGroupOf(tx, id)]));
   const groups = Map.groupBy(waiting, (task) =>
-    task.serviceId === "" ||
-    task.fixedNodeId !== "" ||
-    task.moveTo !== "" ||
-    hasVolumes(task) ||
-    tied.get(task.serviceId)
+    isStandalone(task) || task.fixedNodeId !== "" || task.moveTo !== "" || hasVolumes(task) || tied.get(task.serviceId)
       ? `task/${task.id}`
       : `${task.serviceId}/${task.specVersion}/${JSON.stringify(task.ports)}`,
   );
@@ -82,7 +79,7 @@ const allowedNodes = (tx: Tx, task: Task, nodes: readonly Candidate[]): Allowed 
   const wanted = hasVolumes(task) ? requirementsOfTask(tx, task, task.spec!) : undefined;
   const data = wanted && nodesWithData(tx, task, nodes, (node) => refusalOf(node, wanted) === undefined);
   if (data === undefined) return { nodes, because: "" };
-  const hosts = data.nodes.map(({ node }) => node.description?.hostname || node.id).join(", ");
+  const hosts = data.nodes.map(({ node }) => nodeName(node)).join(", ");
   return { nodes: data.nodes, because: `the data of volume ${data.names.join(", ")} is on ${hosts}: ` };
 };
 

@@ -5,7 +5,7 @@ import type { ReadTx } from "#control-plane/state/types.ts";
 import type { Task, VolumeOwner } from "#proto/gen/types.ts";
 import { Node, Service } from "#proto/gen/types.ts";
 import { isLocalVolume, isReplica } from "#proto/model/replica-volumes.ts";
-import { byAge, isLive, isLost } from "#proto/model/task.ts";
+import { byAge, isLive, isLost, isStandalone } from "#proto/model/task.ts";
 import { matchesPlacement } from "#specs/constraint.ts";
 import { expandText, newBudget } from "#specs/templates.ts";
 import type { Candidate } from "./candidate.ts";
@@ -127,7 +127,7 @@ export const nodesWithData = (
   const hasData = ({ node }: Candidate): boolean =>
     shared.has(node.id) || node.description?.volumes.some((name) => names.has(name)) === true;
   const holders = nodes.filter(hasData);
-  const replicas = task.serviceId === "" ? [] : tx.tasksOfService(task.serviceId);
+  const replicas = isStandalone(task) ? [] : tx.tasksOfService(task.serviceId);
   const [last] = replicas
     .filter(({ id, slot, nodeId }) => id !== task.id && slot === task.slot && holders.some((h) => h.node.id === nodeId))
     .sort(byAge);

@@ -15,6 +15,7 @@ import {
   TaskState,
 } from "#proto/gen/types.ts";
 import { specName } from "#proto/model/object-names.ts";
+import { hasEnded, isStandalone } from "#proto/model/task.ts";
 import type { FileKind, TableName, Tables } from "./types.ts";
 
 /**
@@ -56,9 +57,6 @@ export const groupKey = {
 } as const;
 
 export const kindOfFile = (spec: SharedFileSpec | undefined): FileKind => (spec?.secret ? "secret" : "config");
-
-/** The task's container no longer exists, so the task holds no addresses. */
-export const hasEnded = (task: Task): boolean => (task.status?.state ?? 0) >= TaskState.TASK_COMPLETE;
 
 /** The key of a port that the routing mesh publishes. Only one service can claim it, see `portsOnAddresses`. */
 export const portKey = (protocol: PortProtocol, port: number): string => `${protocol}/${port}`;
@@ -106,7 +104,7 @@ export const withoutLength = (prefix: string): string => {
  */
 const taskClaims = (task: Task): Claim[] => {
   const claims: Claim[] = [];
-  if (task.serviceId === "" && task.name !== "")
+  if (isStandalone(task) && task.name !== "")
     claims.push({ space: "container", key: nameOnNode(task.name, homeOf(task)), holder: task.id });
   if (hasEnded(task) || (task.run > 0 && task.status?.state === TaskState.TASK_NEW)) return claims;
   // Addresses of the LAN belong to its servers. They are reported by nodes, so they must not be able to conflict.
@@ -188,7 +186,7 @@ const taskGroups = (task: Task): string[] => {
   for (const { networkId } of task.attachments) keys.push(groupKey.networkTasks(networkId));
   for (const { target } of task.spec?.networks ?? []) keys.push(groupKey.networkTasks(target));
   if ((task.status?.state ?? TaskState.TASK_NEW) === TaskState.TASK_NEW) keys.push(groupKey.newTasks);
-  if (task.serviceId === "" && task.name !== "") keys.push(groupKey.containersByName(task.name));
+  if (isStandalone(task) && task.name !== "") keys.push(groupKey.containersByName(task.name));
   if (!hasEnded(task))
     for (const { protocol, published } of task.ports) keys.push(groupKey.tasksByPort(protocol, published));
   return keys;

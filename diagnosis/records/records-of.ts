@@ -38,6 +38,7 @@ import { diskWarningText } from "#proto/model/disk-warning.ts";
 import { nodeName, objectName, STACK_LABEL, specName } from "#proto/model/object-names.ts";
 import { PROGRAM_ENDED } from "#proto/model/program-ended.ts";
 import { statusTime } from "#proto/model/status-time.ts";
+import { isStandalone } from "#proto/model/task.ts";
 import { protocolName } from "#specs/network/ports.ts";
 import { SERVICE_MODES } from "#specs/policies.ts";
 
@@ -191,7 +192,7 @@ const replacementsOf = (task: Task): Pick<TaskRecord, "failures" | "error"> => (
 });
 
 export const taskRecord = (task: Task): TaskRecord => {
-  const { failures, error } = task.serviceId === "" ? restartsOf(task) : replacementsOf(task);
+  const { failures, error } = isStandalone(task) ? restartsOf(task) : replacementsOf(task);
   return {
     name: task.name,
     service: task.serviceId,

@@ -3,8 +3,8 @@
 
 import type { Api } from "#engine-api/http/route.ts";
 import { beforeNextManager, isGone } from "#engine-api/routes/next-manager.ts";
-import { hasEnded } from "#engine-api/translate/container/state.ts";
 import type { Task } from "#proto/gen/types.ts";
+import { hasEnded } from "#proto/model/task.ts";
 
 /** Returns undefined if the task was removed. */
 export const readTask = async ({ control }: Pick<Api, "control">, ref: string): Promise<Task | undefined> => {

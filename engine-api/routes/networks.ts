@@ -25,6 +25,7 @@ import type { Network } from "#proto/gen/types.ts";
 import { containerId } from "#proto/model/container-id.ts";
 import { dockerNetworkId, scopeOf } from "#proto/model/network-scope.ts";
 import { specName } from "#proto/model/object-names.ts";
+import { isStandalone } from "#proto/model/task.ts";
 
 const FILTERS = ["dangling", "driver", "id", "label", "name", "scope", "type"];
 
@@ -169,7 +170,7 @@ export const networkRoutes: readonly Route[] = [
       const { task } = await findContainer(api, fields.text("Container"));
       const request = { network: network.id, task: task.id, force: fields.flag("Force") };
       await api.control.disconnectNetwork(request).catch((error) => {
-        const isConnected = task.serviceId !== "" || task.spec!.networks.some(({ target }) => target === network.id);
+        const isConnected = !isStandalone(task) || task.spec!.networks.some(({ target }) => target === network.id);
         if (isConnected || TswarmError.from(error).code !== "conflict") throw error;
         const name = `${isUp(task) ? "" : "the "}network ${specName(network.spec)}`;
         throw new TswarmError("conflict", `container ${containerId(task.id)} is not connected to ${name}`, {

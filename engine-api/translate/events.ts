@@ -7,6 +7,7 @@ import type { Event } from "#proto/gen/control.ts";
 import { type Task, TaskState } from "#proto/gen/types.ts";
 import { containerId } from "#proto/model/container-id.ts";
 import { dockerNetworkId } from "#proto/model/network-scope.ts";
+import { hasEnded } from "#proto/model/task.ts";
 import { withLatest } from "#specs/image-filters.ts";
 
 export type DockerEvent = {
@@ -87,7 +88,6 @@ const mountEvents = (action: "mount" | "unmount", { id, spec }: Task, at: number
       return volumeEvent(action, source, at, { container: containerId(id), ...how });
     });
 
-const hasEnded = ({ status }: Task): boolean => (status?.state ?? 0) >= TaskState.TASK_COMPLETE;
 const hasProcess = (task: Task): boolean => ["running", "paused"].includes(dockerState(task));
 
 /** The ids of the networks on which a container has a process. */

@@ -1,10 +1,10 @@
 // Knows who has an address: a container, a service, a node, or something outside of the cluster. Pure.
+
 import { addressKey } from "#net/flows/counts.ts";
 import { familyOf, splitPrefix } from "#net/model/cidr.ts";
 import type { View } from "#node-agent/session/view.ts";
-import { isEnded } from "#node-agent/task/step.ts";
 import type { FlowEnd } from "#proto/gen/control.ts";
-import { type Task, TaskState } from "#proto/gen/types.ts";
+import { hasEnded } from "#proto/model/task.ts";
 
 export type Owner = {
   /** Without a name. A service may be represented by one of its tasks, and a node by its address. */
@@ -39,8 +39,6 @@ const within = (subnet: string): ((address: string) => boolean) => {
   return (other) =>
     other.startsWith(start) && (rest === 0 || (other.charCodeAt(wholeBytes) ^ next) >> (8 - rest) === 0);
 };
-
-const hasEnded = ({ status }: Task): boolean => isEnded(status?.state ?? TaskState.TASK_NEW);
 
 /**
  * Returns a function that finds the owner of an address, as returned by `addressKey`. Undefined: the address belongs to

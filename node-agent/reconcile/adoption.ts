@@ -1,5 +1,6 @@
 // Adopts the tasks of an earlier agent process. Running containers keep running. Unfinished preparations are undone.
 // Containers and files without a usable record stay until a view shows their task, or the managers confirm that there is none.
+
 import type { Clock } from "#base/clock.ts";
 import type { Logger } from "#base/log.ts";
 import type { Networking } from "#node-agent/networking/networking.ts";
@@ -10,9 +11,9 @@ import { deleteTask, loadTasks, taskPaths } from "#node-agent/reconcile/task-fil
 import type { ContainerInfo, Runtime } from "#node-agent/runtime/runtime.ts";
 import type { View } from "#node-agent/session/view.ts";
 import { isAhead, isRepeatable, newerTask } from "#node-agent/task/saved-tasks.ts";
-import { isEnded } from "#node-agent/task/step.ts";
 import { type Task, TaskState, TaskStatus } from "#proto/gen/types.ts";
 import { isOnlyCreated } from "#proto/model/container.ts";
+import { isEnded, isStandalone } from "#proto/model/task.ts";
 import { isWithdrawn } from "#proto/model/withdrawn-task.ts";
 
 const { TASK_ASSIGNED, TASK_READY, TASK_RUNNING, TASK_STARTING } = TaskState;
@@ -50,7 +51,7 @@ export type Adoption = {
  * The managers may have replaced it since, so it is treated as after a power loss.
  */
 const interruptionOf = ({ task, status, container }: Entry): string | undefined => {
-  if (task.serviceId === "" || container === "running") return undefined;
+  if (isStandalone(task) || container === "running") return undefined;
   if (isWithdrawn(status)) return "the node was restarted";
   return status.restarts > 0 && status.state < TASK_READY ? "the agent was restarted" : undefined;
 };

@@ -5,11 +5,12 @@ import { isSameName } from "#base/text/same-name.ts";
 import { type Changes, createChanges } from "#node-agent/reconcile/changes.ts";
 import type { ContainerSpec, ExitStatus } from "#node-agent/runtime/runtime.ts";
 import type { End } from "#node-agent/task/local-restart.ts";
-import { isEnded, type Observed, type Shutdown } from "#node-agent/task/step.ts";
+import type { Observed, Shutdown } from "#node-agent/task/step.ts";
 import type { Counters } from "#node-agent/usage/counters.ts";
 import type { HealthLog } from "#proto/gen/node.ts";
 import { HealthState, type Task, TaskState, TaskStatus } from "#proto/gen/types.ts";
 import { isOnlyCreated } from "#proto/model/container.ts";
+import { isEnded, isStandalone } from "#proto/model/task.ts";
 
 /** The status message of a task that waits for its clients to disconnect before it stops. */
 export const DRAINING = "draining";
@@ -133,7 +134,7 @@ export const newEntry = (task: Task, clock: Clock): Entry => {
 
 /** The names of standalone containers are unique on their node. */
 export const containerNamed = (entries: Iterable<Entry>, name: string): Entry | undefined =>
-  [...entries].find(({ task, assigned }) => assigned && task.serviceId === "" && isSameName(task.name, name));
+  [...entries].find(({ task, assigned }) => assigned && isStandalone(task) && isSameName(task.name, name));
 
 /** The container's first process, or 0. */
 export const pidOf = ({ container, status }: Entry): number =>

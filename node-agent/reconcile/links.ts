@@ -1,4 +1,5 @@
 // Gives containers what their links on the default network promise: lines in /etc/hosts, and variables.
+
 import type { Logger } from "#base/log.ts";
 import type { OciImageConfig } from "#node-agent/images/image-config.ts";
 import { environment } from "#node-agent/reconcile/container-spec.ts";
@@ -7,6 +8,7 @@ import { editHosts, withLinkLines } from "#node-agent/reconcile/etc-files.ts";
 import { taskPaths } from "#node-agent/reconcile/task-files.ts";
 import type { View } from "#node-agent/session/view.ts";
 import type { Task } from "#proto/gen/types.ts";
+import { isStandalone } from "#proto/model/task.ts";
 import { defaultLinks, type Link, linkAddresses, linkHosts, linkVariables } from "#specs/container/links.ts";
 
 export type Links = {
@@ -59,7 +61,7 @@ export const createLinks = ({ tasksDir, entries, view, imageOf, logger }: Option
       }),
     writeHosts(task) {
       for (const link of linksOf(task)) write(task, link);
-      if (task.serviceId !== "") return;
+      if (!isStandalone(task)) return;
       for (const { task: other, holdsResources } of entries.values())
         for (const [alias, name] of holdsResources ? namedLinks(other) : [])
           if (name === task.name) write(other, linkTo(alias, task));

@@ -2,9 +2,9 @@
 // containers at the same time. So a container waits for those that are about to start.
 import { fieldError } from "#base/errors.ts";
 import { containerNamed, type Entry, isWanted } from "#node-agent/reconcile/entry.ts";
-import { isEnded } from "#node-agent/task/step.ts";
 import { TaskState } from "#proto/gen/types.ts";
 import { namespaceOwners } from "#proto/model/shared-namespaces.ts";
+import { isEnded } from "#proto/model/task.ts";
 
 export type NamespaceOwners = {
   /** Returns a running container by its id or name. Throws `conflict` if there is none. */

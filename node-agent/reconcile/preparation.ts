@@ -33,6 +33,7 @@ import type { Counters } from "#node-agent/usage/counters.ts";
 import type { Volumes } from "#node-agent/volumes/volumes.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { isAutoRemoved, isOnlyCreated } from "#proto/model/container.ts";
+import { isStandalone } from "#proto/model/task.ts";
 import { mountedImages, type UsedImage } from "#proto/model/used-images.ts";
 import { hostnameProblem } from "#specs/container/hostname.ts";
 
@@ -46,7 +47,7 @@ export type Rootfs = {
 };
 
 /** The files of other containers are not used again after a crash of the node. */
-export const isDurable = (task: Task): boolean => task.serviceId === "" && !isAutoRemoved(task);
+export const isDurable = (task: Task): boolean => isStandalone(task) && !isAutoRemoved(task);
 
 export type PreparationOptions = {
   readonly tasksDir: string;
@@ -71,7 +72,7 @@ export type PreparationOptions = {
 
 /** For the metrics of services. Without them, short containers would not count. */
 const lastCounters = async (runtime: Runtime, clock: Clock, { task, netns }: Entry): Promise<Counters | undefined> => {
-  if (task.serviceId === "" || netns === undefined) return undefined;
+  if (isStandalone(task) || netns === undefined) return undefined;
   const path = netns === "host" ? "/proc/self/ns/net" : netns.path;
   const counters = await readCounters({ runtime, clock }, task.id, { path }).catch(() => undefined);
   return counters && { ...counters, memoryBytes: 0 };
@@ -150,7 +151,7 @@ export const createPreparation = ({
         await volumes.check(task);
         return rootfs.create({ dir: paths.rootfs });
       }
-      if (task.serviceId === "" && !(await owners.waitForStarts(entry))) return;
+      if (isStandalone(task) && !(await owners.waitForStarts(entry))) return;
       entry.holdsResources = true;
       // Somebody may be copying files of the container.
       if (!rootfs.isMounted({ dir: paths.rootfs }))

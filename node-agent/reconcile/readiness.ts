@@ -1,9 +1,11 @@
 // Decides when a started task counts as running. It is only reported as RUNNING once it listens, because clients
 // connect as soon as it is reported, and their first connections must not be refused.
+
 import type { ContainerSockets } from "#node-agent/reconcile/container-sockets.ts";
 import type { View } from "#node-agent/session/view.ts";
 import { publishedOf } from "#node-agent/task/drain.ts";
 import { PortProtocol, type Task } from "#proto/gen/types.ts";
+import { isStandalone } from "#proto/model/task.ts";
 
 /** The longest wait. An image may expose ports on which the command doesn't listen. */
 const TIMEOUT_MS = 5_000;
@@ -19,7 +21,7 @@ export const servedPorts = (
   exposed: readonly string[],
   published: Pick<View, "published">["published"],
 ): ReadonlySet<number> => {
-  if (task.serviceId === "") return new Set();
+  if (isStandalone(task)) return new Set();
   const targets = [...(publishedOf(task, published)?.ports ?? []), ...task.ports]
     .filter((port) => port.protocol === PortProtocol.TCP)
     .map((port) => port.target);

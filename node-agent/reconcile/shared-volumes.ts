@@ -1,7 +1,9 @@
 // Keeps two tasks of a service from writing to one volume unnoticed.
+
 import { type Entry, isWanted } from "#node-agent/reconcile/entry.ts";
 import type { Runtime } from "#node-agent/runtime/runtime.ts";
 import { writtenVolumes } from "#proto/model/replica-volumes.ts";
+import { isStandalone } from "#proto/model/task.ts";
 
 /**
  * To be called before a task starts. Waits for a former task of its slot that is being stopped, such as one of a removed service
@@ -13,7 +15,7 @@ export const waitForVolumes = async (
   runtime: Pick<Runtime, "wait">,
 ): Promise<string | undefined> => {
   const names = writtenVolumes(task.spec);
-  if (task.serviceId === "" || task.serviceTraits?.isJob || names.length === 0) return undefined;
+  if (isStandalone(task) || task.serviceTraits?.isJob || names.length === 0) return undefined;
   let warning: string | undefined;
   for (const other of entries.values()) {
     if (other.container !== "running" || other.task.serviceName !== task.serviceName) continue;

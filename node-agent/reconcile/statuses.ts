@@ -1,5 +1,6 @@
 // Records the status of each task on disk, and then reports it to the managers. Running tasks keep running when the
 // disk is full.
+
 import type { Clock } from "#base/clock.ts";
 import { TswarmError } from "#base/errors.ts";
 import type { Logger } from "#base/log.ts";
@@ -7,7 +8,6 @@ import type { Supervisor } from "#base/supervisor.ts";
 import type { Networking } from "#node-agent/networking/networking.ts";
 import type { Entry } from "#node-agent/reconcile/entry.ts";
 import { checkRecordsWritable, type saveTask } from "#node-agent/reconcile/task-files.ts";
-import { isEnded } from "#node-agent/task/step.ts";
 import type { TaskStatusUpdate } from "#proto/gen/dispatcher.ts";
 import {
   type CommandResult,
@@ -17,6 +17,7 @@ import {
   TaskState,
   type TaskStatus,
 } from "#proto/gen/types.ts";
+import { isEnded, isStandalone } from "#proto/model/task.ts";
 
 export type StatusesOptions = {
   readonly tasksDir: string;
@@ -66,7 +67,7 @@ const MAX_DELAY_MS = 500;
  * of services is reported in larger steps while many containers wait to start. Nothing is delayed that needs a reaction.
  */
 const reportDelayMs = ({ task, status }: Entry, waitingStarts: number): number =>
-  task.serviceId === "" || isEnded(status.state) || status.health?.state === HealthState.HEALTH_UNHEALTHY
+  isStandalone(task) || isEnded(status.state) || status.health?.state === HealthState.HEALTH_UNHEALTHY
     ? 0
     : Math.min(waitingStarts * DELAY_PER_START_MS, MAX_DELAY_MS);
 

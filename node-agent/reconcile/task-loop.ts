@@ -16,9 +16,10 @@ import { unhealthyError } from "#node-agent/task/health.ts";
 import { hookError, hooksState } from "#node-agent/task/hooks.ts";
 import { isResumable, mayRestartLocally, mayStartFromSavedView } from "#node-agent/task/local-restart.ts";
 import { isRestarted } from "#node-agent/task/restart.ts";
-import { type Action, isEnded, type Observed, type Step, step } from "#node-agent/task/step.ts";
+import { type Action, type Observed, type Step, step } from "#node-agent/task/step.ts";
 import { HealthState, TaskState } from "#proto/gen/types.ts";
 import { isOnlyCreated } from "#proto/model/container.ts";
+import { isEnded } from "#proto/model/task.ts";
 import { isWithdrawn } from "#proto/model/withdrawn-task.ts";
 
 /** The delay before a failed step is retried. It doubles with each failure, from the first to the second value. */

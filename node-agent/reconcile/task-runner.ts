@@ -37,12 +37,12 @@ import type { ManagerContact } from "#node-agent/session/manager-contact.ts";
 import { emptyView, type View } from "#node-agent/session/view.ts";
 import { stopContainers } from "#node-agent/shutdown/stop-containers.ts";
 import { hookError } from "#node-agent/task/hooks.ts";
-import { isEnded } from "#node-agent/task/step.ts";
 import type { Counters } from "#node-agent/usage/counters.ts";
 import type { Volumes } from "#node-agent/volumes/volumes.ts";
 import type { TaskStatusUpdate } from "#proto/gen/dispatcher.ts";
 import type { HealthLog } from "#proto/gen/node.ts";
 import { type Task, TaskState } from "#proto/gen/types.ts";
+import { isEnded } from "#proto/model/task.ts";
 
 /** Creating and starting containers is limited by the CPU. More at a time would only need more memory. */
 const MAX_CONCURRENT_STARTS = 4;

@@ -1,7 +1,9 @@
 // Decides how long a task that should stop is drained. It is stopped when no load balancer and no DNS name leads to it
 // any more and its connections have ended, or when its drain time is over.
+
 import type { Drained, PublishedService, ServiceEndpoint } from "#proto/gen/dispatcher.ts";
 import { type Task, TaskState } from "#proto/gen/types.ts";
+import { isStandalone } from "#proto/model/task.ts";
 import { format1PublishKey, fullKey, publishKey, serviceKey, type ViewKey } from "#proto/node-view/keys.ts";
 
 export const DEFAULT_DRAIN_MS = 10_000;
@@ -30,7 +32,7 @@ export const publishedOf = (
  * when it has neither a network nor a published port.
  */
 export const hasClients = (task: Task, { services, published, drained }: Services): boolean => {
-  if (task.serviceId === "") return false;
+  if (isStandalone(task)) return false;
   // The view has no item for a service with only ports in mode host. If that service still exists, the leader reports
   // the task as drained in the message that stops it.
   if (task.ports.length > 0 && drained.has(task.id)) return true;

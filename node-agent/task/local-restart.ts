@@ -1,7 +1,9 @@
 // Decides which tasks of services the agent restarts itself while no manager answers. The managers may be alive behind a
 // partition, and may have replaced the task. So only tasks are restarted of which two can run for a while.
+
 import { type Mount, type RestartAttempts, RestartCondition, type Task } from "#proto/gen/types.ts";
 import { countedAttempts, mayRestart, withAnotherAttempt } from "#proto/model/restart-attempts.ts";
+import { isStandalone } from "#proto/model/task.ts";
 
 /** Keeps a container that ends immediately from using a whole CPU. */
 const MIN_DELAY_MS = 100;
@@ -24,7 +26,7 @@ const mayBeJob = ({ serviceTraits, spec }: Task): boolean =>
 
 /** Whether the task may outlast a restart of its node. A job could run twice, so only the managers repeat it. */
 export const isResumable = (task: Task): boolean =>
-  task.serviceId !== "" && !mayBeJob(task) && mayRestart(task, false, 0);
+  !isStandalone(task) && !mayBeJob(task) && mayRestart(task, false, 0);
 
 /** The replacement of a task with such a volume may run on any node. That of a task with a local volume waits for this one. */
 const isSharedForWriting = ({ type, readOnly, driverOpts }: Mount): boolean =>
@@ -43,7 +45,7 @@ const mayConflict = (task: Task, end: End): boolean =>
 
 /** Whether a task may have its first start by a saved view. The managers may have replaced it since. */
 export const mayStartFromSavedView = (task: Task, isOnlyManager: boolean): boolean =>
-  task.serviceId === "" || (isResumable(task) && (isOnlyManager || !mayConflict(task, "node restart")));
+  isStandalone(task) || (isResumable(task) && (isOnlyManager || !mayConflict(task, "node restart")));
 
 /** @param task with the status that this node has recorded */
 export const mayRestartLocally = (task: Task, { end, now, hasFiles, isOnlyManager }: Circumstances): boolean => {

@@ -1,8 +1,10 @@
 // Compares what an agent finds after its restart. The saved view is written with a delay, and a power loss can cut off the
 // newest records of a task. So either may be the older one.
+
 import { isResumable } from "#node-agent/task/local-restart.ts";
 import { isRestarted } from "#node-agent/task/restart.ts";
 import { type Task, TaskState, type TaskStatus } from "#proto/gen/types.ts";
+import { isStandalone } from "#proto/model/task.ts";
 
 /** Returns the one with the later decision of the managers. */
 export const newerTask = (recorded: Task, saved: Task | undefined): Task => {
@@ -22,4 +24,4 @@ export const isAhead = (known: TaskStatus, recorded: TaskStatus): boolean =>
 
 /** Whether the task would be started again after a power loss, so that it does not matter whether it has run before. */
 export const isRepeatable = (task: Task): boolean =>
-  task.serviceId === "" ? isRestarted(task.spec?.restart, 1, 0) : isResumable(task);
+  isStandalone(task) ? isRestarted(task.spec?.restart, 1, 0) : isResumable(task);

@@ -2,7 +2,9 @@
 // function compares the desired with the observed state, and returns the next state and the action that leads to it. A
 // task only returns to an earlier state to start again: the control plane begins another run of a standalone container, or
 // the agent follows the restart policy and counts the restart.
+
 import { TaskState } from "#proto/gen/types.ts";
+import { isEnded } from "#proto/model/task.ts";
 
 export type Observed = {
   /** The container's state in the runtime. */
@@ -88,8 +90,6 @@ const {
   TASK_SHUTDOWN,
   TASK_STARTING,
 } = TaskState;
-
-export const isEnded = (state: TaskState): boolean => state >= TASK_COMPLETE;
 
 const stay = (state: TaskState, action: Action): Step => ({ next: state, action, failed: state, message: "" });
 

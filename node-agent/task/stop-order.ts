@@ -1,6 +1,8 @@
 // The order in which a node that shuts down stops its containers: each one before those that it depends on.
+
 import type { Task } from "#proto/gen/types.ts";
 import { namespaceOwners } from "#proto/model/shared-namespaces.ts";
+import { isStandalone } from "#proto/model/task.ts";
 
 const COMPOSE = "com.docker.compose";
 
@@ -10,7 +12,7 @@ const composeName = (task: Task, service: string): string => `compose ${labelOf(
 
 /** The names by which others can depend on a task. */
 const namesOf = (task: Task): string[] => {
-  if (task.serviceId !== "") return [`service ${task.serviceName}`];
+  if (!isStandalone(task)) return [`service ${task.serviceName}`];
   return [`container ${task.id}`, `container ${task.name}`, composeName(task, labelOf(task, "service"))];
 };
 

@@ -1,5 +1,6 @@
 // Gives tasks their volumes. A volume with driver options contains another filesystem, such as an NFS export, which is
 // mounted from the first task that uses it to the last one.
+
 import { existsSync, mkdirSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { isDeepStrictEqual } from "node:util";
@@ -34,6 +35,7 @@ import {
 import type { Mount, Task } from "#proto/gen/types.ts";
 import { STACK_LABEL } from "#proto/model/object-names.ts";
 import { writtenVolumes } from "#proto/model/replica-volumes.ts";
+import { isStandalone } from "#proto/model/task.ts";
 import { withDefaultPropagation } from "#specs/container/bind-mounts.ts";
 import { ownSocketFor } from "./api-sockets.ts";
 
@@ -185,7 +187,7 @@ export const createTaskVolumes = (options: TaskVolumesOptions, onCreated: (name:
       const source = async (mount: Mount, index: number): Promise<string> => {
         if (mount.source === "") {
           const folder = join(taskDir, "volumes", String(index));
-          await fillFolder(folder, mount.noCopy ? undefined : { rootfs, target: mount.target }, task.serviceId === "");
+          await fillFolder(folder, mount.noCopy ? undefined : { rootfs, target: mount.target }, isStandalone(task));
           return filesPath(folder, {});
         }
         const path = await open(mount, task, rootfs);

@@ -1,7 +1,9 @@
 // Volumes of containers that others use too, or that go with them.
+
 import { fieldError } from "#base/errors.ts";
 import type { Mount, Task } from "#proto/gen/types.ts";
 import { containerState, isAutoRemoved } from "#proto/model/container.ts";
+import { isStandalone } from "#proto/model/task.ts";
 
 const mountsOf = ({ expanded, spec }: Task): readonly Mount[] => (expanded ?? spec?.container)?.mounts ?? [];
 
@@ -69,7 +71,7 @@ export const volumesRemovedWith = (task: Task, others: () => readonly Task[]): s
 export const keepersOf = (volume: string, tasks: readonly Task[]): Task[] =>
   tasks.filter(
     (task) =>
-      task.serviceId === "" &&
+      isStandalone(task) &&
       !(isAutoRemoved(task) && containerState(task) === "exited") &&
       mountsOf(task).some(({ type, source }) => type === "volume" && source === volume),
   );

@@ -1,5 +1,7 @@
 // The parts of standalone containers that managers, agents and clients must agree on.
+
 import { type Task, TaskState } from "#proto/gen/types.ts";
+import { isStandalone } from "#proto/model/task.ts";
 
 /** The container was never started. It has files on its node, but no addresses, ports and processes. */
 export const isOnlyCreated = ({ serviceId, run, desiredState }: Task): boolean =>
@@ -18,7 +20,7 @@ export const containerState = ({ status }: Pick<Task, "status">): ContainerState
 
 /** A standalone container that was only created or has ended. It is only kept for its files and its log. */
 export const isAtRest = (task: Task): boolean =>
-  isOnlyCreated(task) || (task.serviceId === "" && containerState(task) === "exited");
+  isOnlyCreated(task) || (isStandalone(task) && containerState(task) === "exited");
 
 /** Whether a security option shows all of /proc and /sys, and makes them writable. */
 export const showsSystemPaths = (option: string): boolean => /^systempaths[:=]unconfined$/.test(option);

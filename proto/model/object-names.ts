@@ -1,4 +1,5 @@
 // The names that users give to services, networks and nodes, in one place: they are optional fields of optional messages.
+import type { Node } from "#proto/gen/types.ts";
 
 type Spec = { readonly annotations?: { readonly name: string } | undefined };
 
@@ -18,3 +19,6 @@ export const nodeName = (node: {
 
 /** Docker's label for the name of the stack to which an object belongs. */
 export const STACK_LABEL = "com.docker.stack.namespace";
+
+/** Like `nodeName`, for a node that may have been removed. */
+export const nodeNameOr = (node: Node | undefined, id: string): string => (node === undefined ? id : nodeName(node));

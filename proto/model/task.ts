@@ -4,10 +4,16 @@
 import type { Node, Task } from "#proto/gen/types.ts";
 import { HealthState, NodeAvailability, NodeState, TaskState } from "#proto/gen/types.ts";
 
-export const observed = (task: Task): TaskState => task.status?.state ?? TaskState.TASK_NEW;
+export const observed = (task: Pick<Task, "status"> | undefined): TaskState =>
+  task?.status?.state ?? TaskState.TASK_NEW;
+
+export const isEnded = (state: TaskState): boolean => state > TaskState.TASK_RUNNING;
 
 /** The task's container no longer runs, or its node was given up. */
-export const hasEnded = (task: Task): boolean => observed(task) > TaskState.TASK_RUNNING;
+export const hasEnded = (task: Pick<Task, "status"> | undefined): boolean => isEnded(observed(task));
+
+/** A container of `tsctl run` or `docker run` is a task without a service. */
+export const isStandalone = ({ serviceId }: Pick<Task, "serviceId">): boolean => serviceId === "";
 
 /** The task should run, now or after a delay. */
 export const isWanted = (task: Task): boolean => task.desiredState <= TaskState.TASK_RUNNING;

@@ -1,8 +1,8 @@
 import { TswarmError } from "#base/errors.ts";
+import { hasEnded } from "#proto/model/task.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { connectTerminal } from "#tsctl/connect-terminal.ts";
 import { detachKeysOption } from "#tsctl/container/detach-keys.ts";
-import { hasEnded } from "#tsctl/container/follow.ts";
 import { sigProxyOption } from "#tsctl/container/options.ts";
 import { disableOptimizer } from "#tsctl/disable-optimizer.ts";
 

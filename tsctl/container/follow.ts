@@ -1,6 +1,8 @@
 // Follows a standalone container: its state, its output and its exit code.
+
 import { TswarmError } from "#base/errors.ts";
 import { type Task, TaskState } from "#proto/gen/types.ts";
+import { hasEnded } from "#proto/model/task.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { connectTerminal, type Program } from "#tsctl/connect-terminal.ts";
 import { createRetry } from "#tsctl/connection/retry.ts";
@@ -11,7 +13,6 @@ import { writeLine } from "#tsctl/output/control-characters.ts";
 const NOT_STARTED = 125;
 
 const stateOf = (task: Task | undefined): TaskState => task?.status?.state ?? TaskState.TASK_NEW;
-export const hasEnded = (task: Task | undefined): boolean => stateOf(task) >= TaskState.TASK_COMPLETE;
 
 /**
  * Watches a task until `until` returns true, the task is removed, or `signal` is aborted.

@@ -1,5 +1,6 @@
+import { hasEnded } from "#proto/model/task.ts";
 import type { Verb } from "#tsctl/cli.ts";
-import { hasEnded, watchTask } from "#tsctl/container/follow.ts";
+import { watchTask } from "#tsctl/container/follow.ts";
 import { type StopOptions, stopOptions, stopRequest } from "#tsctl/container/stop-options.ts";
 import { forEachName } from "#tsctl/output/each.ts";
 import { startWaiting } from "#tsctl/waiting.ts";

@@ -1,6 +1,7 @@
 import type { NodeView } from "#proto/gen/control.ts";
 import { HealthState, NodeState, type Task, TaskState, type TaskStatus } from "#proto/gen/types.ts";
 import { statusTime } from "#proto/model/status-time.ts";
+import { isStandalone } from "#proto/model/task.ts";
 import type { Condition, Description } from "#tsctl/describe/description.ts";
 import { stable } from "#tsctl/describe/stable.ts";
 import { nodeNameOf } from "#tsctl/node/ls.ts";
@@ -70,7 +71,7 @@ export const describeTask = (
   const addresses = task.attachments.flatMap(({ ipv4, ipv6 }) => [ipv4, ipv6]).filter((address) => address !== "");
   return {
     fields: [
-      [task.serviceId === "" ? "Container" : "Task", `${task.name} (${task.id})`],
+      [isStandalone(task) ? "Container" : "Task", `${task.name} (${task.id})`],
       ["Service", task.serviceName],
       ["Image", task.spec?.container?.image],
       ["Addresses", addresses.join(", ")],

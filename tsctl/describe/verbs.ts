@@ -3,6 +3,7 @@
 import type { Control } from "#client/connection.ts";
 import type { Event, Filter, NodeView } from "#proto/gen/control.ts";
 import { type Task, TaskState } from "#proto/gen/types.ts";
+import { isStandalone } from "#proto/model/task.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
 import { readEvents } from "#tsctl/connection/events.ts";
 import { type Description, latestEvents, nextCommand, stateText } from "#tsctl/describe/description.ts";
@@ -100,7 +101,7 @@ const task: Verb = (noun, cli) =>
       // By name, so that the former tasks of the slot are included.
       const events = { key: "container", values: [task!.name] };
       const filters = [{ key: "service", values: [task!.serviceId] }];
-      const ofService = task!.serviceId === "" ? [] : (await control.listTasks({ filters })).tasks;
+      const ofService = isStandalone(task!) ? [] : (await control.listTasks({ filters })).tasks;
       await print(cli, { description: describeTask(task!, node, ofService, cli.now()), events });
     });
 

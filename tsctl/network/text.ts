@@ -4,6 +4,7 @@ import { naturalOrder } from "#base/text/natural-order.ts";
 import type { NetworkView, NodeView } from "#proto/gen/control.ts";
 import { type Service, type Task, TaskState } from "#proto/gen/types.ts";
 import { objectName, specName } from "#proto/model/object-names.ts";
+import { isStandalone } from "#proto/model/task.ts";
 import { usesLanAddresses } from "#specs/network/network.ts";
 import { networkWarnings } from "#tsctl/network/details.ts";
 import { nodeNameOf } from "#tsctl/node/ls.ts";
@@ -42,7 +43,7 @@ export const networkText = (view: NetworkView, nodes: readonly NodeView[]): stri
   const taskRow = (task: Task): string[] => {
     const here = task.attachments.filter(({ networkId }) => networkId === id);
     // The aliases of a service are shown with the service, not with each of its tasks.
-    const aliases = task.serviceId === "" ? here.flatMap((attachment) => attachment.aliases) : [];
+    const aliases = isStandalone(task) ? here.flatMap((attachment) => attachment.aliases) : [];
     return [
       task.name,
       aliases.join(", "),

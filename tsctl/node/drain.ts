@@ -1,12 +1,12 @@
 // Follows the draining of a node. The tasks of services move to other nodes, as fast as their update policies allow.
+
 import type { WatchEvent } from "#proto/gen/control.ts";
-import { type Task, TaskState } from "#proto/gen/types.ts";
+import type { Task } from "#proto/gen/types.ts";
+import { hasEnded, isStandalone } from "#proto/model/task.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { follow } from "#tsctl/connection/watch.ts";
 import { resolveSelf } from "#tsctl/node/self.ts";
 import { startWaiting, type TimeoutOption } from "#tsctl/waiting.ts";
-
-const hasEnded = ({ status }: Task): boolean => (status?.state ?? TaskState.TASK_NEW) >= TaskState.TASK_COMPLETE;
 
 const tasks = (count: number): string => (count === 1 ? "1 task leaves" : `${count} tasks leave`);
 
@@ -23,7 +23,7 @@ export const followDrain = async (
   const left = new Set<string>();
   // Standalone containers stay on their node.
   const note = (task: Task, isGone = false): void => {
-    if (!isGone && task.serviceId !== "" && !hasEnded(task)) left.add(task.id);
+    if (!isGone && !isStandalone(task) && !hasEnded(task)) left.add(task.id);
     else left.delete(task.id);
   };
   const load = async (): Promise<void> => {

@@ -7,14 +7,13 @@ import { HostPorts } from "#control-plane/scheduler/host-ports.ts";
 import { schedule } from "#control-plane/scheduler/schedule.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import { type Node, NodeAvailability, NodeState, type Task, TaskState, TaskStatus } from "#proto/gen/types.ts";
+import { nodeNameOr } from "#proto/model/object-names.ts";
 import { hasEnded } from "#proto/model/task.ts";
 import { portsConflict, portText } from "#specs/network/ports.ts";
 
-export const nodeName = (node: Node | undefined, id: string): string => node?.description?.hostname || id;
-
 /** Throws unless the node accepts new tasks now. A container whose node was named does not wait for that node. */
 export const checkNode = (node: Node): void => {
-  const name = nodeName(node, node.id);
+  const name = nodeNameOr(node, node.id);
   if (node.status?.state !== NodeState.NODE_READY)
     throw fieldError(
       "unavailable",
@@ -56,7 +55,7 @@ export const checkFree = (tx: ReadTx, node: Node, ports: Task["ports"]): void =>
     throw fieldError(
       "conflict",
       `ports[${i}].published`,
-      `${owner} uses ${portText(port)} on node ${nodeName(node, node.id)}`,
+      `${owner} uses ${portText(port)} on node ${nodeNameOr(node, node.id)}`,
       "Publish another port, or name another node",
     );
   }

@@ -20,15 +20,13 @@ import {
   type Task,
 } from "#proto/gen/types.ts";
 import { isAtRest } from "#proto/model/container.ts";
-import { objectName } from "#proto/model/object-names.ts";
-import { isLost, isRunning } from "#proto/model/task.ts";
+import { nodeNameOr, objectName } from "#proto/model/object-names.ts";
+import { isLost, isRunning, isStandalone } from "#proto/model/task.ts";
 import { checkAllFields } from "#specs/all-fields.ts";
 import { Issues } from "#specs/issues.ts";
 import { attachmentDefaults, checkAttachments } from "#specs/network/attachments.ts";
 import { encryptionObstacle, isEncrypted } from "#specs/network/encrypted-network.ts";
 import { refuseUnattachable } from "./containers.ts";
-
-const hostOf = (node: Node | undefined, id: string): string => node?.description?.hostname || id;
 
 const connectableTask = (tx: ReadTx, ref: string): Task => {
   const task = resolveTask(tx, ref);
@@ -141,7 +139,7 @@ const checkInterface = (task: Task, { interfaceName }: NetworkAttachmentConfig):
  * Stores the task. The spec of a standalone container is updated too; a service's task keeps the spec of its service.
  */
 const put = (tx: Tx, task: Task, attachments: NetworkAttachment[], networks: NetworkAttachmentConfig[]): Task => {
-  const spec = task.serviceId === "" && task.spec !== undefined ? { ...task.spec, networks } : task.spec;
+  const spec = isStandalone(task) && task.spec !== undefined ? { ...task.spec, networks } : task.spec;
   const next = { ...task, attachments, spec };
   tx.put("task", next);
   return next;
@@ -183,7 +181,7 @@ export const connectNetwork = (
     throw fieldError(
       "unavailable",
       "task",
-      `${task.name} is on node ${hostOf(node, task.nodeId)}, which is down`,
+      `${task.name} is on node ${nodeNameOr(node, task.nodeId)}, which is down`,
       "Try again when the node is back",
     );
   refuseWithoutParent(network, node);
@@ -194,7 +192,7 @@ export const connectNetwork = (
     target: network.id,
   });
   checkConfig(config);
-  if (task.serviceId !== "" && config.linkLocal.length > 0)
+  if (!isStandalone(task) && config.linkLocal.length > 0)
     throw fieldError(
       "invalid",
       "linkLocal",
@@ -252,7 +250,7 @@ export const disconnectNetwork = (
     throw fieldError(
       "unavailable",
       "task",
-      `${task.name} is on node ${hostOf(node, task.nodeId)}, which is down but may still use the address`,
+      `${task.name} is on node ${nodeNameOr(node, task.nodeId)}, which is down but may still use the address`,
       "Try again when the node is back, or use --force",
     );
   const attachments = nameInterfaces(tx, task.attachments).filter((a) => a.networkId !== network.id);

@@ -19,18 +19,19 @@ import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import type { RestartContainerRequest, StopContainerRequest, UpdateContainerRequest } from "#proto/gen/control.ts";
 import { Resources, ServiceSpec, type StopConfig, type Task, TaskState } from "#proto/gen/types.ts";
 import { isAtRest, isAutoRemoved, isOnlyCreated } from "#proto/model/container.ts";
+import { nodeNameOr } from "#proto/model/object-names.ts";
 import { portRefusal } from "#proto/model/port-refusal.ts";
-import { hasEnded, isAssigned, isLost, isWanted } from "#proto/model/task.ts";
+import { hasEnded, isAssigned, isLost, isStandalone, isWanted } from "#proto/model/task.ts";
 import { containerRestart } from "#specs/policies.ts";
 import { checkServiceSpec } from "#specs/service.ts";
-import { checkFree, checkNode, nextRun, nodeName, place } from "./begin-run.ts";
+import { checkFree, checkNode, nextRun, place } from "./begin-run.ts";
 import { refuseTakenName } from "./containers.ts";
 import { followRename, withoutLink } from "./links.ts";
 
 /** Finds a standalone container by name, id or unique id prefix. */
 const resolveContainer = (tx: ReadTx, ref: string): Task => {
   const task = resolveTask(tx, ref);
-  if (task.serviceId === "") return task;
+  if (isStandalone(task)) return task;
   throw fieldError(
     "conflict",
     "container",
@@ -43,7 +44,7 @@ const resolveContainer = (tx: ReadTx, ref: string): Task => {
 const checkReachable = (tx: ReadTx, task: Task): void => {
   const node = tx.get("node", task.nodeId);
   if (node === undefined || !isLost(node)) return;
-  const name = nodeName(node, task.nodeId);
+  const name = nodeNameOr(node, task.nodeId);
   throw new TswarmError(
     "conflict",
     `${task.name} is on node ${name}, which is down. Bring the node back, or remove it: tsctl node rm --force ${name}`,
@@ -184,7 +185,7 @@ const reserveMemory = (tx: ReadTx, task: Task, memoryBytes: number): Resources =
     const others = reservedBy(tx.tasksOfNode(node.id).filter(({ id }) => id !== task.id));
     const free = Math.max(0, (node.description?.resources?.memoryBytes ?? 0) - others.memoryBytes);
     if (memoryBytes > free) {
-      const reason = `node ${nodeName(node, node.id)} has only ${memoryText(free)} that others have not reserved`;
+      const reason = `node ${nodeNameOr(node, node.id)} has only ${memoryText(free)} that others have not reserved`;
       throw fieldError("exhausted", "task.reservations.memoryBytes", reason, "Reserve less");
     }
   }

@@ -1,8 +1,8 @@
 // Warnings about a standalone container that was accepted.
+
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { Node, Task } from "#proto/gen/types.ts";
-
-const hostOf = ({ id, description }: Node): string => description?.hostname || id;
+import { nodeName } from "#proto/model/object-names.ts";
 
 /**
  * Warns if the container begins with an empty volume, although another node has files in one of this name. Services run
@@ -17,7 +17,7 @@ export const containerWarnings = (tx: ReadTx, { nodeId, byWorker, spec }: Task):
     if (type !== "volume" || Object.keys(driverOpts).length > 0 || has(node, name)) return [];
     const [holder] = [...tx.all("node")].filter((other) => has(other, name));
     if (holder === undefined) return [];
-    const host = hostOf(holder);
-    return `volume ${name} is new on ${hostOf(node)}. To use the files of the one on ${host}, run the container there`;
+    const host = nodeName(holder);
+    return `volume ${name} is new on ${nodeName(node)}. To use the files of the one on ${host}, run the container there`;
   });
 };

@@ -1,5 +1,6 @@
 // A simulated cluster for tests: the real state and controllers, agents that advance their tasks in random order, and a
 // manual clock. It checks after every command that no state of a task goes backwards.
+
 import { assert } from "#base/assert.ts";
 import { type Random, seededRandom } from "#base/random.ts";
 import { schedule } from "#control-plane/scheduler/schedule.ts";
@@ -21,7 +22,7 @@ import {
   TaskState,
   TaskStatus,
 } from "#proto/gen/types.ts";
-import { hasEnded, isLost, observed } from "#proto/model/task.ts";
+import { hasEnded, isLost, isStandalone, observed } from "#proto/model/task.ts";
 import { type Dirty, type Limits, orchestrate } from "../orchestrate.ts";
 
 export type FakeCluster = {
@@ -127,7 +128,7 @@ export const createFakeCluster = (
       if (event.table !== "task" || event.action === "remove") continue;
       const task: Task = event.object;
       // Nodes restart standalone containers, and count their restarts of other tasks.
-      const isBack = task.serviceId !== "" && !task.status?.restarts && observed(task) < (reported.get(task.id) ?? 0);
+      const isBack = !isStandalone(task) && !task.status?.restarts && observed(task) < (reported.get(task.id) ?? 0);
       assert(!isBack, `${task.name}: the state went back`);
       assert(task.desiredState >= (event.previous?.desiredState ?? 0), `${task.name}: the desired state went back`);
       assert(

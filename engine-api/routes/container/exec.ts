@@ -12,13 +12,14 @@ import { openTerminal, type Terminal } from "#engine-api/routes/container/termin
 import { isGone } from "#engine-api/routes/next-manager.ts";
 import { consoleSizeOf } from "#engine-api/translate/container/console-size.ts";
 import { setVariables } from "#engine-api/translate/container/environment.ts";
-import { dockerState, hasEnded } from "#engine-api/translate/container/state.ts";
+import { dockerState } from "#engine-api/translate/container/state.ts";
 import { startFailureText } from "#engine-api/translate/docker-words.ts";
 import { containerEvent } from "#engine-api/translate/events.ts";
 import { type Fields, fieldsOf } from "#engine-api/translate/fields.ts";
 import type { TerminalSize } from "#proto/gen/control.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { containerId } from "#proto/model/container-id.ts";
+import { hasEnded } from "#proto/model/task.ts";
 
 type Exec = {
   readonly id: string;

@@ -33,7 +33,7 @@ import { filteredLabels } from "#engine-api/translate/container/filters.ts";
 import { checkConflicts } from "#engine-api/translate/container/host-config-checks.ts";
 import { createWarnings, updateWarnings } from "#engine-api/translate/container/ignored-settings.ts";
 import { checkResources } from "#engine-api/translate/container/resource-checks.ts";
-import { dockerState, hasEnded, isUp } from "#engine-api/translate/container/state.ts";
+import { dockerState, isUp } from "#engine-api/translate/container/state.ts";
 import { checkUpdatable } from "#engine-api/translate/container/unsupported-settings.ts";
 import { inDockerWords, prefixedWith } from "#engine-api/translate/docker-words.ts";
 import { containerEvent, pruneEvent } from "#engine-api/translate/events.ts";
@@ -44,6 +44,7 @@ import { isAutoRemoved } from "#proto/model/container.ts";
 import { containerId } from "#proto/model/container-id.ts";
 import { anonymousVolumes } from "#proto/model/container-volumes.ts";
 import { namespaceOwners, withNamespaceOwners } from "#proto/model/shared-namespaces.ts";
+import { hasEnded, isStandalone } from "#proto/model/task.ts";
 import { checkPropagation, withDefaultPropagation } from "#specs/container/bind-mounts.ts";
 import { hasLabel } from "#specs/filters.ts";
 
@@ -181,7 +182,7 @@ const stopContainer = async (call: Call, api: Api): Promise<Answer> => {
   if (!isUp(task)) return NOT_MODIFIED;
   const request = { ref: task.id, ...stopOptions(call) };
   await recordStopSignal(api, task, request.signal);
-  if (task.serviceId !== "") {
+  if (!isStandalone(task)) {
     const signal = (await stopSignalOf(api, task, request.signal)) ?? request.signal;
     await stopServiceContainer(api, task, String(signal), request.graceMs ?? task.spec!.container!.stopGraceMs ?? 0);
     return {};
@@ -195,7 +196,7 @@ const stopContainer = async (call: Call, api: Api): Promise<Answer> => {
 const restartContainer = async (call: Call, api: Api): Promise<Answer> => {
   const { task } = await findContainer(api, call.params.id!);
   // Its service starts the next one.
-  if (task.serviceId !== "" && isUp(task)) return stopContainer(call, api);
+  if (!isStandalone(task) && isUp(task)) return stopContainer(call, api);
   const request = { ref: task.id, ...stopOptions(call) };
   await startRun(call, api, task, async () => {
     await recordStopSignal(api, task, request.signal);
@@ -213,7 +214,7 @@ const sendSignal = async (api: Api, task: Task, signal: string): Promise<boolean
     await api.control.killContainer({ ref: task.id, signal });
     return true;
   } catch (error) {
-    if (hasCode(error, "conflict") && task.serviceId === "") return false;
+    if (hasCode(error, "conflict") && isStandalone(task)) return false;
     throw error;
   }
 };
@@ -334,7 +335,7 @@ const removeContainer = async (call: Call, api: Api): Promise<Answer> => {
         "Stop the container before attempting removal or force remove",
     );
   await recordStopSignal(api, task, "KILL");
-  if (task.serviceId !== "") {
+  if (!isStandalone(task)) {
     await removeServiceContainer(api, task, call.signal);
     return {};
   }
@@ -363,7 +364,7 @@ const pruneContainers = async ({ query }: Call, api: Api): Promise<Answer> => {
   const { images } = await readSurroundings(api, tasks, networks);
   const removed = tasks.filter(
     (task) =>
-      task.serviceId === "" &&
+      isStandalone(task) &&
       !isUp(task) &&
       (task.meta?.createdAt ?? 0) <= until &&
       (filters.get("label") ?? []).every((label) => hasLabel(filteredLabels(task, images), label)) &&

@@ -2,8 +2,9 @@
 import { TswarmError } from "#base/errors.ts";
 import type { Api } from "#engine-api/http/route.ts";
 import { untilGone } from "#engine-api/routes/container/find-container.ts";
-import { hasEnded, isUp } from "#engine-api/translate/container/state.ts";
+import { isUp } from "#engine-api/translate/container/state.ts";
 import { type Task, TaskState } from "#proto/gen/types.ts";
+import { hasEnded } from "#proto/model/task.ts";
 
 /** Ignores a refusal because of the state of the task. */
 const unlessRefused = (error: unknown): undefined => {

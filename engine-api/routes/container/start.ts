@@ -5,13 +5,14 @@ import { findContainer, untilGone, untilKnown } from "#engine-api/routes/contain
 import { checkLinks } from "#engine-api/routes/container/links.ts";
 import { followTask, readTask, untilEndIsKnown } from "#engine-api/routes/follow-task.ts";
 import { isGone } from "#engine-api/routes/next-manager.ts";
-import { dockerState, hasEnded, isUp } from "#engine-api/translate/container/state.ts";
+import { dockerState, isUp } from "#engine-api/translate/container/state.ts";
 import { startFailureText } from "#engine-api/translate/docker-words.ts";
 import type { Task, TaskStatus } from "#proto/gen/types.ts";
 import { isAutoRemoved } from "#proto/model/container.ts";
 import { containerId } from "#proto/model/container-id.ts";
 import { portRefusal } from "#proto/model/port-refusal.ts";
 import { namespaceOwner } from "#proto/model/shared-namespaces.ts";
+import { hasEnded } from "#proto/model/task.ts";
 
 /** Asks the managers for a run. */
 type Begin = () => Promise<{ task?: Task }>;

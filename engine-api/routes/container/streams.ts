@@ -14,7 +14,7 @@ import { followTask, untilEndIsKnown } from "#engine-api/routes/follow-task.ts";
 import { beforeNextManager, isGone } from "#engine-api/routes/next-manager.ts";
 import { readLogs } from "#engine-api/routes/read-logs.ts";
 import { networkMode } from "#engine-api/translate/container/parts.ts";
-import { dockerState, hasEnded, startFailure } from "#engine-api/translate/container/state.ts";
+import { dockerState, startFailure } from "#engine-api/translate/container/state.ts";
 import { containerStats, NO_EARLIER_READING } from "#engine-api/translate/container/stats.ts";
 import { createExitWatch, isExitCondition } from "#engine-api/translate/container/wait.ts";
 import { containerEvent } from "#engine-api/translate/events.ts";
@@ -23,6 +23,7 @@ import type { Usage } from "#proto/gen/control.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { isAutoRemoved } from "#proto/model/container.ts";
 import { containerId } from "#proto/model/container-id.ts";
+import { hasEnded } from "#proto/model/task.ts";
 import { logAttributes } from "#specs/container/logging.ts";
 
 /** Clients up to version 1.41 know from the container whether its output is framed. */

@@ -16,6 +16,7 @@ import { AUTO_REMOVE_LABEL } from "#proto/model/container.ts";
 import { containerId, shortContainerId } from "#proto/model/container-id.ts";
 import { dockerNetworkId } from "#proto/model/network-scope.ts";
 import { namespaceOwner, sharingMode } from "#proto/model/shared-namespaces.ts";
+import { isStandalone } from "#proto/model/task.ts";
 import { isDefaultNetwork } from "#specs/container/links.ts";
 import { endpointOptions } from "#specs/network/attachment-text.ts";
 import { expandExposed, portKey } from "#specs/network/exposed-ports.ts";
@@ -130,7 +131,7 @@ const describeEndpoints =
     const described: Record<string, T> = {};
     // A standalone container on an overlay publishes its ports through the ingress network. Clients that copy it would try to
     // connect the copy to that network too.
-    const isShown = (id: string): boolean => task.serviceId !== "" || !networks.get(id)?.spec?.ingress;
+    const isShown = (id: string): boolean => !isStandalone(task) || !networks.get(id)?.spec?.ingress;
     for (const id of ids.filter(isShown))
       described[networkName(networks, id)] = describe(task, {
         network: networks.get(id),

@@ -1,7 +1,9 @@
 // The state of a container in Docker's words.
+
 import { humanDuration } from "#base/text/human-duration.ts";
 import { startFailureText } from "#engine-api/translate/docker-words.ts";
 import { HealthState, type Task, TaskState } from "#proto/gen/types.ts";
+import { hasEnded } from "#proto/model/task.ts";
 
 /** Docker's names for the states of a container. */
 export type DockerState = "created" | "running" | "paused" | "restarting" | "removing" | "exited" | "dead";
@@ -24,8 +26,6 @@ export const dockerState = (task: Task): DockerState => {
 
 /** Whether Docker counts the container as running. */
 export const isUp = (task: Task): boolean => ["running", "paused", "restarting"].includes(dockerState(task));
-
-export const hasEnded = ({ status }: Task): boolean => (status?.state ?? 0) >= TASK_COMPLETE;
 
 /** An ended task remembers its addresses, but another container may have them now. */
 export const withHeldAddresses = (task: Task): Task => (hasEnded(task) ? { ...task, attachments: [] } : task);

@@ -1,6 +1,7 @@
 // Decides when a client that waits for the end of a container gets its answer.
-import { dockerExitCode, hasEnded, isUp } from "#engine-api/translate/container/state.ts";
+import { dockerExitCode, isUp } from "#engine-api/translate/container/state.ts";
 import type { Task } from "#proto/gen/types.ts";
+import { hasEnded } from "#proto/model/task.ts";
 
 const CONDITIONS = ["not-running", "next-exit", "removed"] as const;
 type ExitCondition = (typeof CONDITIONS)[number];
