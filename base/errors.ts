@@ -24,11 +24,21 @@ export const ERROR_CODES = {
 
 export type ErrorCode = keyof typeof ERROR_CODES;
 
+/** What a text says, for code that must tell errors apart. Texts may be reworded, but a code and its arguments stay. */
+export type ErrorInfo = { readonly code: string; readonly args: Readonly<Record<string, string>> };
+
 /** A problem with one field of the input. `reason` and `remedy` are phrases without a final period. */
-export type Issue = { readonly field: string; readonly reason: string; readonly remedy: string };
+export type Issue = {
+  readonly field: string;
+  readonly reason: string;
+  readonly remedy: string;
+  readonly info?: ErrorInfo | undefined;
+};
 
 export type ErrorOptions = {
   readonly issues?: readonly Issue[];
+  /** Default: that of the first issue. */
+  readonly info?: ErrorInfo | undefined;
   /** Whether the same request can succeed later. Default: true for `unavailable` and `not_leader` only. */
   readonly retryable?: boolean;
   readonly cause?: unknown;
@@ -40,6 +50,7 @@ export type ErrorOptions = {
 export class TswarmError extends Error {
   readonly code: ErrorCode;
   readonly issues: readonly Issue[];
+  readonly info: ErrorInfo | undefined;
   readonly retryable: boolean;
   readonly leaderAddr: string | undefined;
 
@@ -48,6 +59,7 @@ export class TswarmError extends Error {
     this.name = "TswarmError";
     this.code = code;
     this.issues = options.issues ?? [];
+    this.info = options.info ?? this.issues[0]?.info;
     this.retryable = options.retryable ?? (code === "unavailable" || code === "not_leader");
     this.leaderAddr = options.leaderAddr;
   }

@@ -10,6 +10,7 @@ import {
   Cluster,
   ClusterSpec,
   Encryption,
+  ErrorInfo,
   Network,
   NetworkAttachmentConfig,
   NetworkSpec,
@@ -125,6 +126,7 @@ export interface Issue {
   field: string;
   reason: string;
   remedy: string;
+  info?: ErrorInfo | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -136,6 +138,7 @@ export interface ErrorDetail {
   retryable: boolean;
   /** with code "not_leader" */
   leaderAddr: string;
+  info?: ErrorInfo | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1786,6 +1789,9 @@ export const Issue: MessageFns<Issue> = {
     if (message.remedy !== "") {
       writer.uint32(26).string(message.remedy);
     }
+    if (message.info !== undefined) {
+      ErrorInfo.encode(message.info, writer.uint32(34).fork()).join();
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -1834,6 +1840,14 @@ export const Issue: MessageFns<Issue> = {
             message.remedy = reader.string();
             continue;
           }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.info = ErrorInfo.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1866,6 +1880,7 @@ export const Issue: MessageFns<Issue> = {
     message.field = object.field ?? "";
     message.reason = object.reason ?? "";
     message.remedy = object.remedy ?? "";
+    message.info = (object.info !== undefined && object.info !== null) ? ErrorInfo.fromPartial(object.info) : undefined;
     return message;
   },
 };
@@ -1890,6 +1905,9 @@ export const ErrorDetail: MessageFns<ErrorDetail> = {
     }
     if (message.leaderAddr !== "") {
       writer.uint32(42).string(message.leaderAddr);
+    }
+    if (message.info !== undefined) {
+      ErrorInfo.encode(message.info, writer.uint32(50).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -1955,6 +1973,14 @@ export const ErrorDetail: MessageFns<ErrorDetail> = {
             message.leaderAddr = reader.string();
             continue;
           }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.info = ErrorInfo.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1989,6 +2015,7 @@ export const ErrorDetail: MessageFns<ErrorDetail> = {
     message.issues = object.issues?.map((e) => Issue.fromPartial(e)) || [];
     message.retryable = object.retryable ?? false;
     message.leaderAddr = object.leaderAddr ?? "";
+    message.info = (object.info !== undefined && object.info !== null) ? ErrorInfo.fromPartial(object.info) : undefined;
     return message;
   },
 };

@@ -1143,6 +1143,19 @@ export interface CommandResult {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
+/** What a text says, for programs. Texts may be reworded, but a code and its arguments stay. */
+export interface ErrorInfo {
+  code: string;
+  args: { [key: string]: string };
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface ErrorInfo_ArgsEntry {
+  key: string;
+  value: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
 export interface TaskStatus {
   state: TaskState;
   /** ms, clock of the agent */
@@ -1180,7 +1193,15 @@ export interface TaskStatus {
     | RestartAttempts
     | undefined;
   /** about a task that runs nevertheless, such as one that shares a replica's volume */
-  warning?: string | undefined;
+  warning?:
+    | string
+    | undefined;
+  /** what `error` says */
+  errorInfo?:
+    | ErrorInfo
+    | undefined;
+  /** what `restart_reason` says */
+  restartInfo?: ErrorInfo | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -10772,6 +10793,191 @@ export const CommandResult: MessageFns<CommandResult> = {
   },
 };
 
+function createBaseErrorInfo(): ErrorInfo {
+  return { code: "", args: {} };
+}
+
+export const ErrorInfo: MessageFns<ErrorInfo> = {
+  encode(message: ErrorInfo, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.code !== "") {
+      writer.uint32(10).string(message.code);
+    }
+    globalThis.Object.entries(message.args).forEach(([key, value]: [string, string]) => {
+      ErrorInfo_ArgsEntry.encode({ key: key as any, value }, writer.uint32(18).fork()).join();
+    });
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ErrorInfo {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseErrorInfo();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.code = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            const entry2 = ErrorInfo_ArgsEntry.decode(reader, reader.uint32());
+            if (entry2.value !== undefined) {
+              message.args[entry2.key] = entry2.value;
+            }
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ErrorInfo>): ErrorInfo {
+    return ErrorInfo.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ErrorInfo>): ErrorInfo {
+    const message = createBaseErrorInfo();
+    message.code = object.code ?? "";
+    message.args = (globalThis.Object.entries(object.args ?? {}) as [string, string][]).reduce(
+      (acc: { [key: string]: string }, [key, value]: [string, string]) => {
+        if (value !== undefined) {
+          acc[key] = globalThis.String(value);
+        }
+        return acc;
+      },
+      {},
+    );
+    return message;
+  },
+};
+
+function createBaseErrorInfo_ArgsEntry(): ErrorInfo_ArgsEntry {
+  return { key: "", value: "" };
+}
+
+export const ErrorInfo_ArgsEntry: MessageFns<ErrorInfo_ArgsEntry> = {
+  encode(message: ErrorInfo_ArgsEntry, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.key !== "") {
+      writer.uint32(10).string(message.key);
+    }
+    if (message.value !== "") {
+      writer.uint32(18).string(message.value);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ErrorInfo_ArgsEntry {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseErrorInfo_ArgsEntry();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.key = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.value = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ErrorInfo_ArgsEntry>): ErrorInfo_ArgsEntry {
+    return ErrorInfo_ArgsEntry.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ErrorInfo_ArgsEntry>): ErrorInfo_ArgsEntry {
+    const message = createBaseErrorInfo_ArgsEntry();
+    message.key = object.key ?? "";
+    message.value = object.value ?? "";
+    return message;
+  },
+};
+
 function createBaseTaskStatus(): TaskStatus {
   return {
     state: 0,
@@ -10853,6 +11059,12 @@ export const TaskStatus: MessageFns<TaskStatus> = {
     }
     if (message.warning !== undefined) {
       writer.uint32(162).string(message.warning);
+    }
+    if (message.errorInfo !== undefined) {
+      ErrorInfo.encode(message.errorInfo, writer.uint32(170).fork()).join();
+    }
+    if (message.restartInfo !== undefined) {
+      ErrorInfo.encode(message.restartInfo, writer.uint32(178).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -11030,6 +11242,22 @@ export const TaskStatus: MessageFns<TaskStatus> = {
             message.warning = reader.string();
             continue;
           }
+          case 21: {
+            if (tag !== 170) {
+              break;
+            }
+
+            message.errorInfo = ErrorInfo.decode(reader, reader.uint32());
+            continue;
+          }
+          case 22: {
+            if (tag !== 178) {
+              break;
+            }
+
+            message.restartInfo = ErrorInfo.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -11082,6 +11310,12 @@ export const TaskStatus: MessageFns<TaskStatus> = {
       ? RestartAttempts.fromPartial(object.attempts)
       : undefined;
     message.warning = object.warning ?? undefined;
+    message.errorInfo = (object.errorInfo !== undefined && object.errorInfo !== null)
+      ? ErrorInfo.fromPartial(object.errorInfo)
+      : undefined;
+    message.restartInfo = (object.restartInfo !== undefined && object.restartInfo !== null)
+      ? ErrorInfo.fromPartial(object.restartInfo)
+      : undefined;
     return message;
   },
 };

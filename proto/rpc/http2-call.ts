@@ -31,6 +31,7 @@ const errorOf = (trailers: IncomingHttpHeaders): TswarmError | undefined => {
     const detail = ErrorDetail.decode(Buffer.from(packed, "base64"));
     return new TswarmError(detail.code as ErrorCode, detail.message, {
       issues: detail.issues,
+      info: detail.info,
       retryable: detail.retryable,
     });
   }

@@ -1,6 +1,6 @@
 // Converts between TswarmErrors and gRPC statuses. A trailer contains the details: code, field, reason and remedy.
 import { Metadata, type ServiceError, status } from "@grpc/grpc-js";
-import { type ErrorCode, TswarmError } from "#base/errors.ts";
+import { type ErrorCode, type ErrorInfo, TswarmError } from "#base/errors.ts";
 import { ErrorDetail } from "#proto/gen/control.ts";
 import { CODE_OF_STATUS } from "#proto/rpc/codes.ts";
 import { LOST } from "#proto/rpc/lost-connection.ts";
@@ -41,17 +41,22 @@ const MAX_ISSUES = 20;
 const shorten = (text: string, length: number): string =>
   text.length <= length ? text : `${text.slice(0, length / 2)}…${text.slice(-length / 2)}`;
 
+const shortInfo = (info: ErrorInfo | undefined): ErrorInfo | undefined =>
+  info && { ...info, args: Object.fromEntries(Object.entries(info.args).map(([k, v]) => [k, shorten(v, MAX_FIELD)])) };
+
 /** Converts a thrown value to a message. Also used in streams that report errors as messages. */
 export const toErrorDetail = (thrown: unknown): ErrorDetail => {
   const error = TswarmError.from(thrown);
   return {
     code: error.code,
     message: shorten(error.message, MAX_MESSAGE),
-    issues: error.issues.slice(0, MAX_ISSUES).map(({ field, reason, remedy }) => ({
+    issues: error.issues.slice(0, MAX_ISSUES).map(({ field, reason, remedy, info }) => ({
       field: shorten(field, MAX_FIELD),
       reason: shorten(reason, MAX_FIELD),
       remedy: shorten(remedy, MAX_FIELD),
+      info: shortInfo(info),
     })),
+    info: shortInfo(error.info),
     retryable: error.retryable,
     leaderAddr: error.leaderAddr ?? "",
   };
@@ -61,6 +66,7 @@ export const toErrorDetail = (thrown: unknown): ErrorDetail => {
 export const fromErrorDetail = (detail: ErrorDetail): TswarmError =>
   new TswarmError(detail.code in STATUS ? (detail.code as ErrorCode) : "internal", detail.message, {
     issues: detail.issues,
+    info: detail.info,
     retryable: detail.retryable,
     ...(detail.leaderAddr === "" ? {} : { leaderAddr: detail.leaderAddr }),
   });
