@@ -1,8 +1,6 @@
 import { Argument } from "commander";
 import type { Verb } from "#tsctl/cli.ts";
-
-export const joinCommand = (token: string, addrs: readonly string[]): string =>
-  `tsctl cluster join --token ${token} ${addrs[0] ?? "MANAGER:2377"}`;
+import { joinCommand } from "#tsctl/cluster/help-texts.ts";
 
 export const clusterJoinToken: Verb = (noun, cli) =>
   noun

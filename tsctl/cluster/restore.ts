@@ -1,6 +1,6 @@
 import type { RestorePiece } from "#proto/gen/node.ts";
 import type { Verb } from "#tsctl/cli.ts";
-import { checkBackup, describeBackup, keyOfBackup } from "#tsctl/cluster/backup.ts";
+import { checkBackup, describeBackup, keyOfBackup } from "#tsctl/cluster/backup-file.ts";
 
 type Flags = { advertiseAddr?: string; listenAddr?: string; keyFile?: string };
 

@@ -1,15 +1,6 @@
 import { fieldError } from "#base/errors.ts";
 import type { Verb } from "#tsctl/cli.ts";
-
-export const unlockHelp = (
-  unlockKey: string,
-): string => `To unlock a manager after it restarts, run \`tsctl cluster unlock\` on its host
-and enter this key:
-
-    ${unlockKey}
-
-Store the key in a password manager. Without it you can't restart a manager.
-`;
+import { unlockHelp } from "#tsctl/cluster/help-texts.ts";
 
 export const clusterUnlockKey: Verb = (noun, cli) =>
   noun

@@ -2,7 +2,7 @@ import { fieldError, throwIfInvalid } from "#base/errors.ts";
 import { ClusterSpec, type EventBus } from "#proto/gen/types.ts";
 import { flagReader } from "#specs/flags/amounts.ts";
 import type { Verb } from "#tsctl/cli.ts";
-import { unlockHelp } from "#tsctl/cluster/unlock-key.ts";
+import { unlockHelp } from "#tsctl/cluster/help-texts.ts";
 import { retryConflicts } from "#tsctl/connection/retry-conflicts.ts";
 
 /** `true` when the flag has no value. */

@@ -5,7 +5,7 @@ import type { Node } from "#proto/gen/types.ts";
 import { nodeName } from "#proto/model/object-names.ts";
 import { flagReader } from "#specs/flags/amounts.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
-import { saveBackup, tryBackup } from "#tsctl/cluster/backup.ts";
+import { saveBackup, tryBackup } from "#tsctl/cluster/backup-file.ts";
 import { asIssue, awaitHealth, readState, readWorkload, stopFor } from "#tsctl/cluster/upgrade-health.ts";
 import { agentCheck, createHosts, type Hosts, type NodeHost, UpgradeRunning } from "#tsctl/cluster/upgrade-hosts.ts";
 import {

@@ -5,7 +5,7 @@ import type { WatchEvent, WatchSelector } from "#proto/gen/control.ts";
 import { type Node, NodeState, type Task } from "#proto/gen/types.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { follow } from "#tsctl/connection/watch.ts";
-import { nodeNameOf } from "#tsctl/node/ls.ts";
+import { nodeNameOf } from "#tsctl/output/nodes.ts";
 import { startWaiting, type TimeoutOption } from "#tsctl/waiting.ts";
 
 /**

@@ -3,7 +3,7 @@ import { fieldError, TswarmError } from "#base/errors.ts";
 import type { Task } from "#proto/gen/types.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
 import { readFileSizes } from "#tsctl/container/files/file-sizes.ts";
-import { imageDetails } from "#tsctl/image/inspect.ts";
+import { imageDetails } from "#tsctl/image/details.ts";
 import { findEach } from "#tsctl/output/each.ts";
 import { type InspectOptions, inspectOptions, printInspect } from "#tsctl/output/inspect.ts";
 import { plain } from "#tsctl/output/plain.ts";

@@ -13,9 +13,9 @@ import { statusTime } from "#proto/model/status-time.ts";
 import { flagReader } from "#specs/flags/amounts.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { type FileSizes, fileSizesText, readFileSizes } from "#tsctl/container/files/file-sizes.ts";
-import { downSince, nodeNameOf } from "#tsctl/node/ls.ts";
 import { ago, capitalize } from "#tsctl/output/human.ts";
 import { type ListOptions, listOptions, printList, type Row, shortId, toFilters } from "#tsctl/output/list.ts";
+import { downSince, nodeNameOf } from "#tsctl/output/nodes.ts";
 import { enumName } from "#tsctl/output/plain.ts";
 import { taskPorts } from "#tsctl/service/ports.ts";
 

@@ -3,8 +3,8 @@ import { NodeAvailability, NodeRole, NodeState } from "#proto/gen/types.ts";
 import { diskWarningText } from "#proto/model/disk-warning.ts";
 import type { Condition, Description } from "#tsctl/describe/description.ts";
 import { type Examined, networking } from "#tsctl/describe/networking.ts";
-import { freeResources, nodeNameOf } from "#tsctl/node/ls.ts";
 import { describeMissing } from "#tsctl/node/missing.ts";
+import { freeResources, nodeNameOf } from "#tsctl/output/nodes.ts";
 import { enumName } from "#tsctl/output/plain.ts";
 
 const acceptsTasks = ({ node }: NodeView, name: string): Condition => {

@@ -6,7 +6,7 @@ import { statusTime } from "#proto/model/status-time.ts";
 import { isJob } from "#specs/policies.ts";
 import type { Cause, Condition, Description } from "#tsctl/describe/description.ts";
 import { stable } from "#tsctl/describe/stable.ts";
-import { modeText } from "#tsctl/service/ls.ts";
+import { modeText } from "#tsctl/output/services.ts";
 import { servicePorts } from "#tsctl/service/ports.ts";
 import { nextRunText } from "#tsctl/service/runs.ts";
 import { describeUpdate, pausedText } from "#tsctl/service/update-status.ts";

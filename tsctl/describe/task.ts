@@ -4,7 +4,7 @@ import { statusTime } from "#proto/model/status-time.ts";
 import { isStandalone } from "#proto/model/task.ts";
 import type { Condition, Description } from "#tsctl/describe/description.ts";
 import { stable } from "#tsctl/describe/stable.ts";
-import { nodeNameOf } from "#tsctl/node/ls.ts";
+import { nodeNameOf } from "#tsctl/output/nodes.ts";
 import { enumName } from "#tsctl/output/plain.ts";
 import { taskPorts } from "#tsctl/service/ports.ts";
 

@@ -4,7 +4,7 @@ import { compareVersions } from "#base/version.ts";
 import type { Control } from "#client/connection.ts";
 import { type ClusterSpec, NodeSpec } from "#proto/gen/types.ts";
 import type { Cli, NodeLocal, Verb } from "#tsctl/cli.ts";
-import { clusterSpec } from "#tsctl/cluster/init.ts";
+import { clusterSpec } from "#tsctl/cluster/spec.ts";
 import type { RemoteHost } from "#tsctl/connection/remote-host.ts";
 import { retryConflicts } from "#tsctl/connection/retry-conflicts.ts";
 import { type ContextChoice, DEFAULT_HOST, isSshHost, type Resolved, resolveContext } from "#tsctl/context.ts";

@@ -4,13 +4,13 @@ import { NodeAvailability, NodeRole, NodeState } from "#proto/gen/types.ts";
 import { diskWarningText } from "#proto/model/disk-warning.ts";
 import { renderGenericResource, unitsOf } from "#specs/generic-resources.ts";
 import type { Verb } from "#tsctl/cli.ts";
-import { freeResources, nodeNameOf, resourcesText } from "#tsctl/node/ls.ts";
 import { describeMissing } from "#tsctl/node/missing.ts";
 import { resolveSelf } from "#tsctl/node/self.ts";
 import { findEach } from "#tsctl/output/each.ts";
 import { renderFields } from "#tsctl/output/fields.ts";
 import { ago, humanMemory } from "#tsctl/output/human.ts";
 import { type InspectOptions, inspectOptions, printInspect } from "#tsctl/output/inspect.ts";
+import { freeResources, nodeNameOf, resourcesText } from "#tsctl/output/nodes.ts";
 import { enumName, plain } from "#tsctl/output/plain.ts";
 
 /** When the drained node loses its last tasks: "in 5 minutes", "2 hours ago". */

@@ -9,7 +9,7 @@ import { findEach } from "#tsctl/output/each.ts";
 import { renderFields } from "#tsctl/output/fields.ts";
 import { type InspectOptions, inspectOptions, printInspect } from "#tsctl/output/inspect.ts";
 import { plain } from "#tsctl/output/plain.ts";
-import { modeText } from "#tsctl/service/ls.ts";
+import { modeText } from "#tsctl/output/services.ts";
 import { portLines } from "#tsctl/service/ports.ts";
 import { lastRunText, nextRunText } from "#tsctl/service/runs.ts";
 import { describeUpdate } from "#tsctl/service/update-status.ts";

@@ -7,10 +7,10 @@ import { type Task, TaskState } from "#proto/gen/types.ts";
 import { healthText } from "#proto/model/health.ts";
 import { statusTime } from "#proto/model/status-time.ts";
 import type { Cli } from "#tsctl/cli.ts";
-import { downSince, nodeNameOf } from "#tsctl/node/ls.ts";
 import { writeLine } from "#tsctl/output/control-characters.ts";
 import { ago, capitalize } from "#tsctl/output/human.ts";
 import { type ListOptions, listOptions, printList, type Row, shortId, toFilters } from "#tsctl/output/list.ts";
+import { downSince, nodeNameOf } from "#tsctl/output/nodes.ts";
 import { enumName } from "#tsctl/output/plain.ts";
 import { taskPorts } from "#tsctl/service/ports.ts";
 

@@ -4,15 +4,12 @@ import type { Verb } from "#tsctl/cli.ts";
 import { followServices } from "#tsctl/service/follow.ts";
 import { describeAction } from "#tsctl/stack/describe-action.ts";
 import { stackFileOptions } from "#tsctl/stack/read.ts";
-import { registryOptions, type StackRequestOptions, sendStack } from "#tsctl/stack/request.ts";
+import { pruneOption, registryOptions, type StackRequestOptions, sendStack } from "#tsctl/stack/request.ts";
 import { restoreStack } from "#tsctl/stack/restore.ts";
 import { passesTests } from "#tsctl/stack/test-deployment.ts";
 import { type TimeoutOption, timeoutOption } from "#tsctl/waiting.ts";
 
 type Options = TimeoutOption & StackRequestOptions & { detach?: true; quiet?: true; rollbackOnFailure?: true };
-
-export const pruneOption = (command: Command): Command =>
-  command.option("--prune", "remove services that are no longer in the file");
 
 /** `--no-detach` is the default. It remains for scripts from the time when it was not. */
 const detachOptions = (command: Command): Command =>

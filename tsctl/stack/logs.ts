@@ -1,8 +1,8 @@
 import { fieldError } from "#base/errors.ts";
 import { specName } from "#proto/model/object-names.ts";
 import type { Verb } from "#tsctl/cli.ts";
-import { type LogOptions, logOptions, printLogs } from "#tsctl/service/logs.ts";
-import { servicesOfStack } from "#tsctl/stack/services.ts";
+import { type LogOptions, logOptions, printLogs } from "#tsctl/service/print-logs.ts";
+import { servicesOfStack } from "#tsctl/stack/members.ts";
 
 export const stackLogs: Verb = (noun, cli) =>
   logOptions(noun.command("logs"))

@@ -3,9 +3,8 @@ import type { ReplacedTask, SpecChange, StackAction } from "#proto/gen/control.t
 import type { Verb } from "#tsctl/cli.ts";
 import { renderError } from "#tsctl/output/errors.ts";
 import { type InspectOptions, inspectOptions, printInspect } from "#tsctl/output/inspect.ts";
-import { pruneOption } from "#tsctl/stack/deploy.ts";
 import { stackFileOptions } from "#tsctl/stack/read.ts";
-import { registryOptions, type StackRequestOptions, sendStack } from "#tsctl/stack/request.ts";
+import { pruneOption, registryOptions, type StackRequestOptions, sendStack } from "#tsctl/stack/request.ts";
 
 const CHANGES = 1;
 const FAILED = 255;

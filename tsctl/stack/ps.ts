@@ -1,7 +1,7 @@
 import type { Verb } from "#tsctl/cli.ts";
 import { printTasks, type TaskListOptions, taskListOptions } from "#tsctl/service/task-list.ts";
 import { printHeldUp } from "#tsctl/service/update-status.ts";
-import { servicesOfStack } from "#tsctl/stack/services.ts";
+import { servicesOfStack } from "#tsctl/stack/members.ts";
 
 export const stackPs: Verb = (noun, cli) =>
   taskListOptions(noun.command("ps").description("List the tasks of a stack"))

@@ -73,3 +73,6 @@ export const sendStack = async (
   for (const warning of response.warnings ?? []) cli.err.write(`warning: ${warning}\n`);
   return { ...response, stack: stack.name, tests };
 };
+
+export const pruneOption = (command: Command): Command =>
+  command.option("--prune", "remove services that are no longer in the file");

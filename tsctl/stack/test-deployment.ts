@@ -2,7 +2,7 @@
 import type { NetworkTest } from "#specs/stack/network-tests.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { FORMATS } from "#tsctl/net/report.ts";
-import { runNetworkTests } from "#tsctl/net/test.ts";
+import { runNetworkTests } from "#tsctl/net/run-tests.ts";
 
 /** The nodes may learn of new tasks a moment after the deployment. */
 const ATTEMPTS = 3;

@@ -4,8 +4,8 @@ import { naturalOrder } from "#base/text/natural-order.ts";
 import { containerState } from "#proto/model/container.ts";
 import { imageSharing } from "#proto/model/image-sizes.ts";
 import type { Cli } from "#tsctl/cli.ts";
-import { imageRows } from "#tsctl/image/ls.ts";
 import { humanSize } from "#tsctl/output/human.ts";
+import { imageRows } from "#tsctl/output/images.ts";
 import { type ListLayout, type ListOptions, printList, type Row, shortId } from "#tsctl/output/list.ts";
 
 const layoutOf = (headers: Readonly<Record<string, string>>): ListLayout => ({

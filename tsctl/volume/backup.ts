@@ -1,20 +1,7 @@
 import { fieldError } from "#base/errors.ts";
-import type { Cli, Verb } from "#tsctl/cli.ts";
-import { archiveOf, callFiles } from "#tsctl/container/files/files.ts";
+import type { Verb } from "#tsctl/cli.ts";
 import { disableOptimizer } from "#tsctl/disable-optimizer.ts";
-import { writeLine } from "#tsctl/output/control-characters.ts";
-
-/** Yields the files of a volume as a tar archive. Warns if tasks may change them meanwhile. */
-export async function* readVolume(cli: Cli, volume: string, node: string): AsyncGenerator<Uint8Array> {
-  const { volumes } = await (await cli.control()).listVolumes({
-    filters: [{ key: "name", values: [volume] }],
-    size: false,
-  });
-  const users = volumes.filter(({ name }) => name === volume).flatMap(({ tasks }) => tasks);
-  if (users.length > 0)
-    writeLine(cli.err, `warning: ${users.join(", ")} may change files meanwhile. Stop it if they belong together`);
-  yield* archiveOf(callFiles(cli, { volume, node }, { $case: "read", value: "/" }));
-}
+import { readVolume } from "#tsctl/volume/transfer.ts";
 
 export const volumeBackup: Verb = (noun, cli) =>
   noun

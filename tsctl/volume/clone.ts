@@ -1,7 +1,6 @@
 import type { Verb } from "#tsctl/cli.ts";
 import { disableOptimizer } from "#tsctl/disable-optimizer.ts";
-import { readVolume } from "./backup.ts";
-import { fillVolume } from "./restore.ts";
+import { fillVolume, readVolume } from "#tsctl/volume/transfer.ts";
 
 export const volumeClone: Verb = (noun, cli) =>
   noun

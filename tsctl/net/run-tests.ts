@@ -1,0 +1,114 @@
+// Runs the network tests of a stack file, and prints their results.
+
+import { TswarmError } from "#base/errors.ts";
+import type { Control } from "#client/connection.ts";
+import { targetText } from "#diagnosis/paths/checks/check.ts";
+import { readCluster } from "#diagnosis/paths/cluster-view.ts";
+import { findClient, findEnd, servicesOn } from "#diagnosis/paths/ends.ts";
+import { clientsOf, explain } from "#diagnosis/paths/explain.ts";
+import {
+  closedProbes,
+  heldProbe,
+  isClientSeen,
+  type Judgement,
+  judgeClosed,
+  judgeReachable,
+} from "#diagnosis/paths/judge.ts";
+import { backendsOf, type Path } from "#diagnosis/paths/path.ts";
+import { HELD_BATCH, holdConnections, sendProbes } from "#diagnosis/paths/send-probes.ts";
+import { ProbeKind } from "#proto/gen/control.ts";
+import type { NetworkTest } from "#specs/stack/network-tests.ts";
+import type { TestResult } from "#tsctl/net/report.ts";
+
+/** A test from one of its clients. */
+type Trial = { readonly test: NetworkTest; readonly path: Path };
+
+/** Keeps connections of the paths open, and looks for their clients in the servers' sockets. */
+const seenClients = async (control: Control, paths: readonly Path[]): Promise<ReadonlyMap<Path, boolean>> => {
+  const seen = new Map<Path, boolean>();
+  for (let at = 0; at < paths.length; at += HELD_BATCH) {
+    const batch = paths.slice(at, at + HELD_BATCH);
+    await holdConnections(control, batch.map(heldProbe), async (held) => {
+      const probes = batch.map((path, i) =>
+        backendsOf(path).tasks.map(({ id }) => ({
+          taskId: id,
+          kind: ProbeKind.PROBE_SOCKETS,
+          target: held[i]!.client,
+        })),
+      );
+      const sockets = await sendProbes(control, probes.flat());
+      for (const [i, path] of batch.entries())
+        seen.set(path, isClientSeen(held[i]!, sockets.splice(0, probes[i]!.length)));
+    });
+  }
+  return seen;
+};
+
+const judge = async (control: Control, trials: readonly Trial[], stack: string): Promise<Map<Trial, Judgement>> => {
+  const judgements = new Map<Trial, Judgement>();
+  const open = trials.filter(({ test }) => test.expect === "reachable");
+  const closed = trials.filter(({ test }) => test.expect !== "reachable");
+  const probes = closed.map(({ test, path }) => closedProbes(path, test.expect));
+  const checked = open.filter(({ test }) => test.clientAddressKept).map(({ path }) => path);
+  const [explained, refused, seen] = await Promise.all([
+    explain(
+      control,
+      open.map(({ path }) => path),
+    ),
+    sendProbes(control, probes.flat()),
+    seenClients(control, checked),
+  ]);
+  for (const [i, trial] of open.entries())
+    judgements.set(trial, judgeReachable(trial.test, explained[i]!, stack, seen.get(trial.path)));
+  for (const [i, trial] of closed.entries())
+    judgements.set(trial, judgeClosed(trial.test, trial.path, refused.splice(0, probes[i]!.length)));
+  return judgements;
+};
+
+/** Runs all tests at the same time. A test fails if it fails for one of its clients. */
+export const runNetworkTests = async (
+  control: Control,
+  tests: readonly NetworkTest[],
+  stack: string,
+): Promise<TestResult[]> => {
+  const cluster = await readCluster(control);
+  const trialsOf = (test: NetworkTest): Trial[] | string => {
+    try {
+      // A network stands for all its services. Those that send don't send to themselves.
+      const sources = servicesOn(cluster, test.from, stack) ?? [test.from];
+      const members = servicesOn(cluster, test.to.host, stack);
+      const clients = sources.flatMap((name) => clientsOf(cluster, findClient(cluster, name, stack)));
+      const more = {
+        ...(test.httpStatus === undefined ? {} : { httpPath: "/" }),
+        measuresLoss: test.maxLoss !== undefined,
+      };
+      if (clients.length === 0) return `${test.from} has no tasks`;
+      return clients.flatMap((client) =>
+        (members?.filter((name) => name !== client.task?.serviceName) ?? [test.to.host]).map((host) => {
+          const end = findEnd(cluster, host, stack, client.task);
+          return { test, path: { cluster, client, to: { ...test.to, host }, end, ...more } };
+        }),
+      );
+    } catch (error) {
+      return TswarmError.from(error)
+        .issues.map(({ reason }) => reason)
+        .join(", ");
+    }
+  };
+  const trials = tests.map(trialsOf);
+  const judgements = await judge(
+    control,
+    trials.flatMap((each) => (typeof each === "string" ? [] : each)),
+    stack,
+  );
+  return tests.map((test, i): TestResult => {
+    const { from, to, expect, place } = test;
+    const result = { from, to: targetText({ to }), expect, place };
+    const tried = trials[i]!;
+    if (typeof tried === "string") return { ...result, ok: false, found: tried };
+    const failing = tried.find((trial) => !judgements.get(trial)!.ok);
+    const { ok, found } = judgements.get(failing ?? tried[0]!)!;
+    const isOne = failing === undefined || failing.path.to.host === to.host;
+    return { ...result, ok, found: isOne ? found : `${failing.path.client.name} to ${failing.path.to.host}: ${found}` };
+  });
+};

@@ -1,0 +1,51 @@
+// Reads and fills volumes as archives.
+
+import { TswarmError } from "#base/errors.ts";
+import type { Cli } from "#tsctl/cli.ts";
+import { archiveOf, askFiles, callFiles } from "#tsctl/container/files/files.ts";
+import { connectedNode } from "#tsctl/node/self.ts";
+import { writeLine } from "#tsctl/output/control-characters.ts";
+
+/** Yields the files of a volume as a tar archive. Warns if tasks may change them meanwhile. */
+export async function* readVolume(cli: Cli, volume: string, node: string): AsyncGenerator<Uint8Array> {
+  const { volumes } = await (await cli.control()).listVolumes({
+    filters: [{ key: "name", values: [volume] }],
+    size: false,
+  });
+  const users = volumes.filter(({ name }) => name === volume).flatMap(({ tasks }) => tasks);
+  if (users.length > 0)
+    writeLine(cli.err, `warning: ${users.join(", ")} may change files meanwhile. Stop it if they belong together`);
+  yield* archiveOf(callFiles(cli, { volume, node }, { $case: "read", value: "/" }));
+}
+
+/** Unpacks an archive in a volume, which is created if it does not exist. */
+export const fillVolume = async (
+  cli: Cli,
+  name: string,
+  { node, force }: { readonly node?: string | undefined; readonly force?: true | undefined },
+  archive: AsyncIterable<Uint8Array>,
+): Promise<void> => {
+  const place = node ?? (await connectedNode(cli));
+  if (place === "") throw new TswarmError("invalid", "tsctl is connected to a manager. Choose a node with --node.");
+  // If there is no archive, no volume must be created.
+  const iterator = archive[Symbol.asyncIterator]();
+  const first = await iterator.next();
+  const whole = (async function* () {
+    for (let next = first; !next.done; next = await iterator.next()) yield next.value;
+  })();
+  const control = await cli.control();
+  const { volumes } = await control.listVolumes({ filters: [{ key: "name", values: [name] }], size: false });
+  const { volume } = await control.createVolume({ name, node: place, driverOpts: {}, labels: {} });
+  const { nodeId } = volume!;
+  const value = { path: "/", keepKinds: false, containerOwner: false, onlyEmpty: !force };
+  try {
+    await askFiles(cli, { volume: name, node: nodeId }, { $case: "write", value }, whole);
+  } catch (error) {
+    // Tasks would run where the incomplete volume is. If one uses it already, it stays.
+    const isNew = !volumes.some((known) => known.name === name && known.nodeId === nodeId);
+    // Somebody else has filled it meanwhile.
+    const isRefused = error instanceof TswarmError && error.code === "conflict";
+    if (isNew && !isRefused) await control.removeVolume({ name, node: nodeId }).catch(() => {});
+    throw error;
+  }
+};
