@@ -1,6 +1,7 @@
 // Operational errors are TswarmErrors with one of the codes below. Programmer errors use `assert` and crash the
 // process. The message says what happened, why, and what to do next. `issues` holds the same by field of the user's
 // input.
+import type { CodedText, ErrorInfo } from "#base/coded-text.ts";
 
 /** All codes with their meaning, for docs/reference/errors.md. */
 export const ERROR_CODES = {
@@ -24,8 +25,7 @@ export const ERROR_CODES = {
 
 export type ErrorCode = keyof typeof ERROR_CODES;
 
-/** What a text says, for code that must tell errors apart. Texts may be reworded, but a code and its arguments stay. */
-export type ErrorInfo = { readonly code: string; readonly args: Readonly<Record<string, string>> };
+export type { ErrorInfo };
 
 /** A problem with one field of the input. `reason` and `remedy` are phrases without a final period. */
 export type Issue = {
@@ -34,6 +34,11 @@ export type Issue = {
   readonly remedy: string;
   readonly info?: ErrorInfo | undefined;
 };
+
+export const issueOf = (field: string, reason: string | CodedText, remedy: string): Issue =>
+  typeof reason === "string" ? { field, reason, remedy } : { field, reason: reason.text, remedy, info: reason.info };
+
+export const issueText = ({ field, reason, remedy }: Issue): string => `${field}: ${reason}. ${remedy}.`;
 
 export type ErrorOptions = {
   readonly issues?: readonly Issue[];
@@ -54,12 +59,13 @@ export class TswarmError extends Error {
   readonly retryable: boolean;
   readonly leaderAddr: string | undefined;
 
-  constructor(code: ErrorCode, message: string, options: ErrorOptions = {}) {
-    super(message, options.cause === undefined ? undefined : { cause: options.cause });
+  constructor(code: ErrorCode, message: string | CodedText, options: ErrorOptions = {}) {
+    const { text, info } = typeof message === "string" ? { text: message, info: options.info } : message;
+    super(text, options.cause === undefined ? undefined : { cause: options.cause });
     this.name = "TswarmError";
     this.code = code;
     this.issues = options.issues ?? [];
-    this.info = options.info ?? this.issues[0]?.info;
+    this.info = info ?? this.issues[0]?.info;
     this.retryable = options.retryable ?? (code === "unavailable" || code === "not_leader");
     this.leaderAddr = options.leaderAddr;
   }
@@ -76,11 +82,13 @@ export class TswarmError extends Error {
 export const fieldError = (
   code: ErrorCode,
   field: string,
-  reason: string,
+  reason: string | CodedText,
   remedy: string,
   cause?: unknown,
-): TswarmError =>
-  new TswarmError(code, `${field}: ${reason}. ${remedy}.`, { issues: [{ field, reason, remedy }], cause });
+): TswarmError => {
+  const issue = issueOf(field, reason, remedy);
+  return new TswarmError(code, issueText(issue), { issues: [issue], cause });
+};
 
 /** Returns the result of `decode`. If it throws, the error gets this code and a message that names `what`. */
 export const decodeOrThrow = <T>(code: ErrorCode, what: string, decode: () => T): T => {
@@ -110,7 +118,7 @@ export const firstOf = (texts: readonly string[], more: string, most: number = M
 /** Returns one error for all invalid fields of one input. `hint` is added as the last line of the message. */
 export const validationError = (code: ErrorCode, what: string, issues: readonly Issue[], hint = ""): TswarmError => {
   const shown = issues.slice(0, MAX_SHOWN_ISSUES);
-  const lines = shown.map((i) => `${i.field}: ${i.reason}. ${i.remedy}.`);
+  const lines = shown.map(issueText);
   if (shown.length < issues.length) lines.push(`and ${issues.length - shown.length} more`);
   if (issues.length > 1) lines.unshift(`${what} has ${issues.length} problems:`);
   if (hint !== "") lines.push(hint);

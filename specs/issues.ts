@@ -1,15 +1,16 @@
-import type { Issue } from "#base/errors.ts";
+import type { CodedText } from "#base/coded-text.ts";
+import { type Issue, issueOf } from "#base/errors.ts";
 
 /** Collects all problems of an input, so that the user sees them at once. */
 export class Issues {
   readonly list: Issue[] = [];
 
-  add(field: string, reason: string, remedy: string): void {
-    this.list.push({ field, reason, remedy });
+  add(field: string, reason: string | CodedText, remedy: string): void {
+    this.list.push(issueOf(field, reason, remedy));
   }
 
   /** Adds an issue if the condition is false. Returns the condition. */
-  check(condition: boolean, field: string, reason: string, remedy: string): boolean {
+  check(condition: boolean, field: string, reason: string | CodedText, remedy: string): boolean {
     if (!condition) this.add(field, reason, remedy);
     return condition;
   }
