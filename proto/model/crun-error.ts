@@ -1,0 +1,19 @@
+// crun says only in a text why it could not start a program.
+
+import type { ErrorInfo } from "#base/errors.ts";
+import { isTaskError, taskErrorInfo } from "./task-error.ts";
+
+/** Undefined if the message has another reason than a missing or unusable file. */
+export const crunErrorInfo = (message: string): ErrorInfo | undefined => {
+  const program = /executable file `(.*)` not found/.exec(message)?.[1];
+  if (program !== undefined) return taskErrorInfo("program_not_found", { program });
+  if (/not found|No such file/i.test(message)) return taskErrorInfo("program_not_found");
+  if (/permission denied|not permitted|exec format/i.test(message)) return taskErrorInfo("program_not_executable");
+  return undefined;
+};
+
+/** The exit code that a shell reports for a program that does not exist or can't be executed. */
+export const startFailureCode = (info: ErrorInfo | undefined): number | undefined => {
+  if (isTaskError(info, "program_not_found")) return 127;
+  return isTaskError(info, "program_not_executable") ? 126 : undefined;
+};

@@ -1,0 +1,21 @@
+// Earlier versions have stored and sent statuses and events with only a text. This migration gives them the codes that clients
+// ask for. The patterns are the formats of those versions, so they stay as they are when a message is reworded.
+
+import type { ErrorInfo } from "#base/errors.ts";
+
+/** The named groups are the arguments. */
+const STATUS_FORMATS: Readonly<Record<string, RegExp>> = {
+  out_of_memory: /^task: out of memory \(exit (?<exitCode>\d+)\)$/,
+  program_not_found: /^failed to create container: executable file `(?<program>.*)` not found/,
+  unknown_user: /^user: the image has no user "(?<name>.*)"\. Use a name of/,
+  unknown_group: /^(?:user|groups): the image has no group "(?<name>.*)"\. Use a name of/,
+};
+
+export const infoOfEarlierStatus = (error: string): ErrorInfo | undefined => {
+  if (error === "") return undefined;
+  for (const [code, format] of Object.entries(STATUS_FORMATS)) {
+    const found = format.exec(error);
+    if (found !== null) return { code, args: { ...found.groups } };
+  }
+  return undefined;
+};

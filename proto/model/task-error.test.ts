@@ -1,0 +1,55 @@
+import { expect } from "chai";
+import { TswarmError } from "#base/errors.ts";
+import { Task, type TaskStatus } from "#proto/gen/types.ts";
+import {
+  containerError,
+  errorInfoOf,
+  failedStep,
+  isOomKilled,
+  restartInfoOf,
+  withoutTaskPrefix,
+} from "./task-error.ts";
+
+const taskWith = (status: Partial<TaskStatus>): Task => Task.decode(Task.encode(Task.fromPartial({ status })).finish());
+
+describe("errors of tasks", () => {
+  it("are not out of memory because a health check prints these words", () => {
+    const status = containerError("unhealthy", "unhealthy container: out of memory");
+    expect(isOomKilled(taskWith(status))).to.equal(false);
+    expect(isOomKilled(taskWith({ error: status.error }))).to.equal(false);
+  });
+
+  it("mean what their code says, whatever their text is", () => {
+    expect(isOomKilled(taskWith(containerError("out_of_memory", "no RAM was left")))).to.equal(true);
+    const thrown = new TswarmError("internal", "task: out of memory (exit 137)");
+    expect(isOomKilled(taskWith(failedStep(thrown)))).to.equal(false);
+  });
+
+  it("lose only the prefix at their beginning", () => {
+    expect(withoutTaskPrefix(containerError("unhealthy", "a task: b").error)).to.equal("a task: b");
+    expect(withoutTaskPrefix("a task: b")).to.equal("a task: b");
+  });
+
+  const EARLIER = {
+    "task: out of memory (exit 137)": { code: "out_of_memory", args: { exitCode: "137" } },
+    "failed to create container: executable file `x` not found in $PATH: No such file or directory": {
+      code: "program_not_found",
+      args: { program: "x" },
+    },
+    'user: the image has no user "eva". Use a name of its /etc/passwd, or a number.': {
+      code: "unknown_user",
+      args: { name: "eva" },
+    },
+    'groups: the image has no group "g". Use a name of its /etc/group, or a number.': {
+      code: "unknown_group",
+      args: { name: "g" },
+    },
+    "task: post_start[0] failed: task: out of memory (exit 137)": undefined,
+    "": undefined,
+  };
+  for (const [text, info] of Object.entries(EARLIER))
+    it(`of earlier versions get ${info?.code ?? "no code"} for "${text}"`, () => {
+      expect(errorInfoOf(taskWith({ error: text }).status)).to.deep.equal(info);
+      expect(restartInfoOf(taskWith({ restartReason: text }).status)).to.deep.equal(info);
+    });
+});
