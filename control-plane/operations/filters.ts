@@ -6,7 +6,6 @@ import type { FileKind, ReadTx } from "#control-plane/state/types.ts";
 import { DRIVERS } from "#net/model/drivers.ts";
 import type { Filter } from "#proto/gen/control.ts";
 import {
-  HealthState,
   type Network,
   type Node,
   NodeAvailability,
@@ -18,7 +17,13 @@ import {
   type Task,
   TaskState,
 } from "#proto/gen/types.ts";
-import { containerState } from "#proto/model/container.ts";
+import {
+  CONTAINER_STATES,
+  containerHealth,
+  containerState,
+  HEALTH_NAMES,
+  hasExitedWith,
+} from "#proto/model/container.ts";
 import { isIdPrefix } from "#proto/model/container-id.ts";
 import { isNameOrId } from "#proto/model/name-or-id.ts";
 import { scopeOf } from "#proto/model/network-scope.ts";
@@ -117,13 +122,6 @@ const portsOf = (state: ReadTx, task: Task): readonly PortConfig[] => [
 
 const exposedBy = ({ spec }: Task) => [...expandExposed(spec?.container?.exposedPorts ?? [])];
 
-const HEALTH: Readonly<Record<string, HealthState>> = {
-  none: HealthState.HEALTH_NONE,
-  starting: HealthState.HEALTH_STARTING,
-  healthy: HealthState.HEALTH_HEALTHY,
-  unhealthy: HealthState.HEALTH_UNHEALTHY,
-};
-
 /**
  * The creation times of the containers that the filters `before` and `since` name, by reference. Throws TswarmError
  * `not_found`.
@@ -164,12 +162,8 @@ export const selectTasks = (state: ReadTx, filters: readonly Filter[]): Task[] =
     stack: (t, v) => t.stack === v,
     label: (t, v) => hasLabel(t.spec?.container?.labels, v),
     "is-task": { values: BOOLEANS, matches: (t, v) => isTrue(v) === !isStandalone(t) },
-    // The last two states of Docker are valid, but containers never have them here.
-    status: {
-      values: ["created", "running", "exited", "paused", "restarting", "removing", "dead"],
-      matches: (t, v) => containerState(t) === v,
-    },
-    exited: (t, v) => containerState(t) === "exited" && t.status?.exitCode === Number(v),
+    status: { values: CONTAINER_STATES, matches: (t, v) => containerState(t) === v },
+    exited: (t, v) => hasExitedWith(t, Number(v)),
     ancestor: (t, v) => t.spec?.container !== undefined && usesImage(t.spec.container, v),
     volume: (t, v) =>
       (t.expanded ?? t.spec?.container)?.mounts.some(({ source, target }) => source === v || target === v) ?? false,
@@ -178,9 +172,6 @@ export const selectTasks = (state: ReadTx, filters: readonly Filter[]): Task[] =
       [...portsOf(state, t), ...exposedBy(t)].some(({ target, protocol }) => includesPort(v, target, protocol)),
     before: (t, v) => createdAt(t) < times.get(v)!,
     since: (t, v) => createdAt(t) > times.get(v)!,
-    health: {
-      values: Object.keys(HEALTH),
-      matches: (t, v) => (t.status?.health?.state ?? HealthState.HEALTH_NONE) === HEALTH[v],
-    },
+    health: { values: HEALTH_NAMES, matches: (t, v) => containerHealth(t) === v },
   });
 };

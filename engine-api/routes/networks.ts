@@ -5,7 +5,6 @@ import { filtersOf, flagOf } from "#engine-api/http/query.ts";
 import type { Api, Route } from "#engine-api/http/route.ts";
 import { findContainer } from "#engine-api/routes/container/find-container.ts";
 import { scopeWarnings } from "#engine-api/translate/container/ignored-settings.ts";
-import { isUp } from "#engine-api/translate/container/state.ts";
 import { pruneEvent } from "#engine-api/translate/events.ts";
 import { fieldsOf } from "#engine-api/translate/fields.ts";
 import { toFilters } from "#engine-api/translate/filters.ts";
@@ -22,6 +21,7 @@ import {
 import { timeFromDocker } from "#engine-api/translate/times.ts";
 import { driverProperties } from "#net/model/drivers.ts";
 import type { Network } from "#proto/gen/types.ts";
+import { isUp } from "#proto/model/container.ts";
 import { containerId } from "#proto/model/container-id.ts";
 import { dockerNetworkId, scopeOf } from "#proto/model/network-scope.ts";
 import { specName } from "#proto/model/object-names.ts";

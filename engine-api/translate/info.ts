@@ -1,9 +1,10 @@
 // Translates what `docker info` shows.
-import { dockerState } from "#engine-api/translate/container/state.ts";
+
 import { NETWORK_DRIVERS } from "#engine-api/translate/nodes.ts";
 import { clusterToDocker } from "#engine-api/translate/swarm.ts";
 import type { InfoResponse } from "#proto/gen/node.ts";
 import { type Cluster, NodeRole, type Task } from "#proto/gen/types.ts";
+import { containerState } from "#proto/model/container.ts";
 import { LOG_DRIVERS } from "#specs/container/logging.ts";
 
 export type InfoInput = {
@@ -45,7 +46,7 @@ const swarmInfo = ({ info, swarm }: InfoInput) => {
 
 export const engineInfo = (input: InfoInput) => {
   const { info, tasks, images, now } = input;
-  const states = tasks.map(dockerState);
+  const states = tasks.map(containerState);
   const count = (...wanted: readonly string[]): number => states.filter((state) => wanted.includes(state)).length;
   const { description, version } = info;
   return {

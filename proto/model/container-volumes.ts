@@ -2,8 +2,8 @@
 
 import { fieldError } from "#base/errors.ts";
 import type { Mount, Task } from "#proto/gen/types.ts";
-import { containerState, isAutoRemoved } from "#proto/model/container.ts";
-import { isStandalone } from "#proto/model/task.ts";
+import { isAutoRemoved } from "#proto/model/container.ts";
+import { hasEnded, isStandalone } from "#proto/model/task.ts";
 
 const mountsOf = ({ expanded, spec }: Task): readonly Mount[] => (expanded ?? spec?.container)?.mounts ?? [];
 
@@ -72,6 +72,6 @@ export const keepersOf = (volume: string, tasks: readonly Task[]): Task[] =>
   tasks.filter(
     (task) =>
       isStandalone(task) &&
-      !(isAutoRemoved(task) && containerState(task) === "exited") &&
+      !(isAutoRemoved(task) && hasEnded(task)) &&
       mountsOf(task).some(({ type, source }) => type === "volume" && source === volume),
   );

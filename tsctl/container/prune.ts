@@ -9,7 +9,7 @@ import { pruneFilters } from "#tsctl/output/prune-filters.ts";
 export const pruneContainers = async (cli: Cli, filters: readonly Filter[]): Promise<void> => {
   const control = await cli.control();
   const own = { key: "is-task", values: ["false"] };
-  const stopped = { key: "status", values: ["created", "exited"] };
+  const stopped = { key: "status", values: ["created", "exited", "dead"] };
   const { tasks } = await control.listTasks({ filters: [own, stopped, ...filters] });
   if (tasks.length === 0) return;
   cli.out.write("Deleted Containers:\n");

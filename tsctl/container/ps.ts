@@ -6,10 +6,10 @@ import { naturalOrder } from "#base/text/natural-order.ts";
 import type { NodeView } from "#proto/gen/control.ts";
 import { type Task, TaskState } from "#proto/gen/types.ts";
 import { commandText } from "#proto/model/command-text.ts";
-import { containerState, isOnlyCreated } from "#proto/model/container.ts";
-import { healthText } from "#proto/model/health.ts";
+import { containerState, containerStatus, isOnlyCreated } from "#proto/model/container.ts";
 import { specName } from "#proto/model/object-names.ts";
 import { statusTime } from "#proto/model/status-time.ts";
+import { createdAt, hasEnded, observed } from "#proto/model/task.ts";
 import { flagReader } from "#specs/flags/amounts.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { type FileSizes, fileSizesText, readFileSizes } from "#tsctl/container/files/file-sizes.ts";
@@ -43,28 +43,15 @@ const LAYOUT = {
 
 const MAX_COMMAND = 20;
 
-const { TASK_COMPLETE, TASK_RUNNING } = TaskState;
-
-/**
- * "Up 5 minutes (healthy)", "Exited (1) 3 minutes ago", "Preparing", "Pending: no suitable node (…)", "Node down 10 seconds ago".
- */
+/** Docker's status, and what only a cluster has: "Preparing", "Pending: no suitable node (…)", "Node down 10 seconds ago". */
 const statusText = (task: Task, down: ReadonlyMap<string, number>, now: number): string => {
-  const { status, nodeId } = task;
-  const state = status?.state ?? TaskState.TASK_NEW;
-  const lostAt = state < TASK_COMPLETE ? down.get(nodeId) : undefined;
+  const lostAt = hasEnded(task) ? undefined : down.get(task.nodeId);
   if (lostAt !== undefined) return `Node down ${ago(lostAt, now)}`;
-  const at = statusTime(task);
-  const error = status?.error ? `: ${status.error}` : "";
-  const shown = containerState(task);
-  const paused = shown === "paused" ? " (Paused)" : "";
-  if (state === TASK_RUNNING)
-    return `Up ${humanDuration(Math.max(0, now - at)).toLowerCase()}${healthText(task)}${paused}${error}`;
-  if (shown === "restarting") return `Restarting (${status?.exitCode ?? 0}) ${ago(at, now)}`;
-  if (isOnlyCreated(task) && state === TaskState.TASK_READY) return "Created";
-  const name = capitalize(enumName(TaskState, state));
-  if (state < TASK_COMPLETE) return `${name}${healthText(task)}${error}`;
-  const ran = state <= TaskState.TASK_FAILED;
-  return ran ? `Exited (${status?.exitCode ?? 0}) ${ago(at, now)}` : `${name} ${ago(at, now)}${error}`;
+  const state = containerState(task);
+  const error = task.status?.error && state !== "exited" && state !== "restarting" ? `: ${task.status.error}` : "";
+  const isSettled = hasEnded(task) || (isOnlyCreated(task) && observed(task) === TaskState.TASK_READY);
+  if (state === "created" && !isSettled) return capitalize(enumName(TaskState, observed(task))) + error;
+  return containerStatus(task, humanDuration(Math.max(0, now - statusTime(task))).toLowerCase()) + error;
 };
 
 const commandCell = ({ spec, status }: Task, { trunc }: { trunc: boolean }): string => {
@@ -85,16 +72,15 @@ const containerRows = (
 ): Row[] => {
   const names = new Map(nodes.map((view) => [view.node?.id ?? "", nodeNameOf(view)]));
   const down = downSince(nodes);
-  const created = (task: Task): number => task.meta?.createdAt ?? 0;
   return [...tasks]
-    .sort((a, b) => created(b) - created(a) || naturalOrder(a.name, b.name) || naturalOrder(a.id, b.id))
+    .sort((a, b) => createdAt(b) - createdAt(a) || naturalOrder(a.name, b.name) || naturalOrder(a.id, b.id))
     .map((task) => ({
       ID: shortId(task.id, options),
       Image: task.spec?.container?.image ?? "",
       Command: commandCell(task, options),
-      CreatedAt: ago(created(task) || now, now),
+      CreatedAt: ago(createdAt(task) || now, now),
       Status: statusText(task, down, now),
-      State: enumName(TaskState, task.status?.state ?? 0),
+      State: containerState(task),
       Node: names.get(task.nodeId) ?? task.nodeId,
       Ports: taskPorts(task.ports),
       Names: task.name,
@@ -123,7 +109,7 @@ export const containerPs: Verb = (program, cli) =>
     "network",
     "ip",
     "label",
-    "status (created, running, paused, restarting, exited)",
+    "status (created, running, paused, restarting, exited, dead)",
     "exited (exit code)",
     "health (starting, healthy, unhealthy, none)",
     "before (container)",
@@ -155,7 +141,9 @@ export const containerPs: Verb = (program, cli) =>
       const names = new Map(networks.map((network) => [network.id, specName(network.spec)]));
       const hasSize = options.size || /\.Size\b/.test(options.format ?? "");
       const sizeOf = hasSize ? await readFileSizes(cli, nodes) : undefined;
-      const rows = containerRows(tasks, nodes, names, cli.now(), options, sizeOf);
+      // A container whose start has failed is "created" too.
+      const listed = tasks.filter((task) => isAll || !hasEnded(task));
+      const rows = containerRows(listed, nodes, names, cli.now(), options, sizeOf);
       const layout = options.size ? { ...LAYOUT, columns: [...LAYOUT.columns, "Size"] } : LAYOUT;
       printList(cli, layout, rows.slice(0, last), options);
     });

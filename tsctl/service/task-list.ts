@@ -4,7 +4,7 @@ import type { Command } from "commander";
 import { naturalOrder } from "#base/text/natural-order.ts";
 import type { Filter, NodeView } from "#proto/gen/control.ts";
 import { type Task, TaskState } from "#proto/gen/types.ts";
-import { healthText } from "#proto/model/health.ts";
+import { healthText } from "#proto/model/container.ts";
 import { statusTime } from "#proto/model/status-time.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { writeLine } from "#tsctl/output/control-characters.ts";

@@ -93,7 +93,7 @@ describe("standalone containers", () => {
     ];
     const mounts = [{ ...Mount.fromPartial({}), type: "volume", source: "data", target: "/d" }];
     const container = { ...task.spec!.container!, mounts, imageDigest: `sha256:${"0a".repeat(32)}` };
-    const status = { ...task.status!, state: TaskState.TASK_FAILED, exitCode: 3 };
+    const status = { ...task.status!, state: TaskState.TASK_FAILED, startedAt: 1, exitCode: 3 };
     commit(state, (tx) => tx.put("task", { ...task, ports, status, spec: { ...task.spec!, container } }));
     const found = (key: string, value: string) => ops.selectTasks(state, [{ key, values: [value] }]).length;
     const matching = { ancestor: ["web:1", "0a0a0a0a0a0a"], exited: ["3"], volume: ["data", "/d"] };

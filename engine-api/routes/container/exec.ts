@@ -12,12 +12,12 @@ import { openTerminal, type Terminal } from "#engine-api/routes/container/termin
 import { isGone } from "#engine-api/routes/next-manager.ts";
 import { consoleSizeOf } from "#engine-api/translate/container/console-size.ts";
 import { setVariables } from "#engine-api/translate/container/environment.ts";
-import { dockerState } from "#engine-api/translate/container/state.ts";
 import { startFailureText } from "#engine-api/translate/docker-words.ts";
 import { containerEvent } from "#engine-api/translate/events.ts";
 import { type Fields, fieldsOf } from "#engine-api/translate/fields.ts";
 import type { TerminalSize } from "#proto/gen/control.ts";
 import type { Task } from "#proto/gen/types.ts";
+import { containerState } from "#proto/model/container.ts";
 import { containerId } from "#proto/model/container-id.ts";
 import { hasEnded } from "#proto/model/task.ts";
 
@@ -64,7 +64,7 @@ export const execIdsOf = (taskId: string): string[] =>
 
 /** Throws `conflict` unless the container can run a command. */
 const checkRunning = (task: Task): void => {
-  const state = dockerState(task);
+  const state = containerState(task);
   if (state === "paused")
     throw new TswarmError("conflict", `Container ${task.name} is paused, unpause the container before exec`);
   if (state !== "running") throw notRunning(task);

@@ -3,11 +3,11 @@
 import { isDeepStrictEqual } from "node:util";
 import { TswarmError } from "#base/errors.ts";
 import type { Api } from "#engine-api/http/route.ts";
-import { dockerState } from "#engine-api/translate/container/state.ts";
 import type { Surroundings } from "#engine-api/translate/container/summary.ts";
 import { type ImageConfig, parseImageConfig } from "#engine-api/translate/image/config.ts";
 import type { ListContainersResponse } from "#proto/gen/node.ts";
 import type { Network, Task } from "#proto/gen/types.ts";
+import { containerState } from "#proto/model/container.ts";
 import { containerId } from "#proto/model/container-id.ts";
 
 /** The error that clients of Docker expect for a container that is not on this node. */
@@ -16,7 +16,7 @@ export const noSuchContainer = (ref: string): TswarmError => new TswarmError("no
 /** The error for a request that needs the process of a container. */
 export const notRunning = (task: Task): TswarmError => {
   const state =
-    dockerState(task) === "restarting" ? "is restarting, wait until the container is running" : "is not running";
+    containerState(task) === "restarting" ? "is restarting, wait until the container is running" : "is not running";
   return new TswarmError("conflict", `Container ${containerId(task.id)} ${state}`);
 };
 

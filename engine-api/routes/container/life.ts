@@ -33,14 +33,13 @@ import { filteredLabels } from "#engine-api/translate/container/filters.ts";
 import { checkConflicts } from "#engine-api/translate/container/host-config-checks.ts";
 import { createWarnings, updateWarnings } from "#engine-api/translate/container/ignored-settings.ts";
 import { checkResources } from "#engine-api/translate/container/resource-checks.ts";
-import { dockerState, isUp } from "#engine-api/translate/container/state.ts";
 import { checkUpdatable } from "#engine-api/translate/container/unsupported-settings.ts";
 import { inDockerWords, prefixedWith } from "#engine-api/translate/docker-words.ts";
 import { containerEvent, pruneEvent } from "#engine-api/translate/events.ts";
 import { fieldsOf } from "#engine-api/translate/fields.ts";
 import { graceMsOf, timeFromDocker } from "#engine-api/translate/times.ts";
 import { RestartCondition, type Task, type TaskSpec, TaskState } from "#proto/gen/types.ts";
-import { isAutoRemoved } from "#proto/model/container.ts";
+import { containerState, isAutoRemoved, isUp } from "#proto/model/container.ts";
 import { containerId } from "#proto/model/container-id.ts";
 import { anonymousVolumes } from "#proto/model/container-volumes.ts";
 import { namespaceOwners, withNamespaceOwners } from "#proto/model/shared-namespaces.ts";
@@ -127,7 +126,7 @@ const createContainer = async (call: Call, api: Api): Promise<Answer> => {
     (now) => (now.status?.state ?? 0) >= TaskState.TASK_READY || (now.nodeId === "" && now.status?.error !== ""),
   );
   try {
-    if (prepared !== undefined && dockerState(prepared) === "created" && prepared.status?.error)
+    if (prepared !== undefined && containerState(prepared) === "created" && prepared.status?.error)
       throw new TswarmError("invalid", prepared.status.error);
     await createNamedVolumes(api, container);
   } catch (error) {
@@ -151,7 +150,7 @@ const startContainer = async (call: Call, api: Api): Promise<Answer> => {
       "starting container with non-empty request body was deprecated since API v1.22 and removed in v1.24",
     );
   const { task } = await findContainer(api, call.params.id!);
-  if (dockerState(task) === "paused")
+  if (containerState(task) === "paused")
     throw new TswarmError("conflict", "cannot start a paused container, try unpause instead");
   if (isUp(task)) return NOT_MODIFIED;
   await startRun(call, api, task, () => api.control.startContainer({ ref: task.id, awaitAttach: false }));
@@ -249,7 +248,7 @@ const pauseContainer =
   (unpause: boolean) =>
   async (call: Call, api: Api): Promise<Answer> => {
     const { task } = await findContainer(api, call.params.id!);
-    const state = dockerState(task);
+    const state = containerState(task);
     const id = containerId(task.id);
     if (unpause !== (state === "paused"))
       throw new TswarmError("conflict", `Container ${id} ${unpause ? "is not paused" : "is already paused"}`);
@@ -330,8 +329,8 @@ const removeContainer = async (call: Call, api: Api): Promise<Answer> => {
   if (isUp(task) && !force)
     throw new TswarmError(
       "conflict",
-      `You cannot remove a ${dockerState(task)} container ${containerId(task.id)}: container is ${dockerState(task)}` +
-        `${dockerState(task) === "paused" ? " and must be unpaused first" : ""}. ` +
+      `You cannot remove a ${containerState(task)} container ${containerId(task.id)}: container is ${containerState(task)}` +
+        `${containerState(task) === "paused" ? " and must be unpaused first" : ""}. ` +
         "Stop the container before attempting removal or force remove",
     );
   await recordStopSignal(api, task, "KILL");

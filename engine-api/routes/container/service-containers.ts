@@ -1,9 +1,10 @@
 // Stops and removes containers of services. As in Docker, this happens on the node, and the service sees a task that has ended.
+
 import { TswarmError } from "#base/errors.ts";
 import type { Api } from "#engine-api/http/route.ts";
 import { untilGone } from "#engine-api/routes/container/find-container.ts";
-import { isUp } from "#engine-api/translate/container/state.ts";
 import { type Task, TaskState } from "#proto/gen/types.ts";
+import { isUp } from "#proto/model/container.ts";
 import { hasEnded } from "#proto/model/task.ts";
 
 /** Ignores a refusal because of the state of the task. */

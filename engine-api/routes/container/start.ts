@@ -1,14 +1,14 @@
 // Begins runs of standalone containers. Whoever refuses a start, the client finds the same state afterwards.
+
 import { TswarmError } from "#base/errors.ts";
 import type { Api, Call } from "#engine-api/http/route.ts";
 import { findContainer, untilGone, untilKnown } from "#engine-api/routes/container/find-container.ts";
 import { checkLinks } from "#engine-api/routes/container/links.ts";
 import { followTask, readTask, untilEndIsKnown } from "#engine-api/routes/follow-task.ts";
 import { isGone } from "#engine-api/routes/next-manager.ts";
-import { dockerState, isUp } from "#engine-api/translate/container/state.ts";
 import { startFailureText } from "#engine-api/translate/docker-words.ts";
 import type { Task, TaskStatus } from "#proto/gen/types.ts";
-import { isAutoRemoved } from "#proto/model/container.ts";
+import { CANNOT_EXECUTE, containerState, isAutoRemoved, isUp, PROGRAM_NOT_FOUND } from "#proto/model/container.ts";
 import { containerId } from "#proto/model/container-id.ts";
 import { portRefusal } from "#proto/model/port-refusal.ts";
 import { namespaceOwner } from "#proto/model/shared-namespaces.ts";
@@ -16,10 +16,6 @@ import { hasEnded } from "#proto/model/task.ts";
 
 /** Asks the managers for a run. */
 type Begin = () => Promise<{ task?: Task }>;
-
-/** The exit codes of shells for a program that they can't execute, and for a missing one. */
-const CANNOT_EXECUTE = 126;
-const NOT_FOUND = 127;
 
 /** Docker has the status 500 for a start that fails because of the host. Unlike `internal`, this code reports no bug. */
 const hostError = (message: string): TswarmError => new TswarmError("exhausted", message);
@@ -42,7 +38,7 @@ const ownerError = async (api: Api, { networkOwner, spec }: Task): Promise<Tswar
 /** Docker's command line chooses its exit code by these words. */
 const startError = ({ error = "", exitCode = 0 }: Partial<TaskStatus>): TswarmError => {
   const why = exitCode === CANNOT_EXECUTE ? `${error}: permission denied` : startFailureText(error || "it was stopped");
-  if (exitCode !== CANNOT_EXECUTE && exitCode !== NOT_FOUND) return hostError(why);
+  if (exitCode !== CANNOT_EXECUTE && exitCode !== PROGRAM_NOT_FOUND) return hostError(why);
   return new TswarmError("invalid", `failed to create task for container: ${why}`);
 };
 
@@ -57,7 +53,7 @@ const untilStarted = async (call: Call, api: Api, task: Task, begin: Begin): Pro
       now = (await states.next()).value;
       if (now === undefined) return;
     }
-    if (dockerState(now) === "created") throw (await ownerError(api, now)) ?? startError(now.status ?? {});
+    if (containerState(now) === "created") throw (await ownerError(api, now)) ?? startError(now.status ?? {});
   } finally {
     await states.return(undefined);
   }

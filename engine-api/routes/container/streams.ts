@@ -14,14 +14,14 @@ import { followTask, untilEndIsKnown } from "#engine-api/routes/follow-task.ts";
 import { beforeNextManager, isGone } from "#engine-api/routes/next-manager.ts";
 import { readLogs } from "#engine-api/routes/read-logs.ts";
 import { networkMode } from "#engine-api/translate/container/parts.ts";
-import { dockerState, startFailure } from "#engine-api/translate/container/state.ts";
+import { startFailure } from "#engine-api/translate/container/state.ts";
 import { containerStats, NO_EARLIER_READING } from "#engine-api/translate/container/stats.ts";
 import { createExitWatch, isExitCondition } from "#engine-api/translate/container/wait.ts";
 import { containerEvent } from "#engine-api/translate/events.ts";
 import { detailsText, type LogSelection, logSelection, logText } from "#engine-api/translate/logs.ts";
 import type { Usage } from "#proto/gen/control.ts";
 import type { Task } from "#proto/gen/types.ts";
-import { isAutoRemoved } from "#proto/model/container.ts";
+import { containerState, isAutoRemoved } from "#proto/model/container.ts";
 import { containerId } from "#proto/model/container-id.ts";
 import { hasEnded } from "#proto/model/task.ts";
 import { logAttributes } from "#specs/container/logging.ts";
@@ -54,7 +54,7 @@ const containerLogs = async (call: Call, api: Api): Promise<Answer> => {
   if (driver === "none") throw new TswarmError("unsupported", "configured logging driver does not support reading");
   const headers = { "Content-Type": streamType(call, isTty(task)) };
   // Docker does not wait for a start.
-  const follow = selection.follow && dockerState(task) !== "created";
+  const follow = selection.follow && containerState(task) !== "created";
   return { headers, stream: containerLog(call, api, task, { ...selection, follow }, isTty(task)) };
 };
 
@@ -72,7 +72,7 @@ const openAttachment = async (call: Call, api: Api, { stdin, stdout, stderr }: S
   const { task } = await findContainer(api, call.params.id!);
   const tty = isTty(task);
   const detachKeys = detachKeysOf(query.get("detachKeys") ?? "");
-  if (dockerState(task) === "paused")
+  if (containerState(task) === "paused")
     throw new TswarmError(
       "conflict",
       `Container ${containerId(task.id)} is paused, unpause the container before attach.`,
@@ -144,7 +144,7 @@ const attachWebSocket = async (call: Call, api: Api): Promise<Answer> => {
 const resize = async (call: Call, api: Api): Promise<Answer> => {
   const size = sizeFrom(call.query);
   const { task } = await findContainer(api, call.params.id!);
-  if (!["running", "paused"].includes(dockerState(task))) throw notRunning(task);
+  if (!["running", "paused"].includes(containerState(task))) throw notRunning(task);
   const start = { ref: task.id, nodeId: task.nodeId, stdin: false, stdout: false, stderr: false, size };
   const leave = new AbortController();
   const inputs = async function* () {
@@ -195,7 +195,7 @@ const wait = async (call: Call, api: Api): Promise<Answer> => {
 
 const top = async ({ params, query }: Call, api: Api): Promise<Answer> => {
   const { task } = await findContainer(api, params.id!);
-  if (!["running", "paused"].includes(dockerState(task))) throw notRunning(task);
+  if (!["running", "paused"].includes(containerState(task))) throw notRunning(task);
   const psArgs = (query.get("ps_args") ?? "").split(/\s+/).filter((word) => word !== "");
   const { titles, processes } = await api.control.processes({ ref: task.id, psArgs });
   api.events.add(containerEvent(task, "top", Date.now()));

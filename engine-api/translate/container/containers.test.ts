@@ -3,11 +3,11 @@ import { answerProblems } from "#engine-api/testing/specification.ts";
 import { createRequest } from "#engine-api/translate/container/create.ts";
 import { filterContainers, isListed } from "#engine-api/translate/container/filters.ts";
 import { containerInspect } from "#engine-api/translate/container/inspect.ts";
-import { dockerState, statusText } from "#engine-api/translate/container/state.ts";
+import { statusText } from "#engine-api/translate/container/state.ts";
 import { containerSummary, type Surroundings } from "#engine-api/translate/container/summary.ts";
 import { fieldsOf } from "#engine-api/translate/fields.ts";
 import { HealthState, Network, PortMode, PortProtocol, Task, TaskState } from "#proto/gen/types.ts";
-import { AUTO_REMOVE_LABEL } from "#proto/model/container.ts";
+import { AUTO_REMOVE_LABEL, containerState } from "#proto/model/container.ts";
 import { containerId, isIdPrefix, taskIdOf } from "#proto/model/container-id.ts";
 
 const NOW = 1_797_522_000_000;
@@ -105,7 +105,7 @@ describe("containers of the Engine API", () => {
   for (const [status, state, text] of cases)
     it(`${state}: ${text}`, () => {
       const task = withStatus(status);
-      expect([dockerState(task), statusText(task, NOW)]).to.deep.equal([state, text]);
+      expect([containerState(task), statusText(task, NOW)]).to.deep.equal([state, text]);
     });
 
   it("are listed as Docker does", () => {

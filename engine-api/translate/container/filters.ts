@@ -2,11 +2,19 @@
 
 import { TswarmError } from "#base/errors.ts";
 import { containerLabels, containerName, exposedPorts, type Networks } from "#engine-api/translate/container/parts.ts";
-import { dockerHealth, dockerState } from "#engine-api/translate/container/state.ts";
 import type { ImageConfig } from "#engine-api/translate/image/config.ts";
 import { matchesPattern } from "#engine-api/translate/name-filter.ts";
 import type { PortConfig, Task } from "#proto/gen/types.ts";
+import {
+  CONTAINER_STATES,
+  containerHealth,
+  containerState,
+  HEALTH_NAMES,
+  hasExitedWith,
+  isUp,
+} from "#proto/model/container.ts";
 import { containerId, isIdPrefix } from "#proto/model/container-id.ts";
+import { createdAt } from "#proto/model/task.ts";
 import { hasLabel, isTrue } from "#specs/filters.ts";
 import { expandExposed } from "#specs/network/exposed-ports.ts";
 import { protocolName } from "#specs/network/ports.ts";
@@ -47,11 +55,6 @@ const hasPort = (ports: readonly Pick<PortConfig, "target" | "protocol">[], valu
   );
 };
 
-const createdAt = (task: Task): number => task.meta?.createdAt ?? 0;
-
-const STATES = ["created", "restarting", "running", "removing", "paused", "exited", "dead"];
-const HEALTH = ["starting", "healthy", "unhealthy", "none"];
-
 const checkValue = (filter: string, value: string, known: readonly string[]): void => {
   if (!known.includes(value))
     throw new TswarmError("invalid", `invalid filter '${filter}=${value}': use one of ${known.join(", ")}`);
@@ -75,11 +78,11 @@ const TESTS: Readonly<Record<string, Test>> = {
     ),
   exited: (task, code) => {
     if (!/^\d+$/.test(code)) throw new TswarmError("invalid", `invalid filter 'exited=${code}': use an exit code`);
-    return dockerState(task) === "exited" && (task.status?.exitCode ?? 0) === Number(code);
+    return hasExitedWith(task, Number(code));
   },
   health: (task, value) => {
-    checkValue("health", value, HEALTH);
-    return dockerHealth(task) === value;
+    checkValue("health", value, HEALTH_NAMES);
+    return containerHealth(task) === value;
   },
   id: ({ id }, value) => value !== "" && containerId(id).startsWith(value),
   "is-task": ({ serviceId }, value) => {
@@ -96,8 +99,8 @@ const TESTS: Readonly<Record<string, Test>> = {
     return ids.some((id) => isIdPrefix(value, id) || networks.get(id)?.spec?.annotations?.name === value);
   },
   status: (task, value) => {
-    checkValue("status", value, STATES);
-    return dockerState(task) === value;
+    checkValue("status", value, CONTAINER_STATES);
+    return containerState(task) === value;
   },
   volume: ({ spec }, value) =>
     (spec?.container?.mounts ?? []).some(({ source, target }) => source === value || target === value),
@@ -123,7 +126,7 @@ export const filterContainers = (
 
 /** Without `all`, Docker lists what has a process. A filter for a state or exit code includes ended containers. */
 export const isListed = (task: Task, filters: ReadonlyMap<string, unknown>): boolean =>
-  filters.has("status") || filters.has("exited") || ["running", "paused", "restarting"].includes(dockerState(task));
+  filters.has("status") || filters.has("exited") || isUp(task);
 
 /** Compares containers for lists. */
 export const newestFirst = (a: Task, b: Task): number => createdAt(b) - createdAt(a);

@@ -11,10 +11,11 @@ import {
   networkAddresses,
   networkMode,
 } from "#engine-api/translate/container/parts.ts";
-import { dockerState, statusText, withHeldAddresses } from "#engine-api/translate/container/state.ts";
+import { statusText, withHeldAddresses } from "#engine-api/translate/container/state.ts";
 import type { ImageConfig } from "#engine-api/translate/image/config.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { commandText } from "#proto/model/command-text.ts";
+import { containerState } from "#proto/model/container.ts";
 import { containerId } from "#proto/model/container-id.ts";
 import { defaultLinks } from "#specs/container/links.ts";
 import { protocolName } from "#specs/network/ports.ts";
@@ -38,7 +39,7 @@ type PortSummary = {
 };
 
 const portSummaries = (task: Task, image: ImageConfig): PortSummary[] => {
-  if (!["running", "paused"].includes(dockerState(task))) return [];
+  if (!["running", "paused"].includes(containerState(task))) return [];
   const published = task.ports.filter((port) => port.published > 0);
   const exposed = exposedPorts(task.spec!.container!, image).flatMap((key) => {
     const [port, Type = ""] = key.split("/");
@@ -86,7 +87,7 @@ export const containerSummary = (
     Created: Math.floor((task.meta?.createdAt ?? 0) / 1_000),
     Ports: portSummaries(task, image),
     Labels: { ...image.Labels, ...containerLabels(task) },
-    State: dockerState(task),
+    State: containerState(task),
     Status: statusText(task, now),
     HostConfig: { NetworkMode: networkMode(task, networks) },
     NetworkSettings: { Networks: networkAddresses(withHeldAddresses(task), networks) },

@@ -1,6 +1,7 @@
 // Decides when a client that waits for the end of a container gets its answer.
-import { dockerExitCode, isUp } from "#engine-api/translate/container/state.ts";
+
 import type { Task } from "#proto/gen/types.ts";
+import { containerExitCode, isUp } from "#proto/model/container.ts";
 import { hasEnded } from "#proto/model/task.ts";
 
 const CONDITIONS = ["not-running", "next-exit", "removed"] as const;
@@ -27,7 +28,7 @@ export const createExitWatch = (condition: ExitCondition, first: Task): ExitWatc
     `${status?.run ?? 0}/${status?.restarts ?? 0}/${status?.startedAt ?? 0}`;
   const begun = exitsOf(first);
   const wasEnded = hasEnded(first);
-  let code = condition === "not-running" && !isUp(first) ? dockerExitCode(first) : undefined;
+  let code = condition === "not-running" && !isUp(first) ? containerExitCode(first) : undefined;
   let last = first;
   /** The last run that had a process, or 0. */
   let runningRun = isUp(first) ? (first.status?.run ?? 0) : 0;
@@ -40,7 +41,7 @@ export const createExitWatch = (condition: ExitCondition, first: Task): ExitWatc
       return code;
     },
     get last() {
-      return dockerExitCode(last);
+      return containerExitCode(last);
     },
     get hasEnded() {
       return hasEnded(last) && (!wasEnded || exitsOf(last) !== begun);
@@ -55,7 +56,7 @@ export const createExitWatch = (condition: ExitCondition, first: Task): ExitWatc
       }
       const isExit = hasEnded(task) ? !wasEnded || exitsOf(task) !== begun : isRestartedByPolicy;
       // A container that is restarted has ended too.
-      if (condition !== "removed" && isExit) code = dockerExitCode(task);
+      if (condition !== "removed" && isExit) code = containerExitCode(task);
     },
   };
 };
