@@ -1345,6 +1345,10 @@ export interface EncryptedConnection {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
+/**
+ * Drift: one way in which the networking of a node is not as it should be. The message keeps its released name, because
+ * clients have generated code from it.
+ */
 export interface Finding {
   /**
    * link, address, route, rule, neighbour, fdb, nftables, sysctl, namespace, port, firewall, path; for invalid objects:
@@ -1364,7 +1368,35 @@ export interface Finding {
   /** ms; of the action */
   at: number;
   /** what a firewall blocks: outgoing, published, node, overlay, manager */
-  traffic?: string | undefined;
+  traffic?:
+    | string
+    | undefined;
+  /** repaired, failed (the repair did), open */
+  outcome?:
+    | string
+    | undefined;
+  /** how often the node has recently repaired this object */
+  repairs?:
+    | number
+    | undefined;
+  /** the name of the network that the object belongs to */
+  network?:
+    | string
+    | undefined;
+  /** for the kind "path" */
+  path?: SilentPath | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** Containers of other nodes that don't answer the pings of a node's containers. */
+export interface SilentPath {
+  /** what is silent: all (other nodes), node, network (on a node), container */
+  scope: string;
+  /** the address of the other node; empty for all */
+  node: string;
+  /** the names of two containers between which packets are lost */
+  from: string;
+  to: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -16816,6 +16848,18 @@ export const Finding: MessageFns<Finding> = {
     if (message.traffic !== undefined) {
       writer.uint32(74).string(message.traffic);
     }
+    if (message.outcome !== undefined) {
+      writer.uint32(82).string(message.outcome);
+    }
+    if (message.repairs !== undefined) {
+      writer.uint32(88).uint32(message.repairs);
+    }
+    if (message.network !== undefined) {
+      writer.uint32(98).string(message.network);
+    }
+    if (message.path !== undefined) {
+      SilentPath.encode(message.path, writer.uint32(106).fork()).join();
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -16912,6 +16956,38 @@ export const Finding: MessageFns<Finding> = {
             message.traffic = reader.string();
             continue;
           }
+          case 10: {
+            if (tag !== 82) {
+              break;
+            }
+
+            message.outcome = reader.string();
+            continue;
+          }
+          case 11: {
+            if (tag !== 88) {
+              break;
+            }
+
+            message.repairs = reader.uint32();
+            continue;
+          }
+          case 12: {
+            if (tag !== 98) {
+              break;
+            }
+
+            message.network = reader.string();
+            continue;
+          }
+          case 13: {
+            if (tag !== 106) {
+              break;
+            }
+
+            message.path = SilentPath.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -16950,6 +17026,123 @@ export const Finding: MessageFns<Finding> = {
     message.action = object.action ?? "";
     message.at = object.at ?? 0;
     message.traffic = object.traffic ?? undefined;
+    message.outcome = object.outcome ?? undefined;
+    message.repairs = object.repairs ?? undefined;
+    message.network = object.network ?? undefined;
+    message.path = (object.path !== undefined && object.path !== null)
+      ? SilentPath.fromPartial(object.path)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseSilentPath(): SilentPath {
+  return { scope: "", node: "", from: "", to: "" };
+}
+
+export const SilentPath: MessageFns<SilentPath> = {
+  encode(message: SilentPath, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.scope !== "") {
+      writer.uint32(10).string(message.scope);
+    }
+    if (message.node !== "") {
+      writer.uint32(18).string(message.node);
+    }
+    if (message.from !== "") {
+      writer.uint32(26).string(message.from);
+    }
+    if (message.to !== "") {
+      writer.uint32(34).string(message.to);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): SilentPath {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseSilentPath();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.scope = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.node = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.from = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.to = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<SilentPath>): SilentPath {
+    return SilentPath.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<SilentPath>): SilentPath {
+    const message = createBaseSilentPath();
+    message.scope = object.scope ?? "";
+    message.node = object.node ?? "";
+    message.from = object.from ?? "";
+    message.to = object.to ?? "";
     return message;
   },
 };
