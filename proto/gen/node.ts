@@ -552,9 +552,11 @@ export interface InspectImageRequest {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
+/** `config`: the image's configuration as JSON. `warning`: no platform was requested, and the image is not for that of the node. */
 export interface InspectImageResponse {
   digest: string;
   config: string;
+  warning?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -6793,6 +6795,9 @@ export const InspectImageResponse: MessageFns<InspectImageResponse> = {
     if (message.config !== "") {
       writer.uint32(18).string(message.config);
     }
+    if (message.warning !== undefined) {
+      writer.uint32(26).string(message.warning);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -6833,6 +6838,14 @@ export const InspectImageResponse: MessageFns<InspectImageResponse> = {
             message.config = reader.string();
             continue;
           }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.warning = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -6864,6 +6877,7 @@ export const InspectImageResponse: MessageFns<InspectImageResponse> = {
     const message = createBaseInspectImageResponse();
     message.digest = object.digest ?? "";
     message.config = object.config ?? "";
+    message.warning = object.warning ?? undefined;
     return message;
   },
 };

@@ -1292,6 +1292,10 @@ export interface Task {
    * for its replacement there. In the replacement it is the id of its own node.
    */
   moveTo: string;
+  /** why it still runs on a drained node */
+  drainError?:
+    | string
+    | undefined;
   /** what it has of its node's generic resources, as reserved in the spec; set together with node_id */
   genericResources: GenericResource[];
   /** absent unless one of its secrets and configs is a template; set together with node_id */
@@ -11874,6 +11878,9 @@ export const Task: MessageFns<Task> = {
     if (message.moveTo !== "") {
       writer.uint32(170).string(message.moveTo);
     }
+    if (message.drainError !== undefined) {
+      writer.uint32(402).string(message.drainError);
+    }
     for (const v of message.genericResources) {
       GenericResource.encode(v!, writer.uint32(178).fork()).join();
     }
@@ -12099,6 +12106,14 @@ export const Task: MessageFns<Task> = {
             message.moveTo = reader.string();
             continue;
           }
+          case 50: {
+            if (tag !== 402) {
+              break;
+            }
+
+            message.drainError = reader.string();
+            continue;
+          }
           case 22: {
             if (tag !== 178) {
               break;
@@ -12241,6 +12256,7 @@ export const Task: MessageFns<Task> = {
     message.replacesRunning = object.replacesRunning ?? false;
     message.fixedNodeId = object.fixedNodeId ?? "";
     message.moveTo = object.moveTo ?? "";
+    message.drainError = object.drainError ?? undefined;
     message.genericResources = object.genericResources?.map((e) => GenericResource.fromPartial(e)) || [];
     message.templateObjects = (object.templateObjects !== undefined && object.templateObjects !== null)
       ? TemplateObjects.fromPartial(object.templateObjects)
