@@ -1149,7 +1149,11 @@ export interface Event {
     | string
     | undefined;
   /** of a network: "local" or "swarm", as in Docker */
-  scope?: string | undefined;
+  scope?:
+    | string
+    | undefined;
+  /** what `reason` says */
+  info?: ErrorInfo | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -14603,6 +14607,9 @@ export const Event: MessageFns<Event> = {
     if (message.scope !== undefined) {
       writer.uint32(130).string(message.scope);
     }
+    if (message.info !== undefined) {
+      ErrorInfo.encode(message.info, writer.uint32(138).fork()).join();
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -14755,6 +14762,14 @@ export const Event: MessageFns<Event> = {
             message.scope = reader.string();
             continue;
           }
+          case 17: {
+            if (tag !== 138) {
+              break;
+            }
+
+            message.info = ErrorInfo.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -14800,6 +14815,7 @@ export const Event: MessageFns<Event> = {
     message.user = object.user ?? "";
     message.driver = object.driver ?? undefined;
     message.scope = object.scope ?? undefined;
+    message.info = (object.info !== undefined && object.info !== null) ? ErrorInfo.fromPartial(object.info) : undefined;
     return message;
   },
 };

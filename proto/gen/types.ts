@@ -1201,7 +1201,11 @@ export interface TaskStatus {
     | ErrorInfo
     | undefined;
   /** what `restart_reason` says */
-  restartInfo?: ErrorInfo | undefined;
+  restartInfo?:
+    | ErrorInfo
+    | undefined;
+  /** since `at`, the task waits for its clients to disconnect before it stops */
+  draining?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -11070,6 +11074,9 @@ export const TaskStatus: MessageFns<TaskStatus> = {
     if (message.restartInfo !== undefined) {
       ErrorInfo.encode(message.restartInfo, writer.uint32(178).fork()).join();
     }
+    if (message.draining !== undefined) {
+      writer.uint32(184).bool(message.draining);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -11262,6 +11269,14 @@ export const TaskStatus: MessageFns<TaskStatus> = {
             message.restartInfo = ErrorInfo.decode(reader, reader.uint32());
             continue;
           }
+          case 23: {
+            if (tag !== 184) {
+              break;
+            }
+
+            message.draining = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -11320,6 +11335,7 @@ export const TaskStatus: MessageFns<TaskStatus> = {
     message.restartInfo = (object.restartInfo !== undefined && object.restartInfo !== null)
       ? ErrorInfo.fromPartial(object.restartInfo)
       : undefined;
+    message.draining = object.draining ?? undefined;
     return message;
   },
 };
