@@ -62,6 +62,7 @@ const ALLOWED: Readonly<Record<string, readonly string[]>> = {
     "specs",
     "control-plane/reports",
     "control-plane/backup",
+    "engine-api/translate",
     "client",
     "diagnosis",
     "dashboard/server",
