@@ -6,25 +6,11 @@ import {
   RestartCondition,
   type RestartPolicy,
   ScheduleOverlap,
-  ServiceMode,
   type UpdateConfig,
   UpdateOrder,
 } from "#proto/gen/types.ts";
 
-export const SERVICE_MODES: Readonly<Record<string, ServiceMode>> = {
-  replicated: ServiceMode.REPLICATED,
-  global: ServiceMode.GLOBAL,
-  "replicated-job": ServiceMode.REPLICATED_JOB,
-  "global-job": ServiceMode.GLOBAL_JOB,
-};
-
-/** The service has one task on each suitable node. */
-export const isGlobal = (spec: { readonly serviceMode: ServiceMode } | undefined): boolean =>
-  spec?.serviceMode === ServiceMode.GLOBAL || spec?.serviceMode === ServiceMode.GLOBAL_JOB;
-
-/** The service's tasks run until they have succeeded. */
-export const isJob = (spec: { readonly serviceMode: ServiceMode } | undefined): boolean =>
-  spec?.serviceMode === ServiceMode.REPLICATED_JOB || spec?.serviceMode === ServiceMode.GLOBAL_JOB;
+export { isGlobal, isJob, SERVICE_MODES } from "#proto/model/service.ts";
 
 /** The number of replicas if none is given. The number of tasks of global services follows from the nodes. */
 export const presetReplicas = (mode: string | undefined): number => (mode?.toLowerCase().startsWith("global") ? 0 : 1);

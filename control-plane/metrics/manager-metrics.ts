@@ -5,7 +5,8 @@ import type { ReplicatedLog } from "#control-plane/log/log.ts";
 import { MANAGER_METRICS } from "#control-plane/metrics/definitions.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { Finding } from "#diagnosis/findings/findings.ts";
-import { type Node, NodeState, TaskState } from "#proto/gen/types.ts";
+import { type Node, TaskState } from "#proto/gen/types.ts";
+import { componentErrors } from "#proto/model/node.ts";
 import { nodeName } from "#proto/model/object-names.ts";
 import { countNodeStates, countTaskStates } from "#proto/model/state-counts.ts";
 
@@ -27,10 +28,7 @@ export type ManagerMetricsOptions = {
 /** The leader reports these too, because a degraded node may be unable to serve its own metrics. */
 const failingComponents = (nodes: Iterable<Node>): Record<string, number> =>
   Object.fromEntries(
-    [...nodes]
-      .filter(({ status }) => status?.state === NodeState.NODE_READY)
-      .map((node) => [nodeName(node), node.description?.componentErrors.length ?? 0] as const)
-      .filter(([, count]) => count > 0),
+    [...nodes].map((node) => [nodeName(node), componentErrors(node).length] as const).filter(([, count]) => count > 0),
   );
 
 /** Returns a function that formats the current values. */

@@ -2,6 +2,7 @@
 // last run, as after an update of a job without schedule. Everything is in `service.runs`, which changes together with the
 // time of the next run, so a new leader neither repeats nor forgets one.
 import { JobRuns, ScheduleOverlap, type Service, type ServiceSpec } from "#proto/gen/types.ts";
+import { isBetweenRuns } from "#proto/model/service.ts";
 import { nextRun } from "#specs/schedule.ts";
 import { wantedSlots } from "./modes.ts";
 import type { Pass } from "./pass.ts";
@@ -12,10 +13,6 @@ import { isOccupied } from "./slot.ts";
  * from the present time. After smaller steps, and if the clocks of the managers differ, no scheduled time is repeated.
  */
 const CLOCK_CORRECTION_MS = 3_600_000;
-
-/** The job has a schedule and waits for its next run. Until then it gets no new tasks. */
-export const isBetweenRuns = ({ runs }: Service): boolean =>
-  runs !== undefined && (runs.specVersion === 0 || runs.endedAt !== 0);
 
 const planned = (spec: ServiceSpec | undefined, now: number): Pick<JobRuns, "nextAt" | "decidedAt"> => ({
   nextAt: spec?.schedule === undefined ? 0 : nextRun(spec.schedule, now),

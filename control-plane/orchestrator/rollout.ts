@@ -4,18 +4,14 @@
 import { RolloutPhase, type RolloutReason, ServiceRollout, type SlotRollout } from "#proto/gen/control.ts";
 import { type Service, type Task, TaskState, UpdateState } from "#proto/gen/types.ts";
 import { PROGRAM_ENDED } from "#proto/model/program-ended.ts";
+import { isBetweenRuns, isInProgress, isJob, isPaused, isRollback } from "#proto/model/service.ts";
 import { byAge, isLive, isRunning, isWanted, observed } from "#proto/model/task.ts";
-import { isJob } from "#specs/policies.ts";
-import { isBetweenRuns } from "./job-runs.ts";
 import { wantedSlots } from "./modes.ts";
 import { isOccupied, isOutdated, type ServiceInState, type Slot, settledSince, slotsOf } from "./slot.ts";
-import { DEFAULT_UPDATE, isRollback } from "./update.ts";
+import { DEFAULT_UPDATE } from "./update.ts";
 
 /** Larger services are described without single slots, because every change of a task sends the description again. */
 const MAX_SLOTS = 20;
-
-const PAUSED: readonly UpdateState[] = [UpdateState.UPDATE_PAUSED, UpdateState.UPDATE_ROLLBACK_PAUSED];
-const MOVING: readonly UpdateState[] = [UpdateState.UPDATE_UPDATING, UpdateState.UPDATE_ROLLBACK_STARTED];
 
 /** Phases that can still change while the newest tasks are monitored. The others are final. */
 const MAY_CHANGE: readonly RolloutPhase[] = [
@@ -62,8 +58,8 @@ export const rolloutOf = (target: ServiceInState, tasks: readonly Task[], now: n
 
 const phaseOf = (service: Service, slots: readonly Slot[], state: UpdateState, desired: number): RolloutPhase => {
   if (service.blocked) return RolloutPhase.ROLLOUT_BLOCKED;
-  if (PAUSED.includes(state)) return RolloutPhase.ROLLOUT_PAUSED;
-  if (MOVING.includes(state) || slots.some(isOutdated)) return RolloutPhase.ROLLOUT_WORKING;
+  if (isPaused(state)) return RolloutPhase.ROLLOUT_PAUSED;
+  if (isInProgress(state) || slots.some(isOutdated)) return RolloutPhase.ROLLOUT_WORKING;
   if (slots.some((slot) => slot.finished && !hasCompleted(slot))) return RolloutPhase.ROLLOUT_FAILED;
   if (isBetweenRuns(service)) return RolloutPhase.ROLLOUT_ARRIVED;
   const settled = slots.every((slot) => (isJob(service.spec) ? slot.finished : settledSince(slot) !== undefined));

@@ -3,10 +3,10 @@
 
 import { type Task, TaskState, UpdateState } from "#proto/gen/types.ts";
 import { isLocalVolume } from "#proto/model/replica-volumes.ts";
+import { isBetweenRuns } from "#proto/model/service.ts";
 import { changedAt, isLive, isRunning } from "#proto/model/task.ts";
 import { matchesPlacement } from "#specs/constraint.ts";
 import { isGlobal, isJob } from "#specs/policies.ts";
-import { isBetweenRuns } from "./job-runs.ts";
 import { nodesFor } from "./modes.ts";
 import type { Pass } from "./pass.ts";
 import { endedByItself } from "./restart.ts";

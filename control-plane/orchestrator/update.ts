@@ -16,6 +16,7 @@ import {
   UpdateState,
 } from "#proto/gen/types.ts";
 import { objectName } from "#proto/model/object-names.ts";
+import { isRollback } from "#proto/model/service.ts";
 import { createdAt, isAssigned, isLive, isLost, isRunning, observed } from "#proto/model/task.ts";
 import { matchesPlacement, platformsText } from "#specs/constraint.ts";
 import { isJob } from "#specs/policies.ts";
@@ -70,8 +71,6 @@ const UNFINISHED: ReadonlySet<UpdateState> = new Set([
   UpdateState.UPDATE_ROLLBACK_STARTED,
   UpdateState.UPDATE_ROLLBACK_PAUSED,
 ]);
-
-export const isRollback = (state: UpdateState): boolean => state >= UpdateState.UPDATE_ROLLBACK_STARTED;
 
 /** The reason why an update must stop, or undefined if it can continue. */
 const haltReason = (

@@ -85,17 +85,18 @@ const nameOf = (items: readonly { readonly id: string; readonly name: string }[]
   new Map(items.map(({ id, name }) => [id, name]));
 
 const serviceText = (service: Service): string => {
-  const { tasks, desired, running, image, isUpdating, updated, status } = service;
+  const { tasks, desired, running, completed, image, isUpdating, updated, status } = service;
   const waiting = tasks.filter(isWithoutNode).length;
   const failed = tasks.filter(({ look }) => look === "failed").length - waiting;
   if (failed > 0) return `${running}/${desired} · ${count(failed, "fails", "fail")}`;
   if (waiting > 0) return `${running}/${desired} · ${count(waiting, "waits", "wait")}`;
   if (isUpdating) return `${updated}/${desired} have ${shortImage(image)}`;
-  return status === "wrong" ? `${running}/${desired} · wrong` : `${running}/${desired} · ${shortImage(image)}`;
+  if (status === "wrong") return `${running}/${desired} · wrong`;
+  return `${running}/${desired} · ${completed > 0 ? `${completed} completed` : shortImage(image)}`;
 };
 
-const nodeText = ({ isReady, manager, role, drift, availability }: Node): string => {
-  if (!isReady) return "down";
+const nodeText = ({ isReady, state, manager, role, drift, availability }: Node): string => {
+  if (!isReady) return state;
   if (drift && drift.differences.length > 0) return drift.differences.every(isPath) ? "packet loss" : "drifted";
   if (availability !== "active") return availability === "drain" ? "drained" : "paused";
   return manager?.isLeader ? "leader" : role;

@@ -29,8 +29,8 @@ const Load = ({ node: { usage }, of }: { node: Node; of: "cpu" | "memory" }) =>
     </span>
   );
 
-const Role = ({ node: { manager, role, isReady, availability } }: { node: Node }) => {
-  if (!isReady) return <b class="wrong">down</b>;
+const Role = ({ node: { manager, role, isReady, state, availability } }: { node: Node }) => {
+  if (!isReady) return <b class="wrong">{state}</b>;
   if (availability !== "active") return <span class="change">{availability === "drain" ? "drained" : "paused"}</span>;
   return manager?.isLeader ? <b>leader</b> : <span class="muted">{role}</span>;
 };

@@ -81,8 +81,8 @@ const MAX_SQUARES = 16;
 const PARTS: readonly Look[] = ["failed", "unknown", "starting", "new", "old", "running", "completed"];
 
 /** "2 of 3 running" */
-export const runningText = ({ mode, running, desired }: Service): string =>
-  `${running} of ${desired} running${mode.endsWith("job") ? " or completed" : ""}`;
+export const runningText = ({ running, completed, desired }: Service): string =>
+  `${running} of ${desired} running${completed > 0 ? `, ${completed} completed` : ""}`;
 
 /** A square for each task. Of many tasks, a bar with parts in proportion, of which each can be seen. */
 export const Slots = ({ service }: { service: Service }) => {

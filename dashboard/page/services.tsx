@@ -22,12 +22,13 @@ const columnsFor = (cluster: Cluster): Column<Service>[] => [
   {
     title: "Tasks",
     kind: "num",
-    cell: ({ running, desired, status }) => (
+    cell: ({ running, completed, desired, status }) => (
       <span class={status === "wrong" ? "wrong" : ""}>
         <b>{running}</b> / {desired}
+        {completed > 0 && `, ${completed} completed`}
       </span>
     ),
-    order: ({ running, desired }) => running / Math.max(1, desired),
+    order: ({ running, completed, desired }) => (running + completed) / Math.max(1, desired),
   },
   { title: "Slots", cell: (service) => <Slots service={service} /> },
   {

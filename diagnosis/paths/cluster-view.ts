@@ -3,8 +3,9 @@
 
 import type { Control } from "#client/connection.ts";
 import { driverProperties } from "#net/model/drivers.ts";
-import { type Network, type Node, type Service, type Task, TaskState } from "#proto/gen/types.ts";
-import { objectName, STACK_LABEL, specName } from "#proto/model/object-names.ts";
+import type { Network, Node, Service, Task } from "#proto/gen/types.ts";
+import { objectName, specName } from "#proto/model/object-names.ts";
+import { stackOf } from "#proto/model/service.ts";
 
 export type ClusterView = {
   readonly nodes: readonly Node[];
@@ -32,11 +33,6 @@ export const readCluster = async (control: Control): Promise<ClusterView> => {
     dataPathPort: view?.cluster?.spec?.dataPathPort ?? 0,
   };
 };
-
-export const isRunning = ({ status, desiredState }: Task): boolean =>
-  status?.state === TaskState.TASK_RUNNING && desiredState === TaskState.TASK_RUNNING;
-
-export const stackOf = (service: Service): string => service.spec?.annotations?.labels[STACK_LABEL] ?? "";
 
 /** The name of a service in its stack file. */
 export const shortName = (service: Service): string => {

@@ -1,9 +1,11 @@
 // Finds what the ends of a connection are: services, tasks, containers and nodes, or something outside of the cluster.
 import { fieldError } from "#base/errors.ts";
 import { isSameName, nameKey } from "#base/text/same-name.ts";
-import { type ClusterView, isRunning, shortName, stackOf } from "#diagnosis/paths/cluster-view.ts";
+import { type ClusterView, shortName } from "#diagnosis/paths/cluster-view.ts";
 import type { Node, Service, Task } from "#proto/gen/types.ts";
 import { nodeName, objectName, specName } from "#proto/model/object-names.ts";
+import { stackOf } from "#proto/model/service.ts";
+import { isStarted } from "#proto/model/task.ts";
 import { closestName } from "#specs/stack/closest.ts";
 
 export type End =
@@ -55,14 +57,14 @@ const taskCalled = (cluster: ClusterView, name: string, stack: string): Task | u
   return cluster.tasks
     .filter(isCalled)
     .sort(
-      (a, b) => Number(isRunning(b)) - Number(isRunning(a)) || (b.meta?.createdAt ?? 0) - (a.meta?.createdAt ?? 0),
+      (a, b) => Number(isStarted(b)) - Number(isStarted(a)) || (b.meta?.createdAt ?? 0) - (a.meta?.createdAt ?? 0),
     )[0];
 };
 
 const ownerOf = (cluster: ClusterView, address: string): End | undefined => {
   const task = cluster.tasks.find(
     (each) =>
-      isRunning(each) && each.attachments.some((a) => [a.ipv4, a.ipv6].some((ip) => ip.split("/")[0] === address)),
+      isStarted(each) && each.attachments.some((a) => [a.ipv4, a.ipv6].some((ip) => ip.split("/")[0] === address)),
   );
   if (task !== undefined) return endOfTask(cluster, task);
   const service = cluster.services.find(({ vips }) => vips.some((vip) => [vip.ipv4, vip.ipv6].includes(address)));
@@ -106,7 +108,7 @@ export const servicesOn = (cluster: ClusterView, name: string, stack: string): s
 /** The name of a service, task or node that the user probably meant. */
 export const similarName = (cluster: ClusterView, name: string): string | undefined => {
   const services = cluster.services.flatMap(namesOf);
-  const tasks = cluster.tasks.filter(isRunning).map((task) => task.name);
+  const tasks = cluster.tasks.filter(isStarted).map((task) => task.name);
   return closestName(nameKey(name), [...services, ...tasks, ...cluster.nodes.map(nodeName)]);
 };
 

@@ -1,17 +1,18 @@
 // Examines paths with probes and explains each of them.
 
 import type { Control } from "#client/connection.ts";
-import { type ClusterView, isRunning } from "#diagnosis/paths/cluster-view.ts";
+import type { ClusterView } from "#diagnosis/paths/cluster-view.ts";
 import { type Diagnosis, diagnose } from "#diagnosis/paths/diagnose.ts";
 import type { End } from "#diagnosis/paths/ends.ts";
 import { type Client, firewallProbes, type Path, probesFor, type Results } from "#diagnosis/paths/path.ts";
 import { sendProbes } from "#diagnosis/paths/send-probes.ts";
 import type { ProbeResult } from "#proto/gen/control.ts";
+import { isStarted } from "#proto/model/task.ts";
 
 /** The tasks of a service, or the node itself. A service without running tasks has its newest one as the client. */
 export const clientsOf = (cluster: ClusterView, end: Exclude<End, { kind: "outside" }>): Client[] => {
   if (end.kind === "node") return [{ name: end.name, node: end.node }];
-  const running = end.tasks.filter(isRunning).sort((a, b) => a.slot - b.slot);
+  const running = end.tasks.filter(isStarted).sort((a, b) => a.slot - b.slot);
   const tasks = running.length > 0 ? running : end.tasks.slice(-1);
   return tasks.map((task) => ({ name: task.name, task, node: cluster.nodes.find(({ id }) => id === task.nodeId) }));
 };

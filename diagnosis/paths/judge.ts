@@ -1,18 +1,13 @@
 // Compares the results of probes with the tests of a file. Pure.
 
 import { addressesOf, isAnswered, milliseconds, named, outcomeText } from "#diagnosis/paths/checks/check.ts";
-import {
-  addressOn,
-  type ClusterView,
-  commonNetworks,
-  isRunning,
-  networksOfTask,
-} from "#diagnosis/paths/cluster-view.ts";
+import { addressOn, type ClusterView, commonNetworks, networksOfTask } from "#diagnosis/paths/cluster-view.ts";
 import { findEnd } from "#diagnosis/paths/ends.ts";
 import type { Explained } from "#diagnosis/paths/explain.ts";
 import { backendsOf, destination, fromClient, KINDS, type Path, publishedFor } from "#diagnosis/paths/path.ts";
 import { type Probe, ProbeKind, type ProbeResult } from "#proto/gen/control.ts";
 import { objectName } from "#proto/model/object-names.ts";
+import { isStarted } from "#proto/model/task.ts";
 import type { Expected, NetworkTest } from "#specs/stack/network-tests.ts";
 
 /** What the test has found, and whether that is what it expects. */
@@ -101,7 +96,7 @@ export const closedProbes = (path: Path, expect: Expected): Partial<Probe>[] => 
 /** Judges a path that should not work, by the results of `closedProbes`. */
 export const judgeClosed = (test: NetworkTest, path: Path, results: readonly ProbeResult[]): Judgement => {
   const { client, end } = path;
-  if (client.task !== undefined && !isRunning(client.task)) return failed(`${client.name} is not running`);
+  if (client.task !== undefined && !isStarted(client.task)) return failed(`${client.name} is not running`);
   if (end.kind === "tasks" && backendsOf(path).tasks.length === 0) return failed(`${end.name} has no running task`);
   const lost = results.find(({ outcome }) => outcome === "failed");
   if (lost !== undefined) return failed(`not tested: ${lost.error}`);

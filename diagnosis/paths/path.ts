@@ -1,15 +1,10 @@
 // A path that `tsctl net why` explains, and the probes that examine it.
 
-import {
-  addressOn,
-  type ClusterView,
-  commonNetworks,
-  isOnHostNetwork,
-  isRunning,
-} from "#diagnosis/paths/cluster-view.ts";
+import { addressOn, type ClusterView, commonNetworks, isOnHostNetwork } from "#diagnosis/paths/cluster-view.ts";
 import type { End } from "#diagnosis/paths/ends.ts";
 import { type Probe, ProbeKind, type ProbeResult } from "#proto/gen/control.ts";
 import { type Node, type PortConfig, PortMode, PortProtocol, type Service, type Task } from "#proto/gen/types.ts";
+import { isStarted } from "#proto/model/task.ts";
 import { sameHostIp } from "#specs/network/ports.ts";
 import type { Target } from "#specs/network/target.ts";
 
@@ -59,9 +54,9 @@ export const backendsOf = (path: Path): { readonly tasks: readonly Task[]; reado
   const { cluster, end, to } = path;
   const published = publishedFor(path);
   const tasks = end.kind === "tasks" ? end.tasks : [];
-  if (published === undefined) return { tasks: tasks.filter(isRunning), port: to.port };
+  if (published === undefined) return { tasks: tasks.filter(isStarted), port: to.port };
   const { service, port } = published;
-  const all = cluster.tasks.filter(({ serviceId }) => serviceId === service.id).filter(isRunning);
+  const all = cluster.tasks.filter(({ serviceId }) => serviceId === service.id).filter(isStarted);
   const onNode = end.kind === "node" ? end.node.id : path.client.node?.id;
   return {
     tasks: port.mode === PortMode.HOST ? all.filter(({ nodeId }) => nodeId === onNode) : all,

@@ -99,7 +99,7 @@ const statusOfService = (record: ServiceRecord, tasks: readonly Slot[]): Status 
   if (record.isBetweenRuns) return "ok";
   const isChanging = record.update?.endedAt === 0 || tasks.some(({ look }) => look === "starting");
   // Old tasks of a job are removed, but still counted as completed.
-  return isChanging || Math.max(tasks.length, record.running) < record.desired ? "change" : "ok";
+  return isChanging || Math.max(tasks.length, record.running + record.completed) < record.desired ? "change" : "ok";
 };
 
 /** Some tasks on a lost node are not replaced, such as those of global services. Their last state says nothing. */

@@ -19,48 +19,41 @@ import { type DoctorResponse, type Event, type Finding, RolloutPhase, type Servi
 import type { QuorumManager, QuorumStatusResponse } from "#proto/gen/quorum.ts";
 import {
   FailureAction,
-  HealthState,
   type Network,
   type Node,
-  NodeAvailability,
-  NodeRole,
-  NodeState,
   RestartCondition,
   type Service,
   type Task,
   TaskState,
   type UpdateConfig,
   UpdateOrder,
-  UpdateState,
 } from "#proto/gen/types.ts";
 import { isAtRest } from "#proto/model/container.ts";
 import { diskWarningText } from "#proto/model/disk-warning.ts";
-import { nodeName, objectName, STACK_LABEL, specName } from "#proto/model/object-names.ts";
+import { componentErrors, isReady, nodeAvailability, nodeRole, nodeState } from "#proto/model/node.ts";
+import { nodeName, objectName, specName } from "#proto/model/object-names.ts";
 import { PROGRAM_ENDED } from "#proto/model/program-ended.ts";
+import { isBetweenRuns, isPaused, isRollback, modeName, replicaCounts, stackOf } from "#proto/model/service.ts";
 import { statusTime } from "#proto/model/status-time.ts";
-import { isStandalone } from "#proto/model/task.ts";
+import { hasEnded, isAssigned, isStandalone, isUnhealthy, observed } from "#proto/model/task.ts";
+import { withoutTaskPrefix } from "#proto/model/task-error.ts";
 import { protocolName } from "#specs/network/ports.ts";
-import { SERVICE_MODES } from "#specs/policies.ts";
-
-const AVAILABILITIES: Readonly<Partial<Record<NodeAvailability, string>>> = {
-  [NodeAvailability.PAUSE]: "pause",
-  [NodeAvailability.DRAIN]: "drain",
-};
 
 /** Why the node is not as it should be, or "". It may have left the cluster on purpose. */
-const problemOf = ({ status, description }: Node): string => {
-  if (status?.state === NodeState.NODE_READY) return description?.componentErrors.join("; ") ?? "";
-  return status?.left ? "" : status?.message || "not ready";
+const problemOf = (node: Node): string => {
+  if (isReady(node)) return componentErrors(node).join("; ");
+  return node.status?.left ? "" : node.status?.message || "not ready";
 };
 
 export const nodeRecord = (node: Node): NodeRecord => {
-  const { spec, status, description } = node;
-  const warning = status?.state === NodeState.NODE_READY ? description?.diskWarning : undefined;
+  const { status, description } = node;
+  const warning = isReady(node) ? description?.diskWarning : undefined;
   return {
     name: nodeName(node),
-    role: spec?.role === NodeRole.MANAGER ? "manager" : "worker",
-    availability: AVAILABILITIES[spec?.availability ?? NodeAvailability.ACTIVE] ?? "active",
-    isReady: status?.state === NodeState.NODE_READY,
+    role: nodeRole(node),
+    availability: nodeAvailability(node),
+    state: nodeState(node),
+    isReady: isReady(node),
     problem: problemOf(node),
     since: status?.since ?? 0,
     address: status?.addr ?? "",
@@ -100,40 +93,34 @@ const policyText = ({ parallelism, order, failureAction }: UpdateConfig): string
     ON_FAILURE[failureAction],
   ].join(", ");
 
-const PAUSED: readonly UpdateState[] = [UpdateState.UPDATE_PAUSED, UpdateState.UPDATE_ROLLBACK_PAUSED];
-const ROLLBACKS: readonly UpdateState[] = [
-  UpdateState.UPDATE_ROLLBACK_STARTED,
-  UpdateState.UPDATE_ROLLBACK_PAUSED,
-  UpdateState.UPDATE_ROLLBACK_COMPLETED,
-];
-
 const updateRecord = ({ spec, previousSpec, updateStatus }: Service): UpdateRecord | null => {
   if (!updateStatus?.startedAt) return null;
   const { state, startedAt, completedAt, message } = updateStatus;
-  const isRollback = ROLLBACKS.includes(state);
-  const config = isRollback ? spec?.rollback : spec?.update;
+  const config = isRollback(state) ? spec?.rollback : spec?.update;
   return {
-    isRollback,
-    from: isRollback ? "" : (previousSpec?.task?.container?.image ?? ""),
+    isRollback: isRollback(state),
+    from: isRollback(state) ? "" : (previousSpec?.task?.container?.image ?? ""),
     to: spec?.task?.container?.image ?? "",
     startedAt,
     endedAt: completedAt,
-    isPaused: PAUSED.includes(state),
+    isPaused: isPaused(state),
     message,
     policy: config === undefined ? "" : policyText(config),
   };
 };
 
-const modeName = (service: Service): string =>
-  Object.keys(SERVICE_MODES).find((name) => SERVICE_MODES[name] === service.spec?.serviceMode) ?? "replicated";
-
 const FAILED_PHASES: readonly RolloutPhase[] = [RolloutPhase.ROLLOUT_FAILED, RolloutPhase.ROLLOUT_BLOCKED];
 
-export const serviceRecord = (service: Service, { rollout, running, desired }: ServiceView): ServiceRecord => ({
+const countsOf = (view: ServiceView): Pick<ServiceRecord, "running" | "completed" | "desired"> => {
+  const { running, completed, total } = replicaCounts(view);
+  return { running, completed, desired: total };
+};
+
+export const serviceRecord = (service: Service, view: ServiceView): ServiceRecord => ({
   name: specName(service.spec),
-  stack: service.spec?.annotations?.labels[STACK_LABEL] ?? "",
+  stack: stackOf(service),
   image: service.spec?.task?.container?.image ?? "",
-  mode: modeName(service),
+  mode: modeName(service.spec?.serviceMode),
   createdAt: service.meta?.createdAt ?? 0,
   networks: service.spec?.task?.networks.map(({ target }) => target) ?? [],
   addresses: Object.fromEntries(service.vips.map(({ networkId, ipv4, ipv6 }) => [networkId, ipv4 || ipv6])),
@@ -143,24 +130,19 @@ export const serviceRecord = (service: Service, { rollout, running, desired }: S
     protocol: protocolName(protocol),
   })),
   version: service.specVersion,
-  desired: rollout?.desired ?? desired,
-  running: running + (rollout?.completed ?? 0),
-  updated: rollout?.updated ?? 0,
-  hasFailed: FAILED_PHASES.includes(rollout?.phase ?? RolloutPhase.ROLLOUT_WORKING),
-  isBetweenRuns: service.runs !== undefined && (service.runs.specVersion === 0 || service.runs.endedAt > 0),
+  ...countsOf(view),
+  updated: view.rollout?.updated ?? 0,
+  hasFailed: FAILED_PHASES.includes(view.rollout?.phase ?? RolloutPhase.ROLLOUT_WORKING),
+  isBetweenRuns: isBetweenRuns(service),
   memoryLimit: service.spec?.task?.limits?.memoryBytes ?? 0,
-  reasons: rollout?.reasons.map(({ error }) => withoutPrefix(error)) ?? [],
+  reasons: view.rollout?.reasons.map(({ error }) => withoutTaskPrefix(error)) ?? [],
   update: updateRecord(service),
 });
 
-/** Some errors begin with the message of crun, which begins with the kind of object. */
-const withoutPrefix = (error: string): string => error.replace(/^task: /, "");
-
-const shownState = ({ status, nodeId }: Task): ShownState => {
-  const state = status?.state ?? TaskState.TASK_NEW;
-  if (state === TaskState.TASK_RUNNING)
-    return status?.health?.state === HealthState.HEALTH_UNHEALTHY ? "unhealthy" : "running";
-  if (state < TaskState.TASK_RUNNING) return nodeId === "" ? "waiting" : "starting";
+const shownState = (task: Task): ShownState => {
+  const state = observed(task);
+  if (state === TaskState.TASK_RUNNING) return isUnhealthy(task) ? "unhealthy" : "running";
+  if (!hasEnded(task)) return isAssigned(task) ? "starting" : "waiting";
   if (state === TaskState.TASK_COMPLETE) return "completed";
   return state === TaskState.TASK_SHUTDOWN || state === TaskState.TASK_REMOVE ? "stopped" : "failed";
 };
@@ -177,12 +159,16 @@ const hasGivenUp = ({ spec, status }: Task): boolean =>
 
 /** How often a standalone container has ended, and why the last time. Its node restarts it, so it stays the same task. */
 const restartsOf = (task: Task): Pick<TaskRecord, "failures" | "error"> => {
-  const { state = 0, restarts = 0, restartReason = "", health } = task.status ?? {};
-  const isUnhealthy = health?.state === HealthState.HEALTH_UNHEALTHY;
-  const error = isUnhealthy ? `unhealthy: ${health?.results.at(-1)?.output.trim() || "the health check fails"}` : "";
+  const { restarts = 0, restartReason = "", health } = task.status ?? {};
+  const error = isUnhealthy(task)
+    ? `unhealthy: ${health?.results.at(-1)?.output.trim() || "the health check fails"}`
+    : "";
   if (restarts === 0) return { failures: 0, error };
-  if (state >= TaskState.TASK_COMPLETE) return { failures: hasGivenUp(task) ? restarts + 1 : 0, error: "" };
-  return { failures: restarts, error: error || withoutPrefix(restartReason) || "the program ends with exit code 0" };
+  if (hasEnded(task)) return { failures: hasGivenUp(task) ? restarts + 1 : 0, error: "" };
+  return {
+    failures: restarts,
+    error: error || withoutTaskPrefix(restartReason) || "the program ends with exit code 0",
+  };
 };
 
 /** The same for the tasks of services, which the managers replace. */
@@ -201,7 +187,7 @@ export const taskRecord = (task: Task): TaskRecord => {
     state: shownState(task),
     // The tasks of jobs should end by themselves.
     isWanted: task.desiredState <= TaskState.TASK_COMPLETE && (failures > 0 || !isAtRest(task)),
-    error: withoutPrefix(task.status?.error ?? "") || error,
+    error: withoutTaskPrefix(task.status?.error) || error,
     image: task.spec?.container?.image ?? "",
     version: task.specVersion,
     addresses: Object.fromEntries(

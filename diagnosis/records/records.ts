@@ -27,6 +27,7 @@ export type NodeRecord = {
   readonly name: string;
   readonly role: Role;
   readonly availability: string;
+  readonly state: string;
   readonly isReady: boolean;
   /** Why the node is not ready, or which components of its agent fail. */
   readonly problem: string;
@@ -106,8 +107,9 @@ export type ServiceRecord = {
   /** The tasks of the current settings have this version. */
   readonly version: number;
   readonly desired: number;
-  /** Tasks that run, and those that have completed and are not started again. */
   readonly running: number;
+  /** Tasks that have completed and are not started again. They count towards `desired`. */
+  readonly completed: number;
   readonly updated: number;
   /** It does not change any more, and not all of its tasks run. */
   readonly hasFailed: boolean;

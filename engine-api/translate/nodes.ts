@@ -2,25 +2,13 @@ import { type Fields, fieldsOf } from "#engine-api/translate/fields.ts";
 import { metaToDocker } from "#engine-api/translate/meta.ts";
 import { omitEmpty } from "#engine-api/translate/omit-empty.ts";
 import { tlsInfo } from "#engine-api/translate/swarm.ts";
-import { enumFromDocker, enumToDocker, resourcesToDocker } from "#engine-api/translate/task-spec.ts";
+import { enumFromDocker, resourcesToDocker } from "#engine-api/translate/task-spec.ts";
 import { CREATABLE_DRIVERS } from "#net/model/drivers.ts";
 import type { NodeView } from "#proto/gen/control.ts";
-import { type Cluster, NodeAvailability, NodeRole, NodeSpec, NodeState } from "#proto/gen/types.ts";
+import { type Cluster, type NodeAvailability, NodeSpec } from "#proto/gen/types.ts";
+import { NODE_AVAILABILITIES, NODE_ROLES, nodeAvailability, nodeRole, nodeState } from "#proto/model/node.ts";
 import { specName } from "#proto/model/object-names.ts";
 import { LOG_DRIVERS } from "#specs/container/logging.ts";
-
-const ROLES = { worker: NodeRole.WORKER, manager: NodeRole.MANAGER } as const;
-const AVAILABILITIES = {
-  active: NodeAvailability.ACTIVE,
-  pause: NodeAvailability.PAUSE,
-  drain: NodeAvailability.DRAIN,
-} as const;
-const STATES = {
-  unknown: NodeState.NODE_STATE_UNKNOWN,
-  down: NodeState.NODE_DOWN,
-  ready: NodeState.NODE_READY,
-  disconnected: NodeState.NODE_DISCONNECTED,
-} as const;
 
 /** Docker names architectures as uname(1) does. */
 const ARCHITECTURES: Readonly<Record<string, string>> = { amd64: "x86_64", arm64: "aarch64" };
@@ -36,14 +24,14 @@ const PLUGINS = [
 
 /** Reads the field `Availability` of a request. */
 export const availabilityFromDocker = (fields: Fields): NodeAvailability =>
-  enumFromDocker(fields, "Availability", AVAILABILITIES);
+  enumFromDocker(fields, "Availability", NODE_AVAILABILITIES);
 
 /** Reads the body of `POST /nodes/{id}/update`. */
 export const nodeFromDocker = (body: Record<string, unknown>): NodeSpec => {
   const fields = fieldsOf(body);
   return NodeSpec.fromPartial({
     annotations: { name: fields.text("Name"), labels: fields.map("Labels") },
-    role: enumFromDocker(fields, "Role", ROLES),
+    role: enumFromDocker(fields, "Role", NODE_ROLES),
     availability: availabilityFromDocker(fields),
   });
 };
@@ -55,8 +43,8 @@ export const nodeToDocker = ({ node, reachability, leader }: NodeView, cluster: 
     Spec: {
       ...omitEmpty({ Name: specName(spec) }),
       Labels: spec?.annotations?.labels ?? {},
-      Role: enumToDocker<number>(ROLES, spec?.role),
-      Availability: enumToDocker<number>(AVAILABILITIES, spec?.availability),
+      Role: nodeRole(node),
+      Availability: nodeAvailability(node),
     },
     Description: {
       Hostname: description?.hostname ?? "",
@@ -70,7 +58,7 @@ export const nodeToDocker = ({ node, reachability, leader }: NodeView, cluster: 
       TLSInfo: tlsInfo(cluster),
     },
     Status: {
-      State: enumToDocker<number>(STATES, status?.state),
+      State: nodeState(node),
       ...omitEmpty({ Message: status?.message }),
       Addr: status?.addr ?? "",
     },

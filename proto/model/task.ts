@@ -24,11 +24,14 @@ export const isLive = (task: Task): boolean => isWanted(task) && !hasEnded(task)
 /** The task should stop but has not ended yet. It still holds its addresses and resources. */
 export const isLeaving = (task: Task): boolean => !isWanted(task) && !hasEnded(task);
 
+export const isUnhealthy = ({ status }: Task): boolean => status?.health?.state === HealthState.HEALTH_UNHEALTHY;
+
+/** The task runs and should go on, whatever its health is. */
+export const isStarted = (task: Task): boolean =>
+  task.desiredState === TaskState.TASK_RUNNING && observed(task) === TaskState.TASK_RUNNING;
+
 /** The agent stops a task with an unhealthy container, so this one gets no connections any more. */
-export const isRunning = (task: Task): boolean =>
-  task.desiredState === TaskState.TASK_RUNNING &&
-  observed(task) === TaskState.TASK_RUNNING &&
-  task.status?.health?.state !== HealthState.HEALTH_UNHEALTHY;
+export const isRunning = (task: Task): boolean => isStarted(task) && !isUnhealthy(task);
 
 /** The task has a node. From then on only the agent can report that it ended. */
 export const isAssigned = (task: Task): boolean => task.nodeId !== "";

@@ -1,3 +1,4 @@
+import { humanDuration } from "#base/text/human-duration.ts";
 import type { QuorumManager, QuorumStatusResponse } from "#proto/gen/quorum.ts";
 import type { EventBus } from "#proto/gen/types.ts";
 import { formatDuration } from "#specs/quantities.ts";
@@ -24,7 +25,9 @@ const HEADERS = [
 
 const statusOf = (manager: QuorumManager, now: number): string => {
   if (!manager.reachable)
-    return manager.heardAt > 0 ? `Unreachable for ${ago(manager.heardAt, now).replace(/ ago$/, "")}` : "Unreachable";
+    return manager.heardAt > 0
+      ? `Unreachable for ${humanDuration(Math.max(0, now - manager.heardAt)).toLowerCase()}`
+      : "Unreachable";
   if (manager.role === "") return manager.voter ? "Reachable" : "Learner";
   return capitalize(manager.role);
 };

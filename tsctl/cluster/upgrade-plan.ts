@@ -5,7 +5,8 @@ import { isIP, isIPv6 } from "node:net";
 import { fieldError, type Issue } from "#base/errors.ts";
 import { compareVersions } from "#base/version.ts";
 import type { QuorumManager, QuorumStatusResponse } from "#proto/gen/quorum.ts";
-import { type Node, NodeRole, NodeState, type Task, TaskState } from "#proto/gen/types.ts";
+import { type Node, type Task, TaskState } from "#proto/gen/types.ts";
+import { isReady, nodeRole } from "#proto/model/node.ts";
 import { nodeName, objectName } from "#proto/model/object-names.ts";
 import { SSH_LABEL } from "#tsctl/host/ssh-host.ts";
 
@@ -16,7 +17,7 @@ const MAX_LAG = 100;
 
 export const versionOf = (node: Node): string => node.description?.engineVersion ?? "";
 
-export const isManager = (node: Node): boolean => node.manager !== undefined || node.spec?.role === NodeRole.MANAGER;
+export const isManager = (node: Node): boolean => node.manager !== undefined || nodeRole(node) === "manager";
 
 /** In the order of the upgrade. A bad package does the least harm on a worker, and the leader last means one election. */
 const ROLES = ["worker", "manager", "leader"] as const;
@@ -94,7 +95,7 @@ export const downgradeIssues = (node: Node, version: string): Issue[] => {
 
 export const downNodeIssues = (state: ClusterState, skipped: ReadonlySet<string>): Issue[] =>
   includedNodes(state, skipped)
-    .filter((node) => node.status?.state !== NodeState.NODE_READY)
+    .filter((node) => !isReady(node))
     .map((node) => {
       const name = nodeName(node);
       const mayBeLocked = isManager(node) && state.quorum.cluster?.spec?.autolock;

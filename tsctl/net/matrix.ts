@@ -7,10 +7,8 @@ import {
   addressOn,
   type ClusterView,
   commonNetworks,
-  isRunning,
   networksOfTask,
   readCluster,
-  stackOf,
 } from "#diagnosis/paths/cluster-view.ts";
 import { sendProbes } from "#diagnosis/paths/send-probes.ts";
 import { connectsContainers, protectsContainers } from "#net/model/driver-options.ts";
@@ -18,6 +16,8 @@ import { driverProperties } from "#net/model/drivers.ts";
 import { type Probe, ProbeKind, type ProbeResult } from "#proto/gen/control.ts";
 import type { Network, Service, Task } from "#proto/gen/types.ts";
 import { objectName, specName } from "#proto/model/object-names.ts";
+import { stackOf } from "#proto/model/service.ts";
+import { isStarted } from "#proto/model/task.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
 import { layoutTable } from "#tsctl/output/table.ts";
 
@@ -48,7 +48,7 @@ const membersOf = (cluster: ClusterView, { stack, network }: Selection): Member[
     return network === undefined ? networks.length > 0 : networks.some(({ id }) => id === network);
   };
   const tasksOf = ({ id }: Service): Task[] =>
-    cluster.tasks.filter((task) => task.serviceId === id && isRunning(task) && isOn(task));
+    cluster.tasks.filter((task) => task.serviceId === id && isStarted(task) && isOn(task));
   return cluster.services
     .filter((service) => stack === undefined || stackOf(service) === stack)
     .map((service) => ({ name: specName(service.spec), tasks: onePerNode(tasksOf(service)) }))

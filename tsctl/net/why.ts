@@ -1,13 +1,14 @@
 // Explains why a connection works or does not: `tsctl net why web.1 db:5432`.
 import { fieldError } from "#base/errors.ts";
 import { targetText } from "#diagnosis/paths/checks/check.ts";
-import { readCluster, stackOf } from "#diagnosis/paths/cluster-view.ts";
+import { readCluster } from "#diagnosis/paths/cluster-view.ts";
 import type { Diagnosis } from "#diagnosis/paths/diagnose.ts";
 import { findClient, findEnd } from "#diagnosis/paths/ends.ts";
 import { clientsOf, explain } from "#diagnosis/paths/explain.ts";
 import { withHostFirewalls } from "#diagnosis/paths/host-firewalls.ts";
 import type { Path } from "#diagnosis/paths/path.ts";
 import { nodeName } from "#proto/model/object-names.ts";
+import { stackOf } from "#proto/model/service.ts";
 import { parseTarget, TARGET_EXAMPLES } from "#specs/network/target.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
 import { escapeLine } from "#tsctl/output/control-characters.ts";

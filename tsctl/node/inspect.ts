@@ -1,7 +1,7 @@
 import { humanDuration } from "#base/text/human-duration.ts";
 import type { NodeView } from "#proto/gen/control.ts";
-import { NodeAvailability, NodeRole, NodeState } from "#proto/gen/types.ts";
 import { diskWarningText } from "#proto/model/disk-warning.ts";
+import { nodeAvailability, nodeRole, nodeState } from "#proto/model/node.ts";
 import { renderGenericResource, unitsOf } from "#specs/generic-resources.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { describeMissing } from "#tsctl/node/missing.ts";
@@ -11,7 +11,7 @@ import { renderFields } from "#tsctl/output/fields.ts";
 import { ago, humanMemory } from "#tsctl/output/human.ts";
 import { type InspectOptions, inspectOptions, printInspect } from "#tsctl/output/inspect.ts";
 import { freeResources, nodeNameOf, resourcesText } from "#tsctl/output/nodes.ts";
-import { enumName, plain } from "#tsctl/output/plain.ts";
+import { plain } from "#tsctl/output/plain.ts";
 
 /** When the drained node loses its last tasks: "in 5 minutes", "2 hours ago". */
 const deadlineText = (deadline: number, now: number): string | undefined => {
@@ -34,10 +34,10 @@ const pretty = (view: NodeView, now: number): string => {
     ["ID", node?.id],
     ["Hostname", nodeNameOf(view)],
     ["Labels", node?.spec?.annotations?.labels],
-    ["Role", enumName(NodeRole, node?.spec?.role ?? 0)],
-    ["Availability", enumName(NodeAvailability, node?.spec?.availability ?? 0)],
+    ["Role", nodeRole(node)],
+    ["Availability", nodeAvailability(node)],
     ["Drain deadline", deadlineText(node?.drainDeadline ?? 0, now)],
-    ["State", `${enumName(NodeState, node?.status?.state ?? 0)} ${node?.status?.message ?? ""}`.trim()],
+    ["State", `${nodeState(node)} ${node?.status?.message ?? ""}`.trim()],
     ["Address", node?.status?.addr],
     ["Manager", node?.manager ? `${node.manager.addr} ${view.leader ? "leader" : view.reachability}` : undefined],
     ["Platform", description && `${description.os}/${description.arch}, kernel ${description.kernel}`],

@@ -1,12 +1,11 @@
 import { naturalOrder } from "#base/text/natural-order.ts";
 import type { NodeView } from "#proto/gen/control.ts";
-import { NodeAvailability, NodeRole, NodeState } from "#proto/gen/types.ts";
+import { componentErrors, nodeAvailability, nodeRole, nodeState } from "#proto/model/node.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { escapeLine } from "#tsctl/output/control-characters.ts";
 import { capitalize } from "#tsctl/output/human.ts";
 import { type ListOptions, listOptions, printList, shortId, toFilters } from "#tsctl/output/list.ts";
 import { freeResources, nodeNameOf } from "#tsctl/output/nodes.ts";
-import { enumName } from "#tsctl/output/plain.ts";
 
 const LAYOUT = {
   headers: {
@@ -25,12 +24,8 @@ const LAYOUT = {
   states: ["Status", "Availability"],
 };
 
-/** A ready node gets no new tasks while components of its agent keep failing. */
-const statusOf = ({ node }: NodeView): string => {
-  const state = node?.status?.state ?? NodeState.NODE_STATE_UNKNOWN;
-  const isDegraded = state === NodeState.NODE_READY && (node?.description?.componentErrors.length ?? 0) > 0;
-  return isDegraded ? "Degraded" : capitalize(enumName(NodeState, state));
-};
+const statusOf = ({ node }: NodeView): string =>
+  componentErrors(node).length > 0 ? "Degraded" : capitalize(nodeState(node));
 
 const managerStatus = (view: NodeView): string => (view.leader ? "Leader" : capitalize(view.reachability));
 
@@ -65,12 +60,12 @@ export const nodeLs: Verb = (noun, cli) =>
           Self: id === self,
           Hostname: nodeNameOf(view),
           Status: statusOf(view),
-          Availability: capitalize(enumName(NodeAvailability, view.node?.spec?.availability ?? 0)),
+          Availability: capitalize(nodeAvailability(view.node)),
           ManagerStatus: managerStatus(view),
           EngineVersion: view.node?.description?.engineVersion ?? "",
           Free: freeResources(view) ?? "",
           Address: view.node?.status?.addr ?? "",
-          Role: enumName(NodeRole, view.node?.spec?.role ?? 0),
+          Role: nodeRole(view.node),
           StatusMessage: view.node?.status?.message ?? "",
           ComponentErrors: view.node?.description?.componentErrors.join("; ") ?? "",
         };

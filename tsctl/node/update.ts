@@ -1,6 +1,7 @@
 import { Option } from "commander";
 import { fieldError, throwIfInvalid } from "#base/errors.ts";
-import { NodeAvailability, NodeRole, type NodeSpec } from "#proto/gen/types.ts";
+import type { NodeSpec } from "#proto/gen/types.ts";
+import { NODE_AVAILABILITIES, NODE_ROLES } from "#proto/model/node.ts";
 import { specName } from "#proto/model/object-names.ts";
 import { flagReader } from "#specs/flags/amounts.ts";
 import { labelPairs } from "#specs/flags/pairs.ts";
@@ -13,20 +14,13 @@ import { collect } from "#tsctl/output/list.ts";
 import { type TimeoutOption, timeoutOption } from "#tsctl/waiting.ts";
 
 type Options = TimeoutOption & {
-  availability?: string;
-  role?: string;
+  availability?: keyof typeof NODE_AVAILABILITIES;
+  role?: keyof typeof NODE_ROLES;
   wait?: true;
   deadline?: number;
   labelAdd: string[];
   labelRm: string[];
 };
-
-const AVAILABILITY: Readonly<Record<string, NodeAvailability>> = {
-  active: NodeAvailability.ACTIVE,
-  pause: NodeAvailability.PAUSE,
-  drain: NodeAvailability.DRAIN,
-};
-const ROLE: Readonly<Record<string, NodeRole>> = { worker: NodeRole.WORKER, manager: NodeRole.MANAGER };
 
 const parseDeadline = (written: string): number => {
   const read = flagReader();
@@ -78,8 +72,8 @@ export const nodeUpdate: Verb = (noun, cli) =>
         return {
           ...spec,
           annotations: { name: specName(spec), labels: { ...kept, ...labels } },
-          availability: options.availability ? AVAILABILITY[options.availability]! : spec.availability,
-          role: options.role ? ROLE[options.role]! : spec.role,
+          availability: options.availability ? NODE_AVAILABILITIES[options.availability] : spec.availability,
+          role: options.role ? NODE_ROLES[options.role] : spec.role,
         };
       };
       const changed = await changeNode(cli, ref, change, options.deadline);

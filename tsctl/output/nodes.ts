@@ -1,7 +1,7 @@
 // Nodes in columns and descriptions.
 
 import type { NodeView } from "#proto/gen/control.ts";
-import { NodeState } from "#proto/gen/types.ts";
+import { nodeState } from "#proto/model/node.ts";
 import { nodeName } from "#proto/model/object-names.ts";
 import { humanMemory } from "#tsctl/output/human.ts";
 
@@ -13,7 +13,7 @@ const MIB = 2 ** 20;
 /** The CPUs and memory that are not reserved. Undefined if the node is down or has not reported its resources. */
 export const freeResources = ({ node, reserved }: NodeView): string | undefined => {
   const total = node?.description?.resources;
-  if (total === undefined || node?.status?.state === NodeState.NODE_DOWN) return undefined;
+  if (total === undefined || nodeState(node) === "down") return undefined;
   const cpus = Math.max(0, total.nanoCpus - (reserved?.nanoCpus ?? 0)) / 1e9;
   const memory = Math.max(0, total.memoryBytes - (reserved?.memoryBytes ?? 0));
   return resourcesText(cpus, memory);
@@ -26,6 +26,6 @@ export const resourcesText = (cpus: number, memory: number): string =>
 export const downSince = (views: readonly NodeView[]): ReadonlyMap<string, number> =>
   new Map(
     views.flatMap(({ node }) =>
-      node?.status?.state === NodeState.NODE_DOWN ? [[node.id, node.status.since] as const] : [],
+      node?.status && nodeState(node) === "down" ? [[node.id, node.status.since] as const] : [],
     ),
   );

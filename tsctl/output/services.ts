@@ -2,9 +2,9 @@
 
 import { naturalOrder } from "#base/text/natural-order.ts";
 import type { ServiceView } from "#proto/gen/control.ts";
-import { Service, ServiceMode } from "#proto/gen/types.ts";
+import { Service, type ServiceMode } from "#proto/gen/types.ts";
 import { specName } from "#proto/model/object-names.ts";
-import { isJob, SERVICE_MODES } from "#specs/policies.ts";
+import { isJob, modeName, replicaCounts } from "#proto/model/service.ts";
 import { type Row, shortId } from "#tsctl/output/list.ts";
 import { servicePorts } from "#tsctl/service/ports.ts";
 import { lastRunText, nextRunText } from "#tsctl/service/runs.ts";
@@ -30,29 +30,24 @@ export const SERVICE_LAYOUT = {
 const MAX_REASON = 40;
 
 /** "3/4", with a note such as "(update paused)". If no task runs, the note is the most common reason. */
-const replicasText = (
-  { service, running, desired, rollout }: ServiceView,
-  { trunc }: { trunc: boolean },
-  nextRun: string,
-): string => {
+const replicasText = (view: ServiceView, { trunc }: { trunc: boolean }, nextRun: string): string => {
+  const { service, rollout } = view;
+  const { running, desired, completed, total } = replicaCounts(view);
   const count = `${running}/${desired}`;
   if (isJob(service?.spec) && rollout !== undefined) {
     const next = nextRun === "" ? "" : `, next run ${nextRun}`;
-    return `${count} (${rollout.completed}/${rollout.desired} completed${next})`;
+    return `${count} (${completed}/${total} completed${next})`;
   }
   const paused = service && pausedText(service);
   if (paused !== undefined) return `${count} (${paused})`;
-  if (rollout !== undefined && rollout.completed > 0) return `${count} (${rollout.completed} completed)`;
+  if (completed > 0) return `${count} (${completed} completed)`;
   const reason = rollout?.reasons[0]?.error ?? "";
   if (running > 0 || reason === "") return count;
   return `${count} (${trunc && reason.length > MAX_REASON ? `${reason.slice(0, MAX_REASON - 1)}…` : reason})`;
 };
 
 /** "replicated" or "global job", as in Docker. */
-export const modeText = (mode: ServiceMode = ServiceMode.REPLICATED): string =>
-  Object.keys(SERVICE_MODES)
-    .find((name) => SERVICE_MODES[name] === mode)!
-    .replace("-", " ");
+export const modeText = (mode: ServiceMode | undefined): string => modeName(mode).replace("-", " ");
 
 export const serviceRows = (services: readonly ServiceView[], now: number, options: { trunc: boolean }): Row[] =>
   services

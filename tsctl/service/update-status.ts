@@ -1,5 +1,6 @@
 import { type Service, UpdateState } from "#proto/gen/types.ts";
 import { specName } from "#proto/model/object-names.ts";
+import { isPaused, isRollback } from "#proto/model/service.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { writeLine } from "#tsctl/output/control-characters.ts";
 import { ago } from "#tsctl/output/human.ts";
@@ -24,9 +25,8 @@ export const describeUpdate = ({ updateStatus }: Service, now: number): string |
 
 /** "update paused", "rollback paused", or undefined if neither is. */
 export const pausedText = ({ updateStatus }: Service): string | undefined => {
-  if (updateStatus?.state === UpdateState.UPDATE_PAUSED) return "update paused";
-  if (updateStatus?.state === UpdateState.UPDATE_ROLLBACK_PAUSED) return "rollback paused";
-  return undefined;
+  if (updateStatus === undefined || !isPaused(updateStatus.state)) return undefined;
+  return isRollback(updateStatus.state) ? "rollback paused" : "update paused";
 };
 
 /** Prints which updates are paused, and which services wait for others. A table of tasks does not show that. */

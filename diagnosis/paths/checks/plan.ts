@@ -12,33 +12,21 @@ import {
   serviceOf,
 } from "#diagnosis/paths/checks/check.ts";
 import { listeners } from "#diagnosis/paths/checks/sockets.ts";
-import {
-  commonNetworks,
-  isOnHostNetwork,
-  isRunning,
-  meetingNetworks,
-  networksOfTask,
-} from "#diagnosis/paths/cluster-view.ts";
+import { commonNetworks, isOnHostNetwork, meetingNetworks, networksOfTask } from "#diagnosis/paths/cluster-view.ts";
 import { similarName } from "#diagnosis/paths/ends.ts";
 import { backendsOf, nodeOf, type Path, type Published, publishedFor } from "#diagnosis/paths/path.ts";
 import { driverProperties } from "#net/model/drivers.ts";
-import {
-  type Network,
-  NodeState,
-  PortMode,
-  type Service,
-  ServiceMode,
-  type Task,
-  TaskState,
-} from "#proto/gen/types.ts";
-import { healthText } from "#proto/model/health.ts";
+import { type Network, PortMode, type Service, ServiceMode, type Task, TaskState } from "#proto/gen/types.ts";
+import { healthText } from "#proto/model/container.ts";
+import { isReady } from "#proto/model/node.ts";
 import { nodeName, objectName, specName } from "#proto/model/object-names.ts";
+import { isStarted, observed } from "#proto/model/task.ts";
 import { portDefaults, portsConflict, portText } from "#specs/network/ports.ts";
 
 export const client: Check = ({ client: { name, task, node } }) => {
-  if (node !== undefined && node.status?.state !== NodeState.NODE_READY)
+  if (node !== undefined && !isReady(node))
     return problem(`${nodeName(node)}, from which the packets come, is not connected`, "See `tsctl node ls`");
-  if (task === undefined || isRunning(task)) return undefined;
+  if (task === undefined || isStarted(task)) return undefined;
   const reason = task.status?.error || task.status?.message;
   return problem(
     `${name} is not running${reason ? `: ${reason}` : ""}`,
@@ -109,7 +97,7 @@ const connectEnds = (path: Path, own: readonly Network[], others: readonly Netwo
 export const network: Check = (path) => {
   const { cluster, client: from, end } = path;
   if (from.task === undefined || end.kind !== "tasks" || isOnHostNetwork(cluster, from.task)) return undefined;
-  const onHost = end.tasks.find((task) => isRunning(task) && isOnHostNetwork(cluster, task));
+  const onHost = end.tasks.find((task) => isStarted(task) && isOnHostNetwork(cluster, task));
   if (onHost !== undefined)
     return problem(
       `${onHost.name} uses the interfaces of its node, so it has no name and no address of its own`,
@@ -126,7 +114,7 @@ export const network: Check = (path) => {
     );
   }
   const apart = end.tasks
-    .filter(isRunning)
+    .filter(isStarted)
     .find((task) => task.id !== from.task?.id && commonNetworks(cluster, from.task!, task).length === 0);
   if (apart === undefined) return `both are on ${named(common.map(objectName))}`;
   const [{ spec } = { spec: undefined }] = common;
@@ -143,7 +131,7 @@ const portHolder = ({ cluster, client: from, end }: Path, found: Published): Pro
   const node = end.kind === "node" ? end.node : from.node;
   if (node === undefined || port.mode === PortMode.HOST) return undefined;
   const container = cluster.tasks.find(
-    (task) => task.nodeId === node.id && isRunning(task) && task.ports.some((own) => portsConflict(own, port)),
+    (task) => task.nodeId === node.id && isStarted(task) && task.ports.some((own) => portsConflict(own, port)),
   );
   // A node describes itself again whenever it fails to bind a port, and when it succeeds later.
   const { hostPorts = [], portErrors = [] } = node.description ?? {};
@@ -167,7 +155,7 @@ export const published: Check = (path, results) => {
     const name = specName(service.spec);
     const text = `port ${config.published}/${to.protocol} leads to port ${config.target} of ${name}`;
     if (config.mode !== PortMode.HOST || backendsOf(path).tasks.length > 0) return text;
-    const running = cluster.tasks.filter((task) => task.serviceId === service.id && isRunning(task));
+    const running = cluster.tasks.filter((task) => task.serviceId === service.id && isStarted(task));
     if (running.length === 0) return text;
     const nodes = running.map((task) => nodeNameOf(path, task));
     return problem(
@@ -215,10 +203,8 @@ const whyNoneRuns = ({ cluster }: Path, name: string, service: Service | undefin
   // A task that waits for its restart says nothing, but the one before it does.
   const telling = newest.find(({ status }) => (status?.error ?? "") !== "") ?? newest[0];
   if (telling === undefined) return problem(`${name} has no tasks`, seeTasks);
-  const isPending = (telling.status?.state ?? 0) < TaskState.TASK_ASSIGNED;
-  const lost = newest
-    .map((task) => nodeOf(cluster, task))
-    .find((node) => node !== undefined && node.status?.state !== NodeState.NODE_READY);
+  const isPending = observed(telling) < TaskState.TASK_ASSIGNED;
+  const lost = newest.map((task) => nodeOf(cluster, task)).find((node) => node !== undefined && !isReady(node));
   if (isPending && lost !== undefined)
     return problem(
       `${name} has no running task: ${nodeName(lost)}, where it ran, is not connected, and ${stateText(telling)}`,
@@ -234,7 +220,7 @@ export const tasks: Check = (path) => {
   if (end.kind !== "tasks" && port === undefined) return undefined;
   const service = port?.service ?? (end.kind === "tasks" ? end.service : undefined);
   const running = backendsOf(path).tasks;
-  const lost = running.find((task) => nodeOf(cluster, task)?.status?.state !== NodeState.NODE_READY);
+  const lost = running.find((task) => !isReady(nodeOf(cluster, task)));
   if (lost !== undefined)
     return problem(`${lost.name} runs on ${nodeNameOf(path, lost)}, which is not connected`, "See `tsctl node ls`");
   if (running.length === 1) return `${running[0]!.name} running${healthText(running[0]!)}`;

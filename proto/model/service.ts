@@ -1,0 +1,60 @@
+// Questions about services. The answers are Docker's words.
+import type { ServiceView } from "#proto/gen/control.ts";
+import { type Service, ServiceMode, UpdateState } from "#proto/gen/types.ts";
+import { wordFor } from "./enum-word.ts";
+import { STACK_LABEL } from "./object-names.ts";
+
+export const SERVICE_MODES: Readonly<Record<string, ServiceMode>> = {
+  replicated: ServiceMode.REPLICATED,
+  global: ServiceMode.GLOBAL,
+  "replicated-job": ServiceMode.REPLICATED_JOB,
+  "global-job": ServiceMode.GLOBAL_JOB,
+};
+
+/** The service has one task on each suitable node. */
+export const isGlobal = (spec: { readonly serviceMode: ServiceMode } | undefined): boolean =>
+  spec?.serviceMode === ServiceMode.GLOBAL || spec?.serviceMode === ServiceMode.GLOBAL_JOB;
+
+/** The service's tasks run until they have succeeded. */
+export const isJob = (spec: { readonly serviceMode: ServiceMode } | undefined): boolean =>
+  spec?.serviceMode === ServiceMode.REPLICATED_JOB || spec?.serviceMode === ServiceMode.GLOBAL_JOB;
+
+export const modeName = (mode: ServiceMode | undefined): string => wordFor(SERVICE_MODES, mode) ?? "replicated";
+
+/** Empty if the service belongs to no stack. */
+export const stackOf = ({ spec }: Service): string => spec?.annotations?.labels[STACK_LABEL] ?? "";
+
+/** The job has a schedule and waits for its next run. Until then it gets no new tasks. */
+export const isBetweenRuns = ({ runs }: Service): boolean =>
+  runs !== undefined && (runs.specVersion === 0 || runs.endedAt !== 0);
+
+export type ReplicaCounts = Readonly<Record<"running" | "desired" | "completed" | "total", number>>;
+
+/** `desired`: the tasks that should run now. `total`: those that should run or complete, which are more for a job. */
+export const replicaCounts = ({ running, desired, rollout }: ServiceView): ReplicaCounts => ({
+  running,
+  desired,
+  completed: rollout?.completed ?? 0,
+  total: rollout?.desired ?? desired,
+});
+
+const UPDATE_STATES = {
+  updating: UpdateState.UPDATE_UPDATING,
+  paused: UpdateState.UPDATE_PAUSED,
+  completed: UpdateState.UPDATE_COMPLETED,
+  rollback_started: UpdateState.UPDATE_ROLLBACK_STARTED,
+  rollback_paused: UpdateState.UPDATE_ROLLBACK_PAUSED,
+  rollback_completed: UpdateState.UPDATE_ROLLBACK_COMPLETED,
+} as const;
+
+/** Undefined if the service was never updated. */
+export const updateState = ({ updateStatus }: Service): keyof typeof UPDATE_STATES | undefined =>
+  wordFor(UPDATE_STATES, updateStatus?.state);
+
+export const isRollback = (state: UpdateState): boolean => state >= UpdateState.UPDATE_ROLLBACK_STARTED;
+
+export const isPaused = (state: UpdateState): boolean =>
+  state === UpdateState.UPDATE_PAUSED || state === UpdateState.UPDATE_ROLLBACK_PAUSED;
+
+export const isInProgress = (state: UpdateState): boolean =>
+  state === UpdateState.UPDATE_UPDATING || state === UpdateState.UPDATE_ROLLBACK_STARTED;
