@@ -41,7 +41,7 @@ import { watchLimits } from "#node-agent/runtime/watch-limits.ts";
 import { keepDataPathPort } from "#node-agent/session/data-path-port.ts";
 import { followViews } from "#node-agent/session/follow-views.ts";
 import { createManagerContact, type ManagerContact } from "#node-agent/session/manager-contact.ts";
-import type { SessionOptions } from "#node-agent/session/session.ts";
+import type { SessionOptions } from "#node-agent/session/options.ts";
 import { openViewStore, type ViewStore } from "#node-agent/session/view-store.ts";
 import {
   createHostShutdown,

@@ -7,9 +7,30 @@ import type { NodeLocalDefinition } from "#proto/gen/node.ts";
 import type { QuorumDefinition } from "#proto/gen/quorum.ts";
 import type { RpcClient } from "#proto/rpc/client.ts";
 import type { Variables } from "#specs/stack/interpolate.ts";
-import type { RemoteHost } from "#tsctl/connection/remote-host.ts";
 import type { ContextFiles } from "#tsctl/context.ts";
 import type { LocalArchives } from "#tsctl/local-archives.ts";
+
+export type ScriptOptions = {
+  /** Standard input of the script. */
+  readonly input?: AsyncIterable<Uint8Array>;
+  /** Called with each line that the script writes to standard output or standard error. */
+  readonly onLine?: (line: string) => void;
+};
+
+export type RemoteHost = {
+  /** As users write it for `ssh`: [user@]host[:port]. */
+  readonly name: string;
+  /**
+   * Runs a shell script as root and resolves with its standard output. Rejects with `unsupported` if its exit code is not 0.
+   * The message is what it has written to standard error.
+   */
+  run(script: string, options?: ScriptOptions): Promise<string>;
+  /** The API of the agent on this host. Rejects with `unavailable` if it does not answer. */
+  local(): Promise<NodeLocal>;
+  /** The API of the cluster that this host belongs to. Rejects like `local`. */
+  control(): Promise<Control>;
+  close(): Promise<void>;
+};
 
 export type NodeLocal = RpcClient<NodeLocalDefinition>;
 /** Answered by the connected manager itself, not by the leader. */

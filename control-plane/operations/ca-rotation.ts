@@ -2,10 +2,10 @@
 // certificate signed by the new CA and presents it when it opens its next session.
 
 import { fieldError } from "#base/errors.ts";
+import { existingCluster } from "#control-plane/operations/references.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import type { CaRotation, Cluster, Node } from "#proto/gen/types.ts";
 import { nodeName } from "#proto/model/object-names.ts";
-import { existingCluster } from "./cluster.ts";
 
 /** An error names at most this many nodes. */
 const MAX_NAMED = 5;

@@ -1,8 +1,8 @@
 import { fieldError, throwIfInvalid } from "#base/errors.ts";
 import { allocateSubnets, allocateVni, DEFAULT_POOLS } from "#control-plane/allocator/subnets.ts";
-import { checkVersion } from "#control-plane/operations/nodes.ts";
 import { endPrivileged } from "#control-plane/operations/privileged.ts";
-import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
+import { checkVersion, existingCluster } from "#control-plane/operations/references.ts";
+import type { Tx, WriteContext } from "#control-plane/state/types.ts";
 import { uniqueLocalPool } from "#net/ipam/pools.ts";
 import { driverProperties } from "#net/model/drivers.ts";
 import { Cluster, ClusterSpec, Network, NetworkSpec, NodeAvailability } from "#proto/gen/types.ts";
@@ -89,14 +89,6 @@ export const initCluster = (tx: Tx, ctx: WriteContext, input: InitCluster): Clus
     tx.put("network", Network.fromPartial({ id: ctx.newId(), spec: networkSpec, predefined: true }));
   }
   if (!cluster.private) createIngress(tx, ctx, input.spec);
-  return cluster;
-};
-
-/** The cluster object. Throws `not_found` if the cluster is not initialised yet. */
-export const existingCluster = (tx: ReadTx): Cluster => {
-  const cluster = tx.cluster();
-  if (cluster === undefined)
-    throw fieldError("not_found", "cluster", "there is no cluster yet", "Create one with `tsctl cluster init`");
   return cluster;
 };
 

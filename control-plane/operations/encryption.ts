@@ -8,7 +8,7 @@
 // Before steps 2 and 3 all nodes must have applied the step before (controllers/rekey.ts).
 
 import { fieldError } from "#base/errors.ts";
-import { existingCluster } from "#control-plane/operations/cluster.ts";
+import { existingCluster } from "#control-plane/operations/references.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import { overlayOptions } from "#net/model/driver-options.ts";
 import type { Cluster, Encryption, Node } from "#proto/gen/types.ts";

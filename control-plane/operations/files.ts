@@ -3,13 +3,13 @@
 import { fieldError, throwIfInvalid } from "#base/errors.ts";
 import { sameData } from "#base/same-data.ts";
 import { isSameName } from "#base/text/same-name.ts";
+import { checkVersion } from "#control-plane/operations/references.ts";
 import { kindOfFile } from "#control-plane/state/keys.ts";
 import type { FileKind, ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import { type FileReference, type Service, type ServiceSpec, SharedFile, SharedFileSpec } from "#proto/gen/types.ts";
 import { objectName, STACK_LABEL, specName } from "#proto/model/object-names.ts";
 import { Issues } from "#specs/issues.ts";
 import { checkName } from "#specs/names.ts";
-import { checkVersion } from "./nodes.ts";
 
 /** Docker's limits. */
 export const MOST_BYTES: Readonly<Record<FileKind, number>> = { secret: 500 << 10, config: 1000 << 10 };

@@ -12,7 +12,6 @@ export { beginCaRotation, endCaRotation, listNodes, nodesToRenew } from "./ca-ro
 export { discardWarnings } from "./cgroup-features.ts";
 export {
   closeCluster,
-  existingCluster,
   initCluster,
   openCluster,
   rotateTokens,
@@ -37,7 +36,14 @@ export {
   updateNode,
 } from "./nodes.ts";
 export { beginMoves, rebalance } from "./rebalance.ts";
-export { resolveNetwork, resolveNode, resolveService, resolveTask, resolveWriter } from "./references.ts";
+export {
+  existingCluster,
+  resolveNetwork,
+  resolveNode,
+  resolveService,
+  resolveTask,
+  resolveWriter,
+} from "./references.ts";
 export { withRegistryAuth } from "./registry-auth.ts";
 export { rollBackStack } from "./roll-back-stack.ts";
 export { rotateFile } from "./rotate-file.ts";

@@ -2,6 +2,7 @@ import { fieldError, type Issue, type TswarmError, throwIfInvalid } from "#base/
 import { sameData } from "#base/same-data.ts";
 import { subnetUsage } from "#control-plane/allocator/addresses.ts";
 import { addSubnets, allocateSubnets, allocateVni } from "#control-plane/allocator/subnets.ts";
+import { checkVersion } from "#control-plane/operations/references.ts";
 import { previousOnPresentNetworks } from "#control-plane/orchestrator/present-networks.ts";
 import { countsForCluster } from "#control-plane/reports/counts-for-cluster.ts";
 import { withSameBridge } from "#control-plane/scheduler/bridge-names.ts";
@@ -16,7 +17,6 @@ import { hasEnded, isLeaving, isLost, isStandalone } from "#proto/model/task.ts"
 import { hasLabel } from "#specs/filters.ts";
 import { Issues } from "#specs/issues.ts";
 import { applyConfigFrom, checkNetworkSpec } from "#specs/network/network.ts";
-import { checkVersion } from "./nodes.ts";
 import { resolveNetwork, resolveNode } from "./references.ts";
 import { isBridge } from "./worker-limits.ts";
 

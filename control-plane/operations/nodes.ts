@@ -2,6 +2,7 @@ import { fieldError } from "#base/errors.ts";
 import { sameData } from "#base/same-data.ts";
 import { isSameName } from "#base/text/same-name.ts";
 import { rekeyAfterRemoval } from "#control-plane/operations/encryption.ts";
+import { checkVersion } from "#control-plane/operations/references.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import type { TaskStatusUpdate } from "#proto/gen/dispatcher.ts";
 import {
@@ -231,19 +232,6 @@ export const updateNode = (
     : { ...node, spec, drainDeadline };
   tx.put("node", next);
   return next;
-};
-
-/**
- * Throws `stale_version` unless the update was made from the object's current version: optimistic concurrency control.
- */
-export const checkVersion = (kind: string, current: number, given: number): void => {
-  if (current === given) return;
-  throw fieldError(
-    "stale_version",
-    "version",
-    `the ${kind} has changed since it was read (now version ${current}, the update was made from ${given})`,
-    "Read it again and repeat the change",
-  );
 };
 
 /**

@@ -4,7 +4,7 @@ import { fieldError } from "#base/errors.ts";
 import { isSameName } from "#base/text/same-name.ts";
 import { homeOf } from "#control-plane/state/keys.ts";
 import type { ReadTx, TableName, Tables } from "#control-plane/state/types.ts";
-import type { Network, Node, Service, Task } from "#proto/gen/types.ts";
+import type { Cluster, Network, Node, Service, Task } from "#proto/gen/types.ts";
 import { isIdPrefix, taskIdOf } from "#proto/model/container-id.ts";
 import { nodeName, specName } from "#proto/model/object-names.ts";
 import { isGlobal } from "#specs/policies.ts";
@@ -156,4 +156,25 @@ export const resolveWriter = (
   const tasks = tasksByIdPrefix(state, ref);
   pick("service or task", ref, [...services, ...tasks], "See `tsctl service ls`");
   return services[0] !== undefined ? { service: services[0] } : { task: tasks[0]! };
+};
+
+/**
+ * Throws `stale_version` unless the update was made from the object's current version: optimistic concurrency control.
+ */
+export const checkVersion = (kind: string, current: number, given: number): void => {
+  if (current === given) return;
+  throw fieldError(
+    "stale_version",
+    "version",
+    `the ${kind} has changed since it was read (now version ${current}, the update was made from ${given})`,
+    "Read it again and repeat the change",
+  );
+};
+
+/** The cluster object. Throws `not_found` if the cluster is not initialised yet. */
+export const existingCluster = (tx: ReadTx): Cluster => {
+  const cluster = tx.cluster();
+  if (cluster === undefined)
+    throw fieldError("not_found", "cluster", "there is no cluster yet", "Create one with `tsctl cluster init`");
+  return cluster;
 };

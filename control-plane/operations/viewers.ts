@@ -1,5 +1,5 @@
 import { fieldError } from "#base/errors.ts";
-import { existingCluster } from "#control-plane/operations/cluster.ts";
+import { existingCluster } from "#control-plane/operations/references.ts";
 import type { Tx, WriteContext } from "#control-plane/state/types.ts";
 import type { Viewer } from "#proto/gen/types.ts";
 

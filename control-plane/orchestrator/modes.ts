@@ -2,7 +2,7 @@
 // one task on each suitable node, which can run on no other node.
 
 import type { ReadTx } from "#control-plane/state/types.ts";
-import { type Node, NodeAvailability, type Service, type Task } from "#proto/gen/types.ts";
+import { type Node, NodeAvailability, type Service } from "#proto/gen/types.ts";
 import { isLost } from "#proto/model/task.ts";
 import { matchesPlacement } from "#specs/constraint.ts";
 import { isGlobal } from "#specs/policies.ts";
@@ -26,13 +26,4 @@ export const wantedSlots = (tx: Pick<ReadTx, "all">, service: Service, slots: re
   if (!isGlobal(service.spec)) return service.spec?.replicas ?? 0;
   const present = slots.map(({ tasks }) => tasks[0]!.fixedNodeId);
   return new Set([...present, ...nodesFor(tx, service).map((node) => node.id)]).size;
-};
-
-/**
- * Checks whether a task of a global service is on a node that is down. Such tasks are left alone: no other node can run
- * them, and they may still be running when the node is back.
- */
-export const isSuspended = (tx: Pick<ReadTx, "get">, { fixedNodeId }: Task): boolean => {
-  const node = fixedNodeId === "" ? undefined : tx.get("node", fixedNodeId);
-  return node !== undefined && isLost(node);
 };

@@ -2,14 +2,20 @@
 
 import { sameData } from "#base/same-data.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
-import type { FileReference, PortConfig, Service, Task, TaskSpec } from "#proto/gen/types.ts";
-import { RestartCondition, TaskState } from "#proto/gen/types.ts";
-import { changedAt, isLive, isRunning } from "#proto/model/task.ts";
+import {
+  type FileReference,
+  type PortConfig,
+  RestartCondition,
+  type Service,
+  type Task,
+  type TaskSpec,
+  TaskState,
+} from "#proto/gen/types.ts";
+import { changedAt, isLive, isLost, isRunning } from "#proto/model/task.ts";
 import { withPlainName } from "#proto/model/used-images.ts";
 import { matchesPlacement } from "#specs/constraint.ts";
 import { hostPorts, ingressPorts } from "#specs/network/ports.ts";
 import { isGlobal } from "#specs/policies.ts";
-import { isSuspended } from "./modes.ts";
 
 export type Slot = {
   readonly number: number;
@@ -168,4 +174,13 @@ export const settledSince = (slot: Slot): number | undefined => {
   const task = slot.current.find(isLive);
   if (task === undefined) return slot.finished && !isOutdated(slot) ? 0 : undefined;
   return isRunning(task) ? changedAt(task) : undefined;
+};
+
+/**
+ * Checks whether a task of a global service is on a node that is down. Such tasks are left alone: no other node can run
+ * them, and they may still be running when the node is back.
+ */
+export const isSuspended = (tx: Pick<ReadTx, "get">, { fixedNodeId }: Task): boolean => {
+  const node = fixedNodeId === "" ? undefined : tx.get("node", fixedNodeId);
+  return node !== undefined && isLost(node);
 };

@@ -1,10 +1,9 @@
 // Elections. A candidate first holds a pre-vote (§9.6), which shows whether it could win without disturbing the present
 // leader. Only if it could does it raise its term and hold the real vote.
-import type { Core } from "#control-plane/raft/core.ts";
-import { becomeFollower, followerStep } from "#control-plane/raft/follower.ts";
+import { becomeFollower, type Core } from "#control-plane/raft/core.ts";
 import { becomeLeader } from "#control-plane/raft/leader.ts";
 import { voteResult } from "#control-plane/raft/quorum.ts";
-import type { Message, MessageOf } from "#control-plane/raft/types.ts";
+import type { MessageOf } from "#control-plane/raft/types.ts";
 
 /**
  * Starts an election. "transfer" means that the leader asked for it: the member skips the pre-vote, and the others vote
@@ -60,27 +59,5 @@ export const handleVoteRequest = (core: Core, m: MessageOf<"vote" | "pre-vote">)
   if (!isPreVote) {
     core.electionElapsed = 0;
     core.vote = m.from;
-  }
-};
-
-export const candidateStep = (core: Core, m: Message): void => {
-  switch (m.kind) {
-    // These come only from the leader, so another member has won this term.
-    case "append":
-    case "heartbeat":
-    case "snapshot":
-      becomeFollower(core, m.term, m.from);
-      followerStep(core, m);
-      return;
-    case "vote-response":
-      if (core.role === "candidate") recordVote(core, m.from, !m.reject);
-      return;
-    case "pre-vote-response":
-      // A grant has the term of the request. Grants for an earlier pre-vote don't count.
-      if (core.role === "pre-candidate" && m.term === core.term + (m.reject ? 0 : 1)) {
-        recordVote(core, m.from, !m.reject);
-      }
-      return;
-    default:
   }
 };

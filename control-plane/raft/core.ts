@@ -180,3 +180,15 @@ export class Core {
     return this.conf.voters.includes(this.id) && log.stable >= log.firstIndex - 1 && !log.hasUnappliedConf;
   }
 }
+
+/** Makes this member a follower in `term`. `leader`: its id; 0 if it is not known yet. */
+export const becomeFollower = (core: Core, term: number, leader: number): void => {
+  const wasFollower = core.role === "follower";
+  core.resetRole(term);
+  core.role = "follower";
+  core.leader = leader;
+  if (leader !== 0) core.countLeader();
+  // A follower that only learns of a higher term keeps its election timer. Only a leader or a granted vote restarts it
+  // (§3.4).
+  if (leader !== 0 || !wasFollower) core.restartElectionTimer();
+};

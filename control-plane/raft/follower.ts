@@ -3,18 +3,6 @@ import { campaign } from "#control-plane/raft/candidate.ts";
 import type { Core } from "#control-plane/raft/core.ts";
 import type { Message, MessageOf, SnapshotMeta } from "#control-plane/raft/types.ts";
 
-/** Makes this member a follower in `term`. `leader`: its id; 0 if it is not known yet. */
-export const becomeFollower = (core: Core, term: number, leader: number): void => {
-  const wasFollower = core.role === "follower";
-  core.resetRole(term);
-  core.role = "follower";
-  core.leader = leader;
-  if (leader !== 0) core.countLeader();
-  // A follower that only learns of a higher term keeps its election timer. Only a leader or a granted vote restarts it
-  // (§3.4).
-  if (leader !== 0 || !wasFollower) core.restartElectionTimer();
-};
-
 export const followerStep = (core: Core, m: Message): void => {
   switch (m.kind) {
     case "append":

@@ -1,7 +1,6 @@
 // The leader: proposals, answers of the members, check-quorum and leadership transfer.
 import { encodeConfChange } from "#control-plane/raft/conf-change.ts";
-import type { Core } from "#control-plane/raft/core.ts";
-import { becomeFollower } from "#control-plane/raft/follower.ts";
+import { becomeFollower, type Core } from "#control-plane/raft/core.ts";
 import { entryBytes } from "#control-plane/raft/log.ts";
 import type { Progress } from "#control-plane/raft/progress.ts";
 import { quorumActive } from "#control-plane/raft/quorum.ts";

@@ -2,10 +2,10 @@
 // what it has to write, send and apply. All calls are synchronous, so the state can't change between two of them.
 // Section numbers (§) refer to Ongaro's dissertation, "Consensus: Bridging Theory and Practice".
 import { assert } from "#base/assert.ts";
-import { campaign, candidateStep, handleVoteRequest, recordVote } from "#control-plane/raft/candidate.ts";
+import { campaign, handleVoteRequest, recordVote } from "#control-plane/raft/candidate.ts";
 import { changedConf } from "#control-plane/raft/conf-change.ts";
-import { Core, type RaftConfig } from "#control-plane/raft/core.ts";
-import { becomeFollower, followerStep, onLeaderConnectionLost } from "#control-plane/raft/follower.ts";
+import { becomeFollower, Core, type RaftConfig } from "#control-plane/raft/core.ts";
+import { followerStep, onLeaderConnectionLost } from "#control-plane/raft/follower.ts";
 import {
   leaderStep,
   leaderTick,
@@ -258,3 +258,25 @@ const statusOf = (core: Core): Status => ({
     }))
     .sort((a, b) => a.id - b.id),
 });
+
+const candidateStep = (core: Core, m: Message): void => {
+  switch (m.kind) {
+    // These come only from the leader, so another member has won this term.
+    case "append":
+    case "heartbeat":
+    case "snapshot":
+      becomeFollower(core, m.term, m.from);
+      followerStep(core, m);
+      return;
+    case "vote-response":
+      if (core.role === "candidate") recordVote(core, m.from, !m.reject);
+      return;
+    case "pre-vote-response":
+      // A grant has the term of the request. Grants for an earlier pre-vote don't count.
+      if (core.role === "pre-candidate" && m.term === core.term + (m.reject ? 0 : 1)) {
+        recordVote(core, m.from, !m.reject);
+      }
+      return;
+    default:
+  }
+};

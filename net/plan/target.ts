@@ -13,6 +13,7 @@ import {
   espStateKey,
   type FdbState,
   fdbKey,
+  type IndexedBackends,
   type NeighbourState,
   neighbourKey,
   type PortFlags,
@@ -24,7 +25,17 @@ import {
   type UpperState,
   type VxlanState,
 } from "#net/model/host-state.ts";
-import type { BackendSet } from "#net/plan/nat/backend-sets.ts";
+
+/** Everything about a backend set except its backends. */
+export type BackendSetSpec = {
+  /** Name of both the chain and the map. */
+  readonly name: string;
+  readonly family: 4 | 6;
+  /** The port that connections are translated to. Absent: the destination port is kept. */
+  readonly port?: { readonly protocol: "tcp" | "udp" | "sctp"; readonly target: number };
+};
+
+export type BackendSet = BackendSetSpec & { readonly backends: IndexedBackends };
 
 export type TargetLink = {
   readonly name: string;

@@ -25,7 +25,7 @@ import { createReplicatedState } from "#control-plane/replicated/replicated-stat
 import { createState } from "#control-plane/state/state.ts";
 import type { ManagerLock } from "#node-agent/manager/manager-process.ts";
 import { type ClusterNode, createClusterNode } from "#node-agent/membership/cluster-node.ts";
-import type { SessionOptions } from "#node-agent/session/session.ts";
+import type { SessionOptions } from "#node-agent/session/options.ts";
 import { CaDefinition } from "#proto/gen/ca.ts";
 import { ControlDefinition } from "#proto/gen/control.ts";
 import { ManagerList } from "#proto/gen/dispatcher.ts";

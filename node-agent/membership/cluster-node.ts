@@ -32,7 +32,8 @@ import { restoreCluster } from "#node-agent/membership/restore.ts";
 import { nodeInfo } from "#node-agent/membership/state/commands.ts";
 import { knownManagers } from "#node-agent/membership/state/known-managers.ts";
 import { type NodeState, subjectOf } from "#node-agent/membership/state/node-state.ts";
-import { type Session, type SessionOptions, startSession } from "#node-agent/session/session.ts";
+import type { SessionOptions } from "#node-agent/session/options.ts";
+import { type Session, startSession } from "#node-agent/session/session.ts";
 import type {
   InfoResponse,
   InitRequest,

@@ -2,7 +2,8 @@
 import { hostOf } from "#node-agent/membership/advertise-address.ts";
 import type { NodeStore } from "#node-agent/membership/node-store.ts";
 import { sessionManagers } from "#node-agent/membership/state/known-managers.ts";
-import type { Session, SessionOptions, startSession } from "#node-agent/session/session.ts";
+import type { SessionOptions } from "#node-agent/session/options.ts";
+import type { Session, startSession } from "#node-agent/session/session.ts";
 import { openChannel } from "#proto/rpc/client.ts";
 import { clientCredentials } from "#proto/rpc/security.ts";
 

@@ -5,7 +5,7 @@ import type { Clock } from "#base/clock.ts";
 import type { Logger } from "#base/log.ts";
 import type { Networking } from "#node-agent/networking/networking.ts";
 import { type Entry, newEntry, noteLostContainer, UNKNOWN_EXIT } from "#node-agent/reconcile/entry.ts";
-import type { Rootfs } from "#node-agent/reconcile/preparation.ts";
+import type { Rootfs } from "#node-agent/reconcile/image-mounts.ts";
 import type { SharedFiles } from "#node-agent/reconcile/shared-files.ts";
 import { deleteTask, loadTasks, taskPaths } from "#node-agent/reconcile/task-files.ts";
 import type { ContainerInfo, Runtime } from "#node-agent/runtime/runtime.ts";

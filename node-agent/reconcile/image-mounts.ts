@@ -3,10 +3,27 @@
 import { closeSync, openSync, readlinkSync } from "node:fs";
 import { fieldError } from "#base/errors.ts";
 import { closeFd, openInRoot, SyscallError } from "#base/linux/libc.ts";
-import { imageFolder, mergedPath } from "#node-agent/images/rootfs.ts";
+import {
+  type createRootfs,
+  imageFolder,
+  type isRootfsMounted,
+  type markRootfs,
+  mergedPath,
+  type mountRootfs,
+  type removeRootfs,
+  type unmountRootfs,
+} from "#node-agent/images/rootfs.ts";
 import type { ImageStore } from "#node-agent/images/store.ts";
-import type { Rootfs } from "#node-agent/reconcile/preparation.ts";
 import type { Mount } from "#proto/gen/types.ts";
+
+export type Rootfs = {
+  readonly create: typeof createRootfs;
+  readonly mount: typeof mountRootfs;
+  readonly mark: typeof markRootfs;
+  readonly unmount: typeof unmountRootfs;
+  readonly remove: typeof removeRootfs;
+  readonly isMounted: typeof isRootfsMounted;
+};
 
 /** The path of a file or folder of an image. Links in the image can't lead to files of the node. */
 const pathInImage = (merged: string, { source, subpath }: Mount): string => {

@@ -6,8 +6,8 @@ import { MNT_DETACH, MS_BIND, mount, umount } from "#base/linux/mount.ts";
 import { realClock } from "#base/node/system.ts";
 import type { ResolvedImage } from "#node-agent/images/store.ts";
 import { newEntry } from "#node-agent/reconcile/entry.ts";
+import type { Rootfs } from "#node-agent/reconcile/image-mounts.ts";
 import { createOpenFiles } from "#node-agent/reconcile/open-files.ts";
-import type { Rootfs } from "#node-agent/reconcile/preparation.ts";
 import { taskPaths } from "#node-agent/reconcile/task-files.ts";
 import { Task } from "#proto/gen/types.ts";
 

@@ -5,22 +5,14 @@ import { mkdirSync } from "node:fs";
 import type { Clock } from "#base/clock.ts";
 import { fieldError, TswarmError } from "#base/errors.ts";
 import type { Logger } from "#base/log.ts";
-import {
-  type createRootfs,
-  type isRootfsMounted,
-  type markRootfs,
-  mergedPath,
-  type mountRootfs,
-  type removeRootfs,
-  type unmountRootfs,
-} from "#node-agent/images/rootfs.ts";
+import { mergedPath } from "#node-agent/images/rootfs.ts";
 import type { ImageStore } from "#node-agent/images/store.ts";
 import type { ImageSupply } from "#node-agent/images/supply.ts";
 import type { Networking } from "#node-agent/networking/networking.ts";
 import { connectContainer } from "#node-agent/reconcile/container-network.ts";
 import { containerSpec, imageCommand } from "#node-agent/reconcile/container-spec.ts";
 import { type Entry, isWanted, pidOf } from "#node-agent/reconcile/entry.ts";
-import { createImageMounts } from "#node-agent/reconcile/image-mounts.ts";
+import { createImageMounts, type Rootfs } from "#node-agent/reconcile/image-mounts.ts";
 import { createLinks } from "#node-agent/reconcile/links.ts";
 import type { NamespaceOwners } from "#node-agent/reconcile/namespace-owners.ts";
 import type { SharedFiles } from "#node-agent/reconcile/shared-files.ts";
@@ -36,15 +28,6 @@ import { isAutoRemoved, isOnlyCreated } from "#proto/model/container.ts";
 import { isStandalone } from "#proto/model/task.ts";
 import { mountedImages, type UsedImage } from "#proto/model/used-images.ts";
 import { hostnameProblem } from "#specs/container/hostname.ts";
-
-export type Rootfs = {
-  readonly create: typeof createRootfs;
-  readonly mount: typeof mountRootfs;
-  readonly mark: typeof markRootfs;
-  readonly unmount: typeof unmountRootfs;
-  readonly remove: typeof removeRootfs;
-  readonly isMounted: typeof isRootfsMounted;
-};
 
 /** The files of other containers are not used again after a crash of the node. */
 export const isDurable = (task: Task): boolean => isStandalone(task) && !isAutoRemoved(task);

@@ -5,7 +5,7 @@ import { createDescriptions, type Descriptions } from "#node-agent/session/descr
 import { createGathering } from "#node-agent/session/gathering.ts";
 import { createHeartbeat } from "#node-agent/session/heartbeat.ts";
 import type { ManagerChoice } from "#node-agent/session/manager-choice.ts";
-import type { SessionOptions } from "#node-agent/session/session.ts";
+import type { SessionOptions } from "#node-agent/session/options.ts";
 import { createStatusQueue } from "#node-agent/session/status-queue.ts";
 import {
   type AgentMessage,

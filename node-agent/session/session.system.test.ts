@@ -7,7 +7,8 @@ import { seededRandom } from "#base/random.ts";
 import { createSkippingClock } from "#base/testing/skipping-clock.ts";
 import { startTestManager, type TestManager } from "#control-plane/manager/testing/manager.ts";
 import { registerNode, removeNode, resolveNode, updateNode } from "#control-plane/operations/index.ts";
-import { type Session, type SessionOptions, startSession } from "#node-agent/session/session.ts";
+import type { SessionOptions } from "#node-agent/session/options.ts";
+import { type Session, startSession } from "#node-agent/session/session.ts";
 import { applyAssignments, emptyView, type View } from "#node-agent/session/view.ts";
 import type { TaskStatusUpdate } from "#proto/gen/dispatcher.ts";
 import {

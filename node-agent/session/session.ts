@@ -1,50 +1,18 @@
 // The agent's session with the leader. The agent looks for the leader among the managers and opens a stream to it. When
 // the stream ends, it tries again with backoff. The leader sends assignments. The agent sends the statuses of its
 // tasks, and repeats them until the leader has acknowledged them.
+
 import type { Client } from "@grpc/grpc-js";
-import type { Clock } from "#base/clock.ts";
 import { TswarmError } from "#base/errors.ts";
-import type { Logger } from "#base/log.ts";
-import type { Random } from "#base/random.ts";
 import { createLeaderLink } from "#node-agent/session/leader-link.ts";
 import { createManagerChoice } from "#node-agent/session/manager-choice.ts";
-import type {
-  Assignments,
-  ManagerList,
-  SessionAccepted,
-  StreamRequest,
-  TaskStatusUpdate,
-} from "#proto/gen/dispatcher.ts";
-import type { NodeDescription } from "#proto/gen/types.ts";
+import type { SessionOptions } from "#node-agent/session/options.ts";
+import type { TaskStatusUpdate } from "#proto/gen/dispatcher.ts";
 
 const BACKOFF_MIN_MS = 100;
 const BACKOFF_MAX_MS = 1_000;
 /** The backoff starts again at the minimum after a session that lasted this long. */
 const STEADY_MS = 5_000;
-
-export type SessionOptions = {
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly logger: Logger;
-  /** The advertised address of this node, without a port. */
-  readonly addr: string;
-  /** Returns the id of the last session that a leader has accepted from this process. */
-  readonly formerSessionId?: () => string | undefined;
-  /** Returns the managers that are known now, as "host:port". */
-  readonly managers: () => readonly string[];
-  readonly dial: (address: string) => Client;
-  readonly description: () => Promise<NodeDescription>;
-  /** Returns the statuses of all tasks, with which a new session begins. */
-  readonly statuses: () => TaskStatusUpdate[];
-  readonly onAccepted: (accepted: SessionAccepted) => void;
-  /** Call `applied` when the assignments are in effect on this node. This also acknowledges all earlier assignments. */
-  readonly onAssignments: (assignments: Assignments, applied: () => void) => void;
-  readonly onManagers: (list: ManagerList) => void;
-  /** The manager asks the agent to open a stream to it on `channel`. */
-  readonly onStream: (request: StreamRequest, channel: Client) => void;
-  /** This node was removed from the cluster. The session is over. */
-  readonly onRemoved: (reason: string) => void;
-};
 
 export type Session = {
   /**

@@ -7,7 +7,6 @@ import type { Clock } from "#base/clock.ts";
 import { TswarmError } from "#base/errors.ts";
 import { createFairLimiter } from "#base/flow-control/fair-limiter.ts";
 import { cleanMessage, programOutput } from "#base/linux/program.ts";
-import type { Queue } from "#base/queue.ts";
 import { runningThread } from "#net/kernel/running-thread.ts";
 import { dropRules } from "#net/probe/drop-rules.ts";
 import { lookUp, type ResolverFiles } from "#net/probe/look-up.ts";
@@ -19,9 +18,8 @@ import { probeTcp } from "#net/probe/tcp.ts";
 import { probeUdp } from "#net/probe/udp.ts";
 import { taskPaths } from "#node-agent/reconcile/task-files.ts";
 import type { TaskRunner } from "#node-agent/reconcile/task-runner.ts";
-import { MAX_WAITING_BYTES } from "#node-agent/streams/stream-context.ts";
-import { type Probe, ProbeKind, type ProbeRequest, ProbeResult } from "#proto/gen/control.ts";
-import type { AgentFrame } from "#proto/gen/dispatcher.ts";
+import { MAX_WAITING_BYTES, type Prober } from "#node-agent/streams/stream-context.ts";
+import { type Probe, ProbeKind, ProbeResult } from "#proto/gen/control.ts";
 import { PortProtocol } from "#proto/gen/types.ts";
 
 /** Each probe needs a few descriptors. */
@@ -78,11 +76,6 @@ const listDropRules = async (netnsPath: string | null): Promise<string[]> => {
   const { code, text } = await programOutput("failed to list the rules of nftables", command, MAX_TIMEOUT_MS);
   if (code !== 0) throw new TswarmError("internal", `failed to list the rules of nftables: ${cleanMessage(text)}`);
   return dropRules(text.slice(0, MOST_BYTES));
-};
-
-export type Prober = {
-  /** Sends a result for each probe. With `hold`, ends only when `signal` is aborted. */
-  serve(request: ProbeRequest, out: Queue<AgentFrame>, signal: AbortSignal): Promise<void>;
 };
 
 export type ProberOptions = {

@@ -1,13 +1,20 @@
+import type { Queue } from "#base/queue.ts";
 import type { FlowMeter } from "#node-agent/flows/flow-meter.ts";
 import type { Registry } from "#node-agent/images/registry.ts";
 import type { ImageStore } from "#node-agent/images/store.ts";
 import type { Doctor } from "#node-agent/networking/doctor.ts";
 import type { TaskRunner } from "#node-agent/reconcile/task-runner.ts";
 import type { Runtime } from "#node-agent/runtime/runtime.ts";
-import type { Prober } from "#node-agent/streams/prober.ts";
 import type { DiskOptions } from "#node-agent/usage/disk.ts";
 import type { Meter } from "#node-agent/usage/meter.ts";
 import type { Volumes } from "#node-agent/volumes/volumes.ts";
+import type { ProbeRequest } from "#proto/gen/control.ts";
+import type { AgentFrame } from "#proto/gen/dispatcher.ts";
+
+export type Prober = {
+  /** Sends a result for each probe. With `hold`, ends only when `signal` is aborted. */
+  serve(request: ProbeRequest, out: Queue<AgentFrame>, signal: AbortSignal): Promise<void>;
+};
 
 /**
  * The limit for buffered data in each direction (backpressure). When this much waits for the network, the agent stops

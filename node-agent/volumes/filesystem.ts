@@ -4,7 +4,9 @@ import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { TswarmError } from "#base/errors.ts";
 import { lookUpHost } from "#base/linux/look-up-host.ts";
 import { runProgram } from "#base/linux/program.ts";
-import type { DriverOptions } from "#node-agent/volumes/volume-folder.ts";
+
+/** Type, device and mount options of a filesystem. Empty: the volume's files are in its folder. */
+export type DriverOptions = Readonly<Record<string, string>>;
 
 /** A server that answers at all mounts a filesystem within this time. */
 export const LIMIT_MS = 30_000;

@@ -9,6 +9,7 @@ import type { Logger } from "#base/log.ts";
 import {
   checkBindSource,
   checkFilesystem,
+  type DriverOptions,
   isMounted,
   mountFilesystem,
   unmountFilesystem,
@@ -18,7 +19,6 @@ import { mountSubpath, releaseSubpaths } from "#node-agent/volumes/subpath.ts";
 import {
   checkVolumeName,
   copyFromImage,
-  type DriverOptions,
   filesPath,
   fillFolder,
   hasOptions,

@@ -28,13 +28,10 @@ import { closeFd, openInRoot, SyscallError } from "#base/linux/libc.ts";
 import { programOutput, runProgram } from "#base/linux/program.ts";
 import { syncFolder, writeFileDurably } from "#base/node/files.ts";
 import { syncFilesystem } from "#node-agent/runtime/overlay-whiteout.ts";
-import { mountPoints } from "#node-agent/volumes/filesystem.ts";
+import { type DriverOptions, mountPoints } from "#node-agent/volumes/filesystem.ts";
 import type { Owner } from "#node-agent/volumes/owners.ts";
 import { Volume } from "#proto/gen/control.ts";
 import { isVolumeName } from "#specs/container/mount-text.ts";
-
-/** Type, device and mount options of a filesystem. Empty: the volume's files are in its folder. */
-export type DriverOptions = Readonly<Record<string, string>>;
 
 export type VolumeSpec = {
   readonly driverOpts: DriverOptions;

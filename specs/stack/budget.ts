@@ -1,7 +1,7 @@
 // Limits for all files of a stack together. Aliases, variables, `include`, `extends` and ranges multiply what is written, so
 // a limit for each file would not bound time and memory.
 import { fieldError } from "#base/errors.ts";
-import type { Node } from "#specs/stack/yaml.ts";
+import type { Node } from "#specs/stack/node.ts";
 
 export const STACK_LIMITS = {
   /** A usual line has seven or eight. Large handwritten files have 1,000 lines. */

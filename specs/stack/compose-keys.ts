@@ -4,7 +4,8 @@ import { Mount, NetworkAttachmentConfig } from "#proto/gen/types.ts";
 import { imageArchitecture } from "#proto/model/architecture.ts";
 import type { Placed } from "#specs/settings/setting.ts";
 import { count, flag, integer, text, type Value } from "#specs/stack/reader.ts";
-import type { LookUp, StackService } from "#specs/stack/service/service.ts";
+import type { LookUp } from "#specs/stack/service/service-keys.ts";
+import type { StackService } from "#specs/stack/service/stack-service.ts";
 
 const NETWORKS = "task.networks";
 const CONSTRAINTS = "task.placement.constraints";

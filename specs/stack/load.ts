@@ -8,6 +8,7 @@ import { readDotenv } from "#specs/stack/dotenv.ts";
 import type { Variables } from "#specs/stack/interpolate.ts";
 import { EXTENDS, INCLUDE } from "#specs/stack/keys.ts";
 import { merge } from "#specs/stack/merge.ts";
+import type { Child, MapNode, Node } from "#specs/stack/node.ts";
 import { fileIn, folderOf, withAbsolutePaths, withBuildContexts } from "#specs/stack/paths.ts";
 import {
   addIssue,
@@ -24,7 +25,7 @@ import {
 } from "#specs/stack/reader.ts";
 import { changeAt, changeServices, without } from "#specs/stack/tree.ts";
 import { replaceVariables, withInherited } from "#specs/stack/variables.ts";
-import { type Child, type MapNode, type Node, parseYaml, type StackText } from "#specs/stack/yaml.ts";
+import { parseYaml, type StackText } from "#specs/stack/yaml.ts";
 
 export type { StackText };
 

@@ -4,11 +4,11 @@
 import { type Issue, type TswarmError, validationError } from "#base/errors.ts";
 import { GROUPS } from "#specs/settings/spec-path.ts";
 import { SETTINGS } from "#specs/settings/table.ts";
+import type { Child, Node } from "#specs/stack/node.ts";
 import { placeText } from "#specs/stack/place.ts";
 import { type Value, valueAt } from "#specs/stack/reader.ts";
-import type { StackService } from "#specs/stack/service/service.ts";
 import { SHORT_KEYS } from "#specs/stack/service/service-keys.ts";
-import type { Child, Node } from "#specs/stack/yaml.ts";
+import type { StackService } from "#specs/stack/service/stack-service.ts";
 
 /**
  * Maps prefixes of fields to the corresponding keys in the file. The longest matching prefix is used. The rest of the

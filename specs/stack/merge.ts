@@ -2,7 +2,7 @@
 // values are replaced, with exceptions for some keys. Reference: Compose Specification, 13-merge.
 import { parseDevice } from "#specs/container/devices.ts";
 import { parseShortRanges } from "#specs/network/port-text.ts";
-import type { Child, ListNode, MapNode, Node, TextNode } from "#specs/stack/yaml.ts";
+import type { Child, ListNode, MapNode, Node, TextNode } from "#specs/stack/node.ts";
 
 const isNull = (node: Node): boolean => node.kind === "text" && node.isNull;
 

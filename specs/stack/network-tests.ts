@@ -4,6 +4,7 @@ import { fieldError, TswarmError } from "#base/errors.ts";
 import { parseTarget, TARGET_EXAMPLES, type Target } from "#specs/network/target.ts";
 import { keys } from "#specs/stack/key-set.ts";
 import { loadStack, type StackText, withDotenv } from "#specs/stack/load.ts";
+import type { Node } from "#specs/stack/node.ts";
 import { type StackOptions, throwIfFound } from "#specs/stack/parse.ts";
 import { placeText } from "#specs/stack/place.ts";
 import {
@@ -22,7 +23,6 @@ import {
   type Value,
   valueAt,
 } from "#specs/stack/reader.ts";
-import type { Node } from "#specs/stack/yaml.ts";
 
 /** `unreachable`: neither an answer nor a refusal, because packets are dropped or there is no way to the target. */
 export type Expected = "reachable" | "refused" | "unreachable";

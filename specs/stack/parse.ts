@@ -14,6 +14,7 @@ import { loadStack, type StackText, withDotenv } from "#specs/stack/load.ts";
 import { locateInFile, type Places } from "#specs/stack/locate.ts";
 import { type Naming, stackName, withStackName } from "#specs/stack/name.ts";
 import { stackNetwork } from "#specs/stack/network.ts";
+import type { Node } from "#specs/stack/node.ts";
 import { selectServices } from "#specs/stack/profiles.ts";
 import {
   addIssue,
@@ -26,11 +27,11 @@ import {
   valueAt,
 } from "#specs/stack/reader.ts";
 import { relationsOf } from "#specs/stack/service/relations.ts";
-import { type StackService, stackService } from "#specs/stack/service/service.ts";
+import { stackService } from "#specs/stack/service/service.ts";
+import type { StackService } from "#specs/stack/service/stack-service.ts";
 import { withVolumesFrom } from "#specs/stack/service/volumes-from.ts";
 import { secretsOnlyOfBuilds, stackFile } from "#specs/stack/shared-files.ts";
 import { stackVolume } from "#specs/stack/volume.ts";
-import type { Node } from "#specs/stack/yaml.ts";
 
 export type Stack = {
   readonly name: string;

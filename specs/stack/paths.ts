@@ -1,6 +1,6 @@
 // Converts the relative paths in a stack file to absolute ones, because files from several folders can be merged.
 import type { Variables } from "#specs/stack/interpolate.ts";
-import type { Child, Node } from "#specs/stack/yaml.ts";
+import type { Child, Node } from "#specs/stack/node.ts";
 
 /** The folder of a stack file, and the user's environment. */
 export type Folder = { readonly directory: string | undefined; readonly env: Variables };

@@ -7,8 +7,8 @@ import { parseCpus, parseDuration, parseInteger, parseSize, splitCommand, splitP
 import { Budget } from "#specs/stack/budget.ts";
 import { closestName } from "#specs/stack/closest.ts";
 import type { Keys } from "#specs/stack/key-set.ts";
+import type { Child } from "#specs/stack/node.ts";
 import { placeText } from "#specs/stack/place.ts";
-import type { Child } from "#specs/stack/yaml.ts";
 
 /** The results of reading a file, besides its values. */
 export type Findings = {

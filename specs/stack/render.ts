@@ -1,6 +1,6 @@
 // Writes a merged stack file as YAML, which can be deployed again.
 import { Document, Pair, Scalar, YAMLMap, YAMLSeq } from "yaml";
-import type { Child, Node, TextNode } from "#specs/stack/yaml.ts";
+import type { Child, Node, TextNode } from "#specs/stack/node.ts";
 
 /** Texts that would be read as a missing value without quotes. */
 const NEEDS_QUOTES = /^(~|null|)$/i;

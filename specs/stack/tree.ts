@@ -1,6 +1,7 @@
 // Copies of parsed files with changes.
+
+import type { Child } from "#specs/stack/node.ts";
 import { entries, type Value, valueAt } from "#specs/stack/reader.ts";
-import type { Child } from "#specs/stack/yaml.ts";
 
 /** The mapping without a key. */
 export const without = <C extends Child>(mapping: C, key: string): C => {

@@ -1,7 +1,7 @@
 // Replaces the variables in a stack file, before files are merged: `ports` of two files are compared by their values.
 import { ownValue } from "#base/own-value.ts";
 import { interpolate, type Variables } from "#specs/stack/interpolate.ts";
-import type { Child, Node, TextNode } from "#specs/stack/yaml.ts";
+import type { Child, Node, TextNode } from "#specs/stack/node.ts";
 
 const withValues = (node: TextNode, variables: Variables): TextNode => {
   if (!node.text.includes("$")) return node;

@@ -1,33 +1,12 @@
 // Parses YAML to a tree in which scalars are unconverted strings (not numbers, booleans or dates) and everything has
 // its line. The time is proportional to the length of the text, even for malicious files.
+
 import { type Document, isAlias, isMap, isScalar, isSeq, type Pair, type Scalar } from "yaml";
 import { type Issue, throwIfInvalid } from "#base/errors.ts";
 import { type Budget, checkDepth, sizeOf } from "#specs/stack/budget.ts";
+import type { Child, Node } from "#specs/stack/node.ts";
 import { type Place, placeText } from "#specs/stack/place.ts";
 import { parseSyntax, type Syntax } from "#specs/stack/yaml-syntax.ts";
-
-/** Tags of Compose: the value replaces that of earlier files (`!override`), or removes it (`!reset`). */
-type Tagged = { readonly tag?: "!override" | "!reset" };
-/**
- * `isNull`: the value is missing, `~` or `null`. Such a value is still a string if only a string makes sense.
- * `problem` and `unset` are set when the variables in the text are replaced (variables.ts).
- */
-export type TextNode = Tagged & {
-  readonly kind: "text";
-  readonly text: string;
-  readonly isNull: boolean;
-  /** How the text is written: plain, with quotes or as a block. */
-  readonly style?: Scalar.Type;
-  readonly problem?: { readonly reason: string; readonly remedy: string };
-  /** The variables in the text that are not set. */
-  readonly unset?: readonly string[];
-  /** The text as it was written, if a relative path in it was made absolute (paths.ts). */
-  readonly relative?: string;
-};
-export type ListNode = Tagged & { readonly kind: "list"; readonly items: readonly Child[] };
-export type MapNode = Tagged & { readonly kind: "mapping"; readonly entries: ReadonlyMap<string, Child> };
-export type Node = TextNode | ListNode | MapNode;
-export type Child = Place & { readonly node: Node };
 
 /** Standard types, which have no effect here. */
 const CORE_TAG = /^tag:yaml\.org,2002:(str|int|float|bool|null|timestamp|map|seq|merge)$/;

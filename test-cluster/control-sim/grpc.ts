@@ -5,7 +5,8 @@ import { type Client, Metadata, type Server, type ServiceError, status as Status
 import type { Random } from "#base/random.ts";
 import type { Peer } from "#proto/rpc/server.ts";
 import type { Direction, Links } from "#test-cluster/control-sim/links.ts";
-import type { Actor, VirtualTime } from "#test-cluster/sim-kit/virtual-time.ts";
+import type { Actor } from "#test-cluster/sim-kit/event-heap.ts";
+import type { VirtualTime } from "#test-cluster/sim-kit/virtual-time.ts";
 
 type Trailer = { readonly code: number; readonly details: string; readonly metadata: Metadata };
 type Implementation = (call: ServerEnd) => void;

@@ -20,7 +20,7 @@ import type { SimNet } from "#test-cluster/control-sim/grpc.ts";
 import { CLUSTER, managerAddress } from "#test-cluster/control-sim/manager.ts";
 import { clockOf, EPOCH, loggerOf, newActor, type World } from "#test-cluster/control-sim/world.ts";
 import { between, chance, exponential, fork, pick } from "#test-cluster/sim-kit/draw.ts";
-import type { Actor } from "#test-cluster/sim-kit/virtual-time.ts";
+import type { Actor } from "#test-cluster/sim-kit/event-heap.ts";
 
 export const IMAGE = "localhost/web:1";
 const DIGEST = "sha256:web";

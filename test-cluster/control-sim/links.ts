@@ -2,7 +2,8 @@
 // the cut.
 import type { Random } from "#base/random.ts";
 import { between, chance } from "#test-cluster/sim-kit/draw.ts";
-import type { Actor, VirtualTime } from "#test-cluster/sim-kit/virtual-time.ts";
+import type { Actor } from "#test-cluster/sim-kit/event-heap.ts";
+import type { VirtualTime } from "#test-cluster/sim-kit/virtual-time.ts";
 
 export type LinkMix = { readonly delayMs: number; readonly lateRate: number; readonly lateMs: number };
 

@@ -27,8 +27,8 @@ import { type Caller, collectMethods, type Listener, type SimNet } from "#test-c
 import { type RaftEnd, raftTransport } from "#test-cluster/control-sim/raft-transport.ts";
 import { clockOf, loggerOf, newActor, type World } from "#test-cluster/control-sim/world.ts";
 import { between, fork } from "#test-cluster/sim-kit/draw.ts";
+import type { Actor } from "#test-cluster/sim-kit/event-heap.ts";
 import { SimDisk } from "#test-cluster/sim-kit/sim-disk.ts";
-import type { Actor } from "#test-cluster/sim-kit/virtual-time.ts";
 
 export const CLUSTER = "simulated";
 /** As in manager/main.ts: a call forwarded to an unreachable host ends after twice this time. */

@@ -4,7 +4,7 @@
 import { decodeMessage, encodeMessage } from "#control-plane/raft-host/message-codec.ts";
 import type { RaftTransport, TransportHost } from "#control-plane/raft-host/transport.ts";
 import type { World } from "#test-cluster/control-sim/world.ts";
-import type { Actor } from "#test-cluster/sim-kit/virtual-time.ts";
+import type { Actor } from "#test-cluster/sim-kit/event-heap.ts";
 
 /** The transport's view of one running member. */
 export type RaftEnd = { readonly host: string; readonly actor: Actor; readonly raft: TransportHost };

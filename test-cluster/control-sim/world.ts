@@ -4,8 +4,9 @@ import { type Logger, silentLogger } from "#base/log.ts";
 import type { Random } from "#base/random.ts";
 import type { FaultMix } from "#test-cluster/control-sim/fault-mix.ts";
 import type { Links } from "#test-cluster/control-sim/links.ts";
+import type { Actor } from "#test-cluster/sim-kit/event-heap.ts";
 import type { Trace } from "#test-cluster/sim-kit/trace.ts";
-import type { Actor, VirtualTime } from "#test-cluster/sim-kit/virtual-time.ts";
+import type { VirtualTime } from "#test-cluster/sim-kit/virtual-time.ts";
 
 export type World = {
   readonly time: VirtualTime;

@@ -3,7 +3,7 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { closeSync, existsSync, mkdirSync, openSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { imageStore } from "#test-cluster/images/image-store.ts";
-import type { Hosts } from "#test-cluster/netns/cluster.ts";
+import type { Hosts } from "#test-cluster/netns/hosts.ts";
 import type { ClusterLayout, NodeLayout } from "#test-cluster/netns/layout.ts";
 import { isAlive, joinCgroup, killCgroup, run, sleep } from "#test-cluster/netns/system.ts";
 

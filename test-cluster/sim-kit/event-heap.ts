@@ -1,5 +1,6 @@
 // A priority queue of events by time. Events of the same time keep the order in which they were pushed.
-import type { Actor } from "#test-cluster/sim-kit/virtual-time.ts";
+
+export type Actor = { readonly name: string; dead: boolean; pausedUntil: number };
 
 /** `run` is null if the event was cancelled. The heap sets `order`. */
 export type QueuedEvent = { time: number; order: number; readonly actor: Actor; run: (() => void) | null };

@@ -3,9 +3,7 @@
 // Each event belongs to an actor: one run of a member's process, or the world around it. All promise callbacks that an
 // event triggers run before the next event, and the events they schedule belong to the same actor. This makes it
 // possible to stop or pause an actor as a whole.
-import { EventHeap, type QueuedEvent } from "#test-cluster/sim-kit/event-heap.ts";
-
-export type Actor = { readonly name: string; dead: boolean; pausedUntil: number };
+import { type Actor, EventHeap, type QueuedEvent } from "#test-cluster/sim-kit/event-heap.ts";
 
 /** The simulated duration of one turn of the event loop. */
 const TURN_MS = 0.01;

@@ -12,9 +12,10 @@ import type { FaultMix } from "#test-cluster/sim/fault-mix.ts";
 import { SimKeys } from "#test-cluster/sim/sim-keys.ts";
 import { SimState, type StateWatch } from "#test-cluster/sim/sim-state.ts";
 import { between, chance, fork } from "#test-cluster/sim-kit/draw.ts";
+import type { Actor } from "#test-cluster/sim-kit/event-heap.ts";
 import { DiskFault, SimDisk } from "#test-cluster/sim-kit/sim-disk.ts";
 import type { Trace } from "#test-cluster/sim-kit/trace.ts";
-import type { Actor, VirtualTime } from "#test-cluster/sim-kit/virtual-time.ts";
+import type { VirtualTime } from "#test-cluster/sim-kit/virtual-time.ts";
 
 /** One run of the member's process, from its start to its crash. */
 export type MemberInstance = Actor & {

@@ -15,8 +15,9 @@ import { Operators } from "#test-cluster/sim/operators.ts";
 import { useQuickCipher } from "#test-cluster/sim/quick-cipher.ts";
 import { StateChecks } from "#test-cluster/sim/state-checks.ts";
 import { exponential, fork } from "#test-cluster/sim-kit/draw.ts";
+import type { Actor } from "#test-cluster/sim-kit/event-heap.ts";
 import { Trace } from "#test-cluster/sim-kit/trace.ts";
-import { type Actor, VirtualTime } from "#test-cluster/sim-kit/virtual-time.ts";
+import { VirtualTime } from "#test-cluster/sim-kit/virtual-time.ts";
 
 /** `stack` is that of the error that ended a member. */
 export type Violation = { readonly property: string; readonly detail: string; readonly stack?: string | undefined };

@@ -4,7 +4,7 @@
 import { spawn } from "node:child_process";
 import { closeSync, existsSync, openSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
-import type { Hosts } from "#test-cluster/netns/cluster.ts";
+import type { Hosts } from "#test-cluster/netns/hosts.ts";
 import type { ClusterLayout, NodeLayout } from "#test-cluster/netns/layout.ts";
 import { joinCgroup, killCgroup, run } from "#test-cluster/netns/system.ts";
 import { accelerator } from "#test-cluster/vm/accelerator.ts";

@@ -9,8 +9,7 @@ import { GetNodeResponse, GetUnlockKeyResponse, ListNodesResponse } from "#proto
 import { InfoResponse } from "#proto/gen/node.ts";
 import { QuorumStatusResponse } from "#proto/gen/quorum.ts";
 import { Node, NodeRole, NodeState } from "#proto/gen/types.ts";
-import type { NodeLocal, Quorum } from "#tsctl/cli.ts";
-import type { RemoteHost, ScriptOptions } from "#tsctl/connection/remote-host.ts";
+import type { NodeLocal, Quorum, RemoteHost, ScriptOptions } from "#tsctl/cli.ts";
 import { type CommandResult, FakeCluster, tsctl } from "#tsctl/testing/fake-cluster.ts";
 
 const OLD = "0.1.0";

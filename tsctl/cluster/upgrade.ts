@@ -4,7 +4,7 @@ import { fieldError, type Issue, TswarmError, throwIfInvalid } from "#base/error
 import type { Node } from "#proto/gen/types.ts";
 import { nodeName } from "#proto/model/object-names.ts";
 import { flagReader } from "#specs/flags/amounts.ts";
-import type { Cli, Verb } from "#tsctl/cli.ts";
+import type { Cli, RemoteHost, Verb } from "#tsctl/cli.ts";
 import { saveBackup, tryBackup } from "#tsctl/cluster/backup-file.ts";
 import { asIssue, awaitHealth, readState, readWorkload, stopFor } from "#tsctl/cluster/upgrade-health.ts";
 import { agentCheck, createHosts, type Hosts, type NodeHost, UpgradeRunning } from "#tsctl/cluster/upgrade-hosts.ts";
@@ -29,7 +29,6 @@ import {
   versionOf,
   type Workload,
 } from "#tsctl/cluster/upgrade-plan.ts";
-import type { RemoteHost } from "#tsctl/connection/remote-host.ts";
 import { type ContextChoice, isSshHost, resolveContext } from "#tsctl/context.ts";
 import { checkSpace } from "#tsctl/host/checks.ts";
 import { install, unlockOf } from "#tsctl/host/install.ts";

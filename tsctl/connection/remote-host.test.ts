@@ -4,7 +4,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
 import { TswarmError } from "#base/errors.ts";
-import { openRemoteHost, type RemoteHost } from "#tsctl/connection/remote-host.ts";
+import type { RemoteHost } from "#tsctl/cli.ts";
+import { openRemoteHost } from "#tsctl/connection/remote-host.ts";
 
 const HOST = "ssh://admin@192.0.2.1";
 /** Runs the command, which is the last argument, on this machine. */

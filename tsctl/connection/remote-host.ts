@@ -1,4 +1,5 @@
 // A host on which tsctl runs scripts as root, to install tswarm and to check the host.
+
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -6,34 +7,11 @@ import { createInterface } from "node:readline";
 import { Readable } from "node:stream";
 import { pipeline } from "node:stream/promises";
 import { TswarmError } from "#base/errors.ts";
-import type { Control } from "#client/connection.ts";
 import { ControlDefinition } from "#proto/gen/control.ts";
 import { NodeLocalDefinition } from "#proto/gen/node.ts";
-import type { NodeLocal } from "#tsctl/cli.ts";
+import type { RemoteHost, ScriptOptions } from "#tsctl/cli.ts";
 import { type Connection, connectOver } from "#tsctl/connection/client.ts";
 import { asRoot, dialSsh, sshReason, startSsh } from "#tsctl/connection/ssh.ts";
-
-export type ScriptOptions = {
-  /** Standard input of the script. */
-  readonly input?: AsyncIterable<Uint8Array>;
-  /** Called with each line that the script writes to standard output or standard error. */
-  readonly onLine?: (line: string) => void;
-};
-
-export type RemoteHost = {
-  /** As users write it for `ssh`: [user@]host[:port]. */
-  readonly name: string;
-  /**
-   * Runs a shell script as root and resolves with its standard output. Rejects with `unsupported` if its exit code is not 0.
-   * The message is what it has written to standard error.
-   */
-  run(script: string, options?: ScriptOptions): Promise<string>;
-  /** The API of the agent on this host. Rejects with `unavailable` if it does not answer. */
-  local(): Promise<NodeLocal>;
-  /** The API of the cluster that this host belongs to. Rejects like `local`. */
-  control(): Promise<Control>;
-  close(): Promise<void>;
-};
 
 const MAX_ERROR_LINES = 20;
 

@@ -1,6 +1,5 @@
 import { expect } from "chai";
-import type { Cli } from "#tsctl/cli.ts";
-import type { RemoteHost } from "#tsctl/connection/remote-host.ts";
+import type { Cli, RemoteHost } from "#tsctl/cli.ts";
 import { checkClock, splitAddress } from "#tsctl/host/checks.ts";
 
 describe("checks of a new host", () => {

@@ -3,8 +3,7 @@
 import { isIP } from "node:net";
 import { TswarmError } from "#base/errors.ts";
 import { shellWord } from "#base/text/shell-word.ts";
-import type { Cli } from "#tsctl/cli.ts";
-import type { RemoteHost } from "#tsctl/connection/remote-host.ts";
+import type { Cli, RemoteHost } from "#tsctl/cli.ts";
 
 /** With a larger difference, the logs of several nodes are visibly out of order. */
 const MAX_CLOCK_DIFFERENCE_MS = 5_000;

@@ -1,7 +1,7 @@
 // Runs bin/tswarm-firewall on a host. Its failure is only a warning: the checks of the ports show whether it matters.
 import { TswarmError } from "#base/errors.ts";
 import { MANAGER_PORT } from "#base/manager-port.ts";
-import type { RemoteHost } from "#tsctl/connection/remote-host.ts";
+import type { RemoteHost } from "#tsctl/cli.ts";
 
 type Progress = { step(line: string): void; warn(line: string): void };
 

@@ -3,8 +3,7 @@
 import { TswarmError } from "#base/errors.ts";
 import { shellWord } from "#base/text/shell-word.ts";
 import { NodeRole } from "#proto/gen/types.ts";
-import type { Cli } from "#tsctl/cli.ts";
-import type { RemoteHost } from "#tsctl/connection/remote-host.ts";
+import type { Cli, RemoteHost } from "#tsctl/cli.ts";
 import { DEFAULT_HOST } from "#tsctl/context.ts";
 import { checkSpace } from "#tsctl/host/checks.ts";
 import { LOCK_INSTALLATION } from "#tsctl/host/locks.ts";

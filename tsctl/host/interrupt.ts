@@ -1,6 +1,5 @@
 import { TswarmError } from "#base/errors.ts";
-import type { Cli } from "#tsctl/cli.ts";
-import type { RemoteHost } from "#tsctl/connection/remote-host.ts";
+import type { Cli, RemoteHost } from "#tsctl/cli.ts";
 
 /** Returns the result of `work` on a host. Rejects with `cancelled` at Ctrl-C, which does not end programs on the host. */
 export const untilInterrupted = async <T>(cli: Cli, remote: RemoteHost, work: Promise<T>): Promise<T> => {

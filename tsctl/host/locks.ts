@@ -1,7 +1,6 @@
 // Locks on hosts, which keep installations and upgrades from running at the same time. They are held by processes (flock), so
 // nothing has to be cleaned up after a crash.
-import type { Cli } from "#tsctl/cli.ts";
-import type { RemoteHost } from "#tsctl/connection/remote-host.ts";
+import type { Cli, RemoteHost } from "#tsctl/cli.ts";
 
 const INSTALL_LOCK = "/run/tsctl-install.lock";
 /** A host releases the lock if tsctl is silent for this long. It may take hours to notice a lost connection. */

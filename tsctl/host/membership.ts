@@ -1,8 +1,7 @@
 // Which cluster a host belongs to, and whether tsctl connects to the same one.
 import { fieldError } from "#base/errors.ts";
 import type { Control } from "#client/connection.ts";
-import type { Cli, NodeLocal } from "#tsctl/cli.ts";
-import type { RemoteHost } from "#tsctl/connection/remote-host.ts";
+import type { Cli, NodeLocal, RemoteHost } from "#tsctl/cli.ts";
 import { isSshHost, type Resolved } from "#tsctl/context.ts";
 
 /**

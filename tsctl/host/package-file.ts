@@ -1,8 +1,7 @@
 // Reads a Debian package on this machine, and finds out which version it contains.
 import { Readable } from "node:stream";
 import { fieldError, TswarmError } from "#base/errors.ts";
-import type { Cli } from "#tsctl/cli.ts";
-import type { RemoteHost } from "#tsctl/connection/remote-host.ts";
+import type { Cli, RemoteHost } from "#tsctl/cli.ts";
 import { damageOf } from "#tsctl/deb/archive.ts";
 
 export type PackageFile = {

@@ -1,7 +1,6 @@
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { NodeAvailability } from "#proto/gen/types.ts";
-import type { Cli, NodeLocal, Verb } from "#tsctl/cli.ts";
-import type { RemoteHost } from "#tsctl/connection/remote-host.ts";
+import type { Cli, NodeLocal, RemoteHost, Verb } from "#tsctl/cli.ts";
 import { type ContextChoice, resolveContext } from "#tsctl/context.ts";
 import { runInstaller } from "#tsctl/host/install.ts";
 import { untilInterrupted } from "#tsctl/host/interrupt.ts";

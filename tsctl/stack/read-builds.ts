@@ -25,7 +25,7 @@ import {
   type Value,
   valueAt,
 } from "#specs/stack/reader.ts";
-import type { StackService } from "#specs/stack/service/service.ts";
+import type { StackService } from "#specs/stack/service/stack-service.ts";
 import { stackFile } from "#specs/stack/shared-files.ts";
 
 const ELSEWHERE = "Remove it, or build the image with another builder";

@@ -5,7 +5,7 @@ import type {
   NodeDataPath,
   RemoteEndpoint,
 } from "#net/model/host-networks.ts";
-import type { GatewayLink } from "#net/plan/nat/masquerade.ts";
+import type { GatewayLink } from "#net/plan/nat/gateway-link.ts";
 import type { Transit } from "#net/plan/overlay/transit.ts";
 import type { Target } from "#net/plan/target.ts";
 

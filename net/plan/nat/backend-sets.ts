@@ -9,18 +9,7 @@
 // equal when their sets have the same backends.
 
 import type { BackendsBySet, IndexedBackends } from "#net/model/host-state.ts";
-import type { Ruleset } from "#net/plan/target.ts";
-
-/** Everything about a backend set except its backends. */
-export type BackendSetSpec = {
-  /** Name of both the chain and the map. */
-  readonly name: string;
-  readonly family: 4 | 6;
-  /** The port that connections are translated to. Absent: the destination port is kept. */
-  readonly port?: { readonly protocol: "tcp" | "udp" | "sctp"; readonly target: number };
-};
-
-export type BackendSet = BackendSetSpec & { readonly backends: IndexedBackends };
+import type { BackendSet, BackendSetSpec, Ruleset } from "#net/plan/target.ts";
 
 /** Returns the backends that an existing table has in the set of that name; none if it has no such set. */
 export type Placement = (name: string) => IndexedBackends;

@@ -6,7 +6,7 @@
 // The family `bridge` would need a conntrack of its own to know that. So the family `inet`, which sees the frame first, marks it.
 
 import { HOST_END_PREFIX } from "#net/model/ifname.ts";
-import type { GatewayLink } from "#net/plan/nat/masquerade.ts";
+import type { GatewayLink } from "#net/plan/nat/gateway-link.ts";
 import { anyOf, type Chain, quoted, quotedLink } from "#net/plan/nat/ruleset.ts";
 import { MARK, MARK_PACKET, UNMARK_PACKET } from "#net/plan/routing/ingress.ts";
 

@@ -7,6 +7,7 @@ import type { NodeDataPath } from "#net/model/host-networks.ts";
 import type { Senders } from "#net/model/host-state.ts";
 import { OVERLAY_UPLINK } from "#net/model/ifname.ts";
 import type { Placement } from "#net/plan/nat/backend-sets.ts";
+import type { GatewayLink } from "#net/plan/nat/gateway-link.ts";
 import { STRAY_RESETS } from "#net/plan/nat/invalid-packets.ts";
 import { isolateBackends } from "#net/plan/nat/isolated-backends.ts";
 import { type ArrivingPort, publishRules } from "#net/plan/nat/publish.ts";
@@ -43,26 +44,6 @@ export const overlayRuleset = (
     ],
   };
   return makeRuleset(leadsOut ? [...mesh, forward, STRAY_RESETS, postrouting] : mesh, [], senders);
-};
-
-export type GatewayPrefix = {
-  readonly prefix: string;
-  /** Packets that leave the host get the host's address as their source. */
-  readonly masquerade: boolean;
-  /** Containers are reached from outside at their own addresses: published ports are opened, not translated. */
-  readonly routed: boolean;
-};
-
-/**
- * A link in the host's namespace that leads to containers: a network's bridge, or the host's end of an overlay's
- * transit.
- */
-export type GatewayLink = {
-  readonly link: string;
-  readonly prefixes: readonly GatewayPrefix[];
-  readonly internal: boolean;
-  /** Ports of a bridge that are isolated by rules, and not by their flag (isolated-backends.ts). */
-  readonly portsToIsolate?: readonly string[];
 };
 
 /**

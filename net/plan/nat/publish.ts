@@ -10,9 +10,10 @@ import { contains, familyOf, splitPrefix } from "#net/model/cidr.ts";
 import type { PublishedPort } from "#net/model/host-networks.ts";
 import type { NamespaceState } from "#net/model/host-state.ts";
 import { linksOfContainers } from "#net/plan/forwarding.ts";
-import { assignIndexes, type BackendSet, type Placement } from "#net/plan/nat/backend-sets.ts";
-import type { GatewayLink } from "#net/plan/nat/masquerade.ts";
+import { assignIndexes, type Placement } from "#net/plan/nat/backend-sets.ts";
+import type { GatewayLink } from "#net/plan/nat/gateway-link.ts";
 import { AFTER_FIREWALLS, anyOf, type Chain, quoted, quotedLink } from "#net/plan/nat/ruleset.ts";
+import type { BackendSet } from "#net/plan/target.ts";
 
 const PUBLISHED = "published";
 const FAMILIES = [

@@ -10,9 +10,9 @@ import { fieldError } from "#base/errors.ts";
 import { digestHex } from "#net/model/digest.ts";
 import type { Senders } from "#net/model/host-state.ts";
 import { isContainerNs, isNameForRules } from "#net/model/ifname.ts";
-import { type BackendSet, backendSetRule, renderMap } from "#net/plan/nat/backend-sets.ts";
+import { backendSetRule, renderMap } from "#net/plan/nat/backend-sets.ts";
 import { renderSenders, SENDER_RULES } from "#net/plan/nat/senders.ts";
-import type { Ruleset } from "#net/plan/target.ts";
+import type { BackendSet, Ruleset } from "#net/plan/target.ts";
 
 export const TABLE = "inet tswarm";
 export const BRIDGE_TABLE = "bridge tswarm";

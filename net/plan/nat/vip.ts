@@ -5,10 +5,10 @@
 // A virtual IP without backends refuses connections at once, so that clients don't wait for a timeout.
 
 import type { VirtualService } from "#net/model/host-networks.ts";
-import { assignIndexes, type BackendSet, noPlacement, type Placement } from "#net/plan/nat/backend-sets.ts";
+import { assignIndexes, noPlacement, type Placement } from "#net/plan/nat/backend-sets.ts";
 import { DROP_STRAY_RESETS } from "#net/plan/nat/invalid-packets.ts";
 import { anyOf, type Chain, makeRuleset } from "#net/plan/nat/ruleset.ts";
-import type { Ruleset } from "#net/plan/target.ts";
+import type { BackendSet, Ruleset } from "#net/plan/target.ts";
 
 type Vip = { readonly address: string; readonly backends: readonly string[] };
 const FAMILIES = [

@@ -6,7 +6,7 @@
 
 import type { Family } from "#net/model/cidr.ts";
 import type { ForeignRules } from "#net/model/host-state.ts";
-import type { GatewayLink } from "#net/plan/nat/masquerade.ts";
+import type { GatewayLink } from "#net/plan/nat/gateway-link.ts";
 import { anyOf, type Chain, quoted } from "#net/plan/nat/ruleset.ts";
 import { BEFORE_ROUTING, byFamily, LOOSE_RP_FILTER } from "#net/plan/routing/common.ts";
 import type { TargetNamespace } from "#net/plan/target.ts";

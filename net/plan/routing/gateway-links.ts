@@ -7,7 +7,7 @@
 import { type Family, familyOf } from "#net/model/cidr.ts";
 import type { PublishedPort } from "#net/model/host-networks.ts";
 import { type ForeignRules, INGRESS_ROUTES, NO_FOREIGN_RULES } from "#net/model/host-state.ts";
-import type { GatewayLink } from "#net/plan/nat/masquerade.ts";
+import type { GatewayLink } from "#net/plan/nat/gateway-link.ts";
 import { anyOf, type Chain, quoted } from "#net/plan/nat/ruleset.ts";
 import { byFamily, LOOSE_RP_FILTER } from "#net/plan/routing/common.ts";
 import { MARK, MARK_PACKET, markOwnConnections, wantMarkRule } from "#net/plan/routing/ingress.ts";

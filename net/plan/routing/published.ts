@@ -1,6 +1,6 @@
 import type { HostNetworks } from "#net/model/host-networks.ts";
 import { type HostState, NO_FOREIGN_RULES } from "#net/model/host-state.ts";
-import type { GatewayLink } from "#net/plan/nat/masquerade.ts";
+import type { GatewayLink } from "#net/plan/nat/gateway-link.ts";
 import type { Chain } from "#net/plan/nat/ruleset.ts";
 import type { Transit } from "#net/plan/overlay/transit.ts";
 import { wantAnswersBySource } from "#net/plan/routing/answers.ts";

@@ -10,7 +10,7 @@ import { createSupervisor, type Supervisor } from "#base/supervisor.ts";
 import type { ImageStore } from "#node-agent/images/store.ts";
 import type { ImageSupply } from "#node-agent/images/supply.ts";
 import type { Networking } from "#node-agent/networking/networking.ts";
-import type { Rootfs } from "#node-agent/reconcile/preparation.ts";
+import type { Rootfs } from "#node-agent/reconcile/image-mounts.ts";
 import { saveTask } from "#node-agent/reconcile/task-files.ts";
 import { startTaskRunner, type TaskRunner, type TaskRunnerOptions } from "#node-agent/reconcile/task-runner.ts";
 import type { Runtime } from "#node-agent/runtime/runtime.ts";

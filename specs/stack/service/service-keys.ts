@@ -1,6 +1,8 @@
 // The keys of a service in a stack file. The supported ones come from the table of settings.
+
 import { SETTINGS } from "#specs/settings/table.ts";
 import { type Keys, keys } from "#specs/stack/key-set.ts";
+import { fields, isNothing, type Value } from "#specs/stack/reader.ts";
 
 /** Keys of Compose with the same meaning as a key of `deploy`, which has more weight. */
 export const SHORT_KEYS: Readonly<Record<string, string>> = {
@@ -90,3 +92,29 @@ export const SERVICE_KEYS: Readonly<Record<string, Keys<string>>> = {
     below("deploy.placement"),
   ]),
 };
+
+/**
+ * Returns a function that finds the value at a path in the service, or that of the short key. The first access to a
+ * mapping also checks its keys and refuses unknown ones.
+ */
+export const lookUp = (service: Value) => {
+  const mappings = new Map<string, Partial<Record<string, Value>>>();
+  const at = (path: string): Value | undefined => {
+    const dot = path.lastIndexOf(".");
+    const parent = path.slice(0, Math.max(dot, 0));
+    const known = mappings.get(parent) ?? fields(parent === "" ? service : at(parent), SERVICE_KEYS[parent]!);
+    mappings.set(parent, known);
+    const value = known[path.slice(dot + 1)];
+    const short = SHORT_KEYS[path] === undefined ? undefined : at(SHORT_KEYS[path]);
+    if (isNothing(short)) return value;
+    if (isNothing(value)) return short.node.kind === "text" && short.node.text === UNLIMITED ? undefined : short;
+    short.found.ignored.add(`${SHORT_KEYS[path]} (${path} is used instead)`);
+    return value;
+  };
+  return at;
+};
+
+/** In `pids_limit` and similar keys. */
+const UNLIMITED = "-1";
+
+export type LookUp = ReturnType<typeof lookUp>;

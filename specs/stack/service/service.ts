@@ -10,10 +10,11 @@ import type { Placed, StackScope } from "#specs/settings/setting.ts";
 import { GROUPS, valueAt, withValue } from "#specs/settings/spec-path.ts";
 import { SETTINGS } from "#specs/settings/table.ts";
 import { quotaCpus, withComposeKeys } from "#specs/stack/compose-keys.ts";
-import { addIssue, fields, flag, isNothing, missing, text, type Value } from "#specs/stack/reader.ts";
+import { addIssue, flag, isNothing, missing, text, type Value } from "#specs/stack/reader.ts";
 import { envFiles } from "#specs/stack/service/env-files.ts";
 import type { Relations } from "#specs/stack/service/relations.ts";
-import { SERVICE_KEYS, SHORT_KEYS } from "#specs/stack/service/service-keys.ts";
+import { type LookUp, lookUp } from "#specs/stack/service/service-keys.ts";
+import type { StackService } from "#specs/stack/service/stack-service.ts";
 
 const SHORT_RESTART = /^(?:(always|unless-stopped)|(no)|on-failure(?::(\d{1,9}))?)$/;
 
@@ -33,32 +34,6 @@ const shortRestart = (value: Value | undefined): TaskSpec["restart"] => {
 };
 
 /**
- * Returns a function that finds the value at a path in the service, or that of the short key. The first access to a
- * mapping also checks its keys and refuses unknown ones.
- */
-const lookUp = (service: Value) => {
-  const mappings = new Map<string, Partial<Record<string, Value>>>();
-  const at = (path: string): Value | undefined => {
-    const dot = path.lastIndexOf(".");
-    const parent = path.slice(0, Math.max(dot, 0));
-    const known = mappings.get(parent) ?? fields(parent === "" ? service : at(parent), SERVICE_KEYS[parent]!);
-    mappings.set(parent, known);
-    const value = known[path.slice(dot + 1)];
-    const short = SHORT_KEYS[path] === undefined ? undefined : at(SHORT_KEYS[path]);
-    if (isNothing(short)) return value;
-    if (isNothing(value)) return short.node.kind === "text" && short.node.text === UNLIMITED ? undefined : short;
-    short.found.ignored.add(`${SHORT_KEYS[path]} (${path} is used instead)`);
-    return value;
-  };
-  return at;
-};
-
-/** In `pids_limit` and similar keys. */
-const UNLIMITED = "-1";
-
-export type LookUp = ReturnType<typeof lookUp>;
-
-/**
  * Docker has more log drivers, and others as plugins. A service with one of them uses the default instead, with a
  * warning: its log stays on the nodes.
  */
@@ -75,16 +50,6 @@ const withUsefulSwapLimit = (spec: ServiceSpec, at: LookUp): ServiceSpec => {
   if (isUseful) return spec;
   at("memswap_limit")!.found.ignored.add("memswap_limit without mem_limit");
   return withValue(spec, "task.container.memorySwapBytes", 0);
-};
-
-export type StackService = {
-  readonly spec: ServiceSpec;
-  /** The place of the service in the file. */
-  readonly at: Value;
-  /** The items of lists in the spec with their places in the file, by field. */
-  readonly lists: ReadonlyMap<string, readonly Placed<unknown>[]>;
-  /** The file says how to build the image. */
-  readonly isBuilt: boolean;
 };
 
 /**

@@ -5,7 +5,7 @@ import { sharedMounts, splitVolumesFrom } from "#proto/model/container-volumes.t
 import type { Placed } from "#specs/settings/setting.ts";
 import { withValue } from "#specs/settings/spec-path.ts";
 import { addIssue, text, textOrItems, type Value, valueAt } from "#specs/stack/reader.ts";
-import type { StackService } from "#specs/stack/service/service.ts";
+import type { StackService } from "#specs/stack/service/stack-service.ts";
 
 const MOUNTS = "task.container.mounts";
 

@@ -61,7 +61,7 @@ const votes: readonly Mutant[] = [
     name: "counts a refused vote as granted",
     edits: [
       edit(
-        "candidate.ts",
+        "node.ts",
         `if (core.role === "candidate") recordVote(core, m.from, !m.reject);`,
         `if (core.role === "candidate") recordVote(core, m.from, true);`,
       ),
