@@ -2,7 +2,7 @@
 // fake-cluster.ts for tests.
 
 import type { Command } from "commander";
-import type { Control } from "#client/connection.ts";
+import type { Connection, Control } from "#client/connection.ts";
 import type { NodeLocalDefinition } from "#proto/gen/node.ts";
 import type { QuorumDefinition } from "#proto/gen/quorum.ts";
 import type { RpcClient } from "#proto/rpc/client.ts";
@@ -56,7 +56,7 @@ export type Input = {
   raw(): () => void;
 };
 
-export type Cli = {
+export type Cli = Connection & {
   readonly out: Output;
   readonly err: Output;
   readonly in: Input;
@@ -66,10 +66,6 @@ export type Cli = {
    * `askTime` (flags/time.ts).
    */
   now(): number;
-  /** Milliseconds since an arbitrary start, for durations. */
-  monotonic(): number;
-  /** Resolves after `ms`, or as soon as `signal` is aborted. */
-  sleep(ms: number, signal?: AbortSignal): Promise<void>;
   /** Connects to the host of the context on the first call. So do `local` and `quorum`. */
   control(): Promise<Control>;
   local(): Promise<NodeLocal>;

@@ -1,7 +1,7 @@
 import type { Command } from "commander";
+import { readEvents } from "#client/streams.ts";
 import type { Event } from "#proto/gen/control.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
-import { readEvents } from "#tsctl/connection/events.ts";
 import { askTime, parseTime } from "#tsctl/flags/time.ts";
 import { writeLine } from "#tsctl/output/control-characters.ts";
 import { combinedEventLines, eventLines } from "#tsctl/output/event-lines.ts";
@@ -128,6 +128,7 @@ export const events: Verb = (noun, cli) =>
             writeLine(cli.err, `warning: events before ${new Date(missingBefore).toISOString()} may be missing`);
           count += events.length;
           printer.add(events);
+          await cli.out.drained();
         }
       } finally {
         printer.flush();

@@ -1,4 +1,5 @@
-import { TswarmError } from "#base/errors.ts";
+import { connectionTo } from "#client/connection.ts";
+import { readEvents } from "#client/streams.ts";
 import { excessEvents, RECENT_MS } from "#dashboard/model/events.ts";
 import { eventRecord } from "#diagnosis/records/records-of.ts";
 import type { Source } from "#diagnosis/sources/sources.ts";
@@ -7,10 +8,10 @@ import type { Source } from "#diagnosis/sources/sources.ts";
 export const eventsSource: Source = {
   name: "events",
   read: async ({ cluster, feed, signal, isCurrent }) => {
-    const control = await cluster.control();
-    const request = { filters: [], since: cluster.now() - RECENT_MS, until: 0, follow: true, after: undefined };
+    const connection = connectionTo(await cluster.control(), 0);
+    const request = { filters: [], since: cluster.now() - RECENT_MS, until: 0, follow: true };
     let isFirst = true;
-    for await (const { version, events } of control.events(request, { signal })) {
+    for await (const { version, events } of readEvents(connection, request, signal)) {
       // After an interruption, the same events come again with other keys.
       if (isFirst) feed.retain("event", new Set());
       isFirst = false;
@@ -18,6 +19,5 @@ export const eventsSource: Source = {
       for (const key of excessEvents(feed.all("event"), cluster.now())) feed.put("event", key, null);
       isCurrent();
     }
-    throw new TswarmError("unavailable", "the managers ended the stream of events");
   },
 };

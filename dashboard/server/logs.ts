@@ -1,5 +1,9 @@
 // The last log lines of a service, for the page of that service.
+
 import { stripVTControlCharacters } from "node:util";
+import { connectionTo } from "#client/connection.ts";
+import { ELECTION_MS } from "#client/retry.ts";
+import { readLogs as readLines } from "#client/streams.ts";
 import type { LogRecord } from "#diagnosis/records/records.ts";
 import type { Cluster } from "#diagnosis/sources/sources.ts";
 import type { LogLine } from "#proto/gen/control.ts";
@@ -42,11 +46,11 @@ export const readLogs = async (
   tasks: number,
   signal: AbortSignal,
 ): Promise<LogRecord[]> => {
-  const control = await cluster.control();
+  const connection = connectionTo(await cluster.control(), ELECTION_MS);
   const tail = Math.max(1, Math.ceil(MAX_LINES / Math.max(1, tasks)));
-  const request = { ref: service, follow: false, tail, since: 0, stdout: true, stderr: true, seen: {} };
+  const request = { ref: service, follow: false, tail, since: 0, stdout: true, stderr: true };
   const pieces: LogLine[] = [];
-  for await (const { lines } of control.logs(request, { signal })) pieces.push(...lines);
+  for await (const { lines } of readLines(connection, request, signal)) pieces.push(...lines);
   return joined(pieces)
     .sort((a, b) => a.at - b.at)
     .slice(-MAX_LINES)

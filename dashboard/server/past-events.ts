@@ -1,4 +1,8 @@
 // Older events than those of the stream, for whoever pages back.
+
+import { connectionTo } from "#client/connection.ts";
+import { ELECTION_MS } from "#client/retry.ts";
+import { readEvents } from "#client/streams.ts";
 import { type EventSelection, type PastEvents, pageOf } from "#dashboard/model/events.ts";
 import type { EventRecord } from "#diagnosis/records/records.ts";
 import { eventRecord } from "#diagnosis/records/records-of.ts";
@@ -18,14 +22,14 @@ export const readPastEvents = async (
   selection: EventSelection,
   signal: AbortSignal,
 ): Promise<PastEvents> => {
-  const control = await cluster.control();
+  const connection = connectionTo(await cluster.control(), ELECTION_MS);
   const end = Math.min(until || Number.POSITIVE_INFINITY, cluster.now());
   for (let span = FIRST_SPAN_MS; ; span *= GROWTH) {
     const since = Math.max(0, end - span);
-    const request = { filters: [], since, until: end, follow: false, after: undefined };
+    const request = { filters: [], since, until: end, follow: false };
     const found: EventRecord[] = [];
     let missingBefore = 0;
-    for await (const response of control.events(request, { signal })) {
+    for await (const response of readEvents(connection, request, signal)) {
       for (const event of response.events) found.push(eventRecord(event));
       missingBefore = Math.max(missingBefore, response.missingBefore);
     }

@@ -1,19 +1,15 @@
 // Where the records come from. Each source follows or polls one API of the managers, and runs only while somebody looks.
+
 import { TswarmError } from "#base/errors.ts";
+import type { Connection } from "#client/connection.ts";
 import type { SourceName } from "#diagnosis/records/records.ts";
 import type { Feed } from "#diagnosis/sources/feed.ts";
-import type { ControlDefinition } from "#proto/gen/control.ts";
 import type { QuorumDefinition } from "#proto/gen/quorum.ts";
 import type { RpcClient } from "#proto/rpc/client.ts";
 
 /** The connection to the cluster, and the time. */
-export type Cluster = {
-  control(): Promise<RpcClient<ControlDefinition>>;
+export type Cluster = Pick<Connection, "control" | "now" | "sleep"> & {
   quorum(): Promise<RpcClient<QuorumDefinition>>;
-  /** ms since the epoch */
-  now(): number;
-  /** Resolves after `ms`, or as soon as `signal` is aborted. */
-  sleep(ms: number, signal?: AbortSignal): Promise<void>;
 };
 
 export type SourceContext = {

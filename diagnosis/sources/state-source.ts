@@ -1,5 +1,6 @@
 // The state of the cluster: nodes, networks and tasks as they change, services with their rollout, and the managers.
-import { TswarmError } from "#base/errors.ts";
+import { connectionTo } from "#client/connection.ts";
+import { type Change, followChanges } from "#client/watch.ts";
 import {
   clusterRecord,
   managerRecord,
@@ -9,10 +10,8 @@ import {
   taskRecord,
 } from "#diagnosis/records/records-of.ts";
 import type { Source, SourceContext } from "#diagnosis/sources/sources.ts";
-import type { WatchEvent, WatchSelector } from "#proto/gen/control.ts";
 
-const WATCHED = ["node", "network", "service", "task"] as const;
-const SELECTORS: WatchSelector[] = WATCHED.map((table) => ({ table, id: "", serviceId: "", nodeId: "" }));
+const SELECTORS = ["node", "network", "service", "task"].map((table) => ({ table }));
 
 /** How often the managers are asked for their own state. */
 const MANAGERS_MS = 3_000;
@@ -24,14 +23,11 @@ const SERVICES_MS = 500;
 const SERVICES_IDLE_MS = 5_000;
 
 /** Stores a changed object. Returns whether the rollout of a service may have changed. */
-const store = ({ feed }: SourceContext, { action, object }: WatchEvent): boolean => {
-  const changed = object?.object;
-  const isRemoved = action === "remove";
-  if (changed?.$case === "node") feed.put("node", changed.value.id, isRemoved ? null : nodeRecord(changed.value));
-  if (changed?.$case === "network")
-    feed.put("network", changed.value.id, isRemoved ? null : networkRecord(changed.value));
-  if (changed?.$case === "task") feed.put("task", changed.value.id, isRemoved ? null : taskRecord(changed.value));
-  return changed?.$case === "service" || changed?.$case === "task";
+const store = ({ feed }: SourceContext, { $case, value, isRemoved }: Change): boolean => {
+  if ($case === "node") feed.put("node", value.id, isRemoved ? null : nodeRecord(value));
+  if ($case === "network") feed.put("network", value.id, isRemoved ? null : networkRecord(value));
+  if ($case === "task") feed.put("task", value.id, isRemoved ? null : taskRecord(value));
+  return $case === "service" || $case === "task";
 };
 
 type Progress = {
@@ -66,14 +62,16 @@ const loadObjects = async ({ cluster, feed }: SourceContext): Promise<void> => {
 
 const followObjects = async (context: SourceContext, progress: Progress): Promise<void> => {
   const { cluster, signal } = context;
-  const control = await cluster.control();
-  for await (const { events } of control.watch({ selectors: SELECTORS, since: undefined }, { signal })) {
-    // Everything that changes after the first message arrives as an event.
-    if (!progress.hasObjects) await loadObjects(context);
+  // Not retried here, because the page shows each failure.
+  const connection = connectionTo(await cluster.control(), 0);
+  for await (const changes of followChanges(
+    connection,
+    { selectors: SELECTORS, load: () => loadObjects(context) },
+    signal,
+  )) {
     progress.hasObjects = true;
-    for (const event of events) if (store(context, event)) progress.isChanged = true;
+    for (const change of changes) if (store(context, change)) progress.isChanged = true;
   }
-  throw new TswarmError("unavailable", "the managers ended the stream of changes");
 };
 
 const followServices = async ({ cluster, feed, signal }: SourceContext, progress: Progress): Promise<void> => {

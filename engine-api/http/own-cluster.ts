@@ -1,6 +1,9 @@
 // Docker's clients expect that a host runs containers without any preparation. tswarm needs a cluster for that, so the first
 // request creates a private one, unless the node is in a cluster.
+
 import { TswarmError } from "#base/errors.ts";
+import { connectionTo } from "#client/connection.ts";
+import { followChanges } from "#client/watch.ts";
 import type { Api } from "#engine-api/http/route.ts";
 import { type Cluster, ClusterSpec } from "#proto/gen/types.ts";
 
@@ -9,15 +12,9 @@ const NO_SWARM =
 
 /** Resolves when the default network of a new cluster has its subnet. Then containers can start. */
 const untilReady = async ({ control }: Api): Promise<void> => {
-  const ended = new AbortController();
-  const selectors = [{ table: "network", id: "", serviceId: "", nodeId: "" }];
-  try {
-    for await (const _ of control.watch({ selectors, since: undefined }, { signal: ended.signal })) {
-      const { networks } = await control.listNetworks({ filters: [{ key: "type", values: ["builtin"] }] });
-      if (networks.some(({ subnets }) => subnets.length > 0)) return;
-    }
-  } finally {
-    ended.abort();
+  for await (const _ of followChanges(connectionTo(control, 0), { selectors: [{ table: "network" }] })) {
+    const { networks } = await control.listNetworks({ filters: [{ key: "type", values: ["builtin"] }] });
+    if (networks.some(({ subnets }) => subnets.length > 0)) return;
   }
 };
 

@@ -1,9 +1,10 @@
 // What a route of Docker's Engine API gets and returns. A route only calls gRPC and translates. The server
 // (http/server.ts) does everything else: versions, errors, JSON, streams and hijacked connections.
+
 import type { IncomingMessage } from "node:http";
 import type { Duplex } from "node:stream";
+import { type Connection, type Control, connectionTo } from "#client/connection.ts";
 import type { EventLog } from "#engine-api/event-log.ts";
-import type { ControlDefinition } from "#proto/gen/control.ts";
 import type { NodeLocalDefinition } from "#proto/gen/node.ts";
 import type { RpcClient } from "#proto/rpc/client.ts";
 
@@ -12,10 +13,17 @@ import type { RpcClient } from "#proto/rpc/client.ts";
  * there.
  */
 export type Api = {
-  readonly control: RpcClient<ControlDefinition>;
+  readonly control: Control;
   readonly local: RpcClient<NodeLocalDefinition>;
   readonly events: EventLog;
 };
+
+/**
+ * Docker's clients would take the end of a stream for the end of what they follow, so it waits for a leader without a limit.
+ * @param isFollowing false for an answer that is expected at once
+ */
+export const managersOf = ({ control }: Api, isFollowing = true): Connection =>
+  connectionTo(control, isFollowing ? Number.POSITIVE_INFINITY : 0);
 
 export type Call = {
   /** The parts of the path that have names in the route: `{id}` is `params.id`. */

@@ -49,7 +49,9 @@ const effectOf = async (path: string, body: unknown): Promise<string> => {
     calls.push(request);
     return ANSWER;
   };
-  const client = new Proxy(streams, { get: (_, name: string) => streams[name] ?? record });
+  const client = new Proxy(streams, {
+    get: (_, name: string) => (name === "then" ? undefined : (streams[name] ?? record)),
+  });
   const api = { control: client, local: client, events: { add() {} } } as unknown as Api;
   const post = async (to: string, id: string, sent: unknown) => {
     const call = {

@@ -1,10 +1,10 @@
 // The logs of services and their tasks, which may run on any node.
 
+import { readLogs } from "#client/streams.ts";
 import { frame, MULTIPLEXED_STREAM, RAW_STREAM } from "#engine-api/http/framing.ts";
 import { withObject } from "#engine-api/http/objects.ts";
 import { flagOf } from "#engine-api/http/query.ts";
-import type { Answer, Api, Call, Route } from "#engine-api/http/route.ts";
-import { readLogs } from "#engine-api/routes/read-logs.ts";
+import { type Answer, type Api, type Call, managersOf, type Route } from "#engine-api/http/route.ts";
 import { detailsText, type LogSelection, logSelection, logText } from "#engine-api/translate/logs.ts";
 import type { LogLine } from "#proto/gen/control.ts";
 import type { ContainerSpec } from "#proto/gen/types.ts";
@@ -29,10 +29,11 @@ async function* serviceLog(
   { timestamps, ...request }: LogSelection,
 ): AsyncGenerator<Uint8Array> {
   const hasDetails = flagOf(query, "details");
-  for await (const line of readLogs(api, { ...request, ref: writer.ref }, signal)) {
-    const text = logText(line, timestamps, hasDetails ? details(writer, line) : "");
-    yield writer.container.tty ? text : frame(text, line.stderr);
-  }
+  for await (const { lines } of readLogs(managersOf(api, request.follow), { ...request, ref: writer.ref }, signal))
+    for (const line of lines) {
+      const text = logText(line, timestamps, hasDetails ? details(writer, line) : "");
+      yield writer.container.tty ? text : frame(text, line.stderr);
+    }
 }
 
 const answer = (call: Call, api: Api, writer: Writer): Answer => ({

@@ -1,4 +1,5 @@
 import { TswarmError } from "#base/errors.ts";
+import { retryConflicts } from "#client/retry.ts";
 import { versionOf, withObject } from "#engine-api/http/objects.ts";
 import { forgetCluster, isInSwarm, readCluster, requireSwarm } from "#engine-api/http/own-cluster.ts";
 import { flagOf } from "#engine-api/http/query.ts";
@@ -33,18 +34,6 @@ const leave = async (api: Api, role: NodeRole): Promise<void> => {
   forgetCluster(api);
 };
 
-/** Repeats a change whose object the managers have changed meanwhile. A new swarm has several such changes. */
-const untilCurrent = async (change: () => Promise<unknown>): Promise<void> => {
-  for (;;) {
-    try {
-      await change();
-      return;
-    } catch (error) {
-      if (TswarmError.from(error).code !== "stale_version") throw error;
-    }
-  }
-};
-
 /**
  * Answers `docker swarm init --force-new-cluster`: the manager continues as the only one, with the state and the settings of its
  * swarm. Returns false if the node is no manager of a swarm. Throws `conflict` if other managers still have a quorum.
@@ -76,12 +65,12 @@ const init = async (api: Api, body: Record<string, unknown>): Promise<string> =>
   const { nodeId } = await local.init(request);
   // In the request above, 0 means the default.
   if (taskHistoryFromDocker(fields.object("Spec")) === 0)
-    await untilCurrent(async () => {
+    await retryConflicts(async () => {
       const { meta, spec } = await readCluster(api);
       await control.updateCluster({ version: meta!.version, spec: { ...spec!, taskHistory: 0 } });
     });
   if (availability > NodeAvailability.ACTIVE)
-    await untilCurrent(async () => {
+    await retryConflicts(async () => {
       const { meta, spec } = (await control.getNode({ ref: nodeId })).node!.node!;
       await control.updateNode({ id: nodeId, version: meta!.version, spec: { ...spec!, availability } });
     });

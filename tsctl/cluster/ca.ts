@@ -1,9 +1,10 @@
 import { humanDuration } from "#base/text/human-duration.ts";
-import type { CaNode, CaRotationView, GetCaResponse, RootCertificate, WatchEvent } from "#proto/gen/control.ts";
+import type { Control } from "#client/connection.ts";
+import { followChanges } from "#client/watch.ts";
+import type { CaNode, CaRotationView, GetCaResponse, RootCertificate } from "#proto/gen/control.ts";
 import { type Node, NodeState } from "#proto/gen/types.ts";
 import { nodeName } from "#proto/model/object-names.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
-import { follow } from "#tsctl/connection/watch.ts";
 import { escapeLine } from "#tsctl/output/control-characters.ts";
 import { type InspectOptions, inspectOptions, printInspect } from "#tsctl/output/inspect.ts";
 import { enumName, plain } from "#tsctl/output/plain.ts";
@@ -61,32 +62,22 @@ const followRotation = async (
   let nodes = new Map(rotation.nodes.map((node) => [node.nodeId, node]));
   let isOver = false;
 
-  const applyEvent = ({ action, object }: WatchEvent): void => {
-    const changed = object?.object;
-    if (changed?.$case === "cluster") isOver = changed.value.caRotation?.name !== name;
-    else if (changed?.$case !== "node") return;
-    else if (action === "remove") nodes.delete(changed.value.id);
-    else nodes.set(changed.value.id, toCaNode(changed.value, name));
+  const load = async (control: Control): Promise<void> => {
+    const now = (await control.getCa({ rotate: false })).rotation;
+    isOver = now?.root?.name !== name;
+    if (!isOver) nodes = new Map(now!.nodes.map((node) => [node.nodeId, node]));
   };
-
-  await follow(
-    cli,
-    ["cluster", "node"].map((table) => ({ table, id: "", serviceId: "", nodeId: "" })),
-    {
-      async load() {
-        const now = (await (await cli.control()).getCa({ rotate: false })).rotation;
-        isOver = now?.root?.name !== name;
-        if (!isOver) nodes = new Map(now!.nodes.map((node) => [node.nodeId, node]));
-      },
-      event: applyEvent,
-      settled() {
-        if (!isOver) display.show(rotationLines([...nodes.values()], cli.now()));
-        return isOver;
-      },
-    },
-    signal,
-  );
-  return isOver;
+  const selectors = [{ table: "cluster" }, { table: "node" }];
+  for await (const changes of followChanges(cli, { selectors, load }, signal)) {
+    for (const { $case, value, isRemoved } of changes) {
+      if ($case === "cluster") isOver = value.caRotation?.name !== name;
+      else if (isRemoved) nodes.delete(value.id);
+      else if ($case === "node") nodes.set(value.id, toCaNode(value, name));
+    }
+    if (isOver) return true;
+    display.show(rotationLines([...nodes.values()], cli.now()));
+  }
+  return false;
 };
 
 const readable = (root: RootCertificate | undefined) =>

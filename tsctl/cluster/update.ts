@@ -1,9 +1,9 @@
 import { fieldError, throwIfInvalid } from "#base/errors.ts";
+import { retryConflicts } from "#client/retry.ts";
 import { ClusterSpec, type EventBus } from "#proto/gen/types.ts";
 import { flagReader } from "#specs/flags/amounts.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { unlockHelp } from "#tsctl/cluster/help-texts.ts";
-import { retryConflicts } from "#tsctl/connection/retry-conflicts.ts";
 
 /** `true` when the flag has no value. */
 type Switch = string | true;

@@ -1,8 +1,9 @@
 // Reads the state of a cluster during an upgrade, and waits until it is healthy. It only uses calls that all versions have.
+
 import { type Issue, TswarmError } from "#base/errors.ts";
+import { retried } from "#client/retry.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import type { ClusterState, Workload } from "#tsctl/cluster/upgrade-plan.ts";
-import { createRetry } from "#tsctl/connection/retry.ts";
 
 /** The status of the quorum can't be watched, and any connection may end with the next restart. */
 const POLL_MS = 500;
@@ -19,17 +20,13 @@ export const readState = async (cli: Cli): Promise<ClusterState> => {
   return { nodes: nodes.map(({ node }) => node!), quorum };
 };
 
-export const readWorkload = async (cli: Cli, nodeId: string): Promise<Workload> => {
-  for (const retry = createRetry(cli); ; )
-    try {
-      const control = await cli.control();
-      const { node } = await control.getNode({ ref: nodeId }, limited());
-      const { tasks } = await control.listTasks({ filters: [{ key: "node", values: [nodeId] }] }, limited());
-      return { node: node!.node!, tasks };
-    } catch (error) {
-      await retry.after(error);
-    }
-};
+export const readWorkload = (cli: Cli, nodeId: string): Promise<Workload> =>
+  retried(cli, async () => {
+    const control = await cli.control();
+    const { node } = await control.getNode({ ref: nodeId }, limited());
+    const { tasks } = await control.listTasks({ filters: [{ key: "node", values: [nodeId] }] }, limited());
+    return { node: node!.node!, tasks };
+  });
 
 /** Turns an operational error into an issue. */
 export const asIssue = (field: string, error: unknown, remedy: string): Issue => {

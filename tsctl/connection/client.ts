@@ -4,9 +4,10 @@ import { connect as connectHttp2 } from "node:http2";
 import { connect as connectSocket, type Socket } from "node:net";
 import { hostname, userInfo } from "node:os";
 import type { Duplex } from "node:stream";
-import { setTimeout as sleep } from "node:timers/promises";
 import { connect as connectTls } from "node:tls";
 import { TswarmError } from "#base/errors.ts";
+import { realTime } from "#client/connection.ts";
+import { ELECTION_MS, retried } from "#client/retry.ts";
 import type { RpcClient, RpcOptions } from "#proto/rpc/client.ts";
 import { type MethodDefinition, type RpcDefinition, USER_HEADER, VIEWER_HEADER } from "#proto/rpc/definition.ts";
 import { call } from "#proto/rpc/http2-call.ts";
@@ -99,27 +100,15 @@ export const connect = async (endpoint: Endpoint, onTime?: (time: number) => voi
   return connectOver(await dialSsh(endpoint.host), onTime);
 };
 
-/** The managers elect another leader within a second, unless they are very busy. */
-const ELECTION_MS = 10_000;
-const RETRY_MS = 300;
-
 /**
  * Repeats a request that failed because the manager no longer leads. Such a request has changed nothing, or can be
  * repeated, such as the removal of a stack.
  * @param isRepeatable whether it may also be repeated after the connection to the leader was lost, with an unknown outcome
  */
 export const untilLeaderAnswers = async <T>(request: () => Promise<T>, isRepeatable = () => false): Promise<T> => {
-  for (const began = performance.now(); ; )
-    try {
-      return await request();
-    } catch (error) {
-      if (!(error instanceof TswarmError) || performance.now() - began > ELECTION_MS) throw error;
-      const isLost = isLostConnection(error) && isRepeatable();
-      if (error.code !== "not_leader" && !isLost) throw error;
-      await sleep(RETRY_MS);
-      // The lost connection may turn out to be the client's own.
-      if (isLost && !isRepeatable()) throw error;
-    }
+  const isTransient = (error: TswarmError): boolean =>
+    error.code === "not_leader" || (isLostConnection(error) && isRepeatable());
+  return retried({ ...realTime, retryMs: ELECTION_MS, isTransient }, request);
 };
 
 /** Names the fields of a request that an older server refuses. */

@@ -1,10 +1,12 @@
 // Waits until removed services, containers and networks no longer exist and all their tasks have ended.
+
 import { Readable } from "node:stream";
 import { undefinedIfMissing } from "#base/errors.ts";
-import type { WatchEvent, WatchSelector } from "#proto/gen/control.ts";
+import type { Control } from "#client/connection.ts";
+import { type Change, followChanges, readTask } from "#client/watch.ts";
+import type { WatchSelector } from "#proto/gen/control.ts";
 import { type Node, NodeState, type Task } from "#proto/gen/types.ts";
 import type { Cli } from "#tsctl/cli.ts";
-import { follow } from "#tsctl/connection/watch.ts";
 import { nodeNameOf } from "#tsctl/output/nodes.ts";
 import { startWaiting, type TimeoutOption } from "#tsctl/waiting.ts";
 
@@ -36,22 +38,20 @@ export const waitUntilRemoved = async (
     [...tasks.values()].filter((task) => id === (table === "service" ? task.serviceId : task.id));
 
   /** The remaining tasks of a service or container. Undefined if it no longer exists. */
-  const remainingTasks = async (id: string): Promise<readonly Task[] | undefined> => {
-    const control = await cli.control();
+  const remainingTasks = async (control: Control, id: string): Promise<readonly Task[] | undefined> => {
     if (table === "task") {
-      const task = (await undefinedIfMissing(control.getTask({ ref: id })))?.task;
+      const task = await readTask(control, id);
       return task && [task];
     }
     const service = await undefinedIfMissing(control.getService({ ref: id }));
     return service && (await control.listTasks({ filters: [{ key: "service", values: [id] }] })).tasks;
   };
-  const load = async (): Promise<void> => {
-    const control = await cli.control();
+  const load = async (control: Control): Promise<void> => {
     if (table === "service")
       for (const { node } of (await control.listNodes({ filters: [] })).nodes) nodes.set(node!.id, node!);
     tasks.clear();
     const loadObject = async (id: string): Promise<void> => {
-      const found = await remainingTasks(id);
+      const found = await remainingTasks(control, id);
       if (found === undefined) left.delete(id);
       for (const task of found ?? []) tasks.set(task.id, task);
     };
@@ -67,24 +67,24 @@ export const waitUntilRemoved = async (
     }
     await Readable.from([...leftNetworks]).forEach(loadNetwork, CONCURRENTLY);
   };
-  const event = ({ action, object, previous }: WatchEvent): void => {
-    const changed = (object ?? previous)?.object;
-    const isRemoved = action === "remove";
-    if (changed?.$case === "node") nodes.set(changed.value.id, changed.value);
-    if (changed?.$case === "task" && !isRemoved) tasks.set(changed.value.id, changed.value);
-    if (changed?.$case === "task" && isRemoved) tasks.delete(changed.value.id);
-    if (changed?.$case === table && isRemoved) left.delete(changed.value.id);
-    if (changed?.$case === "network" && isRemoved) leftNetworks.delete(changed.value.id);
+  const apply = ({ $case, value, isRemoved }: Change): void => {
+    if ($case === "node") nodes.set(value.id, value);
+    if ($case === "task" && !isRemoved) tasks.set(value.id, value);
+    if ($case === "task" && isRemoved) tasks.delete(value.id);
+    if ($case === table && isRemoved) left.delete(value.id);
+    if ($case === "network" && isRemoved) leftNetworks.delete(value.id);
   };
   const isStuck = (id: string): boolean => tasksOf(id).length > 0 && tasksOf(id).every((task) => isDown(task.nodeId));
   const settled = (): boolean => (left.size > 0 ? [...left].every(isStuck) : leftNetworks.size === 0);
 
-  const any = { id: "", serviceId: "", nodeId: "" };
-  const selectors: WatchSelector[] = ids.map((id) => ({ ...any, table, id }));
-  if (table === "service") selectors.push(...ids.map((id) => ({ ...any, table: "task", serviceId: id })));
-  for (const id of networks) selectors.push({ ...any, table: "network", id });
+  const selectors: Partial<WatchSelector>[] = [{ table: "node" }, ...ids.map((id) => ({ table, id }))];
+  if (table === "service") selectors.push(...ids.map((id) => ({ table: "task", serviceId: id })));
+  for (const id of networks) selectors.push({ table: "network", id });
   const waiting = startWaiting(cli, { timeout });
-  await follow(cli, [{ ...any, table: "node" }, ...selectors], { load, event, settled }, waiting.signal);
+  for await (const changes of followChanges(cli, { selectors, load }, waiting.signal)) {
+    changes.forEach(apply);
+    if (settled()) break;
+  }
   waiting.stop();
   const counts = [
     [left.size, table === "service" ? "service" : "container"],

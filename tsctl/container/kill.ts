@@ -1,3 +1,8 @@
+import { TswarmError } from "#base/errors.ts";
+import { killRestarting } from "#client/container-runs.ts";
+import { readTask } from "#client/watch.ts";
+import { containerState } from "#proto/model/container.ts";
+import { isStandalone } from "#proto/model/task.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { forEachName } from "#tsctl/output/each.ts";
 
@@ -10,7 +15,11 @@ export const containerKill: Verb = (program, cli) =>
     .action(async (refs: string[], { signal }: { signal: string }) => {
       const control = await cli.control();
       await forEachName(cli, refs, async (ref) => {
-        await control.killContainer({ ref, signal });
+        await control.killContainer({ ref, signal }).catch(async (error) => {
+          const task = TswarmError.from(error).code === "conflict" ? await readTask(control, ref) : undefined;
+          if (task === undefined || !isStandalone(task) || containerState(task) !== "restarting") throw error;
+          await killRestarting(cli, task, signal, task.spec!.container!.stopSignal || "TERM");
+        });
         cli.out.write(`${ref}\n`);
       });
     });

@@ -1,6 +1,6 @@
-import { hasEnded } from "#proto/model/task.ts";
+import { untilStopped } from "#client/container-runs.ts";
+import type { Task } from "#proto/gen/types.ts";
 import type { Verb } from "#tsctl/cli.ts";
-import { watchTask } from "#tsctl/container/follow.ts";
 import { type StopOptions, stopOptions, stopRequest } from "#tsctl/container/stop-options.ts";
 import { forEachName } from "#tsctl/output/each.ts";
 import { startWaiting } from "#tsctl/waiting.ts";
@@ -11,13 +11,13 @@ export const containerStop: Verb = (program, cli) =>
     .argument("<container...>", "name, id or unique prefix of an id")
     .action(async (refs: string[], options: StopOptions) => {
       const control = await cli.control();
-      const stopped: { ref: string; id: string }[] = [];
+      const stopped: { ref: string; task: Task }[] = [];
       await forEachName(cli, refs, async (ref) => {
-        stopped.push({ ref, id: (await control.stopContainer({ ref, ...stopRequest(options) })).task!.id });
+        stopped.push({ ref, task: (await control.stopContainer({ ref, ...stopRequest(options) })).task! });
       });
       const waiting = startWaiting(cli, {});
-      for (const { ref, id } of stopped) {
-        await watchTask(cli, id, hasEnded, waiting.signal);
+      for (const { ref, task } of stopped) {
+        await untilStopped(cli, task, waiting.signal);
         if (waiting.reportEarlyEnd(`container ${ref} to stop`, "tsctl ps")) return;
         cli.out.write(`${ref}\n`);
       }

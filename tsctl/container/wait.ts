@@ -1,6 +1,7 @@
+import { untilTask } from "#client/watch.ts";
+import { containerExitCode } from "#proto/model/container.ts";
 import { hasEnded } from "#proto/model/task.ts";
 import type { Verb } from "#tsctl/cli.ts";
-import { watchTask } from "#tsctl/container/follow.ts";
 import { forEachName } from "#tsctl/output/each.ts";
 import { startWaiting, type TimeoutOption, timeoutOption } from "#tsctl/waiting.ts";
 
@@ -13,9 +14,9 @@ export const containerWait: Verb = (program, cli) =>
       const waiting = startWaiting(cli, options);
       await forEachName(cli, refs, async (ref) => {
         const { task } = await control.getTask({ ref });
-        const last = await watchTask(cli, task!.id, hasEnded, waiting.signal);
+        const last = await untilTask(cli, task!.id, waiting.signal, hasEnded);
         if (waiting.reportEarlyEnd(`container ${ref} to end`, "tsctl ps")) return;
-        cli.out.write(`${last?.status?.exitCode ?? 0}\n`);
+        cli.out.write(`${containerExitCode(last ?? task!)}\n`);
       });
       waiting.stop();
     });

@@ -1,10 +1,11 @@
 // Shows who talks to whom in the cluster, as the nodes count it.
+
 import { naturalOrder } from "#base/text/natural-order.ts";
+import { acrossLeaders } from "#client/retry.ts";
 import { type Flow, FlowsRequest } from "#proto/gen/control.ts";
 import { PortProtocol } from "#proto/gen/types.ts";
 import { createFlowSums, failedAttempts } from "#proto/model/flow-sums.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
-import { acrossLeaders } from "#tsctl/connection/watch.ts";
 import { escapeLine, writeLine } from "#tsctl/output/control-characters.ts";
 import { humanSize } from "#tsctl/output/human.ts";
 import { formatTable, isTable, type ListLayout, printList, type Row } from "#tsctl/output/list.ts";
@@ -76,15 +77,18 @@ const rowsOf = (flows: readonly Flow[]): Row[] =>
 type Handlers = { readonly onFlows: (flows: readonly Flow[]) => void; readonly onProblem: (problem: string) => void };
 
 /** Reads flows until `signal` is aborted. */
-const read = (cli: Cli, options: Options, signal: AbortSignal, { onFlows, onProblem }: Handlers): Promise<void> => {
+const read = async (
+  cli: Cli,
+  options: Options,
+  signal: AbortSignal,
+  { onFlows, onProblem }: Handlers,
+): Promise<void> => {
   const request = FlowsRequest.fromPartial({ from: options.from, to: options.to, failed: options.failed });
-  return acrossLeaders(cli, signal, async (control, alive) => {
-    for await (const { hostname, nodeId, error, flows } of control.flows(request, { signal })) {
-      alive();
-      if (error !== "") onProblem(`${hostname || nodeId}: ${error}`);
-      onFlows(flows);
-    }
-  });
+  const answers = acrossLeaders(cli, signal, (control) => control.flows(request, { signal }));
+  for await (const { hostname, nodeId, error, flows } of answers) {
+    if (error !== "") onProblem(`${hostname || nodeId}: ${error}`);
+    onFlows(flows);
+  }
 };
 
 const warn =

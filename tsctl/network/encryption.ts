@@ -1,9 +1,9 @@
 // The connections between the nodes of an encrypted network, as `network inspect --verbose` shows them.
 
 import type { Control } from "#client/connection.ts";
+import { examineNodes } from "#client/streams.ts";
 import type { DoctorResponse, NetworkView, NodeView } from "#proto/gen/control.ts";
 import { isEncrypted } from "#specs/network/encrypted-network.ts";
-import { eachOnce } from "#tsctl/connection/each-once.ts";
 
 /** In the output, times are text and unknown ones are left out. */
 const timeOf = (ms: number): string | undefined => (ms === 0 ? undefined : new Date(ms).toISOString());
@@ -13,7 +13,7 @@ const timeOf = (ms: number): string | undefined => (ms === 0 ? undefined : new D
  * not encrypted.
  */
 export const encryptionDetails = async (
-  control: Pick<Control, "doctor" | "getCluster">,
+  control: Control,
   view: NetworkView,
   nodes: readonly NodeView[],
 ): Promise<object> => {
@@ -22,9 +22,8 @@ export const encryptionDetails = async (
   const attached = new Set(view.tasks.map(({ nodeId }) => nodeId).filter((id) => id !== ""));
   const cipher = view.network!.spec!.options.encrypted!;
   const answers: DoctorResponse[] = [];
-  const ask = () => control.doctor({ node: "", repair: false, watch: false });
   if (attached.size > 0)
-    for await (const answer of eachOnce(ask, ({ nodeId }) => nodeId))
+    for await (const answer of examineNodes(control, { node: "", repair: false, watch: false }))
       if (attached.has(answer.nodeId)) answers.push(answer);
   const { active = 1, next = 0, former = 0 } = (await control.getCluster({})).view?.cluster?.encryption ?? {};
   const connections = answers.flatMap(({ nodeId, encrypted, error }) => {

@@ -1,31 +1,22 @@
+import type { Control } from "#client/connection.ts";
+import { followChanges } from "#client/watch.ts";
 import type { Encryption } from "#proto/gen/types.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
-import { follow } from "#tsctl/connection/watch.ts";
 import { startWaiting, type TimeoutOption, timeoutOption } from "#tsctl/waiting.ts";
 
 type Options = TimeoutOption & { readonly detach?: true };
 
 /** Resolves with true when all nodes use the keys of this epoch only, with false when `signal` is aborted. */
 const followRekey = async (cli: Cli, epoch: number, signal: AbortSignal): Promise<boolean> => {
-  let isOver = false;
-  const read = (encryption: Encryption | undefined): void => {
-    isOver = encryption !== undefined && encryption.active >= epoch && encryption.former === 0;
+  let encryption: Encryption | undefined;
+  const load = async (control: Control): Promise<void> => {
+    encryption = (await control.getCluster({})).view?.cluster?.encryption;
   };
-  await follow(
-    cli,
-    [{ table: "cluster", id: "", serviceId: "", nodeId: "" }],
-    {
-      async load() {
-        read((await (await cli.control()).getCluster({})).view?.cluster?.encryption);
-      },
-      event({ object }) {
-        if (object?.object?.$case === "cluster") read(object.object.value.encryption);
-      },
-      settled: () => isOver,
-    },
-    signal,
-  );
-  return isOver;
+  for await (const changes of followChanges(cli, { selectors: [{ table: "cluster" }], load }, signal)) {
+    for (const { $case, value } of changes) if ($case === "cluster") encryption = value.encryption;
+    if (encryption !== undefined && encryption.active >= epoch && encryption.former === 0) return true;
+  }
+  return false;
 };
 
 export const networkRekey: Verb = (noun, cli) =>

@@ -1,12 +1,12 @@
 // Changes a network that is in use. The update names the version that was read, and is repeated after a conflict.
 
 import { fieldError, type Issue, throwIfInvalid } from "#base/errors.ts";
+import { retryConflicts } from "#client/retry.ts";
 import { NetworkSpec } from "#proto/gen/types.ts";
 import { specName } from "#proto/model/object-names.ts";
 import { readPairs } from "#specs/flags/pairs.ts";
 import type { Missing } from "#specs/settings/setting.ts";
 import type { Verb } from "#tsctl/cli.ts";
-import { retryConflicts } from "#tsctl/connection/retry-conflicts.ts";
 import { warnAboutMissing, withoutLabels } from "#tsctl/flags/removals.ts";
 import { type IpamFlags, ipamConfigs } from "#tsctl/network/ipam-flags.ts";
 import { writeLine } from "#tsctl/output/control-characters.ts";

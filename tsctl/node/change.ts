@@ -1,6 +1,6 @@
+import { retryConflicts } from "#client/retry.ts";
 import { NodeSpec } from "#proto/gen/types.ts";
 import type { Cli } from "#tsctl/cli.ts";
-import { retryConflicts } from "#tsctl/connection/retry-conflicts.ts";
 import { resolveSelf } from "#tsctl/node/self.ts";
 
 /**

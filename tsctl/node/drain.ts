@@ -1,10 +1,9 @@
 // Follows the draining of a node. The tasks of services move to other nodes, as fast as their update policies allow.
 
-import type { WatchEvent } from "#proto/gen/control.ts";
+import { followChanges } from "#client/watch.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { hasEnded, isStandalone } from "#proto/model/task.ts";
 import type { Cli } from "#tsctl/cli.ts";
-import { follow } from "#tsctl/connection/watch.ts";
 import { resolveSelf } from "#tsctl/node/self.ts";
 import { startWaiting, type TimeoutOption } from "#tsctl/waiting.ts";
 
@@ -35,13 +34,12 @@ export const followDrain = async (
   if (left.size === 0) return;
   cli.err.write(`${tasks(left.size)} ${ref}. Watch them with: tsctl node ps ${ref}\n`);
   if (!wait) return;
-  const event = ({ action, object, previous }: WatchEvent): void => {
-    const changed = (object ?? previous)?.object;
-    if (changed?.$case === "task") note(changed.value, action === "remove");
-  };
   const waiting = startWaiting(cli, limit);
-  const selector = { table: "task", id: "", serviceId: "", nodeId: id };
-  await follow(cli, [selector], { load, event, settled: () => left.size === 0 }, waiting.signal);
+  const selectors = [{ table: "task", nodeId: id }];
+  for await (const changes of followChanges(cli, { selectors, load }, waiting.signal)) {
+    for (const { $case, value, isRemoved } of changes) if ($case === "task") note(value, isRemoved);
+    if (left.size === 0) break;
+  }
   waiting.reportEarlyEnd(`the tasks of ${ref} to leave`, `tsctl node ps ${ref}`);
   waiting.stop();
 };

@@ -1,8 +1,9 @@
 // Shared by `tsctl stats` and `tsctl node stats`: columns of the resource usage, and tables that are updated every second.
+
 import type { Command } from "commander";
+import { acrossLeaders } from "#client/retry.ts";
 import { StatsRequest, type StatsResponse, type Usage } from "#proto/gen/control.ts";
 import type { Cli } from "#tsctl/cli.ts";
-import { acrossLeaders } from "#tsctl/connection/watch.ts";
 import { escapeLine, writeLine } from "#tsctl/output/control-characters.ts";
 import { humanMemory, humanSize } from "#tsctl/output/human.ts";
 import { formatTable, isTable, type ListLayout, printList, type Row } from "#tsctl/output/list.ts";
@@ -104,13 +105,13 @@ const showUntilInterrupted = async (cli: Cli, request: StatsRequest, view: View,
   const latest = new Map<string, { answer: StatsResponse; at: number }>();
   const first = Promise.withResolvers<void>();
   const ended = new AbortController();
-  const reading = acrossLeaders(cli, signal, async (control, alive) => {
-    for await (const answer of control.stats(request, { signal })) {
-      alive();
+  const read = async (): Promise<void> => {
+    for await (const answer of acrossLeaders(cli, signal, (control) => control.stats(request, { signal }))) {
       latest.set(answer.nodeId, { answer, at: cli.monotonic() });
       first.resolve();
     }
-  }).finally(() => {
+  };
+  const reading = read().finally(() => {
     ended.abort();
     first.resolve();
   });

@@ -1,8 +1,8 @@
 import { fieldError } from "#base/errors.ts";
+import { retryConflicts } from "#client/retry.ts";
 import type { UpdateServiceRequest } from "#proto/gen/control.ts";
 import { type Service, ServiceSpec } from "#proto/gen/types.ts";
 import type { Cli } from "#tsctl/cli.ts";
-import { retryConflicts } from "#tsctl/connection/retry-conflicts.ts";
 import { writeLine } from "#tsctl/output/control-characters.ts";
 
 /** A new spec, or "rollback" to return to the previous one. */

@@ -2,11 +2,11 @@
 // services that are restarted without end (crash-loops.ts).
 
 import { TswarmError } from "#base/errors.ts";
+import { acrossLeaders, streamEnded } from "#client/retry.ts";
 import { RolloutPhase, type ServiceRollout } from "#proto/gen/control.ts";
 import type { Service } from "#proto/gen/types.ts";
 import { objectName } from "#proto/model/object-names.ts";
 import type { Cli } from "#tsctl/cli.ts";
-import { acrossLeaders } from "#tsctl/connection/watch.ts";
 import { escapeLine, writeLine } from "#tsctl/output/control-characters.ts";
 import { renderError } from "#tsctl/output/errors.ts";
 import { isVerifying, lineDisplay, progressLines, summaryLine } from "#tsctl/output/progress.ts";
@@ -50,21 +50,21 @@ const followOne = async (cli: Cli, service: Followed, changed: () => void, signa
       await cli.sleep(cli.out.isTTY ? service.leftMs - (seconds - 1) * 1_000 : service.leftMs, replaced);
     }
   };
-  await acrossLeaders(cli, stop.signal, async (control, alive) => {
+  const rollouts = acrossLeaders(cli, stop.signal, async function* (control) {
     try {
-      for await (const rollout of control.followService({ id: service.id }, { signal: stop.signal })) {
-        alive();
-        count.abort();
-        count = new AbortController();
-        service.rollout = rollout;
-        void countDown(rollout, count);
-      }
+      yield* control.followService({ id: service.id }, { signal: stop.signal });
     } finally {
       // Stop the countdown with the stream. Otherwise a task could fail unnoticed before the monitor time has passed.
       count.abort();
     }
-    if (!stop.signal.aborted) throw new TswarmError("unavailable", "the stream ended");
+    throw streamEnded("the rollout");
   });
+  for await (const rollout of rollouts) {
+    count.abort();
+    count = new AbortController();
+    service.rollout = rollout;
+    void countDown(rollout, count);
+  }
 };
 
 const withoutPrefix = (error: string): string => error.replace(/^task: /, "");

@@ -3,11 +3,11 @@
 import type { Command } from "commander";
 import { fieldError } from "#base/errors.ts";
 import { createTimeMerge } from "#base/time-merge.ts";
+import { readLogs } from "#client/streams.ts";
 import type { LogLine } from "#proto/gen/control.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { logAttributes } from "#specs/container/logging.ts";
 import type { Cli } from "#tsctl/cli.ts";
-import { readLogs } from "#tsctl/connection/logs.ts";
 import { disableOptimizer } from "#tsctl/disable-optimizer.ts";
 import { askTime, parseTime } from "#tsctl/flags/time.ts";
 import { escapeLine, writeLine } from "#tsctl/output/control-characters.ts";
@@ -135,6 +135,7 @@ export const printLogs = async (cli: Cli, refs: readonly string[], options: LogO
         for (const warning of warnings) writeLine(cli.err, `warning: ${warning}`);
         if (!options.raw || options.details) await names.learn(lines);
         await source.push(lines);
+        await Promise.all([cli.out.drained(), cli.err.drained()]);
       }
     } finally {
       source.caughtUp();

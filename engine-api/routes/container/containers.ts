@@ -1,12 +1,13 @@
 // The containers of this node.
+
 import { hostname } from "node:os";
+import { undefinedIfMissing } from "#base/errors.ts";
 import { limitFilter } from "#engine-api/http/limit-filter.ts";
 import { filtersOf, flagOf, integerOf } from "#engine-api/http/query.ts";
 import type { Api, Call, Route } from "#engine-api/http/route.ts";
 import { execIdsOf } from "#engine-api/routes/container/exec.ts";
 import { findContainer, readImage, readSurroundings } from "#engine-api/routes/container/find-container.ts";
 import { createSummaryCache } from "#engine-api/routes/container/summary-cache.ts";
-import { isGone } from "#engine-api/routes/next-manager.ts";
 import { CONTAINER_FILTERS, filterContainers, isListed, newestFirst } from "#engine-api/translate/container/filters.ts";
 import { containerInspect } from "#engine-api/translate/container/inspect.ts";
 import { orNull } from "#engine-api/translate/container/parts.ts";
@@ -65,9 +66,7 @@ const sharedHostname = async (
   if (spec!.container!.hostname !== "") return undefined;
   if (networkMode === "host") return hostname();
   if (networkOwner === "") return undefined;
-  const owner = await findContainer(api, networkOwner).catch((error) => {
-    if (!isGone(error)) throw error;
-  });
+  const owner = await undefinedIfMissing(findContainer(api, networkOwner));
   return owner ? owner.task.spec!.container!.hostname || defaultHostname(owner.task) : undefined;
 };
 

@@ -2,14 +2,13 @@
 
 import { randomBytes } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
-import { TswarmError } from "#base/errors.ts";
+import { TswarmError, undefinedIfMissing } from "#base/errors.ts";
 import { createLatch, type Latch } from "#base/latch.ts";
 import { detachKeysOf } from "#engine-api/http/detach-keys.ts";
 import { frame, MULTIPLEXED_STREAM, RAW_STREAM } from "#engine-api/http/framing.ts";
 import type { Answer, Api, Call, Route } from "#engine-api/http/route.ts";
 import { findContainer, notRunning } from "#engine-api/routes/container/find-container.ts";
 import { openTerminal, type Terminal } from "#engine-api/routes/container/terminal.ts";
-import { isGone } from "#engine-api/routes/next-manager.ts";
 import { consoleSizeOf } from "#engine-api/translate/container/console-size.ts";
 import { setVariables } from "#engine-api/translate/container/environment.ts";
 import { startFailureText } from "#engine-api/translate/docker-words.ts";
@@ -198,9 +197,7 @@ const startExec = async (call: Call, api: Api): Promise<Answer> => {
 
 const inspectExec = async ({ params }: Call, api: Api): Promise<Answer> => {
   const exec = findExec(params.id!);
-  await findContainer(api, exec.task.id).catch((error) => {
-    throw isGone(error) ? noSuchExec(exec.id) : error;
-  });
+  if (!(await undefinedIfMissing(findContainer(api, exec.task.id)))) throw noSuchExec(exec.id);
   if (exec.state === "running" && exec.pid === 0) await exec.hasPid.untilOpen(sleep(PID_LIMIT_MS));
   const { id, task, config, state, exitCode, pid } = exec;
   const [entrypoint, ...args] = config.command("Cmd")!;

@@ -118,17 +118,17 @@ describe("a start", () => {
   it("fails with the reason, also if the managers delete the container at once because of --rm", async () => {
     const created = Task.fromPartial({ id: "t3", spec: { container: { labels: { [AUTO_REMOVE_LABEL]: "true" } } } });
     const status = { run: 1, state: TaskState.TASK_REJECTED, error: "no disk" };
-    const value = Task.fromPartial({ ...created, run: 1, status });
+    const value = Task.fromPartial({ ...created, meta: { version: 2 }, run: 1, status });
     let isDeleted = false;
     const control = {
       getTask: async () => ({ task: isDeleted ? undefined : created }),
       async startContainer() {
         isDeleted = true;
-        return { task: { ...created, run: 1 } };
+        return { task: { ...created, meta: { version: 1 }, run: 1 } };
       },
       removeContainer: async () => ({}),
       watch: () => [
-        { events: [] },
+        { version: 1, events: [] },
         { events: [{ action: "update", object: { object: { $case: "task", value } } }, { action: "remove" }] },
       ],
     };
@@ -141,7 +141,7 @@ describe("a start", () => {
 
   it("begins a new run if only the agent knows that the last one has ended", async () => {
     const inRun = (run: number, state: TaskState) =>
-      Task.fromPartial({ id: "t4", run, status: { run, state, startedAt: 1 } });
+      Task.fromPartial({ id: "t4", meta: { version: run * 1_000 + state }, run, status: { run, state, startedAt: 1 } });
     const exited = inRun(1, TaskState.TASK_COMPLETE);
     let stored = inRun(1, TaskState.TASK_RUNNING);
     const control = {

@@ -2,9 +2,11 @@
 
 import { TswarmError } from "#base/errors.ts";
 import { parseSignal } from "#base/signal.ts";
+import { killRestarting, pendingReason, untilStopped } from "#client/container-runs.ts";
+import { untilTask } from "#client/watch.ts";
 import { ensureCluster } from "#engine-api/http/own-cluster.ts";
 import { filtersOf, flagOf, integerOf } from "#engine-api/http/query.ts";
-import type { Answer, Api, Call, Route } from "#engine-api/http/route.ts";
+import { type Answer, type Api, type Call, managersOf, type Route } from "#engine-api/http/route.ts";
 import {
   findContainer,
   notRunning,
@@ -24,7 +26,6 @@ import {
   readVolumeUsers,
   removeVolumes,
 } from "#engine-api/routes/container/volumes.ts";
-import { untilTask } from "#engine-api/routes/follow-task.ts";
 import { commandOf } from "#engine-api/translate/container/command.ts";
 import { createRequest, restartPolicy, withMovedFields } from "#engine-api/translate/container/create.ts";
 import { weightOf } from "#engine-api/translate/container/disk-limits.ts";
@@ -43,7 +44,7 @@ import { containerState, isAutoRemoved, isUp } from "#proto/model/container.ts";
 import { containerId } from "#proto/model/container-id.ts";
 import { anonymousVolumes } from "#proto/model/container-volumes.ts";
 import { namespaceOwners, withNamespaceOwners } from "#proto/model/shared-namespaces.ts";
-import { hasEnded, isStandalone } from "#proto/model/task.ts";
+import { hasEnded, isStandalone, observed } from "#proto/model/task.ts";
 import { checkPropagation, withDefaultPropagation } from "#specs/container/bind-mounts.ts";
 import { hasLabel } from "#specs/filters.ts";
 
@@ -119,12 +120,8 @@ const createContainer = async (call: Call, api: Api): Promise<Answer> => {
     if (hasCode(error, "name_conflict")) return nameConflict(api, name, error);
     return isNotTheImage(error);
   });
-  const prepared = await untilTask(
-    api,
-    task!.id,
-    call.signal,
-    (now) => (now.status?.state ?? 0) >= TaskState.TASK_READY || (now.nodeId === "" && now.status?.error !== ""),
-  );
+  const isPrepared = (now: Task): boolean => observed(now) >= TaskState.TASK_READY || pendingReason(now) !== "";
+  const prepared = await untilTask(managersOf(api), task!.id, call.signal, isPrepared);
   try {
     if (prepared !== undefined && containerState(prepared) === "created" && prepared.status?.error)
       throw new TswarmError("invalid", prepared.status.error);
@@ -164,15 +161,15 @@ const stopOptions = ({ query }: Call): { readonly graceMs: number | undefined; r
   return { graceMs, signal: query.get("signal") ?? "" };
 };
 
-const stopSignalOf = async (api: Api, task: Task, requested: string): Promise<number | undefined> => {
+const stopSignalOf = async (api: Api, task: Task, requested: string): Promise<string> => {
   const { stopSignal = "", imageDigest = "" } = task.spec?.container ?? {};
-  return parseSignal(requested || stopSignal || (await readImage(api, imageDigest))?.config.StopSignal || "TERM");
+  return requested || stopSignal || (await readImage(api, imageDigest))?.config.StopSignal || "TERM";
 };
 
 /** Records the signal with which a container is asked to end. Monitors tell a stop from a crash by this event. */
 const recordStopSignal = async (api: Api, task: Task, requested: string): Promise<void> => {
   if (!isUp(task)) return;
-  const signal = await stopSignalOf(api, task, requested);
+  const signal = parseSignal(await stopSignalOf(api, task, requested));
   if (signal !== undefined) api.events.add(containerEvent(task, "kill", Date.now(), { signal: String(signal) }));
 };
 
@@ -182,13 +179,11 @@ const stopContainer = async (call: Call, api: Api): Promise<Answer> => {
   const request = { ref: task.id, ...stopOptions(call) };
   await recordStopSignal(api, task, request.signal);
   if (!isStandalone(task)) {
-    const signal = (await stopSignalOf(api, task, request.signal)) ?? request.signal;
-    await stopServiceContainer(api, task, String(signal), request.graceMs ?? task.spec!.container!.stopGraceMs ?? 0);
+    const signal = await stopSignalOf(api, task, request.signal);
+    await stopServiceContainer(api, task, signal, request.graceMs ?? task.spec!.container!.stopGraceMs ?? 0);
     return {};
   }
-  const { run } = (await api.control.stopContainer(request)).task!;
-  // Another client may have started it again.
-  await untilTask(api, task.id, call.signal, (now) => hasEnded(now) || (now.run > run && isUp(now)));
+  await untilStopped(managersOf(api), (await api.control.stopContainer(request)).task!, call.signal);
   return {};
 };
 
@@ -204,8 +199,6 @@ const restartContainer = async (call: Call, api: Api): Promise<Answer> => {
   api.events.add(containerEvent(task, "restart", Date.now()));
   return {};
 };
-
-const KILL_SIGNALS = new Set(["", "KILL", "SIGKILL", "9"]);
 
 /** Returns false if the container has no process, because it waits for its restart or has just ended. */
 const sendSignal = async (api: Api, task: Task, signal: string): Promise<boolean> => {
@@ -232,15 +225,17 @@ const killContainer = async (call: Call, api: Api): Promise<Answer> => {
       `Cannot kill container: ${call.params.id}: Container ${containerId(task.id)} is not running`,
     );
   if (!(await sendSignal(api, task, signal))) {
-    // A signal that would have ended the container ends its restarts.
-    if (number !== parseSignal("KILL") && number !== (await stopSignalOf(api, task, ""))) return {};
-    await api.control.stopContainer({ ref: task.id, graceMs: 0, signal: "" });
-    await untilTask(api, task.id, call.signal, hasEnded);
+    await killRestarting(managersOf(api), task, signal, await stopSignalOf(api, task, ""), call.signal);
     return {};
   }
   api.events.add(containerEvent(task, "kill", Date.now(), { signal: String(number) }));
-  if (KILL_SIGNALS.has(signal.toUpperCase()))
-    await untilTask(api, task.id, call.signal, (now) => hasEnded(now) || now.status?.pid !== task.status?.pid);
+  if (number === parseSignal("KILL"))
+    await untilTask(
+      managersOf(api),
+      task.id,
+      call.signal,
+      (now) => hasEnded(now) || now.status?.pid !== task.status?.pid,
+    );
   return {};
 };
 
@@ -254,7 +249,7 @@ const pauseContainer =
       throw new TswarmError("conflict", `Container ${id} ${unpause ? "is not paused" : "is already paused"}`);
     if (!unpause && state !== "running") throw notRunning(task);
     await api.control.pauseContainer({ ref: task.id, unpause });
-    await untilTask(api, task.id, call.signal, (now) => now.status?.paused !== unpause || hasEnded(now));
+    await untilTask(managersOf(api), task.id, call.signal, (now) => now.status?.paused !== unpause || hasEnded(now));
     return {};
   };
 

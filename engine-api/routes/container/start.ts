@@ -1,18 +1,17 @@
 // Begins runs of standalone containers. Whoever refuses a start, the client finds the same state afterwards.
 
-import { TswarmError } from "#base/errors.ts";
-import type { Api, Call } from "#engine-api/http/route.ts";
+import { TswarmError, undefinedIfMissing } from "#base/errors.ts";
+import { untilEndIsKnown, untilStarted } from "#client/container-runs.ts";
+import { readTask } from "#client/watch.ts";
+import { type Api, type Call, managersOf } from "#engine-api/http/route.ts";
 import { findContainer, untilGone, untilKnown } from "#engine-api/routes/container/find-container.ts";
 import { checkLinks } from "#engine-api/routes/container/links.ts";
-import { followTask, readTask, untilEndIsKnown } from "#engine-api/routes/follow-task.ts";
-import { isGone } from "#engine-api/routes/next-manager.ts";
 import { startFailureText } from "#engine-api/translate/docker-words.ts";
 import type { Task, TaskStatus } from "#proto/gen/types.ts";
 import { CANNOT_EXECUTE, containerState, isAutoRemoved, isUp, PROGRAM_NOT_FOUND } from "#proto/model/container.ts";
 import { containerId } from "#proto/model/container-id.ts";
 import { portRefusal } from "#proto/model/port-refusal.ts";
 import { namespaceOwner } from "#proto/model/shared-namespaces.ts";
-import { hasEnded } from "#proto/model/task.ts";
 
 /** Asks the managers for a run. */
 type Begin = () => Promise<{ task?: Task }>;
@@ -42,33 +41,14 @@ const startError = ({ error = "", exitCode = 0 }: Partial<TaskStatus>): TswarmEr
   return new TswarmError("invalid", `failed to create task for container: ${why}`);
 };
 
-const untilStarted = async (call: Call, api: Api, task: Task, begin: Begin): Promise<void> => {
-  const states = followTask(api, task.id, call.signal);
-  try {
-    // The managers delete such a container as soon as its start has failed. Only those who already follow it learn the reason.
-    let now: Task | undefined = isAutoRemoved(task) ? (await states.next()).value : undefined;
-    const { run } = (await begin()).task!;
-    // Another client may have begun this run, so that it has no further change.
-    while (now === undefined || (now.status?.run ?? 0) < run || !(isUp(now) || hasEnded(now))) {
-      now = (await states.next()).value;
-      if (now === undefined) return;
-    }
-    if (containerState(now) === "created") throw (await ownerError(api, now)) ?? startError(now.status ?? {});
-  } finally {
-    await states.return(undefined);
-  }
-};
-
 /** Removes a container with `--rm`, for which its client waits. Of others, waits until this node shows the reason. */
 const cleanUp = async ({ signal }: Call, api: Api, task: Task): Promise<void> => {
   if (isAutoRemoved(task)) {
     // Without force, because another client may have started it.
-    await api.control.removeContainer({ ref: task.id, force: false }).catch((error) => {
-      if (!isGone(error)) throw error;
-    });
+    await undefinedIfMissing(api.control.removeContainer({ ref: task.id, force: false }));
     return untilGone(api, task.id, signal);
   }
-  const stored = await readTask(api, task.id);
+  const stored = await readTask(api.control, task.id);
   if (stored?.startRefusal) await untilKnown(api, stored, ({ startRefusal }) => startRefusal, signal);
 };
 
@@ -76,8 +56,9 @@ const cleanUp = async ({ signal }: Call, api: Api, task: Task): Promise<void> =>
 export const startRun = async (call: Call, api: Api, task: Task, begin: Begin): Promise<void> => {
   try {
     await checkLinks(api, task);
-    await untilEndIsKnown(api, task, call.signal);
-    await untilStarted(call, api, task, begin);
+    await untilEndIsKnown(managersOf(api), task, call.signal);
+    const now = await untilStarted(managersOf(api), (await begin()).task!, call.signal);
+    if (now && containerState(now) === "created") throw (await ownerError(api, now)) ?? startError(now.status ?? {});
   } catch (thrown) {
     const error = TswarmError.from(thrown);
     const port = portRefusal(task, error);

@@ -137,7 +137,12 @@ describe("streams when the leader changes", () => {
 describe("a client that waits for the end of a container", () => {
   const { TASK_ASSIGNED, TASK_COMPLETE, TASK_RUNNING } = TaskState;
   const inRun = (run: number, state: TaskState, exitCode = 0): Task =>
-    Task.fromPartial({ ...task, run, status: { run, state, exitCode, startedAt: run, pid: run } });
+    Task.fromPartial({
+      ...task,
+      meta: { version: run * 1_000 + state },
+      run,
+      status: { run, state, exitCode, startedAt: run, pid: run },
+    });
   const route = streamRoutes.find(({ path }) => path === "/containers/{id}/wait")!;
 
   const table: readonly [string, Task[], number][] = [
@@ -176,7 +181,7 @@ describe("a client that waits for the end of a container", () => {
       getTask: async () => ({ task: inRun(1, TASK_RUNNING) }),
       async *watch() {
         yield { events: [] };
-        yield { events: [{ action: "remove" }] };
+        yield { events: [{ action: "remove", object: { object: { $case: "task", value: task } } }] };
         order.push("unreachable");
       },
     };

@@ -3,16 +3,17 @@
 import { uptime } from "node:os";
 import { type Duplex, Readable } from "node:stream";
 import { TswarmError } from "#base/errors.ts";
+import { untilEndIsKnown } from "#client/container-runs.ts";
+import { acrossLeaders } from "#client/retry.ts";
+import { readLogs } from "#client/streams.ts";
+import { followTask } from "#client/watch.ts";
 import { detachKeysOf } from "#engine-api/http/detach-keys.ts";
 import { frame, MULTIPLEXED_STREAM, RAW_STREAM } from "#engine-api/http/framing.ts";
 import { flagOf } from "#engine-api/http/query.ts";
-import type { Answer, Api, Call, Route } from "#engine-api/http/route.ts";
+import { type Answer, type Api, type Call, managersOf, type Route } from "#engine-api/http/route.ts";
 import { sizeFrom } from "#engine-api/routes/container/exec.ts";
 import { findContainer, notRunning, removeTask, untilGone } from "#engine-api/routes/container/find-container.ts";
 import { openTerminal, untilDrained } from "#engine-api/routes/container/terminal.ts";
-import { followTask, untilEndIsKnown } from "#engine-api/routes/follow-task.ts";
-import { beforeNextManager, isGone } from "#engine-api/routes/next-manager.ts";
-import { readLogs } from "#engine-api/routes/read-logs.ts";
 import { networkMode } from "#engine-api/translate/container/parts.ts";
 import { startFailure } from "#engine-api/translate/container/state.ts";
 import { containerStats, NO_EARLIER_READING } from "#engine-api/translate/container/stats.ts";
@@ -21,7 +22,7 @@ import { containerEvent } from "#engine-api/translate/events.ts";
 import { detailsText, type LogSelection, logSelection, logText } from "#engine-api/translate/logs.ts";
 import type { Usage } from "#proto/gen/control.ts";
 import type { Task } from "#proto/gen/types.ts";
-import { containerState, isAutoRemoved } from "#proto/model/container.ts";
+import { containerState, hasProcess, isAutoRemoved } from "#proto/model/container.ts";
 import { containerId } from "#proto/model/container-id.ts";
 import { hasEnded } from "#proto/model/task.ts";
 import { logAttributes } from "#specs/container/logging.ts";
@@ -41,10 +42,11 @@ async function* containerLog(
 ): AsyncGenerator<Uint8Array> {
   const { timestamps, ...request } = selection;
   const details = flagOf(call.query, "details") ? detailsText(logAttributes(task.spec!.container!)) : "";
-  for await (const line of readLogs(api, { ...request, ref: task.id }, call.signal)) {
-    const text = logText(line, timestamps, details);
-    yield isRaw ? text : frame(text, line.stderr);
-  }
+  for await (const { lines } of readLogs(managersOf(api, request.follow), { ...request, ref: task.id }, call.signal))
+    for (const line of lines) {
+      const text = logText(line, timestamps, details);
+      yield isRaw ? text : frame(text, line.stderr);
+    }
 }
 
 const containerLogs = async (call: Call, api: Api): Promise<Answer> => {
@@ -122,7 +124,7 @@ const attach = async (call: Call, api: Api): Promise<Answer> => {
     const { tty, serve } = await openAttachment(call, api, streamsOf(call), true);
     return { contentType: streamType(call, tty), serve };
   } catch (error) {
-    if (!isGone(error)) throw error;
+    if (TswarmError.from(error).code !== "not_found") throw error;
     // Docker sends no JSON here, and clients print what they get.
     return {
       status: 404,
@@ -144,7 +146,7 @@ const attachWebSocket = async (call: Call, api: Api): Promise<Answer> => {
 const resize = async (call: Call, api: Api): Promise<Answer> => {
   const size = sizeFrom(call.query);
   const { task } = await findContainer(api, call.params.id!);
-  if (!["running", "paused"].includes(containerState(task))) throw notRunning(task);
+  if (!hasProcess(task)) throw notRunning(task);
   const start = { ref: task.id, nodeId: task.nodeId, stdin: false, stdout: false, stderr: false, size };
   const leave = new AbortController();
   const inputs = async function* () {
@@ -171,8 +173,8 @@ const wait = async (call: Call, api: Api): Promise<Answer> => {
   const condition = (call.version >= 30 && call.query.get("condition")) || "not-running";
   if (!isExitCondition(condition)) throw new TswarmError("invalid", `invalid condition: "${condition}"`);
   const { task } = await findContainer(api, call.params.id!);
-  if (condition === "next-exit") await untilEndIsKnown(api, task, call.signal);
-  const states = followTask(api, task.id, call.signal);
+  if (condition === "next-exit") await untilEndIsKnown(managersOf(api), task, call.signal);
+  const states = followTask(managersOf(api), task.id, call.signal);
   const first = await states.next();
   const exits = createExitWatch(condition, first.value ?? task);
   const result = (StatusCode: number, Message = ""): string =>
@@ -195,7 +197,7 @@ const wait = async (call: Call, api: Api): Promise<Answer> => {
 
 const top = async ({ params, query }: Call, api: Api): Promise<Answer> => {
   const { task } = await findContainer(api, params.id!);
-  if (!["running", "paused"].includes(containerState(task))) throw notRunning(task);
+  if (!hasProcess(task)) throw notRunning(task);
   const psArgs = (query.get("ps_args") ?? "").split(/\s+/).filter((word) => word !== "");
   const { titles, processes } = await api.control.processes({ ref: task.id, psArgs });
   api.events.add(containerEvent(task, "top", Date.now()));
@@ -205,30 +207,27 @@ const top = async ({ params, query }: Call, api: Api): Promise<Answer> => {
 /** Measures once, or every second until the client leaves or the container is removed. `mode` is its NetworkMode. */
 async function* readStats(
   { query, signal }: Call,
-  { control }: Api,
+  api: Api,
   task: Task,
   mode: string,
   watch: boolean,
 ): AsyncGenerator<string> {
   const request = { refs: [task.id], nodes: [task.nodeId], hosts: false, all: true, watch };
   let earlier: Usage | undefined;
-  while (!signal.aborted)
-    try {
-      for await (const { containers, error } of control.stats(request, { signal })) {
-        const container = containers.find(({ taskId }) => taskId === task.id);
-        // The managers list it until it is removed, also without a process.
-        if (watch && container === undefined && !error) return;
-        const usage = container?.usage;
-        const reading = containerStats(task, mode, usage, Date.now(), uptime() * 1_000, earlier);
-        earlier = usage;
-        yield `${JSON.stringify(flagOf(query, "one-shot") ? { ...reading, ...NO_EARLIER_READING } : reading)}\n`;
-      }
-      return;
-    } catch (error) {
-      if (watch && isGone(error)) return;
-      if (!watch && !signal.aborted) throw error;
-      await beforeNextManager(error, signal);
+  const answers = acrossLeaders(managersOf(api, watch), signal, (control) => control.stats(request, { signal }));
+  try {
+    for await (const { containers, error } of answers) {
+      const container = containers.find(({ taskId }) => taskId === task.id);
+      // The managers list it until it is removed, also without a process.
+      if (watch && container === undefined && !error) return;
+      const usage = container?.usage;
+      const reading = containerStats(task, mode, usage, Date.now(), uptime() * 1_000, earlier);
+      earlier = usage;
+      yield `${JSON.stringify(flagOf(query, "one-shot") ? { ...reading, ...NO_EARLIER_READING } : reading)}\n`;
     }
+  } catch (error) {
+    if (!watch || TswarmError.from(error).code !== "not_found") throw error;
+  }
 }
 
 const stats = async (call: Call, api: Api): Promise<Answer> => {
