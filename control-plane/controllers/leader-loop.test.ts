@@ -183,6 +183,51 @@ describe("a running task", () => {
     await answer();
     expect(live("web:1")[0]!.nodeId).to.equal(fetches[0]!.nodeId);
   });
+
+  describe("stays on a drained node and says why, if the other one can't get the image,", () => {
+    const refused = async () => {
+      const { write, live, answer, clock } = await start(1);
+      const task = (): Task => live("web:1")[0]!;
+      const { nodeId } = task();
+      const setNode = async (availability: NodeAvailability, drainDeadline = 0): Promise<void> => {
+        write((tx) =>
+          tx.put("node", makeNode(nodeId, { ...tx.get("node", nodeId), spec: { availability }, drainDeadline })),
+        );
+        await clock.pass(100);
+      };
+      await setNode(NodeAvailability.DRAIN);
+      await answer(DENIED);
+      await clock.pass(31_000);
+      expect(task().nodeId).to.equal(nodeId);
+      expect(task().drainError).to.match(/can't get the image: denied.*--deadline/);
+      return { task, nodeId, setNode, answer, clock, write };
+    };
+
+    it("until another attempt succeeds", async () => {
+      const { task, nodeId, answer } = await refused();
+      await answer();
+      expect([task().nodeId === nodeId, task().drainError]).to.deep.equal([false, undefined]);
+    });
+
+    it("until the deadline", async () => {
+      const { task, nodeId, setNode, clock } = await refused();
+      await setNode(NodeAvailability.DRAIN, clock.now());
+      expect(task().nodeId).not.to.equal(nodeId);
+    });
+
+    it("unless its host shuts down", async () => {
+      const { task, nodeId, answer, write } = await refused();
+      write((tx) => tx.put("task", { ...task(), moveTo: "n3" }));
+      await answer(DENIED);
+      expect(task().nodeId).not.to.equal(nodeId);
+    });
+
+    it("until the drain is cancelled", async () => {
+      const { task, nodeId, setNode } = await refused();
+      await setNode(NodeAvailability.ACTIVE);
+      expect([task().nodeId, task().drainError]).to.deep.equal([nodeId, undefined]);
+    });
+  });
 });
 
 describe("leader loop", () => {

@@ -22,6 +22,8 @@ export const drain = (pass: Pass): void => {
     return;
   }
   const isLeavingNode = (task: Task): boolean => isLive(task) && leavesNode(pass, task);
+  for (const task of pass.tasks())
+    if (task.drainError && !isLeavingNode(task)) pass.tx.put("task", { ...task, drainError: undefined });
   if (!pass.tasks().some(isLeavingNode)) return;
   const slots = [...pass.slots().values()].map(({ tasks }) => tasks);
   let free = freeMoves(pass, slots);
@@ -37,9 +39,15 @@ export const drain = (pass: Pass): void => {
   }
 };
 
-/** A drained node must become empty, so a task does not wait for an image that can't be had. */
-const waitsForImage = ({ imageWaits }: Pass, { id }: Task): boolean =>
-  imageWaits?.has(id) === true && imageWaits.get(id)!.error === undefined;
+/** Records why the image can't be had. A task with `moveTo` then waits no longer, because its host may be shutting down. */
+const waitsForImage = ({ tx, imageWaits }: Pass, task: Task): boolean => {
+  const wait = imageWaits?.get(task.id);
+  if (wait?.error === undefined) return wait !== undefined;
+  if (isRebalanced(task)) return false;
+  const drainError = `it stays on its drained node, because ${wait.error} To stop it anyway, drain with --deadline 0s`;
+  if (task.drainError !== drainError) tx.put("task", { ...task, drainError });
+  return true;
+};
 
 /** Ends tasks of a global service, which can't move to another node. */
 const leaveNodes = (pass: Pass): void => {

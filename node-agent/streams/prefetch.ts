@@ -5,7 +5,7 @@ import type { AgentFrame, PrefetchRequest } from "#proto/gen/dispatcher.ts";
 
 export type PrefetchContext = { readonly images: Pick<ImageStore, "resolve">; readonly supplyImage: ImageSupply };
 
-/** Gets an image before a task needs it. Rejects only with `not_found`, because `unsupported` means an older agent. */
+/** Gets an image before a task needs it. Never rejects with `unsupported`, which means an older agent. */
 export const prefetchImage = async (
   { auth, ...used }: PrefetchRequest,
   { images, supplyImage }: PrefetchContext,
@@ -13,7 +13,8 @@ export const prefetchImage = async (
 ): Promise<AgentFrame> => {
   if (images.resolve(used.imageDigest || used.image) === undefined)
     await supplyImage(used, auth.length > 0 ? auth : undefined, signal).catch((cause) => {
-      throw new TswarmError("not_found", TswarmError.from(cause).message, { cause });
+      const error = TswarmError.from(cause);
+      throw error.code === "unsupported" ? new TswarmError("not_found", error.message, { cause }) : error;
     });
   return { frame: { $case: "done", value: true } };
 };
