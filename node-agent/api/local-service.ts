@@ -149,8 +149,7 @@ export const createLocalService = (
   },
   async inspectImage({ ref, platform }) {
     const image = images.inspect(ref);
-    checkPlatform(ref, image.config, platform ?? "");
-    return image;
+    return { ...image, warning: checkPlatform(ref, image.config, platform ?? "") };
   },
   async *saveImages({ images: refs }) {
     for await (const chunk of await images.save(refs))

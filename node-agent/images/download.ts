@@ -102,7 +102,7 @@ const fetchLayer = async (
         );
       throw startOver(`the layer ${digest} has the digest ${found}`);
     },
-    { signal, hadContact: true, budgetMs: undefined },
+    { signal, hadContact: true, budgetMs: undefined, progress: () => received },
   );
 };
 

@@ -107,14 +107,18 @@ const problemOf = (platform: string, os: string, architecture: string): string |
 /**
  * Throws `not_found` if an image is not for the platform that the user wants. Docker's clients pull it for that platform then.
  * @param config the image's configuration as JSON
+ * @returns a warning if the user names no platform, and this node can't run the image
  */
-export const checkPlatform = (ref: string, config: string, platform: string): void => {
-  if (platform === "") return;
+export const checkPlatform = (ref: string, config: string, platform: string): string | undefined => {
   const image = platformIn(JSON.parse(config));
   const wanted = parsePlatform(platform);
+  if (platform === "") {
+    if (canRun(wanted.architecture, image)) return undefined;
+    return `the image ${ref} is for ${platformText(image)}, but this node is ${platformText(wanted)}`;
+  }
   // Many configurations lack the variant that their index states.
   if (image.architecture === wanted.architecture && (image.variant === "" || rankOf(wanted, image) !== undefined))
-    return;
+    return undefined;
   throw fieldError(
     "not_found",
     "platform",

@@ -1,6 +1,6 @@
 import { zstdCompressSync } from "node:zlib";
 import { expect } from "chai";
-import { nodeArchitecture } from "./platform.ts";
+import { checkPlatform, nodeArchitecture } from "./platform.ts";
 import { type Fault, hangUp, type ImageShape, type MockRegistry, OCI, refuse } from "./testing/mock-registry.ts";
 import { cleanUp, errorText, type RegistryNode, startMock, startNode } from "./testing/registry-node.ts";
 
@@ -53,9 +53,18 @@ describe("a registry with the habits of Docker Hub", () => {
   it("tells the platform of an image without an index, before any layer is sent", async () => {
     ({ layer } = await hub.image("other", { architecture: "s390x" }));
     expect(await architectures()).to.deep.equal(["s390x"]);
-    expect(await node.pull(name)).to.match(/^unsupported .*--platform linux\/s390x/);
+    expect(await node.pull(name, { mustRun: true })).to.match(/^unsupported .*--platform linux\/s390x/);
+    expect(await node.pull(name, { platform: "mips" })).to.match(/^unsupported /);
     expect(hub.requests.join()).not.to.contain(layer);
     expect(await node.pull(name, { platform: "s390x" })).to.equal("other");
+  });
+
+  it("sends its only image although that is for another architecture", async () => {
+    await hub.image("other", { architecture: "s390x" });
+    expect(await node.pull(name)).to.equal("other");
+    const { config } = node.images.inspect(name);
+    expect(checkPlatform(name, config, "")).to.contain("is for linux/s390x");
+    expect(checkPlatform(name, config, "s390x")).to.equal(undefined);
   });
 
   it("still resolves tags when its limit is reached, and the pull names the limit", async () => {
@@ -153,6 +162,18 @@ describe("a registry with the habits of Docker Hub", () => {
       });
       expect([await node.pull(name), ranges]).to.deep.equal(["web", ["bytes=20-"]]);
     });
+
+  it("may break a layer any number of times, as long as each attempt gets further", async () => {
+    const bytes = hub.content.get(layer)!;
+    const step = new RegExp(`storage/${layer}`);
+    hub.fail(step, (response) => response.writeHead(200).end(bytes.subarray(0, 5)), 5);
+    expect(await node.pull(name)).to.match(/^unavailable .*ended after 5 of/);
+    hub.fail(step, (response, { headers }) => {
+      const from = Number(/\d+/.exec(headers.range ?? "0"));
+      response.writeHead(from > 0 ? 206 : 200).end(bytes.subarray(from, from + 5));
+    });
+    expect(await node.pull(name)).to.equal("web");
+  });
 
   it("sees the connection close when a pull is cancelled, which has reported progress", async () => {
     const stop = new AbortController();

@@ -22,6 +22,8 @@ import type { ImageStore, ReceivingFolders, WantedImage } from "./store.ts";
 export type PullOptions = Pick<Call, "auth" | "signal"> & {
   /** Such as "linux/arm/v7"; default: that of this node. */
   readonly platform?: string;
+  /** Refuses an image that only exists for another architecture. `platform` does that too. */
+  readonly mustRun?: boolean;
   /** A name that another image has on this node stays there, if that image was not pulled from a registry. */
   readonly keepsLoaded?: boolean;
   /** Called when the registry has described the image, and every second with the number of bytes received so far. */
@@ -97,7 +99,7 @@ export const createPull = (
   const { images, client, documents } = context;
   const shareTransfer = createSharedWork<NodeImage>();
   return async (image, reference, pinned, options) => {
-    const { platform = "", keepsLoaded = false, auth, signal } = options;
+    const { platform = "", mustRun = false, keepsLoaded = false, auth, signal } = options;
     const wantedPlatform = parsePlatform(platform);
     const endpoints = pullEndpoints(client.conf(), { ...reference, digest: pinned || reference.digest });
     const remote = client.open(endpoints, { auth, signal, budgetMs: MAX_RETRY_AFTER_MS + ANSWER_LIMIT_MS });
@@ -116,7 +118,7 @@ export const createPull = (
     const present = images.resolve(digest);
     const isNew = present === undefined || present.isRemoved === true;
     if (isNew) {
-      const chosen = await chooseImage(found, wantedPlatform);
+      const chosen = await chooseImage(found, wantedPlatform, mustRun);
       const transfer: Transfer = {
         ...options,
         name: image,

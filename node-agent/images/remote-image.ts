@@ -55,8 +55,11 @@ const walk = (
   return visit({ digest: top, platform: platformIn({}) }, []);
 };
 
-/** Throws `not_found` if an index has no image for the platform, and `unsupported` if the only image is for another one. */
-export const chooseImage = async (image: RemoteImage, wanted: ImagePlatform): Promise<ChosenImage> => {
+/**
+ * Throws `not_found` if an index has no image for the platform, and `unsupported` if the only image is for another one.
+ * @param mustRun false: an image without an index may be for any architecture
+ */
+export const chooseImage = async (image: RemoteImage, wanted: ImagePlatform, mustRun = true): Promise<ChosenImage> => {
   const offered: ImagePlatform[] = [];
   const select = (entries: readonly IndexEntry[]): readonly IndexEntry[] => {
     for (const { platform } of entries) offered.push(platform);
@@ -66,6 +69,7 @@ export const chooseImage = async (image: RemoteImage, wanted: ImagePlatform): Pr
     if (canRun(wanted.architecture, found.platform)) return found;
     offered.push(found.platform);
     if (found.indexes.length > 0) continue;
+    if (!mustRun && found.platform.os === "linux") return found;
     const actual = platformText(found.platform);
     const remedy =
       found.platform.os === "linux"

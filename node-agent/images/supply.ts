@@ -81,7 +81,7 @@ export const createImageSupply = ({ images, registry, fetch, logger }: SupplyOpt
         "Load it on a node: tsctl image load -i FILE",
       );
     try {
-      await registry.pull(image, imageDigest, { keepsLoaded: true, auth, signal });
+      await registry.pull(image, imageDigest, { mustRun: true, keepsLoaded: true, auth, signal });
     } catch (thrown) {
       const error = TswarmError.from(thrown);
       if (noNode === "" || signal.aborted) throw error;

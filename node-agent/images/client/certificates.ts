@@ -1,7 +1,13 @@
 // The CAs and the client certificate for a registry: containers-certs.d(5).
 import { existsSync, lstatSync, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
-import { createSecureContext, rootCertificates, type SecureContext } from "node:tls";
+import {
+  createSecureContext,
+  getCACertificates,
+  rootCertificates,
+  type SecureContext,
+  setDefaultCACertificates,
+} from "node:tls";
 import { LRUCache } from "lru-cache";
 import { badConfiguration } from "./failure.ts";
 import { containersPaths, type HostConfig, pathsIn } from "./host-config.ts";
@@ -12,23 +18,35 @@ const SYSTEM_BUNDLES = ["etc/ssl/certs/ca-certificates.crt", "etc/pki/tls/certs/
 /** Parsing the system's CAs is slow. */
 const contexts = new LRUCache<string, SecureContext>({ max: 8 });
 
+const read = (path: string): string => readFileSync(path, "utf8");
+
+const systemFiles = (config: HostConfig): { system: string[]; loose: string[] } => {
+  const system = SYSTEM_BUNDLES.map((path) => join(config.root, path)).filter(existsSync);
+  // Go reads the whole folder. Its links lead to the CAs that the bundle has too.
+  const loose = pathsIn(join(config.root, "etc/ssl/certs")).filter(
+    (path) => !system.includes(path) && lstatSync(path).isFile(),
+  );
+  return { system, loose };
+};
+
+/** Node.js checks the certificate of a proxy against the CAs of the process, and has no option for others. */
+export const trustSystemCas = (config: HostConfig): void => {
+  const { system, loose } = systemFiles(config);
+  setDefaultCACertificates([...rootCertificates, ...getCACertificates("extra"), ...[...system, ...loose].map(read)]);
+};
+
 /** Returns the same object until a file changes. */
 export const secureContextFor = (config: HostConfig, { host, isInsecure }: Endpoint): SecureContext => {
   try {
     const folders = [...containersPaths(config, "certs.d"), join(config.root, "etc/docker/certs.d")];
     const own = folders.flatMap((folder) => pathsIn(join(folder, host))).filter(existsSync);
-    const system = SYSTEM_BUNDLES.map((path) => join(config.root, path)).filter(existsSync);
-    // Go reads the whole folder. Its links lead to the CAs that the bundle has too.
-    const loose = pathsIn(join(config.root, "etc/ssl/certs")).filter(
-      (path) => !system.includes(path) && lstatSync(path).isFile(),
-    );
+    const { system, loose } = systemFiles(config);
     const key = JSON.stringify([
       isInsecure,
       [...own, ...system, ...loose].map((path) => [path, statSync(path).ctimeMs]),
     ]);
     const known = contexts.get(key);
     if (known !== undefined) return known;
-    const read = (path: string): string => readFileSync(path, "utf8");
     const roots = system.length > 0 ? system.map(read) : rootCertificates;
     const client = own.find((path) => path.endsWith(".cert"));
     const context = createSecureContext({

@@ -94,7 +94,7 @@ export const createClient = (options: ClientOptions): Client => {
     const key = `${endpoint.host} ${endpoint.isInsecure}`;
     const known = connections.get(key);
     if (known?.context === context) return known.connection;
-    const connection = createConnection(createTransport(host.env, context, endpoint.isInsecure), endpoint);
+    const connection = createConnection(createTransport(host, context, endpoint.isInsecure), endpoint);
     connections.set(key, { context, connection });
     return connection;
   };

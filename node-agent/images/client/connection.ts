@@ -79,7 +79,8 @@ export const createConnection = (send: Transport, endpoint: Endpoint): Connectio
     return shareToken(key, signal, async (ending) => {
       const [url, request] = tokenRequest({ ...challenge, scope }, credential);
       const { value, lifetimeMs } = await readToken(host, await send(url, { ...request, signal: ending }));
-      tokens.set(key, `Bearer ${value}`, { ttl: Math.ceil(lifetimeMs * 0.9) });
+      // A request without a scope checks a password, so it needs a new token each time.
+      if (access.scope !== "") tokens.set(key, `Bearer ${value}`, { ttl: Math.ceil(lifetimeMs * 0.9) });
       return `Bearer ${value}`;
     });
   };

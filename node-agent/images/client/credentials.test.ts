@@ -57,6 +57,20 @@ describe("credentials for registries", () => {
       expect(await (await startNode()).pull(name, { auth: auth!.data })).to.equal("web");
     });
 
+  it("of a tsctl login that the registry refuses are not sent to other nodes", async () => {
+    await start("hub");
+    const sent = async () => (await node.registry.credentialsFor([mock.host])).map(({ data }) => data);
+    const only = (password: string) => [encodeCredential(mock.host, { username: "joe", password })];
+    await node.registry.login(mock.host, "joe", "secret");
+    expect(await sent()).to.deep.equal(only("secret"));
+    mock.password = "next";
+    expect(await sent()).to.deep.equal([]);
+    node.write(".docker/config.json", { auths: { [mock.host]: { auth: btoa("joe:next") } } });
+    expect([await sent(), await node.pull(name)]).to.deep.equal([only("next"), "web"]);
+    mock.fail(/./, (response) => response.writeHead(503).end());
+    expect(await sent()).to.deep.equal(only("secret"));
+  });
+
   it("for Docker Hub are under Docker's address", async () => {
     await start("hub");
     helper("desktop", "joe", "a:b", "https://index.docker.io/v1/");

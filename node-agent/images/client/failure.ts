@@ -134,7 +134,7 @@ export const connectionFailure = (host: string, error: unknown, proxy?: string):
   const peer = proxy === undefined ? host : `${host} through the proxy ${proxy}`;
   const failure = (reason: string, remedy: string, retry?: Details["retry"]): RegistryFailure =>
     new RegistryFailure("unavailable", `can't reach ${peer}: ${oneLine(reason)}`, remedy, { retry });
-  if (code === "ECONNRESET" || code === "EPIPE")
+  if (code === "ECONNRESET" || code === "EPIPE" || (code === "ERR_PROXY_TUNNEL" && !statusCode))
     return new RegistryFailure(
       "unavailable",
       `the connection to ${peer} was closed before the answer was complete`,

@@ -17,6 +17,12 @@ import { pullEndpoints, readRegistriesConf } from "./registries-conf.ts";
 const CONF = "etc/containers/registries.conf";
 const DIGEST = `sha256:${"a".repeat(64)}`;
 
+const selfSigned = (dir: string, name: string): { key: string; cert: string } => {
+  const command = `req -x509 -newkey ed25519 -nodes -keyout key -out cert -subj /CN=r -addext subjectAltName=${name}`;
+  execFileSync("openssl", command.split(" "), { cwd: dir, stdio: "ignore" });
+  return { key: readFileSync(join(dir, "key"), "utf8"), cert: readFileSync(join(dir, "cert"), "utf8") };
+};
+
 describe("a node's settings for registries", () => {
   const servers: Server[] = [];
   const listen = async (server: Server): Promise<number> => {
@@ -133,10 +139,7 @@ describe("a node's settings for registries", () => {
         createProxy((socket) => pipeline(socket, connect(port, "127.0.0.1"), socket, () => {})),
       );
       const { root, registry, write } = await startNode({ https_proxy: `${scheme}://u:p@127.0.0.1:${proxy}` });
-      const command =
-        "req -x509 -newkey ed25519 -nodes -keyout key -out cert -subj /CN=r -addext subjectAltName=DNS:r.test";
-      execFileSync("openssl", command.split(" "), { cwd: root, stdio: "ignore" });
-      const [key = "", cert = ""] = ["key", "cert"].map((file) => readFileSync(join(root, file), "utf8"));
+      const { key, cert } = selfSigned(root, "DNS:r.test");
       const port = await listen(https.createServer({ key, cert, ca: cert, requestCert: true }, answer));
       const resolve = (host = "r.test"): Promise<string> => registry.resolve(`${host}/web`).catch(errorText);
       expect(await resolve()).to.match(/^unavailable .*x509.*certs\.d\/r\.test\/ca\.crt/);
@@ -148,6 +151,28 @@ describe("a node's settings for registries", () => {
       write("etc/ssl/certs/ca-certificates.crt", cert);
       expect(await resolve("other.test")).to.contain("does not match");
     });
+
+  it("a proxy that closes the connection instead of answering is asked again", async () => {
+    const port = await listen(http.createServer().on("connect", (_, socket) => socket.end()));
+    const { registry, pauses } = await startNode({ HTTPS_PROXY: `127.0.0.1:${port}` });
+    expect(await registry.resolve("r.test/web").catch(errorText)).to.match(/^unavailable .*through the proxy/);
+    expect(pauses).to.have.lengthOf(4);
+  });
+
+  it("the system's CAs count for a proxy with TLS, whose password is in no error", async () => {
+    const proxy = https.createServer().on("connect", (_, socket) => socket.end("HTTP/1.1 403 Not today\r\n\r\n"));
+    const { root, registry, write } = await startNode({
+      HTTPS_PROXY: `https://u:hush@127.0.0.1:${await listen(proxy)}`,
+    });
+    const { key, cert } = selfSigned(root, "IP:127.0.0.1");
+    proxy.setSecureContext({ key, cert });
+    expect(await registry.resolve("r.test/web").catch(errorText)).to.contain("x509");
+    write("etc/ssl/certs/ca-certificates.crt", cert);
+    write("etc/ssl/certs/README", "no certificate");
+    expect(await registry.resolve("r.test/web").catch(errorText))
+      .to.contain("403 Not today")
+      .and.not.contain("hush");
+  });
 
   it("HTTP is only used for insecure registries", async () => {
     const port: number = await listen(

@@ -1,15 +1,28 @@
 // The credentials of `tsctl login`.
+
 import { fieldError } from "#base/errors.ts";
 import { writeFileDurably } from "#base/node/files.ts";
 import { readAuthFile } from "#base/node/stored-credentials.ts";
-import { type AuthFile, authEntry, encodeCredential, loginScope } from "#base/registry-credentials.ts";
+import {
+  type AuthFile,
+  authEntry,
+  basicAuth,
+  type Credential,
+  credentialsIn,
+  encodeCredential,
+  loginScope,
+} from "#base/registry-credentials.ts";
 import type { LoginRequest } from "#proto/gen/node.ts";
 import type { RegistryAuth } from "#proto/gen/types.ts";
 import type { Client } from "./client.ts";
+import type { Connection } from "./connection.ts";
 import { REMEDIES, RegistryFailure } from "./failure.ts";
 import { directEndpoint } from "./registries-conf.ts";
 import { withRetries } from "./retry.ts";
 import { ANSWER_LIMIT_MS } from "./transport.ts";
+
+/** A deployment waits this long at most for the check of a stored login. */
+const CHECK_MS = 3_000;
 
 const readLogins = (path: string): AuthFile => {
   try {
@@ -18,6 +31,9 @@ const readLogins = (path: string): AuthFile => {
     throw fieldError("invalid", path, (error as Error).message, "Remove the file, and log in again", error);
   }
 };
+
+const check = async (connection: Connection, credential: Credential, signal?: AbortSignal): Promise<void> =>
+  (await connection("/v2/", { signal }, { scope: "", credential: async () => credential })).discard();
 
 export const logIn = async (
   client: Client,
@@ -33,11 +49,7 @@ export const logIn = async (
   try {
     const connection = client.connect(directEndpoint(client.conf(), scope));
     wasAsked = true;
-    const access = { scope: "", credential: async () => credential };
-    const answer = await withRetries({ sleep: client.sleep, budgetMs: ANSWER_LIMIT_MS }, () =>
-      connection("/v2/", {}, access),
-    );
-    answer.discard();
+    await withRetries({ sleep: client.sleep, budgetMs: ANSWER_LIMIT_MS }, () => check(connection, credential));
   } catch (error) {
     if (!(error instanceof RegistryFailure)) throw error;
     if (error.code === "forbidden" && wasAsked) {
@@ -76,6 +88,18 @@ export const logOut = ({ credentials }: Client, registry: string): void => {
   writeFileDurably(credentials, JSON.stringify({ ...file, auths }));
 };
 
+/** Whether the registry refuses a credential that it has accepted for `tsctl login`. False if it can't be asked. */
+const isOutdated = async (client: Client, registry: string, credential: Credential): Promise<boolean> => {
+  try {
+    const own = credentialsIn(readLogins(client.credentials), registry).map(basicAuth);
+    if (!own.includes(basicAuth(credential))) return false;
+    await check(client.connect(directEndpoint(client.conf(), registry)), credential, AbortSignal.timeout(CHECK_MS));
+    return false;
+  } catch (error) {
+    return error instanceof RegistryFailure && error.code === "forbidden";
+  }
+};
+
 /** Returns the node's credential for a registry, for other nodes. */
 export const exportLogin = async (
   client: Client,
@@ -83,6 +107,7 @@ export const exportLogin = async (
   onProblem: (problem: string) => void,
 ): Promise<RegistryAuth[]> => {
   for await (const credential of client.credentialsOf(registry)(onProblem))
-    return [{ registry, data: encodeCredential(registry, credential) }];
+    if (await isOutdated(client, registry, credential)) onProblem(`${registry} refuses the password of tsctl login`);
+    else return [{ registry, data: encodeCredential(registry, credential) }];
   return [];
 };

@@ -15,19 +15,23 @@ export type RetryOptions = {
   readonly budgetMs?: number | undefined;
   /** Whether the registry has answered during this operation. */
   readonly hadContact?: boolean;
+  /** How far the work has come. After an attempt that got further than all before, the count begins anew. */
+  readonly progress?: () => number;
 };
 
 export const withRetries = async <T>(
-  { sleep, signal, budgetMs = Number.POSITIVE_INFINITY, hadContact = false }: RetryOptions,
+  { sleep, signal, budgetMs = Number.POSITIVE_INFINITY, hadContact = false, progress = () => 0 }: RetryOptions,
   work: () => Promise<T>,
 ): Promise<T> => {
   const deadline = performance.now() + budgetMs;
+  let furthest = 0;
   for (let attempt = 1; ; attempt++)
     try {
       signal?.throwIfAborted();
       return await work();
     } catch (error) {
       signal?.throwIfAborted();
+      if (progress() > furthest) [furthest, attempt] = [progress(), 1];
       if (!(error instanceof RegistryFailure) || attempt === MAX_ATTEMPTS) throw error;
       const { retry, retryAfterMs = 0 } = error.details;
       if (retry === undefined || (retry === "after-contact" && !hadContact)) throw error;

@@ -1,9 +1,11 @@
 // HTTP for one registry, its token service and its storage: TLS, proxies, redirects, and limits of time and size.
+
 import http, { type IncomingHttpHeaders, type IncomingMessage } from "node:http";
 import https from "node:https";
 import type { SecureContext } from "node:tls";
-import type { Environment } from "#base/node/stored-credentials.ts";
+import { trustSystemCas } from "./certificates.ts";
 import { connectionFailure, REMEDIES, type Refusal, RegistryFailure, wrongData } from "./failure.ts";
+import type { HostConfig } from "./host-config.ts";
 import { proxyFor } from "./proxy.ts";
 
 /** How long a registry may take for a small request. */
@@ -54,13 +56,14 @@ export const readRefusal = async (answer: Answer): Promise<Refusal> => ({
   body: await readBody(answer, MAX_ERROR_BYTES).then(String, () => ""),
 });
 
-const createAgent = async ({ protocol }: URL, proxy: URL | undefined): Promise<http.Agent> => {
+const createAgent = async (host: HostConfig, { protocol }: URL, proxy: URL | undefined): Promise<http.Agent> => {
   const options = { keepAlive: true, timeout: ANSWER_LIMIT_MS, autoSelectFamilyAttemptTimeout: ADDRESS_LIMIT_MS };
   if (proxy?.protocol.startsWith("socks")) {
     const { SocksProxyAgent } = await import("socks-proxy-agent");
     // As in Go, the proxy resolves names.
     return new SocksProxyAgent(proxy.href.replace(/^socks5:/, "socks5h:"));
   }
+  if (proxy?.protocol === "https:") trustSystemCas(host);
   const proxyEnv = { HTTP_PROXY: proxy?.href, HTTPS_PROXY: proxy?.href };
   return new (protocol === "https:" ? https : http).Agent({ ...options, proxyEnv });
 };
@@ -130,12 +133,12 @@ export const isSameServer = (from: URL, to: URL): boolean => to.host === from.ho
 /** As in Go, a subdomain may have the credentials of its registry. */
 export const isSubdomain = (from: URL, to: URL): boolean => to.host.endsWith(`.${from.host}`) && keepsTls(from, to);
 
-export const createTransport = (env: Environment, secureContext: SecureContext, isInsecure: boolean): Transport => {
+export const createTransport = (host: HostConfig, secureContext: SecureContext, isInsecure: boolean): Transport => {
   const agents = new Map<string, Promise<http.Agent>>();
   const send: Transport = async (url, request) => {
-    const proxy = proxyFor(url, env);
+    const proxy = proxyFor(url, host.env);
     const key = `${url.protocol} ${proxy}`;
-    if (!agents.has(key)) agents.set(key, createAgent(url, proxy));
+    if (!agents.has(key)) agents.set(key, createAgent(host, url, proxy));
     const options = {
       agent: await agents.get(key),
       secureContext,
