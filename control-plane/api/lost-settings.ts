@@ -5,6 +5,7 @@ import type { ReadTx } from "#control-plane/state/types.ts";
 import type { DeployStackRequest } from "#proto/gen/control.ts";
 import type { ServiceSpec } from "#proto/gen/types.ts";
 import { specName } from "#proto/model/object-names.ts";
+import type { RpcContext } from "#proto/rpc/server.ts";
 import { SETTINGS_VERSION, type SpecName, settingsNewerThan } from "#proto/versions.ts";
 
 /** A stored spec, and the one with which a client wants to replace it. Nothing is lost if either is absent. */
@@ -46,6 +47,10 @@ export const refuseLostSettings = (version: number | undefined, replacements: It
   }
   if (issues.length > 0) throw validationError("unsupported", "The request", issues);
 };
+
+/** The same for one spec. Must be called in the transaction that replaces it. */
+export const keepSettings = (call: RpcContext, type: SpecName, object: string, stored: unknown, sent: unknown): void =>
+  refuseLostSettings(call.clientVersion, [{ type, object, stored, sent }]);
 
 /** The specs that the deployment of a stack replaces. */
 export function* replacedByStack(

@@ -15,6 +15,7 @@ import {
 import { isLocalImage, registryOf } from "#proto/model/image-name.ts";
 import { specName } from "#proto/model/object-names.ts";
 import { type UsedImage, usedImages, withDigests, withoutDigest } from "#proto/model/used-images.ts";
+import type { RpcContext } from "#proto/rpc/server.ts";
 
 /** Requests the digest from the agent of the node `nodeId`, which asks the registry. */
 const resolveImage = async (
@@ -47,6 +48,13 @@ export type ResolveOptions = {
   /** Don't ask registries. Images that no node has are not pinned. */
   readonly isOff?: boolean;
 };
+
+/** `resolveImages` for a call. By default the leader's node asks the registries. */
+export type ImageResolver = (
+  call: RpcContext,
+  containers: readonly (ContainerSpec | undefined)[],
+  options: Partial<ResolveOptions>,
+) => Promise<RegistryAnswers>;
 
 /**
  * Resolves the images of containers that are not pinned. Registries are not asked for images that were loaded, see

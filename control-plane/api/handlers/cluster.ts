@@ -1,0 +1,120 @@
+// The calls of the Control API for the cluster as a whole: its settings, tokens, keys and viewers.
+import { fieldError } from "#base/errors.ts";
+import { certificateDigest } from "#base/node/pki.ts";
+import type { Random } from "#base/random.ts";
+import { newUnlockKey } from "#base/unlock-key.ts";
+import { rotateCa, viewCa } from "#control-plane/api/ca.ts";
+import { keepSettings } from "#control-plane/api/lost-settings.ts";
+import { withoutSecrets } from "#control-plane/api/without-secrets.ts";
+import { issuingCa } from "#control-plane/identity/issuing-ca.ts";
+import type { ReplicatedLog } from "#control-plane/log/log.ts";
+import * as ops from "#control-plane/operations/index.ts";
+import type { ReplicatedState } from "#control-plane/replicated/replicated-state.ts";
+import type { ReadTx } from "#control-plane/state/types.ts";
+import type { ClusterView } from "#proto/gen/control.ts";
+import { newJoinToken } from "#proto/model/join-token.ts";
+import type { ControlHandlers, StateAccess } from "./state-access.ts";
+
+/** Rebalancing writes this many tasks at once. A leader that is busy for half a second is replaced. */
+const MOST_MOVES = 250;
+
+const freshToken = (tx: ReadTx, random: Random): string =>
+  newJoinToken(certificateDigest(issuingCa(tx.cluster()!).certificatePem), random);
+
+export const clusterHandlers = (
+  { read, write, writeAlone, current }: StateAccess,
+  log: ReplicatedLog,
+  random: Random,
+  now: () => number,
+) =>
+  ({
+    getCluster: () =>
+      read((tx) => {
+        const { term, commit, applied, members } = log.status();
+        const cluster = tx.cluster();
+        const view: ClusterView = {
+          cluster: cluster && withoutSecrets(cluster),
+          members: [...members],
+          term,
+          commit,
+          applied,
+          leaderNodeId: members.find((m) => m.leader)?.nodeId ?? "",
+        };
+        return { view };
+      }),
+    async rebalanceCluster({ plan }, call) {
+      const { moves, answer } = await read((tx) => ops.rebalance(tx, now()));
+      for (let i = 0; i < moves.length && !plan; i += MOST_MOVES)
+        await write(call, (tx) => ops.beginMoves(tx, moves.slice(i, i + MOST_MOVES)));
+      return answer;
+    },
+    async updateCluster({ version, spec }, call) {
+      const freshKey = newUnlockKey(random);
+      const cluster = await writeAlone(call, (tx, ctx) => {
+        keepSettings(call, "ClusterSpec", "cluster", tx.cluster()?.spec, spec);
+        return ops.updateCluster(tx, ctx, { version, spec, freshKey });
+      });
+      const unlockKey = cluster.unlockKey === freshKey ? freshKey : "";
+      return { cluster: withoutSecrets(current("cluster", cluster)), unlockKey };
+    },
+    async openCluster({ spec }, call) {
+      const freshKey = newUnlockKey(random);
+      const cluster = await writeAlone(call, (tx, ctx) => ops.openCluster(tx, ctx, { spec, freshKey }));
+      return { unlockKey: cluster.unlockKey };
+    },
+    async closeCluster(_, call) {
+      await writeAlone(call, (tx, ctx) =>
+        ops.closeCluster(tx, ctx, { worker: freshToken(tx, random), manager: freshToken(tx, random) }),
+      );
+      return {};
+    },
+  }) satisfies ControlHandlers;
+
+export const credentialHandlers = (
+  { state, write }: StateAccess,
+  replicated: ReplicatedState,
+  log: ReplicatedLog,
+  random: Random,
+) =>
+  ({
+    async getJoinTokens({ rotateWorker, rotateManager }, call) {
+      if (rotateWorker || rotateManager)
+        await write(call, (tx, ctx) =>
+          ops.rotateTokens(tx, ctx, {
+            ...(rotateWorker ? { worker: freshToken(tx, random) } : {}),
+            ...(rotateManager ? { manager: freshToken(tx, random) } : {}),
+          }),
+        );
+      // A barrier after the write could fail with `not_leader`, and the client would rotate again.
+      else await log.readBarrier();
+      const cluster = state.cluster()!;
+      if (cluster.private)
+        throw fieldError("conflict", "cluster", "it is private", "Open it with `tsctl cluster init`");
+      return {
+        worker: cluster.joinTokenWorker,
+        manager: cluster.joinTokenManager,
+        managerAddrs: log.status().members.map((m) => m.addr),
+      };
+    },
+
+    async getUnlockKey({ rotate }, call) {
+      if (rotate) await write(call, (tx, ctx) => ops.rotateUnlockKey(tx, ctx, newUnlockKey(random)));
+      else await log.readBarrier();
+      return { unlockKey: state.cluster()?.unlockKey ?? "" };
+    },
+
+    async createViewer({ viewer }, call) {
+      await write(call, (tx, ctx) => ops.createViewer(tx, ctx, viewer));
+      return {};
+    },
+    async removeViewer({ name }, call) {
+      await write(call, (tx, ctx) => ops.removeViewer(tx, ctx, name));
+      return {};
+    },
+
+    async getCa({ rotate }) {
+      if (rotate) await rotateCa(replicated, random);
+      else await log.readBarrier();
+      return viewCa(state);
+    },
+  }) satisfies ControlHandlers;

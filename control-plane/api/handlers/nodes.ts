@@ -1,0 +1,56 @@
+// The calls of the Control API for nodes.
+import { fieldError } from "#base/errors.ts";
+import { keepSettings } from "#control-plane/api/lost-settings.ts";
+import type { ReplicatedLog } from "#control-plane/log/log.ts";
+import * as ops from "#control-plane/operations/index.ts";
+import { checkManagerAddress } from "#control-plane/reports/node-report.ts";
+import { reservedBy } from "#control-plane/scheduler/candidate.ts";
+import type { ReadTx } from "#control-plane/state/types.ts";
+import type { NodeView } from "#proto/gen/control.ts";
+import type { Node } from "#proto/gen/types.ts";
+import { nodeName } from "#proto/model/object-names.ts";
+import type { ControlHandlers, StateAccess } from "./state-access.ts";
+
+const nodeView = (state: ReadTx, log: ReplicatedLog, node: Node): NodeView => {
+  const member = log.status().members.find((m) => m.nodeId === node.id);
+  const managerReachability = member?.reachable ? "reachable" : "unreachable";
+  return {
+    node: member ? { ...node, manager: { raftId: member.raftId, addr: member.addr } } : node,
+    reachability: member === undefined ? "" : managerReachability,
+    leader: member?.leader ?? false,
+    reserved: reservedBy(state.tasksOfNode(node.id)),
+  };
+};
+
+export const nodeHandlers = ({ read, writeAlone, current }: StateAccess, log: ReplicatedLog) =>
+  ({
+    listNodes: ({ filters }) =>
+      read((tx) => ({ nodes: ops.selectNodes(tx, filters).map((node) => nodeView(tx, log, node)) })),
+    getNode: ({ ref }) => read((tx) => ({ node: nodeView(tx, log, ops.resolveNode(tx, ref)) })),
+    async updateNode(request, call) {
+      const updated = await writeAlone(call, (tx, ctx) => {
+        const node = ops.resolveNode(tx, request.id);
+        keepSettings(call, "NodeSpec", `node ${nodeName(node)}`, node.spec, request.spec);
+        return ops.updateNode(tx, ctx, request);
+      });
+      return { node: current("node", updated) };
+    },
+    async removeNode({ ref, force }, call) {
+      const members = log.status().members.map(({ nodeId }) => nodeId);
+      await writeAlone(call, (tx, ctx) => ops.removeNode(tx, ctx, { ref, force, members }));
+      return {};
+    },
+    async moveManager({ addr }, { peer }) {
+      const { members } = log.status();
+      const member = members.find((m) => m.nodeId === peer?.nodeId);
+      if (member === undefined)
+        throw fieldError(
+          "not_found",
+          "node",
+          "the caller is not a manager",
+          "Only a manager can change its own address",
+        );
+      await log.addMember(member.nodeId, checkManagerAddress(member.nodeId, addr, members));
+      return {};
+    },
+  }) satisfies ControlHandlers;

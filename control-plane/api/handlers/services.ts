@@ -1,0 +1,92 @@
+// The calls of the Control API for services.
+import type { Clock } from "#base/clock.ts";
+import { keepSettings } from "#control-plane/api/lost-settings.ts";
+import { hasPortOnAddress, refreshListeners } from "#control-plane/api/new-ports.ts";
+import type { ImageResolver } from "#control-plane/api/resolve-images.ts";
+import type { Broker } from "#control-plane/dispatcher/broker.ts";
+import { allowMissingImages } from "#control-plane/operations/images.ts";
+import * as ops from "#control-plane/operations/index.ts";
+import { rolloutOf } from "#control-plane/orchestrator/rollout.ts";
+import { isSuspended } from "#control-plane/orchestrator/slot.ts";
+import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
+import type { CreateServiceRequest, ServiceView } from "#proto/gen/control.ts";
+import { type ContainerSpec, type Service, type Task, TaskState } from "#proto/gen/types.ts";
+import { objectName } from "#proto/model/object-names.ts";
+import { withDigests } from "#proto/model/used-images.ts";
+import type { RpcContext } from "#proto/rpc/server.ts";
+import type { ControlHandlers, StateAccess } from "./state-access.ts";
+
+const isRunning = (task: Task): boolean =>
+  task.status?.state === TaskState.TASK_RUNNING && task.desiredState === TaskState.TASK_RUNNING;
+
+const serviceView = (tx: ReadTx, service: Service, now: number): ServiceView => {
+  const tasks = tx.tasksOfService(service.id);
+  const rollout = rolloutOf({ tx, service }, tasks, now);
+  const desired = service.pendingDelete ? 0 : service.spec?.maxConcurrent || rollout.desired;
+  const running = tasks.filter((task) => isRunning(task) && !isSuspended(tx, task)).length;
+  return { service, running, desired, rollout: { ...rollout, slots: [] } };
+};
+
+export const serviceHandlers = (
+  { state, read, write, current }: StateAccess,
+  broker: Broker,
+  clock: Clock,
+  resolve: ImageResolver,
+) => {
+  /** Looks up the images of a service that is created or updated. */
+  const findServiceImages = async (
+    call: RpcContext,
+    container: ContainerSpec | undefined,
+    request: CreateServiceRequest,
+    before?: ContainerSpec,
+  ) => {
+    const answers = await resolve(call, [container], {
+      isOff: request.noResolveImage,
+      auths: request.registryAuth?.items,
+    });
+    return request.allowMissingImage
+      ? allowMissingImages(state, container, answers, before)
+      : { answers, warnings: [] };
+  };
+
+  return {
+    async createService(request, call) {
+      const { spec, registryAuth } = request;
+      const container = spec?.task?.container;
+      const auths = registryAuth?.items;
+      const unpinned = container && withDigests(container, () => "");
+      const { answers, warnings } = await findServiceImages(call, unpinned, request);
+      await refreshListeners(state, broker, clock, [spec]);
+      const written = await write(
+        call,
+        (tx, ctx) => ops.createService(tx, ctx, { spec: ops.withRegistryAuth(tx, ctx, spec, auths), answers }),
+        { alone: hasPortOnAddress(spec) },
+      );
+      warnings.push(...ops.serviceWarnings(state, written, answers));
+      return { service: current("service", written), warnings };
+    },
+    getService: ({ ref }) => read((tx) => ({ service: ops.resolveService(tx, ref) })),
+    listServices: ({ filters }) =>
+      read((tx) => ({ services: ops.selectServices(tx, filters).map((s) => serviceView(tx, s, clock.now())) })),
+    async updateService(request, call) {
+      const container = request.rollback ? undefined : request.spec?.task?.container;
+      const auths = request.registryAuth?.items;
+      const before = state.get("service", request.id)?.spec?.task?.container;
+      const { answers, warnings } = await findServiceImages(call, container, request, before);
+      await refreshListeners(state, broker, clock, [request.spec]);
+      const update = (tx: Tx, ctx: WriteContext) => {
+        const spec = ops.withRegistryAuth(tx, ctx, request.spec, auths);
+        const service = ops.resolveService(tx, request.id);
+        if (!request.rollback) keepSettings(call, "ServiceSpec", `service ${objectName(service)}`, service.spec, spec);
+        return ops.updateService(tx, ctx, { ...request, spec, answers });
+      };
+      const written = await write(call, update, { alone: request.rollback || hasPortOnAddress(request.spec) });
+      warnings.push(...ops.serviceWarnings(state, written, answers));
+      return { service: current("service", written), warnings };
+    },
+    async removeService({ ref }, call) {
+      const written = await write(call, (tx, ctx) => ops.removeService(tx, ctx, { ref }));
+      return { id: written.id };
+    },
+  } satisfies ControlHandlers;
+};

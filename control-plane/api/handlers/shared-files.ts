@@ -1,0 +1,35 @@
+// The calls of the Control API for secrets and configs.
+import * as ops from "#control-plane/operations/index.ts";
+import type { FileKind } from "#control-plane/state/types.ts";
+import { objectName } from "#proto/model/object-names.ts";
+import type { ControlHandlers, StateAccess } from "./state-access.ts";
+
+const kindOf = (secret: boolean): FileKind => (secret ? "secret" : "config");
+
+export const sharedFileHandlers = ({ read, write, writeAlone, writeInSteps, current }: StateAccess) =>
+  ({
+    async createFile({ spec }, call) {
+      const file = await write(call, (tx, ctx) => ops.createFile(tx, ctx, { spec }));
+      return { file: ops.withoutData(current("file", file)) };
+    },
+    getFile: ({ secret, ref }) =>
+      read((tx) => {
+        const file = ops.resolveFile(tx, kindOf(secret), ref);
+        return { file: secret ? ops.withoutData(file) : file, services: ops.usersOf(tx, file.id).map(objectName) };
+      }),
+    listFiles: ({ secret, filters }) =>
+      read((tx) => ({ files: ops.selectFiles(tx, kindOf(secret), filters).map(ops.withoutData) })),
+    async updateFile(request, call) {
+      const file = await write(call, (tx, ctx) => ops.updateFile(tx, ctx, request));
+      return { file: ops.withoutData(current("file", file)) };
+    },
+    async removeFile({ secret, ref }, call) {
+      await writeAlone(call, (tx) => ops.removeFile(tx, { kind: kindOf(secret), ref }));
+      return {};
+    },
+    async rotateFile({ secret, ref, data }, call) {
+      const request = { kind: kindOf(secret), ref, data };
+      const rotated = await writeInSteps(call, (tx, ctx) => ops.rotateFile(tx, ctx, request));
+      return { file: ops.withoutData(current("file", rotated.file)), services: rotated.services };
+    },
+  }) satisfies ControlHandlers;

@@ -1,0 +1,58 @@
+// The calls of the Control API for stacks.
+import type { Clock } from "#base/clock.ts";
+import { forEachInSteps, type Steps } from "#base/steps.ts";
+import { refuseLostSettings, replacedByStack } from "#control-plane/api/lost-settings.ts";
+import { refreshListeners } from "#control-plane/api/new-ports.ts";
+import type { ImageResolver } from "#control-plane/api/resolve-images.ts";
+import { withKnownImage } from "#control-plane/api/resolve-images.ts";
+import { checkPlan, planOf } from "#control-plane/api/stack-plan.ts";
+import type { Broker } from "#control-plane/dispatcher/broker.ts";
+import { imageWarnings } from "#control-plane/operations/images.ts";
+import * as ops from "#control-plane/operations/index.ts";
+import { volumeWarnings } from "#control-plane/operations/volume-warnings.ts";
+import type { Tx, WriteContext } from "#control-plane/state/types.ts";
+import { type DeployStackRequest, type DeployStackResponse, ResolveImage } from "#proto/gen/control.ts";
+import { specName } from "#proto/model/object-names.ts";
+import type { RpcContext } from "#proto/rpc/server.ts";
+import type { ControlHandlers, StateAccess } from "./state-access.ts";
+
+export const stackHandlers = (
+  { state, writeInSteps }: StateAccess,
+  broker: Broker,
+  clock: Clock,
+  resolve: ImageResolver,
+) => {
+  /** Looks up the images of a stack. Returns a function that writes the deployment, for `deployStack` and plans. */
+  const prepareStack = async (request: DeployStackRequest, call: RpcContext) => {
+    const { resolveImage, registryAuth } = request;
+    const auths = registryAuth?.items;
+    const keepsDigests = resolveImage === ResolveImage.RESOLVE_CHANGED;
+    const known = request.services.map((spec) => withKnownImage(state, spec, keepsDigests));
+    const containers = known.map(({ task }) => task?.container);
+    const answers = await resolve(call, containers, { isOff: resolveImage === ResolveImage.RESOLVE_NEVER, auths });
+    await refreshListeners(state, broker, clock, known);
+    return function* (tx: Tx, ctx: WriteContext): Steps<DeployStackResponse> {
+      const services = known.map((spec) => ops.withRegistryAuth(tx, ctx, spec, auths));
+      refuseLostSettings(call.clientVersion, replacedByStack(tx, { networks: request.networks, services }));
+      const plan = planOf(request, yield* ops.deployStack(tx, ctx, { ...request, services, answers }));
+      checkPlan(request, plan);
+      const warnings = new Set<string>();
+      yield* forEachInSteps(services, (spec) => {
+        const stored = tx.serviceByName(specName(spec))!.spec!;
+        for (const warning of imageWarnings(tx, stored.task!.container!, answers)) warnings.add(warning);
+        for (const warning of volumeWarnings(tx, stored)) warnings.add(warning);
+      });
+      return { ...plan, warnings: [...warnings] };
+    };
+  };
+
+  return {
+    deployStack: async (request, call) => writeInSteps(call, await prepareStack(request, call)),
+    planStack: async (request, call) => writeInSteps(call, await prepareStack(request, call), { isPlan: true }),
+    rollBackStack: (request, call) => writeInSteps(call, (tx, ctx) => ops.rollBackStack(tx, ctx, request)),
+    removeStack: async ({ name }, call) => ({
+      // All removed objects together may be larger than any request that has created them.
+      actions: await writeInSteps(call, (tx, ctx) => ops.removeStack(tx, ctx, { name }), { isDivisible: true }),
+    }),
+  } satisfies ControlHandlers;
+};

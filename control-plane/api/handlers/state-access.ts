@@ -1,0 +1,46 @@
+// How the handlers of the Control API read and write the state.
+import type { Steps } from "#base/steps.ts";
+import type { ReplicatedLog } from "#control-plane/log/log.ts";
+import type { ReplicatedState, WriteOptions } from "#control-plane/replicated/replicated-state.ts";
+import type { ReadTx, TableName, Tables, Tx, WriteContext } from "#control-plane/state/types.ts";
+import type { ControlDefinition } from "#proto/gen/control.ts";
+import type { Handlers, RpcContext } from "#proto/rpc/server.ts";
+
+export type ControlHandlers = Partial<Handlers<ControlDefinition>>;
+
+type Operation<T> = (tx: Tx, ctx: WriteContext) => T;
+
+/** The events of a write name the user of its `call`. */
+export type StateAccess = {
+  /** May lack the latest commits. */
+  readonly state: ReplicatedState["state"];
+  /** A linearizable read: it sees everything that was committed before this call. */
+  read<T>(from: (state: ReadTx) => T): Promise<T>;
+  write<T>(call: RpcContext, operation: Operation<T>, how?: WriteOptions): Promise<T>;
+  /**
+   * For operations that rely on objects which they only read, because the store detects no conflicts with those. Services
+   * and containers refer to networks, which could be removed at the same time, and depend on settings of the cluster. A new
+   * subnet must not overlap those of other networks. And while one manager is demoted, another one must remain. These
+   * operations run without concurrent writes.
+   */
+  writeAlone<T>(call: RpcContext, operation: Operation<T>): Promise<T>;
+  writeInSteps<T>(call: RpcContext, operation: Operation<Steps<T>>, how?: WriteOptions): Promise<T>;
+  /** The stored object after a write, which includes its new version. */
+  current<T extends TableName>(table: T, object: Tables[T]): Tables[T];
+};
+
+export const createStateAccess = (
+  replicated: ReplicatedState,
+  log: Pick<ReplicatedLog, "readBarrier">,
+): StateAccess => ({
+  state: replicated.state,
+  async read(from) {
+    await log.readBarrier();
+    return from(replicated.state);
+  },
+  write: async ({ user = "" }, operation, how) => (await replicated.write(operation, { ...how, user })).value,
+  writeAlone: async ({ user = "" }, operation) => (await replicated.write(operation, { alone: true, user })).value,
+  writeInSteps: async ({ user = "" }, operation, how) =>
+    (await replicated.writeInSteps(operation, { ...how, user })).value,
+  current: (table, object) => replicated.state.get(table, object.id) ?? object,
+});
