@@ -3,6 +3,7 @@ import { TswarmError } from "#base/errors.ts";
 import { humanDuration } from "#base/text/human-duration.ts";
 import {
   EndpointMode,
+  FileReference,
   HealthState,
   Network,
   Node,
@@ -235,6 +236,9 @@ describe("objects as JSON", () => {
         nodeRestarted: false,
         attempts: undefined,
         warning: undefined,
+        errorInfo: undefined,
+        restartInfo: undefined,
+        draining: undefined,
         health: { state: "unhealthy", results: [{ at: "2026-01-02T00:00:00.000Z", exitCode: 1, output: "no" }] },
       },
     }));
@@ -249,5 +253,23 @@ describe("errors", () => {
     expect(
       renderError(new TswarmError("conflict", "subnet: overlaps with backend. Choose another.", { issues })),
     ).to.equal("tsctl: subnet: overlaps with backend. Choose another.\n");
+  });
+});
+
+describe("tables with characters that are not ASCII", () => {
+  it("aligns wide and combining characters by their columns", () => {
+    const rows = ["数据库服务器", "cafe\u0301", "🙂"].map((name) => [name, "x"]);
+    expect(layoutTable(rows)).to.equal("数据库服务器   x\ncafe\u0301           x\n🙂             x\n");
+  });
+
+  it("truncates between characters", () => {
+    expect(layoutTable([["🙂".repeat(40)]], { width: 60, flexible: 0 })).to.equal(`${"🙂".repeat(29)}…\n`);
+  });
+});
+
+describe("the mode of a secret's file as JSON", () => {
+  it("is not named like the mode of a port", () => {
+    const modes = [0o444, 2].map((mode) => plain(FileReference.fromPartial({ mode })).mode);
+    expect(modes).to.deep.equal(["292", "2"]);
   });
 });

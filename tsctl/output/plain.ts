@@ -1,4 +1,5 @@
-// Converts objects of the API to readable JSON: names instead of enum numbers, and ISO times.
+// Converts objects of the API to readable JSON: names instead of enum numbers, and ISO times. The fields are listed
+// here, because a schema would also name the enums that programs read as numbers, such as `serviceMode`.
 import {
   EndpointMode,
   FailureAction,
@@ -59,6 +60,8 @@ const stateEnumOf = (owner: object) => {
 /** Converts any message to plain data. `key` and `owner` say which field of which message the value is. */
 export const plain = (value: unknown, key = "", owner: object = {}): unknown => {
   if (typeof value === "number") {
+    // The mode of a file is no enum. Programs expect it as a text.
+    if (key === "mode" && "uid" in owner) return String(value);
     const values = key === "state" ? stateEnumOf(owner) : ENUMS[key];
     if (values) return enumName(values, value);
     return TIMES.has(key) ? isoTime(value) : value;

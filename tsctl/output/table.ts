@@ -1,4 +1,5 @@
 import { escapeLine } from "#tsctl/output/control-characters.ts";
+import { stringWidth } from "#tsctl/output/string-width.cjs";
 
 export type TableOptions = {
   /** Width of the terminal in characters. */
@@ -17,11 +18,25 @@ const MIN_WIDTH = 10;
  */
 const MIN_FLEXIBLE = 60;
 
-/** Truncates a cell to `room` characters. A quoted text keeps its closing quote. */
+const NARROW = /^[ -~…]*$/;
+
+/** The columns that a terminal needs for the text. */
+const textWidth = (text: string): number => (NARROW.test(text) ? text.length : stringWidth(text));
+
+/** The start of the text that fits into `room` columns. */
+const startOf = (text: string, room: number): string => {
+  if (NARROW.test(text)) return text.slice(0, room);
+  let used = 0;
+  for (const { segment, index } of new Intl.Segmenter().segment(text))
+    if ((used += textWidth(segment)) > room) return text.slice(0, index);
+  return text;
+};
+
+/** Truncates a cell to `room` columns. A quoted text keeps its closing quote. */
 const cut = (cell: string, room: number): string => {
-  if (cell.length <= room) return cell;
+  if (textWidth(cell) <= room) return cell;
   const end = cell.endsWith('"') ? '…"' : "…";
-  return `${cell.slice(0, room - end.length)}${end}`;
+  return `${startOf(cell, room - end.length)}${end}`;
 };
 
 /**
@@ -33,7 +48,7 @@ export const layoutTable = (cells: readonly (readonly string[])[], options: Tabl
   const { width = Number.MAX_SAFE_INTEGER, flexible, paint = (cell) => cell } = options;
   const columns = Math.max(...given.map((row) => row.length));
   const widthOf = (column: number, rows: readonly (readonly string[])[]): number => {
-    const widest = rows.reduce((most, row) => Math.max(most, row[column]?.length ?? 0), 0);
+    const widest = rows.reduce((most, row) => Math.max(most, textWidth(row[column] ?? "")), 0);
     return column === columns - 1 ? widest : Math.max(MIN_WIDTH, widest + GAP);
   };
   const widths = Array.from({ length: columns }, (_, column) => widthOf(column, given));
@@ -46,7 +61,7 @@ export const layoutTable = (cells: readonly (readonly string[])[], options: Tabl
       const last = row.findLastIndex((cell) => cell.trimEnd() !== "");
       const cells = row.slice(0, last + 1).map((cell, column) => {
         const text = column === last ? cell.trimEnd() : cell;
-        return paint(text, column) + (column === last ? "" : " ".repeat(widths[column]! - text.length));
+        return paint(text, column) + (column === last ? "" : " ".repeat(widths[column]! - textWidth(text)));
       });
       return `${cells.join("")}\n`;
     })
