@@ -30,8 +30,8 @@ describe("the page of the dashboard", () => {
   ])
     it(`has all views with ${size.nodes} nodes`, async () => {
       for (const [link, title] of VIEWS) {
-        const titles = (await renderPage(sample(size), link)).all().filter(({ localName }) => localName === "h1");
-        expect(titles.map((element) => element.text()).join("\n"), link).to.include(title);
+        const titles = (await renderPage(sample(size), link)).querySelectorAll("h1");
+        expect(titles.map((element) => element.textContent).join("\n"), link).to.include(title);
       }
     });
 
@@ -46,14 +46,14 @@ describe("the page of the dashboard", () => {
     const task = { "service-1.1": sampleTask({ service: "service-1", name: "service-1.1", state: "failed", error }) };
     for (const link of ["/map", "/services", "/services/service-1"]) {
       const body = await renderPage(sample({ nodes: 3, services: 1 }, { task }), link);
-      expect(body.text(), link).to.include(error.replace(/\.$/, ""));
+      expect(body.textContent, link).to.include(error.replace(/\.$/, ""));
     }
   });
 
   it("counts tasks on the map whose squares would cover other rows", async () => {
     const changes = { ...sampleCluster({ nodes: 3, services: 2, tasksPerService: 150 }), source: { state: current() } };
     const body = await renderPage(changes, "/map");
-    expect(body.text().match(/×50/g)).to.have.length(6);
+    expect(body.textContent.match(/×50/g)).to.have.length(6);
   });
 
   it("draws the history of CPU, memory and traffic for nodes and services", async () => {
@@ -61,7 +61,7 @@ describe("the page of the dashboard", () => {
     const record = { cpu: 0.5, memory: 0.3, traffic: 20, disk: 0, processes: 1, history };
     const changes = sample({ nodes: 1, services: 1 }, { usage: { "node-1": record, "service-1": record } });
     for (const link of ["/nodes", "/services/service-1"]) {
-      const paths = (await renderPage(changes, link)).all().filter(({ localName }) => localName === "path");
+      const paths = (await renderPage(changes, link)).querySelectorAll("path");
       // Each history has a line and an area.
       expect(paths, link).to.have.length(6);
     }
@@ -71,9 +71,8 @@ describe("the page of the dashboard", () => {
     const ends = { from: "service-1", to: "service-2", network: "app" };
     const bad = sampleFlow({ ...ends, rate: 0, failed: 3, reason: "refused", node: "node-2" });
     const flow = { good: sampleFlow({ ...ends, port: 80, packets: 340 }), bad };
-    const text = (
-      await renderPage(sample({ nodes: 3, services: 6 }, { flow }), "/map?pick=service-1>service-2")
-    ).text();
+    const text = (await renderPage(sample({ nodes: 3, services: 6 }, { flow }), "/map?pick=service-1>service-2"))
+      .textContent;
     expect(text).to.include("340 packets").and.to.include("3 connections a second fail: refused");
     expect(text).to.include("tsctl net why service-1 service-2:5432");
   });
@@ -86,7 +85,7 @@ describe("the page of the dashboard", () => {
     const many = Array.from({ length: 500 }, (_, i) => [`task${i}`, { ...pending, name: `big.${i}` }]);
     const event = { down, ...Object.fromEntries(many) };
     const body = await renderPage(sample({ nodes: 3, services: 1 }, { event }), "/events");
-    expect(body.text()).to.match(/500 tasks waiting for a node.*is down/s);
+    expect(body.textContent).to.match(/500 tasks waiting for a node.*is down/s);
   });
 
   it("pages back to the oldest event, with the days", async () => {
@@ -108,7 +107,7 @@ describe("the page of the dashboard", () => {
         await renderPage(sample({ nodes: 3, services: 1 }), `/events?until=${at}`, Date.now(), {
           ...{ events, next, missingBefore: at - 1 },
         })
-      ).text();
+      ).textContent;
     const last = await render(0);
     for (const time of [at, at - DAY_MS]) expect(last).to.include(new Date(time).toDateString());
     expect(last).to.match(
@@ -123,7 +122,7 @@ describe("the page of the dashboard", () => {
     const at = Date.now() - 70_000;
     const source = { state: current(), usage: { at, error: "the stream ended" }, flows: { at: 0, error: "no route" } };
     const uncounted = { "node-2": { reason: "the kernel does not allow it" } };
-    const text = (await renderPage(sample({ nodes: 3, services: 6 }, { source, uncounted }), "/map")).text();
+    const text = (await renderPage(sample({ nodes: 3, services: 6 }, { source, uncounted }), "/map")).textContent;
     expect(text).to.match(/CPU, memory and traffic are 1 min \d\d s old: the stream ended/);
     expect(text).to.include("There are no arrows yet: no route.");
     expect(text).to.include("The connections of node-2 are missing: the kernel does not allow it.");
@@ -136,7 +135,7 @@ describe("the page of the dashboard", () => {
       task: { "service-1.1": { ...task, failures: 3, failingSince: now - 120_000 } },
       source: { state: { at: now, error: "" } },
     };
-    const text = (await renderPage(sample({ nodes: 3, services: 1 }, more), "/services", now)).text();
+    const text = (await renderPage(sample({ nodes: 3, services: 1 }, more), "/services", now)).textContent;
     expect(text).to.include("exit 1, 3 times in 2 min").and.not.to.include(" old");
   });
 
@@ -145,6 +144,6 @@ describe("the page of the dashboard", () => {
     const cluster = { cluster: sampleAbout({ hasQuorum: false, warnings }) };
     const source = { state: { at: 0, error: "no manager leads" } };
     const body = await renderPage({ cluster, source }, "/services");
-    expect(body.text()).to.match(/no manager leads.*The managers have no quorum.*tsctl cluster status/s);
+    expect(body.textContent).to.match(/no manager leads.*The managers have no quorum.*tsctl cluster status/s);
   });
 });

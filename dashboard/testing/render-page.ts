@@ -2,7 +2,7 @@
 import { join } from "node:path";
 import { createContext, runInContext } from "node:vm";
 import { build } from "esbuild";
-import { type FakeNode, fakeDocument } from "#dashboard/testing/fake-dom.ts";
+import { DOMParser, Element } from "linkedom";
 import type { Changes, Message } from "#diagnosis/records/changes.ts";
 
 /** The same settings as in scripts/build.ts. Stack traces are only readable without `minify`. */
@@ -34,7 +34,7 @@ export const renderPage = async (
   link: string,
   now = Date.now(),
   answer: object = [],
-): Promise<FakeNode> => {
+): Promise<{ readonly textContent: string }> => {
   bundled ??= bundlePage(false);
   const code = await bundled;
   const message: Message = { now, isComplete: true, changes };
@@ -42,7 +42,9 @@ export const renderPage = async (
     start: (controller) =>
       controller.enqueue(new TextEncoder().encode(`id: test.1\ndata: ${JSON.stringify(message)}\n\n`)),
   });
-  const document = fakeDocument();
+  const document = new DOMParser().parseFromString("<html><body></body></html>", "text/html");
+  // linkedom has no layout and no dialogs. These are tested in Chromium (test-cluster/e2e/events.test.ts).
+  Object.assign(Element.prototype, { clientWidth: 1_000, clientHeight: 700, scrollTo: ignore, close: ignore });
   const rendered = Promise.withResolvers<void>();
   let waiting = 0;
   /** Preact draws in timers, so that is where its errors are thrown. */
@@ -54,7 +56,7 @@ export const renderPage = async (
       } catch (error) {
         rendered.reject(error);
       }
-      const text = document.body.text();
+      const text = document.body.textContent;
       if (--waiting === 0 && !text.includes("Reading the cluster")) rendered.resolve();
     }, ms);
     return 0;
