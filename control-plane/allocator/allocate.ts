@@ -17,6 +17,7 @@ import {
   TaskStatus,
 } from "#proto/gen/types.ts";
 import { nodeName, objectName, specName } from "#proto/model/object-names.ts";
+import { errorFields, taskError } from "#proto/model/task-error.ts";
 import { versionOfField } from "#proto/versions.ts";
 import { addressPair, type Lookups, newLookups, type Pair, waitText } from "./addresses.ts";
 import { attach, leavingClient, nameInterfaces } from "./attach.ts";
@@ -88,13 +89,13 @@ const BLANK_STATUS = TaskStatus.fromPartial({});
 
 const allocateTask = (tx: Tx, ctx: WriteContext, task: Task, lookups: Lookups): void => {
   const attachments = attachmentsOf(tx, ctx, task, lookups);
-  const status = { ...BLANK_STATUS, ...task.status };
+  const error = typeof attachments === "string" ? taskError("no_address", {}, attachments) : undefined;
+  const status = { ...BLANK_STATUS, ...task.status, ...errorFields(error), at: ctx.now };
   if (typeof attachments !== "string") {
-    const pending = { ...status, state: TaskState.TASK_PENDING, at: ctx.now, message: "waiting for a node", error: "" };
+    const pending = { ...status, state: TaskState.TASK_PENDING, message: "waiting for a node" };
     endQuarantineOf(tx, attachments);
     tx.put("task", { ...task, attachments, ports: portsOfTask(tx, task), status: pending });
-  } else if (status.error !== attachments)
-    tx.put("task", { ...task, status: { ...status, at: ctx.now, error: attachments } });
+  } else if (task.status?.error !== attachments) tx.put("task", { ...task, status });
 };
 
 /** Frees addresses whose quarantine is over. Returns when the next quarantine ends. */

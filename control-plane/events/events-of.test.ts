@@ -129,6 +129,14 @@ describe("events of the cluster", () => {
     expect(news()[0]).to.equal("service update web: image: localhost/web:1 -> localhost/web:9, environment");
   });
 
+  it("gives the changed values as arguments too, except those of variables", () => {
+    deploy(1);
+    const events: Event[] = [];
+    cluster.state.watch((batch) => events.push(...eventsOf(cluster.state, batch)));
+    deploy(2, { container: { image: "localhost/web:1", env: { PASSWORD: "secret" } } });
+    expect(events[0]!.info).to.deep.equal({ code: "changed", args: { "replicas.old": "1", "replicas.new": "2" } });
+  });
+
   it("reports an update that fails and is rolled back", () => {
     const update = { parallelism: 1, monitorMs: 1_000, failureAction: FailureAction.FAILURE_ROLLBACK };
     const restart = { condition: RestartCondition.RESTART_ANY, delayMs: 500 };

@@ -47,10 +47,10 @@ const eventsOfKind = (
 ): Event[] => {
   const found = find(change);
   if (found === undefined) return [];
-  if (typeof found !== "string")
-    return found.map((other) => Event.fromPartial({ ...context(), ...other, type, action }));
+  if (Array.isArray(found)) return found.map((other) => Event.fromPartial({ ...context(), ...other, type, action }));
+  const { text: reason, info } = typeof found === "string" ? { text: found, info: undefined } : found;
   const isStandalone = type === "task" && context().serviceId === "";
-  return [Event.fromPartial({ ...context(), type: isStandalone ? "container" : type, action, reason: found })];
+  return [Event.fromPartial({ ...context(), type: isStandalone ? "container" : type, action, reason, info })];
 };
 
 /**

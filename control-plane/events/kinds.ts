@@ -1,25 +1,23 @@
 // The table of all kinds of events, with the state changes that cause them. docs/reference/events.md is generated from
 // it. Types and actions have the names of `docker events` where Docker has the event.
 
+import type { ErrorInfo } from "#base/coded-text.ts";
 import { sameData } from "#base/same-data.ts";
 import { kindOfFile } from "#control-plane/state/keys.ts";
 import type { TableName } from "#control-plane/state/types.ts";
 import type { Event } from "#proto/gen/control.ts";
 import { HealthState, NodeRole, NodeState, type Service, TaskState, UpdateState } from "#proto/gen/types.ts";
+import { eventReason } from "#proto/model/event-info.ts";
 import { specName } from "#proto/model/object-names.ts";
 import { hasEnded, isWanted, observed } from "#proto/model/task.ts";
+import { errorInfoOf, restartInfoOf, withoutTaskPrefix } from "#proto/model/task-error.ts";
 import type { Change } from "./command.ts";
-import {
-  evictionReason,
-  networkUpdateText,
-  nodeUpdateText,
-  serviceUpdateText,
-  stopReason,
-  withoutPrefix,
-} from "./reasons.ts";
+import { evictionReason, networkUpdateText, nodeUpdateText, serviceUpdateText, stopReason } from "./reasons.ts";
 
 /** An event about another object than the changed one. */
 export type OtherObject = Pick<Event, "id" | "name" | "reason">;
+
+type Reason = { readonly text: string; readonly info: ErrorInfo | undefined };
 
 export type EventKind<T extends TableName = TableName> = {
   /** The type of the object. Events of standalone containers have the type `container` instead of `task`. */
@@ -30,7 +28,7 @@ export type EventKind<T extends TableName = TableName> = {
   /** A normal step, of which a large deployment has thousands. These events are forgotten first. */
   readonly isRoutine?: true;
   /** Returns undefined if the change is no such event, else its reason, or the objects that it happened to. */
-  readonly find: (change: Change<T>) => string | undefined | readonly OtherObject[];
+  readonly find: (change: Change<T>) => string | Reason | undefined | OtherObject[];
 };
 
 const updateState = (service: Service | undefined): UpdateState =>
@@ -131,7 +129,12 @@ const SERVICE: readonly EventKind<"service">[] = [
   },
 ];
 
-const EXIT_0 = "exit code 0";
+const EXIT_0 = eventReason("completed", {});
+
+const errorOf = (task: Change<"task">["after"]): Reason => ({
+  text: withoutTaskPrefix(task?.status?.error),
+  info: errorInfoOf(task?.status),
+});
 
 /** The task has just got this state. */
 const becomes = ({ before, after }: Change<"task">, state: TaskState): boolean =>
@@ -149,20 +152,20 @@ const replacedBecause = (change: Change<"task">): string | undefined => {
 };
 
 /** Why the node has restarted a standalone container. Undefined if it has not. */
-const restartReason = ({ before, after }: Change<"task">): string | undefined => {
+const restartReason = ({ before, after }: Change<"task">): Reason | undefined => {
   const [known, status] = [before?.status, after?.status];
   if (status === undefined || status.restarts <= (known?.restarts ?? 0) || status.run !== known?.run) return undefined;
-  return withoutPrefix(status.restartReason) || EXIT_0;
+  return status.restartReason ? { text: withoutTaskPrefix(status.restartReason), info: restartInfoOf(status) } : EXIT_0;
 };
 
 const isUnhealthy = (task: Change<"task">["after"]): boolean =>
   task?.status?.health?.state === HealthState.HEALTH_UNHEALTHY;
 
-const healthChange = ({ before, after }: Change<"task">): string | undefined => {
+const healthChange = ({ before, after }: Change<"task">): Reason | undefined => {
   if (before === undefined || after === undefined || isUnhealthy(before) === isUnhealthy(after)) return undefined;
-  if (!isUnhealthy(after)) return hasEnded(after) ? undefined : "healthy";
+  if (!isUnhealthy(after)) return hasEnded(after) ? undefined : eventReason("healthy", {});
   const last = after.status?.health?.results.at(-1);
-  return `unhealthy${last === undefined ? "" : `: ${last.output.trim() || `exit code ${last.exitCode}`}`}`;
+  return eventReason("unhealthy", {}, last && `unhealthy: ${last.output.trim() || `exit code ${last.exitCode}`}`);
 };
 
 const TASK: readonly EventKind<"task">[] = [
@@ -172,7 +175,7 @@ const TASK: readonly EventKind<"task">[] = [
     text: "No node can run the task at the moment.",
     find: ({ before, after }) => {
       if (after === undefined || after.nodeId !== "" || (before?.status?.error ?? "") !== "") return undefined;
-      return after.status?.error || undefined;
+      return after.status?.error ? errorOf(after) : undefined;
     },
   },
   {
@@ -194,7 +197,7 @@ const TASK: readonly EventKind<"task">[] = [
     text: "The container has ended on its own. Its node may have restarted it.",
     find: (change) => {
       if (becomes(change, TaskState.TASK_COMPLETE)) return EXIT_0;
-      if (becomes(change, TaskState.TASK_FAILED)) return withoutPrefix(change.after?.status?.error ?? "");
+      if (becomes(change, TaskState.TASK_FAILED)) return errorOf(change.after);
       return restartReason(change);
     },
   },
@@ -202,8 +205,7 @@ const TASK: readonly EventKind<"task">[] = [
     type: "task",
     action: "reject",
     text: "The node could not create the container, for example because it can't get the image.",
-    find: (change) =>
-      becomes(change, TaskState.TASK_REJECTED) ? withoutPrefix(change.after?.status?.error ?? "") : undefined,
+    find: (change) => (becomes(change, TaskState.TASK_REJECTED) ? errorOf(change.after) : undefined),
   },
   {
     type: "task",
@@ -237,7 +239,7 @@ const TASK: readonly EventKind<"task">[] = [
     type: "task",
     action: "orphan",
     text: "Nobody knows whether the container still runs. Its addresses are released.",
-    find: (change) => (becomes(change, TaskState.TASK_ORPHANED) ? (change.after?.status?.error ?? "") : undefined),
+    find: (change) => (becomes(change, TaskState.TASK_ORPHANED) ? errorOf(change.after) : undefined),
   },
   {
     type: "container",
@@ -264,7 +266,7 @@ const connections = (
   { before, after, command }: Change<"task">,
   task: Change<"task">["after"],
   other: Change<"task">["after"],
-): readonly OtherObject[] => {
+): OtherObject[] => {
   if (task === undefined || other === undefined || before?.nodeId === "" || after?.nodeId === "") return [];
   if (task.attachments.length <= other.attachments.length) return [];
   const known = new Set(other.attachments.map(({ networkId }) => networkId));
@@ -284,7 +286,7 @@ const componentErrors = (node: Change<"node">["after"]): string => node?.descrip
 const isAnonymous = (name: string): boolean => /^[0-9a-f]{64}$/.test(name);
 
 /** The volumes that only the first of two descriptions of a node has. */
-const volumesOnlyIn = (node: Change<"node">["after"], other: Change<"node">["after"]): readonly OtherObject[] => {
+const volumesOnlyIn = (node: Change<"node">["after"], other: Change<"node">["after"]): OtherObject[] => {
   const [own, others] = [node?.description?.volumes, other?.description?.volumes];
   if (own === undefined || others === undefined || own === others) return [];
   const known = new Set(others);
@@ -337,9 +339,7 @@ const NODE: readonly EventKind<"node">[] = [
     action: "update",
     text: "The role, availability, name or labels of a node were changed.",
     find: ({ before, after }) =>
-      before?.spec === undefined || after?.spec === undefined
-        ? undefined
-        : nodeUpdateText(before.spec, after.spec) || undefined,
+      before?.spec === undefined || after?.spec === undefined ? undefined : nodeUpdateText(before.spec, after.spec),
   },
   {
     type: "node",

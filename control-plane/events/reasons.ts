@@ -1,5 +1,6 @@
 // The reasons in events: why a task was stopped, and what an update has changed.
 
+import type { CodedText } from "#base/coded-text.ts";
 import { sameData } from "#base/same-data.ts";
 import { networkChanges, serviceChanges } from "#control-plane/operations/spec-changes.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
@@ -13,44 +14,61 @@ import {
   type Task,
   TaskState,
 } from "#proto/gen/types.ts";
+import { eventReason } from "#proto/model/event-info.ts";
 import { nodeName, objectName } from "#proto/model/object-names.ts";
 import { isDrained, isLost, isRebalanced, isRunning, isStandalone } from "#proto/model/task.ts";
 import { matchesConstraints } from "#specs/constraint.ts";
 
 /**
  * Only these settings are shown with their values. Others, such as the environment, may contain passwords, and events
- * are often copied to other systems.
+ * are often copied to other systems. The values are Docker's names of these settings in events.
  */
-const SHOWN: ReadonlySet<string> = new Set(["image", "deploy.replicas"]);
+const SHOWN: ReadonlyMap<string, string> = new Map([
+  ["image", "image"],
+  ["deploy.replicas", "replicas"],
+  ["role", "desiredrole"],
+  ["availability", "availability"],
+]);
 
-const changesText = (changes: readonly SpecChange[]): string => {
-  const text = ({ field, before, after }: SpecChange): string =>
-    SHOWN.has(field) ? `${field}: ${before} -> ${after}` : field;
-  return [...new Set(changes.map(text))].join(", ");
+const changesText = (changes: readonly SpecChange[]): CodedText => {
+  const texts = new Set<string>();
+  const args: Record<string, string> = {};
+  for (const { field, before, after } of changes) {
+    const name = SHOWN.get(field);
+    texts.add(name === undefined ? field : `${field}: ${before} -> ${after}`);
+    if (name !== undefined) Object.assign(args, { [`${name}.old`]: before, [`${name}.new`]: after });
+  }
+  return eventReason("changed", args, [...texts].join(", "));
 };
 
 /** What differs between two specs of a service, as in "image: web:1 -> web:2, environment". */
-export const serviceUpdateText = (state: ReadTx, before: ServiceSpec, after: ServiceSpec): string => {
+export const serviceUpdateText = (state: ReadTx, before: ServiceSpec, after: ServiceSpec): CodedText => {
   const nameOf = (id: string): string => objectName(state.get("network", id) ?? { id });
-  const text = changesText(serviceChanges(nameOf, before, after));
-  return text === "" && before.task?.forceUpdate !== after.task?.forceUpdate ? "all tasks are replaced" : text;
+  const changes = changesText(serviceChanges(nameOf, before, after));
+  const isOnlyForced = changes.text === "" && before.task?.forceUpdate !== after.task?.forceUpdate;
+  return isOnlyForced ? { ...changes, text: "all tasks are replaced" } : changes;
 };
 
-export const networkUpdateText = (before: NetworkSpec, after: NetworkSpec): string =>
+export const networkUpdateText = (before: NetworkSpec, after: NetworkSpec): CodedText =>
   changesText(networkChanges(before, after));
 
 const nameIn = (values: Readonly<Record<string, number>>, value: number): string =>
   (Object.keys(values).find((key) => values[key] === value) ?? "").toLowerCase();
 
-/** What differs between two specs of a node, as in "availability: active -> drain". */
-export const nodeUpdateText = (before: NodeSpec, after: NodeSpec): string => {
-  const change = (field: "role" | "availability", values: Readonly<Record<string, number>>): string[] =>
-    before[field] === after[field]
-      ? []
-      : [`${field}: ${nameIn(values, before[field])} -> ${nameIn(values, after[field])}`];
-  const labels = sameData(before.annotations?.labels, after.annotations?.labels) ? [] : ["labels"];
-  const name = before.annotations?.name === after.annotations?.name ? [] : ["name"];
-  return [...change("role", NodeRole), ...change("availability", NodeAvailability), ...name, ...labels].join(", ");
+const nodeSettings = ({ role, availability, annotations }: NodeSpec): Readonly<Record<string, string>> => ({
+  role: nameIn(NodeRole, role),
+  availability: nameIn(NodeAvailability, availability),
+  name: annotations?.name ?? "",
+  labels: JSON.stringify(Object.entries(annotations?.labels ?? {}).sort()),
+});
+
+/** What differs between two specs of a node, as in "availability: active -> drain". Undefined if nothing does. */
+export const nodeUpdateText = (before: NodeSpec, after: NodeSpec): CodedText | undefined => {
+  if (sameData(before, after)) return undefined;
+  const [former, present] = [nodeSettings(before), nodeSettings(after)];
+  const fields = Object.keys(former).filter((field) => former[field] !== present[field]);
+  const changes = fields.map((field) => ({ field, before: former[field]!, after: present[field]! }));
+  return changes.length === 0 ? undefined : changesText(changes);
 };
 
 /** Why the task can't stay on its node. Undefined if it could. */
@@ -82,6 +100,3 @@ export const stopReason = (state: ReadTx, task: Task): string => {
     .some((other) => other.id !== task.id && other.slot === task.slot && isRunning(other));
   return isReplaced ? "another task has taken its place" : "";
 };
-
-/** Agents begin the errors of tasks with this prefix, as Docker does. */
-export const withoutPrefix = (error: string): string => error.replace(/^task: /, "");

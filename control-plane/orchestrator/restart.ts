@@ -6,6 +6,7 @@ import type { Node, Task } from "#proto/gen/types.ts";
 import { NodeAvailability, RestartCondition, TaskState, TaskStatus } from "#proto/gen/types.ts";
 import { countedAttempts, mayRestart, withAnotherAttempt } from "#proto/model/restart-attempts.ts";
 import { byAge, createdAt, hasEnded, isAssigned, isLive, isLost, isWanted, observed } from "#proto/model/task.ts";
+import { errorFields, taskError } from "#proto/model/task-error.ts";
 import { matchesConstraints } from "#specs/constraint.ts";
 import type { Pass, TaskPass } from "./pass.ts";
 import { yieldsTo } from "./takeover.ts";
@@ -29,8 +30,8 @@ export const orphanTasks = ({ tx, ctx, tasks, isFull, wake }: TaskPass): void =>
       wake(givenUpAt);
       continue;
     }
-    const error = node === undefined ? "its node was removed" : "its node has been down for a day";
-    const status = { ...TaskStatus.fromPartial({ message: "orphaned" }), ...task.status, error };
+    const error = taskError(node === undefined ? "node_removed" : "node_given_up", {});
+    const status = { ...TaskStatus.fromPartial({ message: "orphaned" }), ...task.status, ...errorFields(error) };
     tx.put("task", { ...task, status: { ...status, state: TaskState.TASK_ORPHANED, at: ctx.now } });
   }
 };

@@ -151,6 +151,14 @@ describe("reports of a node about its tasks", () => {
     expect(accepted!.status!.message).to.equal("\ufffd[31mline\nline");
   });
 
+  it("keeps the codes of errors, with few and short arguments", () => {
+    const errorInfo = { code: "of_a_newer_version", args: { name: "x" } };
+    const args = Object.fromEntries([..."abcdefg"].map((name) => [name.repeat(999), "a".repeat(9_999)]));
+    const { status } = acceptStatuses([update({ errorInfo, restartInfo: { code: "c".repeat(999), args } })])[0]!;
+    expect(status!.errorInfo).to.deep.equal(errorInfo);
+    expect(JSON.stringify(status!.restartInfo).length).to.be.within(1_024, 1_400);
+  });
+
   it("truncates the command of an image", () => {
     const accepted = (imageCommand: string[]) => acceptStatuses([update({ imageCommand })])[0]!.status!.imageCommand;
     expect(accepted(["sh", "-c", "a\u001bb"])).to.deep.equal(["sh", "-c", "a\ufffdb"]);

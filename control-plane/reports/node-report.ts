@@ -2,6 +2,7 @@
 // to stop other nodes, fill the replicated state, or send control sequences to an administrator's terminal. Invalid
 // items are dropped and listed for the user; the valid ones are kept.
 
+import type { ErrorInfo } from "#base/coded-text.ts";
 import { fieldError } from "#base/errors.ts";
 import { blockOf, formatBlock, readBlock } from "#net/ipam/prefix.ts";
 import { specialUse } from "#net/ipam/special-use.ts";
@@ -378,6 +379,17 @@ const acceptWords = (words: readonly string[]): string[] => {
   return accepted;
 };
 
+const MOST_ARGS = 4;
+const CODE_BYTES = 64;
+
+/** Keeps unknown codes, because the agent may be newer. The arguments together are no longer than a text. */
+const acceptInfo = ({ code, args }: ErrorInfo): ErrorInfo => {
+  const names = Object.keys(args).slice(0, MOST_ARGS);
+  const bytes = Math.floor(STATUS_BYTES / names.length);
+  const accepted = names.map((name) => [oneLine(name, CODE_BYTES), printable(args[name]!, bytes)]);
+  return { code: oneLine(code, CODE_BYTES), args: Object.fromEntries(accepted) };
+};
+
 const acceptStatus = (given: TaskStatus): TaskStatus | undefined => {
   if (!AGENT_STATES.has(given.state)) return undefined;
   const { state, at, exitCode, pid, containerId, health, run, restarts, startedAt, paused, postStart, preStop } = given;
@@ -387,8 +399,10 @@ const acceptStatus = (given: TaskStatus): TaskStatus | undefined => {
     at: time(at),
     message: printable(given.message, STATUS_BYTES),
     error: printable(given.error, STATUS_BYTES),
+    errorInfo: given.errorInfo && acceptInfo(given.errorInfo),
     warning: given.warning && oneLine(given.warning, STATUS_BYTES),
     restartReason: printable(given.restartReason, STATUS_BYTES),
+    restartInfo: given.restartInfo && acceptInfo(given.restartInfo),
     exitCode,
     pid,
     containerId: CONTAINER_ID.test(containerId) ? containerId : "",
@@ -401,6 +415,7 @@ const acceptStatus = (given: TaskStatus): TaskStatus | undefined => {
     preStop: acceptResults(preStop, MOST_HOOKS),
     imageCommand: acceptWords(given.imageCommand),
     nodeRestarted,
+    draining: given.draining,
     attempts: attempts && { count: attempts.count, since: time(attempts.since) },
   };
 };

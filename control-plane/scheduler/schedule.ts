@@ -7,6 +7,7 @@ import type { FileReference, Network, Node, PortConfig, Service, Task, TaskSpec 
 import { TaskState, TaskStatus } from "#proto/gen/types.ts";
 import { nodeName } from "#proto/model/object-names.ts";
 import { isLive, isStandalone, isWanted, observed } from "#proto/model/task.ts";
+import { errorFields, taskError } from "#proto/model/task-error.ts";
 import { hostPorts } from "#specs/network/ports.ts";
 import { expandTemplates, templateObjects } from "#specs/templates.ts";
 import { nodesWithSameBridge } from "./bridge-names.ts";
@@ -236,8 +237,8 @@ export const reasons = (nodes: readonly Candidate[], wanted: Wanted): string =>
 
 /** Writes to the task's status why it has no node, unless the same reason is already there. */
 const explain = (tx: Tx, ctx: WriteContext, task: Task, reason: string): void => {
-  const error = `no suitable node (${reason})`;
-  if (task.status?.error === error) return;
+  const error = taskError("no_suitable_node", { reason });
+  if (task.status?.error === error.text) return;
   tx.put("task", {
     ...task,
     status: {
@@ -246,7 +247,7 @@ const explain = (tx: Tx, ctx: WriteContext, task: Task, reason: string): void =>
       state: TaskState.TASK_PENDING,
       at: ctx.now,
       message: "waiting for a suitable node",
-      error,
+      ...errorFields(error),
     },
   });
 };

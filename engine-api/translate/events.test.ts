@@ -32,7 +32,12 @@ describe("the events of a container", () => {
   });
 
   it("say that it ran out of memory", () => {
-    const status = { state: TaskState.TASK_FAILED, startedAt: 1, exitCode: 137, error: "out of memory" };
+    const status = {
+      state: TaskState.TASK_FAILED,
+      startedAt: 1,
+      exitCode: 137,
+      errorInfo: { code: "out_of_memory", args: {} },
+    };
     expect(actions(running, Task.fromPartial({ ...running, status }))).to.deep.equal(["oom", "die", "disconnect"]);
   });
 });

@@ -1,13 +1,15 @@
 // What happens on the node, in the words of `docker events`.
 
 import { containerLabels, containerName, type Networks, networkName } from "#engine-api/translate/container/parts.ts";
-import { dockerHealth, dockerState, isOomKilled } from "#engine-api/translate/container/state.ts";
 import { driverToDocker } from "#engine-api/translate/networks.ts";
 import type { Event } from "#proto/gen/control.ts";
 import { type Task, TaskState } from "#proto/gen/types.ts";
+import { containerHealth, containerState, hasProcess } from "#proto/model/container.ts";
 import { containerId } from "#proto/model/container-id.ts";
+import { eventInfoOf } from "#proto/model/event-info.ts";
 import { dockerNetworkId } from "#proto/model/network-scope.ts";
 import { hasEnded } from "#proto/model/task.ts";
+import { isOomKilled } from "#proto/model/task-error.ts";
 import { withLatest } from "#specs/image-filters.ts";
 
 export type DockerEvent = {
@@ -88,8 +90,6 @@ const mountEvents = (action: "mount" | "unmount", { id, spec }: Task, at: number
       return volumeEvent(action, source, at, { container: containerId(id), ...how });
     });
 
-const hasProcess = (task: Task): boolean => ["running", "paused"].includes(dockerState(task));
-
 /** The ids of the networks on which a container has a process. */
 export const connectedNetworks = (task: Task | undefined): string[] =>
   task !== undefined && hasProcess(task) ? task.attachments.map(({ networkId }) => networkId) : [];
@@ -136,10 +136,10 @@ export const changesOf = (before: Task | undefined, task: Task, at: number, netw
   if (hasProcess(before) && (isShutDown || isReplaced)) events.push(event("stop"));
   if (hasProcess(task) && (!hasProcess(before) || isRestarted))
     events.push(...mountEvents("mount", task, at), event("start"));
-  const [was, is] = [before, task].map((each) => dockerState(each) === "paused");
+  const [was, is] = [before, task].map((each) => containerState(each) === "paused");
   if (!isRestarted && hasProcess(task) && was !== is) events.push(event(is ? "pause" : "unpause"));
-  const health = dockerHealth(task);
-  if (hasProcess(task) && health !== dockerHealth(before) && ["healthy", "unhealthy"].includes(health))
+  const health = containerHealth(task);
+  if (hasProcess(task) && health !== containerHealth(before) && ["healthy", "unhealthy"].includes(health))
     events.push(event(`health_status: ${health}`));
   return events;
 };
@@ -162,23 +162,14 @@ const UPDATES: Readonly<Record<string, Readonly<Record<string, string>>>> = {
   ready: { "state.new": "ready", "state.old": "down" },
 };
 
-/** Docker's attributes for the changes in the reason of an update, such as "deploy.replicas: 1 -> 2, environment". */
-const changedValues = (reason: string): Record<string, string> => {
-  const attributes: Record<string, string> = {};
-  for (const [, field, before, after] of reason.matchAll(/\b(image|replicas|role|availability): (\S+) -> ([^\s,]+)/g)) {
-    const name = field === "role" ? "desiredrole" : field;
-    Object.assign(attributes, { [`${name}.old`]: before, [`${name}.new`]: after });
-  }
-  return attributes;
-};
-
-const clusterEvent = ({ type, action, id, name, at, reason, driver, scope }: Event): DockerEvent => {
+const clusterEvent = (event: Event): DockerEvent => {
+  const { type, action, id, name, at, driver, scope } = event;
   if (type === "network") {
     const attributes = { name, type: driverToDocker(driver) };
     if (scope === "swarm") return dockerEvent(type, action, id, attributes, at, scope);
     return dockerEvent(type, action === "remove" ? "destroy" : action, containerId(id), attributes, at);
   }
-  const changes = action === "update" ? changedValues(reason) : UPDATES[action];
+  const changes = action === "update" ? eventInfoOf(event)?.args : UPDATES[action];
   return dockerEvent(type, changes === undefined ? action : "update", id, { name, ...changes }, at, "swarm");
 };
 

@@ -4,7 +4,7 @@
 import type { Clock } from "#base/clock.ts";
 import type { Logger } from "#base/log.ts";
 import type { Networking } from "#node-agent/networking/networking.ts";
-import { type Entry, newEntry, noteLostContainer, UNKNOWN_EXIT } from "#node-agent/reconcile/entry.ts";
+import { type Entry, newEntry, noteLostContainer, unknownExit } from "#node-agent/reconcile/entry.ts";
 import type { Rootfs } from "#node-agent/reconcile/image-mounts.ts";
 import type { SharedFiles } from "#node-agent/reconcile/shared-files.ts";
 import { deleteTask, loadTasks, taskPaths } from "#node-agent/reconcile/task-files.ts";
@@ -70,7 +70,7 @@ const entryFor = (task: Task, found: ContainerInfo | undefined, { networking, cl
   if (reason !== undefined) {
     entry.status = { ...entry.status, state: TASK_STARTING };
     entry.container = "exited";
-    entry.exit = { ...UNKNOWN_EXIT, reason };
+    entry.exit = unknownExit(reason);
   }
   return entry;
 };

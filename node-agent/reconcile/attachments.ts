@@ -3,6 +3,7 @@
 import type { Clock } from "#base/clock.ts";
 import type { AttachHandle, Runtime } from "#node-agent/runtime/runtime.ts";
 import { type Task, TaskStatus } from "#proto/gen/types.ts";
+import { errorFields, taskError } from "#proto/model/task-error.ts";
 
 /** A connection, or the status of a container that could not be started. */
 export type Attached = { readonly handle: AttachHandle } | { readonly failed: TaskStatus };
@@ -25,7 +26,7 @@ export type Attachments = {
 /** How long the end of a container is kept for the client that has started it. */
 const LATE_MS = 10_000;
 
-const REMOVED = TaskStatus.fromPartial({ error: "the container was removed" });
+const REMOVED = TaskStatus.fromPartial(errorFields(taskError("container_removed", {})));
 
 /** @param onWaiting called when a client has begun to wait for the start of a container */
 export const createAttachments = (

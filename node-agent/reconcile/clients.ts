@@ -2,7 +2,7 @@
 // its stop.
 import type { Clock } from "#base/clock.ts";
 import type { ContainerSockets } from "#node-agent/reconcile/container-sockets.ts";
-import { DRAINING, type Entry, isWanted } from "#node-agent/reconcile/entry.ts";
+import { type Entry, isWanted } from "#node-agent/reconcile/entry.ts";
 import type { Preparation } from "#node-agent/reconcile/preparation.ts";
 import { servedPorts, waitForListener } from "#node-agent/reconcile/readiness.ts";
 import type { Statuses } from "#node-agent/reconcile/statuses.ts";
@@ -54,8 +54,8 @@ export const createClients = ({ clock, sockets, statuses, imageOf, view }: Clien
         entry.unused = true;
         return;
       }
-      if (since >= REPORT_DRAIN_MS && entry.status.message !== DRAINING)
-        statuses.set(entry, entry.status.state, DRAINING);
+      if (since >= REPORT_DRAIN_MS && !entry.status.draining)
+        statuses.update(entry, { draining: true, message: "draining", at: clock.now() });
       await entry.changes.wait(Math.max(Math.min(CHECK_MS, left), 0));
       if (clock.monotonic() - entry.drainingSince >= drainMsOf(task)) interrupted += connections;
     },

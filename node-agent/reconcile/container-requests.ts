@@ -24,7 +24,7 @@ export type ContainerRequestsOptions = {
   readonly runtime: Pick<Runtime, "signal" | "pause" | "attach">;
   readonly attachments: Pick<Attachments, "waitForStart">;
   readonly preparation: Pick<Preparation, "imageOf">;
-  readonly statuses: Pick<Statuses, "setPaused">;
+  readonly statuses: Pick<Statuses, "update">;
   readonly entries: ReadonlyMap<string, Entry>;
 };
 
@@ -73,7 +73,7 @@ export const createContainerRequests = (options: ContainerRequestsOptions): Cont
         );
       if (isPaused) entry.pauses++;
       await runtime.pause(taskId, isPaused);
-      statuses.setPaused(entry, isPaused);
+      statuses.update(entry, { paused: isPaused });
     },
     attach(taskId, run = 0) {
       const entry = entries.get(taskId);

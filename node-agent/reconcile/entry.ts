@@ -3,7 +3,7 @@
 import type { Clock } from "#base/clock.ts";
 import { isSameName } from "#base/text/same-name.ts";
 import { type Changes, createChanges } from "#node-agent/reconcile/changes.ts";
-import type { ContainerSpec, ExitStatus } from "#node-agent/runtime/runtime.ts";
+import { type ContainerSpec, type ExitStatus, UNKNOWN_EXIT_CODE } from "#node-agent/runtime/runtime.ts";
 import type { End } from "#node-agent/task/local-restart.ts";
 import type { Observed, Shutdown } from "#node-agent/task/step.ts";
 import type { Counters } from "#node-agent/usage/counters.ts";
@@ -11,9 +11,7 @@ import type { HealthLog } from "#proto/gen/node.ts";
 import { HealthState, type Task, TaskState, TaskStatus } from "#proto/gen/types.ts";
 import { isOnlyCreated } from "#proto/model/container.ts";
 import { isEnded, isStandalone } from "#proto/model/task.ts";
-
-/** The status message of a task that waits for its clients to disconnect before it stops. */
-export const DRAINING = "draining";
+import { taskError } from "#proto/model/task-error.ts";
 
 export type Entry = {
   task: Task;
@@ -85,13 +83,13 @@ export const endOf = ({ exit, status }: Entry): End => {
   return exit?.code === 0 && !hasFault ? "success" : "failure";
 };
 
-/** Of a container that has disappeared. A code of 0 would look like a success. Nobody knows when it ended. */
-export const UNKNOWN_EXIT: ExitStatus = {
-  code: 255,
+/** Of a container that has disappeared. Nobody knows when it ended. */
+export const unknownExit = (reason: string): ExitStatus => ({
+  code: UNKNOWN_EXIT_CODE,
   at: 0,
-  reason: "the container no longer exists",
+  reason: taskError("interrupted", { reason, exitCode: UNKNOWN_EXIT_CODE }),
   nodeRestarted: true,
-};
+});
 
 /** A task that should have a container and has none is treated as after a power loss, so its restart policy applies. */
 export const noteLostContainer = (entry: Entry): void => {
@@ -99,7 +97,7 @@ export const noteLostContainer = (entry: Entry): void => {
   const isExpected = status.state >= TaskState.TASK_READY && !isEnded(status.state);
   if (container !== "none" || !isExpected || isOnlyCreated(task) || isOutdated(entry)) return;
   entry.container = "exited";
-  entry.exit = UNKNOWN_EXIT;
+  entry.exit = unknownExit("the container no longer exists");
   entry.holdsResources = true;
 };
 
@@ -120,7 +118,7 @@ export const newEntry = (task: Task, clock: Clock): Entry => {
     pauses: 0,
     used: undefined,
     // If an earlier agent process was already draining the task, continue from its start time.
-    drainingSince: status.message === DRAINING ? clock.monotonic() - Math.max(clock.now() - status.at, 0) : undefined,
+    drainingSince: status.draining ? clock.monotonic() - Math.max(clock.now() - status.at, 0) : undefined,
     unused: false,
     isKilled: false,
     restartDelayMs: 0,

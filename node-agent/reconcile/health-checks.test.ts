@@ -79,6 +79,7 @@ describe("health checks", () => {
     expect(host.runtime.calls).to.include("stop a SIGTERM 10000");
     expect(last("a").state).to.equal(TASK_FAILED);
     expect(last("a").error).to.match(/^task: unhealthy container: no database x{100,400}…$/);
+    expect(last("a").errorInfo?.code).to.equal("unhealthy");
     expect(last("a").health).to.deep.include({ state: HEALTH_UNHEALTHY });
     const before = probes();
     await pass(3);

@@ -28,7 +28,7 @@ export type HealthChecksOptions = {
   readonly runtime: Pick<Runtime, "probe">;
   readonly clock: Clock;
   readonly logger: Logger;
-  readonly statuses: Pick<Statuses, "setHealth">;
+  readonly statuses: Pick<Statuses, "setResults">;
   readonly imageOf: Preparation["imageOf"];
 };
 
@@ -93,7 +93,7 @@ export const createHealthChecks = (options: HealthChecksOptions): HealthChecks =
       checked.progress = afterCheck(check, checked.progress, resultOf(result), began - startedAt);
       const entries = [...(entry.healthLog?.entries ?? []), result].slice(-LOG_ENTRIES);
       entry.healthLog = { entries, failures: checked.progress.failures };
-      if (checked.progress.health.state !== before) statuses.setHealth(entry, checked.progress.health);
+      if (checked.progress.health.state !== before) statuses.setResults(entry, { health: checked.progress.health });
     }
     schedule(checked);
   };
@@ -118,7 +118,7 @@ export const createHealthChecks = (options: HealthChecksOptions): HealthChecks =
       const check = checkOf(task.spec?.container?.health, imageOf(task)?.config.healthCheck);
       if (check === undefined) {
         // The image with the health check may have been removed while no agent was running.
-        if (status.health !== undefined) statuses.setHealth(entry, undefined);
+        if (status.health !== undefined) statuses.setResults(entry, { health: undefined });
         return;
       }
       const isAdopted = status.health !== undefined;
@@ -128,7 +128,7 @@ export const createHealthChecks = (options: HealthChecksOptions): HealthChecks =
       const checked = { entry, check, probe, startedAt, progress: firstProgress(status.health), cancel: () => {} };
       running.set(entry, checked);
       entry.healthLog &&= { ...entry.healthLog, failures: 0 };
-      if (!isAdopted) statuses.setHealth(entry, checked.progress.health);
+      if (!isAdopted) statuses.setResults(entry, { health: checked.progress.health });
       // A restarted agent adopts all containers at once, and spreads their checks over the interval.
       schedule(checked, isAdopted ? Math.random() : 1);
     },

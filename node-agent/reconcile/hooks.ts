@@ -82,7 +82,7 @@ export const createHooks = ({ runtime, clock, logger, statuses }: HooksOptions):
         await Promise.race([runtime.wait(id).catch(() => {}), sleep(END_LIMIT_MS)]);
       if (isStopped() || entry.container !== "running") return;
       if (result.exitCode !== 0) logger.warn("hook failed", { task: id, name, hook: which, ...result });
-      statuses.setResults(entry, which, [...entry.status[which], result]);
+      statuses.setResults(entry, { [which]: [...entry.status[which], result] });
     }
   };
 
@@ -117,7 +117,7 @@ export const createHooks = ({ runtime, clock, logger, statuses }: HooksOptions):
       stop(entry);
       if (isLate) {
         const late = { at: clock.now(), exitCode: -1, output: "it took longer than the stop grace period" };
-        statuses.setResults(entry, "preStop", [...entry.status.preStop, late]);
+        statuses.setResults(entry, { preStop: [...entry.status.preStop, late] });
       }
       return Math.max(graceMs - (clock.monotonic() - since), 0);
     },

@@ -43,7 +43,8 @@ export const createRestarts = ({ preparation, statuses, managers, clock, logger 
 
     /** The managers accept an earlier state only with a higher number of restarts. */
     withdraw(entry: Entry): Promise<void> {
-      entry.status = { ...entry.status, restarts: entry.status.restarts + 1, restartReason: SHUT_DOWN_ERROR };
+      const { text: restartReason, info: restartInfo } = SHUT_DOWN_ERROR;
+      entry.status = { ...entry.status, restarts: entry.status.restarts + 1, restartReason, restartInfo };
       return confirm(entry, TaskState.TASK_STARTING, "its node shuts down");
     },
 

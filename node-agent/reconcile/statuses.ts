@@ -2,6 +2,7 @@
 // disk is full.
 
 import type { Clock } from "#base/clock.ts";
+import type { CodedText } from "#base/coded-text.ts";
 import { TswarmError } from "#base/errors.ts";
 import type { Logger } from "#base/log.ts";
 import type { Supervisor } from "#base/supervisor.ts";
@@ -9,15 +10,9 @@ import type { Networking } from "#node-agent/networking/networking.ts";
 import type { Entry } from "#node-agent/reconcile/entry.ts";
 import { checkRecordsWritable, type saveTask } from "#node-agent/reconcile/task-files.ts";
 import type { TaskStatusUpdate } from "#proto/gen/dispatcher.ts";
-import {
-  type CommandResult,
-  type Health,
-  HealthState,
-  type Task,
-  TaskState,
-  type TaskStatus,
-} from "#proto/gen/types.ts";
+import { HealthState, type Task, TaskState, type TaskStatus } from "#proto/gen/types.ts";
 import { isEnded, isStandalone } from "#proto/model/task.ts";
+import { errorFields } from "#proto/model/task-error.ts";
 
 export type StatusesOptions = {
   readonly tasksDir: string;
@@ -46,15 +41,11 @@ export type Statuses = {
   /** What the managers should know of the task. */
   updateOf(entry: Entry): TaskStatusUpdate;
   /** Sets the task's state, records it and reports it. */
-  set(entry: Entry, state: TaskState, message: string, error?: string): void;
-  /** Sets the error of a task that stays in its state. Does nothing if the task has it already. */
-  setError(entry: Entry, error: string): void;
-  /** Sets whether the container is paused, records it and reports it. */
-  setPaused(entry: Entry, paused: boolean): void;
-  /** Sets the health of the task's container, records it, reports it and wakes the task's loop. */
-  setHealth(entry: Entry, health: Health | undefined): void;
-  /** Sets the results of the container's hooks after its start or before its stop. Does the same otherwise. */
-  setResults(entry: Entry, which: "postStart" | "preStop", results: CommandResult[]): void;
+  set(entry: Entry, state: TaskState, message: string, error?: CodedText): void;
+  /** Changes the status of a task that stays in its state, records it and reports it. */
+  update(entry: Entry, change: Partial<Omit<TaskStatus, "state">>): void;
+  /** The same for the results of health checks and hooks. Wakes the task's loop too. */
+  setResults(entry: Entry, results: Partial<Pick<TaskStatus, "health" | "postStart" | "preStop">>): void;
   close(): void;
 };
 
@@ -124,7 +115,8 @@ export const createStatuses = (options: StatusesOptions): Statuses => {
     addresses: networking.lanAddresses(task.id),
   });
 
-  const publish = (entry: Entry): void => {
+  const update = (entry: Entry, change: Partial<TaskStatus>): void => {
+    entry.status = { ...entry.status, ...change };
     tryToRecord(entry);
     if (entry.assigned) report(updateOf(entry), reportDelayMs(entry, waitingStarts()));
     onChange();
@@ -134,41 +126,26 @@ export const createStatuses = (options: StatusesOptions): Statuses => {
     updateOf,
     record,
     tryToRecord,
-    set(entry, state, message, error = "") {
-      entry.status = {
-        ...entry.status,
+    update,
+    set(entry, state, message, error) {
+      update(entry, {
         state,
         message,
-        error,
+        ...errorFields(error),
         // The container may have ended earlier, while no agent was running.
         at: (isEnded(state) && entry.exit?.at) || clock.now(),
         exitCode: entry.exit?.code ?? entry.status.exitCode,
         nodeRestarted: isEndedByNode(entry, state),
         containerId: entry.task.id,
         paused: false,
-      };
-      publish(entry);
+        draining: undefined,
+      });
       if (!isEnded(state)) return;
       entry.ended.abort();
       onEnded(entry.task, entry.status);
     },
-    setError(entry, error) {
-      if (entry.status.error === error) return;
-      entry.status = { ...entry.status, error };
-      publish(entry);
-    },
-    setPaused(entry, paused) {
-      entry.status = { ...entry.status, paused };
-      publish(entry);
-    },
-    setHealth(entry, health) {
-      entry.status = { ...entry.status, health };
-      publish(entry);
-      entry.changes.notify();
-    },
-    setResults(entry, which, results) {
-      entry.status = { ...entry.status, [which]: results };
-      publish(entry);
+    setResults(entry, results) {
+      update(entry, results);
       entry.changes.notify();
     },
     close: () => void records.stop(),

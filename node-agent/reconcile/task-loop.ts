@@ -5,10 +5,10 @@ import { TswarmError } from "#base/errors.ts";
 import type { Logger } from "#base/log.ts";
 import type { Actions } from "#node-agent/reconcile/actions.ts";
 import type { Attachments } from "#node-agent/reconcile/attachments.ts";
-import { type Entry, endOf, isOutdated, UNKNOWN_EXIT, withOwnStatus } from "#node-agent/reconcile/entry.ts";
+import { type Entry, endOf, isOutdated, withOwnStatus } from "#node-agent/reconcile/entry.ts";
 import type { SharedFiles } from "#node-agent/reconcile/shared-files.ts";
 import type { Statuses } from "#node-agent/reconcile/statuses.ts";
-import { startFailureCode } from "#node-agent/runtime/exec.ts";
+import { UNKNOWN_EXIT_CODE } from "#node-agent/runtime/runtime.ts";
 import type { ManagerContact } from "#node-agent/session/manager-contact.ts";
 import type { View } from "#node-agent/session/view.ts";
 import { shouldDrain } from "#node-agent/task/drain.ts";
@@ -19,7 +19,9 @@ import { isRestarted } from "#node-agent/task/restart.ts";
 import { type Action, type Observed, type Step, step } from "#node-agent/task/step.ts";
 import { HealthState, TaskState } from "#proto/gen/types.ts";
 import { isOnlyCreated } from "#proto/model/container.ts";
+import { startFailureCode } from "#proto/model/crun-error.ts";
 import { isEnded } from "#proto/model/task.ts";
+import { errorFields, failedStep } from "#proto/model/task-error.ts";
 import { isWithdrawn } from "#proto/model/withdrawn-task.ts";
 
 /** The delay before a failed step is retried. It doubles with each failure, from the first to the second value. */
@@ -67,7 +69,7 @@ const faultOf = (entry: Entry): Observed["fault"] => {
 
 /** Whether the agent starts a standalone container again. A shutdown counts as a failure, as a power loss does. */
 const isRestartedByPolicy = ({ task, status, exit, isKilled, shutdown }: Entry): boolean => {
-  const code = shutdown === "stopped" ? UNKNOWN_EXIT.code : (exit?.code ?? 0);
+  const code = shutdown === "stopped" ? UNKNOWN_EXIT_CODE : (exit?.code ?? 0);
   return task.serviceId === "" && !isKilled && isRestarted(task.spec?.restart, code, status.restarts);
 };
 
@@ -115,7 +117,7 @@ export const createTaskLoop = (options: TaskLoopOptions) => {
   const observe = (entry: Entry): Observed => ({
     container: entry.container,
     exitCode: entry.exit?.code ?? 0,
-    exitReason: entry.exit?.reason ?? "",
+    exitReason: entry.exit?.reason,
     isStarting: isStarting(entry),
     fault: faultOf(entry),
     holdsResources: entry.holdsResources,
@@ -133,16 +135,20 @@ export const createTaskLoop = (options: TaskLoopOptions) => {
       if (!entry.recorded && RECORDED_FIRST.has(todo.action)) statuses.record(entry);
       await actions.perform(entry, todo.action);
     } catch (thrown) {
-      const error = TswarmError.from(thrown).message;
+      const error = failedStep(TswarmError.from(thrown));
       if (todo.failed <= entry.status.state) {
         // The loop retries the step. The error of a task that has ended says why it did.
-        if (!isEnded(entry.status.state)) statuses.setError(entry, error);
+        if (!isEnded(entry.status.state) && entry.status.error !== error.text)
+          statuses.update(entry, errorFields(error));
         throw thrown;
       }
-      logger.warn("task failed", { task: entry.task.id, name: entry.task.name, action: todo.action, error });
-      // Only errors about the executable have an exit code. A missing file may also be a mount or a library.
-      const exitCode = /executable/.test(error) ? startFailureCode(error) : undefined;
-      entry.status = { ...entry.status, pid: 0, exitCode: exitCode ?? entry.status.exitCode };
+      logger.warn("task failed", {
+        task: entry.task.id,
+        name: entry.task.name,
+        action: todo.action,
+        error: error.text,
+      });
+      entry.status = { ...entry.status, pid: 0, exitCode: startFailureCode(error.info) ?? entry.status.exitCode };
       statuses.set(entry, todo.failed, todo.message, error);
       return;
     }
@@ -151,7 +157,8 @@ export const createTaskLoop = (options: TaskLoopOptions) => {
     // The next step waits for the first successful health check and the hooks, or stops the container.
     if (todo.action === "start" && (isStarting(entry) || faultOf(entry) !== undefined)) return;
     if (todo.action === "begin" || todo.action === "withdraw") return;
-    if (todo.action === "restart") entry.status = { ...entry.status, restartReason: todo.error ?? "" };
+    if (todo.action === "restart")
+      entry.status = { ...entry.status, restartReason: todo.error?.text ?? "", restartInfo: todo.error?.info };
     if (todo.action !== "forget" && todo.next !== entry.status.state)
       statuses.set(entry, todo.next, todo.message, todo.error ?? hookError("pre_stop", entry.status.preStop));
   };

@@ -10,6 +10,7 @@ import { createFakeHost, fakeTask, settle } from "#node-agent/reconcile/testing/
 import { emptyView } from "#node-agent/session/view.ts";
 import { ServiceEndpoint } from "#proto/gen/dispatcher.ts";
 import { NetworkAttachment, PortConfig, PortProtocol, Task, TaskState } from "#proto/gen/types.ts";
+import { taskError } from "#proto/model/task-error.ts";
 
 const { TASK_COMPLETE, TASK_FAILED, TASK_ORPHANED, TASK_PREPARING, TASK_REJECTED, TASK_RUNNING, TASK_SHUTDOWN } =
   TaskState;
@@ -176,11 +177,11 @@ describe("task runner", () => {
     await settle();
     host.runtime.exit("ok", 0);
     host.runtime.exit("bad", 3);
-    host.runtime.exit("oom", 137, "out of memory");
+    host.runtime.exit("oom", 137, taskError("out_of_memory", { exitCode: 137 }));
     await settle();
     expect(states("ok").at(-1)).to.equal(TASK_COMPLETE);
     expect(last("bad")).to.include({ state: TASK_FAILED, exitCode: 3, error: "task: non-zero exit (3)" });
-    expect(last("oom").error).to.contain("out of memory");
+    expect(last("oom").errorInfo).to.deep.equal({ code: "out_of_memory", args: { exitCode: "137" } });
     expect([...host.mounts]).to.deep.equal([]);
   });
 
@@ -200,8 +201,8 @@ describe("task runner", () => {
   it("reports a shell's exit codes for a command that does not exist or can't be executed", async () => {
     const { runner } = await host.agent();
     const messages = {
-      missing: "failed to create container: executable file `x` not found in $PATH: No such file or directory",
-      file: "failed to create container: open executable: Permission denied",
+      missing: taskError("program_not_found", { program: "x" }),
+      file: taskError("program_not_executable", {}),
       mount: "failed to create container: error stat'ing file `/x`: No such file or directory",
     };
     for (const [id, message] of Object.entries(messages))

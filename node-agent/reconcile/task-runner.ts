@@ -44,6 +44,7 @@ import type { TaskStatusUpdate } from "#proto/gen/dispatcher.ts";
 import type { HealthLog } from "#proto/gen/node.ts";
 import { type Task, TaskState } from "#proto/gen/types.ts";
 import { isEnded } from "#proto/model/task.ts";
+import { errorFields, taskError } from "#proto/model/task-error.ts";
 
 /** Creating and starting containers is limited by the CPU. More at a time would only need more memory. */
 const MAX_CONCURRENT_STARTS = 4;
@@ -136,7 +137,7 @@ const realRootfs: Rootfs = {
 const runnerTask = (entry: Entry, tasksDir: string): RunnerTask => {
   const { task, ended, used, status } = entry;
   const logPath = taskPaths(tasksDir, task.id).log;
-  const failed = hookError("post_start", status.postStart);
+  const failed = hookError("post_start", status.postStart)?.text;
   return { task, pid: pidOf(entry), logPath, ended: ended.signal, used, hookError: failed };
 };
 
@@ -288,8 +289,9 @@ export const startTaskRunner = async (given: TaskRunnerOptions): Promise<TaskRun
       const entry = entries.get(taskId);
       if (entry === undefined || isEnded(entry.status.state)) return;
       update(entry, withPresentAddresses(entry.task, networking.lanAddresses(taskId)));
-      if (entry.status.state === TaskState.TASK_RUNNING)
-        entry.status = { ...entry.status, error: networking.lanProblem(taskId) };
+      const problem = networking.lanProblem(taskId);
+      const error = problem === "" ? undefined : taskError("no_address", {}, problem);
+      if (entry.status.state === TaskState.TASK_RUNNING) entry.status = { ...entry.status, ...errorFields(error) };
       if (isAccepted(entry)) options.report(statuses.updateOf(entry));
     },
     ...readersOf(entries, tasksDir, statuses),

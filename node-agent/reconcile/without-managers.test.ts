@@ -71,6 +71,7 @@ describe("a node on its own", () => {
       host.runtime.exit("web", 3);
       await pass(4_999);
       expect(last("web")).to.include({ state: TASK_ACCEPTED, restarts: 1, restartReason: "task: non-zero exit (3)" });
+      expect(last("web").restartInfo).to.deep.equal({ code: "exited", args: { exitCode: "3" } });
       await pass(1);
       expect(last("web")).to.include({ state: TASK_RUNNING, restarts: 1 });
       host.runtime.exit("web", 3);

@@ -4,10 +4,12 @@
 import { readdirSync, readFileSync, type Stats, statfsSync, statSync } from "node:fs";
 import { open } from "node:fs/promises";
 import { join } from "node:path";
+import type { ErrorInfo } from "#base/coded-text.ts";
 import { TswarmError } from "#base/errors.ts";
 import { closeFd, pipe } from "#base/linux/libc.ts";
 import { cleanMessage, readLine, withinLimit } from "#base/linux/program.ts";
 import { type Child, PROGRAM_ENV, spawn } from "#base/linux/spawn.ts";
+import { crunErrorInfo } from "#proto/model/crun-error.ts";
 import type { TerminalSize } from "./runtime.ts";
 
 export type ConmonOptions = {
@@ -57,10 +59,12 @@ const conmonArgs = (options: ConmonOptions): string[] => [
 const NEEDED_BYTES = 1 << 20;
 
 /** Their messages don't always say why a write has failed. */
-const creationError = ({ bundle }: ConmonOptions, message: string): TswarmError => {
+const creationError = ({ bundle }: ConmonOptions, message: string, info?: ErrorInfo): TswarmError => {
   const { bfree, bsize } = statfsSync(bundle);
   const isFull = bfree * bsize < NEEDED_BYTES;
-  return new TswarmError("internal", isFull ? `${message} (no space left on the disk of ${bundle})` : message);
+  return new TswarmError("internal", isFull ? `${message} (no space left on the disk of ${bundle})` : message, {
+    info,
+  });
 };
 
 /**
@@ -84,7 +88,10 @@ export const createWithConmon = async (options: ConmonOptions): Promise<{ pid: n
   const { data, message } = JSON.parse(line) as { data: number; message?: string };
   if (data > 0) return { pid: data, conmon };
   await conmon.exit;
-  throw creationError(options, `failed to create container: ${cleanMessage(message ?? "") || `code ${data}`}`);
+  const reason = cleanMessage(message ?? "") || `code ${data}`;
+  // A missing file may also be a mount or a library.
+  const info = reason.includes("executable") ? crunErrorInfo(reason) : undefined;
+  throw creationError(options, `failed to create container: ${reason}`, info);
 };
 
 /** The exit code that conmon wrote to `path`, and the time in whole ms. Undefined when conmon wrote none. */

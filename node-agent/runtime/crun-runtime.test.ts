@@ -22,6 +22,7 @@ import { MNT_DETACH, MS_BIND, mount, umount } from "#base/linux/mount.ts";
 import { isAlive } from "#base/linux/pidfd.ts";
 import { readLogs } from "#node-agent/logs/read-logs.ts";
 import { Mount } from "#proto/gen/types.ts";
+import { taskError } from "#proto/model/task-error.ts";
 import { detectCgroups } from "./cgroup.ts";
 import { type CrunOptions, CrunRuntime, openRuntime } from "./crun-runtime.ts";
 import { hostFacts } from "./host-facts.ts";
@@ -292,9 +293,12 @@ function suite() {
     const { id } = await launch(["dd", "if=/dev/zero", "of=/dev/null", "bs=200M", "count=1"], {
       limits: { memoryBytes: 16 << 20, nanoCpus: 0, pids: 0 },
     });
-    expect(await runtime.wait(id)).to.deep.include({ code: 137, reason: "out of memory" });
+    expect(await runtime.wait(id)).to.deep.include({
+      code: 137,
+      reason: taskError("out_of_memory", { exitCode: 137 }),
+    });
     const fine = await launch(["true"]);
-    expect(await runtime.wait(fine.id)).to.deep.include({ code: 0, reason: "" });
+    expect(await runtime.wait(fine.id)).to.deep.include({ code: 0, reason: undefined });
   });
 
   it("gives root Docker's default capabilities or the requested ones, and other users none", async () => {
@@ -822,7 +826,7 @@ exec crun $(echo "$*" | sed "s/--pid-file=[^ ]*/&.early/")
       expect((await next.wait(ended.id)).code).to.equal(4);
       const found = new Map((await next.list()).map((c) => [c.id, c]));
       expect(found.get(runs.id)).to.containSubset({ state: "running", logPath: runs.logPath, labels: { a: "b" } });
-      expect(found.get(ended.id)).to.containSubset({ state: "exited", exit: { code: 4, reason: "" } });
+      expect(found.get(ended.id)).to.containSubset({ state: "exited", exit: { code: 4, reason: undefined } });
       const exec = await collect(await next.exec(runs.id, { args: ["echo", "hi"] }));
       expect(exec.out).to.equal("hi\n");
       writeFileSync(go, "");
@@ -916,7 +920,11 @@ exec crun $(echo "$*" | sed "s/--pid-file=[^ ]*/&.early/")
       const record = { bootId: "another", container: gone, conmon: gone, logPath: lost.logPath, labels: {} };
       writeFileSync(join(bundle, "record.json"), JSON.stringify(record));
       const next = await openRuntime(options);
-      const exit = { code: 255, reason: "the node was restarted", nodeRestarted: true };
+      const exit = {
+        code: 255,
+        reason: taskError("interrupted", { reason: "the node was restarted", exitCode: 255 }),
+        nodeRestarted: true,
+      };
       expect(await next.list()).to.containSubset([{ id: lost.id, state: "exited", exit }]);
       await next.remove(lost.id);
       next.close();
@@ -1023,7 +1031,10 @@ exec crun $(echo "$*" | sed "s/--pid-file=[^ ]*/&.early/")
       writeFileSync(join(exitDir, "fill"), "x");
       await small.start(ends.id);
       const reason = `the exit code is unknown, because conmon has not written it to ${exitDir}`;
-      expect(await small.wait(ends.id)).to.include({ code: 255, reason });
+      expect(await small.wait(ends.id)).to.deep.include({
+        code: 255,
+        reason: taskError("interrupted", { reason, exitCode: 255 }),
+      });
       const refused = await small.create(spec(["true"])).catch((error) => error.message);
       expect(refused).to.match(/^failed to write to .*small-exits: ENOSPC: no space left on device/);
       await small.remove(ends.id);
@@ -1040,8 +1051,15 @@ exec crun $(echo "$*" | sed "s/--pid-file=[^ ]*/&.early/")
     process.kill(conmon.pid, "SIGKILL");
     expect(await runtime.wait(id)).to.deep.include({
       code: 255,
-      reason: "conmon, which records the output, has ended",
+      reason: taskError("interrupted", { reason: "conmon, which records the output, has ended", exitCode: 255 }),
     });
+  });
+
+  it("says with a code why a program can't be started", async () => {
+    const infoOf = (args: string[], more = {}) => launch(args, more).catch(({ info }) => info);
+    expect(await infoOf(["nosuch"])).to.deep.equal({ code: "program_not_found", args: { program: "nosuch" } });
+    expect(await infoOf(["/etc/passwd"])).to.deep.equal({ code: "program_not_executable", args: {} });
+    expect(await infoOf(["true"], { user: "eva" })).to.deep.equal({ code: "unknown_user", args: { name: "eva" } });
   });
 
   it("reports a container that survives SIGKILL", async () => {

@@ -25,6 +25,7 @@ import { runProgram } from "#base/linux/program.ts";
 import { type Logger, silentLogger } from "#base/log.ts";
 import { parseSignal } from "#base/signal.ts";
 import { type Rotation, startLogRotation } from "#node-agent/logs/rotate.ts";
+import { taskError } from "#proto/model/task-error.ts";
 import type { LogLimits } from "#specs/container/logging.ts";
 import { attachToConmon } from "./attach.ts";
 import { resolveCdi, withCdiEdits } from "./cdi.ts";
@@ -513,11 +514,13 @@ export class CrunRuntime implements Runtime {
         await this.#orKill(this.#waitForEnd(record.conmon), OUTPUT_DRAIN_MS, id, record.conmon);
         // The conmon of format 1 writes to the bundle.
         const exit = readExit(join(this.#options.exitDir, id)) ?? readExit(join(this.#bundle(id), "exit"));
-        const reason = ranOutOfMemory(this.#memory(id, record), exit?.code) ? "out of memory" : killed;
+        const exitCode = exit?.code ?? 255;
+        const why = killed || (exit === undefined ? this.#lostExitReason(record, wereBothGone) : "");
+        let reason = why === "" ? undefined : taskError("interrupted", { reason: why, exitCode });
+        if (ranOutOfMemory(this.#memory(id, record), exit?.code)) reason = taskError("out_of_memory", { exitCode });
         if (exit !== undefined) return { ...exit, reason };
-        const why = reason || this.#lostExitReason(record, wereBothGone);
         this.#options.logger.warn("exit code of container is unknown", { container: id, reason: why });
-        return { code: 255, at: Date.now(), reason: why, nodeRestarted: wereBothGone };
+        return { code: exitCode, at: Date.now(), reason, nodeRestarted: wereBothGone };
       } catch (error) {
         // For example EMFILE. The container may still be running.
         this.#options.logger.warn("failed to watch container, retrying", { container: id, error });

@@ -11,6 +11,7 @@ import { closeFd, openPairs, pipe, setWindowSize } from "#base/linux/libc.ts";
 import { signalGroup, signalNumber, startTicks } from "#base/linux/pidfd.ts";
 import { cleanMessage } from "#base/linux/program.ts";
 import { type Child, PROGRAM_ENV, spawn } from "#base/linux/spawn.ts";
+import { crunErrorInfo, startFailureCode } from "#proto/model/crun-error.ts";
 import { listenForTerminal } from "./console-socket.ts";
 import { execProcess, type OciProcess } from "./oci/bundle.ts";
 import { resolveUser } from "./oci/user.ts";
@@ -81,7 +82,7 @@ export const startExec = async (target: ExecTarget, spec: ExecSpec): Promise<Exe
     // crun also writes most of its errors to the stderr of the process, so the client has them already.
     const isUnreported = message !== "" && shown === 0;
     for (const path of Object.values(paths)) rmSync(path, { force: true });
-    const outcome = message === "" ? code : startFailureCode(message);
+    const outcome = message === "" ? code : startFailureCode(crunErrorInfo(message));
     if (isUnreported && !tty) stderr.write(`${message}\n`);
     stdout.end(isUnreported && tty ? `${message}\r\n` : undefined);
     stderr.end();
@@ -210,14 +211,4 @@ const readText = (path: string): string => {
   } catch {
     return "";
   }
-};
-
-/**
- * Returns the exit code that a shell reports for a program that does not exist (127) or can't be executed (126), by
- * crun's error message. Undefined for other errors.
- */
-export const startFailureCode = (message: string): number | undefined => {
-  if (/not found|No such file/i.test(message)) return 127;
-  if (/permission denied|not permitted|exec format/i.test(message)) return 126;
-  return undefined;
 };

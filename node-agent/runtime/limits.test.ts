@@ -7,6 +7,7 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { expect } from "chai";
 import { DiskLimits } from "#proto/gen/types.ts";
+import { taskError } from "#proto/model/task-error.ts";
 import { detectCgroups } from "./cgroup.ts";
 import { CrunRuntime } from "./crun-runtime.ts";
 import type { Limits } from "./runtime.ts";
@@ -69,23 +70,29 @@ describeWithCrun("container limits", fileURLToPath(import.meta.url), () => {
   it("reports an OOM kill of any process, and only in the container that exceeds its memory limit", async () => {
     const exceeding = await launch(`${ALLOCATE_200M}; echo $?; exit 4`, { memoryBytes: 16 << 20 });
     const other = await launch(`${ALLOCATE_200M}; exit 0`, { memoryBytes: 400 << 20 });
-    expect(await runtime.wait(exceeding)).to.deep.include({ code: 4, reason: "out of memory" });
+    expect(await runtime.wait(exceeding)).to.deep.include({
+      code: 4,
+      reason: taskError("out_of_memory", { exitCode: 4 }),
+    });
     expect(readFileSync(join(dir, `${exceeding}.log`), "latin1")).to.match(/ 137\n/);
-    expect(await runtime.wait(other)).to.deep.include({ code: 0, reason: "" });
+    expect(await runtime.wait(other)).to.deep.include({ code: 0, reason: undefined });
   });
 
   it("applies the memory limit to programs that are started by exec", async () => {
     const id = await launch("sleep 1000", { memoryBytes: 16 << 20 });
     expect(await execCode(id, ALLOCATE_200M)).to.equal(137);
     expect(await runtime.list()).to.containSubset([{ id, state: "running" }]);
-    expect(await runtime.stop(id, 0)).to.deep.include({ code: 137, reason: "out of memory" });
+    expect(await runtime.stop(id, 0)).to.deep.include({
+      code: 137,
+      reason: taskError("out_of_memory", { exitCode: 137 }),
+    });
   });
 
   it("does not explain the end of a container with the OOM kill of an exec", async () => {
     const id = await launch("until [ -e /dev/shm/end ]; do sleep 0.1; done; exit 3", { memoryBytes: 16 << 20 });
     expect(await execCode(id, ALLOCATE_200M)).to.equal(137);
     await execCode(id, "touch /dev/shm/end");
-    expect(await runtime.wait(id)).to.deep.include({ code: 3, reason: "" });
+    expect(await runtime.wait(id)).to.deep.include({ code: 3, reason: undefined });
   });
 
   it("counts files in a tmpfs as memory, and reports the limit", async () => {

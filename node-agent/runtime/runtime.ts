@@ -2,6 +2,7 @@
 // transition. `CrunRuntime` runs real containers, `FakeRuntime` is for tests of the agent. Containers keep running when
 // the agent ends. `list` finds them again.
 
+import type { CodedText } from "#base/coded-text.ts";
 import type { CpuDetails, MemoryDetails } from "#proto/gen/control.ts";
 import type { Device, DiskLimits, DiskRate, Mount, Ulimit } from "#proto/gen/types.ts";
 import type { LogLimits } from "#specs/container/logging.ts";
@@ -118,11 +119,14 @@ export type ContainerSpec = {
   readonly logLimits: LogLimits | undefined;
 };
 
+/** Stands for an exit code that was lost. 0 would look like a success. */
+export const UNKNOWN_EXIT_CODE = 255;
+
 export type ExitStatus = {
-  /** 128 + signal number when a signal ended the process. 255 when the exit code was lost. */
+  /** 128 + signal number when a signal ended the process. */
   readonly code: number;
-  /** Why the kernel or the agent has killed it, for example "out of memory". Empty if neither did. */
-  readonly reason: string;
+  /** Why the kernel or the agent has killed it, or why its exit code was lost. */
+  readonly reason?: CodedText | undefined;
   /** When the container ended: Unix time in ms. */
   readonly at: number;
   /** The container ended because the node was restarted. */

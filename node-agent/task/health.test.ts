@@ -110,9 +110,9 @@ describe("health", () => {
     let progress = firstProgress(undefined);
     for (let at = 1; at < 9; at++) progress = afterCheck(given, progress, { at, exitCode: 3, output: "" }, at);
     expect(progress.health.results.map(({ at }) => at)).to.deep.equal([6, 7, 8]);
-    expect(unhealthyError(progress.health)).to.contain("exit code 3");
+    expect(unhealthyError(progress.health).text).to.contain("exit code 3");
     const result = { at: 9, exitCode: 1, output: "no\n\troute" };
-    expect(unhealthyError(afterCheck(given, progress, result, 9).health)).to.equal(
+    expect(unhealthyError(afterCheck(given, progress, result, 9).health).text).to.equal(
       "task: unhealthy container: no route",
     );
   });

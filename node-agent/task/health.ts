@@ -1,6 +1,9 @@
 // The state machine of a container's health, with Docker's meaning (moby daemon/health.go). It is pure: the caller runs
 // the checks.
+
+import type { CodedText } from "#base/coded-text.ts";
 import { type CommandResult, type Health, type HealthCheck, HealthState } from "#proto/gen/types.ts";
+import { taskError } from "#proto/model/task-error.ts";
 
 const { HEALTH_HEALTHY, HEALTH_STARTING, HEALTH_UNHEALTHY } = HealthState;
 
@@ -70,10 +73,11 @@ export const delayOf = (check: Check, { health }: Progress, sinceStartMs: number
   health.state === HEALTH_STARTING && sinceStartMs < check.startPeriodMs ? check.startIntervalMs : check.intervalMs;
 
 /** Why a task with an unhealthy container has failed. */
-export const unhealthyError = (health: Health | undefined): string => {
+export const unhealthyError = (health: Health | undefined): CodedText => {
+  const error = taskError("unhealthy", {});
   const last = health?.results.at(-1);
-  if (last === undefined) return "task: unhealthy container";
+  if (last === undefined) return error;
   // Tables show the error, so it has only one line.
   const output = last.output.replace(/\s+/g, " ");
-  return `task: unhealthy container: ${output || `the health check ended with exit code ${last.exitCode}`}`;
+  return { ...error, text: `${error.text}: ${output || `the health check ended with exit code ${last.exitCode}`}` };
 };

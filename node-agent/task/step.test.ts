@@ -5,7 +5,7 @@ import { TaskState } from "#proto/gen/types.ts";
 const observed = (o: Partial<Observed>): Observed => ({
   container: "none",
   exitCode: 0,
-  exitReason: "",
+  exitReason: undefined,
   isStarting: false,
   fault: undefined,
   holdsResources: false,

@@ -3,19 +3,21 @@
 // task only returns to an earlier state to start again: the control plane begins another run of a standalone container, or
 // the agent follows the restart policy and counts the restart.
 
+import type { CodedText } from "#base/coded-text.ts";
 import { TaskState } from "#proto/gen/types.ts";
 import { isEnded } from "#proto/model/task.ts";
+import { taskError } from "#proto/model/task-error.ts";
 
 export type Observed = {
   /** The container's state in the runtime. */
   readonly container: "none" | "created" | "running" | "exited";
   readonly exitCode: number;
-  /** Why the container was killed, or empty. */
-  readonly exitReason: string;
+  /** The error if `exitCode` is not 0. Undefined if the program has ended by itself. */
+  readonly exitReason: CodedText | undefined;
   /** The container's health check or its hooks have not succeeded yet. */
   readonly isStarting: boolean;
   /** Why the container has to be stopped: it is unhealthy, or a hook has failed. */
-  readonly fault: { readonly message: string; readonly error: string } | undefined;
+  readonly fault: { readonly message: string; readonly error: CodedText } | undefined;
   /** The task still has a network namespace, a root filesystem or a container. */
   readonly holdsResources: boolean;
   /** Clients may still use the task: it has connections, or may get new ones. */
@@ -75,7 +77,7 @@ export type Step = {
   /** The next state when the action fails. */
   readonly failed: TaskState;
   readonly message: string;
-  readonly error?: string;
+  readonly error?: CodedText;
 };
 
 const {
@@ -104,7 +106,7 @@ const exited = (state: TaskState, observed: Observed, stopping: boolean): Step =
   return isRestarted ? { ...end, ...RESTART } : end;
 };
 
-export const SHUT_DOWN_ERROR = "task: the node was shut down";
+export const SHUT_DOWN_ERROR = taskError("node_shut_down", {});
 
 /** The step for a task that should run, but whose node shuts down. Undefined if it is the usual one. */
 const shutdownStep = (state: TaskState, observed: Observed, shutdown: Shutdown): Step | "nothing" | undefined => {
@@ -131,7 +133,7 @@ const endOf = ({ exitCode, exitReason, fault }: Observed, stopping: boolean): St
   // The agent was stopping the container, and was restarted meanwhile.
   if (fault !== undefined) return { next: TASK_FAILED, action: "none", failed: TASK_FAILED, ...fault };
   if (exitCode === 0) return { next: TASK_COMPLETE, action: "none", failed: TASK_FAILED, message: "finished" };
-  const error = exitReason ? `task: ${exitReason} (exit ${exitCode})` : `task: non-zero exit (${exitCode})`;
+  const error = exitReason ?? taskError("exited", { exitCode });
   return { next: TASK_FAILED, action: "none", failed: TASK_FAILED, message: "started", error };
 };
 
@@ -141,8 +143,8 @@ export const step = (state: TaskState, desired: TaskState, observed: Observed): 
   if (observed.isOutdated && observed.assigned && observed.container === "none" && !observed.holdsResources)
     return { next: TASK_ASSIGNED, action: "begin", failed: state, message: "" };
   if (isEnded(state)) {
-    if (observed.holdsResources) return { next: state, action: "release", failed: state, message: "" };
-    return observed.assigned ? "nothing" : { next: state, action: "forget", failed: state, message: "" };
+    if (observed.holdsResources) return stay(state, "release");
+    return observed.assigned ? "nothing" : stay(state, "forget");
   }
   const forShutdown = stopping ? undefined : observed.shutdown && shutdownStep(state, observed, observed.shutdown);
   if (forShutdown !== undefined) return forShutdown;
@@ -187,7 +189,7 @@ export const step = (state: TaskState, desired: TaskState, observed: Observed): 
       action: "none",
       failed: TASK_FAILED,
       message: "started",
-      error: "task: the container no longer exists",
+      error: taskError("container_lost", {}),
     };
   return "nothing";
 };

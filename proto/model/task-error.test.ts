@@ -2,11 +2,12 @@ import { expect } from "chai";
 import { TswarmError } from "#base/errors.ts";
 import { Task, type TaskStatus } from "#proto/gen/types.ts";
 import {
-  containerError,
+  errorFields,
   errorInfoOf,
   failedStep,
   isOomKilled,
   restartInfoOf,
+  taskError,
   withoutTaskPrefix,
 } from "./task-error.ts";
 
@@ -14,19 +15,21 @@ const taskWith = (status: Partial<TaskStatus>): Task => Task.decode(Task.encode(
 
 describe("errors of tasks", () => {
   it("are not out of memory because a health check prints these words", () => {
-    const status = containerError("unhealthy", "unhealthy container: out of memory");
+    const status = errorFields(taskError("unhealthy", {}, "task: unhealthy container: out of memory"));
     expect(isOomKilled(taskWith(status))).to.equal(false);
     expect(isOomKilled(taskWith({ error: status.error }))).to.equal(false);
   });
 
   it("mean what their code says, whatever their text is", () => {
-    expect(isOomKilled(taskWith(containerError("out_of_memory", "no RAM was left")))).to.equal(true);
+    expect(
+      isOomKilled(taskWith(errorFields(taskError("out_of_memory", { exitCode: 137 }, "no RAM was left")))),
+    ).to.equal(true);
     const thrown = new TswarmError("internal", "task: out of memory (exit 137)");
-    expect(isOomKilled(taskWith(failedStep(thrown)))).to.equal(false);
+    expect(isOomKilled(taskWith(errorFields(failedStep(thrown))))).to.equal(false);
   });
 
   it("lose only the prefix at their beginning", () => {
-    expect(withoutTaskPrefix(containerError("unhealthy", "a task: b").error)).to.equal("a task: b");
+    expect(withoutTaskPrefix(taskError("exited", { exitCode: 1 }).text)).to.equal("non-zero exit (1)");
     expect(withoutTaskPrefix("a task: b")).to.equal("a task: b");
   });
 
@@ -45,6 +48,10 @@ describe("errors of tasks", () => {
       args: { name: "g" },
     },
     "task: post_start[0] failed: task: out of memory (exit 137)": undefined,
+    "container can't be created: executable file `/x` not found in $PATH": {
+      code: "program_not_found",
+      args: { program: "/x" },
+    },
     "": undefined,
   };
   for (const [text, info] of Object.entries(EARLIER))

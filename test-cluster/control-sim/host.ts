@@ -335,7 +335,7 @@ export class SimHost {
   #exit(container: Container, code: number): void {
     if (container.state === "exited") return;
     container.state = "exited";
-    container.exit = { code, reason: "", at: EPOCH + Math.round(this.#world.time.now) };
+    container.exit = { code, at: EPOCH + Math.round(this.#world.time.now) };
     this.#world.note(`${this.name}: ${container.id} exits with ${code}`);
     for (const waiter of container.waiters.splice(0)) waiter();
   }

@@ -1,6 +1,7 @@
 // Resolves "name|uid[:group|gid]" with the contents of the image's /etc/passwd and /etc/group, which `rootfs-file.ts`
 // reads.
 import { fieldError } from "#base/errors.ts";
+import { taskError } from "#proto/model/task-error.ts";
 
 export type ResolvedUser = {
   readonly uid: number;
@@ -27,7 +28,8 @@ const groupId = (field: string, wanted: string, groups: readonly string[][]): nu
   const group = groups.find(([name]) => name === wanted);
   const gid = group === undefined ? numeric(field, wanted) : Number(group[2]);
   if (gid !== undefined) return gid;
-  throw fieldError("invalid", field, `the image has no group "${wanted}"`, "Use a name of its /etc/group, or a number");
+  const reason = taskError("unknown_group", { name: wanted });
+  throw fieldError("invalid", field, reason, "Use a name of its /etc/group, or a number");
 };
 
 /**
@@ -52,7 +54,7 @@ export const resolveUser = (
     throw fieldError(
       "invalid",
       "user",
-      `the image has no user "${wantedUser}"`,
+      taskError("unknown_user", { name: wantedUser }),
       "Use a name of its /etc/passwd, or a number",
     );
   const home = entry?.[5] || "/";

@@ -56,7 +56,7 @@ export class FakeRuntime implements Runtime {
   }
 
   /** Ends the container's process. */
-  exit(id: string, code: number, reason = ""): void {
+  exit(id: string, code: number, reason?: ExitStatus["reason"]): void {
     const container = this.#get(id);
     if (container.state === "exited") return;
     container.state = "exited";

@@ -1,0 +1,18 @@
+// The codes of the reasons of events. An event about the error of a task has the code of that error instead.
+
+import { declareCodes, type ErrorInfo } from "#base/coded-text.ts";
+import type { Event } from "#proto/gen/control.ts";
+import { infoOfEarlierEvent } from "./earlier-texts.ts";
+
+export const EVENT_REASONS = {
+  completed: "exit code 0",
+  healthy: "healthy",
+  unhealthy: "unhealthy",
+  /** Its arguments are the values of some settings, named like Docker's attributes: "image.old" and "image.new". */
+  changed: "settings were changed",
+} as const;
+
+export const { coded: eventReason } = declareCodes(EVENT_REASONS);
+
+/** What `event.reason` says. */
+export const eventInfoOf = (event: Event): ErrorInfo | undefined => event.info ?? infoOfEarlierEvent(event);
