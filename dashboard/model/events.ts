@@ -61,12 +61,12 @@ const WRONG = new Set(["die", "reject", "give_up", "orphan", "update_paused", "r
 const CHANGES = new Set(["service", "task", "node"]);
 
 /** Whether a task of a job has done its work. */
-export const isCompletion = ({ action, reason }: EventRecord): boolean => action === "die" && reason === "exit code 0";
+export const isCompletion = ({ code }: EventRecord): boolean => code === "completed";
 
 const kindOf = (event: EventRecord): EventKind => {
-  const { type, action, reason } = event;
+  const { type, action, code } = event;
   if (isCompletion(event)) return "info";
-  if (WRONG.has(action) || (action === "health_status" && reason.startsWith("unhealthy"))) return "wrong";
+  if (WRONG.has(action) || code === "unhealthy") return "wrong";
   return CHANGES.has(type) ? "change" : "info";
 };
 

@@ -32,7 +32,7 @@ describe("history of a slot", () => {
   });
 
   it("shows no failure after a completed job", () => {
-    const events = [event(30, "start", "a"), event(20, "die", "a", { reason: "exit code 0" })];
+    const events = [event(30, "start", "a"), event(20, "die", "a", { code: "completed" })];
     const segments = historyOf(
       { isUpdating: false, version: 1 },
       sampleTask(),

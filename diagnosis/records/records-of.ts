@@ -30,6 +30,7 @@ import {
 } from "#proto/gen/types.ts";
 import { isAtRest } from "#proto/model/container.ts";
 import { diskWarningText } from "#proto/model/disk-warning.ts";
+import { eventInfoOf } from "#proto/model/event-info.ts";
 import { componentErrors, isReady, nodeAvailability, nodeRole, nodeState } from "#proto/model/node.ts";
 import { nodeName, objectName, specName } from "#proto/model/object-names.ts";
 import { PROGRAM_ENDED } from "#proto/model/program-ended.ts";
@@ -203,7 +204,8 @@ export const taskRecord = (task: Task): TaskRecord => {
 
 export const eventRecord = (event: Event): EventRecord => {
   const { at, type, action, id, name, reason, service, node, image, user } = event;
-  return { at, type, action, id, name, reason, service, node, image, user };
+  const info = eventInfoOf(event);
+  return { at, type, action, id, name, reason, service, node, image, user, ...(info && { code: info.code }) };
 };
 
 /** When the manager was last heard of whose loss has ended the quorum. With a quorum, the first one that is missing. */

@@ -160,6 +160,8 @@ export type EventRecord = {
   readonly id: string;
   readonly name: string;
   readonly reason: string;
+  /** What `reason` says, see proto/model/event-info.ts. */
+  readonly code?: string;
   readonly service: string;
   readonly node: string;
   readonly image: string;
