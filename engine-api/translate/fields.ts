@@ -43,6 +43,8 @@ const isObject = (value: unknown): value is Value =>
 /** @param at the path of the object in the request; empty for the whole body */
 export const fieldsOf = (value: Value, at = ""): Fields => {
   const names = new Map(Object.keys(value).map((name) => [name.toLowerCase(), name]));
+  // Each setting asks for the objects on its path, and reading one takes time for each of its fields.
+  const children = new Map<string, Fields>();
   const path = (name: string): string => (at === "" ? name : `${at}.${name}`);
   const get = (name: string): unknown => {
     const found = Object.hasOwn(value, name) ? value[name] : value[names.get(name.toLowerCase()) ?? ""];
@@ -91,7 +93,10 @@ export const fieldsOf = (value: Value, at = ""): Fields => {
       Object.fromEntries(
         Object.entries(typed(name, "an object with texts", isMap) ?? {}).map(([key, text]) => [key, text ?? ""]),
       ),
-    object: (name) => fieldsOf(typed(name, "an object", isObject) ?? {}, path(name)),
+    object(name) {
+      if (!children.has(name)) children.set(name, fieldsOf(typed(name, "an object", isObject) ?? {}, path(name)));
+      return children.get(name)!;
+    },
     objects: (name) =>
       (typed(name, "a list of objects", isObjects) ?? []).map((item, i) => fieldsOf(item, `${path(name)}[${i}]`)),
     entries: (name) =>

@@ -1,36 +1,32 @@
 import { fieldError } from "#base/errors.ts";
 import { sameData } from "#base/same-data.ts";
+import { enumFromDocker, enumOf, enumToDocker, listOf } from "#engine-api/translate/codecs.ts";
 import { type Fields, fieldsOf } from "#engine-api/translate/fields.ts";
 import { metaToDocker } from "#engine-api/translate/meta.ts";
 import { omitEmpty } from "#engine-api/translate/omit-empty.ts";
-import { enumFromDocker, enumToDocker, taskSpecFromDocker, taskSpecToDocker } from "#engine-api/translate/task-spec.ts";
-import { delayFromDocker, delayToDocker, msOf, nsOf, timeText } from "#engine-api/translate/times.ts";
+import { BY_CALLER, settingFields } from "#engine-api/translate/setting-fields.ts";
+import { taskSpecFromDocker, taskSpecToDocker } from "#engine-api/translate/task-spec.ts";
+import { delayFromDocker, delayToDocker, timeText } from "#engine-api/translate/times.ts";
 import { formsToKeep, withWrittenForms } from "#engine-api/translate/written-forms.ts";
 import { contains } from "#net/model/cidr.ts";
 import type { ServiceView } from "#proto/gen/control.ts";
 import {
-  EndpointMode,
   type Network,
   NetworkAttachmentConfig,
   PortConfig,
-  PortMode,
-  PortProtocol,
   type Service,
   ServiceMode,
   ServiceSpec,
   TaskSpec,
-  UpdateConfig,
+  type UpdateConfig,
   UpdateState,
 } from "#proto/gen/types.ts";
 import { specName } from "#proto/model/object-names.ts";
 import { isDefaultNetwork } from "#specs/container/links.ts";
-import { ingressPorts } from "#specs/network/ports.ts";
-import { FAILURE_ACTIONS, isJob, UPDATE_ORDERS } from "#specs/policies.ts";
+import { ingressPorts, MODES, PROTOCOLS } from "#specs/network/ports.ts";
+import { FAILURE_ACTIONS, isJob } from "#specs/policies.ts";
 import { withDefaults } from "#specs/service.ts";
 
-const PROTOCOLS = { tcp: PortProtocol.TCP, udp: PortProtocol.UDP, sctp: PortProtocol.SCTP } as const;
-const PORT_MODES = { ingress: PortMode.INGRESS, host: PortMode.HOST } as const;
-const ENDPOINT_MODES = { vip: EndpointMode.VIP, dnsrr: EndpointMode.DNSRR } as const;
 const UPDATE_STATES = {
   updating: UpdateState.UPDATE_UPDATING,
   paused: UpdateState.UPDATE_PAUSED,
@@ -71,23 +67,14 @@ const modeToDocker = ({ serviceMode, replicas, maxConcurrent }: Mode): object =>
   }
 };
 
-const updateFromDocker = (fields: Fields): UpdateConfig =>
-  UpdateConfig.fromPartial({
-    parallelism: fields.integer("Parallelism"),
-    ...delayFromDocker(fields.integer("Delay")),
-    failureAction: enumFromDocker(fields, "FailureAction", FAILURE_ACTIONS),
-    monitorMs: msOf(fields.integer("Monitor")),
-    maxFailureRatio: fields.number("MaxFailureRatio"),
-    order: enumFromDocker(fields, "Order", UPDATE_ORDERS),
-  });
-
+/** The delay of a policy for updates, and the fields that are shown even if they are empty. */
 const updateToDocker = (config: UpdateConfig): object => ({
-  Parallelism: config.parallelism,
+  Parallelism: 0,
   ...omitEmpty({ Delay: delayToDocker(config) }),
-  FailureAction: enumToDocker(FAILURE_ACTIONS, config.failureAction),
-  Monitor: nsOf(config.monitorMs),
-  MaxFailureRatio: config.maxFailureRatio,
-  Order: enumToDocker(UPDATE_ORDERS, config.order),
+  FailureAction: "",
+  Monitor: 0,
+  MaxFailureRatio: 0,
+  Order: "",
 });
 
 const portFromDocker = (fields: Fields): PortConfig =>
@@ -96,7 +83,7 @@ const portFromDocker = (fields: Fields): PortConfig =>
     protocol: enumFromDocker(fields, "Protocol", PROTOCOLS),
     target: fields.integer("TargetPort"),
     published: fields.integer("PublishedPort"),
-    mode: enumFromDocker(fields, "PublishMode", PORT_MODES),
+    mode: enumFromDocker(fields, "PublishMode", MODES),
     // An extension of Docker's API. Its clients would drop the field, so it is not shown to them (service-update.ts).
     hostIp: fields.text("HostIp"),
   });
@@ -106,39 +93,48 @@ export const portToDocker = ({ name, protocol, target, published, mode }: PortCo
   Protocol: enumToDocker<number>(PROTOCOLS, protocol),
   TargetPort: target,
   ...omitEmpty({ PublishedPort: published }),
-  PublishMode: enumToDocker<number>(PORT_MODES, mode),
+  PublishMode: enumToDocker<number>(MODES, mode),
+});
+
+const settings = settingFields<ServiceSpec>("service", {
+  serviceMode: BY_CALLER,
+  replicas: BY_CALLER,
+  maxConcurrent: BY_CALLER,
+  ports: listOf(portFromDocker, portToDocker),
+  "update.delayMs": BY_CALLER,
+  "rollback.delayMs": BY_CALLER,
+  // The managers explain why "rollback" is wrong here.
+  "rollback.failureAction": enumOf(FAILURE_ACTIONS),
 });
 
 /** Reads the body of `POST /services/create` and `POST /services/{id}/update`. */
 export const serviceFromDocker = (body: Record<string, unknown>): ServiceSpec => {
   const fields = fieldsOf(body);
-  const endpoint = fields.object("EndpointSpec");
-  return ServiceSpec.fromPartial({
-    annotations: { name: fields.text("Name"), labels: fields.map("Labels") },
+  const delayIn = (name: string) =>
+    fields.has(name) ? delayFromDocker(fields.object(name).integer("Delay")) : undefined;
+  const spec = settings.read(fields, {
+    annotations: { name: fields.text("Name") },
     task: taskSpecFromDocker(fields.object("TaskTemplate"), fields.objects("Networks")),
     ...modeFromDocker(fields.object("Mode")),
-    update: fields.has("UpdateConfig") ? updateFromDocker(fields.object("UpdateConfig")) : undefined,
-    rollback: fields.has("RollbackConfig") ? updateFromDocker(fields.object("RollbackConfig")) : undefined,
-    endpointMode: enumFromDocker(endpoint, "Mode", ENDPOINT_MODES),
-    ports: endpoint.objects("Ports").map(portFromDocker),
+    update: delayIn("UpdateConfig"),
+    rollback: delayIn("RollbackConfig"),
   });
+  return ServiceSpec.fromPartial(spec);
 };
 
-const endpointSpecToDocker = ({ endpointMode, ports }: ServiceSpec): object => ({
-  Mode: enumToDocker<number>(ENDPOINT_MODES, endpointMode),
-  ...omitEmpty({ Ports: ports.map(portToDocker) }),
-});
-
 /** Describes all that Docker's API can express of a spec, with its defaults. */
-export const serviceSpecToDocker = (spec: ServiceSpec): Record<string, unknown> => ({
-  Name: specName(spec),
-  Labels: spec.annotations?.labels ?? {},
-  TaskTemplate: taskSpecToDocker(spec.task ?? TaskSpec.fromPartial({})),
-  Mode: modeToDocker(spec),
-  ...(!isJob(spec) && spec.update && { UpdateConfig: updateToDocker(spec.update) }),
-  ...(!isJob(spec) && spec.rollback && { RollbackConfig: updateToDocker(spec.rollback) }),
-  EndpointSpec: endpointSpecToDocker(spec),
-});
+export const serviceSpecToDocker = (stored: ServiceSpec): Record<string, unknown> => {
+  const spec = isJob(stored) ? { ...stored, update: undefined, rollback: undefined } : stored;
+  return settings.write(spec, {
+    Name: specName(spec),
+    Labels: {},
+    TaskTemplate: taskSpecToDocker(spec.task ?? TaskSpec.fromPartial({})),
+    Mode: modeToDocker(spec),
+    ...(spec.update && { UpdateConfig: updateToDocker(spec.update) }),
+    ...(spec.rollback && { RollbackConfig: updateToDocker(spec.rollback) }),
+    EndpointSpec: { Mode: "" },
+  });
+};
 
 /** Adds to a spec the forms in which a client has written its fields. @param body the request from which the spec comes */
 export const keepingForms = (spec: ServiceSpec, body: Record<string, unknown>): ServiceSpec => {
@@ -200,7 +196,7 @@ export const serviceToDocker = (
     Spec: writtenSpec(spec, networks, hasDefaults),
     ...(service.previousSpec && { PreviousSpec: writtenSpec(service.previousSpec, networks, false) }),
     Endpoint: {
-      Spec: endpointSpecToDocker(spec),
+      Spec: settings.write(spec, { EndpointSpec: { Mode: "" } }).EndpointSpec,
       ...omitEmpty({ Ports: service.ports.map(portToDocker), VirtualIPs: vipsToDocker(service, networks) }),
     },
     ...omitEmpty({ UpdateStatus: updateStatusToDocker(service) }),

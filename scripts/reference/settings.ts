@@ -12,8 +12,10 @@ same flags as \`service create\`, except for repeatable ones: it has, for exampl
 Boolean flags accept a value, as in \`--tty=false\`. See [stack files](stack-files.md) for the other keys of stack files, and for those
 below \`networks\`, \`ports\` and \`volumes\`.
 
-| setting | meaning | \`service create\` | \`run\` | stack file | default | different from Docker |
-| --- | --- | --- | --- | --- | --- | --- |
+The columns "API" have the fields of [Docker's API](docker.md), in the requests that create a container and a service.
+
+| setting | meaning | \`service create\` | \`run\` | stack file | API: container | API: service | default | different from Docker |
+| --- | --- | --- | --- | --- | --- | --- | --- | --- |
 `;
 
 const code = (names: readonly string[]): string => names.map((name) => `\`${name}\``).join(", ");
@@ -33,6 +35,8 @@ const line = (rows: readonly Setting[]): string => {
     updated || flags("service"),
     first.argument ?? flags("run"),
     code(present(rows, (row) => row.stack)),
+    code(present(rows, ({ api }) => api?.container)),
+    code(present(rows, ({ api }) => (api?.task ? `TaskTemplate.${api.task}` : api?.service))),
     first.preset ?? "",
     first.docker ?? "",
   ];

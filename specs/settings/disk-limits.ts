@@ -5,6 +5,7 @@ import { checkDeviceWeights, checkDiskRates, checkDiskWeight, parseDiskRate } fr
 import { formatSize, parseInteger, parseSize } from "#specs/quantities.ts";
 import { DISK_RATE } from "#specs/stack/keys.ts";
 import { addIssue, fields, items, missing, text, type Value } from "#specs/stack/reader.ts";
+import { arrayOf } from "./lists.ts";
 import { count } from "./scalars.ts";
 import { type List, type Placed, type Setting, setting } from "./setting.ts";
 
@@ -26,11 +27,8 @@ const stackRate = (at: Value, { parse, example }: Unit): Placed<DiskRate>[] => {
 };
 
 const rates = (unit: Unit): List<DiskRate[], DiskRate> => ({
-  shape: "list",
-  placeholder: "<path:rate>",
-  key: "<path>",
-  items: (value) => value,
-  of: (list) => [...list],
+  ...arrayOf("<path:rate>", "<path>"),
+  json: "rates",
   fromFlag: ({ issues }, flag, written) => {
     const item = parseDiskRate(written, unit.parse);
     if (item !== undefined) return [item];
@@ -38,17 +36,18 @@ const rates = (unit: Unit): List<DiskRate[], DiskRate> => ({
     issues.push({ field: flag, reason: `"${written}" is not a disk with a rate`, remedy });
     return [];
   },
-  add: (current, added) => [...current, ...added],
   removes: (_, __, written) => (item) => item.path === written,
   fromStack: (value) => items(value).flatMap((at) => stackRate(at, unit)),
   render: ({ path, rate }) => `${path}:${unit.format(rate)}`,
 });
 
-const limit = (name: "readBps" | "writeBps" | "readIops" | "writeIops", verb: "read" | "write", unit: Unit) => {
+const limit = (name: "readBps" | "writeBps" | "readIops" | "writeIops", dockerName: string, unit: Unit) => {
+  const verb = name.startsWith("read") ? "read" : "write";
   const [suffix, what] = unit === BYTES ? ["bps", "bytes"] : ["iops", "operations"];
   return setting(`task.container.diskLimits.${name}`, rates(unit), {
     run: `--device-${verb}-${suffix}`,
     stack: `blkio_config.device_${verb}_${suffix}`,
+    api: { container: `HostConfig.${dockerName}` },
     title: `Disk limit, ${verb} ${what}`,
     text: `a disk with the ${what} per second that the container may ${verb}`,
     hint: `"/dev/sda:${unit.example}"`,
@@ -58,12 +57,13 @@ const limit = (name: "readBps" | "writeBps" | "readIops" | "writeIops", verb: "r
 };
 
 export const diskLimits: readonly Setting[] = [
-  limit("readBps", "read", BYTES),
-  limit("writeBps", "write", BYTES),
-  limit("readIops", "read", OPERATIONS),
-  limit("writeIops", "write", OPERATIONS),
+  limit("readBps", "BlkioDeviceReadBps", BYTES),
+  limit("writeBps", "BlkioDeviceWriteBps", BYTES),
+  limit("readIops", "BlkioDeviceReadIOps", OPERATIONS),
+  limit("writeIops", "BlkioDeviceWriteIOps", OPERATIONS),
   setting("task.container.diskWeight", count, {
     run: "--blkio-weight",
+    api: { container: "HostConfig.BlkioWeight" },
     title: "Disk weight",
     text: "weight of the container when disks are busy, from 10 to 1000",
     example: "300",
@@ -74,6 +74,7 @@ export const diskLimits: readonly Setting[] = [
     { ...rates(OPERATIONS), placeholder: "<path:weight>" },
     {
       run: "--blkio-weight-device",
+      api: { container: "HostConfig.BlkioWeightDevice" },
       title: "Weights on disks",
       text: "a disk with the weight of the container on it",
       hint: '"/dev/sda:300"',

@@ -21,6 +21,7 @@ const listedTest = (value: stack.Value): string[] => {
 export const healthTest: Scalar<string[]> = {
   shape: "scalar",
   placeholder: "<command>",
+  json: "texts",
   fromFlag: (_, __, written) => (written === "" ? [] : ["CMD-SHELL", written]),
   fromStack: (value) => {
     if (value.node.kind !== "text") return listedTest(value);

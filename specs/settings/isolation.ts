@@ -65,6 +65,7 @@ export const isolation: readonly Setting[] = [
   setting("task.container.pidMode", namespace, {
     run: "--pid",
     stack: "pid",
+    api: { container: "HostConfig.PidMode" },
     title: "PID namespace",
     text: "see the processes of the node (host) or of another container (container:NAME)",
     example: "host",
@@ -74,6 +75,7 @@ export const isolation: readonly Setting[] = [
   setting("task.container.ipcMode", namespace, {
     run: "--ipc",
     stack: "ipc",
+    api: { container: "HostConfig.IpcMode" },
     title: "IPC namespace",
     text: "share memory with the node (host) or a container (container:NAME), let others join (shareable), or have none",
     preset: "private",
@@ -83,6 +85,7 @@ export const isolation: readonly Setting[] = [
   setting("task.container.utsMode", text("<mode>"), {
     run: "--uts",
     stack: "uts",
+    api: { container: "HostConfig.UTSMode" },
     title: "UTS namespace",
     text: "have the hostname of the node (host)",
     example: "host",
@@ -91,6 +94,7 @@ export const isolation: readonly Setting[] = [
   setting("task.container.cgroupMode", text("<mode>"), {
     run: "--cgroupns",
     stack: "cgroup",
+    api: { container: "HostConfig.CgroupnsMode" },
     title: "Cgroup namespace",
     text: "see the control groups of the node (host), or only those of the container (private)",
     preset: "private",
@@ -100,6 +104,7 @@ export const isolation: readonly Setting[] = [
   setting("task.container.securityOpts", securityOptions, {
     run: "--security-opt",
     stack: "security_opt",
+    api: { container: "HostConfig.SecurityOpt", task: "ContainerSpec.Privileges" },
     title: "Security options",
     text: "no-new-privileges, or seccomp=FILE, seccomp=unconfined and systempaths=unconfined, which the cluster must allow",
     example: "no-new-privileges",
@@ -114,6 +119,7 @@ export const isolation: readonly Setting[] = [
   setting("task.container.deviceRules", texts("<rule>"), {
     run: "--device-cgroup-rule",
     stack: "device_cgroup_rules",
+    api: { container: "HostConfig.DeviceCgroupRules" },
     title: "Device rules",
     text: "a rule for devices that may be connected later",
     hint: '"c 189:* rwm"; the cluster must allow it',
@@ -122,6 +128,7 @@ export const isolation: readonly Setting[] = [
   }),
   setting("task.container.exposedPorts", texts("<port>"), {
     run: "--expose",
+    api: { container: "ExposedPorts" },
     title: "Exposed ports",
     text: "a port on which the container listens",
     hint: '"80", "53/udp" or "8000-8010"; --publish-all publishes it',
@@ -131,6 +138,7 @@ export const isolation: readonly Setting[] = [
   setting("task.container.cpuShares", count, {
     run: "-c, --cpu-shares",
     stack: "cpu_shares",
+    api: { container: "HostConfig.CpuShares" },
     title: "CPU shares",
     text: "weight of the container when the CPUs are busy",
     preset: "1024",
@@ -139,6 +147,7 @@ export const isolation: readonly Setting[] = [
   setting("task.container.cpusetCpus", text("<cpus>"), {
     run: "--cpuset-cpus",
     stack: "cpuset",
+    api: { container: "HostConfig.CpusetCpus" },
     title: "CPUs",
     text: "CPUs that the container may use",
     example: "0",
@@ -146,6 +155,7 @@ export const isolation: readonly Setting[] = [
   }),
   setting("task.container.cpusetMems", text("<nodes>"), {
     run: "--cpuset-mems",
+    api: { container: "HostConfig.CpusetMems" },
     title: "Memory nodes",
     text: "NUMA nodes whose memory the container may use",
     example: "0",
@@ -153,12 +163,14 @@ export const isolation: readonly Setting[] = [
   }),
   setting("task.container.oomKillDisable", toggle, {
     run: "--oom-kill-disable",
+    api: { container: "HostConfig.OomKillDisable" },
     title: "OOM killer disabled",
     text: "let processes wait at the memory limit instead of killing them; only with cgroup v1",
     example: "true",
   }),
   setting("task.container.runtimeAnnotations", mapping("<key=value>"), {
     run: "--annotation",
+    api: { container: "HostConfig.Annotations" },
     title: "Annotations",
     text: "an annotation for the OCI runtime",
     example: "com.example.tier=batch",

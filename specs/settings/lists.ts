@@ -39,20 +39,28 @@ import { ports } from "#specs/stack/service/ports.ts";
 import { usedFiles } from "#specs/stack/shared-files.ts";
 import type { FlagContext, List, Placed } from "./setting.ts";
 
-/** For settings whose value is an array of items. */
-const arrayOf = <Item>() => ({
+/** For settings whose value is an array. Flags append to it. */
+export const arrayOf = <Item>(placeholder: string, key = placeholder) => ({
+  shape: "list" as const,
+  placeholder,
+  key,
   items: (value: Item[]): readonly Item[] => value,
   of: (list: readonly Item[]): Item[] => [...list],
+  add: (current: readonly Item[], added: readonly Item[]): Item[] => [...current, ...added],
+});
+
+/** For items that one field identifies: an added item replaces the one with the same value, and `--…-rm` takes that value. */
+const keyedBy = <Item>(field: keyof Item): Pick<List<Item[], Item>, "add" | "removes"> => ({
+  add: (current, added) => [...current.filter((old) => !added.some((item) => item[field] === old[field])), ...added],
+  removes: (_, __, written) => (item) => item[field] === written,
 });
 
 const placed = (list: readonly Value[]): Placed<string>[] => list.map((at) => ({ item: text(at), at }));
 
 /** A list of unique strings. */
 export const texts = (placeholder: string): List<string[], string> => ({
-  shape: "list",
-  placeholder,
-  key: placeholder,
-  ...arrayOf(),
+  ...arrayOf(placeholder),
+  json: "texts",
   fromFlag: (_, __, written) => [written],
   add: (current, added) => [...new Set([...current, ...added])],
   removes: (_, __, written) => (item) => item === written,
@@ -110,10 +118,7 @@ const isAmong = (list: readonly Platform[]) => (item: Platform) => list.some((ot
 
 /** Stack files have no such list: their key `platform` is a constraint. */
 export const platforms: List<Platform[], Platform> = {
-  shape: "list",
-  placeholder: "<os/arch>",
-  key: "<os/arch>",
-  ...arrayOf(),
+  ...arrayOf("<os/arch>"),
   fromFlag: platformOf,
   add: (current, added) => [...current.filter((item) => !isAmong(added)(item)), ...added],
   removes: (read, flag, written) => isAmong(platformOf(read, flag, written)),
@@ -142,16 +147,10 @@ const ulimitOf = (written: string, refuse: () => void): readonly Ulimit[] => {
 
 /** In stack files, a mapping from the name to a number or to `soft` and `hard`. */
 export const ulimits: List<Ulimit[], Ulimit> = {
-  shape: "list",
-  placeholder: "<name=soft:hard>",
-  key: "<name>",
-  ...arrayOf(),
+  ...arrayOf("<name=soft:hard>", "<name>"),
+  ...keyedBy<Ulimit>("name"),
+  json: "ulimits",
   fromFlag: ({ issues }, flag, written) => readUlimit(flag, written, issues),
-  add: (current, added) => [...current.filter(({ name }) => !added.some((limit) => limit.name === name)), ...added],
-  removes:
-    (_, __, written) =>
-    ({ name }) =>
-      name === written,
   fromStack: (value) =>
     entries(value).flatMap(([name, at]) => {
       const given = at.node.kind === "mapping" ? fields(at, ULIMIT) : { soft: at };
@@ -165,23 +164,13 @@ export const ulimits: List<Ulimit[], Ulimit> = {
 };
 
 export const devices: List<Device[], Device> = {
-  shape: "list",
-  placeholder: "<path>",
-  key: "<target>",
-  ...arrayOf(),
+  ...arrayOf("<path>", "<target>"),
+  ...keyedBy<Device>("target"),
   fromFlag: ({ issues }, flag, written) => {
     const device = parseDevice(written);
     if (device === undefined) issues.push({ field: flag, ...deviceProblem(written) });
     return device === undefined ? [] : [device];
   },
-  add: (current, added) => [
-    ...current.filter(({ target }) => !added.some((device) => device.target === target)),
-    ...added,
-  ],
-  removes:
-    (_, __, written) =>
-    ({ target }) =>
-      target === written,
   fromStack: stackDevices,
   render: renderDevice,
 };
@@ -201,12 +190,8 @@ export const gpus: List<Device[], Device> = {
 
 /** They run in this order, so the same command may occur twice. */
 export const hooks: List<Hook[], Hook> = {
-  shape: "list",
-  placeholder: "<hook>",
-  key: "<hook>",
-  ...arrayOf(),
+  ...arrayOf("<hook>"),
   fromFlag: (read, flag, written) => [parseHook(read, flag, written)],
-  add: (current, added) => [...current, ...added],
   removes: (read, flag, written) => {
     const removed = renderHook(parseHook(read, flag, written));
     return (hook) => renderHook(hook) === removed;
@@ -217,10 +202,10 @@ export const hooks: List<Hook[], Hook> = {
 
 /** One flag may contain several resources, separated by commas. */
 export const genericResources: List<GenericResource[], GenericResource> = {
-  shape: "list",
-  placeholder: "<kind=n>",
-  key: "<kind>",
-  ...arrayOf(),
+  ...arrayOf("<kind=n>", "<kind>"),
+  ...keyedBy<GenericResource>("kind"),
+  // Docker's form "gpu=1" works too.
+  removes: (_, __, written) => (item) => item.kind === splitPair(written)[0],
   fromFlag: ({ issues }, flag, written) =>
     written.split(",").flatMap((text) => {
       const resource = parseReservation(text);
@@ -229,30 +214,15 @@ export const genericResources: List<GenericResource[], GenericResource> = {
       issues.push({ field: flag, reason: `"${text}" is not a number of resources`, remedy });
       return [];
     }),
-  add: (current, added) => [...current.filter(({ kind }) => !added.some((other) => other.kind === kind)), ...added],
-  // Docker's form "gpu=1" works too.
-  removes:
-    (_, __, written) =>
-    ({ kind }) =>
-      kind === splitPair(written)[0],
   fromStack: stackGenericResources,
   render: renderGenericResource,
 };
 
 const references = (kind: "secrets" | "configs"): List<FileReference[], FileReference> => ({
-  shape: "list",
-  placeholder: "<name>",
-  key: "<name>",
-  ...arrayOf(),
+  ...arrayOf("<name>"),
+  ...keyedBy<FileReference>("target"),
+  removes: (_, __, written) => (item) => item.name === written,
   fromFlag: (read, flag, written) => [parseReference(read, flag, written)],
-  add: (current, added) => [
-    ...current.filter(({ target }) => !added.some((reference) => reference.target === target)),
-    ...added,
-  ],
-  removes:
-    (_, __, written) =>
-    ({ name }) =>
-      name === written,
   fromStack: usedFiles(kind),
   render: renderReference,
 });
@@ -267,6 +237,7 @@ const pairList = (placeholder: string, inherit: Inherit): List<Record<string, st
   shape: "list",
   placeholder,
   key: "<key>",
+  json: "map",
   items: Object.entries,
   of: Object.fromEntries,
   fromFlag: ({ issues }, flag, written, { env }) => {
@@ -295,19 +266,9 @@ export const mapping = (placeholder: string) => pairList(placeholder, () => "");
 export const environment = pairList("<name=value>", (key, env) => ownValue(env, key));
 
 export const mounts: List<Mount[], Mount> = {
-  shape: "list",
-  placeholder: "<mount>",
-  key: "<target>",
-  ...arrayOf(),
+  ...arrayOf("<mount>", "<target>"),
+  ...keyedBy<Mount>("target"),
   fromFlag: ({ issues }, flag, written) => [parseMount(flag, written, issues)],
-  add: (current, added) => [
-    ...current.filter(({ target }) => !added.some((mount) => mount.target === target)),
-    ...added,
-  ],
-  removes:
-    (_, __, written) =>
-    ({ target }) =>
-      target === written,
   fromStack: volumes,
   render: renderMount,
 };
@@ -355,10 +316,7 @@ const isOn = (written: string, { networkId }: FlagContext) => {
 };
 
 export const networks: List<NetworkAttachmentConfig[], NetworkAttachmentConfig> = {
-  shape: "list",
-  placeholder: "<network>",
-  key: "<network>",
-  ...arrayOf(),
+  ...arrayOf("<network>"),
   fromFlag: ({ issues }, flag, written) => [parseNetwork(flag, written, issues)],
   add: (current, added, { issues }, flag, context) => {
     const out = [...current];
@@ -379,10 +337,7 @@ export const networks: List<NetworkAttachmentConfig[], NetworkAttachmentConfig> 
 };
 
 export const published: List<PortConfig[], PortConfig> = {
-  shape: "list",
-  placeholder: "<port>",
-  key: "<target>",
-  ...arrayOf(),
+  ...arrayOf("<port>", "<target>"),
   fromFlag: ({ issues }, flag, written) => parsePublish(flag, written, issues),
   add: (current, added) => changePorts(current, added, []),
   removes: ({ issues }, flag, written) => {

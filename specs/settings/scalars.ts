@@ -15,13 +15,17 @@ const amount = (
 ): Scalar<number> => ({
   shape: "scalar",
   placeholder,
+  json: "integer",
   fromFlag: (read: FlagReader, flag, written) => read[kind](flag, written),
   fromStack,
   render,
 });
 
 /** Stored in milliseconds. */
-export const duration = amount("duration", "<duration>", stack.durationMs, formatDuration);
+export const duration: Scalar<number> = {
+  ...amount("duration", "<duration>", stack.durationMs, formatDuration),
+  json: "duration",
+};
 /** Stored in bytes. */
 export const size = amount("size", "<size>", stack.sizeBytes, formatSize);
 /** A size, or -1 for no limit. */
@@ -36,7 +40,10 @@ export const cpus = amount("cpus", "<cpus>", stack.nanoCpus, formatCpus);
 export const count = amount("count", "<n>", (v) => stack.count(v, undefined), String);
 /** A whole number that may be negative. */
 export const integer = amount("integer", "<n>", stack.integer, String);
-export const ratio = amount("ratio", "<ratio>", (v) => stack.count(v, undefined, true), String);
+export const ratio: Scalar<number> = {
+  ...amount("ratio", "<ratio>", (v) => stack.count(v, undefined, true), String),
+  json: "number",
+};
 
 /** A flag with whole seconds and no unit. Stored in milliseconds. */
 export const seconds: Scalar<number> = {
@@ -54,6 +61,7 @@ export const seconds: Scalar<number> = {
 export const text = (placeholder: string): Scalar<string> => ({
   shape: "scalar",
   placeholder,
+  json: "text",
   fromFlag: (_, __, written) => written,
   fromStack: stack.text,
   render: (value) => value,
@@ -68,6 +76,7 @@ export const choice = <T>(
   shape: "scalar",
   placeholder,
   choices: Object.keys(choices),
+  json: choices,
   fromFlag: (read, flag, written) => read.choice(flag, written, choices),
   fromStack: (v) => stack.oneOf(v, choices, undefined, others),
   render: (value) => Object.keys(choices).find((word) => choices[word] === value) ?? "",
@@ -97,6 +106,7 @@ export const pullPolicy: Scalar<PullPolicy> = {
 export const toggle: Scalar<boolean> = {
   shape: "scalar",
   placeholder: "",
+  json: "flag",
   fromFlag: (_, __, written) => String(written) === "true",
   fromStack: stack.flag,
   render: String,
@@ -106,6 +116,7 @@ export const toggle: Scalar<boolean> = {
 export const command: Scalar<string[]> = {
   shape: "scalar",
   placeholder: "<command>",
+  json: "texts",
   fromFlag: ({ issues }, flag, written) => {
     const words = splitCommand(written);
     if (words === undefined) issues.push({ field: flag, reason: "a quote is not closed", remedy: "Close it" });

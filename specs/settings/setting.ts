@@ -1,5 +1,5 @@
 // The types of the table of settings (`table.ts`). A setting is a field of a service's spec, together with its flags,
-// its key in stack files, its description and its validation.
+// its key in stack files, its names in Docker's API, its description and its validation.
 import type { ServiceSpec } from "#proto/gen/types.ts";
 import type { FlagReader } from "#specs/flags/amounts.ts";
 import type { Issues } from "#specs/issues.ts";
@@ -39,12 +39,27 @@ export type StackScope = {
   readonly readFile: (path: string) => Buffer;
 };
 
+/** How Docker's API writes a type of value, see engine-api/translate/codecs.ts. */
+export type JsonType = "text" | "integer" | "number" | "flag" | "duration" | "texts" | "map" | "ulimits" | "rates";
+
+/** The paths of a setting in Docker's API. */
+export type ApiPaths = {
+  /** In the request that creates a container. `inspect` shows those outside of HostConfig in Config. */
+  readonly container?: string;
+  /** In the TaskTemplate of a service, for fields below "task". */
+  readonly task?: string;
+  /** In the spec of a service, for its other fields. */
+  readonly service?: string;
+};
+
 /** The type of a setting with one value. If the flag is repeated, the last value is used. */
 export type Scalar<T> = {
   readonly shape: "scalar";
   /** The placeholder of the value in help texts. Empty for boolean flags. */
   readonly placeholder: string;
   readonly choices?: readonly string[];
+  /** For an enum, its words. */
+  readonly json?: JsonType | Readonly<Record<string, T>>;
   /** Adds an issue and returns undefined if the text is not a valid value. */
   fromFlag(read: FlagReader, flag: string, written: string): T | undefined;
   fromStack(written: Value): T | undefined;
@@ -64,6 +79,7 @@ export type List<T, Item> = {
   readonly placeholder: string;
   /** The placeholder of an item in the help text of `--…-rm`. */
   readonly key: string;
+  readonly json?: JsonType;
   items(value: T): readonly Item[];
   /** The inverse of `items`. */
   of(items: readonly Item[]): T;
@@ -105,6 +121,8 @@ export type Row<T> = {
   readonly run?: string;
   /** The path of the key in a stack file, relative to the service. */
   readonly stack?: string;
+  /** If several rows set the same field, only the first one has this. */
+  readonly api?: ApiPaths;
   /** `service update` replaces the whole list. Such settings have no `--…-add` and `--…-rm` flags. */
   readonly isReplaced?: true;
   /**

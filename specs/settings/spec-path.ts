@@ -47,7 +47,7 @@ export const GROUPS: Readonly<Record<string, Group>> = {
 
 type Message = Readonly<Record<string, unknown>>;
 
-/** The names in each path. The paths are the fields of the settings. */
+/** The names in each path. The paths are those in the table of settings. */
 const namesByPath = new Map<string, readonly string[]>();
 
 const namesIn = (path: string): readonly string[] => {
@@ -60,7 +60,7 @@ const namesIn = (path: string): readonly string[] => {
 
 /** The value of a field. Undefined if the field, or the message that contains it, does not exist. */
 // biome-ignore lint/suspicious/noExplicitAny: the type depends on the path
-export const valueAt = (spec: ServiceSpec, path: string): any => {
+export const valueAt = (spec: object, path: string): any => {
   let value: unknown = spec;
   for (const name of namesIn(path)) value = (value as Message | undefined)?.[name];
   return value;

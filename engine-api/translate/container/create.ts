@@ -1,26 +1,24 @@
 // Translates the body of `POST /containers/create` into the spec of a standalone container.
 
 import { fieldError, TswarmError } from "#base/errors.ts";
+import { ownValue } from "#base/own-value.ts";
 import { consoleSizeOf } from "#engine-api/translate/container/console-size.ts";
-import {
-  deviceWeightsFromDocker,
-  diskLimitsFromDocker,
-  weightOf,
-} from "#engine-api/translate/container/disk-limits.ts";
 import { settingsToKeep } from "#engine-api/translate/container/docker-settings.ts";
 import { setVariables } from "#engine-api/translate/container/environment.ts";
 import { checkConflicts } from "#engine-api/translate/container/host-config-checks.ts";
-import { recursiveOf, subpathOf, tmpfsOptions } from "#engine-api/translate/container/mounts.ts";
+import { cleanTarget, mountFromDocker, SHM } from "#engine-api/translate/container/mounts.ts";
+import { containerSettings } from "#engine-api/translate/container/settings.ts";
 import { checkSupported } from "#engine-api/translate/container/unsupported-settings.ts";
 import { type Fields, fieldsOf } from "#engine-api/translate/fields.ts";
 import type { ImageConfig } from "#engine-api/translate/image/config.ts";
 import { attachmentFromDocker } from "#engine-api/translate/networks.ts";
-import { graceMsOf } from "#engine-api/translate/times.ts";
+import { isEmpty } from "#engine-api/translate/omit-empty.ts";
+import { graceMsOf, nsOf } from "#engine-api/translate/times.ts";
 import { RunContainerRequest } from "#proto/gen/control.ts";
 import {
-  ContainerSpec,
+  type ContainerSpec,
+  type DeepPartial,
   type Device,
-  type HealthCheck,
   Mount,
   NetworkAttachmentConfig,
   type PathList,
@@ -39,29 +37,17 @@ import { MOUNT_TYPES, parseTmpfs, parseVolumeFlag } from "#specs/container/mount
 import { driverProblem } from "#specs/container/volume-options.ts";
 import { publishOthers } from "#specs/network/exposed-ports.ts";
 import { PROTOCOLS } from "#specs/network/ports.ts";
+import { CONTAINER_RESTARTS } from "#specs/policies.ts";
 import { quotaToNanoCpus } from "#specs/quantities.ts";
 
 const invalid = (message: string): TswarmError => new TswarmError("invalid", message);
 
-const NS_PER_MS = 1e6;
-
-const healthCheck = (config: Fields): HealthCheck | undefined => {
-  const json = config.object("Healthcheck");
-  if (Object.keys(json.sent).length === 0) return undefined;
-  const ms = (field: string): number => {
-    const ns = json.integer(field);
-    if (ns !== 0 && ns < NS_PER_MS) throw invalid(`${field} in Healthcheck cannot be less than 1ms`);
-    return Math.round(ns / NS_PER_MS);
-  };
+const checkHealthCheck = (json: Fields): void => {
   if (json.integer("Retries") < 0) throw invalid("Retries in Healthcheck cannot be negative");
-  return {
-    test: json.texts("Test"),
-    intervalMs: ms("Interval"),
-    timeoutMs: ms("Timeout"),
-    retries: json.integer("Retries"),
-    startPeriodMs: ms("StartPeriod"),
-    startIntervalMs: ms("StartInterval"),
-  };
+  for (const field of ["Interval", "Timeout", "StartPeriod", "StartInterval"]) {
+    const ns = json.integer(field);
+    if (ns !== 0 && ns < nsOf(1)) throw invalid(`${field} in Healthcheck cannot be less than 1ms`);
+  }
 };
 
 const PORT = /^(\d{1,5})(?:-(\d{1,5}))?(?:\/(\w+))?$/;
@@ -114,9 +100,6 @@ const exposedBy = (config: Fields): string[] => {
   return ports;
 };
 
-/** The size of this folder is that of a tmpfs, which covers the default one. */
-export const SHM = "/dev/shm";
-
 const parsedMount = (mount: ReturnType<typeof parseVolumeFlag>): Mount => {
   if ("reason" in mount) throw invalid(`invalid volume specification: ${mount.reason}. ${mount.remedy}.`);
   return mount;
@@ -157,27 +140,8 @@ const longMount = (json: Fields): Mount => {
   const volume = json.object("VolumeOptions");
   const problem = driverProblem(volume.object("DriverConfig").text("Name"));
   if (problem !== undefined) throw invalid(`invalid mount config: ${problem.reason}. ${problem.remedy}.`);
-  const bind = json.object("BindOptions");
-  const tmpfs = json.object("TmpfsOptions");
-  return Mount.fromPartial({
-    type,
-    source,
-    target,
-    readOnly: json.flag("ReadOnly"),
-    propagation: bind.text("Propagation"),
-    recursive: recursiveOf(json),
-    createSource: bind.flag("CreateMountpoint"),
-    tmpfsSizeBytes: tmpfs.integer("SizeBytes"),
-    tmpfsOptions: tmpfsOptions(tmpfs),
-    noCopy: volume.flag("NoCopy"),
-    subpath: subpathOf(type, json),
-    labels: volume.map("Labels"),
-    driverOpts: volume.object("DriverConfig").map("Options"),
-  });
+  return mountFromDocker(json);
 };
-
-/** "/data/" and "/data" are the same mount point. */
-export const cleanTarget = (path: string): string => path.replace(/\/+/g, "/").replace(/(?<=.)\/$/, "");
 
 /** All mounts, with a volume for each path that the image declares and nothing else is mounted at. */
 const mountsOf = (config: Fields, host: Fields, image: ImageConfig): Mount[] => {
@@ -223,20 +187,12 @@ const networksOf = (body: Fields, host: Fields): NetworkAttachmentConfig[] => {
   return [main, ...attachments.filter((attachment) => attachment !== main)];
 };
 
-const CONDITIONS: Readonly<Record<string, RestartCondition>> = {
-  "": RestartCondition.RESTART_NONE,
-  no: RestartCondition.RESTART_NONE,
-  "on-failure": RestartCondition.RESTART_ON_FAILURE,
-  always: RestartCondition.RESTART_ANY,
-  "unless-stopped": RestartCondition.RESTART_UNLESS_STOPPED,
-};
-
 /** @param host the object with the field `RestartPolicy` */
 export const restartPolicy = (host: Fields): RestartPolicy => {
   const json = host.object("RestartPolicy");
   const name = json.text("Name");
   const maxAttempts = json.integer("MaximumRetryCount");
-  const condition = Object.hasOwn(CONDITIONS, name) ? CONDITIONS[name] : undefined;
+  const condition = ownValue(CONTAINER_RESTARTS, name || "no");
   if (condition === undefined)
     throw invalid(
       `invalid restart policy: unknown policy '${name}'; use one of 'no', 'always', 'on-failure', or 'unless-stopped'`,
@@ -297,69 +253,29 @@ const programOf = (body: Fields, image: ImageConfig): Pick<ContainerSpec, "comma
 const pathList = (host: Fields, name: string): PathList | undefined =>
   host.has(name) ? { paths: host.texts(name) } : undefined;
 
-const containerSpec = (body: Fields, host: Fields, image: ImageConfig): ContainerSpec => {
+/** The fields that `containerSettings` leaves to its caller, and those that are not in the table of settings. */
+const containerSpec = (body: Fields, host: Fields, image: ImageConfig): DeepPartial<ContainerSpec> => {
   const domain = body.text("Domainname");
   const labels = body.map("Labels");
-  const log = host.object("LogConfig");
-  // -1 means the node's default, as in Docker's command line.
-  const swappiness = host.optionalInteger("MemorySwappiness") ?? -1;
   const stopTimeout = body.optionalInteger("StopTimeout");
-  return ContainerSpec.fromPartial({
-    image: body.text("Image"),
+  return {
     ...programOf(body, image),
     env: setVariables(body.texts("Env")),
-    dir: cleanTarget(body.text("WorkingDir")),
-    user: body.text("User"),
-    hostname: body.text("Hostname"),
     labels: host.flag("AutoRemove") ? { ...labels, [AUTO_REMOVE_LABEL]: "true" } : labels,
-    tty: body.flag("Tty"),
     consoleSize: consoleSizeOf(host),
     openStdin: body.flag("OpenStdin"),
     stdinOnce: body.flag("StdinOnce"),
-    readOnly: host.flag("ReadonlyRootfs"),
-    init: host.flag("Init"),
-    stopSignal: body.text("StopSignal"),
     stopGraceMs: stopTimeout === undefined ? undefined : graceMsOf(stopTimeout),
-    capAdd: host.command("CapAdd") ?? [],
-    capDrop: host.command("CapDrop") ?? [],
     sysctls: { ...(domain !== "" && { [DOMAIN_SYSCTL]: domain }), ...host.map("Sysctls") },
-    hosts: host.texts("ExtraHosts"),
-    dns: host.texts("Dns"),
-    dnsSearch: host.texts("DnsSearch"),
-    dnsOptions: host.texts("DnsOptions"),
     mounts: mountsOf(body, host, image),
-    ulimits: host.objects("Ulimits").map((json) => ({
-      name: json.text("Name"),
-      soft: json.integer("Soft"),
-      hard: json.integer("Hard"),
-    })),
-    logging: { driver: logDriver(log), options: log.map("Config") },
-    oomScoreAdj: host.integer("OomScoreAdj"),
-    health: healthCheck(body),
-    groups: host.texts("GroupAdd"),
+    logging: { driver: logDriver(host.object("LogConfig")) },
+    health: isEmpty(body.value("Healthcheck")) ? undefined : {},
     devices: [...host.objects("Devices").map(deviceOf), ...host.objects("DeviceRequests").flatMap(requestedDevices)],
-    privileged: host.flag("Privileged"),
-    memorySwapBytes: host.integer("MemorySwap"),
-    pidMode: host.text("PidMode"),
-    ipcMode: host.text("IpcMode"),
-    utsMode: host.text("UTSMode"),
-    cgroupMode: host.text("CgroupnsMode"),
-    securityOpts: host.texts("SecurityOpt"),
     maskedPaths: pathList(host, "MaskedPaths"),
     readonlyPaths: pathList(host, "ReadonlyPaths"),
-    deviceRules: host.texts("DeviceCgroupRules"),
-    diskLimits: diskLimitsFromDocker(host),
-    diskWeight: weightOf(host, "BlkioWeight"),
-    deviceWeights: deviceWeightsFromDocker(host),
-    oomKillDisable: host.flag("OomKillDisable"),
-    runtimeAnnotations: host.map("Annotations"),
     exposedPorts: exposedBy(body),
-    cpuShares: host.integer("CpuShares"),
-    cpusetCpus: host.text("CpusetCpus"),
-    cpusetMems: host.text("CpusetMems"),
-    memorySwappiness: swappiness < 0 ? undefined : swappiness,
     dockerSettings: settingsToKeep(body),
-  });
+  };
 };
 
 /** Old clients write these beside HostConfig, and Docker still reads them there. */
@@ -382,23 +298,16 @@ export const createRequest = (name: string, body: Fields, image: ImageConfig): R
   const host = body.object("HostConfig");
   checkSupported(host);
   checkConflicts(host);
+  checkHealthCheck(body.object("Healthcheck"));
   const restart = restartPolicy(host);
   if (host.flag("AutoRemove") && restart.condition !== RestartCondition.RESTART_NONE)
     throw invalid("can't create 'AutoRemove' container with restart policy");
-  return RunContainerRequest.fromPartial({
-    name,
-    noStart: true,
-    spec: {
-      container: containerSpec(body, host, image),
-      limits: {
-        nanoCpus: nanoCpusOf(host),
-        memoryBytes: host.integer("Memory"),
-        pids: Math.max(0, host.integer("PidsLimit")),
-      },
-      reservations: { memoryBytes: host.integer("MemoryReservation") },
-      restart,
-      networks: networksOf(body, host),
-    },
-    ports: publishedPorts(body, host, image),
+  const spec = containerSettings.read(body, {
+    container: containerSpec(body, host, image),
+    limits: { nanoCpus: nanoCpusOf(host) },
+    reservations: {},
+    restart,
+    networks: networksOf(body, host),
   });
+  return RunContainerRequest.fromPartial({ name, noStart: true, spec, ports: publishedPorts(body, host, image) });
 };

@@ -1,10 +1,11 @@
 import { expect } from "chai";
-import { diskLimitsFromDocker, diskLimitsToDocker } from "#engine-api/translate/container/disk-limits.ts";
+import { containerSettings } from "#engine-api/translate/container/settings.ts";
 import { checkUpdatable } from "#engine-api/translate/container/unsupported-settings.ts";
 import { fieldsOf } from "#engine-api/translate/fields.ts";
 
 describe("limits for disks in HostConfig", () => {
   const limit = (Rate: number) => [{ Path: "/dev/sda", Rate }];
+  const read = (HostConfig: object) => containerSettings.read(fieldsOf({ HostConfig }), {});
   const host = {
     BlkioDeviceReadBps: limit(2),
     BlkioDeviceWriteBps: limit(3),
@@ -13,10 +14,9 @@ describe("limits for disks in HostConfig", () => {
   };
 
   it("are read back as they were written", () =>
-    expect(diskLimitsToDocker(diskLimitsFromDocker(fieldsOf(host)))).to.deep.equal(host));
+    expect(containerSettings.write(read(host), {}).HostConfig).to.deep.equal(host));
 
-  it("can't be negative", () =>
-    expect(() => diskLimitsFromDocker(fieldsOf({ BlkioDeviceReadBps: limit(-1) }))).to.throw("Rate: -1 is negative"));
+  it("can't be negative", () => expect(() => read({ BlkioDeviceReadBps: limit(-1) })).to.throw("Rate: -1 is negative"));
 
   it("are refused in an update, unless they are empty", () => {
     for (const [name, value] of Object.entries(host)) {

@@ -1,7 +1,7 @@
 // Docker's clients expect to read back what they wrote, in the same form. What a container's spec can't say is kept with it.
 
-import { isEmpty } from "#engine-api/translate/container/unsupported-settings.ts";
 import { type Fields, fieldsOf } from "#engine-api/translate/fields.ts";
+import { isEmpty } from "#engine-api/translate/omit-empty.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { quotaToNanoCpus } from "#specs/quantities.ts";
 

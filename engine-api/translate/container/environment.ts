@@ -1,15 +1,16 @@
+// Docker has variables in a list of "NAME=value".
 import { TswarmError } from "#base/errors.ts";
+import { splitPair } from "#specs/quantities.ts";
 
-/** Returns the variables of lines like "NAME=value". Throws `invalid` for a line without a name. */
-export const environment = (lines: readonly string[]): Record<string, string> =>
-  Object.fromEntries(
-    lines.map((line) => {
-      const at = line.indexOf("=");
-      if (at === 0 || line === "") throw new TswarmError("invalid", `invalid environment variable: ${line}`);
-      return at < 0 ? [line, ""] : [line.slice(0, at), line.slice(at + 1)];
-    }),
-  );
+/**
+ * Leaves out lines that are only a name. Clients send those for variables that their user has not set. Throws `invalid` for a
+ * line without a name.
+ */
+export const setVariables = (lines: readonly string[]): Record<string, string> => {
+  const wrong = lines.find((line) => line === "" || line.startsWith("="));
+  if (wrong !== undefined) throw new TswarmError("invalid", `invalid environment variable: ${wrong}`);
+  return Object.fromEntries(lines.filter((line) => line.includes("=")).map(splitPair));
+};
 
-/** Like `environment`, without lines that are only a name. Clients send those for variables that their user has not set. */
-export const setVariables = (lines: readonly string[]): Record<string, string> =>
-  environment(lines.filter((line) => line.includes("=") || line === ""));
+export const envToDocker = (env: Readonly<Record<string, string>>): string[] =>
+  Object.entries(env).map(([name, value]) => `${name}=${value}`);

@@ -1,7 +1,8 @@
 // Settings that are accepted, because Docker's clients and files have them, but have no effect. Each causes a warning.
 
-import { isEmpty } from "#engine-api/translate/container/unsupported-settings.ts";
 import type { Fields } from "#engine-api/translate/fields.ts";
+import { isEmpty } from "#engine-api/translate/omit-empty.ts";
+import { SETTINGS } from "#specs/settings/table.ts";
 
 /** In `path`, "[]" stands for each item of a list. `applies` selects the values; by default all that are not empty. */
 type Ignored = readonly [path: string, reason: string, applies?: (value: unknown) => boolean];
@@ -57,10 +58,14 @@ const SERVICE: readonly Ignored[] = [
   ),
 ];
 
+/** A field has an effect as soon as it has a row in the table of settings. */
+const WITH_ROWS = new Set(SETTINGS.flatMap(({ api }) => [api?.container, api?.task && `TaskTemplate.${api.task}`]));
+
 const noEffect = (what: string, reason: string): string => `${what} has no effect: ${reason}`;
 
 const warningsOf = (body: Fields, table: readonly Ignored[]): string[] =>
   table.flatMap(([path, reason, applies = isSet]) => {
+    if (WITH_ROWS.has(path)) return [];
     const names = path.split(".");
     const last = names.pop()!;
     let parents = [body];

@@ -1,10 +1,10 @@
 // Translates a container for `GET /containers/{id}/json`.
 
+import { enumToDocker } from "#engine-api/translate/codecs.ts";
 import { type Command, commandOf } from "#engine-api/translate/container/command.ts";
-import { cleanTarget, SHM } from "#engine-api/translate/container/create.ts";
-import { diskLimitsToDocker } from "#engine-api/translate/container/disk-limits.ts";
 import { cpuLimit, keptSettings } from "#engine-api/translate/container/docker-settings.ts";
-import { mountToDocker } from "#engine-api/translate/container/mounts.ts";
+import { envToDocker } from "#engine-api/translate/container/environment.ts";
+import { cleanTarget, mountToDocker, SHM } from "#engine-api/translate/container/mounts.ts";
 import {
   containerLabels,
   containerName,
@@ -13,30 +13,31 @@ import {
   exposedPorts,
   hostAddresses,
   namespaceMode,
+  networkAddresses,
   networkMode,
   orNull,
   usualMode,
 } from "#engine-api/translate/container/parts.ts";
-import {
-  dockerExitCode,
-  dockerHealth,
-  dockerState,
-  isOomKilled,
-  startFailure,
-  withHeldAddresses,
-} from "#engine-api/translate/container/state.ts";
+import { containerSettings } from "#engine-api/translate/container/settings.ts";
+import { isOomKilled, startFailure, withHeldAddresses } from "#engine-api/translate/container/state.ts";
 import type { Surroundings } from "#engine-api/translate/container/summary.ts";
 import type { ImageConfig } from "#engine-api/translate/image/config.ts";
-import { envToDocker, healthToDocker } from "#engine-api/translate/task-spec.ts";
 import { NEVER, stopTimeoutOf, timeText } from "#engine-api/translate/times.ts";
 import type { ContainerPaths, HealthLog } from "#proto/gen/node.ts";
-import { type ContainerSpec, type Mount, RestartCondition, type Task, TaskState } from "#proto/gen/types.ts";
-import { isAutoRemoved } from "#proto/model/container.ts";
+import { type ContainerSpec, type Mount, type Task, TaskState } from "#proto/gen/types.ts";
+import {
+  containerExitCode,
+  containerHealth,
+  containerState,
+  hasProcess,
+  isAutoRemoved,
+} from "#proto/model/container.ts";
 import { containerId, defaultHostname } from "#proto/model/container-id.ts";
 import { DOMAIN_SYSCTL } from "#specs/container/container.ts";
 import { defaultLinks, parseLinks } from "#specs/container/links.ts";
 import { protectedPaths } from "#specs/container/system-paths.ts";
 import { portKey } from "#specs/network/exposed-ports.ts";
+import { CONTAINER_RESTARTS } from "#specs/policies.ts";
 
 /** A restarted agent only has the checks before the last change of the health. */
 const recordedLog = ({ status }: Task): HealthLog => {
@@ -49,7 +50,7 @@ const recordedLog = ({ status }: Task): HealthLog => {
 
 const healthOf = (task: Task, { entries, failures }: HealthLog) => ({
   // Docker calls every container unhealthy that has ended.
-  Status: dockerState(task) === "exited" ? "unhealthy" : dockerHealth(task),
+  Status: containerState(task) === "exited" ? "unhealthy" : containerHealth(task),
   FailingStreak: failures,
   Log: entries.map(({ start, end, exitCode, output }) => ({
     Start: timeText(start),
@@ -69,9 +70,9 @@ const isBetweenRuns = ({ run, desiredState, status }: Task): boolean =>
   ((status?.run ?? 0) < run || (status?.state ?? 0) < TaskState.TASK_RUNNING);
 
 const stateOf = (task: Task, healthLog: HealthLog | undefined) => {
-  const state = dockerState(task);
+  const state = containerState(task);
   const { pid = 0, startedAt = 0, at = 0, health } = task.status ?? {};
-  const isUp = state === "running" || state === "paused";
+  const isUp = hasProcess(task);
   return {
     Status: state,
     Running: isUp || state === "restarting" || isBetweenRuns(task),
@@ -80,7 +81,7 @@ const stateOf = (task: Task, healthLog: HealthLog | undefined) => {
     OOMKilled: isOomKilled(task),
     Dead: state === "dead",
     Pid: isUp ? pid : 0,
-    ExitCode: isUp ? 0 : dockerExitCode(task),
+    ExitCode: isUp ? 0 : containerExitCode(task),
     Error: startFailure(task),
     StartedAt: timeText(startedAt),
     FinishedAt: startedAt === 0 || isUp ? NEVER : timeText(at),
@@ -94,6 +95,7 @@ const environment = (env: Readonly<Record<string, string>>, image: ImageConfig):
   return [...envToDocker(env), ...inherited];
 };
 
+/** The fields of Config that `containerSettings` does not translate, and the defaults of the others. */
 const configOf = (task: Task, container: ContainerSpec, image: ImageConfig, { entrypoint, args }: Command) => {
   const ports = [...exposedPorts(container, image), ...task.requestedPorts.map(portKey)];
   const exposed = Object.fromEntries(ports.map((port) => [port, {}]));
@@ -101,39 +103,29 @@ const configOf = (task: Task, container: ContainerSpec, image: ImageConfig, { en
   const volumes = { ...image.Volumes, ...Object.fromEntries(settings.volumes.map((path) => [path, {}])) };
   const mac = task.spec!.networks[0]?.mac ?? "";
   return {
-    Hostname: container.hostname || defaultHostname(task),
+    Hostname: defaultHostname(task),
     Domainname: container.sysctls[DOMAIN_SYSCTL] ?? "",
-    User: container.user || (image.User ?? ""),
+    User: image.User ?? "",
     AttachStdin: container.stdinOnce,
     AttachStdout: true,
     AttachStderr: true,
     ...settings.flags,
     ...(Object.keys(exposed).length > 0 && { ExposedPorts: exposed }),
-    Tty: container.tty,
     OpenStdin: container.openStdin,
     StdinOnce: container.stdinOnce,
     Env: [...environment(container.env, image), ...settings.unsetEnv],
     Cmd: orNull(args),
-    ...((container.health ?? image.Healthcheck) && {
-      Healthcheck: healthToDocker(container.health) ?? image.Healthcheck,
-    }),
-    Image: container.image,
+    ...((container.health ?? image.Healthcheck) && { Healthcheck: container.health ? {} : image.Healthcheck }),
     Volumes: Object.keys(volumes).length > 0 ? volumes : null,
-    WorkingDir: container.dir || (image.WorkingDir ?? ""),
+    WorkingDir: image.WorkingDir ?? "",
     Entrypoint: orNull(entrypoint),
     ...(mac !== "" && { MacAddress: mac }),
     OnBuild: null,
     Labels: { ...image.Labels, ...containerLabels(task) },
-    ...((container.stopSignal || image.StopSignal) && { StopSignal: container.stopSignal || image.StopSignal }),
+    ...(image.StopSignal && { StopSignal: image.StopSignal }),
     ...(container.stopGraceMs !== undefined &&
       !settings.hasDefaultGrace && { StopTimeout: stopTimeoutOf(container.stopGraceMs) }),
   };
-};
-
-const RESTART_POLICIES: Readonly<Record<number, string>> = {
-  [RestartCondition.RESTART_ON_FAILURE]: "on-failure",
-  [RestartCondition.RESTART_ANY]: "always",
-  [RestartCondition.RESTART_UNLESS_STOPPED]: "unless-stopped",
 };
 
 /** "/srv/data:/data:ro", as in the flag -v. */
@@ -151,24 +143,19 @@ const systemPaths = (container: ContainerSpec) => {
   };
 };
 
+/** Like `configOf`, for HostConfig. */
 const hostConfigOf = (task: Task, container: ContainerSpec, surroundings: Surroundings) => {
-  const { limits, reservations, restart } = task.spec!;
+  const { limits, restart } = task.spec!;
   const { mounts } = container;
   // Docker's clients get back what they have written. If that was `Mounts`, it must not be in `Binds` too.
   const isWritten = container.dockerSettings !== "";
   const listed = isWritten ? [] : mounts;
   const devices = isWritten ? [] : container.devices;
-  const memory = limits?.memoryBytes ?? 0;
   const bindings = new Map<string, { HostIp: string; HostPort: string }[]>();
   for (const port of task.requestedPorts) {
     const binding = { HostIp: port.hostIp, HostPort: port.published === 0 ? "" : String(port.published) };
     bindings.set(portKey(port), [...(bindings.get(portKey(port)) ?? []), binding]);
   }
-  const { host: written, noPidsLimit = null } = keptSettings(container.dockerSettings);
-  // Docker describes a link in this form. Watchtower fails with others.
-  const links = Object.entries(
-    defaultLinks(task, surroundings.networks) ?? parseLinks((written.Links ?? []) as string[]),
-  );
   const tmpfs = listed.filter(({ type, target }) => type === "tmpfs" && target !== SHM);
   const imageMounts = listed.filter(({ type }) => type === "image");
   const binds = listed.filter(({ type, source }) => ["volume", "bind"].includes(type) && source !== "");
@@ -176,53 +163,40 @@ const hostConfigOf = (task: Task, container: ContainerSpec, surroundings: Surrou
     Binds: orNull(binds.map(bindText)),
     ...(imageMounts.length > 0 && { Mounts: imageMounts.map(mountToDocker) }),
     ContainerIDFile: "",
-    LogConfig: { Type: container.logging?.driver || "json-file", Config: container.logging?.options ?? {} },
+    LogConfig: { Type: container.logging?.driver || "json-file", Config: {} },
     NetworkMode: networkMode(task, surroundings.networks),
     PortBindings: Object.fromEntries(bindings),
-    RestartPolicy: {
-      Name: RESTART_POLICIES[restart?.condition ?? 0] ?? "no",
-      MaximumRetryCount: restart?.maxAttempts ?? 0,
-    },
+    RestartPolicy: { Name: enumToDocker(CONTAINER_RESTARTS, restart?.condition) || "no", MaximumRetryCount: 0 },
     AutoRemove: isAutoRemoved(task),
     VolumeDriver: "",
     VolumesFrom: null,
     ConsoleSize: [container.consoleSize?.rows ?? 0, container.consoleSize?.columns ?? 0],
-    ...(Object.keys(container.runtimeAnnotations).length > 0 && { Annotations: container.runtimeAnnotations }),
-    CapAdd: orNull(container.capAdd),
-    CapDrop: orNull(container.capDrop),
+    CapAdd: null,
+    CapDrop: null,
     CgroupnsMode: "private",
-    Dns: container.dns,
-    DnsOptions: container.dnsOptions,
-    DnsSearch: container.dnsSearch,
-    ExtraHosts: orNull(container.hosts),
-    GroupAdd: orNull(container.groups),
+    ExtraHosts: null,
+    GroupAdd: null,
     Cgroup: "",
-    OomScoreAdj: container.oomScoreAdj,
-    Privileged: container.privileged,
     PublishAllPorts: false,
-    ReadonlyRootfs: container.readOnly,
-    SecurityOpt: orNull(container.securityOpts),
+    SecurityOpt: null,
     ...(tmpfs.length > 0 && {
       Tmpfs: Object.fromEntries(
         tmpfs.map(({ target, tmpfsSizeBytes }) => [target, tmpfsSizeBytes === 0 ? "" : `size=${tmpfsSizeBytes}`]),
       ),
     }),
-    UTSMode: "",
     UsernsMode: "",
     ShmSize: mounts.find(({ target }) => target === SHM)?.tmpfsSizeBytes || SHM_SIZE,
     ...(!isWritten && Object.keys(container.sysctls).length > 0 && { Sysctls: container.sysctls }),
     Runtime: "crun",
     Isolation: "",
-    CpuShares: container.cpuShares,
-    Memory: memory,
+    Memory: 0,
     CgroupParent: "",
-    BlkioWeight: container.diskWeight,
-    BlkioWeightDevice: container.deviceWeights.map(({ path, rate }) => ({ Path: path, Weight: rate })),
-    ...diskLimitsToDocker(container.diskLimits),
+    BlkioDeviceReadBps: [],
+    BlkioDeviceWriteBps: [],
+    BlkioDeviceReadIOps: [],
+    BlkioDeviceWriteIOps: [],
     CpuRealtimePeriod: 0,
     CpuRealtimeRuntime: 0,
-    CpusetCpus: container.cpusetCpus,
-    CpusetMems: container.cpusetMems,
     Devices: devices.map(({ source, target, permissions }) => ({
       PathOnHost: source,
       PathInContainer: target,
@@ -230,17 +204,27 @@ const hostConfigOf = (task: Task, container: ContainerSpec, surroundings: Surrou
     })),
     DeviceCgroupRules: null,
     DeviceRequests: null,
-    MemoryReservation: reservations?.memoryBytes ?? 0,
-    MemorySwap: container.memorySwapBytes || 2 * memory,
-    ...(container.memorySwappiness !== undefined && { MemorySwappiness: container.memorySwappiness }),
-    OomKillDisable: container.oomKillDisable,
-    PidsLimit: limits?.pids || noPidsLimit,
-    Ulimits: container.ulimits.map(({ name, soft, hard }) => ({ Name: name, Hard: hard, Soft: soft })),
+    MemoryReservation: 0,
+    MemorySwap: 2 * (limits?.memoryBytes ?? 0),
+    PidsLimit: keptSettings(container.dockerSettings).noPidsLimit ?? null,
     CpuCount: 0,
     CpuPercent: 0,
     IOMaximumIOps: 0,
     IOMaximumBandwidth: 0,
-    Init: container.init,
+  };
+};
+
+/** Docker leaves these out if they are empty. */
+const OPTIONAL = /^(?:Healthcheck\.|StopSignal$|HostConfig\.Annotations$)/;
+
+/** The fields of HostConfig as the client has written them, except those that Docker shows in another form. */
+const writtenHostConfig = (task: Task, container: ContainerSpec, surroundings: Surroundings) => {
+  const { host: written } = keptSettings(container.dockerSettings);
+  // Docker describes a link in this form. Watchtower fails with others.
+  const links = Object.entries(
+    defaultLinks(task, surroundings.networks) ?? parseLinks((written.Links ?? []) as string[]),
+  );
+  return {
     ...written,
     ...(task.networkOwner !== "" && { NetworkMode: networkMode(task, surroundings.networks) }),
     IpcMode: namespaceMode(container.ipcMode) || "private",
@@ -273,8 +257,8 @@ const mountsOf = ({ mounts, dockerSettings }: ContainerSpec, { volumes }: Surrou
 };
 
 const networkSettings = (task: Task, surroundings: Surroundings) => {
-  const isUp = ["running", "paused"].includes(dockerState(task));
-  const networks = dockerNetworks(withHeldAddresses(task), surroundings.networks);
+  const isUp = hasProcess(task);
+  const held = withHeldAddresses(task);
   const ports = new Map<string, { HostIp: string; HostPort: string }[] | null>();
   const container = task.spec!.container!;
   const image = surroundings.images.get(container.imageDigest) ?? {};
@@ -284,16 +268,7 @@ const networkSettings = (task: Task, surroundings: Surroundings) => {
     const published = hostAddresses(port).map((HostIp) => ({ HostIp, HostPort: String(port.published) }));
     ports.set(portKey(port), [...(ports.get(portKey(port)) ?? []), ...published]);
   }
-  const {
-    EndpointID,
-    Gateway,
-    GlobalIPv6Address,
-    GlobalIPv6PrefixLen,
-    IPAddress,
-    IPPrefixLen,
-    IPv6Gateway,
-    MacAddress,
-  } = networks.bridge ?? NO_ENDPOINT;
+  const { NetworkID: _, ...defaultEndpoint } = networkAddresses(held, surroundings.networks).bridge ?? NO_ENDPOINT;
   return {
     Bridge: "",
     SandboxID: isUp ? containerId(task.id) : "",
@@ -305,19 +280,13 @@ const networkSettings = (task: Task, surroundings: Surroundings) => {
     SecondaryIPAddresses: null,
     SecondaryIPv6Addresses: null,
     // Those of the default network, for clients from before there were several.
-    EndpointID,
-    Gateway,
-    GlobalIPv6Address,
-    GlobalIPv6PrefixLen,
-    IPAddress,
-    IPPrefixLen,
-    IPv6Gateway,
-    MacAddress,
-    Networks: networks,
+    ...defaultEndpoint,
+    Networks: dockerNetworks(held, surroundings.networks),
   };
 };
 
 const NO_ENDPOINT = {
+  NetworkID: "",
   EndpointID: "",
   Gateway: "",
   GlobalIPv6Address: "",
@@ -336,11 +305,16 @@ export const containerInspect = (
   healthLog?: HealthLog,
 ) => {
   // They are written at the first start.
-  const files = dockerState(task) === "created" ? undefined : paths;
+  const files = containerState(task) === "created" ? undefined : paths;
   const container = task.spec!.container!;
   const image = surroundings.images.get(container.imageDigest) ?? {};
   const command = commandOf(container, image);
   const [program = "", ...args] = [...command.entrypoint, ...command.args];
+  const defaults = {
+    ...configOf(task, container, image, command),
+    HostConfig: hostConfigOf(task, container, surroundings),
+  };
+  const { HostConfig, ...Config } = containerSettings.write(task.spec!, defaults, (path) => !OPTIONAL.test(path));
   return {
     Id: containerId(task.id),
     Created: timeText(task.meta?.createdAt ?? 0),
@@ -360,10 +334,10 @@ export const containerInspect = (
     ProcessLabel: "",
     AppArmorProfile: "",
     ExecIDs: null,
-    HostConfig: hostConfigOf(task, container, surroundings),
+    HostConfig: { ...HostConfig, ...writtenHostConfig(task, container, surroundings) },
     GraphDriver: { Name: "overlay2", Data: null },
     Mounts: mountsOf(container, surroundings),
-    Config: configOf(task, container, image, command),
+    Config,
     NetworkSettings: networkSettings(task, surroundings),
   };
 };

@@ -5,20 +5,22 @@ import type { Fields } from "#engine-api/translate/fields.ts";
 import { omitEmpty } from "#engine-api/translate/omit-empty.ts";
 import { Mount } from "#proto/gen/types.ts";
 
+/** The size of this folder is that of a tmpfs, which covers the default one. */
+export const SHM = "/dev/shm";
+
+/** "/data/" and "/data" are the same mount point. */
+export const cleanTarget = (path: string): string => path.replace(/\/+/g, "/").replace(/(?<=.)\/$/, "");
+
 /** @param tmpfs the object with `Mode`, the permissions of the folder, and `Options` such as [["exec"], ["uid", "5"]] */
-export const tmpfsOptions = (tmpfs: Fields): string => {
+const tmpfsOptions = (tmpfs: Fields): string => {
   const mode = tmpfs.integer("Mode");
   const given = tmpfs.value("Options");
   const others = Array.isArray(given) ? given.map((option) => [option].flat().join("=")) : [];
   return [...(mode === 0 ? [] : [`mode=${mode.toString(8)}`]), ...others].join(",");
 };
 
-/** @param mount the whole mount */
-export const subpathOf = (type: string, mount: Fields): string =>
-  mount.object(type === "image" ? "ImageOptions" : "VolumeOptions").text("Subpath");
-
 /** The value of `Mount.recursive`. @param mount the whole mount */
-export const recursiveOf = (mount: Fields): string | undefined => {
+const recursiveOf = (mount: Fields): string | undefined => {
   const bind = mount.object("BindOptions");
   const isWritable = bind.flag("ReadOnlyNonRecursive");
   const isForced = bind.flag("ReadOnlyForceRecursive");
@@ -37,7 +39,7 @@ export const recursiveOf = (mount: Fields): string | undefined => {
 export const mountFromDocker = (fields: Fields): Mount => {
   const volume = fields.object("VolumeOptions");
   const tmpfs = fields.object("TmpfsOptions");
-  const type = fields.text("Type") || "volume";
+  const type = fields.text("Type");
   return Mount.fromPartial({
     type,
     source: fields.text("Source"),
@@ -46,10 +48,11 @@ export const mountFromDocker = (fields: Fields): Mount => {
     tmpfsSizeBytes: tmpfs.integer("SizeBytes"),
     tmpfsOptions: tmpfsOptions(tmpfs),
     noCopy: volume.flag("NoCopy"),
-    subpath: subpathOf(type, fields),
+    subpath: (type === "image" ? fields.object("ImageOptions") : volume).text("Subpath"),
     driverOpts: volume.object("DriverConfig").map("Options"),
     labels: volume.map("Labels"),
     propagation: fields.object("BindOptions").text("Propagation"),
+    createSource: fields.object("BindOptions").flag("CreateMountpoint"),
     recursive: recursiveOf(fields),
   });
 };

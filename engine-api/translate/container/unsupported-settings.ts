@@ -1,16 +1,10 @@
 // Settings of HostConfig that have no effect in tswarm. They are refused: a container without a limit that its user has asked for
 // does damage that nobody expects.
+
 import { fieldError } from "#base/errors.ts";
 import type { Fields } from "#engine-api/translate/fields.ts";
-
-/** Clients write these instead of leaving a field out. */
-export const isEmpty = (value: unknown): boolean =>
-  value === undefined ||
-  value === null ||
-  value === "" ||
-  value === 0 ||
-  value === false ||
-  (typeof value === "object" && Object.keys(value).length === 0);
+import { isEmpty } from "#engine-api/translate/omit-empty.ts";
+import { SETTINGS } from "#specs/settings/table.ts";
 
 /** Values that only name what all containers have. */
 const USUAL: Readonly<Record<string, readonly string[]>> = {
@@ -41,21 +35,20 @@ const REMEDIES: Readonly<Record<string, string>> = {
   VolumeDriver: "Use local",
 };
 
-const refuse = (fields: Fields, name: string, value: unknown, remedy: string): never => {
+/** Throws `invalid` unless the field is empty. For requests whose answers can't have warnings. */
+export const refuseIfSet = (fields: Fields, name: string, remedy: string): void => {
+  const value = fields.value(name);
+  if (isEmpty(value) || USUAL[name]?.includes(value as string)) return;
   throw fieldError("invalid", fields.path(name), `${JSON.stringify(value).slice(0, 100)} is not supported`, remedy);
 };
 
+/** A field is supported as soon as it has a row in the table of settings. */
+const hasRow = (name: string): boolean => SETTINGS.some(({ api }) => api?.container === `HostConfig.${name}`);
+const UNSUPPORTED = Object.entries(REMEDIES).filter(([name]) => !hasRow(name));
+
 /** Throws `invalid` for the first setting that would have no effect. @param host HostConfig */
 export const checkSupported = (host: Fields): void => {
-  for (const [name, remedy] of Object.entries(REMEDIES)) {
-    const value = host.value(name);
-    if (!isEmpty(value) && !USUAL[name]?.includes(value as string)) refuse(host, name, value, remedy);
-  }
-};
-
-/** Throws `invalid` unless the field is empty. For requests whose answers can't have warnings. */
-export const refuseIfSet = (fields: Fields, name: string, remedy: string): void => {
-  if (!isEmpty(fields.value(name))) refuse(fields, name, fields.value(name), remedy);
+  for (const [name, remedy] of UNSUPPORTED) refuseIfSet(host, name, remedy);
 };
 
 const FIXED = [
@@ -65,6 +58,7 @@ const FIXED = [
   "BlkioDeviceWriteIOps",
   "BlkioWeightDevice",
   "OomKillDisable",
+  ...Object.keys(REMEDIES).filter(hasRow),
 ];
 
 /** Like `checkSupported`, for the body of an update. These limits can only be set at creation. */
