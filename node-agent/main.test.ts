@@ -3,7 +3,7 @@ import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync 
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
-import { lockFolder } from "#base/linux/libc.ts";
+import { lockFolder } from "#base/linux/files.ts";
 import { detectCgroups } from "#node-agent/runtime/cgroup.ts";
 
 const MAIN = join(import.meta.dirname, "main.ts");

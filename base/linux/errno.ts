@@ -23,6 +23,7 @@ const CODES: Readonly<Record<string, ErrorCode>> = {
   EADDRINUSE: "conflict",
   ENOTEMPTY: "conflict",
   EINVAL: "invalid",
+  ENOTDIR: "invalid",
   ERANGE: "invalid",
   ENAMETOOLONG: "invalid",
   EPERM: "forbidden",
@@ -61,10 +62,24 @@ export const systemError = (errno: number, what: string, detail = ""): TswarmErr
   return new TswarmError(CODES[name] ?? "internal", message, { cause: { errno, name } });
 };
 
-/** The name of the errno that caused an error of this folder ("EEXIST"); undefined for any other error. */
+/** The name of the errno that caused a `systemError` ("EEXIST"); undefined for any other error. */
 export const errnoOf = (error: unknown): string | undefined => {
   const cause = error instanceof TswarmError ? error.cause : undefined;
   return typeof cause === "object" && cause !== null && "errno" in cause && "name" in cause
     ? String(cause.name)
     : undefined;
 };
+
+export class SyscallError extends Error {
+  /** The name of the errno, such as "ENOENT". */
+  readonly code: string;
+  /** As in the errors of Node.js, what has failed. */
+  readonly syscall: string;
+  constructor(call: string, errno: number) {
+    const code = errnoName(errno);
+    super(`${call}: ${code}`);
+    this.name = "SyscallError";
+    this.syscall = call;
+    this.code = code;
+  }
+}

@@ -1,6 +1,6 @@
 import { programOutput } from "./program.ts";
 
-/** The sizes are unknown if it takes longer to add them up. The managers wait 30 s for the answer. */
+/** The sizes are unknown if it takes longer to add them up. Callers wait 30 s for the answer. */
 const SIZE_LIMIT_MS = 20_000;
 
 type Sizes = ReadonlyMap<string, number>;

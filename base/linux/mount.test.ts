@@ -36,7 +36,7 @@ describe("mount(2)", () => {
   });
 
   it("throws errors with the call, the path and the errno", () => {
-    expect(codeOf(() => umount(join(dir, "a")))).to.match(/^invalid: unmount .*\/a: .*\(EINVAL\)/);
+    expect(codeOf(() => umount(join(dir, "a")))).to.match(/^invalid: unmount .*\/a: EINVAL/);
     expect(codeOf(() => mount("tmpfs", join(dir, "none"), "tmpfs", 0, ""))).to.match(
       /^not_found: mount tmpfs at .*\/none/,
     );

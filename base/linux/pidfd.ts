@@ -1,15 +1,33 @@
 // Uses pidfds to wait for the end of a process on Node's event loop, and to send signals that can't reach a later
 // process with the same pid.
 import { readFileSync } from "node:fs";
-import koffi, { type node } from "koffi";
 import { fieldError } from "#base/errors.ts";
 import { parseSignal } from "#base/signal.ts";
-import { closeFd, highFd, pidfdOpen, pidfdSendSignal, SyscallError } from "./libc.ts";
+import { closeFd, highFd } from "./descriptors.ts";
+import { SyscallError } from "./errno.ts";
+import { cFunction, check } from "./glibc.ts";
+import { watchFd } from "./poll.ts";
+
+const syscall4 = cFunction("long syscall(long number, long a, long b, long c, long d)");
+
+// The numbers are the same on x86-64 and arm64 (asm/unistd.h).
+const SYS_PIDFD_SEND_SIGNAL = 424;
+const SYS_PIDFD_OPEN = 434;
+const SYS_PIDFD_GETFD = 438;
+
+/** pidfd_open(2). Throws ESRCH when the process does not exist. */
+export const pidfdOpen = (pid: number): number => check("pidfd_open", syscall4(SYS_PIDFD_OPEN, pid, 0, 0, 0));
+
+/** Copies a descriptor of another process into this one (pidfd_getfd(2)). */
+export const pidfdGetFd = (pidfd: number, fd: number): number =>
+  check("pidfd_getfd", syscall4(SYS_PIDFD_GETFD, pidfd, fd, 0, 0));
+
+/** pidfd_send_signal(2). Throws ESRCH when the process has been reaped. */
+const pidfdSendSignal = (pidfd: number, signal: number): void => {
+  check("pidfd_send_signal", syscall4(SYS_PIDFD_SEND_SIGNAL, pidfd, signal, 0, 0));
+};
 
 export type ProcessWatch = { close(): void };
-
-/** References to active poll handles. Without a reference, a handle is garbage-collected and reports no event. */
-const held = new Set<node.PollHandle>();
 
 /**
  * Calls `ended` once, when the process has ended or if it does not exist, and never before this function returns. The
@@ -29,15 +47,13 @@ export const watchProcess = (pid: number, ended: () => void): ProcessWatch => {
   const close = () => {
     if (!open) return;
     open = false;
-    held.delete(handle);
-    handle.close();
+    unwatch();
     closeFd(pidfd);
   };
-  const handle = koffi.node.poll(pidfd, { readable: true }, () => {
+  const unwatch = watchFd(pidfd, "readable", () => {
     close();
     ended();
   });
-  held.add(handle);
   return { close };
 };
 

@@ -1,7 +1,7 @@
 // Runs short-lived programs, and reports their stderr as the error message when they fail.
 import { Socket } from "node:net";
 import { TswarmError } from "#base/errors.ts";
-import { closeFd, openPairs, pipe } from "./libc.ts";
+import { closeFd, openPairs, pipe } from "./descriptors.ts";
 import { type Child, PROGRAM_ENV, spawn } from "./spawn.ts";
 
 /** More output is ignored, such as an error for each of a million files that did not fit on the disk. */

@@ -1,28 +1,28 @@
 // Starts programs with posix_spawn(3). Node's child_process forks, which copies the page tables and blocks the event
 // loop for up to 30 ms. posix_spawn takes 0.1 ms. The child inherits only the given file descriptors, runs in its own
-// session without a controlling terminal, and has default signal handling: Node ignores SIGPIPE, and a container's
-// process would inherit that.
+// session without a controlling terminal, and has default signal handling: Node ignores SIGPIPE, and the child
+// would inherit that.
 
 import { existsSync } from "node:fs";
-import koffi from "koffi";
 import { fieldError } from "#base/errors.ts";
-import { reap, SyscallError } from "./libc.ts";
+import { SyscallError } from "./errno.ts";
+import { cFunction } from "./glibc.ts";
 import { watchProcess } from "./pidfd.ts";
 
-const libc = koffi.load("libc.so.6");
-const cSpawn = libc.func(
+const cWaitid = cFunction("int waitid(int type, uint id, void *info, int options)");
+const cSpawn = cFunction(
   "int posix_spawnp(void *pid, str file, void *actions, void *attributes, str *argv, str *envp)",
 );
-const actionsInit = libc.func("int posix_spawn_file_actions_init(void *actions)");
-const actionsDestroy = libc.func("int posix_spawn_file_actions_destroy(void *actions)");
-const addDup2 = libc.func("int posix_spawn_file_actions_adddup2(void *actions, int fd, int target)");
-const addOpen = libc.func("int posix_spawn_file_actions_addopen(void *actions, int fd, str path, int flags, int mode)");
-const addChangeDirectory = libc.func("int posix_spawn_file_actions_addchdir_np(void *actions, str path)");
-const addCloseFrom = libc.func("int posix_spawn_file_actions_addclosefrom_np(void *actions, int from)");
-const attributesInit = libc.func("int posix_spawnattr_init(void *attributes)");
-const setFlags = libc.func("int posix_spawnattr_setflags(void *attributes, short flags)");
-const setSigDefault = libc.func("int posix_spawnattr_setsigdefault(void *attributes, void *set)");
-const sigfillset = libc.func("int sigfillset(void *set)");
+const actionsInit = cFunction("int posix_spawn_file_actions_init(void *actions)");
+const actionsDestroy = cFunction("int posix_spawn_file_actions_destroy(void *actions)");
+const addDup2 = cFunction("int posix_spawn_file_actions_adddup2(void *actions, int fd, int target)");
+const addOpen = cFunction("int posix_spawn_file_actions_addopen(void *actions, int fd, str path, int flags, int mode)");
+const addChangeDirectory = cFunction("int posix_spawn_file_actions_addchdir_np(void *actions, str path)");
+const addCloseFrom = cFunction("int posix_spawn_file_actions_addclosefrom_np(void *actions, int from)");
+const attributesInit = cFunction("int posix_spawnattr_init(void *attributes)");
+const setFlags = cFunction("int posix_spawnattr_setflags(void *attributes, short flags)");
+const setSigDefault = cFunction("int posix_spawnattr_setsigdefault(void *attributes, void *set)");
+const sigfillset = cFunction("int sigfillset(void *set)");
 
 const SETSIGDEF = 0x04;
 const SETSIGMASK = 0x08;
@@ -80,6 +80,23 @@ export const spawn = (
   return { pid: child, exit: new Promise((resolve) => awaitExit(child, resolve)) };
 };
 
+/**
+ * Reaps a child that has ended (waitid(2)). Returns its exit code or 128 + signal number. Undefined when the process
+ * has not ended or is not a child of this process.
+ */
+export const reap = (pid: number): number | undefined => {
+  const P_PID = 1;
+  const WNOHANG = 1;
+  const WEXITED = 4;
+  const CLD_EXITED = 1;
+  const info = Buffer.alloc(128);
+  if (cWaitid(P_PID, pid, info, WNOHANG | WEXITED) < 0) return undefined;
+  // Offsets in a 64-bit siginfo_t: signo 0, code 8, status 24. signo is 0 when the child has not ended.
+  if (info.readInt32LE(0) === 0) return undefined;
+  const status = info.readInt32LE(24);
+  return info.readInt32LE(8) === CLD_EXITED ? status : 128 + status;
+};
+
 const awaitExit = (pid: number, ended: (code: number) => void): void => {
   try {
     watchProcess(pid, () => ended(reap(pid) ?? 255));
@@ -91,7 +108,7 @@ const awaitExit = (pid: number, ended: (code: number) => void): void => {
 
 const PATH = ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin"];
 
-/** The environment of every program that the runtime starts. */
+/** The environment of programs that need no other one. */
 export const PROGRAM_ENV: readonly string[] = [`PATH=${PATH.join(":")}`];
 
 /** The path of a program. Undefined if it is not installed. */

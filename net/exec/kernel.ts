@@ -3,8 +3,8 @@
 
 import { readdirSync, rmdirSync } from "node:fs";
 import { join } from "node:path";
+import { closeFd } from "#base/linux/descriptors.ts";
 import { openEspSocket } from "#net/kernel/esp-socket.ts";
-import { closeFd } from "#net/kernel/libc.ts";
 import { netnsExists, restoreNetns } from "#net/kernel/netns.ts";
 import { keepDescriptorsForNft, MOST_SESSIONS, NftSession } from "#net/kernel/nft.ts";
 import { NftSocket } from "#net/kernel/nft-socket.ts";

@@ -46,7 +46,7 @@ const reconciler = new Reconciler(workerData as KernelPlace, {
   onWornKey: () => send({ kind: "worn-key" }),
 });
 
-// This must run before net/kernel/libc.ts closes the thread's remaining descriptors, because closing a session opens
+// This must run before base/linux/descriptors.ts closes the thread's remaining descriptors, because closing a session opens
 // new ones.
 process.prependOnceListener("exit", () => reconciler.close());
 

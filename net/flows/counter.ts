@@ -1,6 +1,7 @@
 // Lets the kernel count the packets of a control group, as long as the counter is open.
+
+import { closeFd } from "#base/linux/descriptors.ts";
 import { attachToGroup, type BpfMap, createMap, loadPacketProgram, openGroup, takeEntries } from "#net/kernel/bpf.ts";
-import { closeFd } from "#net/kernel/libc.ts";
 import { type FlowCount, readFlowCount } from "./counts.ts";
 import { flowProgram, KEY, VALUE } from "./program.ts";
 

@@ -3,11 +3,15 @@
 import { mkdtempSync, rmdirSync } from "node:fs";
 import { constants, tmpdir } from "node:os";
 import { join } from "node:path";
-import koffi from "koffi";
+import { closeFd, openFd, ownFd } from "#base/linux/descriptors.ts";
 import { systemError } from "#base/linux/errno.ts";
+import { addressOf, call, cFunction, lastErrno, libc } from "#base/linux/glibc.ts";
+import { MNT_DETACH } from "#base/linux/mount.ts";
 import { assemble, call as callHelper, exit, move } from "#net/codec/bpf.ts";
 import { presentCgroupOptions } from "./cgroup-options.ts";
-import { call, closeFd, lastErrno, libc, MNT_DETACH, openFd, ownFd } from "./libc.ts";
+
+// syscall is variadic in C. All arguments of bpf(2) are passed in whole registers.
+const syscall = cFunction("long syscall(long number, long command, void *attributes, long size)");
 
 const SYSCALL_NUMBER = process.arch === "arm64" ? 280 : 321;
 const COMMANDS = { createMap: 0, loadProgram: 5, testRun: 10, takeEntries: 25, link: 28 } as const;
@@ -29,10 +33,8 @@ const attributes = (fields: readonly (number | bigint)[]): Buffer => {
   return bytes;
 };
 
-const pointer = (bytes: Uint8Array): bigint => BigInt(koffi.address(bytes));
-
 const bpf = (command: keyof typeof COMMANDS, attribute: Buffer): number =>
-  Number(libc.syscall(SYSCALL_NUMBER, COMMANDS[command], attribute, attribute.length));
+  Number(syscall(SYSCALL_NUMBER, COMMANDS[command], attribute, attribute.length));
 
 export type BpfMap = {
   readonly fd: number;
@@ -55,8 +57,8 @@ export const takeEntries = ({ fd, keyBytes, valueBytes }: BpfMap, each: (key: Bu
   const values = Buffer.alloc(BATCH * valueBytes);
   /** Where the next batch begins. */
   const place = Buffer.alloc(keyBytes);
-  for (let from = 0n, hasMore = true; hasMore; from = pointer(place)) {
-    const request = attributes([from, pointer(place), pointer(keys), pointer(values), BATCH, fd, 0n, 0n]);
+  for (let from = 0n, hasMore = true; hasMore; from = addressOf(place)) {
+    const request = attributes([from, addressOf(place), addressOf(keys), addressOf(values), BATCH, fd, 0n, 0n]);
     const result = bpf("takeEntries", request);
     // ENOENT: this is the last batch.
     hasMore = result >= 0 || lastErrno() !== constants.errno.ENOENT;
@@ -74,8 +76,8 @@ const LOAD_ATTEMPTS = 10;
 /** Loads a program for packets, by default those of control groups. The error contains the end of what the kernel's verifier says. */
 export const loadPacketProgram = (code: Uint8Array, type: number = CGROUP_SKB): number => {
   const load = (log: Uint8Array): number => {
-    const verbosity = log.length > 0 ? [1, log.length, pointer(log)] : [0, 0, 0n];
-    const program = [type, code.length / 8, pointer(code), pointer(LICENSE)];
+    const verbosity = log.length > 0 ? [1, log.length, addressOf(log)] : [0, 0, 0n];
+    const program = [type, code.length / 8, addressOf(code), addressOf(LICENSE)];
     return bpf("loadProgram", attributes([...program, ...verbosity]));
   };
   let errno = 0;
@@ -101,7 +103,7 @@ export const receiveFrame = (linkIndex: number, frame: Uint8Array): void => {
   const code = assemble([move("r2", linkIndex), move("r3", BPF_F_INGRESS), callHelper(CLONE_REDIRECT), exit]);
   const program = loadPacketProgram(code, SCHED_CLS);
   try {
-    call("run a BPF program", bpf("testRun", attributes([program, 0, frame.length, 0, pointer(frame), 0n, 1, 0])));
+    call("run a BPF program", bpf("testRun", attributes([program, 0, frame.length, 0, addressOf(frame), 0n, 1, 0])));
   } finally {
     closeFd(program);
   }

@@ -1,9 +1,12 @@
 // Sends ICMP echo requests (ping) from a namespace. The packets forbid fragments, so large ones test whether a path
 // carries them.
+
+import { closeFd, highFd, ownFd } from "#base/linux/descriptors.ts";
 import { errnoName } from "#base/linux/errno.ts";
-import * as c from "./libc.ts";
+import { call, lastErrno, libc } from "#base/linux/glibc.ts";
+import { watchFd } from "#base/linux/poll.ts";
+import * as c from "#base/linux/sockets.ts";
 import { withNetns } from "./netns.ts";
-import { watchReadable } from "./readable.ts";
 import { attachFilter, type Instruction } from "./socket-filter.ts";
 import { sockaddr } from "./sockets.ts";
 
@@ -74,30 +77,29 @@ export const openEchoSocket = (
   const what = `ping ${address}`;
   const target = sockaddr(address, 0);
   const fd = withNetns(netnsPath, () =>
-    c.highFd(c.call(what, c.libc.socket(is.family, c.SOCK_RAW | c.SOCK_CLOEXEC | c.SOCK_NONBLOCK, is.protocol))),
+    highFd(call(what, libc.socket(is.family, c.SOCK_RAW | c.SOCK_CLOEXEC | c.SOCK_NONBLOCK, is.protocol))),
   );
-  c.ownFd(fd);
+  ownFd(fd);
   const buffer = new Uint8Array(RECEIVE_BYTES);
   try {
-    c.call(what, c.setOption(fd, is.level, is.discover, FORBID_FRAGMENTS));
+    call(what, c.setOption(fd, is.level, is.discover, FORBID_FRAGMENTS));
     attachFilter(fd, answersTo(id, is.reply, is.ipHeader === 20 ? AFTER_IPV4_HEADER : AT_START), what);
-    if (source !== "") c.call(what, c.libc.bind(fd, sockaddr(source, 0), target.length));
+    if (source !== "") call(what, libc.bind(fd, sockaddr(source, 0), target.length));
     // A connected socket receives packets and errors of this address only.
-    c.call(what, c.libc.connect(fd, target, target.length));
+    call(what, libc.connect(fd, target, target.length));
     // Until now it has received all ICMP packets of the namespace. They would be taken for answers.
-    for (let i = 0; i < MOST_BUFFERED; i++)
-      if (Number(c.libc.recv(fd, buffer, buffer.length, c.MSG_DONTWAIT)) < 0) break;
+    for (let i = 0; i < MOST_BUFFERED; i++) if (Number(libc.recv(fd, buffer, buffer.length, c.MSG_DONTWAIT)) < 0) break;
   } catch (error) {
-    c.closeFd(fd);
+    closeFd(fd);
     throw error;
   }
   const view = new DataView(buffer.buffer);
   let isClosed = false;
   const receive = (): void => {
     for (let i = 0; i < MOST_AT_ONCE && !isClosed; i++) {
-      const length = Number(c.libc.recv(fd, buffer, buffer.length, c.MSG_DONTWAIT));
+      const length = Number(libc.recv(fd, buffer, buffer.length, c.MSG_DONTWAIT));
       if (length < 0) {
-        const errno = errnoName(c.lastErrno());
+        const errno = errnoName(lastErrno());
         if (errno !== "EAGAIN") onError(errno);
         return;
       }
@@ -105,7 +107,7 @@ export const openEchoSocket = (
       if (length >= start + ICMP_HEADER) onReply(view.getUint16(start + 6));
     }
   };
-  const stopWatching = watchReadable(fd, receive);
+  const stopWatching = watchFd(fd, "readable", receive);
   return {
     mtu: () => c.getOption(fd, is.level, is.mtu) ?? 0,
     send(sequence, bytes) {
@@ -115,13 +117,13 @@ export const openEchoSocket = (
       header.setUint16(4, id);
       header.setUint16(6, sequence);
       if (is.ipHeader === 20) header.setUint16(2, checksum(packet));
-      return Number(c.libc.send(fd, packet, packet.length, c.MSG_DONTWAIT)) < 0 ? errnoName(c.lastErrno()) : undefined;
+      return Number(libc.send(fd, packet, packet.length, c.MSG_DONTWAIT)) < 0 ? errnoName(lastErrno()) : undefined;
     },
     close() {
       if (isClosed) return;
       isClosed = true;
       stopWatching();
-      c.closeFd(fd);
+      closeFd(fd);
     },
   };
 };

@@ -3,6 +3,7 @@
 // The event `{ topic: "overrun" }` means that notifications were lost. The listener then has to read the state again.
 
 import { errnoOf } from "#base/linux/errno.ts";
+import { watchFd } from "#base/linux/poll.ts";
 import { AF } from "#net/codec/address.ts";
 import { decodeAddr, type ReportedAddress, RTM_ADDR } from "#net/codec/address-message.ts";
 import { decodeLink, decodeLinkIndex, type Link, RTM_LINK } from "#net/codec/link.ts";
@@ -19,7 +20,6 @@ import { decodeRoute, type ReportedRoute, RTM_ROUTE } from "#net/codec/route.ts"
 import { decodeRule, RTM_RULE, type Rule } from "#net/codec/rule.ts";
 import type { XfrmEvent } from "#net/codec/xfrm.ts";
 import { NETLINK_ROUTE, NetlinkSocket } from "./netlink-socket.ts";
-import { watchReadable } from "./readable.ts";
 
 // RTNLGRP_* numbers of linux/rtnetlink.h.
 const GROUPS = { link: [1], neigh: [3], addr: [5, 9], route: [7, 11], rule: [8, 19] } as const;
@@ -108,7 +108,7 @@ export const watchNetns = (
     return overrun;
   };
 
-  const stopWatching = watchReadable(socket.fd, (failed) => {
+  const stopWatching = watchFd(socket.fd, "readable", (failed) => {
     const overrun = drain();
     if (!closed && (overrun || failed)) onEvent({ topic: "overrun" });
   });

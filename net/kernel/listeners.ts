@@ -4,9 +4,9 @@
 import { readdirSync, readFileSync, readlinkSync } from "node:fs";
 import { basename } from "node:path";
 import { TswarmError } from "#base/errors.ts";
+import { closeFd } from "#base/linux/descriptors.ts";
 import { errnoOf } from "#base/linux/errno.ts";
 import { formatIpv4, formatIpv6 } from "#net/model/cidr.ts";
-import { closeFd } from "./libc.ts";
 import { withNetns } from "./netns.ts";
 import { boundSocketIn } from "./sockets.ts";
 

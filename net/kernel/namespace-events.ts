@@ -4,14 +4,16 @@
 //
 // The caller has to poll with `drain`, which takes 2 µs when nothing has happened. koffi's poll is not used, because a
 // callback of it ends the process if it arrives while its worker thread is being terminated.
-import koffi from "koffi";
+
+import { closeFd, openFd } from "#base/linux/descriptors.ts";
 import { errnoName, errnoOf, systemError } from "#base/linux/errno.ts";
+import { call, lastErrno } from "#base/linux/glibc.ts";
+import * as c from "#base/linux/sockets.ts";
 import { nftGenerationOf, tableOfNftEvent } from "#net/codec/nft-event.ts";
 import { messagesOf, type NetlinkMessage } from "#net/codec/nlmsg.ts";
 import { decodeNsid, encodeNsidAssign, encodeNsidGet } from "#net/codec/nsid.ts";
 import { decodeXfrmEvent } from "#net/codec/xfrm.ts";
 import { eventOf, type KernelEvent } from "./events.ts";
-import * as c from "./libc.ts";
 import { NETLINK_NETFILTER, NETLINK_ROUTE, NETLINK_XFRM, NetlinkSocket } from "./netlink-socket.ts";
 import { attachFilter, type Instruction } from "./socket-filter.ts";
 
@@ -44,28 +46,19 @@ const BUFFER_BYTES = 256 << 10;
  */
 const data = Buffer.alloc(BUFFER_BYTES);
 const control = Buffer.alloc(64);
-const iov = Buffer.alloc(16);
-const header = Buffer.alloc(56);
 
 /**
  * Receives a datagram into `data`. Returns its length and the number of the namespace that it is about (undefined: the
  * socket's own). Undefined when no datagram is waiting.
  */
 const receive = (fd: number): { bytes: number; nsid: number | undefined } | undefined => {
-  iov.writeBigUInt64LE(BigInt(koffi.address(data)), 0);
-  iov.writeBigUInt64LE(BigInt(data.length), 8);
-  header.fill(0);
-  header.writeBigUInt64LE(BigInt(koffi.address(iov)), 16);
-  header.writeBigUInt64LE(1n, 24);
-  header.writeBigUInt64LE(BigInt(koffi.address(control)), 32);
-  header.writeBigUInt64LE(BigInt(control.length), 40);
-  const bytes = Number(c.libc.recvmsg(fd, header, c.MSG_DONTWAIT));
+  const bytes = c.receiveMessage(fd, data, control, c.MSG_DONTWAIT);
   if (bytes < 0) {
-    const errno = c.lastErrno();
+    const errno = lastErrno();
     if (errnoName(errno) === "EAGAIN") return undefined;
     throw systemError(errno, "receive notifications");
   }
-  const carries = Number(header.readBigUInt64LE(40)) >= 20 && control.readInt32LE(8) === SOL_NETLINK;
+  const carries = control.readInt32LE(8) === SOL_NETLINK;
   return { bytes, nsid: carries ? control.readInt32LE(16) : undefined };
 };
 
@@ -102,20 +95,20 @@ export class NamespaceEvents {
     this.#requests = NetlinkSocket.open(path);
     attachFilter(route.fd, FILTER, "filter notifications");
     for (const socket of [route, nft]) {
-      c.call("listen to all namespaces", c.setOption(socket.fd, SOL_NETLINK, NETLINK_LISTEN_ALL_NSID, 1));
+      call("listen to all namespaces", c.setOption(socket.fd, SOL_NETLINK, NETLINK_LISTEN_ALL_NSID, 1));
     }
   }
 
   /** Starts to watch the namespace at `path` under the name `ns`. Does nothing when that name is already watched. */
   add(ns: string, path: string): void {
     if (this.#numbers.has(ns)) return;
-    const fd = c.openFd(path);
+    const fd = openFd(path);
     try {
       const number = this.#numberOf(fd) ?? this.#assign(fd);
       this.#numbers.set(ns, number);
       this.#names.set(number, ns);
     } finally {
-      c.closeFd(fd);
+      closeFd(fd);
     }
   }
 

@@ -4,9 +4,11 @@
 // The kernel handles a request inside send(2), and the answer is there when the call returns. Receiving therefore never
 // blocks.
 import { TswarmError } from "#base/errors.ts";
+import { closeFd, ownFd } from "#base/linux/descriptors.ts";
 import { errnoName, systemError } from "#base/linux/errno.ts";
+import { call, lastErrno, libc } from "#base/linux/glibc.ts";
+import * as c from "#base/linux/sockets.ts";
 import { messagesOf, NLMSG, parseAcknowledgement, ReplyReader, setSequence } from "#net/codec/nlmsg.ts";
-import * as c from "./libc.ts";
 import { withNetns } from "./netns.ts";
 
 export const NETLINK_ROUTE = 0;
@@ -58,24 +60,21 @@ export class NetlinkSocket {
     groups: readonly number[] = [],
   ): NetlinkSocket {
     const fd = withNetns(netnsPath, () =>
-      c.call(
-        "open a netlink socket",
-        c.libc.socket(c.AF_NETLINK, c.SOCK_RAW | c.SOCK_CLOEXEC | c.SOCK_NONBLOCK, protocol),
-      ),
+      call("open a netlink socket", libc.socket(c.AF_NETLINK, c.SOCK_RAW | c.SOCK_CLOEXEC | c.SOCK_NONBLOCK, protocol)),
     );
     try {
-      c.call("bind a netlink socket", c.libc.bind(fd, sockaddr(0), 12));
+      call("bind a netlink socket", libc.bind(fd, sockaddr(0), 12));
       c.setOption(fd, c.SOL_SOCKET, SO_RCVBUFFORCE, SOCKET_BUFFER_BYTES);
       c.setOption(fd, c.SOL_SOCKET, SO_SNDBUFFORCE, SOCKET_BUFFER_BYTES);
-      c.call("NETLINK_EXT_ACK", c.setOption(fd, SOL_NETLINK, NETLINK_EXT_ACK, 1));
-      c.call("NETLINK_CAP_ACK", c.setOption(fd, SOL_NETLINK, NETLINK_CAP_ACK, 1));
+      call("NETLINK_EXT_ACK", c.setOption(fd, SOL_NETLINK, NETLINK_EXT_ACK, 1));
+      call("NETLINK_CAP_ACK", c.setOption(fd, SOL_NETLINK, NETLINK_CAP_ACK, 1));
       if (protocol === NETLINK_ROUTE) c.setOption(fd, SOL_NETLINK, NETLINK_GET_STRICT_CHK, 1);
       for (const group of groups) {
-        c.call(`join netlink group ${group}`, c.setOption(fd, SOL_NETLINK, NETLINK_ADD_MEMBERSHIP, group));
+        call(`join netlink group ${group}`, c.setOption(fd, SOL_NETLINK, NETLINK_ADD_MEMBERSHIP, group));
       }
-      return new NetlinkSocket(c.ownFd(fd));
+      return new NetlinkSocket(ownFd(fd));
     } catch (error) {
-      c.closeFd(fd);
+      closeFd(fd);
       throw error;
     }
   }
@@ -141,9 +140,9 @@ export class NetlinkSocket {
    * some were lost.
    */
   tryReceive(what: string): Uint8Array | undefined {
-    const n = Number(c.libc.recv(this.fd, receiveBuffer, receiveBuffer.length, c.MSG_DONTWAIT | c.MSG_TRUNC));
+    const n = Number(libc.recv(this.fd, receiveBuffer, receiveBuffer.length, c.MSG_DONTWAIT | c.MSG_TRUNC));
     if (n < 0) {
-      const errno = c.lastErrno();
+      const errno = lastErrno();
       if (errnoName(errno) === "EAGAIN") return undefined;
       throw systemError(errno, what);
     }
@@ -154,7 +153,7 @@ export class NetlinkSocket {
   close(): void {
     if (this.#closed) return;
     this.#closed = true;
-    c.closeFd(this.fd);
+    closeFd(this.fd);
   }
 
   #exchange(bytes: Uint8Array, what: string): ReplyReader {
@@ -168,7 +167,7 @@ export class NetlinkSocket {
 
   #send(bytes: Uint8Array, what: string): void {
     if (this.#closed) throw new TswarmError("internal", `${what}: the netlink socket is closed`);
-    c.call(what, Number(c.libc.send(this.fd, bytes, bytes.length, 0)));
+    call(what, Number(libc.send(this.fd, bytes, bytes.length, 0)));
   }
 
   #receive(what: string): Uint8Array {

@@ -6,8 +6,15 @@ import { closeSync, existsSync, mkdirSync, openSync, stat, statSync, unlinkSync,
 import { constants } from "node:os";
 import { dirname } from "node:path";
 import { assert } from "#base/assert.ts";
+import { closeFd, openFd } from "#base/linux/descriptors.ts";
 import { errnoName, errnoOf, systemError } from "#base/linux/errno.ts";
-import { CLONE_NEWNET, call, closeFd, lastErrno, libc, MNT_DETACH, MS_BIND, openFd } from "./libc.ts";
+import { call, cFunction, lastErrno, libc } from "#base/linux/glibc.ts";
+import { MNT_DETACH, MS_BIND } from "#base/linux/mount.ts";
+
+const setns = cFunction<[number, number]>("int setns(int fd, int type)");
+const unshare = cFunction<[number]>("int unshare(int flags)");
+const exitNow = cFunction<[number]>("void _exit(int status)");
+const CLONE_NEWNET = 0x40000000;
 
 const THREAD_NS = "/proc/thread-self/ns/net";
 
@@ -19,9 +26,9 @@ let depth = 0;
 stat("/", () => {});
 
 const returnTo = (fd: number): void => {
-  if (libc.setns(fd, CLONE_NEWNET) === 0) return;
+  if (setns(fd, CLONE_NEWNET) === 0) return;
   writeSync(2, `cannot return to the thread's network namespace (${errnoName(lastErrno())}): ending the process\n`);
-  libc.exitNow(70);
+  exitNow(70);
 };
 
 /**
@@ -34,7 +41,7 @@ export function withNetns<T>(path: string | null, fn: () => T extends PromiseLik
   let previous: number | undefined;
   try {
     if (depth > 0) previous = openFd(THREAD_NS);
-    call(`enter network namespace ${path}`, libc.setns(target, CLONE_NEWNET));
+    call(`enter network namespace ${path}`, setns(target, CLONE_NEWNET));
   } catch (error) {
     if (previous !== undefined) closeFd(previous);
     throw error;
@@ -54,7 +61,7 @@ export function withNetns<T>(path: string | null, fn: () => T extends PromiseLik
 /** Runs `fn` in a new namespace that is deleted afterwards. The conditions of `withNetns` apply. */
 export function withFreshNetns<T>(fn: () => T extends PromiseLike<unknown> ? never : T): T {
   assert(depth === 0, "withFreshNetns inside another namespace");
-  call("unshare the network namespace", libc.unshare(CLONE_NEWNET));
+  call("unshare the network namespace", unshare(CLONE_NEWNET));
   depth++;
   try {
     return fn();
@@ -76,7 +83,7 @@ export const createNetns = (path: string): void => {
   deleteNetns(path);
   closeSync(openSync(path, "a", 0o444));
   try {
-    call("unshare the network namespace", libc.unshare(CLONE_NEWNET));
+    call("unshare the network namespace", unshare(CLONE_NEWNET));
     try {
       call(`keep network namespace at ${path}`, libc.mount(THREAD_NS, path, null, MS_BIND, null));
     } finally {

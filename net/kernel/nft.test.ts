@@ -1,6 +1,6 @@
 import { expect } from "chai";
 import { TswarmError } from "#base/errors.ts";
-import { closeFd } from "./libc.ts";
+import { closeFd } from "#base/linux/descriptors.ts";
 import { listTable, runNft } from "./nft.ts";
 import { tcpListenerIn, udpSocketIn } from "./sockets.ts";
 import { type ScratchNetns, scratchNetns } from "./testing/scratch-netns.ts";

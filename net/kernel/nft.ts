@@ -4,10 +4,12 @@
 // libnftables waits with select(2), which ends the process if a descriptor is above 1,023, and an agent with many
 // containers has that many. Some low descriptors are therefore reserved for its sockets. Another thread that opens a
 // file in the moment when a reserved descriptor is handed over may get it instead. Files that each container keeps open
-// are moved to higher descriptors (highFd in libc.ts), so that they never occupy low ones.
+// are moved to higher descriptors (`highFd`), so that they never occupy low ones.
 import koffi from "koffi";
 import { TswarmError } from "#base/errors.ts";
-import { closeFd, getOption, isOpen, libc, openFd, ownFd, SOL_SOCKET } from "./libc.ts";
+import { closeFd, F_DUPFD_CLOEXEC, FD_SETSIZE, isOpen, openFd, ownFd } from "#base/linux/descriptors.ts";
+import { libc } from "#base/linux/glibc.ts";
+import { getOption, SOL_SOCKET } from "#base/linux/sockets.ts";
 import { NETLINK_NETFILTER } from "./netlink-socket.ts";
 import { withNetns } from "./netns.ts";
 
@@ -87,8 +89,6 @@ export class NftSession {
 
 /** The number of sessions that may be open at the same time. */
 export const MOST_SESSIONS = 48;
-const FD_SETSIZE = 1024;
-const F_DUPFD_CLOEXEC = 1030;
 const SO_PROTOCOL = 38;
 /** Reserved low descriptors. Each is closed to make room for the socket of a session. */
 const places: number[] = [];

@@ -1,10 +1,12 @@
 // A packet socket (packet(7)): sends and receives whole Ethernet frames on one interface of a namespace, even if the
 // interface has no address. Frames arrive on Node's event loop.
 import { TswarmError } from "#base/errors.ts";
+import { closeFd } from "#base/linux/descriptors.ts";
 import { errnoName, systemError } from "#base/linux/errno.ts";
-import * as c from "./libc.ts";
+import { call, lastErrno, libc } from "#base/linux/glibc.ts";
+import { watchFd } from "#base/linux/poll.ts";
+import * as c from "#base/linux/sockets.ts";
 import { withNetns } from "./netns.ts";
-import { watchReadable } from "./readable.ts";
 import { Rtnl } from "./rtnl.ts";
 import { attachFilter, type Instruction } from "./socket-filter.ts";
 
@@ -47,14 +49,14 @@ export const openPacketSocket = (
   if (link === undefined) throw new TswarmError("not_found", `${what}: there is no such interface`);
   // With protocol 0 the socket receives nothing until it is bound, when the filter is already in place.
   const fd = withNetns(netnsPath, () =>
-    c.call(what, c.libc.socket(AF_PACKET, c.SOCK_RAW | c.SOCK_CLOEXEC | c.SOCK_NONBLOCK, 0)),
+    call(what, libc.socket(AF_PACKET, c.SOCK_RAW | c.SOCK_CLOEXEC | c.SOCK_NONBLOCK, 0)),
   );
   try {
     attachFilter(fd, filter, what);
     const address = sockaddr(link.index);
-    c.call(what, c.libc.bind(fd, address, address.length));
+    call(what, libc.bind(fd, address, address.length));
   } catch (error) {
-    c.closeFd(fd);
+    closeFd(fd);
     throw error;
   }
 
@@ -62,26 +64,26 @@ export const openPacketSocket = (
   const buffer = new Uint8Array(LARGEST_FRAME);
   const receive = (): void => {
     while (!isClosed) {
-      const length = Number(c.libc.recv(fd, buffer, buffer.length, c.MSG_DONTWAIT));
+      const length = Number(libc.recv(fd, buffer, buffer.length, c.MSG_DONTWAIT));
       // EAGAIN: no frame is waiting. ENETDOWN: the interface went down, which is reported once.
-      if (length < 0 && errnoName(c.lastErrno()) !== "ENETDOWN") return;
+      if (length < 0 && errnoName(lastErrno()) !== "ENETDOWN") return;
       if (length > 0) onFrame(buffer.slice(0, length));
     }
   };
-  const stopWatching = watchReadable(fd, receive);
+  const stopWatching = watchFd(fd, "readable", receive);
 
   return {
     mac: link.address ?? "",
     send(frame) {
-      const fails = (): boolean => Number(c.libc.send(fd, frame, frame.length, c.MSG_DONTWAIT)) < 0;
+      const fails = (): boolean => Number(libc.send(fd, frame, frame.length, c.MSG_DONTWAIT)) < 0;
       // The first call may only report that the interface has been down before.
-      if (fails() && fails()) throw systemError(c.lastErrno(), `send a frame on ${ifname}`);
+      if (fails() && fails()) throw systemError(lastErrno(), `send a frame on ${ifname}`);
     },
     close() {
       if (isClosed) return;
       isClosed = true;
       stopWatching();
-      c.closeFd(fd);
+      closeFd(fd);
     },
   };
 };

@@ -11,13 +11,13 @@
 //   neighReplace/neighDel({link, address, mac}) neighDump()   fdbReplace/fdbAppend/fdbDel({link, mac, destination?}) fdbDump()
 //   neighBatch(ops)                                            many neighbour and fdb changes in one send
 import { TswarmError } from "#base/errors.ts";
+import { closeFd, openFd } from "#base/linux/descriptors.ts";
 import { errnoOf } from "#base/linux/errno.ts";
 import * as addr from "#net/codec/address-message.ts";
 import * as link from "#net/codec/link.ts";
 import * as neigh from "#net/codec/neigh.ts";
 import * as route from "#net/codec/route.ts";
 import * as rule from "#net/codec/rule.ts";
-import { closeFd, openFd } from "./libc.ts";
 import { NETLINK_ROUTE, NetlinkSocket } from "./netlink-socket.ts";
 
 type WithParent<K> = K extends { readonly parentIndex: number }

@@ -1,7 +1,8 @@
 // Classic BPF filters for sockets (linux/filter.h). The kernel passes only the matching packets, so others don't wake the
 // process.
-import koffi from "koffi";
-import * as c from "./libc.ts";
+
+import { addressOf, call, libc } from "#base/linux/glibc.ts";
+import * as c from "#base/linux/sockets.ts";
 
 /** An instruction: [code, jump if true, jump if false, value]. */
 export type Instruction = readonly [number, number, number, number];
@@ -19,6 +20,6 @@ export const attachFilter = (fd: number, filter: readonly Instruction[], what: s
   });
   const program = Buffer.alloc(16);
   program.writeUInt16LE(filter.length, 0);
-  program.writeBigUInt64LE(BigInt(koffi.address(code)), 8);
-  c.call(what, c.libc.setsockopt(fd, c.SOL_SOCKET, SO_ATTACH_FILTER, program, program.length));
+  program.writeBigUInt64LE(addressOf(code), 8);
+  call(what, libc.setsockopt(fd, c.SOL_SOCKET, SO_ATTACH_FILTER, program, program.length));
 };

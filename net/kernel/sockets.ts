@@ -1,7 +1,10 @@
 // Opens sockets in other namespaces, which are then passed to Node by descriptor (`dgram.bind({fd})`,
 // `server.listen({fd})`). The caller owns a descriptor until it has passed it to Node.
+
+import { closeFd, highFd } from "#base/linux/descriptors.ts";
+import { call, libc } from "#base/linux/glibc.ts";
+import * as c from "#base/linux/sockets.ts";
 import { addressBytes } from "#net/codec/address.ts";
-import * as c from "./libc.ts";
 import { withNetns } from "./netns.ts";
 import { attachFilter, type Instruction } from "./socket-filter.ts";
 
@@ -38,14 +41,14 @@ const boundSocket = (netnsPath: string | null, address: string, port: number, ki
     const v6 = target.length === 28;
     const type = protocol === "udp" ? c.SOCK_DGRAM : c.SOCK_STREAM;
     const family = v6 ? c.AF_INET6 : c.AF_INET;
-    const fd = c.call(what, c.libc.socket(family, type | c.SOCK_CLOEXEC | c.SOCK_NONBLOCK, PROTOCOLS[protocol]));
+    const fd = call(what, libc.socket(family, type | c.SOCK_CLOEXEC | c.SOCK_NONBLOCK, PROTOCOLS[protocol]));
     try {
-      if (reuse) c.call(what, c.setOption(fd, c.SOL_SOCKET, SO_REUSEADDR, 1));
-      if (v6) c.call(what, c.setOption(fd, IPPROTO_IPV6, IPV6_V6ONLY, bothFamilies && address === "::" ? 0 : 1));
-      c.call(what, c.libc.bind(fd, target, target.length));
-      return c.highFd(fd);
+      if (reuse) call(what, c.setOption(fd, c.SOL_SOCKET, SO_REUSEADDR, 1));
+      if (v6) call(what, c.setOption(fd, IPPROTO_IPV6, IPV6_V6ONLY, bothFamilies && address === "::" ? 0 : 1));
+      call(what, libc.bind(fd, target, target.length));
+      return highFd(fd);
     } catch (error) {
-      c.closeFd(fd);
+      closeFd(fd);
       throw error;
     }
   });
@@ -75,10 +78,10 @@ const DROP_ALL: readonly Instruction[] = [[0x06, 0, 0, 0]];
 const listenSilently = (fd: number, what: string): number => {
   try {
     attachFilter(fd, DROP_ALL, what);
-    c.call(what, c.libc.listen(fd, 0));
+    call(what, libc.listen(fd, 0));
     return fd;
   } catch (error) {
-    c.closeFd(fd);
+    closeFd(fd);
     throw error;
   }
 };
@@ -105,11 +108,11 @@ export const tcpSocketIn = (netnsPath: string | null, address: string): number =
 export const tcpListenerIn = (netnsPath: string | null, address: string, port: number, backlog = 128): number => {
   const what = `listen on TCP ${address} port ${port}`;
   const fd = boundSocket(netnsPath, address, port, { ...TCP, what });
-  if (c.libc.listen(fd, backlog) === 0) return fd;
+  if (libc.listen(fd, backlog) === 0) return fd;
   try {
-    return c.call(what, -1);
+    return call(what, -1);
   } finally {
-    c.closeFd(fd);
+    closeFd(fd);
   }
 };
 
@@ -121,7 +124,7 @@ const TCP_INFO_BYTES = 148;
 const tcpInfo = (fd: number): DataView | undefined => {
   const info = new Uint8Array(TCP_INFO_BYTES);
   const length = Uint8Array.of(info.length, 0, 0, 0);
-  return c.libc.getsockopt(fd, IPPROTO_TCP, TCP_INFO, info, length) < 0 ? undefined : new DataView(info.buffer);
+  return libc.getsockopt(fd, IPPROTO_TCP, TCP_INFO, info, length) < 0 ? undefined : new DataView(info.buffer);
 };
 
 /**

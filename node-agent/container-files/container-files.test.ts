@@ -19,7 +19,7 @@ import { Readable } from "node:stream";
 import { buffer } from "node:stream/consumers";
 import { expect } from "chai";
 import { pack } from "tar-stream";
-import { getXattr, makeWhiteout, markOpaque, setXattr } from "#node-agent/runtime/overlay-whiteout.ts";
+import { getXattr, makeWhiteout, markOpaque, setXattr } from "#base/linux/special-files.ts";
 import { FileChangeKind } from "#proto/gen/control.ts";
 import { describeFile } from "./file-info.ts";
 import { listChanges } from "./list-changes.ts";

@@ -1,6 +1,8 @@
 import { lstatSync, readlinkSync } from "node:fs";
 import { posix } from "node:path";
-import { closeFd, openInRoot, SyscallError } from "#base/linux/libc.ts";
+import { closeFd } from "#base/linux/descriptors.ts";
+import { SyscallError } from "#base/linux/errno.ts";
+import { openInRoot } from "#base/linux/files.ts";
 import type { RawPath } from "#base/node/file-names.ts";
 import { FileInfo } from "#proto/gen/control.ts";
 

@@ -12,11 +12,11 @@ import {
 } from "node:fs";
 import { type FileHandle, open } from "node:fs/promises";
 import { dirname } from "node:path";
-import { O_PATH } from "#base/linux/libc.ts";
+import { O_PATH } from "#base/linux/files.ts";
+import { getXattr } from "#base/linux/special-files.ts";
 import { decodeName, namesIn, type RawPath } from "#base/node/file-names.ts";
 import { type EntryType, type NewEntry, paddingFor, tarEnd, tarHeader } from "#base/node/tar/write-header.ts";
 import { isOpaque, isWhiteout } from "#node-agent/images/layers/find-in-layers.ts";
-import { getXattr } from "#node-agent/runtime/overlay-whiteout.ts";
 import { checkLength, pathIn, unlessGone } from "./places.ts";
 
 type Pieces = AsyncGenerator<Uint8Array>;

@@ -4,7 +4,9 @@
 import { constants, mkdirSync } from "node:fs";
 import { posix } from "node:path";
 import { fieldError } from "#base/errors.ts";
-import { closeFd, openInRoot, SyscallError } from "#base/linux/libc.ts";
+import { closeFd } from "#base/linux/descriptors.ts";
+import { SyscallError } from "#base/linux/errno.ts";
+import { openInRoot } from "#base/linux/files.ts";
 import { type RawPath, rawPath } from "#base/node/file-names.ts";
 
 /** A path with which this process reaches what `name` is in an open folder. */

@@ -17,7 +17,9 @@ import {
 import { open } from "node:fs/promises";
 import { posix } from "node:path";
 import { fieldError } from "#base/errors.ts";
-import { closeFd, O_PATH } from "#base/linux/libc.ts";
+import { closeFd } from "#base/linux/descriptors.ts";
+import { O_PATH } from "#base/linux/files.ts";
+import { makeNode, setXattr } from "#base/linux/special-files.ts";
 import { namesIn, type RawPath, rawPath } from "#base/node/file-names.ts";
 import { xattrsOf } from "#base/node/tar/read-entries.ts";
 import type { TarHeader } from "#base/node/tar/read-header.ts";
@@ -25,7 +27,6 @@ import { archiveError } from "#node-agent/images/archive-error.ts";
 import { tarEntries } from "#node-agent/images/layers/tar-entries.ts";
 import { ownerOf } from "#node-agent/images/layers/unpack-layer.ts";
 import { ENTRY_BYTES, type WriteGuard } from "#node-agent/images/layers/write-guard.ts";
-import { makeNode, setXattr } from "#node-agent/runtime/overlay-whiteout.ts";
 import { makeFolder, openFolder, pathIn, unlessGone } from "./places.ts";
 
 export type UnpackOptions = {

@@ -1,8 +1,9 @@
 // Connections to log receivers: UDP, TCP, and Unix datagrams, which journald and the local syslog use.
 import { createSocket } from "node:dgram";
 import { isIPv6 } from "node:net";
-import { closeFd, sendDatagram, unixDatagramSocket } from "#base/linux/libc.ts";
+import { closeFd } from "#base/linux/descriptors.ts";
 import { lookUpHost } from "#base/linux/look-up-host.ts";
+import { sendDatagram, unixDatagramSocket } from "#base/linux/unix-sockets.ts";
 import { openTcpConnection } from "#node-agent/logs/tcp-connection.ts";
 import type { LogAddress } from "#specs/container/logging.ts";
 

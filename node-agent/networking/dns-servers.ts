@@ -2,6 +2,7 @@
 // task is removed. Its failures are not reported as errors of the node, because the container itself may use the port.
 import { join } from "node:path";
 import { TswarmError } from "#base/errors.ts";
+import { closeFd } from "#base/linux/descriptors.ts";
 import type { Logger } from "#base/log.ts";
 import { realClock } from "#base/node/system.ts";
 import type { Random } from "#base/random.ts";
@@ -9,7 +10,6 @@ import { createSupervisor, type Supervised, untilAborted } from "#base/superviso
 import { Forwarder } from "#net/dns/forwarder.ts";
 import { outletIn } from "#net/dns/outlet.ts";
 import { DNS_OUTCOMES, type DnsOutcome, DnsServer, type Outside } from "#net/dns/server.ts";
-import { closeFd } from "#net/kernel/libc.ts";
 import { tcpListenerIn, udpSocketIn } from "#net/kernel/sockets.ts";
 import { createFailedLookups, type FailedLookup } from "#node-agent/flows/failed-lookups.ts";
 import { Zones, type ZoneView } from "#node-agent/networking/zones.ts";

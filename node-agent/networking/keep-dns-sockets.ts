@@ -2,7 +2,8 @@
 import { existsSync, readdirSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { fieldError } from "#base/errors.ts";
-import { closeFd, pidfdGetFd, pidfdOpen } from "#base/linux/libc.ts";
+import { closeFd } from "#base/linux/descriptors.ts";
+import { pidfdGetFd, pidfdOpen } from "#base/linux/pidfd.ts";
 import { netnsPathOf } from "#net/exec/kernel.ts";
 import { socketFdsOf, udpSocketInode } from "#net/kernel/listeners.ts";
 import { taskOfContainerNs } from "#net/model/ifname.ts";

@@ -2,7 +2,9 @@
 // container.
 import { closeSync, openSync, readlinkSync } from "node:fs";
 import { fieldError } from "#base/errors.ts";
-import { closeFd, openInRoot, SyscallError } from "#base/linux/libc.ts";
+import { closeFd } from "#base/linux/descriptors.ts";
+import { SyscallError } from "#base/linux/errno.ts";
+import { openInRoot } from "#base/linux/files.ts";
 import {
   type createRootfs,
   imageFolder,

@@ -3,7 +3,8 @@
 import { closeSync, constants, existsSync, fstatSync, lstatSync, openSync, statSync } from "node:fs";
 import { join, posix } from "node:path";
 import { fieldError, TswarmError } from "#base/errors.ts";
-import { closeFd, O_PATH, openInRoot } from "#base/linux/libc.ts";
+import { closeFd } from "#base/linux/descriptors.ts";
+import { O_PATH, openInRoot } from "#base/linux/files.ts";
 import { MS_BIND, MS_RDONLY, MS_REMOUNT, mount } from "#base/linux/mount.ts";
 import { makeFolder, pathIn } from "#node-agent/container-files/places.ts";
 import type { ResolvedImage } from "#node-agent/images/store.ts";

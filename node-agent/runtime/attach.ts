@@ -4,16 +4,9 @@
 import { once } from "node:events";
 import { join } from "node:path";
 import { PassThrough, Writable } from "node:stream";
-import koffi, { type node } from "koffi";
-import {
-  closeFd,
-  connectPackets,
-  duplicateFd,
-  endConnection,
-  endOutput,
-  receivePacket,
-  sendPacket,
-} from "#base/linux/libc.ts";
+import { closeFd, duplicateFd } from "#base/linux/descriptors.ts";
+import { untilReady } from "#base/linux/poll.ts";
+import { connectPackets, endConnection, endOutput, receivePacket, sendPacket } from "#base/linux/unix-sockets.ts";
 import { resizeTerminal } from "./conmon.ts";
 import type { AttachHandle } from "./runtime.ts";
 
@@ -22,20 +15,6 @@ const LARGEST_INPUT = 32 << 10;
 /** Larger than the output that conmon sends at once: 8 KiB, and the byte for the stream. */
 const LARGEST_OUTPUT = 32 << 10;
 const STDERR = 3;
-
-/** References to active poll handles, which would be garbage-collected otherwise. */
-const held = new Set<node.PollHandle>();
-
-/** Resolves when the socket is ready, or the other end has closed it. */
-const untilReady = (socket: number, event: "readable" | "writable"): Promise<void> =>
-  new Promise((resolve) => {
-    const handle = koffi.node.poll(socket, { [event]: true }, () => {
-      held.delete(handle);
-      handle.close();
-      resolve();
-    });
-    held.add(handle);
-  });
 
 /** Copies the output until conmon ends the connection. While a client reads too slowly, conmon reads nothing either. */
 const copyOutput = async (socket: number, stdout: PassThrough, stderr: PassThrough): Promise<void> => {

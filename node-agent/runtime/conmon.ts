@@ -6,7 +6,7 @@ import { open } from "node:fs/promises";
 import { join } from "node:path";
 import type { ErrorInfo } from "#base/coded-text.ts";
 import { TswarmError } from "#base/errors.ts";
-import { closeFd, pipe } from "#base/linux/libc.ts";
+import { closeFd, pipe } from "#base/linux/descriptors.ts";
 import { cleanMessage, readLine, withinLimit } from "#base/linux/program.ts";
 import { type Child, PROGRAM_ENV, spawn } from "#base/linux/spawn.ts";
 import { crunErrorInfo } from "#proto/model/crun-error.ts";

@@ -1,8 +1,9 @@
 // The OCI runtime sends the master end of a terminal over a Unix socket (--console-socket). Node's sockets can't
 // receive file descriptors, so this one uses system calls and polls its descriptors on Node's event loop.
 import { rmSync } from "node:fs";
-import koffi, { type node } from "koffi";
-import { acceptConnection, closeFd, receiveFd, unixListener } from "#base/linux/libc.ts";
+import { closeFd } from "#base/linux/descriptors.ts";
+import { untilReady } from "#base/linux/poll.ts";
+import { acceptConnection, receiveFd, unixListener } from "#base/linux/unix-sockets.ts";
 
 export type ConsoleSocket = {
   /** The master end of the terminal. The caller must close it. Never settles when `close` is called first. */
@@ -10,33 +11,22 @@ export type ConsoleSocket = {
   close(): void;
 };
 
-const onceReadable = (fd: number, held: Set<node.PollHandle>): Promise<void> =>
-  new Promise((resolve) => {
-    const handle = koffi.node.poll(fd, { readable: true }, () => {
-      handle.close();
-      held.delete(handle);
-      resolve();
-    });
-    held.add(handle);
-  });
-
 /** Listens at `path` for one terminal. `close` also removes the socket file. */
 export const listenForTerminal = (path: string): ConsoleSocket => {
   const listener = unixListener(path);
-  const held = new Set<node.PollHandle>();
+  const closed = new AbortController();
   const fds = new Set([listener]);
   const receive = async () => {
-    await onceReadable(listener, held);
+    await untilReady(listener, "readable", closed.signal);
     const connection = acceptConnection(listener);
     fds.add(connection);
-    await onceReadable(connection, held);
+    await untilReady(connection, "readable", closed.signal);
     return receiveFd(connection);
   };
   return {
     terminal: receive(),
     close: () => {
-      for (const handle of held) handle.close();
-      held.clear();
+      closed.abort();
       for (const fd of fds) closeFd(fd);
       fds.clear();
       rmSync(path, { force: true });

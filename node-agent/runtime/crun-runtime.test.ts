@@ -16,10 +16,10 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { expect } from "chai";
-import koffi from "koffi";
-import { reap } from "#base/linux/libc.ts";
+import { cFunction } from "#base/linux/glibc.ts";
 import { MNT_DETACH, MS_BIND, mount, umount } from "#base/linux/mount.ts";
 import { isAlive } from "#base/linux/pidfd.ts";
+import { reap } from "#base/linux/spawn.ts";
 import { readLogs } from "#node-agent/logs/read-logs.ts";
 import { Mount } from "#proto/gen/types.ts";
 import { taskError } from "#proto/model/task-error.ts";
@@ -1068,7 +1068,7 @@ exec crun $(echo "$*" | sed "s/--pid-file=[^ ]*/&.early/")
     const child = (await runtime.pids(id)).find((other) => other !== pid)!;
     // The first process of a PID namespace ends after all others were reaped. A traced one is reaped by its tracer.
     const PTRACE_SEIZE = 0x4206;
-    const ptrace = koffi.load("libc.so.6").func("long ptrace(long request, int pid, long address, long data)");
+    const ptrace = cFunction("long ptrace(long request, int pid, long address, long data)");
     expect(ptrace(PTRACE_SEIZE, child, 0, 0)).to.equal(0);
     const { message } = await runtime.stop(id, 0).catch((error) => error);
     expect(message).to.match(new RegExp(`^process ${pid} has not ended 10 s after SIGKILL`));

@@ -2,8 +2,9 @@
 import { closeSync, openSync, readFileSync, writeSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { TswarmError } from "#base/errors.ts";
-import { closeFd, highFd, pidfdOpen, sealableFile, sealFile } from "#base/linux/libc.ts";
-import { isAlive, type ProcessId } from "#base/linux/pidfd.ts";
+import { closeFd, highFd } from "#base/linux/descriptors.ts";
+import { sealableFile, sealFile } from "#base/linux/files.ts";
+import { isAlive, type ProcessId, pidfdOpen } from "#base/linux/pidfd.ts";
 import { type Child, spawn } from "#base/linux/spawn.ts";
 import type { OciProcess } from "./oci/bundle.ts";
 import { ALL_CAPABILITIES } from "./oci/capabilities.ts";

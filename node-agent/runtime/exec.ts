@@ -7,7 +7,7 @@ import { PassThrough, Writable } from "node:stream";
 import { setTimeout as sleep } from "node:timers/promises";
 import { ReadStream } from "node:tty";
 import { TswarmError } from "#base/errors.ts";
-import { closeFd, openPairs, pipe, setWindowSize } from "#base/linux/libc.ts";
+import { closeFd, openPairs, pipe, setWindowSize } from "#base/linux/descriptors.ts";
 import { signalGroup, signalNumber, startTicks } from "#base/linux/pidfd.ts";
 import { cleanMessage } from "#base/linux/program.ts";
 import { type Child, PROGRAM_ENV, spawn } from "#base/linux/spawn.ts";

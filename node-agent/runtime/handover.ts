@@ -1,8 +1,8 @@
 // Keeps sockets open between the end of one agent and the start of the next. Packets then wait in the sockets instead of
 // being refused. The agent that stops gives them to a process that only sleeps, and the next one takes them from there.
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
-import { closeFd, highFd, pidfdGetFd, pidfdOpen } from "#base/linux/libc.ts";
-import { isAlive, type ProcessId, sendSignal, startTicks } from "#base/linux/pidfd.ts";
+import { closeFd, highFd } from "#base/linux/descriptors.ts";
+import { isAlive, type ProcessId, pidfdGetFd, pidfdOpen, sendSignal, startTicks } from "#base/linux/pidfd.ts";
 import { PROGRAM_ENV, spawn } from "#base/linux/spawn.ts";
 
 /**

@@ -8,7 +8,7 @@
 import { closeSync, existsSync, mkdirSync, openSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { closeFd, pipe } from "#base/linux/libc.ts";
+import { closeFd, pipe } from "#base/linux/descriptors.ts";
 import { isAlive, type ProcessId, signalGroup, startTicks, watchProcess } from "#base/linux/pidfd.ts";
 import { cleanMessage } from "#base/linux/program.ts";
 import { PROGRAM_ENV, spawn } from "#base/linux/spawn.ts";

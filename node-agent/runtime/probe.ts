@@ -2,9 +2,10 @@
 import { Socket } from "node:net";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { TswarmError } from "#base/errors.ts";
-import { closeFd, highFd, openPairs, pipe, socketPair } from "#base/linux/libc.ts";
+import { closeFd, highFd, openPairs, pipe } from "#base/linux/descriptors.ts";
 import { sessionOf } from "#base/linux/pidfd.ts";
 import type { Child } from "#base/linux/spawn.ts";
+import { socketPair } from "#base/linux/unix-sockets.ts";
 import { type Entrance, enterContainer } from "./enter.ts";
 import { readLater } from "./program-output.ts";
 import type { Probe, ProbeResult } from "./runtime.ts";

@@ -2,7 +2,7 @@
 // keep its output open, as the shell command "server &" does. The client must not wait for them.
 import type { Socket } from "node:net";
 import type { PassThrough } from "node:stream";
-import { readableBytes } from "#base/linux/libc.ts";
+import { readableBytes } from "#base/linux/descriptors.ts";
 
 /**
  * How long background processes may still write to the client. In "command > >(tee log)", for example, `tee` ends

@@ -1,7 +1,9 @@
 // Reads files of an image or container safely: its symbolic links can't lead to files of the host.
 import { closeSync, fstatSync, openSync } from "node:fs";
 import { fieldError } from "#base/errors.ts";
-import { closeFd, openInRoot, SyscallError } from "#base/linux/libc.ts";
+import { closeFd } from "#base/linux/descriptors.ts";
+import { SyscallError } from "#base/linux/errno.ts";
+import { openInRoot } from "#base/linux/files.ts";
 import { readContainerFile } from "./container-file.ts";
 
 const MAX_BYTES = 4 << 20;

@@ -1,6 +1,6 @@
 import type { Socket } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
-import { unreadBytes } from "#base/linux/libc.ts";
+import { unreadBytes } from "#base/linux/descriptors.ts";
 
 const LIMIT_MS = 5_000;
 

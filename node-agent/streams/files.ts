@@ -1,7 +1,7 @@
 // Serves `tsctl cp`, `diff`, `export` and `commit` for containers of this node.
 import { closeSync, constants, fstatSync, openSync } from "node:fs";
 import { fieldError, TswarmError } from "#base/errors.ts";
-import { closeFd } from "#base/linux/libc.ts";
+import { closeFd } from "#base/linux/descriptors.ts";
 import type { Queue } from "#base/queue.ts";
 import { commitContainer } from "#node-agent/container-files/commit.ts";
 import { listChanges } from "#node-agent/container-files/list-changes.ts";

@@ -13,7 +13,9 @@ import {
 } from "node:fs";
 import { join } from "node:path";
 import { fieldError, TswarmError } from "#base/errors.ts";
-import { closeFd, openInRoot, SyscallError } from "#base/linux/libc.ts";
+import { closeFd } from "#base/linux/descriptors.ts";
+import { SyscallError } from "#base/linux/errno.ts";
+import { openInRoot } from "#base/linux/files.ts";
 import { MNT_DETACH, MS_BIND, mount, UMOUNT_NOFOLLOW, umount } from "#base/linux/mount.ts";
 import { runProgram } from "#base/linux/program.ts";
 import { isMounted } from "#node-agent/volumes/filesystem.ts";

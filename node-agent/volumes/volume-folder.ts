@@ -24,10 +24,11 @@ import {
 } from "node:fs";
 import { dirname, join } from "node:path";
 import { decodeOrThrow, fieldError } from "#base/errors.ts";
-import { closeFd, openInRoot, SyscallError } from "#base/linux/libc.ts";
+import { closeFd } from "#base/linux/descriptors.ts";
+import { SyscallError } from "#base/linux/errno.ts";
+import { openInRoot, syncFilesystem } from "#base/linux/files.ts";
 import { programOutput, runProgram } from "#base/linux/program.ts";
 import { syncFolder, writeFileDurably } from "#base/node/files.ts";
-import { syncFilesystem } from "#node-agent/runtime/overlay-whiteout.ts";
 import { type DriverOptions, mountPoints } from "#node-agent/volumes/filesystem.ts";
 import type { Owner } from "#node-agent/volumes/owners.ts";
 import { Volume } from "#proto/gen/control.ts";

@@ -4,10 +4,10 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
 import { MNT_DETACH, mount, umount } from "#base/linux/mount.ts";
+import { makeNode } from "#base/linux/special-files.ts";
 import { silentLogger } from "#base/log.ts";
 import { mountRootfs, unmountRootfs } from "#node-agent/images/rootfs.ts";
 import { type ImageStore, openImageStore } from "#node-agent/images/store.ts";
-import { makeNode } from "#node-agent/runtime/overlay-whiteout.ts";
 import { ensureImages, testImages } from "./images.ts";
 
 describe("test images", () => {

@@ -1,6 +1,9 @@
 // For tests: Ethernet frames as a hostile container makes them, with any sender.
+
+import { closeFd } from "#base/linux/descriptors.ts";
+import { call, libc } from "#base/linux/glibc.ts";
+import { SOCK_RAW } from "#base/linux/sockets.ts";
 import { addressBytes, macBytes } from "#net/codec/address.ts";
-import { call, closeFd, libc, SOCK_RAW } from "#net/kernel/libc.ts";
 import { withNetns } from "#net/kernel/netns.ts";
 import { Rtnl } from "#net/kernel/rtnl.ts";
 

@@ -1,15 +1,8 @@
 // For tests: makes this process fail to open files with EMFILE.
-import koffi from "koffi";
+import { cFunction } from "#base/linux/glibc.ts";
 
 const RLIMIT_NOFILE = 7;
-const prlimit = koffi
-  .load("libc.so.6")
-  .func("int prlimit(int pid, int resource, const void *wanted, void *former)") as (
-  pid: number,
-  resource: number,
-  wanted: BigUint64Array | null,
-  former: BigUint64Array | null,
-) => number;
+const prlimit = cFunction("int prlimit(int pid, int resource, const void *wanted, void *former)");
 
 /** Makes every attempt to open a file fail until the returned function is called. Open files stay open. */
 export const forbidFiles = (): (() => void) => {

@@ -3,8 +3,9 @@ import { closeSync, constants, fstatSync, mkdtempSync, openSync, readdirSync, rm
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
-import { makeNode } from "#node-agent/runtime/overlay-whiteout.ts";
-import { closeFd, lockFolder, openInRoot, openPairs, pipe } from "./libc.ts";
+import { closeFd, openPairs, pipe } from "./descriptors.ts";
+import { lockFolder, openInRoot } from "./files.ts";
+import { makeNode } from "./special-files.ts";
 
 describe("lockFolder", () => {
   it("locks a folder only once", () => {
@@ -55,7 +56,7 @@ describe("forbidCoreDumps", () => {
       const shell = 'ulimit -c unlimited; echo 0 > /proc/self/coredump_filter; "$0" -e "$1"; exit 0';
       return spawnSync("sh", ["-c", shell, process.execPath, script], { cwd: folder, encoding: "utf8" }).stderr;
     };
-    const forbid = `require(${JSON.stringify(join(import.meta.dirname, "libc.ts"))}).forbidCoreDumps();`;
+    const forbid = `require(${JSON.stringify(join(import.meta.dirname, "dumpable.ts"))}).forbidCoreDumps();`;
     const abortChild = `require("child_process").execSync("sh -c 'kill -ABRT $$'; exit 0");`;
     try {
       expect(lastWords("process.abort()")).to.contain("core dumped");
