@@ -12,11 +12,11 @@
 import path from "node:path";
 import { crc32 } from "node:zlib";
 import { newerVersionError, TswarmError } from "#base/errors.ts";
+import { PieceReader } from "#base/piece-reader.ts";
 import type { SnapshotMeta } from "#control-plane/raft/types.ts";
 import { ByteReader, ByteWriter } from "#control-plane/raft-host/byte-codec.ts";
 import { type Disk, isDiskFull } from "#control-plane/raft-host/disk.ts";
 import { type DataKeys, type KeyUse, Opener, Sealer } from "#control-plane/raft-host/keys.ts";
-import { PieceReader } from "#control-plane/raft-host/piece-reader.ts";
 import {
   damaged,
   decodeHeader,

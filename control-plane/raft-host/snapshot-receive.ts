@@ -1,8 +1,8 @@
 // Writes a snapshot from the network to a temporary file, encrypted with this member's own key, and verifies all of it.
 import path from "node:path";
+import { PieceReader } from "#base/piece-reader.ts";
 import type { Disk } from "#control-plane/raft-host/disk.ts";
 import type { DataKeys } from "#control-plane/raft-host/keys.ts";
-import { PieceReader } from "#control-plane/raft-host/piece-reader.ts";
 import { checkSnapshot, writeSealed } from "#control-plane/raft-host/snapshot-file.ts";
 import { damaged, decodeStream, type SnapshotHeader, STREAM_MAGIC } from "#control-plane/raft-host/snapshot-stream.ts";
 

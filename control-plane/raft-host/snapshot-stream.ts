@@ -7,10 +7,10 @@
 //   last piece    empty; its crc field is the crc of all chunks together
 import { crc32 } from "node:zlib";
 import { TswarmError } from "#base/errors.ts";
+import type { PieceReader } from "#base/piece-reader.ts";
 import type { SnapshotMeta } from "#control-plane/raft/types.ts";
 import { ByteReader, ByteWriter } from "#control-plane/raft-host/byte-codec.ts";
 import { readConf, writeConf } from "#control-plane/raft-host/message-codec.ts";
-import type { PieceReader } from "#control-plane/raft-host/piece-reader.ts";
 
 export type SnapshotHeader = {
   readonly clusterId: string;
