@@ -2,9 +2,9 @@
 // case-insensitive, except for the names of labels. A label that a node does not have counts as an empty string.
 
 import { ownValue } from "#base/own-value.ts";
+import { succeeds } from "#base/succeeds.ts";
 import { canonicalAddress, contains } from "#net/model/cidr.ts";
-import type { Node, Placement, Platform } from "#proto/gen/types.ts";
-import { NodeRole } from "#proto/gen/types.ts";
+import { type Node, NodeRole, type Placement, type Platform } from "#proto/gen/types.ts";
 import { imageArchitecture } from "#proto/model/architecture.ts";
 import { renderPlatform } from "#proto/model/platforms.ts";
 import type { Issues } from "./issues.ts";
@@ -33,14 +33,7 @@ export const parseConstraint = (text: string): Constraint | undefined => {
 const matchesAddress = (text: string, address: string): boolean =>
   text.includes("/") ? contains(text, address) : canonicalAddress(text) === address;
 
-const isAddress = (text: string): boolean => {
-  try {
-    matchesAddress(text, text.split("/")[0]!);
-    return true;
-  } catch {
-    return false;
-  }
-};
+const isAddress = (text: string): boolean => succeeds(() => matchesAddress(text, text.split("/")[0]!));
 
 /** The form in which constraints are stored and compared, without whitespace around the operator. */
 export const plainConstraint = (text: string): string => {

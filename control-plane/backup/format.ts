@@ -8,9 +8,11 @@
 // A backup contains the CA's key and the join tokens, so whoever can read it can become a manager of the cluster. With
 // a key of the user, or the unlock key of a cluster with autolock, the backup is sealed: each piece after the header is
 // encrypted. A sealed empty piece is the last one, so that missing pieces are detected.
-import { createHash, type Hash } from "node:crypto";
+
+import { createHash } from "node:crypto";
 import { decodeOrThrow, fieldError, TswarmError } from "#base/errors.ts";
 import { unlockBoxKey } from "#base/node/sealed-box.ts";
+import { PieceReader } from "#base/piece-reader.ts";
 import { Opener, Sealer } from "#control-plane/raft-host/keys.ts";
 import { BackupHeader } from "#proto/gen/quorum.ts";
 
@@ -80,51 +82,23 @@ export function* encodeBackup(
 const damaged = (why: string): TswarmError =>
   new TswarmError("invalid", `the backup is damaged: ${why}. Use another backup.`);
 
-/** Reads exact numbers of bytes from a stream, and hashes them. */
-class Reader {
-  #pieces: AsyncIterator<Uint8Array>;
-  #rest: Uint8Array = new Uint8Array(0);
-  readonly hash: Hash = createHash("sha256");
-  bytes = 0;
-
-  constructor(pieces: AsyncIterable<Uint8Array>) {
-    this.#pieces = pieces[Symbol.asyncIterator]();
-  }
-
-  /**
-   * The next `count` bytes, or undefined if the stream ends before. `isHashed`: whether they are part of the checksum.
-   */
-  async read(count: number, isHashed = true): Promise<Buffer | undefined> {
-    const parts: Uint8Array[] = [];
-    for (let missing = count; missing > 0; ) {
-      if (this.#rest.length === 0) {
-        const next = await this.#pieces.next();
-        if (next.done) return undefined;
-        this.#rest = next.value;
-      }
-      const part = this.#rest.subarray(0, missing);
-      this.#rest = this.#rest.subarray(part.length);
-      missing -= part.length;
-      this.bytes += part.length;
-      parts.push(part);
-    }
-    const all = Buffer.concat(parts);
-    if (isHashed) this.hash.update(all);
-    return all;
-  }
-
-  async close(): Promise<void> {
-    await this.#pieces.return?.();
-  }
-}
-
 /**
  * Reads and verifies a whole backup. Throws `invalid` (not a backup, truncated, damaged), `unsupported` (newer format).
  */
 export const decodeBackup = async (pieces: AsyncIterable<Uint8Array>): Promise<Backup> => {
-  const reader = new Reader(pieces);
+  const reader = new PieceReader(pieces);
+  const hash = createHash("sha256");
+  let bytes = DIGEST_BYTES;
+  /** Returns a copy, because the stream may use its buffers again. */
+  const readHashed = async (count: number): Promise<Buffer | undefined> => {
+    const part = await reader.read(count);
+    if (part === undefined) return undefined;
+    hash.update(part);
+    bytes += count;
+    return Buffer.from(part);
+  };
   try {
-    const magic = await reader.read(MAGIC.length);
+    const magic = await readHashed(MAGIC.length);
     if (magic === undefined || magic.subarray(0, FAMILY.length).toString() !== FAMILY)
       throw new TswarmError("invalid", "this is not a backup of a tswarm cluster");
     if (!magic.equals(MAGIC))
@@ -134,22 +108,22 @@ export const decodeBackup = async (pieces: AsyncIterable<Uint8Array>): Promise<B
       );
     const parts: Buffer[] = [];
     for (;;) {
-      const length = (await reader.read(4))?.readUInt32BE();
+      const length = (await readHashed(4))?.readUInt32BE();
       if (length === undefined) throw damaged("it is truncated");
       if (length === 0) break;
       if (length > MAX_PIECE) throw damaged("a piece has an impossible length");
-      const part = await reader.read(length);
+      const part = await readHashed(length);
       if (part === undefined) throw damaged("it is truncated");
       parts.push(part);
     }
-    const digest = await reader.read(DIGEST_BYTES, false);
+    const digest = await reader.read(DIGEST_BYTES);
     if (digest === undefined) throw damaged("it is truncated");
-    if (!digest.equals(reader.hash.digest())) throw damaged("its checksum is wrong");
-    if ((await reader.read(1, false)) !== undefined) throw damaged("there is data after its end");
+    if (!digest.equals(hash.digest())) throw damaged("its checksum is wrong");
+    if ((await reader.read(1)) !== undefined) throw damaged("there is data after its end");
     const [head, ...chunks] = parts;
     if (head === undefined) throw damaged("it has no header");
     const header = decodeOrThrow("invalid", "the header of the backup", () => BackupHeader.decode(head));
-    return { header, head, chunks, sealed: header.salt.length > 0, bytes: reader.bytes };
+    return { header, head, chunks, sealed: header.salt.length > 0, bytes };
   } finally {
     await reader.close();
   }

@@ -6,21 +6,14 @@
 //
 // Node has no call that exchanges two folders atomically, so there is a moment without `raft`. After a crash at that
 // moment, `raft.next` becomes `raft`. If both exist, the old log was not replaced yet and stays in use.
-import { closeSync, existsSync, fsyncSync, openSync, renameSync, rmSync } from "node:fs";
+
+import { existsSync, renameSync, rmSync } from "node:fs";
 import { join } from "node:path";
+import { syncFolder } from "#base/node/files.ts";
 
 export const liveFolder = (dataDir: string): string => join(dataDir, "raft");
 export const unfinishedFolder = (dataDir: string): string => join(dataDir, "raft.part");
 const nextFolder = (dataDir: string): string => join(dataDir, "raft.next");
-
-const syncFolder = (dir: string): void => {
-  const fd = openSync(dir, "r");
-  try {
-    fsyncSync(fd);
-  } finally {
-    closeSync(fd);
-  }
-};
 
 const rename = (dataDir: string, from: string, to: string): void => {
   renameSync(from, to);

@@ -3,7 +3,7 @@ import type { ComponentChildren } from "preact";
 import type { Cluster, Network, Service, Task } from "#diagnosis/records/cluster.ts";
 import type { Difference } from "#diagnosis/records/records.ts";
 import type { Look } from "#diagnosis/records/slots.ts";
-import { clock, count, shortImage, taskName } from "#diagnosis/records/text.ts";
+import { clock, shortImage, taskName } from "#diagnosis/records/text.ts";
 import { copyText } from "./footer.tsx";
 import { here, linkTo, replaceQuery, route } from "./route.ts";
 
@@ -190,5 +190,3 @@ export const Head = ({
 
 /** Says why a part of the page is empty. */
 export const Missing = ({ children }: { children: ComponentChildren }) => <p class="missing muted">{children}</p>;
-
-export const tasksText = (tasks: number): string => count(tasks, "task");

@@ -1,7 +1,9 @@
 // Forwards queries for external names to upstream resolvers. It has a cache, limits the number of queries in flight,
 // and sends identical queries only once at a time. All containers that use the host's resolvers share one forwarder. A
 // container with its own resolvers has its own forwarder.
+
 import type { Clock } from "#base/clock.ts";
+import { succeeds } from "#base/succeeds.ts";
 import { AnswerCache } from "./cache.ts";
 import { hostOutlet, type Outlet } from "./outlet.ts";
 import { type Query, RCODE, response, upstreamQuery } from "./packet.ts";
@@ -124,11 +126,4 @@ export class Forwarder {
   }
 }
 
-const isWellFormed = (answer: Buffer): boolean => {
-  try {
-    lifetimesOf(answer);
-    return true;
-  } catch {
-    return false;
-  }
-};
+const isWellFormed = (answer: Buffer): boolean => succeeds(() => lifetimesOf(answer));

@@ -1,4 +1,5 @@
 // Addresses and prefixes as text in canonical form (dotted quad, RFC 5952), so that equal addresses are equal strings.
+import { succeeds } from "#base/succeeds.ts";
 
 export type Family = 4 | 6;
 
@@ -72,6 +73,10 @@ export const formatIpv6 = (value: bigint): string => {
 /** The canonical form of an address. Throws RangeError when the text is not an address. */
 export const canonicalAddress = (text: string): string =>
   familyOf(text) === 4 ? formatIpv4(parseIpv4(text)) : formatIpv6(parseIpv6(text));
+
+export const isAddress = (text: string): boolean => succeeds(() => parseAddress(text));
+
+export const isLoopback = (address: string): boolean => address === "::1" || address.startsWith("127.");
 
 export const isLinkLocal6 = (address: string): boolean => /^fe[89ab]/i.test(address);
 

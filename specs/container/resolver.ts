@@ -1,5 +1,5 @@
 // Validates the entries for /etc/resolv.conf and /etc/hosts of containers.
-import { parseAddress } from "#net/model/cidr.ts";
+import { isAddress } from "#net/model/cidr.ts";
 import type { Issues } from "#specs/issues.ts";
 
 /** RFC 1035, with underscores, which are common in practice. As in Docker, "." means no search domain. */
@@ -8,15 +8,6 @@ const DOMAIN =
 /** See resolv.conf(5). */
 const OPTION = /^[a-z][a-z0-9-]*(?::\d+)?$/;
 const HOST = /^([^:\s]+):(\S+)$/;
-
-const isAddress = (text: string): boolean => {
-  try {
-    parseAddress(text);
-    return true;
-  } catch {
-    return false;
-  }
-};
 
 export const checkNameServers = (issues: Issues, at: string, servers: readonly string[]): void => {
   for (const server of servers)

@@ -1,3 +1,4 @@
+import { succeeds } from "#base/succeeds.ts";
 import { insideOf } from "#net/ipam/addresses.ts";
 import { blockOf, canonicalPrefix, hasHostBits, within } from "#net/ipam/prefix.ts";
 import { SPECIAL } from "#net/ipam/special-use.ts";
@@ -7,22 +8,13 @@ import type { Issues } from "#specs/issues.ts";
 
 export const PREFIX_LENGTHS = { 4: { shortest: 8, longest: 29 }, 6: { shortest: 16, longest: 125 } } as const;
 
-const parses = (read: () => unknown): boolean => {
-  try {
-    read();
-    return true;
-  } catch {
-    return false;
-  }
-};
-
 /**
  * Returns the canonical form of the address. Adds an issue and returns undefined if hosts in the subnet can't use it.
  */
 const checkAddress = (issues: Issues, field: string, subnet: string, address: string): string | undefined => {
   if (
     !issues.check(
-      parses(() => parseAddress(address)),
+      succeeds(() => parseAddress(address)),
       field,
       `${address} is not an IP address`,
       `Use an address of ${subnet}`,
@@ -46,7 +38,7 @@ const checkAddress = (issues: Issues, field: string, subnet: string, address: st
 export const checkIpam = (issues: Issues, path: string, config: IpamConfig): Family | undefined => {
   const { subnet, range, gateway, reserved } = config;
   const field = `${path}.subnet`;
-  const readable = parses(() => blockOf(subnet));
+  const readable = succeeds(() => blockOf(subnet));
   if (
     !issues.check(
       readable,
@@ -69,7 +61,7 @@ export const checkIpam = (issues: Issues, path: string, config: IpamConfig): Fam
       "Use a private subnet, such as 10.77.0.0/24",
     );
   if (range !== "") {
-    const ok = parses(() => blockOf(range));
+    const ok = succeeds(() => blockOf(range));
     if (issues.check(ok, `${path}.range`, `${JSON.stringify(range)} is not a subnet`, `Use a part of ${subnet}`))
       issues.check(
         within(block, blockOf(range)),

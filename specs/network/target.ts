@@ -1,5 +1,5 @@
 // The target of a connection as users write it: "db:5432", "dns:53/udp", "node1", "[fd00::1]:80", "example.com:443".
-import { parseAddress } from "#net/model/cidr.ts";
+import { isAddress } from "#net/model/cidr.ts";
 
 export type Protocol = "tcp" | "udp" | "icmp";
 
@@ -7,15 +7,6 @@ export type Protocol = "tcp" | "udp" | "icmp";
 export type Target = { readonly host: string; readonly port: number; readonly protocol: Protocol };
 
 export const TARGET_EXAMPLES = 'Write it like "db", "db:5432", "dns:53/udp" or "[fd00::1]:80"';
-
-const isAddress = (text: string): boolean => {
-  try {
-    parseAddress(text);
-    return true;
-  } catch {
-    return false;
-  }
-};
 
 /** A name or IPv4 address, or an IPv6 address. With a port, the latter is in brackets. */
 const TARGET = /^(?:\[([^\]]+)\]|([^[\]:/\s]+|[\da-f.]*:[\da-f.]*:[\da-f:.]*))(?::(\d{1,5}))?(?:\/(tcp|udp|icmp))?$/i;

@@ -1,7 +1,9 @@
 // Writes and checks the file format of Debian packages, see deb(5): an ar archive of two compressed tar archives.
+
 import { posix } from "node:path";
 import { constants, zstdCompressSync, zstdDecompressSync } from "node:zlib";
 import { type NewEntry, paddingFor, tarEnd, tarHeader } from "#base/node/tar/write-header.ts";
+import { succeeds } from "#base/succeeds.ts";
 
 export type Member = Buffer | { readonly linkTo: string };
 
@@ -74,14 +76,7 @@ export const debArchive = (control: Tree, data: Tree, time: number): Buffer =>
     ...arMember("data.tar.zst", compress(tarOf(data, time)), time),
   ]);
 
-const canDecompress = (data: Buffer): boolean => {
-  try {
-    zstdDecompressSync(data);
-    return true;
-  } catch {
-    return false;
-  }
-};
+const canDecompress = (data: Buffer): boolean => succeeds(() => zstdDecompressSync(data));
 
 /** What is wrong with a package after an interrupted or faulty download. Undefined for other kinds of files. */
 export const damageOf = (data: Buffer): "incomplete" | "damaged" | undefined => {

@@ -15,9 +15,10 @@ import {
   problem,
   targetText,
 } from "#diagnosis/paths/checks/check.ts";
-import { isLoopback, listeners } from "#diagnosis/paths/checks/sockets.ts";
+import { listeners } from "#diagnosis/paths/checks/sockets.ts";
 import { addressOn, commonNetworks, networkNamed } from "#diagnosis/paths/cluster-view.ts";
 import { backendsOf, destination, type Path, publishedFor } from "#diagnosis/paths/path.ts";
+import { isLoopback } from "#net/model/cidr.ts";
 
 /** Why a name has no address, although it belongs to something in the cluster. */
 const unresolved = (path: Path): Problem => {

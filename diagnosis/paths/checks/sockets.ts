@@ -1,7 +1,6 @@
 import { isPort, type Path } from "#diagnosis/paths/path.ts";
 import type { ProbedSocket, ProbeResult } from "#proto/gen/control.ts";
 
-export const isLoopback = (address: string): boolean => address.startsWith("127.") || address === "::1";
 /** The agent answers DNS queries in each container. */
 const OWN_DNS = "127.0.0.11";
 

@@ -6,7 +6,7 @@
 // its loopback address, and those that leave over the link that they came in by. IPv6 has no equivalent of
 // route_localnet, so a connection to [::1] is refused.
 
-import { contains, familyOf, splitPrefix } from "#net/model/cidr.ts";
+import { contains, familyOf, isLoopback, splitPrefix } from "#net/model/cidr.ts";
 import type { PublishedPort } from "#net/model/host-networks.ts";
 import type { NamespaceState } from "#net/model/host-state.ts";
 import { linksOfContainers } from "#net/plan/forwarding.ts";
@@ -106,8 +106,6 @@ const arrivalChains = (published: readonly ArrivingPort[], links: readonly strin
   const allowed = ["fib daddr . iif type local", `meta iiftype ${TUNNEL}`, `iifname ${linksOfContainers(links)}`];
   return [{ name: "arrival", rules: [...allowed.map((match) => `${match} return`), "accept"] }, prerouting];
 };
-
-const isLoopback = (address: string): boolean => address === "::1" || address.startsWith("127.");
 
 const matchOf = ({ hostIp, protocol, port }: PublishedPort): string =>
   `${familyOf(hostIp) === 4 ? "ip" : "ip6"} daddr ${hostIp} ${protocol} dport ${port}`;
