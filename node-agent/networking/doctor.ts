@@ -14,7 +14,7 @@ import {
   type Findings,
   type FindingsOptions,
   noticesOf,
-} from "#node-agent/networking/findings.ts";
+} from "#node-agent/networking/drift-log.ts";
 import type { DoctorResponse, Finding } from "#proto/gen/control.ts";
 
 /** A full pass takes the worker thread about 0.2 s with 100 containers. */

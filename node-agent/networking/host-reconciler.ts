@@ -20,7 +20,7 @@ import { describeObject } from "#node-agent/networking/describe-object.ts";
 import { hostPortOf } from "#node-agent/networking/desired-networks.ts";
 import { createDesiredState, type NetworkingInputs } from "#node-agent/networking/desired-state.ts";
 import { type Doctor, startDoctor } from "#node-agent/networking/doctor.ts";
-import type { FindingsOptions } from "#node-agent/networking/findings.ts";
+import type { FindingsOptions } from "#node-agent/networking/drift-log.ts";
 import { watchHostAddresses } from "#node-agent/networking/host-addresses.ts";
 import type { LanAddresses } from "#node-agent/networking/lan-addresses.ts";
 import { createPublishedPorts, type PublishedPorts } from "#node-agent/networking/published-ports.ts";
