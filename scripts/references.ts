@@ -5,6 +5,7 @@ import { agentPage } from "./reference/agent.ts";
 import { commandLinePage } from "./reference/command-line.ts";
 import { errorsPage } from "./reference/errors.ts";
 import { eventsPage } from "./reference/events.ts";
+import { findingsPage } from "./reference/findings.ts";
 import { limitsPage } from "./reference/limits.ts";
 import { metricsPage } from "./reference/metrics.ts";
 import { settingsPage } from "./reference/settings.ts";
@@ -14,6 +15,7 @@ const PAGES: Readonly<Record<string, () => string>> = {
   "command-line.md": commandLinePage,
   "errors.md": errorsPage,
   "events.md": eventsPage,
+  "findings.md": findingsPage,
   "limits.md": limitsPage,
   "metrics.md": metricsPage,
   "settings.md": settingsPage,

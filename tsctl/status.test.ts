@@ -18,7 +18,7 @@ describe("tsctl status", () => {
     expect(code).to.equal(1);
     expect(out).to.equal(
       "1 problem. 3 nodes, 0 services, 0 tasks.\n\n" +
-        "Wrong:\n  node-3 is down\n    not ready\n    $ tsctl describe node node-3\n",
+        "Wrong:\n  node-3 is down\n    not ready\n    $ ssh root@10.0.0.3 systemctl status tswarm-agent\n",
     );
     const json = await run(cluster, "--format", "json");
     expect(JSON.parse(json.out)).to.include({ kind: "wrong", title: "node-3 is down" });

@@ -1,22 +1,12 @@
 // `tsctl status` prints what the head of the dashboard shows. The exit code is 1 if something is wrong.
-import { ageText, type Finding } from "#diagnosis/findings/findings.ts";
+import type { Finding } from "#diagnosis/findings/findings.ts";
 import { count } from "#diagnosis/records/text.ts";
 import type { Verb } from "#tsctl/cli.ts";
-import { escapeLine } from "#tsctl/output/control-characters.ts";
-
-/** Nodes report some of the texts. A line break in them could look like another finding, with a harmful command. */
-const block = (finding: Finding, now: number): string => {
-  const { title, text, since, command } = finding;
-  return [
-    `  ${escapeLine(title)}${since === 0 ? "" : ` (for ${ageText(finding, now)})`}\n`,
-    `    ${escapeLine(text)}\n`,
-    `    $ ${escapeLine(command)}\n`,
-  ].join("");
-};
+import { findingText } from "#tsctl/output/finding.ts";
 
 /** The findings under a heading. Empty if there are none. */
 const section = (heading: string, findings: readonly Finding[], now: number): string =>
-  findings.length === 0 ? "" : `\n${heading}:\n${findings.map((finding) => block(finding, now)).join("\n")}`;
+  findings.length === 0 ? "" : `\n${heading}:\n${findings.map((finding) => findingText(finding, now)).join("\n")}`;
 
 export const status: Verb = (program, cli) =>
   program

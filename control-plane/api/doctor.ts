@@ -5,7 +5,7 @@ import { askNodes, type Question } from "#control-plane/api/ask-nodes.ts";
 import type { Broker } from "#control-plane/dispatcher/broker.ts";
 import { resolveNode } from "#control-plane/operations/references.ts";
 import type { ReadTx, State } from "#control-plane/state/types.ts";
-import { type DoctorRequest, DoctorResponse, Finding } from "#proto/gen/control.ts";
+import { type DoctorRequest, DoctorResponse, Finding as Drift } from "#proto/gen/control.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
 
 /**
@@ -25,17 +25,18 @@ const shorten = (whole: DoctorResponse): DoctorResponse => {
   let bytes = 0;
   const end = findings.findIndex((finding) => (bytes += messageBytes(finding)) > MAX_ANSWER_BYTES);
   if (end < 0) return { ...answer, ...encryption, error };
-  const rest = Finding.fromPartial({
+  const rest = Drift.fromPartial({
     kind: "findings",
     object: `${findings.length - end} more`,
     problem: "omitted",
+    outcome: "open",
     action: "repair the others first",
   });
   return { ...answer, ...encryption, error, findings: [...findings.slice(0, end), rest] };
 };
 
 /**
- * Streams the findings of one node, or of all. If a node can't be reached or does not answer in time, its answer
+ * Streams the drift of one node, or of all. If a node can't be reached or does not answer in time, its answer
  * contains the reason. With `watch`, the stream continues until the client ends it, and includes nodes that come back
  * or join.
  */

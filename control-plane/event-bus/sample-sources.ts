@@ -20,8 +20,8 @@ export type SampleOptions = {
   readonly clock: Pick<Clock, "after">;
 };
 
-export const findingSample = ({ kind, title, text, since, command }: Finding): object => ({
-  ...{ kind, title, text },
+export const findingSample = ({ kind, code, args, title, text, since, command }: Finding): object => ({
+  ...{ kind, code, args, title, text },
   since: since === 0 ? undefined : new Date(since).toISOString(),
   command,
 });

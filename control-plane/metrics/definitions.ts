@@ -54,6 +54,11 @@ const LEADER_METRICS = {
       "What `tsctl status` shows, at most a minute old. wrong: somebody should look at it, change: it will end by itself. " +
       "Only on the leader.",
   },
+  tswarm_cluster_findings_by_code: {
+    type: "gauge",
+    label: "code",
+    help: "What `tsctl status` shows, by the code of the finding. Only on the leader.",
+  },
   tswarm_cluster_sessions: { type: "gauge", help: "Agents that are connected to the leader. Only on the leader." },
   tswarm_cluster_nodes: { type: "gauge", label: "state", help: "Nodes of the cluster by state. Only on the leader." },
   tswarm_cluster_failing_components: {

@@ -4,7 +4,8 @@ import { formatMetrics, type MetricValues } from "#base/metrics.ts";
 import type { ReplicatedLog } from "#control-plane/log/log.ts";
 import { MANAGER_METRICS } from "#control-plane/metrics/definitions.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
-import type { Finding } from "#diagnosis/findings/findings.ts";
+import { type Finding, KINDS } from "#diagnosis/findings/findings.ts";
+import type { Kind } from "#diagnosis/findings/kind.ts";
 import { type Node, TaskState } from "#proto/gen/types.ts";
 import { componentErrors } from "#proto/model/node.ts";
 import { nodeName } from "#proto/model/object-names.ts";
@@ -18,7 +19,7 @@ export type ManagerMetricsOptions = {
   /** The number of connected agents. */
   readonly sessions: () => number;
   /** Undefined if it is not known yet what is wrong. */
-  readonly findings: () => Promise<readonly Pick<Finding, "kind">[] | undefined>;
+  readonly findings: () => Promise<readonly Pick<Finding, "kind" | "code">[] | undefined>;
   readonly commitTimes: () => HistogramCounts;
   readonly passTimes: () => HistogramCounts;
   readonly logBytes: () => number;
@@ -46,6 +47,7 @@ export const createManagerMetrics = (options: ManagerMetricsOptions): (() => Pro
   const ofLeader = (found: Awaited<ReturnType<typeof findings>>) => {
     const { commit, members } = log.status();
     const count = (wanted: Finding["kind"]): number => found!.filter(({ kind }) => kind === wanted).length;
+    const ofCode = ({ code }: Kind) => [code, found!.filter((finding) => finding.code === code).length] as const;
     const tasks = [...state.all("task")].map(({ status }) => status?.state ?? TaskState.TASK_NEW);
     const lags = new Map<string, number>();
     for (const { nodeId, match } of members) {
@@ -57,6 +59,7 @@ export const createManagerMetrics = (options: ManagerMetricsOptions): (() => Pro
     return {
       tswarm_raft_lag_entries: Object.fromEntries(lags),
       tswarm_cluster_findings: found && { wrong: count("wrong"), change: count("change") },
+      tswarm_cluster_findings_by_code: found && Object.fromEntries(KINDS.map(ofCode)),
       tswarm_cluster_sessions: sessions(),
       tswarm_cluster_nodes: countNodeStates(state.all("node")),
       tswarm_cluster_failing_components: failingComponents(state.all("node")),
@@ -66,6 +69,7 @@ export const createManagerMetrics = (options: ManagerMetricsOptions): (() => Pro
   const notLeading = {
     tswarm_raft_lag_entries: undefined,
     tswarm_cluster_findings: undefined,
+    tswarm_cluster_findings_by_code: undefined,
     tswarm_cluster_sessions: undefined,
     tswarm_cluster_nodes: undefined,
     tswarm_cluster_failing_components: undefined,

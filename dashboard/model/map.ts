@@ -1,7 +1,6 @@
 // What the map shows: rows that talk to each other over networks, and columns with the tasks of the rows. Rows are
 // services and columns are nodes, or the other way round.
 import { naturalOrder } from "#base/text/natural-order.ts";
-import { isPath } from "#diagnosis/findings/lost-paths.ts";
 import type { Cluster, Node, Service, Status, Task } from "#diagnosis/records/cluster.ts";
 import type { FlowRecord } from "#diagnosis/records/records.ts";
 import { isWithoutNode, type Look } from "#diagnosis/records/slots.ts";
@@ -97,7 +96,8 @@ const serviceText = (service: Service): string => {
 
 const nodeText = ({ isReady, state, manager, role, drift, availability }: Node): string => {
   if (!isReady) return state;
-  if (drift && drift.differences.length > 0) return drift.differences.every(isPath) ? "packet loss" : "drifted";
+  if (drift && drift.differences.length > 0)
+    return drift.differences.every(({ path }) => path) ? "packet loss" : "drifted";
   if (availability !== "active") return availability === "drain" ? "drained" : "paused";
   return manager?.isLeader ? "leader" : role;
 };

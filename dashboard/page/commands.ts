@@ -1,7 +1,8 @@
 // The command of tsctl that shows or changes what a view shows.
 
-import { commandLine, nodeRef } from "#diagnosis/findings/command-line.ts";
+import { commandLine } from "#diagnosis/findings/command-line.ts";
 import type { Cluster } from "#diagnosis/records/cluster.ts";
+import { nodeRef } from "#diagnosis/records/cluster.ts";
 import { OUTSIDE } from "../model/map.ts";
 import type { Route } from "./route.ts";
 
@@ -25,12 +26,12 @@ const ofService = (cluster: Cluster | undefined, name: string): Commands => {
 };
 
 const ofNode = (name: string): Commands => ({
-  current: commandLine`tsctl describe node ${nodeRef(name)}`,
+  current: commandLine`tsctl describe node ${name}`,
   others: [
-    ["Drain", commandLine`tsctl node update --availability drain ${nodeRef(name)}`],
-    ["Activate", commandLine`tsctl node update --availability active ${nodeRef(name)}`],
-    ["Doctor", commandLine`tsctl net doctor --node ${nodeRef(name)}`],
-    ["Repair", commandLine`tsctl net doctor --node ${nodeRef(name)} --repair`],
+    ["Drain", commandLine`tsctl node update --availability drain ${name}`],
+    ["Activate", commandLine`tsctl node update --availability active ${name}`],
+    ["Doctor", commandLine`tsctl net doctor --node ${name}`],
+    ["Repair", commandLine`tsctl net doctor --node ${name} --repair`],
   ],
 });
 
@@ -87,12 +88,13 @@ export const commandsFor = ({ view, item, query }: Route, cluster: Cluster | und
   const { pick, by } = query;
   const [from, to] = pick?.split(">") ?? [];
   const isFlow = view === "map" && from && to && from !== OUTSIDE && to !== OUTSIDE;
-  if (isFlow) return { ...OF_VIEWS.map, current: commandLine`tsctl net why ${nodeRef(from)} ${nodeRef(to)}` };
-  if (view === "map" && pick && by === "node") return ofNode(pick);
+  if (isFlow)
+    return { ...OF_VIEWS.map, current: commandLine`tsctl net why ${nodeRef(cluster, from)} ${nodeRef(cluster, to)}` };
+  if (view === "map" && pick && by === "node") return ofNode(nodeRef(cluster, pick));
   if (view === "map" && pick && cluster?.services.some(({ name }) => name === pick)) return ofService(cluster, pick);
   if (view === "events" && query.until) return { ...OF_VIEWS.events, current: eventsUntil(Number(query.until)) };
   if (item === undefined) return OF_VIEWS[view];
   if (view === "services") return ofService(cluster, item);
-  if (view === "nodes") return ofNode(item);
+  if (view === "nodes") return ofNode(nodeRef(cluster, item));
   return view === "networks" ? ofNetwork(item) : OF_VIEWS[view];
 };

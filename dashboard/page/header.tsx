@@ -5,7 +5,7 @@ import { duration } from "#diagnosis/records/text.ts";
 import { hasToken, interruption, signOut } from "./connection.ts";
 import { isPaletteOpen } from "./palette.tsx";
 import { linkTo, route, TITLES, VIEWS } from "./route.ts";
-import { cluster, now } from "./store.ts";
+import { cluster, findings, now } from "./store.ts";
 
 /** What the page shows of each source. The state is everything. */
 const DATA: Readonly<Record<SourceName, string>> = {
@@ -32,11 +32,11 @@ const Age = () => {
 
 const Summary = () => {
   if (cluster.value === undefined) return null;
-  const { findings, isComplete } = cluster.value;
-  const wrong = findings.filter(({ kind }) => kind === "wrong").length;
+  const { isComplete } = cluster.value;
+  const wrong = findings.value.filter(({ kind }) => kind === "wrong").length;
   // Before everything is read, problems can be missing.
   if (!isComplete && wrong === 0) return null;
-  const changing = findings.length - wrong;
+  const changing = findings.value.length - wrong;
   return (
     <>
       <a class={`state ${wrong > 0 ? "wrong" : ""}`} href={linkTo("map")}>

@@ -1,8 +1,9 @@
 // Beside the map: what is wrong or changes now, or everything about the picked row or flow.
 import type { ComponentChildren } from "preact";
-import { commandLine, nodeRef } from "#diagnosis/findings/command-line.ts";
+import { commandLine } from "#diagnosis/findings/command-line.ts";
 import { ageText, type Finding } from "#diagnosis/findings/findings.ts";
 import type { Cluster } from "#diagnosis/records/cluster.ts";
+import { nodeRef } from "#diagnosis/records/cluster.ts";
 import { count, short } from "#diagnosis/records/text.ts";
 import {
   exchangeText,
@@ -19,9 +20,9 @@ import {
 } from "../model/map.ts";
 import { CommandLink, DifferenceDetails, NetworkLink, networksOf } from "./parts.tsx";
 import { here, linkTo } from "./route.ts";
-import { now } from "./store.ts";
+import { findings, now } from "./store.ts";
 
-export const FindingItem = ({ finding }: { finding: Finding }) => {
+const FindingItem = ({ finding }: { finding: Finding }) => {
   const { kind, title, text, since, command, about } = finding;
   return (
     <div class="finding">
@@ -36,6 +37,9 @@ export const FindingItem = ({ finding }: { finding: Finding }) => {
     </div>
   );
 };
+
+export const Findings = ({ list }: { list: readonly Finding[] }) =>
+  list.map((finding, i) => <FindingItem key={`${finding.code} ${i}`} finding={finding} />);
 
 const SQUARES = [
   ["running", "a running task"],
@@ -94,10 +98,8 @@ const Overview = ({ cluster, model }: { cluster: Cluster; model: MapModel }) => 
   <>
     <section>
       <h3>Now</h3>
-      {cluster.findings.map((finding) => (
-        <FindingItem key={finding.title} finding={finding} />
-      ))}
-      {cluster.findings.length === 0 && <p class="muted">Everything is as wanted.</p>}
+      <Findings list={findings.value} />
+      {findings.value.length === 0 && <p class="muted">Everything is as wanted.</p>}
     </section>
     <Uncounted cluster={cluster} />
     <Legend by={model.by} />
@@ -259,7 +261,9 @@ const FlowDetails = ({ pick, model, cluster }: { pick: string; model: MapModel; 
             </Hop>
           </ol>
           {from !== OUTSIDE && to !== OUTSIDE && (
-            <CommandLink text={commandLine`tsctl net why ${nodeRef(from)} ${nodeRef(to) + portText(flow)}`} />
+            <CommandLink
+              text={commandLine`tsctl net why ${nodeRef(cluster, from)} ${nodeRef(cluster, to) + portText(flow)}`}
+            />
           )}
         </section>
       )}

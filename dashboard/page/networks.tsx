@@ -1,7 +1,8 @@
 // The networks, and below them who reaches whom: expected against measured.
 
-import { commandLine, nodeRef } from "#diagnosis/findings/command-line.ts";
+import { commandLine } from "#diagnosis/findings/command-line.ts";
 import type { Cluster, Network, Node } from "#diagnosis/records/cluster.ts";
+import { nodeRef } from "#diagnosis/records/cluster.ts";
 import { count, duration } from "#diagnosis/records/text.ts";
 import { type Cell, cellKey, type Matrix, matrixOf } from "../model/matrix.ts";
 import { Bar, CommandLink, Head, Missing, NetworkLink, Switch } from "./parts.tsx";
@@ -22,7 +23,7 @@ const Encryption = ({ cipher, driver, keysSince }: { cipher: string; driver: str
 /** The nodes on which something of the network differs. */
 const Drift = ({ nodes, network }: { nodes: readonly Node[]; network: Network }) => {
   const drifted = nodes.filter(({ drift }) =>
-    drift?.differences.some(({ object }) => object.endsWith(` ${network.driver} ${network.name}`)),
+    drift?.differences.some((difference) => difference.network === network.name),
   );
   if (drifted.length === 0) return <span class="faint">none</span>;
   return drifted.map(({ id, name }) => (
@@ -193,7 +194,7 @@ const CellDetails = ({ cell, cluster, isNode }: { cell: Cell; cluster: Cluster; 
       {isNode && (
         <>
           <p class="small muted">To compare the networking of {from} with the cluster state:</p>
-          <CommandLink text={commandLine`tsctl net doctor --node ${nodeRef(from)}`} />
+          <CommandLink text={commandLine`tsctl net doctor --node ${nodeRef(cluster, from)}`} />
         </>
       )}
       {!isNode && (

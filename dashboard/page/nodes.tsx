@@ -1,10 +1,11 @@
 // Which node is wrong? Versions that differ from most are amber, and drift is written out below its node.
 
-import { commandLine, nodeRef } from "#diagnosis/findings/command-line.ts";
 import type { Cluster, Node } from "#diagnosis/records/cluster.ts";
 import { count, percent, shortImage, size, taskName } from "#diagnosis/records/text.ts";
-import { CommandLink, DifferenceDetails, Filter, Head, matchesFilter, Spark, TIGHT, taskTitle } from "./parts.tsx";
+import { Findings } from "./map-details.tsx";
+import { DifferenceDetails, Filter, Head, matchesFilter, Spark, TIGHT, taskTitle } from "./parts.tsx";
 import { linkTo, route } from "./route.ts";
+import { findings } from "./store.ts";
 import { type Column, RowLink, Table } from "./table.tsx";
 
 const mostCommon = (values: readonly string[]): string => {
@@ -122,28 +123,21 @@ export const Nodes = ({ cluster }: { cluster: Cluster }) => {
   const { nodes, about } = cluster;
   const shown = nodes.filter(({ name, address, role }) => matchesFilter(name, address, role));
   const note = (node: Node) => {
-    const { name, problem, drift, diskWarning } = node;
+    const { name, drift } = node;
     const isPicked = route.value.item === name;
     const differences = drift?.differences ?? [];
-    if (!isPicked && problem === "" && !diskWarning && differences.length === 0) return undefined;
+    const own = findings.value.filter(({ about: [view, item] }) => view === "nodes" && item === name);
+    if (!isPicked && own.length === 0 && differences.length === 0) return undefined;
     return (
       <div class="node-note">
-        {problem !== "" && (
+        {own.length > 0 && (
           <div>
-            <p class="wrong">{problem}</p>
-            <CommandLink text={commandLine`tsctl describe node ${nodeRef(name)}`} />
-          </div>
-        )}
-        {diskWarning && (
-          <div>
-            <p class="wrong">{diskWarning.text}</p>
-            <CommandLink text={commandLine`tsctl system df --node ${nodeRef(name)}`} />
+            <Findings list={own} />
           </div>
         )}
         {differences.map((difference) => (
           <div key={difference.object}>
             <DifferenceDetails difference={difference} />
-            <CommandLink text={commandLine`tsctl net doctor --node ${nodeRef(name)} --watch`} />
           </div>
         ))}
         {isPicked && <Tasks cluster={cluster} node={node} />}

@@ -8,7 +8,7 @@ import { announcement, Footer } from "./footer.tsx";
 import { Header } from "./header.tsx";
 import { listenToKeys } from "./keys.ts";
 import { MapView } from "./map.tsx";
-import { FindingItem } from "./map-details.tsx";
+import { Findings } from "./map-details.tsx";
 import { Networks } from "./networks.tsx";
 import { Nodes } from "./nodes.tsx";
 import { Palette } from "./palette.tsx";
@@ -17,7 +17,7 @@ import { route, TITLES } from "./route.ts";
 import { Service } from "./service.tsx";
 import { Services } from "./services.tsx";
 import { SignIn } from "./sign-in.tsx";
-import { cluster, connect, oldSources } from "./store.ts";
+import { cluster, connect, findings, oldSources } from "./store.ts";
 
 const View = ({ cluster: shown }: { cluster: Cluster }) => {
   const { view, item } = route.value;
@@ -37,9 +37,7 @@ const Waiting = () => {
     <>
       <Missing>{reason || "Reading the cluster…"}</Missing>
       <div class="missing">
-        {cluster.value?.findings.map((finding) => (
-          <FindingItem key={finding.title} finding={finding} />
-        ))}
+        <Findings list={findings.value} />
       </div>
     </>
   );

@@ -1,6 +1,6 @@
 // Is everything as wanted? One line for each service, and a second one only for an update or an error.
 
-import { failureText } from "#diagnosis/findings/findings.ts";
+import { failureOf, failureText } from "#diagnosis/findings/kinds/services.ts";
 import type { Cluster, Service } from "#diagnosis/records/cluster.ts";
 import type { UpdateRecord } from "#diagnosis/records/records.ts";
 import { duration, shortImage, size, taskName } from "#diagnosis/records/text.ts";
@@ -85,7 +85,7 @@ export const ErrorText = ({ service }: { service: Service }) => {
   const failed = tasks.find(({ look }) => look === "failed");
   return (
     <code class="wrong">
-      {failed === undefined ? error : `${taskName(failed.task.name)}: ${failureText(failed, now.value)}`}
+      {failed === undefined ? error : `${taskName(failed.task.name)}: ${failureText(failureOf(failed, now.value))}`}
     </code>
   );
 };

@@ -1,5 +1,6 @@
 // The state of the cluster as this page knows it, from the server's stream of events.
 import { computed, signal } from "@preact/signals";
+import { findingsOf } from "#diagnosis/findings/findings.ts";
 import { applyMessage, emptyRecords, type Message } from "#diagnosis/records/changes.ts";
 import { type Cluster, clusterOf, oldData } from "#diagnosis/records/cluster.ts";
 import { follow, isSignInNeeded } from "./connection.ts";
@@ -11,6 +12,7 @@ const serverTime = (): number => Date.now() + ahead;
 
 /** Undefined until the first message has arrived. */
 export const cluster = signal<Cluster | undefined>(undefined);
+export const findings = computed(() => (cluster.value === undefined ? [] : findingsOf(cluster.value)));
 /** ms, clock of the server. Changes every second. */
 export const now = signal(Date.now());
 /**

@@ -72,6 +72,8 @@ export const sampleTask = (more: Partial<TaskRecord> = {}): TaskRecord => ({
   state: "running",
   isWanted: true,
   error: "",
+  errorCode: "",
+  isRejected: false,
   image: "localhost/web:42",
   version: 1,
   addresses: { backend: "10.77.0.2" },

@@ -1,8 +1,5 @@
 import { shellWord } from "#base/text/shell-word.ts";
 
-/** What tsctl calls a node. Its name on the page ends with the beginning of its id if others have the same hostname. */
-export const nodeRef = (name: string): string => / \((\w+)\)$/.exec(name)?.[1] ?? name;
-
 /**
  * A command to copy, written as a template. Its values are quoted: containers can look up any name, and a network of a node
  * can have any name, so they could contain commands for the shell.

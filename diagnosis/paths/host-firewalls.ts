@@ -3,14 +3,14 @@
 import type { Control } from "#client/connection.ts";
 import type { Diagnosis } from "#diagnosis/paths/diagnose.ts";
 import { backendsOf, nodeOf, type Path, publishedFor } from "#diagnosis/paths/path.ts";
-import type { Finding } from "#proto/gen/control.ts";
 import type { Node } from "#proto/gen/types.ts";
+import type { Drift } from "#proto/model/drift.ts";
 import { nodeName } from "#proto/model/object-names.ts";
 
 /** The checks that fail if packets vanish. */
 const LOST = new Set(["nodes", "outside", "connection"]);
 
-/** The nodes that the packets of a path pass, with the values of `Finding.traffic` that describe them there. */
+/** The nodes that the packets of a path pass, with the values of `Drift.traffic` that describe them there. */
 const placesOf = (path: Path): Map<Node, Set<string>> => {
   const { cluster, client, end } = path;
   const places = new Map<Node, Set<string>>();
@@ -30,7 +30,7 @@ const placesOf = (path: Path): Map<Node, Set<string>> => {
   return places;
 };
 
-const findingsOf = async (control: Control, node: Node): Promise<Finding[]> => {
+const driftOf = async (control: Control, node: Node): Promise<Drift[]> => {
   for await (const { findings, notices } of control.doctor({
     node: node.id,
     repair: false,
@@ -45,12 +45,12 @@ const findingsOf = async (control: Control, node: Node): Promise<Finding[]> => {
 export const withHostFirewalls = async (control: Control, path: Path, diagnosis: Diagnosis): Promise<Diagnosis> => {
   if (diagnosis.reached || !LOST.has(diagnosis.steps.at(-1)!.check)) return diagnosis;
   const ask = async ([node, kinds]: [Node, Set<string>]) => {
-    const findings = await findingsOf(control, node);
-    return findings.filter(({ traffic = "" }) => kinds.has(traffic)).map((finding) => ({ node, finding }));
+    const findings = await driftOf(control, node);
+    return findings.filter(({ traffic = "" }) => kinds.has(traffic)).map((drift) => ({ node, drift }));
   };
   const [found] = (await Promise.all([...placesOf(path)].map(ask))).flat();
   if (found === undefined) return diagnosis;
-  const { object, expected, action } = found.finding;
-  const cause = `The doctor has tested ${object} on ${nodeName(found.node)} (expected: ${expected}; found: ${found.finding.found})`;
+  const { object, expected, action } = found.drift;
+  const cause = `The doctor has tested ${object} on ${nodeName(found.node)} (expected: ${expected}; found: ${found.drift.found})`;
   return { ...diagnosis, remedy: `${cause}. On that node, ${action}` };
 };

@@ -24,7 +24,7 @@ import {
   sampleService,
   sampleTask,
 } from "#dashboard/testing/sample-cluster.ts";
-import { ageText } from "#diagnosis/findings/findings.ts";
+import { ageText, findingsOf } from "#diagnosis/findings/findings.ts";
 import { applyMessage, type Changes, emptyRecords } from "#diagnosis/records/changes.ts";
 import { clusterOf, oldData, sizeText } from "#diagnosis/records/cluster.ts";
 import type { TaskRecord } from "#diagnosis/records/records.ts";
@@ -36,7 +36,8 @@ const read = (...changes: readonly Changes[]) => {
   const records = emptyRecords();
   records.source.set("state", { at: NOW, error: "" });
   for (const each of changes) applyMessage(records, { now: NOW, isComplete: false, changes: each });
-  return clusterOf(records, NOW);
+  const cluster = clusterOf(records, NOW);
+  return { ...cluster, findings: findingsOf(cluster) };
 };
 
 describe("cluster of the dashboard", () => {
@@ -77,8 +78,8 @@ describe("cluster of the dashboard", () => {
       service: { new: sampleService({ name: "new", desired: 2, running: 0 }) },
     });
     expect(findings.map(({ kind, title, command }) => [kind, title, command])).to.deep.equal([
-      ["wrong", "node-3 is down", "tsctl describe node node-3"],
-      ["wrong", "service-2.1 fails", "tsctl describe service service-2"],
+      ["wrong", "node-3 is down", "ssh root@192.0.2.11 systemctl status tswarm-agent"],
+      ["wrong", "service-2.1 fails", "tsctl service logs --tail 50 service-2"],
       ["change", "new starts", "tsctl service wait new"],
     ]);
     expect(findings[1]!.text).to.equal("exit 137. See the log. 7 times in 24 min, next try in 38 s");
@@ -107,9 +108,9 @@ describe("cluster of the dashboard", () => {
       node: { "node-3": sampleNode({ name: "node-3", isReady: false }) },
     };
     expect(read(SMALL, changes).findings.map(({ title, text, command }) => [title, text, command])).to.deep.equal([
-      ["started fails", "exit 3, 7 times", "tsctl describe task started"],
-      ["unhealthy fails", "exit 3", "tsctl describe task unhealthy"],
-      ["waiting fails", "exit 3, 7 times", "tsctl describe task waiting"],
+      ["started fails", "exit 3, 7 times", "tsctl logs --tail 50 started"],
+      ["unhealthy fails", "exit 3", "tsctl logs --tail 50 unhealthy"],
+      ["waiting fails", "exit 3, 7 times", "tsctl logs --tail 50 waiting"],
     ]);
   });
 
@@ -143,11 +144,11 @@ describe("cluster of the dashboard", () => {
   });
 
   it("suggests more memory for tasks that have reached their limit", () => {
-    const task = sampleTask({ state: "failed", error: "out of memory (exit 137)" });
+    const task = sampleTask({ state: "failed", error: "out of memory (exit 137)", errorCode: "out_of_memory" });
     const commandWith = (memoryLimit: number) =>
       read({ service: { web: sampleService({ memoryLimit }) }, task: { task } }).findings[0]!.command;
     expect(commandWith(256 << 20)).to.equal("tsctl service update --limit-memory 512m web");
-    expect(commandWith(0)).to.equal("tsctl describe service web");
+    expect(commandWith(0)).to.equal("tsctl service logs --tail 50 web");
   });
 
   it("does not show tasks as running whose node is down", () => {
@@ -245,7 +246,7 @@ describe("cluster of the dashboard", () => {
     const lookup = { from: "service-1", name: "$(reboot)", since: NOW };
     const path = {
       ...{ kind: "path", object: "node 192.0.2.12", problem: "missing", expected: "", found: "", since: NOW },
-      action: "find out why: tsctl net why web.1 db.1; reboot",
+      path: { scope: "node", node: "192.0.2.12", from: "web.1", to: "--host=elsewhere" },
     };
     const drift = { "node-1": { checked: 9, differences: [path], repaired: [] } };
     expect(read(SMALL, { lookup: { lookup }, drift }).findings.map((finding) => finding.command)).to.deep.equal([
@@ -255,10 +256,10 @@ describe("cluster of the dashboard", () => {
   });
 
   it("gives nodes with the same hostname different names", () => {
-    const twin = sampleNode({ name: "node-1", problem: "disk: full" });
+    const twin = sampleNode({ name: "node-1", diskWarning: { text: "full", since: 0 } });
     const { nodes, findings } = read(SMALL, { node: { abcdefgh: twin } });
     const names = nodes.map(({ name }) => name);
-    expect(findings[0]!.command).to.equal("tsctl describe node abcdef");
+    expect(findings[0]!.command).to.equal("tsctl system df --node abcdef");
     expect(new Set(names).size).to.equal(4);
     expect(names).to.include("node-1 (abcdef)");
   });

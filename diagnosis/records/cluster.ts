@@ -1,16 +1,12 @@
 // Joins the records to what the views show: objects with their names, tasks and state.
 
 import { naturalOrder } from "#base/text/natural-order.ts";
-import { type FailingFlow, type Finding, findingsOf, managerFindings, OUTSIDE } from "#diagnosis/findings/findings.ts";
-import type { WrongPing } from "#diagnosis/findings/ping-findings.ts";
 import type { Records } from "./changes.ts";
-import { probesOfNodes } from "./node-probes.ts";
 import type {
   AddressesRecord,
   ClusterRecord,
   DriftRecord,
   EventRecord,
-  FlowRecord,
   ManagerRecord,
   NetworkRecord,
   NodeRecord,
@@ -38,6 +34,8 @@ export type Service = ServiceRecord & {
 
 export type Node = NodeRecord & {
   readonly id: string;
+  /** What tsctl calls it. */
+  readonly ref: string;
   readonly tasks: readonly Task[];
   readonly status: Status;
   readonly manager: ManagerRecord | undefined;
@@ -67,7 +65,6 @@ export type Cluster = {
   readonly tasks: readonly Task[];
   /** Newest first. */
   readonly events: readonly EventRecord[];
-  readonly findings: readonly Finding[];
   readonly records: Records;
   readonly sources: ReadonlyMap<string, SourceRecord>;
 };
@@ -79,19 +76,14 @@ export const sizeText = ({ tasks, services, nodes }: Cluster): string => {
   return standalone === 0 ? text : `${text}, and ${count(standalone, "standalone container")}`;
 };
 
+/** What tsctl calls the node with this name on the page. Other names are returned as they are. */
+export const nodeRef = (cluster: Cluster | undefined, name: string): string =>
+  cluster?.nodes.find((node) => node.name === name)?.ref ?? name;
+
 const HUES = 4;
 
 const byName = <T extends { readonly name: string }>(items: T[]): T[] =>
   items.sort((a, b) => naturalOrder(a.name, b.name));
-
-/** Two hosts may have the same name. The page needs different ones, because they are part of its links. */
-const uniqueNames = (nodes: ReadonlyMap<string, NodeRecord>): ReadonlyMap<string, string> => {
-  const counts = new Map<string, number>();
-  for (const { name } of nodes.values()) counts.set(name, (counts.get(name) ?? 0) + 1);
-  return new Map(
-    [...nodes].map(([id, { name }]) => [id, counts.get(name) === 1 ? name : `${name} (${id.slice(0, 6)})`]),
-  );
-};
 
 const statusOfService = (record: ServiceRecord, tasks: readonly Slot[]): Status => {
   const isFailing = tasks.some(({ look }) => look === "failed");
@@ -124,15 +116,18 @@ const makeServices = ({ service: services, usage }: Records, tasksOf: ReadonlyMa
   );
 
 const makeNodes = ({ node: nodes, manager, usage, drift }: Records, tasks: readonly Task[]): Node[] => {
-  const names = uniqueNames(nodes);
+  const namesakes = Map.groupBy(nodes.values(), ({ name }) => name);
   const tasksOf = Map.groupBy(tasks, ({ node }) => node);
   return byName(
     [...nodes].map(([id, record]) => {
+      // Two hosts may have the same name. The page needs different ones, because they are part of its links.
+      const ref = namesakes.get(record.name)!.length === 1 ? record.name : id.slice(0, 6);
       const isWrong = record.problem !== "" || (drift.get(id)?.differences.length ?? 0) > 0;
       return {
         ...record,
         id,
-        name: names.get(id)!,
+        ref,
+        name: ref === record.name ? ref : `${record.name} (${ref})`,
         tasks: tasksOf.get(id) ?? [],
         status: isWrong ? "wrong" : "ok",
         manager: manager.get(id),
@@ -178,32 +173,6 @@ const makeNetworks = (
   });
 };
 
-/** Of many hosts outside of the cluster, some never answer. So it is only a problem if none does. */
-const isFailing = ({ from, to, failed, rate }: FlowRecord): boolean =>
-  failed > 0 && (rate === 0 || (from !== "" && to !== ""));
-
-const failingFlows = ({ flow: flows, service }: Records, nodes: readonly Node[]): FailingFlow[] =>
-  [...flows.values()].filter(isFailing).map(({ from, to, port, node: at, reason, since }) => ({
-    from: service.get(from)?.name ?? OUTSIDE,
-    to: service.get(to)?.name ?? OUTSIDE,
-    node: nodes.find(({ id }) => id === at)?.name ?? "",
-    ...{ port, reason, since },
-  }));
-
-const wrongPings = ({ probe: probes, service: services }: Records, nodes: readonly Node[]): WrongPing[] => {
-  const wrong = [...probes.values()].filter((probe) => probe.wrong > 0);
-  if (wrong.length === 0) return [];
-  const ofNodes = probesOfNodes(probes);
-  return wrong.flatMap(({ from, to, nodes: ids, isExpected, since }): WrongPing[] => {
-    const [client, server] = [services.get(from), services.get(to)];
-    const [sender, receiver] = ids.map((id) => nodes.find((node) => node.id === id));
-    if (!client || !server || !sender?.isReady || !receiver?.isReady) return [];
-    const between = ofNodes.get(ids.join(">"));
-    const isBetweenNodes = sender !== receiver && between !== undefined && between.wrong === between.pairs;
-    return [{ from: client.name, to: server.name, nodes: [sender, receiver], isExpected, isBetweenNodes, since }];
-  });
-};
-
 /** @param now ms, clock of the server */
 export const clusterOf = (records: Records, now: number): Cluster => {
   const byService = Map.groupBy(records.task, ([, { service }]) => service);
@@ -218,22 +187,15 @@ export const clusterOf = (records: Records, now: number): Cluster => {
     );
   }
   const tasks = [...tasksOf.values()].flat();
-  const services = makeServices(records, tasksOf);
-  const nodes = makeNodes(records, tasks);
-  const about = records.cluster.get("cluster");
-  const isComplete = (records.source.get("state")?.at ?? 0) > 0;
-  const flows = failingFlows(records, nodes);
-  const lookups = [...records.lookup.values()];
-  const pings = wrongPings(records, nodes);
   return {
-    ...{ now, isComplete },
-    about,
-    nodes,
-    services,
+    now,
+    isComplete: (records.source.get("state")?.at ?? 0) > 0,
+    about: records.cluster.get("cluster"),
+    nodes: makeNodes(records, tasks),
+    services: makeServices(records, tasksOf),
     networks: makeNetworks(records, tasks),
     tasks,
     events: [...records.event.values()].reverse(),
-    findings: isComplete ? findingsOf({ about, nodes, services, flows, lookups, pings, now }) : managerFindings(about),
     records,
     sources: records.source,
   };

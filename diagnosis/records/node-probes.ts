@@ -1,4 +1,6 @@
 // What the pings between services say about their nodes.
+
+import type { Cluster, Node } from "./cluster.ts";
 import type { ProbeRecord } from "./records.ts";
 
 const combined = (results: readonly ProbeRecord[]): ProbeRecord => {
@@ -19,4 +21,32 @@ export const probesOfNodes = (probes: ReadonlyMap<string, ProbeRecord>): Readonl
   const connected = [...probes.values()].filter(({ isExpected }) => isExpected);
   const byNodes = Map.groupBy(connected, ({ nodes }) => nodes.join(">"));
   return new Map([...byNodes].map(([key, results]) => [key, combined(results)]));
+};
+
+export type WrongPing = {
+  /** Names of services. */
+  readonly from: string;
+  readonly to: string;
+  readonly nodes: readonly [from: Node, to: Node];
+  /** They have a network in common, and the ping was not answered. Otherwise they have none, and it was. */
+  readonly isExpected: boolean;
+  /** No ping from one of these nodes to the other one is answered. */
+  readonly isBetweenNodes: boolean;
+  /** ms */
+  readonly since: number;
+};
+
+export const wrongPings = ({ records, nodes }: Cluster): WrongPing[] => {
+  const { probe: probes, service: services } = records;
+  const wrong = [...probes.values()].filter((probe) => probe.wrong > 0);
+  if (wrong.length === 0) return [];
+  const ofNodes = probesOfNodes(probes);
+  return wrong.flatMap(({ from, to, nodes: ids, isExpected, since }): WrongPing[] => {
+    const [client, server] = [services.get(from), services.get(to)];
+    const [sender, receiver] = ids.map((id) => nodes.find((node) => node.id === id));
+    if (!client || !server || !sender?.isReady || !receiver?.isReady) return [];
+    const between = ofNodes.get(ids.join(">"));
+    const isBetweenNodes = sender !== receiver && between !== undefined && between.wrong === between.pairs;
+    return [{ from: client.name, to: server.name, nodes: [sender, receiver], isExpected, isBetweenNodes, since }];
+  });
 };

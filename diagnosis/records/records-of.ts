@@ -2,7 +2,6 @@
 
 import type {
   ClusterRecord,
-  Difference,
   DriftRecord,
   EventRecord,
   ManagerRecord,
@@ -15,7 +14,7 @@ import type {
 } from "#diagnosis/records/records.ts";
 import { connectsContainers, overlayOptions, protectsContainers } from "#net/model/driver-options.ts";
 import { driverProperties } from "#net/model/drivers.ts";
-import { type DoctorResponse, type Event, type Finding, RolloutPhase, type ServiceView } from "#proto/gen/control.ts";
+import { type DoctorResponse, type Event, RolloutPhase, type ServiceView } from "#proto/gen/control.ts";
 import type { QuorumManager, QuorumStatusResponse } from "#proto/gen/quorum.ts";
 import {
   FailureAction,
@@ -30,6 +29,7 @@ import {
 } from "#proto/gen/types.ts";
 import { isAtRest } from "#proto/model/container.ts";
 import { diskWarningText } from "#proto/model/disk-warning.ts";
+import { withFields } from "#proto/model/earlier-drift.ts";
 import { eventInfoOf } from "#proto/model/event-info.ts";
 import { componentErrors, isReady, nodeAvailability, nodeRole, nodeState } from "#proto/model/node.ts";
 import { nodeName, objectName, specName } from "#proto/model/object-names.ts";
@@ -37,7 +37,7 @@ import { PROGRAM_ENDED } from "#proto/model/program-ended.ts";
 import { isBetweenRuns, isPaused, isRollback, modeName, replicaCounts, stackOf } from "#proto/model/service.ts";
 import { statusTime } from "#proto/model/status-time.ts";
 import { hasEnded, isAssigned, isStandalone, isUnhealthy, observed } from "#proto/model/task.ts";
-import { withoutTaskPrefix } from "#proto/model/task-error.ts";
+import { errorInfoOf, restartInfoOf, withoutTaskPrefix } from "#proto/model/task-error.ts";
 import { protocolName } from "#specs/network/ports.ts";
 
 /** Why the node is not as it should be, or "". It may have left the cluster on purpose. */
@@ -158,17 +158,19 @@ const hasGivenUp = ({ spec, status }: Task): boolean =>
   spec.restart.maxAttempts > 0 &&
   status.restarts >= spec.restart.maxAttempts;
 
+const healthError = (task: Task): string => {
+  const output = task.status?.health?.results.at(-1)?.output.trim();
+  return isUnhealthy(task) && !hasEnded(task) ? `unhealthy: ${output || "the health check fails"}` : "";
+};
+
 /** How often a standalone container has ended, and why the last time. Its node restarts it, so it stays the same task. */
 const restartsOf = (task: Task): Pick<TaskRecord, "failures" | "error"> => {
-  const { restarts = 0, restartReason = "", health } = task.status ?? {};
-  const error = isUnhealthy(task)
-    ? `unhealthy: ${health?.results.at(-1)?.output.trim() || "the health check fails"}`
-    : "";
-  if (restarts === 0) return { failures: 0, error };
+  const { restarts = 0, restartReason = "" } = task.status ?? {};
+  if (restarts === 0) return { failures: 0, error: "" };
   if (hasEnded(task)) return { failures: hasGivenUp(task) ? restarts + 1 : 0, error: "" };
   return {
     failures: restarts,
-    error: error || withoutTaskPrefix(restartReason) || "the program ends with exit code 0",
+    error: withoutTaskPrefix(restartReason) || "the program ends with exit code 0",
   };
 };
 
@@ -188,7 +190,9 @@ export const taskRecord = (task: Task): TaskRecord => {
     state: shownState(task),
     // The tasks of jobs should end by themselves.
     isWanted: task.desiredState <= TaskState.TASK_COMPLETE && (failures > 0 || !isAtRest(task)),
-    error: withoutTaskPrefix(task.status?.error) || error,
+    error: withoutTaskPrefix(task.status?.error) || healthError(task) || error,
+    errorCode: (errorInfoOf(task.status) ?? restartInfoOf(task.status))?.code ?? "",
+    isRejected: observed(task) === TaskState.TASK_REJECTED,
     image: task.spec?.container?.image ?? "",
     version: task.specVersion,
     addresses: Object.fromEntries(
@@ -238,21 +242,11 @@ export const managerRecord = ({ leader, reachable, lag, own }: QuorumManager): M
   syncMs: own?.syncP50Ms ?? 0,
 });
 
-const difference = ({ kind, object, problem, expected, found, since, action }: Finding): Difference => ({
-  kind,
-  object,
-  problem,
-  expected,
-  found,
-  since,
-  action,
-});
-
 export const driftRecord = ({ checked, findings }: DoctorResponse): DriftRecord => {
-  const isRepaired = ({ action }: Finding): boolean => action.startsWith("repaired");
+  const all = findings.map(withFields);
   return {
     checked,
-    differences: findings.filter((finding) => !isRepaired(finding)).map(difference),
-    repaired: findings.filter(isRepaired).map(difference),
+    differences: all.filter(({ outcome }) => outcome !== "repaired"),
+    repaired: all.filter(({ outcome }) => outcome === "repaired"),
   };
 };

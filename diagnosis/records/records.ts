@@ -136,6 +136,10 @@ export type TaskRecord = {
   /** The cluster wants it to run. Otherwise it is being stopped, or kept as a record of its end. */
   readonly isWanted: boolean;
   readonly error: string;
+  /** See proto/model/task-error.ts. May be empty. */
+  readonly errorCode: string;
+  /** Its node could not create its container. */
+  readonly isRejected: boolean;
   readonly image: string;
   readonly version: number;
   /** Addresses by network id. */
@@ -194,15 +198,13 @@ export type UsageRecord = {
   readonly history: Readonly<Record<"cpu" | "memory" | "traffic", readonly number[]>>;
 };
 
-export type Difference = {
-  readonly kind: string;
-  readonly object: string;
-  readonly problem: string;
-  readonly expected: string;
-  readonly found: string;
+/** The fields of `Drift` that are shown. */
+export type Difference = Readonly<Record<"kind" | "object" | "problem" | "expected" | "found" | "action", string>> & {
   /** ms */
   readonly since: number;
-  readonly action: string;
+  readonly repairs?: number | undefined;
+  readonly network?: string | undefined;
+  readonly path?: Readonly<Record<"scope" | "node" | "from" | "to", string>> | undefined;
 };
 
 /** How the kernel of a node differs from the cluster state, by node id. */
@@ -233,7 +235,7 @@ export type FlowRecord = {
   readonly rttMs: number;
   /** Connection attempts per second that failed, the reason, and the id of the node where they start. */
   readonly failed: number;
-  readonly reason: string;
+  readonly reason: "" | "refused" | "no answer";
   readonly node: string;
   /** ms; when a node first saw the failures. 0: there are none */
   readonly since: number;

@@ -11,6 +11,8 @@ export type Slot = {
   readonly look: Look;
   /** Why it fails. Empty if it does not. */
   readonly error: string;
+  /** The task that has this error. */
+  readonly cause: TaskRecord;
   /** Id of the node that the slot's previous task was on, if it had the same settings. Otherwise empty. */
   readonly formerNode: string;
 };
@@ -23,13 +25,13 @@ export const isWithoutNode = ({ task, look }: Slot): boolean => look === "failed
 
 const isUp = ({ state }: TaskRecord): boolean => state === "running" || state === "completed";
 
-/** The error of the newest task in a slot, or of the one that it replaces. */
-const errorOf = (task: TaskRecord, others: readonly TaskRecord[]): string => {
-  if (task.error !== "") return task.error;
+/** The newest task in a slot, or the one that it replaces if only that one has an error. */
+const causeOf = (task: TaskRecord, others: readonly TaskRecord[]): TaskRecord => {
+  if (task.error !== "") return task;
   // The slot of a job has a completed task for each former run. These were not restarted.
   const ends = task.failures > 0 ? ["failed", "completed"] : ["failed"];
   const ended = others.filter(({ state, version, error }) => ends.includes(state) && version === task.version && error);
-  return ended.sort((a, b) => b.createdAt - a.createdAt)[0]?.error ?? "";
+  return ended.sort((a, b) => b.createdAt - a.createdAt)[0] ?? task;
 };
 
 const lookOf = (
@@ -64,10 +66,10 @@ export const slotsOf = (
     if (newest === undefined) return [];
     const [id, task] = newest;
     const others = all.map(([, other]) => other).filter((other) => other !== task);
-    const error = errorOf(task, others);
+    const cause = causeOf(task, others);
     const [former] = others.sort((a, b) => b.createdAt - a.createdAt);
     const formerNode = former?.version === task.version ? former.node : "";
-    const look = lookOf(task, error, service, now);
-    return [{ id, task, look, error: look === "failed" ? error : "", formerNode }];
+    const look = lookOf(task, cause.error, service, now);
+    return [{ id, task, look, error: look === "failed" ? cause.error : "", cause, formerNode }];
   });
 };

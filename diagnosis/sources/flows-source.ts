@@ -31,7 +31,7 @@ const endId = (end: Flow["from"]): string => (end?.kind === "service" ? end.id :
 /** The network, or "" for a published port. */
 const networkOf = ({ from, to, networkId }: Flow): string => (endId(from) === "" && endId(to) !== "" ? "" : networkId);
 
-const reasonOf = ({ refused, unanswered }: Flow): string => {
+const reasonOf = ({ refused, unanswered }: Flow): FlowRecord["reason"] => {
   if (refused === 0 && unanswered === 0) return "";
   return refused >= unanswered ? "refused" : "no answer";
 };

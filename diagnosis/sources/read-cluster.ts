@@ -1,6 +1,7 @@
 // Reads the state of the cluster once, for commands that show what the page shows.
 import { TswarmError } from "#base/errors.ts";
 import { untilNextMultiple } from "#base/next-multiple.ts";
+import { type Finding, findingsOf } from "#diagnosis/findings/findings.ts";
 import { applyMessage, emptyRecords } from "#diagnosis/records/changes.ts";
 import { type Cluster as ClusterView, clusterOf } from "#diagnosis/records/cluster.ts";
 import { driftSource } from "#diagnosis/sources/drift-source.ts";
@@ -9,6 +10,8 @@ import { flowsSource } from "#diagnosis/sources/flows-source.ts";
 import { createProbes } from "#diagnosis/sources/probes-source.ts";
 import type { Cluster, Source, SourceContext } from "#diagnosis/sources/sources.ts";
 import { stateSource } from "#diagnosis/sources/state-source.ts";
+
+type Examined = ClusterView & { readonly findings: readonly Finding[] };
 
 /** Resolves as soon as the source has complete data. Rejects if it can't be read. */
 const untilCurrent = ({ read }: Source, context: Omit<SourceContext, "isCurrent">): Promise<void> =>
@@ -30,7 +33,7 @@ const countFlows = async (context: Omit<SourceContext, "isCurrent">): Promise<vo
 /** A change of the leader ends the calls. The managers usually have a new one by the next attempt. */
 const ATTEMPTS = 3;
 
-const read = async (cluster: Cluster, attempt: number): Promise<ClusterView> => {
+const read = async (cluster: Cluster, attempt: number): Promise<Examined> => {
   const feed = createFeed("");
   const ended = new AbortController();
   const context = { cluster, feed, signal: ended.signal };
@@ -50,11 +53,12 @@ const read = async (cluster: Cluster, attempt: number): Promise<ClusterView> => 
   const now = cluster.now();
   const records = emptyRecords();
   applyMessage(records, feed.catchUp(undefined, now).message);
-  return clusterOf(records, now);
+  const view = clusterOf(records, now);
+  return { ...view, findings: findingsOf(view) };
 };
 
 /**
  * Takes about two seconds, in which the nodes count connections. Without a leader, only the managers themselves can be
  * asked. The result then has their problems, and is not complete. Rejects if no manager can be reached.
  */
-export const readCluster = (cluster: Cluster): Promise<ClusterView> => read(cluster, 1);
+export const readCluster = (cluster: Cluster): Promise<Examined> => read(cluster, 1);

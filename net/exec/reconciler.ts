@@ -28,11 +28,10 @@ import { examineFirewalls, type FirewallFinding } from "#net/firewall/examine.ts
 import { deleteFlows } from "#net/kernel/conntrack.ts";
 import { splitPrefix } from "#net/model/cidr.ts";
 import { driverProperties } from "#net/model/drivers.ts";
-import { ESP_LINK } from "#net/model/encryption.ts";
 import { emptyHostNetworks, type HostNetworks } from "#net/model/host-networks.ts";
-import { type HostState, linkOfSysctl } from "#net/model/host-state.ts";
+import type { HostState } from "#net/model/host-state.ts";
 import { overlayNs } from "#net/model/ifname.ts";
-import { countObjects, type Difference, differencesOf } from "#net/plan/differences.ts";
+import { countObjects, type Difference, differencesOf, linkOf } from "#net/plan/differences.ts";
 import { type FlowTargets, flowTargets, staleFlows } from "#net/plan/nat/stale-flows.ts";
 import type { NetOp } from "#net/plan/op.ts";
 import { linkWithVtep } from "#net/plan/overlay/mtu.ts";
@@ -48,7 +47,9 @@ export type ApplyError = {
   readonly namespace: string;
   /** The link that the operation is about; "" for none, `ESP_LINK` for the encryption of all overlays. */
   readonly link: string;
-  /** The operation as text, "plan" when planning failed, or "vtep" when the host lacks its address. */
+  /** The kind of operation, "plan" when planning failed, or "vtep" when the host lacks its address. */
+  readonly op: NetOp["op"] | "plan" | "vtep";
+  /** The same as text, with the arguments of the operation. */
   readonly object: string;
   readonly code: string;
   readonly reason: string;
@@ -239,7 +240,7 @@ export class Reconciler {
         // The host may have got a missing link in the meantime.
         if (isOld) return this.#converge(desired);
         const { code, message } = TswarmError.from(error);
-        return { ops: done, errors: [{ namespace: "", link: "", object: "plan", code, reason: message }] };
+        return { ops: done, errors: [{ namespace: "", link: "", op: "plan", object: "plan", code, reason: message }] };
       }
       // After the last attempt the state is only read, so that the watch can recognise changes by others.
       if (attempt > ATTEMPTS) break;
@@ -264,7 +265,7 @@ export class Reconciler {
       if (++count % OPS_BETWEEN_DRAINS === 0) this.#watch?.underWay();
       if (error !== null) {
         const { code, message: reason } = error;
-        errors.push({ namespace: op.ns, link: linkOf(op), object: render(op), code, reason });
+        errors.push({ namespace: op.ns, link: linkOf(op), op: op.op, object: render(op), code, reason });
       } else if (errors.length === 0 && understood) understood = remember(memory, op);
     });
     if (errors.length > 0 || !understood) this.#memory = undefined;
@@ -347,6 +348,7 @@ const vtepErrors = ({ node, networks }: HostNetworks, state: HostState): ApplyEr
   return overlays.map(({ vni }) => ({
     namespace: overlayNs(vni),
     link: "",
+    op: "vtep",
     object: "vtep",
     code: "unavailable",
     reason,
@@ -354,12 +356,5 @@ const vtepErrors = ({ node, networks }: HostNetworks, state: HostState): ApplyEr
 };
 
 const microsecondsSince = (start: bigint): number => Number((process.hrtime.bigint() - start) / 1000n);
-
-const linkOf = (op: NetOp): string => {
-  if (op.op.startsWith("esp-")) return ESP_LINK;
-  if ("name" in op) return op.name;
-  if ("link" in op) return op.link;
-  return op.op === "sysctl-set" ? (linkOfSysctl(op.key) ?? "") : "";
-};
 
 const pause = (ms: number): void => void Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);

@@ -95,6 +95,7 @@ describe("what a host's plan is made from", () => {
     expect(withoutInvalid({ ...desired, remotes }).invalid[0]).to.deep.equal({
       kind: "endpoint",
       object: "10.1.0.9 on app1",
+      network: "app1",
       field: "vtep",
       expected: "an IPv4 address of another node",
       found: "drop",

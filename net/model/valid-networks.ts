@@ -38,6 +38,8 @@ export type InvalidItem = {
     | "route";
   /** Identifies the item for a person, such as "10.1.0.9 on app". */
   readonly object: string;
+  /** The name of the network that it belongs to. */
+  readonly network?: string;
   readonly field: string;
   readonly expected: string;
   /** At most 100 characters. */
@@ -223,7 +225,7 @@ const memberRules = (subnets: HostNetwork["subnets"]): Rules<MeshMember> => {
   return { ipv4: inside(ADDRESSES.ipv4), ipv6: inside(ADDRESSES.ipv6), mac: MAC };
 };
 
-type Named<T> = (item: T) => Pick<InvalidItem, "kind" | "object"> & { readonly taskId?: string };
+type Named<T> = (item: T) => Pick<InvalidItem, "kind" | "object" | "network"> & { readonly taskId?: string };
 
 /** Splits the desired state into a valid one that can be planned, and the items that had to be left out. */
 export const withoutInvalid = (
@@ -255,29 +257,36 @@ export const withoutInvalid = (
     backends: validOf(service.backends, ADDRESSES, (backend) => ({
       kind: "backend",
       object: `${addressOf(backend)} of service ${service.id} on ${network.name}`,
+      network: network.name,
     })),
   });
 
   const networks = new Map<string, HostNetwork>();
   for (const network of desired.networks) {
     const { mesh, subnets, name } = network;
-    const named = () => ({ kind: "network", object: name }) as const;
+    const named = () => ({ kind: "network", object: name, network: name }) as const;
     if (!isValid(network, NETWORK, named) || !isValid(network, optionsOf(network.driver), named)) continue;
     const member = memberRules(subnets);
     if (
       mesh !== undefined &&
-      !isValid(mesh.self, { ...member, vtep: ownVtep }, () => ({ kind: "network", object: `own address on ${name}` }))
+      !isValid(mesh.self, { ...member, vtep: ownVtep }, () => ({
+        kind: "network",
+        object: `own address on ${name}`,
+        network: name,
+      }))
     )
       continue;
     const services = validOf(network.services, ADDRESSES, ({ id }) => ({
       kind: "service",
       object: `${id} on ${name}`,
+      network: name,
     }));
     const others =
       mesh &&
       validOf(mesh.others, { ...member, vtep }, (other) => ({
         kind: "node",
         object: `${addressOf(other)} on ${name}`,
+        network: name,
       }));
     networks.set(network.id, {
       ...network,
@@ -315,7 +324,11 @@ export const withoutInvalid = (
     // Endpoints on a network that was left out are dropped without a report of their own.
     desired.remotes.filter(({ networkId }) => networks.has(networkId)),
     { ...ADDRESSES, mac: macOn(networks), vtep } satisfies Rules<RemoteEndpoint>,
-    (remote) => ({ kind: "endpoint", object: `${addressOf(remote)} on ${networks.get(remote.networkId)!.name}` }),
+    (remote) => ({
+      kind: "endpoint",
+      object: `${addressOf(remote)} on ${networks.get(remote.networkId)!.name}`,
+      network: networks.get(remote.networkId)!.name,
+    }),
   );
 
   const published = validOf(desired.published, PUBLISHED, ({ port, protocol }) => ({

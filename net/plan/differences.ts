@@ -2,6 +2,7 @@
 // what was found. One difference may need several operations. An operation that only follows from another one is not a
 // difference.
 
+import { ESP_LINK } from "#net/model/encryption.ts";
 import {
   addressKey,
   espPolicyKey,
@@ -19,7 +20,7 @@ import {
 import { isOverlayNs, peerNsOfMark } from "#net/model/ifname.ts";
 import { backendsOf } from "#net/plan/nat/backend-sets.ts";
 import type { NetOp } from "#net/plan/op.ts";
-import { renderRequirement } from "#net/plan/render.ts";
+import { render, renderRequirement } from "#net/plan/render.ts";
 import type { Target, TargetLink } from "#net/plan/target.ts";
 
 export type DifferenceKind =
@@ -43,6 +44,17 @@ export type Difference = {
   readonly problem: "missing" | "differs" | "unexpected";
   readonly expected: string;
   readonly found: string;
+  /** The operation that repairs it: its kind, its text and its link. Absent if there is none. */
+  readonly op?: NetOp["op"];
+  readonly operation?: string;
+  readonly link?: string;
+};
+
+export const linkOf = (op: NetOp): string => {
+  if (op.op.startsWith("esp-")) return ESP_LINK;
+  if ("name" in op) return op.name;
+  if ("link" in op) return op.link;
+  return op.op === "sysctl-set" ? (linkOfSysctl(op.key) ?? "") : "";
 };
 
 /** The differences between a target and the observed state. `ops`: the plan for these two. */
@@ -52,7 +64,8 @@ export const differencesOf = (ops: readonly NetOp[], target: Target, observed: H
   for (const op of ops) {
     if (op.op !== "netns-add" && missing.has(op.ns)) continue;
     const difference = differenceOf(op, target, observed);
-    if (difference !== undefined) found.push({ namespace: op.ns, ...difference });
+    if (difference !== undefined)
+      found.push({ namespace: op.ns, op: op.op, operation: render(op), link: linkOf(op), ...difference });
   }
   return found;
 };

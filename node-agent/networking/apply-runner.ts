@@ -3,7 +3,7 @@
 import type { Clock } from "#base/clock.ts";
 import { createHistogram, type HistogramCounts } from "#base/histogram.ts";
 import type { Logger } from "#base/log.ts";
-import type { ApplyReport } from "#net/exec/host-networking.ts";
+import type { ApplyError, ApplyReport } from "#net/exec/host-networking.ts";
 import type { Acknowledgements } from "#node-agent/networking/acknowledgements.ts";
 import type { ConflictRetries } from "#node-agent/networking/conflict-retries.ts";
 import { backendDelayMs, hasOnlyNewBackends, withoutNewBackends } from "#node-agent/networking/delayed-backends.ts";
@@ -44,10 +44,10 @@ export type ApplyRunnerOptions = {
 };
 
 /**
- * Whether the node has not done what others rely on after an error of this object: its containers may still connect to
+ * Whether the node has not done what others rely on after this error: its containers may still connect to
  * removed backends, or it does not accept new keys for encrypted networks.
  */
-const isReliedOn = (object: string): boolean => object === "plan" || /: (nft|esp) /.test(object);
+const isReliedOn = ({ op }: ApplyError): boolean => op === "plan" || op.startsWith("nft-") || op.startsWith("esp-");
 
 export const createApplyRunner = (options: ApplyRunnerOptions): ApplyRunner => {
   const { clock, logger, acknowledgements, retries, wantedServices } = options;
@@ -106,7 +106,7 @@ export const createApplyRunner = (options: ApplyRunnerOptions): ApplyRunner => {
       isStale = false;
       acknowledgement.include();
       const report = await applyServices();
-      isComplete = !report.errors.some((error) => isReliedOn(error.object));
+      isComplete = !report.errors.some(isReliedOn);
       hasApplied = true;
       isStale ||= report.errors.length > 0;
       if (report.errors.length === 0) times.add((clock.monotonic() - began) / 1_000);

@@ -19,6 +19,7 @@ const difference = (change: Partial<Difference> = {}): Difference => ({
   problem: "missing",
   expected: "bridge",
   found: "",
+  link: change.object ?? "br0",
   ...change,
 });
 
@@ -45,7 +46,7 @@ const setUp = () => {
     passing: [] as Difference[][],
     firewalls: [] as FirewallFinding[],
   };
-  const ports: string[] = [];
+  const ports: number[] = [];
   const lan: LanProblem[] = [];
   const dns: DnsProblem[] = [];
   const paths: PathProblem[] = [];
@@ -67,13 +68,13 @@ const setUp = () => {
       durationUs: 5,
       firewalls: kernel.firewalls,
     }),
-    portErrors: () => ports,
+    portProblems: () => ports.map((port) => ({ port, protocol: "tcp", text: "in use" })),
     lanProblems: () => lan,
     dnsProblems: () => dns,
     pathProblems: () => paths,
     taskName: (id) => id,
     invalid: () => invalid,
-    describeObject: ({ object }) => object,
+    describeObject: ({ object }) => ({ object }),
   });
   const advance = async (ms: number): Promise<void> => {
     for (const end = time + ms; ; ) {
@@ -121,6 +122,7 @@ describe("doctor of a node's networking", () => {
     expect(at.length).to.be.below(20);
     const { findings } = await doctor.examine({ repair: false });
     expect(findings[0]!.action).to.match(/^repaired; changed again \d+ times by others$/);
+    expect(findings[0]).to.include({ outcome: "repaired", repairs: at.length });
     kernel.drift = [];
     await advance(180_000);
     const before = at.length;
@@ -133,12 +135,12 @@ describe("doctor of a node's networking", () => {
     const { doctor, advance, kernel, ports, lan, dns, paths, invalid } = setUp();
     kernel.differs = [difference(), difference({ object: "vxlan0" })];
     kernel.errors = [
-      { link: "", namespace: "o-4097", object: "o-4097: link add vxlan0", code: "conflict", reason: "taken" },
+      { link: "vxlan0", namespace: "o-4097", object: "o-4097: link add vxlan0", code: "conflict", reason: "taken" },
     ];
-    ports.push("port 80/tcp of this host is in use by nginx", "port 81/tcp: this host has no address 192.0.2.9");
+    ports.push(80, 81);
     lan.push({ taskId: "t1", network: "lan", text: "no DHCP server answers" });
     dns.push({ taskId: "t2", text: "the port is in use" });
-    paths.push({ object: "node 192.0.2.2", from: "web.1", to: "db.1", silent: 3 });
+    paths.push({ scope: "node", node: "192.0.2.2", network: undefined, from: "web.1", to: "db.1", silent: 3 });
     const firewall = { traffic: undefined, expected: "accept packets", found: "policy drop", action: "add a rule" };
     kernel.firewalls = [
       { ...firewall, isNotice: false, object: "chain FORWARD of table ip filter" },
@@ -150,6 +152,8 @@ describe("doctor of a node's networking", () => {
     await advance(5_000);
     const { findings, notices, checked } = await doctor.examine({ repair: false, notices: true });
     expect(checked).to.equal(9);
+    expect(findings.slice(0, 3).map(({ outcome }) => outcome)).to.eql(["open", "failed", "open"]);
+    expect(findings.at(-1)!.path).to.eql({ scope: "node", node: "192.0.2.2", from: "web.1", to: "db.1" });
     expect(notices?.map(({ object }) => object)).to.deep.equal(["port 8080/tcp"]);
     expect(findings.map((f) => [f.kind, f.object, f.action, f.since])).to.deep.equal([
       ["link", "br0", "will be repaired", 1_000_000],
@@ -166,7 +170,7 @@ describe("doctor of a node's networking", () => {
 
   it("reports a new start time for a problem that has disappeared and returned", async () => {
     const { doctor, advance, kernel, ports } = setUp();
-    const inUse = "port 80/tcp of this host is in use by nginx";
+    const inUse = 80;
     const sinces = async () => (await doctor.examine({ repair: false })).findings.map(({ since }) => since);
     kernel.differs = [difference()];
     ports.push(inUse);
@@ -185,9 +189,23 @@ describe("doctor of a node's networking", () => {
     const { doctor, kernel } = setUp();
     kernel.drift = [difference(), difference({ object: "vxlan0" })];
     const object = "o-4097: link add vxlan0";
-    kernel.errors = [{ link: "", namespace: kernel.drift[1]!.namespace, object, code: "conflict", reason: "taken" }];
+    kernel.errors = [
+      { link: "vxlan0", namespace: kernel.drift[1]!.namespace, object, code: "conflict", reason: "taken" },
+    ];
     await doctor.examine({ repair: true });
     expect(doctor.drift()).to.deep.equal({ found: 2, repaired: 1 });
+  });
+
+  it("does not call rules repaired that it could not set, and forgets the failure when they are back", async () => {
+    const { doctor, kernel } = setUp();
+    const operation = "host: nft set 1f";
+    kernel.drift = [difference({ kind: "nftables", namespace: "", object: "table inet tswarm", link: "", operation })];
+    kernel.differs = kernel.drift;
+    kernel.errors = [{ link: "", namespace: "", op: "nft-set", object: operation, code: "internal", reason: "busy" }];
+    expect((await doctor.examine({ repair: true })).findings[0]!.action).to.equal("failed: busy");
+    expect(doctor.drift().repaired).to.equal(0);
+    kernel.differs = [];
+    expect((await doctor.examine({ repair: false })).findings).to.eql([]);
   });
 
   it("sends all repairs to followers, but keeps only the last ones", async () => {
@@ -206,7 +224,10 @@ describe("doctor of a node's networking", () => {
   it("describes objects by the names of networks and tasks", () => {
     const network = overlayNetwork(1);
     const desired = host({ networks: [network], containers: [container("t1", attach(network, 2))] });
-    const describeChanged = (change: Partial<Difference>) => describeObject(difference(change), desired, () => "web.1");
+    const describeChanged = (change: Partial<Difference>) =>
+      describeObject(difference(change), desired, () => "web.1").object;
+    for (const change of [{}, { namespace: "", object: "tse4097" }])
+      expect(describeObject(difference(change), desired, String).network).to.equal("app1");
     expect(describeChanged({})).to.equal("br0 in overlay app1");
     expect(describeChanged({ namespace: "c-t1", object: "eth0" })).to.equal("eth0 in task web.1");
     expect(describeChanged({ namespace: "", object: "tse4097" })).to.equal(

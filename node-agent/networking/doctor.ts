@@ -1,5 +1,5 @@
 // Repairs drift of the host networking, which is caused by other programs. It reacts to notifications of the kernel,
-// and also checks everything once a minute. `tsctl net doctor` shows the findings.
+// and also checks everything once a minute. `tsctl net doctor` shows the drift.
 //
 // Repeated changes in the same namespace are repaired with increasing delay. Otherwise two programs that undo each
 // other's changes would keep the node busy.
@@ -9,13 +9,14 @@ import type { ApplyReport, InspectReport } from "#net/exec/host-networking.ts";
 import { renderDifference } from "#net/plan/differences.ts";
 import type { EncryptionStatus } from "#node-agent/encryption/status.ts";
 import {
-  createFindings,
+  createDriftLog,
+  type DriftLog,
+  type DriftLogOptions,
   differenceKey,
-  type Findings,
-  type FindingsOptions,
   noticesOf,
 } from "#node-agent/networking/drift-log.ts";
-import type { DoctorResponse, Finding } from "#proto/gen/control.ts";
+import type { DoctorResponse } from "#proto/gen/control.ts";
+import type { Drift } from "#proto/model/drift.ts";
 
 /** A full pass takes the worker thread about 0.2 s with 100 containers. */
 const FULL_PASS_MS = 60_000;
@@ -32,16 +33,16 @@ export type Doctor = {
   /** Reports current differences and recent repairs. With `repair`, repairs everything first. `notices` adds what is no fault. */
   examine(request: { readonly repair: boolean; readonly notices?: boolean }): Promise<DoctorReport>;
   /** Calls `callback` after each repair, until the returned function is called. */
-  follow(callback: (findings: readonly Finding[]) => void): () => void;
+  follow(callback: (drift: readonly Drift[]) => void): () => void;
   /** The number of changes of other programs that were found and repaired since the start. */
-  readonly drift: Findings["drift"];
+  readonly drift: DriftLog["drift"];
   stop(): void;
 };
 
 export type DoctorReport = Pick<DoctorResponse, "findings" | "checked" | "durationUs"> &
   Partial<Pick<DoctorResponse, "notices"> & EncryptionStatus>;
 
-export type DoctorOptions = FindingsOptions & {
+export type DoctorOptions = DriftLogOptions & {
   readonly logger: Logger;
   /** Returns false if this node needs no networking. Then nothing is checked. */
   readonly needsNetworking: () => boolean;
@@ -55,12 +56,12 @@ export type DoctorOptions = FindingsOptions & {
 
 export const startDoctor = (options: DoctorOptions): Doctor => {
   const { clock, logger } = options;
-  const findings = createFindings(options);
+  const log = createDriftLog(options);
   /** Namespaces to repair, with the time of the change (wall clock) and of the repair (monotonic). */
   const pending = new Map<string, { readonly since: number; readonly dueAt: number }>();
   /** Times of the recent repairs by namespace. */
   const repairs = new Map<string, number[]>();
-  const followers = new Set<(findings: readonly Finding[]) => void>();
+  const followers = new Set<(drift: readonly Drift[]) => void>();
   let cancelPending = (): void => {};
   let cancelPass = (): void => {};
   let stopped = false;
@@ -75,7 +76,7 @@ export const startDoctor = (options: DoctorOptions): Doctor => {
 
   const record = (report: ApplyReport, since: ReadonlyMap<string, number>): void => {
     const { drift, errors } = report;
-    const found = findings.repaired(report, since);
+    const found = log.repaired(report, since);
     for (const error of errors) logger.error("failed to repair networking", { ...error });
     if (drift.length === 0) return;
     logger.warn("repaired changes of other programs", { changes: drift.map(renderDifference) });
@@ -142,13 +143,13 @@ export const startDoctor = (options: DoctorOptions): Doctor => {
 
   return {
     disturbed,
-    drift: findings.drift,
+    drift: log.drift,
     async examine({ repair, notices = false }) {
-      if (!options.needsNetworking()) return { findings: findings.others(), checked: 0, durationUs: 0 };
+      if (!options.needsNetworking()) return { findings: log.others(), checked: 0, durationUs: 0 };
       await options.settle();
       if (repair) await fullPass();
       const { differences, checked, durationUs, firewalls } = await inspectConfirmed(notices);
-      const found = findings.inspected(differences, firewalls, pendingSince());
+      const found = log.inspected(differences, firewalls, pendingSince());
       disturbed([...new Set(differences.map(({ namespace }) => namespace))]);
       return { findings: found, notices: noticesOf(firewalls), checked, durationUs, ...options.encryption() };
     },

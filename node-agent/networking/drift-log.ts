@@ -1,4 +1,4 @@
-// The findings of the doctor, each with its start time. There are three kinds: differences in the kernel, recent
+// The drift that the doctor has found, with its start time. There are three kinds: differences in the kernel, recent
 // repairs, and problems that exist although the kernel matches the plan.
 import type { Clock } from "#base/clock.ts";
 import type { ApplyError, ApplyReport } from "#net/exec/host-networking.ts";
@@ -8,115 +8,126 @@ import type { Difference } from "#net/plan/differences.ts";
 import type { DnsProblem } from "#node-agent/networking/dns-servers.ts";
 import type { LanProblem } from "#node-agent/networking/lan-addresses.ts";
 import type { PathProblem } from "#node-agent/networking/path-states.ts";
-import type { Finding } from "#proto/gen/control.ts";
+import type { PortProblem } from "#node-agent/networking/published-ports.ts";
+import type { Drift, DriftOutcome } from "#proto/model/drift.ts";
+import { silentText } from "#proto/model/silent-path.ts";
 
 const MAX_REPAIRS = 100;
 
-export type FindingsOptions = {
+export type DriftLogOptions = {
   readonly clock: Clock;
-  readonly portErrors: () => readonly string[];
+  readonly portProblems: () => readonly PortProblem[];
   readonly lanProblems: () => readonly LanProblem[];
   readonly dnsProblems: () => readonly DnsProblem[];
   readonly pathProblems: () => readonly PathProblem[];
   readonly taskName: (taskId: string) => string;
   /** Returns the items that are left out of this node's networking because they are invalid. */
   readonly invalid: () => readonly InvalidItem[];
-  readonly describeObject: (difference: Difference) => string;
+  readonly describeObject: (difference: Difference) => Pick<Drift, "object" | "network">;
 };
 
 /** The time of a change by other programs, by namespace (wall clock, ms). */
 type Since = ReadonlyMap<string, number>;
 
-export type Findings = {
-  /** Records the result of a repair, and returns its findings. */
-  repaired(report: Pick<ApplyReport, "drift" | "errors">, since: Since): Finding[];
-  /** Records the result of an inspection, and returns all findings. Recent repairs come last. */
-  inspected(differences: readonly Difference[], firewalls: readonly FirewallFinding[], since: Since): Finding[];
+export type DriftLog = {
+  /** Records the result of a repair, and returns its drift. */
+  repaired(report: Pick<ApplyReport, "drift" | "errors">, since: Since): Drift[];
+  /** Records the result of an inspection, and returns all drift. Recent repairs come last. */
+  inspected(differences: readonly Difference[], firewalls: readonly FirewallFinding[], since: Since): Drift[];
   /** The number of differences that repairs have found and removed since the start. */
   readonly drift: () => { readonly found: number; readonly repaired: number };
   /** Returns the problems that are not differences in the kernel. */
-  others(): Finding[];
+  others(): Drift[];
 };
 
 export const differenceKey = ({ namespace, kind, object }: Difference): string => `${namespace} ${kind} ${object}`;
 
-const describeRepairs = (times: number): string =>
-  times === 1 ? "repaired" : `repaired; changed again ${times === 2 ? "once" : `${times - 1} times`} by others`;
+type Progress = Pick<Drift, "action" | "repairs"> & { readonly outcome: DriftOutcome };
 
-const findingOfInvalid = ({ kind, object, field, expected, found }: InvalidItem): Finding => ({
+const PENDING: Progress = { outcome: "open", action: "will be repaired" };
+
+const afterRepairs = (repairs: number): Progress => {
+  const again = repairs === 2 ? "once" : `${repairs - 1} times`;
+  const action = repairs === 1 ? "repaired" : `repaired; changed again ${again} by others`;
+  return { outcome: "repaired", repairs, action };
+};
+
+/** A namespace or link takes several operations, and each of them has to succeed. */
+const prevents = (error: ApplyError, { kind, namespace, link, operation }: Difference): boolean =>
+  error.namespace === namespace &&
+  (error.object === operation || kind === "namespace" || (kind === "link" && error.link === link));
+
+/** What the problems have in common that no repair of the kernel solves. */
+const OPEN = { problem: "missing", outcome: "open", since: 0, at: 0 } as const;
+
+const driftOfInvalid = ({ kind, object, network, field, expected, found }: InvalidItem): Drift => ({
+  ...OPEN,
   kind,
   object,
+  network,
   problem: "invalid",
   expected: `${field}: ${expected}`,
   found,
-  since: 0,
   action: "left out until it is corrected",
-  at: 0,
 });
 
-const findingOfPort = (error: string): Finding => ({
+const driftOfPort = ({ port, protocol, text }: PortProblem): Drift => ({
+  ...OPEN,
   kind: "port",
-  object: /^port \d+\/\w+/.exec(error)?.[0] ?? error,
-  problem: "missing",
+  object: `port ${port}/${protocol}`,
   expected: "published",
-  found: error,
-  since: 0,
+  found: text,
   action: "will be published when it is free",
-  at: 0,
 });
 
-const findingOfLan = ({ network, text }: LanProblem, task: string): Finding => ({
+const driftOfLan = ({ network, text }: LanProblem, task: string): Drift => ({
+  ...OPEN,
   kind: "lease",
   object: `task ${task} on network ${network}`,
-  problem: "missing",
+  network,
   expected: "an address from the LAN",
   found: text,
-  since: 0,
   action: "asking again",
-  at: 0,
 });
 
-const findingOfDns = ({ text }: DnsProblem, task: string): Finding => ({
+const driftOfDns = ({ text }: DnsProblem, task: string): Drift => ({
+  ...OPEN,
   kind: "dns",
   object: `task ${task}`,
-  problem: "missing",
   expected: "the DNS server of the container",
   found: text,
-  since: 0,
   action: "starting it again",
-  at: 0,
 });
 
-const findingOfPath = ({ object, from, to, silent }: PathProblem): Finding => ({
+const driftOfPath = ({ scope, node, network, from, to, silent }: PathProblem): Drift => ({
+  ...OPEN,
   kind: "path",
-  object,
-  problem: "missing",
+  object: silentText({ scope, to }, network ?? "", `node ${node}`),
+  network,
+  path: { scope, node, from, to },
   expected: "containers answer pings",
   found: `no answer from ${silent === 1 ? to : `${silent} containers, such as ${to}`}`,
-  since: 0,
   action: `find out why: tsctl net why ${from} ${to}`,
-  at: 0,
 });
 
-const findingOfFirewall = ({ isNotice, traffic, object, expected, found, action }: FirewallFinding): Finding => ({
+const driftOfFirewall = ({ isNotice, traffic, object, expected, found, action }: FirewallFinding): Drift => ({
+  ...OPEN,
   kind: "firewall",
   object,
   problem: isNotice ? "notice" : "unexpected",
   expected,
   found,
-  since: 0,
   action,
-  at: 0,
   ...(traffic && { traffic }),
 });
 
 /** What an administrator should know about the firewalls, although it may be intended. */
-export const noticesOf = (firewalls: readonly FirewallFinding[]): Finding[] =>
-  firewalls.filter(({ isNotice }) => isNotice).map(findingOfFirewall);
+export const noticesOf = (firewalls: readonly FirewallFinding[]): Drift[] =>
+  firewalls.filter(({ isNotice }) => isNotice).map(driftOfFirewall);
 
-export const createFindings = (options: FindingsOptions): Findings => {
-  const { clock, portErrors, lanProblems, dnsProblems, pathProblems, taskName, invalid, describeObject } = options;
-  const repairs = new Map<string, { readonly finding: Finding; readonly times: number }>();
+export const createDriftLog = (options: DriftLogOptions): DriftLog => {
+  const { clock, portProblems, lanProblems, dnsProblems, pathProblems, taskName, invalid, describeObject } = options;
+  const repairs = new Map<string, { readonly entry: Drift; readonly times: number }>();
   /** Start times of the differences that are not repaired yet. */
   const differsSince = new Map<string, number>();
   const othersSince = new Map<string, number>();
@@ -125,35 +136,32 @@ export const createFindings = (options: FindingsOptions): Findings => {
   /** Firewall chains that drop packets of containers, from the last inspection. */
   let closedFirewalls: readonly FirewallFinding[] = [];
 
-  const findingOf = (difference: Difference, change: Pick<Finding, "since" | "action" | "at">): Finding => {
+  const driftOf = (difference: Difference, change: Progress & Pick<Drift, "since" | "at">): Drift => {
     const { kind, problem, expected, found } = difference;
-    return { kind, object: describeObject(difference), problem, expected, found, ...change };
+    return { kind, ...describeObject(difference), problem, expected, found, ...change };
   };
 
-  const failureOf = (difference: Difference): string | undefined => {
-    const [name = ""] = difference.object.split(" ");
-    const failure = failures.find(
-      ({ namespace, object }) => namespace === difference.namespace && object.includes(name),
-    );
-    return failure && `failed: ${failure.reason}`;
+  const failureOf = (difference: Difference): Progress | undefined => {
+    const failure = failures.find((error) => prevents(error, difference));
+    return failure && { outcome: "failed", action: `failed: ${failure.reason}` };
   };
 
   /** Called after each check. So a problem that disappears and returns gets a new start time. */
-  const others = (): Finding[] => {
-    const findings = [
-      ...closedFirewalls.map(findingOfFirewall),
-      ...invalid().map(findingOfInvalid),
-      ...portErrors().map(findingOfPort),
-      ...lanProblems().map((problem) => findingOfLan(problem, taskName(problem.taskId))),
-      ...dnsProblems().map((problem) => findingOfDns(problem, taskName(problem.taskId))),
-      ...pathProblems().map(findingOfPath),
+  const others = (): Drift[] => {
+    const entries = [
+      ...closedFirewalls.map(driftOfFirewall),
+      ...invalid().map(driftOfInvalid),
+      ...portProblems().map(driftOfPort),
+      ...lanProblems().map((problem) => driftOfLan(problem, taskName(problem.taskId))),
+      ...dnsProblems().map((problem) => driftOfDns(problem, taskName(problem.taskId))),
+      ...pathProblems().map(driftOfPath),
     ];
-    const keys = findings.map(({ kind, object, expected }) => `${kind} ${object} ${expected}`);
+    const keys = entries.map(({ kind, object, expected }) => `${kind} ${object} ${expected}`);
     for (const key of othersSince.keys()) if (!keys.includes(key)) othersSince.delete(key);
-    return findings.map((finding, i) => {
+    return entries.map((entry, i) => {
       const since = othersSince.get(keys[i]!) ?? clock.now();
       othersSince.set(keys[i]!, since);
-      return { ...finding, since };
+      return { ...entry, since };
     });
   };
 
@@ -163,13 +171,13 @@ export const createFindings = (options: FindingsOptions): Findings => {
     repaired({ drift, errors }, since) {
       others();
       failures = errors;
-      const findings = drift.map((difference) => {
+      const entries = drift.map((difference) => {
         const key = differenceKey(difference);
         const times = (repairs.get(key)?.times ?? 0) + 1;
         const failure = failureOf(difference);
-        const finding = findingOf(difference, {
+        const entry = driftOf(difference, {
           since: differsSince.get(key) ?? since.get(difference.namespace) ?? clock.now(),
-          action: failure ?? describeRepairs(times),
+          ...(failure ?? afterRepairs(times)),
           at: clock.now(),
         });
         totals.found++;
@@ -178,11 +186,11 @@ export const createFindings = (options: FindingsOptions): Findings => {
           differsSince.delete(key);
         }
         repairs.delete(key);
-        repairs.set(key, { finding, times });
-        return finding;
+        repairs.set(key, { entry, times });
+        return entry;
       });
       for (const key of repairs.keys()) if (repairs.size > MAX_REPAIRS) repairs.delete(key);
-      return findings;
+      return entries;
     },
     inspected(differences, firewalls, since) {
       closedFirewalls = firewalls.filter(({ isNotice }) => !isNotice);
@@ -192,10 +200,10 @@ export const createFindings = (options: FindingsOptions): Findings => {
         const key = differenceKey(difference);
         const seen = differsSince.get(key) ?? since.get(difference.namespace) ?? clock.now();
         differsSince.set(key, seen);
-        return findingOf(difference, { since: seen, action: failureOf(difference) ?? "will be repaired", at: 0 });
+        return driftOf(difference, { since: seen, ...(failureOf(difference) ?? PENDING), at: 0 });
       });
-      const done = [...repairs].filter(([key]) => !now.has(key)).map(([, { finding }]) => finding);
-      return [...open, ...others(), ...done];
+      const done = [...repairs].filter(([key]) => !now.has(key)).map(([, { entry }]) => entry);
+      return [...open, ...others(), ...done.filter(({ outcome }) => outcome === "repaired")];
     },
   };
 };

@@ -9,7 +9,6 @@ import type { Supervisor } from "#base/supervisor.ts";
 import { type ApplyReport, HostNetworking } from "#net/exec/host-networking.ts";
 import { hasEspStates } from "#net/exec/observe.ts";
 import { describeInvalid, type InvalidItem } from "#net/model/valid-networks.ts";
-import type { Difference } from "#net/plan/differences.ts";
 import { createEncryption, type Encryption } from "#node-agent/encryption/encryption.ts";
 import { encryptionPeers } from "#node-agent/encryption/peers.ts";
 import { readEncryptionStatus } from "#node-agent/encryption/status.ts";
@@ -20,7 +19,7 @@ import { describeObject } from "#node-agent/networking/describe-object.ts";
 import { hostPortOf } from "#node-agent/networking/desired-networks.ts";
 import { createDesiredState, type NetworkingInputs } from "#node-agent/networking/desired-state.ts";
 import { type Doctor, startDoctor } from "#node-agent/networking/doctor.ts";
-import type { FindingsOptions } from "#node-agent/networking/drift-log.ts";
+import type { DriftLogOptions } from "#node-agent/networking/drift-log.ts";
 import { watchHostAddresses } from "#node-agent/networking/host-addresses.ts";
 import type { LanAddresses } from "#node-agent/networking/lan-addresses.ts";
 import { createPublishedPorts, type PublishedPorts } from "#node-agent/networking/published-ports.ts";
@@ -48,7 +47,7 @@ export type HostReconcilerOptions = {
   readonly pidOf: (taskId: string) => number;
   readonly lan: Pick<LanAddresses, "of" | "planFor" | "problems">;
   /** Problems of other parts of the networking component, for the doctor. */
-  readonly problems: Pick<FindingsOptions, "dnsProblems" | "pathProblems">;
+  readonly problems: Pick<DriftLogOptions, "dnsProblems" | "pathProblems">;
   readonly logger: Logger;
   readonly supervisor: Supervisor;
   /** Called when the errors of `ports` have changed. */
@@ -90,9 +89,6 @@ export type HostReconciler = {
   removeAll(): Promise<void>;
   stop(): Promise<void>;
 };
-
-const isLostState = ({ kind, problem, object }: Difference): boolean =>
-  kind === "ipsec" && problem === "missing" && /^state/.test(object);
 
 /** Throws if the task lacks a part of its networking. `errors`: those that affect it. */
 const requireNetworking = (
@@ -174,7 +170,7 @@ export const startHostReconciler = (options: HostReconcilerOptions): HostReconci
     async repair(namespaces) {
       const report = await networking.repair(desiredState.networks(applyRunner.services()), namespaces);
       // They are not restored with the same keys (net/exec/lost-esp-states.ts).
-      if (report.drift.some(isLostState)) {
+      if (report.drift.some(({ op }) => op === "esp-state-add")) {
         logger.warn("IPsec states were deleted by others, creating new keys for encrypted networks");
         encryption.renew();
         applyView();
@@ -185,7 +181,7 @@ export const startHostReconciler = (options: HostReconcilerOptions): HostReconci
     encryption: () =>
       readEncryptionStatus(place.hostNetns ?? null, desiredState.last(), encryptionPeers(inputs.view, inputs.self)),
     inspect: (withNotices) => networking.inspect(desiredState.networks(applyRunner.services()), withNotices),
-    portErrors: ports.errors,
+    portProblems: ports.problems,
     lanProblems: lan.problems,
     ...problems,
     taskName,

@@ -6,6 +6,7 @@ import { startPathProbes } from "#node-agent/networking/path-probes.ts";
 import { emptyView, type View } from "#node-agent/session/view.ts";
 import { Endpoint } from "#proto/gen/dispatcher.ts";
 import { Network, Task } from "#proto/gen/types.ts";
+import { silentText } from "#proto/model/silent-path.ts";
 
 const SELF = "192.0.2.1";
 
@@ -60,7 +61,8 @@ const setup = (...others: string[]) => {
       return { outcome: fault.outcomeOf(container, taskId) };
     },
   });
-  const objects = () => probes.problems().map(({ object }) => object);
+  const objects = () =>
+    probes.problems().map((problem) => silentText(problem, problem.network!, `node ${problem.node}`));
   const remove = (name: string): void => {
     view = { ...view, endpoints: mapOf([...view.endpoints.values()].filter(({ taskName }) => taskName !== name)) };
   };
@@ -140,7 +142,9 @@ describe("the pings between nodes", () => {
     await clock.pass(5_000);
     expect(probes.problems()).to.deep.equal([]);
     await clock.pass(25_000);
-    expect(probes.problems()).to.deep.equal([{ object: "node 192.0.2.2", from: "web.1", to: "db.1", silent: 3 }]);
+    expect(probes.problems()).to.deep.equal([
+      { scope: "node", node: "192.0.2.2", network: undefined, from: "web.1", to: "db.1", silent: 3 },
+    ]);
     fault.outcomeOf = () => "answered";
     await probes.recheck();
     expect(probes.problems()).to.deep.equal([]);

@@ -4,6 +4,7 @@
 import type { View } from "#node-agent/session/view.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { objectName } from "#proto/model/object-names.ts";
+import type { PathScope } from "#proto/model/silent-path.ts";
 import { fullKey, serviceKey } from "#proto/node-view/keys.ts";
 
 /** A running container of another node, on a network that a container of this node is on too. */
@@ -26,8 +27,11 @@ export type PathState = {
 
 /** One reason why containers don't answer. */
 export type PathProblem = {
-  /** What the containers have in common, such as "node 192.0.2.2". */
-  readonly object: string;
+  /** What the containers have in common. */
+  readonly scope: PathScope;
+  /** The address of their node, and the name of their network, if they all have the same. */
+  readonly node: string;
+  readonly network: string | undefined;
   /** Two containers between which packets are lost. */
   readonly from: string;
   readonly to: string;
@@ -109,26 +113,24 @@ export const problemsOf = (
   sources: ReadonlyMap<string, readonly Task[]>,
   now: number,
 ): PathProblem[] => {
-  const problem = (object: string, failing: readonly PathTarget[]): PathProblem => {
-    const [{ networkId, name }] = failing as [PathTarget];
-    return { object, from: sources.get(networkId)?.[0]?.name ?? "", to: name, silent: failing.length };
+  const problem = (scope: PathScope, failing: readonly PathTarget[]): PathProblem => {
+    const [{ networkId, node, name }] = failing as [PathTarget];
+    const network = scope === "all" || scope === "node" ? undefined : networks.get(networkId);
+    const ends = { node: scope === "all" ? "" : node, from: sources.get(networkId)?.[0]?.name ?? "", to: name };
+    return { scope, network: network && objectName(network), ...ends, silent: failing.length };
   };
   const { failingOf, isSilent } = failuresAt(stateOf, now);
-  const ofNetwork = (all: readonly PathTarget[], node: string): PathProblem[] => {
+  const ofNetwork = (all: readonly PathTarget[]): PathProblem[] => {
     const failing = failingOf(all);
     if (failing.length === 0) return [];
-    const network = networks.get(all[0]!.networkId);
-    if (isSilent(all)) return [problem(`network ${network && objectName(network)} on node ${node}`, failing)];
-    return failing
-      .filter((target) => stateOf(target)!.answeredAt > 0)
-      .map((target) => problem(`container ${target.name}`, [target]));
+    if (isSilent(all)) return [problem("network", failing)];
+    return failing.filter((target) => stateOf(target)!.answeredAt > 0).map((target) => problem("container", [target]));
   };
   const byNode = Map.groupBy(targets, ({ node }) => node);
   const silentNodes = [...byNode].filter(([, all]) => failingOf(all).length > 0 && isSilent(all));
-  if (silentNodes.length > 1 && silentNodes.length === byNode.size)
-    return [problem("all other nodes", failingOf(targets))];
+  if (silentNodes.length > 1 && silentNodes.length === byNode.size) return [problem("all", failingOf(targets))];
   return [...byNode].flatMap(([node, all]) => {
-    if (silentNodes.some(([silent]) => silent === node)) return [problem(`node ${node}`, failingOf(all))];
-    return [...Map.groupBy(all, ({ networkId }) => networkId).values()].flatMap((some) => ofNetwork(some, node));
+    if (silentNodes.some(([silent]) => silent === node)) return [problem("node", failingOf(all))];
+    return [...Map.groupBy(all, ({ networkId }) => networkId).values()].flatMap(ofNetwork);
   });
 };

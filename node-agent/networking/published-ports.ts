@@ -8,6 +8,8 @@ import { type Listener, releasePort, takePort } from "#net/kernel/listeners.ts";
 import type { PublishedPort } from "#net/model/host-networks.ts";
 import { hasAddress } from "#specs/network/ports.ts";
 
+export type PortProblem = Pick<PublishedPort, "protocol" | "port"> & { readonly text: string };
+
 export type PublishedPorts = {
   /** Binds new ports and releases those that are no longer wanted. Returns the ports that need rules. */
   claim(wanted: readonly PublishedPort[]): readonly PublishedPort[];
@@ -17,6 +19,8 @@ export type PublishedPorts = {
   counts(): { readonly available: number; readonly unavailable: number };
   /** Returns a message for each port that is not available, unless the host lacks its address. */
   errors(): readonly string[];
+  /** The same with their ports. */
+  problems(): readonly PortProblem[];
   /** Whether another `claim` may have another result after the addresses of the host have changed. */
   dependsOnAddresses(): boolean;
   releaseAll(): void;
@@ -46,9 +50,9 @@ export const createPublishedPorts = (
 ): PublishedPorts => {
   /** The socket that holds each port. Undefined if the port needs no socket. */
   const held = new Map<string, number | undefined>();
-  const unavailable = new Map<string, TswarmError>();
+  const unavailable = new Map<string, PublishedPort & { readonly error: TswarmError }>();
   /** The ports that wait for their address. */
-  const waiting = new Map<string, TswarmError>();
+  const waiting = new Map<string, PublishedPort & { readonly error: TswarmError }>();
 
   const release = (key: string): void => {
     const fd = held.get(key);
@@ -64,7 +68,7 @@ export const createPublishedPorts = (
       return true;
     } catch (error) {
       const isWaiting = !hasAddress(addresses(), port.hostIp);
-      (isWaiting ? waiting : unavailable).set(key, TswarmError.from(error));
+      (isWaiting ? waiting : unavailable).set(key, { ...port, error: TswarmError.from(error) });
       return isWaiting;
     }
   };
@@ -77,10 +81,12 @@ export const createPublishedPorts = (
       for (const key of [...held.keys()]) if (!keys.has(key)) release(key);
       return wanted.filter(bind);
     },
-    errorFor: (port) => unavailable.get(keyOf(port)) ?? waiting.get(keyOf(port)),
+    errorFor: (port) => (unavailable.get(keyOf(port)) ?? waiting.get(keyOf(port)))?.error,
     dependsOnAddresses: () => unavailable.size + waiting.size > 0,
     counts: () => ({ available: held.size, unavailable: unavailable.size }),
-    errors: () => [...unavailable.values()].map((error) => error.message).toSorted(),
+    errors: () => [...unavailable.values()].map(({ error }) => error.message).toSorted(),
+    problems: () =>
+      [...unavailable.values()].map(({ port, protocol, error }) => ({ port, protocol, text: error.message })),
     releaseAll: () => [...held.keys()].forEach(release),
   };
 };

@@ -2,6 +2,8 @@
 import { busMessage } from "#control-plane/event-bus/cloud-event.ts";
 import { findingSample, flowSample, usageSample } from "#control-plane/event-bus/sample-sources.ts";
 import { EVENT_KINDS } from "#control-plane/events/kinds.ts";
+import { findingOf } from "#diagnosis/findings/findings.ts";
+import { taskFailing } from "#diagnosis/findings/kinds/services.ts";
 import { Event, Flow, Usage } from "#proto/gen/control.ts";
 import { PortProtocol } from "#proto/gen/types.ts";
 
@@ -56,14 +58,9 @@ const EXAMPLE = busMessage(
 );
 
 const SAMPLES = [
-  findingSample({
-    kind: "wrong",
-    title: "shop_web.1 fails",
-    text: "non-zero exit (3)",
-    since: Date.UTC(2026, 4, 26, 15),
-    command: "tsctl describe service shop_web",
-    about: ["services", "shop_web"],
-  }),
+  findingSample(
+    findingOf(taskFailing, { args: taskFailing.example, since: Date.UTC(2026, 4, 26, 15), about: ["services", "web"] }),
+  ),
   usageSample(
     { node: "node1", service: "shop_web", container: "shop_web.1" },
     Usage.fromPartial({
@@ -133,7 +130,7 @@ The first message after a pause has no list, and lists that exceed \`max_payload
 
 | subject | items in \`data\` |
 | --- | --- |
-| \`tswarm.CLUSTER.findings\` | what \`tsctl status\` shows, at most a minute old |
+| \`tswarm.CLUSTER.findings\` | the [findings](findings.md) that \`tsctl status\` shows, at most a minute old |
 | \`tswarm.CLUSTER.usage\` | CPUs in use, memory, and counters since the start, of each node and each container |
 | \`tswarm.CLUSTER.flows\` | [connections](flows.md) between two services since the previous message |
 

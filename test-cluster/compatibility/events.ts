@@ -20,7 +20,9 @@ const firstSamples = async (registry: Registry): Promise<BusMessage[]> => {
   const sources = sampleSources({
     state: { get: objectOf as ReadTx["get"] },
     control: fullClient(registry, "tswarm.v1.Control"),
-    findings: async () => [{ kind: "wrong", title: TEXT, text: TEXT, since: 1, command: TEXT, about: ["nodes", TEXT] }],
+    findings: async () => [
+      { kind: "wrong", code: TEXT, args: {}, title: TEXT, text: TEXT, since: 1, command: TEXT, about: ["nodes", TEXT] },
+    ],
     clock: { after: () => () => {} },
   });
   const messages: BusMessage[] = [];

@@ -68,7 +68,9 @@ describe("tsctl describe", () => {
     const out = await run(cluster, ["service", "web"]);
     expect(out).to.match(/^Service: +web \(web-id\)\n/);
     expect(out).to.match(/^ {2}FAILED +running +3 minutes ago +2 of 3 tasks$/m);
-    expect(out).to.include("Causes:\n  1 of 3 tasks: no suitable node (insufficient resources on 3 nodes)\n");
+    expect(out).to.match(
+      /Causes:\n {2}web\.3 finds no node.*\n +no suitable node \(insufficient resources on 3 nodes\)\n/,
+    );
     expect(out).to.match(/^web\.3-id +web\.3 .*Pending/m);
     expect(out).to.match(/Latest events:\n {2}2026-\S+ node down node-3: no heartbeat\n/);
     expect(out).to.match(/\nNext: tsctl node ls\n$/);
@@ -85,16 +87,16 @@ describe("tsctl describe", () => {
     put(cluster, "db", 1);
     putTask(cluster, "db", 1, TaskState.TASK_FAILED, "task: non-zero exit (1)");
     const out = await run(cluster, ["service", "web"]);
-    expect(out).to.include(
-      "Causes:\n  1 of 1 task: waits for db to run\n    db does not run\n      1 of 1 task: non-zero exit (1)\n",
-    );
-    expect(out).to.match(/\nNext: tsctl describe service db\n$/);
+    expect(out).to.match(/Causes:\n {2}db\.1 fails.*\n +non-zero exit \(1\)\n/);
+    expect(out).to.include("  1 of 1 task of web: waits for db to run\n");
+    expect(out).to.match(/\nNext: tsctl service logs --tail 50 db\n$/);
   });
 
   it("suggests a rollback if the update is paused, and the logs if everything is fine", async () => {
     const cluster = new FakeCluster();
     const updateStatus = {
       state: UpdateState.UPDATE_PAUSED,
+      startedAt: NOW - 2 * MINUTE,
       completedAt: NOW - MINUTE,
       message: "1 of 1 tasks failed",
     };
@@ -104,6 +106,7 @@ describe("tsctl describe", () => {
     const paused = await run(cluster, ["service", "web"]);
     expect(paused).to.match(/FAILED +updated +about a minute ago +paused about a minute ago: 1 of 1 tasks failed/);
     expect(paused).to.match(/\nNext: tsctl service rollback web\n$/);
+    cluster.tasks.delete("web.2-id");
     cluster.putService({ ...service, updateStatus: undefined, spec: { ...service.spec!, replicas: 1 } });
     const fine = await run(cluster, ["service", "web"]);
     expect(fine).to.not.include("FAILED").and.not.include("Causes");
@@ -150,7 +153,10 @@ describe("tsctl describe", () => {
     const describeNode = (fields: Parameters<typeof Node.fromPartial>[0]): Promise<string> => {
       const node = Node.fromPartial({ id: "n1", description: { hostname: "node-1" }, ...fields });
       const view = { node, reachability: "", leader: false, reserved: undefined } as NodeView;
-      return run(cluster, ["node", "node-1"], { getNode: async () => ({ node: view }) });
+      return run(cluster, ["node", "node-1"], {
+        getNode: async () => ({ node: view }),
+        listNodes: async () => ({ nodes: [view] }),
+      });
     };
     const status = { state: NodeState.NODE_DOWN, since: NOW - 5 * MINUTE, message: "no heartbeat", addr: "192.0.2.1" };
     const down = await describeNode({ status, spec: { availability: NodeAvailability.ACTIVE } });
@@ -188,8 +194,16 @@ describe("tsctl describe", () => {
       ["task", "web.1"],
     ])
       expect(await run(cluster, args, { getTask: async () => ({ task }) })).to.match(
-        /FAILED +stable +5 minutes ago +web\.1: non-zero exit \(3\), 7 times in 5 min$/m,
+        /web\.1 fails\n +non-zero exit \(3\), 7 times in 5 min$/m,
       );
+  });
+
+  it("names each error of a service, also beside a paused update", async () => {
+    const cluster = new FakeCluster();
+    put(cluster, "web", 2, { updateStatus: { state: UpdateState.UPDATE_PAUSED, startedAt: 1, completedAt: 2 } });
+    for (const slot of [1, 2]) putTask(cluster, "web", slot, TaskState.TASK_FAILED, `exit ${slot}`);
+    const out = await run(cluster, ["service", "web"]);
+    expect(out).to.match(/update of web is paused.*2 tasks of web fail.*exit 1\n.*1 of 2 tasks of web: exit 2\n/s);
   });
 
   it("lists only two of many tasks with the same error", async () => {
@@ -216,13 +230,18 @@ describe("tsctl describe", () => {
         for (const nodeId of ["n1", "n2", "n3"])
           yield DoctorResponse.fromPartial({ nodeId, findings: nodeId === "n1" ? findings : [] });
       },
-    } as unknown as Partial<Control>;
+    };
     const networkOn = (...ids: string[]): Promise<string> => {
-      const network = Network.fromPartial({ spec: { annotations: { name: "back" } } });
-      const view = { network, tasks: ids.map((nodeId) => Task.fromPartial({ nodeId })), services: [], usage: [] };
+      const network = Network.fromPartial({ id: "back", spec: { annotations: { name: "back" } }, subnets: [{}] });
+      const view = {
+        network,
+        tasks: ids.map((nodeId) => Task.fromPartial({ id: nodeId, nodeId, attachments: [{ networkId: "back" }] })),
+        services: [],
+        usage: [],
+      };
       return run(new FakeCluster(), ["network", "back"], { ...answers, getNetwork: async () => ({ view }) });
     };
-    const lost = /FAILED +networking +node-1 does not reach node 192\.0\.2\.3: no answer from db\.1$/m;
+    const lost = /FAILED +networking +The containers of node-1 and node-3 can't reach each other$/m;
     expect(await run(new FakeCluster(), ["node", "node-1"], answers)).to.match(lost);
     expect(await networkOn("n1", "n3")).to.match(lost);
     expect(await networkOn("n1", "n2")).to.match(/ok +networking/);
@@ -250,8 +269,7 @@ describe("tsctl describe", () => {
       throw fieldError("not_found", "ref", "there is none", "See the list");
     };
     const control = { getService: async () => ({}), getNode: async () => ({}), getTask: missing, getNetwork: missing };
-    const described = (found: object) =>
-      tsctl(new FakeCluster(), ["describe", "web"], { control: found as unknown as Partial<Control> });
+    const described = (found: object) => tsctl(new FakeCluster(), ["describe", "web"], { control: found });
     expect(await described(control)).to.deep.include({
       err: "tsctl: unknown command 'web'\n(Did you mean tsctl describe service web or tsctl describe node web?)\nSee --help.\n",
       code: 2,

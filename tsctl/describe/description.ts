@@ -1,8 +1,11 @@
 // What `tsctl describe` says about an object, and its format.
+
+import type { Finding } from "#diagnosis/findings/findings.ts";
 import type { Event } from "#proto/gen/control.ts";
 import { escapeLine } from "#tsctl/output/control-characters.ts";
 import { combinedEventLines } from "#tsctl/output/event-lines.ts";
 import { renderFields } from "#tsctl/output/fields.ts";
+import { findingText } from "#tsctl/output/finding.ts";
 import { ago } from "#tsctl/output/human.ts";
 import { layoutTable } from "#tsctl/output/table.ts";
 
@@ -15,26 +18,22 @@ export type Condition = {
   /** ms since the epoch; since when it holds, or does not. Undefined or 0 if that is unknown. */
   readonly since?: number | undefined;
   readonly text: string;
-  /** The next command to type if the condition does not hold. */
-  readonly remedy?: string | undefined;
+  /** The next command to type if the condition does not hold, and there is no finding. */
+  readonly next?: string | undefined;
 };
-
-/** A reason, and why that is so. */
-export type Cause = { readonly text: string; readonly causes: readonly Cause[] };
 
 export type Description = {
   readonly fields: readonly (readonly [string, unknown])[];
   readonly conditions: readonly Condition[];
-  readonly causes: readonly Cause[];
+  readonly findings: readonly Finding[];
+  /** What else the managers say about it. */
+  readonly notes?: readonly string[];
   /** The next command to type if all conditions hold. */
   readonly next: string;
 };
 
 /** The whole description should fit on one screen. */
 const MAX_EVENT_LINES = 10;
-
-const causeLines = (causes: readonly Cause[], indent = "  "): string =>
-  causes.map((cause) => `${indent}${escapeLine(cause.text)}\n${causeLines(cause.causes, `${indent}  `)}`).join("");
 
 const section = (title: string, text: string): string => (text === "" ? "" : `\n${title}:\n${text}`);
 
@@ -46,14 +45,18 @@ const markOf = ({ holds, isDeliberate }: Condition): string => {
 };
 
 /** The state of the object, its conditions and the causes of problems. */
-export const stateText = ({ fields, conditions, causes }: Description, now: number): string => {
+export const stateText = ({ fields, conditions, findings, notes = [] }: Description, now: number): string => {
   const rows = conditions.map((condition) => [
     `  ${markOf(condition)}`,
     condition.name,
     condition.since ? ago(condition.since, now) : "",
     condition.text,
   ]);
-  return `${renderFields(fields)}${section("Conditions", layoutTable(rows))}${section("Causes", causeLines(causes))}`;
+  const causes = [
+    ...findings.map((finding) => findingText(finding, now)),
+    ...notes.map((note) => `  ${escapeLine(note)}\n`),
+  ];
+  return `${renderFields(fields)}${section("Conditions", layoutTable(rows))}${section("Causes", causes.join(""))}`;
 };
 
 export const latestEvents = (events: readonly Event[]): string => {
@@ -61,8 +64,7 @@ export const latestEvents = (events: readonly Event[]): string => {
   return section("Latest events", indented(lines.map((line) => `${line}\n`).join("")));
 };
 
-/** The remedy of the first problem that has one. */
-export const nextCommand = ({ conditions, next }: Description): string => {
-  const remedy = conditions.find(({ holds, remedy }) => !holds && remedy !== undefined)?.remedy;
-  return `\nNext: ${remedy ?? next}\n`;
+export const nextCommand = ({ findings, conditions, next }: Description): string => {
+  const unmet = conditions.find((condition) => !condition.holds && condition.next !== undefined);
+  return `\nNext: ${escapeLine(findings[0]?.command ?? unmet?.next ?? next)}\n`;
 };

@@ -1,9 +1,11 @@
+import type { Finding } from "#diagnosis/findings/findings.ts";
 import type { NodeView } from "#proto/gen/control.ts";
-import { HealthState, NodeState, type Task, TaskState, type TaskStatus } from "#proto/gen/types.ts";
+import { HealthState, type Task, TaskState, type TaskStatus } from "#proto/gen/types.ts";
+import { isReady } from "#proto/model/node.ts";
 import { statusTime } from "#proto/model/status-time.ts";
-import { isStandalone } from "#proto/model/task.ts";
+import { isStandalone, observed } from "#proto/model/task.ts";
+import { withoutTaskPrefix } from "#proto/model/task-error.ts";
 import type { Condition, Description } from "#tsctl/describe/description.ts";
-import { stable } from "#tsctl/describe/stable.ts";
 import { nodeNameOf } from "#tsctl/output/nodes.ts";
 import { enumName } from "#tsctl/output/plain.ts";
 import { taskPorts } from "#tsctl/service/ports.ts";
@@ -13,7 +15,7 @@ const placed = (task: Task, node: string): Condition => ({
   holds: task.nodeId !== "",
   since: task.nodeId === "" ? statusTime(task) : undefined,
   text: task.nodeId === "" ? task.status?.error || "no node was chosen yet" : `on ${node}`,
-  remedy: "tsctl node ls",
+  next: "tsctl node ls",
 });
 
 const nodeReady = (view: NodeView | undefined, task: Task): Condition[] => {
@@ -21,22 +23,21 @@ const nodeReady = (view: NodeView | undefined, task: Task): Condition[] => {
   const name = view === undefined ? task.nodeId : nodeNameOf(view);
   const status = view?.node?.status;
   const text = status === undefined ? `${name} was removed` : `${name} ${status.message}`.trim();
-  const remedy = status && `tsctl describe node ${name}`;
-  return [{ name: "node ready", holds: status?.state === NodeState.NODE_READY, since: status?.since, text, remedy }];
+  return [{ name: "node ready", holds: isReady(view?.node), since: status?.since, text }];
 };
 
 /** How often the node has restarted a standalone container. */
 const restartsText = ({ restarts, restartReason }: TaskStatus): string => {
   if (restarts === 0) return "";
   const times = restarts === 1 ? "once" : `${restarts} times`;
-  return `, restarted ${times}, last after: ${restartReason.replace(/^task: /, "") || "exit code 0"}`;
+  return `, restarted ${times}, last after: ${withoutTaskPrefix(restartReason) || "exit code 0"}`;
 };
 
 const running = (task: Task): Condition => {
   const { id, name, serviceId, status, desiredState } = task;
-  const state = status?.state ?? TaskState.TASK_NEW;
+  const state = observed(task);
   const isSaidBelow = status !== undefined && status.error === status.restartReason;
-  const error = isSaidBelow ? "" : (status?.error ?? "").replace(/^task: /, "");
+  const error = isSaidBelow ? "" : withoutTaskPrefix(status?.error);
   const restarts = status === undefined ? "" : restartsText(status);
   // The tasks of jobs should end by themselves.
   const isStopped = desiredState > TaskState.TASK_COMPLETE ? ", it should not run any more" : "";
@@ -45,29 +46,21 @@ const running = (task: Task): Condition => {
     holds: state === TaskState.TASK_RUNNING || state === TaskState.TASK_COMPLETE,
     since: statusTime(task),
     text: `${enumName(TaskState, state)}${error === "" ? "" : `: ${error}`}${restarts}${isStopped}`,
-    remedy: state >= TaskState.TASK_STARTING ? `tsctl logs --tail 50 ${serviceId === "" ? name : id}` : undefined,
+    next: state >= TaskState.TASK_STARTING ? `tsctl logs --tail 50 ${serviceId === "" ? name : id}` : undefined,
   };
 };
 
-const healthy = ({ id, status }: Task): Condition[] => {
+const healthy = ({ status }: Task): Condition[] => {
   const { state, results = [] } = status?.health ?? {};
   if (state === undefined || status?.state !== TaskState.TASK_RUNNING) return [];
   const last = results.at(-1);
   const text = last === undefined ? "" : last.output.trim() || `the check ended with exit code ${last.exitCode}`;
   const holds = state !== HealthState.HEALTH_UNHEALTHY;
-  return [{ name: "healthy", holds, since: last?.at, text: holds ? "" : text, remedy: `tsctl logs --tail 50 ${id}` }];
+  return [{ name: "healthy", holds, since: last?.at, text: holds ? "" : text }];
 };
 
-/**
- * @param node undefined if the task has none, or if it was removed
- * @param ofService all tasks of its service
- */
-export const describeTask = (
-  task: Task,
-  node: NodeView | undefined,
-  ofService: readonly Task[],
-  now: number,
-): Description => {
+/** @param node undefined if the task has none, or if it was removed */
+export const describeTask = (task: Task, node: NodeView | undefined, findings: readonly Finding[]): Description => {
   const addresses = task.attachments.flatMap(({ ipv4, ipv6 }) => [ipv4, ipv6]).filter((address) => address !== "");
   return {
     fields: [
@@ -81,13 +74,9 @@ export const describeTask = (
       placed(task, node === undefined ? task.nodeId : nodeNameOf(node)),
       ...nodeReady(node, task),
       running(task),
-      ...stable(
-        ofService.filter(({ name }) => name === task.name),
-        now,
-      ),
       ...healthy(task),
     ],
-    causes: [],
+    findings,
     next: `tsctl logs --tail 50 ${task.name}`,
   };
 };

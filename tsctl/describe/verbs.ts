@@ -1,16 +1,16 @@
 // `tsctl describe` shows on one screen what an operator needs to know about an object.
 
 import type { Control } from "#client/connection.ts";
+import { readEvents } from "#client/streams.ts";
 import type { Event, Filter, NodeView } from "#proto/gen/control.ts";
-import { type Task, TaskState } from "#proto/gen/types.ts";
-import { isStandalone } from "#proto/model/task.ts";
+import type { Task } from "#proto/gen/types.ts";
+import { isStandalone, isStarted, isWanted } from "#proto/model/task.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
-import { readEvents } from "#tsctl/connection/events.ts";
 import { type Description, latestEvents, nextCommand, stateText } from "#tsctl/describe/description.ts";
+import { examine, findingsIn } from "#tsctl/describe/findings.ts";
 import { describeNetwork } from "#tsctl/describe/network.ts";
-import { examine } from "#tsctl/describe/networking.ts";
 import { describeNode } from "#tsctl/describe/node.ts";
-import { describeService } from "#tsctl/describe/service.ts";
+import { describeService, withAwaited } from "#tsctl/describe/service.ts";
 import { describeTask } from "#tsctl/describe/task.ts";
 import { resolveSelf } from "#tsctl/node/self.ts";
 import { printTaskTable } from "#tsctl/service/task-list.ts";
@@ -22,16 +22,13 @@ const MAX_ALIKE = 2;
 const eventsAbout = async (cli: Cli, filter: Filter): Promise<Event[]> => {
   const found: Event[] = [];
   const request = { filters: [filter], since: 0, until: 0, follow: false };
-  for await (const { events } of readEvents(cli, request, new AbortController().signal)) found.push(...events);
+  for await (const { events } of readEvents(cli, request)) found.push(...events);
   return found;
 };
 
 /** Tasks that should run. Those that don't come first, because a large service has more tasks than a screen has lines. */
-const shownTasks = (tasks: readonly Task[]): Task[] => {
-  const wanted = tasks.filter((task) => task.desiredState <= TaskState.TASK_RUNNING);
-  const isRunning = (task: Task): boolean => task.status?.state === TaskState.TASK_RUNNING;
-  return [...wanted.filter((task) => !isRunning(task)), ...wanted.filter(isRunning)];
-};
+const shownTasks = (tasks: readonly Task[]): Task[] =>
+  tasks.filter(isWanted).sort((a, b) => Number(isStarted(a)) - Number(isStarted(b)));
 
 const withoutRepeats = (tasks: readonly Task[]): Task[] =>
   [...Map.groupBy(tasks, ({ id, status }) => status?.error || id).values()].flatMap((alike) =>
@@ -70,17 +67,21 @@ const service: Verb = (noun, cli) =>
       const control = await cli.control();
       const { service } = await control.getService({ ref });
       const { id, waitsFor } = service!;
-      const [{ services }, { tasks }, { nodes }] = await Promise.all([
+      const [{ services }, { nodes }] = await Promise.all([
         // The chain of causes needs the services that this one waits for.
         control.listServices({ filters: waitsFor === "" ? [{ key: "id", values: [id] }] : [] }),
-        control.listTasks({ filters: [{ key: "service", values: [id] }] }),
         control.listNodes({ filters: [] }),
       ]);
       const view = services.find((one) => one.service?.id === id);
       // A service that is being removed is not listed.
       const found = view ?? { service, running: 0, desired: 0, rollout: undefined };
+      const chain = withAwaited(found, services);
+      const ids = chain.map((each) => each.service!.id);
+      const all = await control.listTasks({ filters: [{ key: "service", values: ids }] });
+      const tasks = all.tasks.filter(({ serviceId }) => serviceId === id);
+      const findings = findingsIn({ nodes, services, tasks: all.tasks }, ids, cli.now());
       await print(cli, {
-        description: describeService(found, tasks, services, cli.now()),
+        description: describeService(found, tasks, chain, findings, cli.now()),
         events: { key: "service", values: [id] },
         tasks,
         nodes,
@@ -100,9 +101,16 @@ const task: Verb = (noun, cli) =>
       const node = nodes.find((view) => view.node?.id === task!.nodeId);
       // By name, so that the former tasks of the slot are included.
       const events = { key: "container", values: [task!.name] };
-      const filters = [{ key: "service", values: [task!.serviceId] }];
-      const ofService = isStandalone(task!) ? [] : (await control.listTasks({ filters })).tasks;
-      await print(cli, { description: describeTask(task!, node, ofService, cli.now()), events });
+      const values = [task!.serviceId];
+      const [{ services }, { tasks }] = isStandalone(task!)
+        ? [{ services: [] }, { tasks: [task!] }]
+        : await Promise.all([
+            control.listServices({ filters: [{ key: "id", values }] }),
+            control.listTasks({ filters: [{ key: "service", values }] }),
+          ]);
+      const ofSlot = tasks.flatMap(({ id, name }) => (name === task!.name ? id : []));
+      const findings = findingsIn({ nodes, services, tasks }, ofSlot, cli.now());
+      await print(cli, { description: describeTask(task!, node, findings), events });
     });
 
 const node: Verb = (noun, cli) =>
@@ -114,8 +122,16 @@ const node: Verb = (noun, cli) =>
       const control = await cli.control();
       const view = (await control.getNode({ ref: await resolveSelf(cli, ref) })).node!;
       const filter = { key: "node", values: [view.node!.id] };
-      const { tasks } = await control.listTasks({ filters: [filter] });
-      const description = describeNode(view, await examine(control, [view.node!]));
+      const [{ tasks }, { nodes }, examined] = await Promise.all([
+        control.listTasks({ filters: [filter] }),
+        control.listNodes({ filters: [] }),
+        examine(control, [view.node!]),
+      ]);
+      const description = describeNode(
+        view,
+        examined,
+        findingsIn({ nodes, tasks, examined }, [view.node!.id], cli.now()),
+      );
       await print(cli, { description, events: filter, tasks, nodes: [view], listTasks: `tsctl node ps ${ref}` });
     });
 
@@ -133,7 +149,7 @@ const network: Verb = (noun, cli) =>
       const used = new Set(view!.tasks.map(({ nodeId }) => nodeId));
       const members = nodes.flatMap(({ node }) => (node && used.has(node.id) ? [node] : []));
       await print(cli, {
-        description: describeNetwork(view!, nodes, await examine(control, members)),
+        description: describeNetwork(view!, nodes, await examine(control, members), cli.now()),
         events: { key: "network", values: [view!.network!.id] },
         tasks: view!.tasks,
         nodes,

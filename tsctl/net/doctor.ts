@@ -1,21 +1,25 @@
 // Asks every node to compare its kernel networking with the desired state. The exit code is 1 if differences remain.
-import type { DoctorResponse, Finding } from "#proto/gen/control.ts";
+
+import type { Control } from "#client/connection.ts";
+import { acrossLeaders } from "#client/retry.ts";
+import { examineNodes } from "#client/streams.ts";
+import type { DoctorResponse } from "#proto/gen/control.ts";
+import type { Drift } from "#proto/model/drift.ts";
+import { withFields } from "#proto/model/earlier-drift.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
-import { eachOnce } from "#tsctl/connection/each-once.ts";
-import { createRetry } from "#tsctl/connection/retry.ts";
 import { escapeLine, writeLine } from "#tsctl/output/control-characters.ts";
 import { layoutTable } from "#tsctl/output/table.ts";
 
 type Options = { node?: string; repair?: boolean; watch?: boolean; format?: string };
 
-const isRepaired = ({ action }: Finding): boolean => action.startsWith("repaired");
+const isRepaired = (drift: Drift): boolean => withFields(drift).outcome === "repaired";
 const timeOf = (ms: number): string => {
   if (ms === 0) return "";
   const iso = new Date(ms).toISOString();
   return iso.replace("T", " ").replace(/\.\d+Z$/, "Z");
 };
 
-const table = (findings: readonly Finding[]): string =>
+const table = (findings: readonly Drift[]): string =>
   layoutTable([
     ["SINCE", "KIND", "OBJECT", "PROBLEM", "EXPECTED", "FOUND", "ACTION"],
     ...findings.map((f) => [timeOf(f.since), f.kind, f.object, f.problem, f.expected || "-", f.found || "-", f.action]),
@@ -24,7 +28,7 @@ const table = (findings: readonly Finding[]): string =>
     .map((line) => (line === "" ? line : `  ${line}`))
     .join("\n");
 
-const noticeLine = ({ object, expected, found, action }: Finding): string =>
+const noticeLine = ({ object, expected, found, action }: Drift): string =>
   `  notice: ${escapeLine(`${object}: ${found} (expected: ${expected}); ${action}`)}\n`;
 
 const block = ({ nodeId, hostname, findings, notices, checked, error }: DoctorResponse): string => {
@@ -44,19 +48,18 @@ const block = ({ nodeId, hostname, findings, notices, checked, error }: DoctorRe
   ].join("");
 };
 
-const line = ({ nodeId, hostname, error }: DoctorResponse, finding: Finding | undefined): string => {
-  if (finding === undefined) return `${hostname || nodeId}: not examined: ${error}`;
-  const values = finding.problem === "differs" ? ` (${finding.found || "nothing"} instead of ${finding.expected})` : "";
-  const start = `${timeOf(finding.at || finding.since)} ${hostname || nodeId}`;
-  return `${start}: ${finding.kind} ${finding.object} ${finding.problem}${values}: ${finding.action}`;
+const line = ({ nodeId, hostname, error }: DoctorResponse, drift: Drift | undefined): string => {
+  if (drift === undefined) return `${hostname || nodeId}: not examined: ${error}`;
+  const values = drift.problem === "differs" ? ` (${drift.found || "nothing"} instead of ${drift.expected})` : "";
+  const start = `${timeOf(drift.at || drift.since)} ${hostname || nodeId}`;
+  return `${start}: ${drift.kind} ${drift.object} ${drift.problem}${values}: ${drift.action}`;
 };
 
 const examine = async (cli: Cli, { node = "", repair = false, format }: Options): Promise<void> => {
   const control = await cli.control();
   let isClean = true;
   // Print each answer immediately, so that slow nodes don't delay the others.
-  const ask = () => control.doctor({ node, repair, watch: false, notices: true });
-  for await (const answer of eachOnce(ask, ({ nodeId }) => nodeId)) {
+  for await (const answer of examineNodes(control, { node, repair, watch: false, notices: true })) {
     cli.out.write(format === "json" ? `${JSON.stringify(answer)}\n` : block(answer));
     if (answer.error !== "" || answer.findings.some((f) => !isRepaired(f))) isClean = false;
     await cli.out.drained();
@@ -67,22 +70,13 @@ const examine = async (cli: Cli, { node = "", repair = false, format }: Options)
 /** Prints findings until Ctrl-C, and reconnects when the leader changes. */
 const watch = async (cli: Cli, { node = "", repair = false, format }: Options): Promise<void> => {
   const signal = cli.interrupt();
-  const retry = createRetry(cli, signal);
-  while (!signal.aborted)
-    try {
-      const control = await cli.control();
-      for await (const answer of control.doctor({ node, repair, watch: true }, { signal })) {
-        retry.succeeded();
-        if (format === "json") cli.out.write(`${JSON.stringify(answer)}\n`);
-        else
-          for (const finding of answer.error === "" ? answer.findings : [undefined])
-            writeLine(cli.out, line(answer, finding));
-        await cli.out.drained();
-      }
-      return;
-    } catch (error) {
-      if (!signal.aborted) await retry.after(error);
-    }
+  const ask = (control: Control) => control.doctor({ node, repair, watch: true }, { signal });
+  for await (const answer of acrossLeaders(cli, signal, ask)) {
+    if (format === "json") cli.out.write(`${JSON.stringify(answer)}\n`);
+    else
+      for (const drift of answer.error === "" ? answer.findings : [undefined]) writeLine(cli.out, line(answer, drift));
+    await cli.out.drained();
+  }
 };
 
 export const netDoctor: Verb = (noun, cli) =>

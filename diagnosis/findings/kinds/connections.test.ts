@@ -1,8 +1,10 @@
 import { expect } from "chai";
 import { NOW, sampleCluster, sampleFlow, sampleNode, sampleProbe } from "#dashboard/testing/sample-cluster.ts";
+import { findingsOf as findAll } from "#diagnosis/findings/findings.ts";
 import { applyMessage, type Changes, emptyRecords } from "#diagnosis/records/changes.ts";
 import { clusterOf } from "#diagnosis/records/cluster.ts";
 import type { ProbeRecord } from "#diagnosis/records/records.ts";
+import { withFields } from "#proto/model/earlier-drift.ts";
 
 const SMALL = sampleCluster({ nodes: 3, services: 6, tasksPerService: 1 });
 
@@ -16,7 +18,7 @@ const findingsOf = (pairs: string, probe: Partial<ProbeRecord> = {}, more: Chang
   const source = { state: { at: NOW, error: "" } };
   const changes: Changes = { ...SMALL, source, ...more, probe: { ...Object.fromEntries(probes), ...more.probe } };
   applyMessage(records, { now: NOW, isComplete: true, changes });
-  return clusterOf(records, NOW).findings;
+  return findAll(clusterOf(records, NOW));
 };
 
 /** Something passes between the nodes. */
@@ -83,7 +85,7 @@ describe("findings from pings", () => {
       found: "",
       since: NOW,
     };
-    const drift = { "node-1": { checked: 9, differences: [{ ...missing, action: "" }], repaired: [] } };
+    const drift = { "node-1": { checked: 9, differences: [withFields({ ...missing, action: "" })], repaired: [] } };
     const node = { ...SMALL.node, "node-2": sampleNode({ name: "node-2", address }) };
     expect(titlesWith({ drift, node })).to.deep.equal(["The containers of node-1 and node-2 can't reach each other"]);
     const down = { ...SMALL.node, "node-2": sampleNode({ name: "node-2", isReady: false, problem: "no heartbeat" }) };

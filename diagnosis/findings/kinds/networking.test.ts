@@ -1,24 +1,33 @@
 import { expect } from "chai";
 import { mapByNode } from "#dashboard/model/map.ts";
 import { NOW, sampleCluster, sampleFlow, sampleNode, sampleProbe } from "#dashboard/testing/sample-cluster.ts";
+import { findingsOf } from "#diagnosis/findings/findings.ts";
 import { applyMessage, type Changes, emptyRecords } from "#diagnosis/records/changes.ts";
 import { clusterOf } from "#diagnosis/records/cluster.ts";
+import { withFields } from "#proto/model/earlier-drift.ts";
 
 const NUMBERS = [1, 2, 3, 4];
 
-/** A cluster of four nodes. `silent` has what each node reports as not answering, by its number. */
+/** A cluster of four nodes. `silent` has what each node reports as not answering, by its number, as earlier versions wrote it. */
 const read = (silent: Readonly<Record<number, string>>, more: Changes = {}) => {
   const node = NUMBERS.map((n) => [`node-${n}`, sampleNode({ name: `node-${n}`, address: `192.0.2.${n}` })]);
   const drift = Object.entries(silent).map(([n, object]) => {
     const report = { kind: "path", object, problem: "missing", expected: "", found: "no answer", since: NOW };
-    const differences = [{ ...report, action: "find out why: tsctl net why web.1 db.1" }];
+    const differences = [
+      withFields({
+        ...report,
+        at: 0,
+        action: `find out why: tsctl net why web.1 ${/^container (.*)/.exec(object)?.[1] ?? "db.1"}`,
+      }),
+    ];
     return [`node-${n}`, { checked: 9, differences, repaired: [] }];
   });
   const records = emptyRecords();
   const sample = sampleCluster({ nodes: 4, services: 4, tasksPerService: 4 });
   for (const changes of [sample, { node: Object.fromEntries(node), drift: Object.fromEntries(drift) }, more])
     applyMessage(records, { now: NOW, isComplete: false, changes });
-  return clusterOf(records, NOW);
+  const cluster = clusterOf(records, NOW);
+  return { ...cluster, findings: findingsOf(cluster) };
 };
 
 const titlesOf = (...args: Parameters<typeof read>): string[] => read(...args).findings.map(({ title }) => title);

@@ -1,0 +1,62 @@
+// How a kind of finding is declared. The model is `Warnable` in Tailscale's package `health`.
+import type { Cluster } from "#diagnosis/records/cluster.ts";
+
+export type Args = Readonly<Record<string, string | number | boolean | readonly string[]>>;
+
+/** One case of a kind. It has no words yet, so they can't influence what is shown. */
+export type Fault<A = Args> = {
+  readonly args: A;
+  /** ms; 0 if it is unknown */
+  readonly since: number;
+  /** `since` is when it was first seen. It may have begun earlier. */
+  readonly mayBeOlder?: boolean;
+  /** The path of its page. */
+  readonly about: readonly [view: "services" | "networks" | "nodes" | "map" | "events", name?: string];
+  /** The ids of the objects whose description shows it. */
+  readonly concerns?: readonly string[];
+  /** What does not work because of it: the id of a node or service, or another key, such as that of two nodes. */
+  readonly breaks?: readonly string[];
+  /** The fault is only a consequence if a kind in `explainedBy` breaks one of these. */
+  readonly needs?: readonly string[];
+};
+
+export type Kind<A = Args> = {
+  /** Programs rely on the code and on the names of the arguments. */
+  readonly code: string;
+  /** wrong: somebody should look at it. change: it will end by itself. */
+  readonly severity: "wrong" | "change";
+  /** Gives the arguments their types, and is shown on the reference page. */
+  readonly example: A;
+  readonly explainedBy?: readonly Kind[];
+  title(args: A): string;
+  /** Without a full stop at the end. */
+  text(args: A): string;
+  /** The command that helps. */
+  remedy(args: A): string;
+  find(cluster: Cluster): Fault<A>[];
+  /** Makes one fault of those that have the same cause. */
+  join?(faults: Fault<A>[]): Fault<A>[];
+};
+
+export const declareKind = <A extends Args>(kind: { readonly example: A } & Kind<NoInfer<A>>): Kind<A> => kind;
+
+/** The first fault of a group, with the earliest time that is known, and with these arguments. */
+export const merged = <A>(group: readonly Fault<A>[], args: Partial<NoInfer<A>>): Fault<A> => {
+  const times = group.flatMap(({ since }) => since || []).sort((a, b) => a - b);
+  return { ...group[0]!, args: { ...group[0]!.args, ...args }, since: times[0] ?? 0 };
+};
+
+export const groupsOf = <A>(faults: readonly Fault<A>[], keyOf: (args: A) => string): Fault<A>[][] => [
+  ...Map.groupBy(faults, ({ args }) => keyOf(args)).values(),
+];
+
+/** Splits faults into groups that have one end in common, such as a node. The largest groups come first. */
+export const byCommonEnd = <A>(faults: readonly Fault<A>[], endsOf: (args: A) => string[]): [string, Fault<A>[]][] => {
+  if (faults.length === 0) return [];
+  const ends = faults.flatMap(({ args }) => [...new Set(endsOf(args))]);
+  const [common] = [...Map.groupBy(ends, String)].reduce((a, b) => (b[1].length > a[1].length ? b : a));
+  const { own = [], rest = [] } = Object.groupBy(faults, ({ args }) =>
+    endsOf(args).includes(common) ? "own" : "rest",
+  );
+  return [[common, own], ...byCommonEnd(rest, endsOf)];
+};

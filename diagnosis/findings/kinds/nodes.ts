@@ -1,0 +1,115 @@
+import type { Cluster, Node } from "#diagnosis/records/cluster.ts";
+import { isWithoutNode } from "#diagnosis/records/slots.ts";
+import { count } from "#diagnosis/records/text.ts";
+import { commandLine } from "../command-line.ts";
+import { declareKind, type Fault, type Kind } from "../kind.ts";
+
+const MAX_NAMES = 5;
+
+const waitingText = (names: readonly string[]): string => {
+  if (names.length === 0) return "";
+  const more = names.length > MAX_NAMES ? ` and ${count(names.length - MAX_NAMES, "other service")}` : "";
+  return `. No other node can run its tasks of ${names.slice(0, MAX_NAMES).join(", ")}${more}`;
+};
+
+const warningsText = (warnings: readonly string[]): string =>
+  warnings.map((text) => text.replace(/\.$/, "")).join("; ");
+
+const isDown = ({ isReady, problem }: Node): boolean => !isReady && problem !== "";
+
+/** The id of the node whose loss explains the warnings of the managers, or "". */
+const lostManager = ({ about, nodes }: Cluster): string => {
+  const missing = nodes.filter(({ manager }) => manager?.isReachable === false);
+  return about?.hasQuorum && missing.every(isDown) ? (missing[0]?.id ?? "") : "";
+};
+
+/** The services with tasks that replace those on this node, and that no other node can run: for example, their volume is there. */
+const waitingFor = ({ id }: Node, { services }: Cluster): string[] =>
+  services
+    .filter(({ tasks }) => tasks.some((task) => isWithoutNode(task) && task.formerNode === id))
+    .map(({ name }) => name);
+
+export const NODE = { node: "node2", nodeRef: "node2", address: "192.0.2.2" };
+
+export const onNode = <A>({ id, name, ref, address }: Node, since: number, args: A): Fault<typeof NODE & A> => ({
+  args: { node: name, nodeRef: ref, address, ...args },
+  since,
+  about: ["nodes", name],
+  concerns: [id],
+});
+
+export const nodeDown = declareKind({
+  code: "node_down",
+  severity: "wrong",
+  example: { ...NODE, state: "down", reason: "no heartbeat", waiting: ["db"], warnings: ["no other manager may fail"] },
+  title: ({ node, state }) => `${node} is ${state === "down" ? "down" : "not ready"}`,
+  text: ({ reason, waiting, warnings }) =>
+    `${reason}${waitingText(waiting)}${warnings.length === 0 ? "" : `. It is a manager: ${warningsText(warnings)}`}`,
+  remedy: ({ address, nodeRef }) => commandLine`ssh root@${address || nodeRef} systemctl status tswarm-agent`,
+  find: (cluster) =>
+    cluster.nodes.filter(isDown).map((node) => {
+      const { id, state, problem, since, tasks } = node;
+      const warnings = id === lostManager(cluster) ? [...cluster.about!.warnings] : [];
+      const fault = onNode(node, since, { state, reason: problem, waiting: waitingFor(node, cluster), warnings });
+      return { ...fault, concerns: [id, ...tasks.flatMap((task) => [task.id, task.service])], breaks: [id] };
+    }),
+});
+
+const nodeDegraded = declareKind({
+  code: "node_degraded",
+  severity: "wrong",
+  example: { ...NODE, errors: "networking: too many open files" },
+  title: ({ node }) => `${node} gets no new tasks`,
+  text: ({ errors }) => errors,
+  remedy: ({ address, nodeRef }) => commandLine`ssh root@${address || nodeRef} journalctl -u tswarm-agent -n 50`,
+  find: ({ nodes }) =>
+    nodes.flatMap((node) => (node.isReady && node.problem ? onNode(node, 0, { errors: node.problem }) : [])),
+});
+
+const diskFilling = declareKind({
+  code: "disk_filling",
+  severity: "wrong",
+  example: { ...NODE, usage: "93% of the space for /var/lib/tswarm is in use" },
+  title: ({ node }) => `The disk of ${node} is filling up`,
+  text: ({ usage }) => usage,
+  remedy: ({ nodeRef }) => commandLine`tsctl system df --node ${nodeRef}`,
+  find: ({ nodes }) =>
+    nodes.flatMap((node) => {
+      const warning = node.diskWarning;
+      // The agent may have been restarted meanwhile.
+      return warning ? { ...onNode(node, warning.since, { usage: warning.text }), mayBeOlder: true } : [];
+    }),
+});
+
+/** The problems of the managers have one cause most of the time, and one command that helps. */
+const managersImpaired = declareKind({
+  code: "managers_impaired",
+  severity: "wrong",
+  example: { hasQuorum: false as boolean, warnings: ["1 of 3 managers can be reached"] },
+  explainedBy: [nodeDown],
+  title: ({ hasQuorum }) => (hasQuorum ? "The managers need attention" : "The managers have no quorum"),
+  text: ({ warnings }) => warningsText(warnings),
+  remedy: () => "tsctl cluster status",
+  find(cluster) {
+    if (!cluster.about?.warnings.length) return [];
+    const { hasQuorum, warnings, missingSince: since } = cluster.about;
+    return [{ args: { hasQuorum, warnings: [...warnings] }, since, about: ["nodes"], needs: [lostManager(cluster)] }];
+  },
+});
+
+const busFailing = declareKind({
+  code: "event_bus_failing",
+  severity: "wrong",
+  example: { error: "connection refused" },
+  title: () => "Events don't reach the event bus",
+  text: ({ error }) => error,
+  remedy: () => "tsctl cluster status",
+  find({ about }) {
+    if (!about?.busError) return [];
+    // The error can have begun under another leader.
+    return [{ args: { error: about.busError }, since: about.busFailingSince, mayBeOlder: true, about: ["events"] }];
+  },
+});
+
+export const MANAGER_KINDS: readonly Kind[] = [managersImpaired, busFailing];
+export const NODE_KINDS: readonly Kind[] = [nodeDown, nodeDegraded, diskFilling];
