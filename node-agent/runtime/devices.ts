@@ -5,7 +5,6 @@ import { fieldError } from "#base/errors.ts";
 import type { Device } from "#proto/gen/types.ts";
 import { ALL_PERMISSIONS } from "#specs/container/devices.ts";
 import type { GrantedDevice } from "./oci/bundle.ts";
-import type { ContainerSpec } from "./runtime.ts";
 
 /** Entries of /dev that every container has on its own, or that belong to the host's sessions and other containers. */
 const NOT_SHARED = new Set(["console", "fd", "mqueue", "ptmx", "pts", "shm", ".lxc", ".lxd-mounts", ".udev"]);
@@ -62,7 +61,7 @@ const requested = ({ source, target, permissions }: Device): GrantedDevice[] => 
  * The devices of a container's spec: devices, and all those in folders such as /dev/snd. Privileged containers get all
  * devices of the host too. Throws TswarmError: not_found, invalid (not a device).
  */
-export const grantedDevices = ({ devices, privileged }: Pick<ContainerSpec, "devices" | "privileged">) => {
+export const grantedDevices = ({ devices, privileged }: { devices: readonly Device[]; privileged: boolean }) => {
   const all = privileged ? devicesBelow("/dev", "/dev", ALL_PERMISSIONS) : [];
   const byPath = new Map([...all, ...devices.flatMap(requested)].map((device) => [device.node.path, device]));
   return [...byPath.values()];

@@ -4,7 +4,7 @@
 
 import type { CodedText } from "#base/coded-text.ts";
 import type { CpuDetails, MemoryDetails } from "#proto/gen/control.ts";
-import type { Device, DiskLimits, DiskRate, Mount, Ulimit } from "#proto/gen/types.ts";
+import type { Mount, ContainerSpec as Settings } from "#proto/gen/types.ts";
 import type { LogLimits } from "#specs/container/logging.ts";
 import type { SeccompProfile } from "#specs/container/seccomp-profile.ts";
 import type { ProtectedPaths } from "#specs/container/system-paths.ts";
@@ -43,7 +43,14 @@ export type SharedMemory =
   /** That of the running container with the id `owner`. */
   | { readonly mode: "container"; readonly owner: string };
 
-export type ContainerSpec = {
+/**
+ * The settings of a container as its task has them (proto/v1/types.proto), except those that the agent has resolved. So a new
+ * setting reaches the runtime without code.
+ */
+export type ContainerSpec = Resolved & Omit<Settings, keyof Resolved>;
+
+/** What the agent has derived from the settings, the image and the node. */
+type Resolved = {
   /** The task's id, which is also the container's id in the OCI runtime. */
   readonly id: string;
   readonly taskName: string;
@@ -64,16 +71,6 @@ export type ContainerSpec = {
   readonly cwd: string;
   /** "name|uid[:group|gid]". Names are looked up in the root filesystem. Empty: root. */
   readonly user: string;
-  /** Supplementary groups, as names or gids. */
-  readonly groups: readonly string[];
-  readonly tty: boolean;
-  /** Standard input is a pipe that stays open, instead of /dev/null. */
-  readonly openStdin: boolean;
-  /** Standard input ends when the first client that is attached to it disconnects. */
-  readonly stdinOnce?: boolean;
-  readonly readOnly: boolean;
-  /** Runs a small init as process 1, which reaps orphaned processes. */
-  readonly init: boolean;
   /** Such as "SIGTERM". SIGTERM is used for one that does not exist, because images may have any text. */
   readonly stopSignal: string;
   /** Of type bind and tmpfs. */
@@ -83,24 +80,6 @@ export type ContainerSpec = {
   >[];
   readonly files: readonly FileMount[];
   readonly limits: Limits;
-  readonly ulimits: readonly Ulimit[];
-  /** From -1000 to 1000: the OOM killer ends processes with a high score first. */
-  readonly oomScoreAdj: number;
-  /** Names with or without the prefix "CAP_", or "ALL". */
-  readonly capAdd: readonly string[];
-  readonly capDrop: readonly string[];
-  /** All capabilities and devices of the node, no seccomp filter, and a writable /sys. */
-  readonly privileged: boolean;
-  readonly devices: readonly Device[];
-  /** Other devices that the container may use, such as "c 189:* rwm". */
-  readonly deviceRules?: readonly string[];
-  readonly diskLimits?: DiskLimits | undefined;
-  /** The rates are weights. */
-  readonly deviceWeights?: readonly DiskRate[];
-  readonly oomKillDisable?: boolean;
-  /** For config.json. None may be one that the runtime acts on, see specs/container/runtime-annotations.ts. */
-  readonly annotations?: Readonly<Record<string, string>>;
-  readonly sysctls: Readonly<Record<string, string>>;
   /** Namespaces that are not the container's own: that of the node, or the one at a path. */
   readonly shared?: Readonly<Partial<Record<"pid" | "ipc" | "uts" | "cgroup", "host" | { readonly path: string }>>>;
   /** Undefined: a /dev/shm that only this container can use. */
@@ -108,11 +87,8 @@ export type ContainerSpec = {
   readonly noNewPrivileges?: boolean;
   /** Undefined: the default filter, or none in a privileged container. "builtin": the default filter there too. */
   readonly seccomp?: SeccompProfile | "unconfined" | "builtin" | undefined;
-  /** The size that the terminal has at the start. */
-  readonly consoleSize?: TerminalSize | undefined;
   /** Undefined: the defaults, or none in a privileged container. */
   readonly protectedPaths?: ProtectedPaths;
-  readonly labels: Readonly<Record<string, string>>;
   /** The log file of stdout and stderr, in k8s-file format. Its directory must exist. */
   readonly logPath: string;
   /** The size of the log. Undefined: the output is discarded. */

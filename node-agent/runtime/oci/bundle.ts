@@ -368,7 +368,7 @@ export const ociConfig = (
       noNewPrivileges: spec.noNewPrivileges ?? false,
     },
     mounts: [...system, ...added],
-    annotations: { ...spec.annotations, "org.tswarm.task": spec.id, "org.tswarm.task.name": spec.taskName },
+    annotations: { ...spec.runtimeAnnotations, "org.tswarm.task": spec.id, "org.tswarm.task.name": spec.taskName },
     linux: {
       cgroupsPath: cgroupPathOf(host.cgroupParent, spec.id),
       namespaces: [

@@ -1,7 +1,9 @@
 import type { ContainerSpec } from "#node-agent/runtime/runtime.ts";
+import { ContainerSpec as Settings } from "#proto/gen/types.ts";
 
 /** A container that only sleeps, on the network of the host. */
 export const idleContainer = (id: string, rootfs: string, changes: Partial<ContainerSpec> = {}): ContainerSpec => ({
+  ...Settings.fromPartial({}),
   id,
   taskName: id,
   rootfs,
@@ -11,23 +13,10 @@ export const idleContainer = (id: string, rootfs: string, changes: Partial<Conta
   env: [],
   cwd: "/",
   user: "",
-  groups: [],
-  tty: false,
-  openStdin: false,
-  readOnly: false,
-  init: false,
   stopSignal: "SIGKILL",
   mounts: [],
   files: [],
   limits: { memoryBytes: 0, nanoCpus: 0, pids: 0 },
-  ulimits: [],
-  oomScoreAdj: 0,
-  capAdd: [],
-  capDrop: [],
-  privileged: false,
-  devices: [],
-  sysctls: {},
-  labels: {},
   logPath: "",
   logLimits: undefined,
   ...changes,
