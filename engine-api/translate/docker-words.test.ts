@@ -56,7 +56,7 @@ describe("errors for Docker's clients", () => {
   it("name fields as their requests do", () => {
     for (const [, host, config] of table) expect(refusal(host, config)).not.to.contain("task.");
     expect(refusal({}, { WorkingDir: "tmp" })).to.contain(": WorkingDir: tmp is");
-    expect(refusal({ LogConfig: { Config: { dir: "1" } } })).to.contain(": LogConfig.Options.dir: ");
+    expect(refusal({ LogConfig: { Config: { dir: "1" } } })).to.contain(": LogConfig.Config.dir: ");
   });
 
   it("still say what to do", () => expect(refusal({ Memory: 1_000 })).to.contain("Use at least 6 MiB"));
