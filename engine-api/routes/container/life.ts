@@ -28,12 +28,12 @@ import {
 } from "#engine-api/routes/container/volumes.ts";
 import { commandOf } from "#engine-api/translate/container/command.ts";
 import { createRequest, restartPolicy, withMovedFields } from "#engine-api/translate/container/create.ts";
-import { weightOf } from "#engine-api/translate/container/disk-limits.ts";
 import { limitsUpdate } from "#engine-api/translate/container/docker-settings.ts";
 import { filteredLabels } from "#engine-api/translate/container/filters.ts";
 import { checkConflicts } from "#engine-api/translate/container/host-config-checks.ts";
 import { createWarnings, updateWarnings } from "#engine-api/translate/container/ignored-settings.ts";
 import { checkResources } from "#engine-api/translate/container/resource-checks.ts";
+import { updatedLimits } from "#engine-api/translate/container/settings.ts";
 import { checkUpdatable } from "#engine-api/translate/container/unsupported-settings.ts";
 import { inDockerWords, prefixedWith } from "#engine-api/translate/docker-words.ts";
 import { containerEvent, pruneEvent } from "#engine-api/translate/events.ts";
@@ -298,18 +298,11 @@ const updateContainer = async (call: Call, api: Api): Promise<Answer> => {
       "conflict",
       "Restart policy cannot be updated because AutoRemove is enabled for the container",
     );
-  const given = (field: string): number | undefined => body.integer(field) || undefined;
   const { task: updated, warnings } = await api.control.updateContainer({
     ref: task.id,
     name: "",
     ...limitsUpdate(task, body, call.version),
-    memoryBytes: given("Memory"),
-    memoryReservationBytes: given("MemoryReservation"),
-    memorySwapBytes: given("MemorySwap"),
-    cpuShares: given("CpuShares"),
-    diskWeight: weightOf(body, "BlkioWeight") || undefined,
-    cpusetCpus: body.text("CpusetCpus") || undefined,
-    cpusetMems: body.text("CpusetMems") || undefined,
+    ...updatedLimits(body),
     restart,
   });
   await untilKnown(api, updated!, updatableSettings, call.signal);
