@@ -4,6 +4,7 @@ import { NETWORK_DRIVERS } from "#engine-api/translate/nodes.ts";
 import { clusterToDocker } from "#engine-api/translate/swarm.ts";
 import type { InfoResponse } from "#proto/gen/node.ts";
 import { type Cluster, NodeRole, type Task } from "#proto/gen/types.ts";
+import { machineArchitecture } from "#proto/model/architecture.ts";
 import { containerState } from "#proto/model/container.ts";
 import { LOG_DRIVERS } from "#specs/container/logging.ts";
 
@@ -17,9 +18,6 @@ export type InfoInput = {
   /** Ms since the epoch. */
   readonly now: number;
 };
-
-/** Docker's names of the architectures, which are those of uname(1). */
-const MACHINES: Readonly<Record<string, string>> = { amd64: "x86_64", arm64: "aarch64" };
 
 /** What a node shows that is in no swarm. Its cluster, if it has one, is private. */
 const NO_SWARM = {
@@ -82,7 +80,7 @@ export const engineInfo = (input: InfoInput) => {
     OperatingSystem: info.operatingSystem,
     OSVersion: /\d[\d.]*/.exec(info.operatingSystem)?.[0] ?? "",
     OSType: "linux",
-    Architecture: MACHINES[description?.arch ?? ""] ?? description?.arch ?? "",
+    Architecture: machineArchitecture(description?.arch ?? ""),
     IndexServerAddress: "https://index.docker.io/v1/",
     RegistryConfig: {
       AllowNondistributableArtifactsCIDRs: [],

@@ -1,17 +1,16 @@
+import { enumFromDocker } from "#engine-api/translate/codecs.ts";
 import { type Fields, fieldsOf } from "#engine-api/translate/fields.ts";
 import { metaToDocker } from "#engine-api/translate/meta.ts";
 import { omitEmpty } from "#engine-api/translate/omit-empty.ts";
 import { tlsInfo } from "#engine-api/translate/swarm.ts";
-import { enumFromDocker, resourcesToDocker } from "#engine-api/translate/task-spec.ts";
+import { resourcesToDocker } from "#engine-api/translate/task-spec.ts";
 import { CREATABLE_DRIVERS } from "#net/model/drivers.ts";
 import type { NodeView } from "#proto/gen/control.ts";
 import { type Cluster, type NodeAvailability, NodeSpec } from "#proto/gen/types.ts";
+import { machineArchitecture } from "#proto/model/architecture.ts";
 import { NODE_AVAILABILITIES, NODE_ROLES, nodeAvailability, nodeRole, nodeState } from "#proto/model/node.ts";
 import { specName } from "#proto/model/object-names.ts";
 import { LOG_DRIVERS } from "#specs/container/logging.ts";
-
-/** Docker names architectures as uname(1) does. */
-const ARCHITECTURES: Readonly<Record<string, string>> = { amd64: "x86_64", arm64: "aarch64" };
 
 /** Docker calls the driver of the network none "null". */
 export const NETWORK_DRIVERS: readonly string[] = [...CREATABLE_DRIVERS, "host", "null"].sort();
@@ -48,7 +47,7 @@ export const nodeToDocker = ({ node, reachability, leader }: NodeView, cluster: 
     },
     Description: {
       Hostname: description?.hostname ?? "",
-      Platform: { Architecture: ARCHITECTURES[description?.arch ?? ""] ?? description?.arch, OS: description?.os },
+      Platform: { Architecture: description && machineArchitecture(description.arch), OS: description?.os },
       Resources: resourcesToDocker(description?.resources),
       Engine: {
         EngineVersion: description?.engineVersion ?? "",
