@@ -38,13 +38,20 @@ export const claimAddress = (
   }
 };
 
+const ALIAS_ID_LENGTH = 5;
+/** The stored items of `Node.refused` have the form "FIELD: REASON". */
+const HOSTNAME_FIELD = "hostname: ";
+
 /** A unique name such as "web1-k3j9x" for a node whose hostname belongs to another node. */
 const aliasOf = (tx: Tx, hostname: string, id: string): string => {
-  let length = 5;
+  let length = ALIAS_ID_LENGTH;
   const alias = (): string => `${hostname}-${id.slice(0, length)}`;
   while (length < id.length && tx.nodesByHostname(alias()).some((other) => other.id !== id)) length++;
   return alias();
 };
+
+const hasAliasOf = ({ id, description }: Node, hostname: string): boolean =>
+  description?.hostname.startsWith(`${hostname}-${id.slice(0, ALIAS_ID_LENGTH)}`) ?? false;
 
 const isOlder = (a: Node, b: Node): boolean => {
   const difference = (a.meta?.createdAt ?? 0) - (b.meta?.createdAt ?? 0);
@@ -76,7 +83,8 @@ export const claimHostname = (
   const holder = others.find((other) => !losesHostname(other));
   if (holder !== undefined) {
     const hostname = aliasOf(tx, wanted, nodeId);
-    return { hostname, refused: [`hostname: ${wanted} is the name of node ${holder.id}, so this one is ${hostname}`] };
+    const reason = `${wanted} is the name of node ${holder.id}, so this one is ${hostname}`;
+    return { hostname, refused: [HOSTNAME_FIELD + reason] };
   }
   for (const other of others)
     tx.put("node", { ...other, description: { ...other.description!, hostname: aliasOf(tx, wanted, other.id) } });
@@ -87,10 +95,10 @@ export const claimHostname = (
 export const releaseHostname = (tx: Tx, { description }: Node): void => {
   const hostname = description?.hostname ?? "";
   if (hostname === "" || tx.nodesByHostname(hostname).length > 0) return;
-  const wasRefused = ({ refused }: Node): boolean =>
-    refused.some((text) => text.startsWith(`hostname: ${hostname} is `));
+  const wasRefused = (node: Node): boolean =>
+    hasAliasOf(node, hostname) && node.refused.some((text) => text.startsWith(HOSTNAME_FIELD));
   const [successor] = [...tx.all("node")].filter(wasRefused).sort((a, b) => (isOlder(a, b) ? -1 : 1));
   if (successor === undefined) return;
-  const refused = successor.refused.filter((text) => !text.startsWith("hostname: "));
+  const refused = successor.refused.filter((text) => !text.startsWith(HOSTNAME_FIELD));
   tx.put("node", { ...successor, description: { ...successor.description!, hostname }, refused });
 };
