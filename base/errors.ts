@@ -1,7 +1,7 @@
 // Operational errors are TswarmErrors with one of the codes below. Programmer errors use `assert` and crash the
 // process. The message says what happened, why, and what to do next. `issues` holds the same by field of the user's
 // input.
-import type { CodedText, ErrorInfo } from "#base/coded-text.ts";
+import { type CodedText, declareCodes, type ErrorInfo } from "#base/coded-text.ts";
 
 /** All codes with their meaning, for docs/reference/errors.md. */
 export const ERROR_CODES = {
@@ -35,14 +35,18 @@ export type Issue = {
   readonly info?: ErrorInfo | undefined;
 };
 
+/** An issue whose field only the caller knows. */
+export type Problem<Reason = string> = { readonly reason: Reason; readonly remedy: string };
+
 export const issueOf = (field: string, reason: string | CodedText, remedy: string): Issue =>
   typeof reason === "string" ? { field, reason, remedy } : { field, reason: reason.text, remedy, info: reason.info };
 
 export const issueText = ({ field, reason, remedy }: Issue): string => `${field}: ${reason}. ${remedy}.`;
 
 export type ErrorOptions = {
+  /** The message must contain them: use `fieldError` or `validationError`. */
   readonly issues?: readonly Issue[];
-  /** Default: that of the first issue. */
+  /** Default: that of the first issue, or of the cause. */
   readonly info?: ErrorInfo | undefined;
   /** Whether the same request can succeed later. Default: true for `unavailable` and `not_leader` only. */
   readonly retryable?: boolean;
@@ -65,7 +69,7 @@ export class TswarmError extends Error {
     this.name = "TswarmError";
     this.code = code;
     this.issues = options.issues ?? [];
-    this.info = info ?? this.issues[0]?.info;
+    this.info = info ?? this.issues[0]?.info ?? (this.cause instanceof TswarmError ? this.cause.info : undefined);
     this.retryable = options.retryable ?? (code === "unavailable" || code === "not_leader");
     this.leaderAddr = options.leaderAddr;
   }
@@ -115,14 +119,30 @@ export const MAX_SHOWN_ISSUES = 20;
 export const firstOf = (texts: readonly string[], more: string, most: number = MAX_SHOWN_ISSUES): readonly string[] =>
   texts.length <= most ? texts : [...texts.slice(0, most), `and ${texts.length - most} ${more}`];
 
-/** Returns one error for all invalid fields of one input. `hint` is added as the last line of the message. */
-export const validationError = (code: ErrorCode, what: string, issues: readonly Issue[], hint = ""): TswarmError => {
-  const shown = issues.slice(0, MAX_SHOWN_ISSUES);
-  const lines = shown.map(issueText);
-  if (shown.length < issues.length) lines.push(`and ${issues.length - shown.length} more`);
-  if (issues.length > 1) lines.unshift(`${what} has ${issues.length} problems:`);
+export const HEADINGS = { several_issues: "{what} has {count} problems:" } as const;
+const headings = declareCodes(HEADINGS);
+
+/** @param count the number of all issues. An error that was received has only the first ones */
+const listIssues = (what: string, issues: readonly Issue[], count: number, hint = ""): string | CodedText => {
+  const lines = issues.slice(0, MAX_SHOWN_ISSUES).map(issueText);
+  if (lines.length < count) lines.push(`and ${count - lines.length} more`);
   if (hint !== "") lines.push(hint);
-  return new TswarmError(code, lines.join("\n"), { issues });
+  if (count <= 1) return lines.join("\n");
+  const { text, info } = headings.coded("several_issues", { what, count });
+  return { text: [text, ...lines].join("\n"), info };
+};
+
+/** Returns one error for all invalid fields of one input. `hint` is added as the last line of the message. */
+export const validationError = (code: ErrorCode, what: string, issues: readonly Issue[], hint = ""): TswarmError =>
+  new TswarmError(code, listIssues(what, issues, issues.length, hint), { issues });
+
+/** Returns the error with the names by which a client knows the fields. Its message is written again from the issues. */
+export const renameFields = (error: TswarmError, nameOf: (field: string) => string): TswarmError => {
+  const issues = error.issues.map((issue) => ({ ...issue, field: nameOf(issue.field) }));
+  if (issues.every(({ field }, i) => field === error.issues[i]!.field)) return error;
+  const { what = "The request", count = issues.length } = headings.argsOf(error.info, "several_issues") ?? {};
+  const options = { issues, retryable: error.retryable, cause: error };
+  return new TswarmError(error.code, listIssues(what, issues, Number(count)), options);
 };
 
 /** Throws `invalid` if there are any issues. The error contains all of them. */

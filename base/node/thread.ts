@@ -1,14 +1,14 @@
 // Calls of functions in a worker thread that exists only while it is needed. Work there does not block the event loop, and
 // the memory of its modules is returned when it ends.
 import { parentPort, Worker } from "node:worker_threads";
-import { type ErrorCode, type Issue, TswarmError } from "#base/errors.ts";
+import { TswarmError } from "#base/errors.ts";
 
 /** Arguments and results must be plain data: they are copied between the threads. */
 type Functions = Readonly<Record<string, (...args: never[]) => Promise<unknown>>>;
 
 type Call = { readonly id: number; readonly name: string; readonly args: never[] };
 /** Errors are sent as plain fields, because messages between threads drop their class and properties. */
-type Failure = { readonly code: ErrorCode; readonly message: string; readonly issues: readonly Issue[] };
+type Failure = Pick<TswarmError, "code" | "message" | "issues" | "info">;
 type Answer = { readonly id: number; readonly value?: unknown; readonly failure?: Failure };
 
 /** Answers the calls of `createThread`. The module of the thread must call it. */
@@ -20,8 +20,8 @@ export const serveCalls = (
     try {
       return { id, value: await functions[name]!(...args) };
     } catch (thrown) {
-      const { code, message, issues } = toError(thrown);
-      return { id, failure: { code, message, issues } };
+      const { code, message, issues, info } = toError(thrown);
+      return { id, failure: { code, message, issues, info } };
     }
   };
   parentPort!.on("message", async (call: Call) => parentPort!.postMessage(await answer(call)));
@@ -69,7 +69,7 @@ export const createThread = <F extends Functions>(module: string, subject: strin
       const { resolve, reject } = calls.get(id)!;
       calls.delete(id);
       if (failure === undefined) resolve(value);
-      else reject(new TswarmError(failure.code, failure.message, { issues: failure.issues }));
+      else reject(new TswarmError(failure.code, failure.message, failure));
       if (calls.size > 0 || running?.worker !== worker) return;
       worker.unref();
       idle = setTimeout(() => void end(), IDLE_MS).unref();

@@ -69,9 +69,9 @@ input()
   .then(
     (done) => process.stdout.write(`${JSON.stringify({ done })}\n`),
     (thrown) => {
-      const { code, message, issues } = TswarmError.from(thrown);
+      const { code, message, issues, info } = TswarmError.from(thrown);
       logger.error("recovery failed", { error: thrown });
-      process.stdout.write(`${JSON.stringify({ failed: { code, message, issues } })}\n`);
+      process.stdout.write(`${JSON.stringify({ failed: { code, message, issues, info } })}\n`);
       process.exitCode = 1;
     },
   );

@@ -1,7 +1,7 @@
 // Runs control-plane/recovery in a process of its own. It rewrites the log of a manager that is not running.
 import { spawn } from "node:child_process";
 import { fileURLToPath } from "node:url";
-import { type ErrorCode, type Issue, TswarmError } from "#base/errors.ts";
+import { TswarmError } from "#base/errors.ts";
 
 const ENTRY = fileURLToPath(import.meta.resolve("#control-plane/recovery/main.ts"));
 /** The agent's standard error. */
@@ -9,7 +9,7 @@ const AGENT_LOG = 2;
 
 type Result<T> = {
   readonly done?: T;
-  readonly failed?: { readonly code: ErrorCode; readonly message: string; readonly issues: readonly Issue[] };
+  readonly failed?: Pick<TswarmError, "code" | "message" | "issues" | "info">;
 };
 
 /** @param request is sent as JSON over standard input, because other users could read keys on the command line */
@@ -27,7 +27,7 @@ export const runRecovery = async <T>(request: object): Promise<T> => {
   child.stdin!.end(JSON.stringify(request));
   const code = await ended;
   const { done, failed }: Result<T> = output === "" ? {} : JSON.parse(output);
-  if (failed) throw new TswarmError(failed.code, failed.message, { issues: failed.issues });
+  if (failed) throw new TswarmError(failed.code, failed.message, failed);
   if (done === undefined)
     throw new TswarmError("internal", `the recovery process ended with code ${code}. See the agent's log.`);
   return done;

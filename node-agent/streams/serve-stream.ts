@@ -18,7 +18,7 @@ import { manageVolumes } from "#node-agent/streams/volumes.ts";
 import { manageDisk } from "#node-agent/usage/disk.ts";
 import { type AgentFrame, type ClientFrame, DispatcherDefinition, type StreamRequest } from "#proto/gen/dispatcher.ts";
 import { createClient } from "#proto/rpc/client.ts";
-import { toErrorDetail } from "#proto/rpc/status.ts";
+import { toErrorDetail } from "#proto/rpc/error-detail.ts";
 
 /** Only the leader requests images ahead of tasks. */
 export type LeaderStreamContext = StreamContext & { readonly prefetch?: PrefetchContext };

@@ -3,10 +3,9 @@
 // Wire format: github.com/grpc/grpc, doc/PROTOCOL-HTTP2.md. There is no compression, retrying or load balancing.
 
 import type { ClientHttp2Session, ClientHttp2Stream, IncomingHttpHeaders, OutgoingHttpHeaders } from "node:http2";
-import { type ErrorCode, TswarmError } from "#base/errors.ts";
+import { TswarmError } from "#base/errors.ts";
 import { createLatch } from "#base/latch.ts";
 import { ErrorDetail } from "#proto/gen/control.ts";
-import { CODE_OF_STATUS } from "#proto/rpc/codes.ts";
 import {
   CLIENT_VERSION_HEADER,
   type MethodDefinition,
@@ -14,6 +13,7 @@ import {
   type RpcDefinition,
   TIME_HEADER,
 } from "#proto/rpc/definition.ts";
+import { fromErrorDetail, fromStatus, TRAILER } from "#proto/rpc/error-detail.ts";
 import { LOST } from "#proto/rpc/lost-connection.ts";
 import { encodeRequest } from "#proto/rpc/request.ts";
 import { CLUSTER_VERSION } from "#proto/versions.ts";
@@ -26,19 +26,12 @@ const header = (headers: IncomingHttpHeaders, name: string): string => {
 const errorOf = (trailers: IncomingHttpHeaders): TswarmError | undefined => {
   const status = header(trailers, "grpc-status");
   if (status === "0") return undefined;
-  const packed = header(trailers, "tswarm-error-bin");
-  if (packed !== "") {
-    const detail = ErrorDetail.decode(Buffer.from(packed, "base64"));
-    return new TswarmError(detail.code as ErrorCode, detail.message, {
-      issues: detail.issues,
-      info: detail.info,
-      retryable: detail.retryable,
-    });
-  }
+  const packed = header(trailers, TRAILER);
+  if (packed !== "") return fromErrorDetail(ErrorDetail.decode(Buffer.from(packed, "base64")));
   const message = decodeURIComponent(header(trailers, "grpc-message").replace(/%(?![0-9a-f]{2})/gi, "%25"));
   return status === ""
     ? new TswarmError("unavailable", LOST)
-    : new TswarmError(CODE_OF_STATUS[Number(status)] ?? "internal", message || `gRPC status ${status}`);
+    : fromStatus(Number(status), message || `gRPC status ${status}`);
 };
 
 const frame = (message: Uint8Array): Buffer => {
@@ -144,7 +137,10 @@ export async function* call(
     if (signal?.aborted) throw new TswarmError("cancelled", "cancelled");
     if (error instanceof TswarmError) throw error;
     if (trailers) throw errorOf(trailers) ?? error;
-    throw new TswarmError("unavailable", `${LOST}: ${(error as Error).message}`, { cause: error });
+    throw new TswarmError("unavailable", `${LOST.text}: ${(error as Error).message}`, {
+      info: LOST.info,
+      cause: error,
+    });
   } finally {
     signal?.removeEventListener("abort", abort);
     if (!stream.closed) stream.close(8);

@@ -1,12 +1,13 @@
 // Apart from status.ts, because tsctl does not load the gRPC library.
 import { TswarmError } from "#base/errors.ts";
+import { coded } from "#proto/model/reasons.ts";
 import type { MethodDefinition, RpcDefinition } from "#proto/rpc/definition.ts";
 
-export const LOST = "the connection was lost";
+export const LOST = coded("connection_lost", {});
 
 /** Whether a connection was lost while the server may have worked on the request, here or between two managers. */
-export const isLostConnection = ({ code, message }: TswarmError): boolean =>
-  code === "unavailable" && message.includes(LOST);
+export const isLostConnection = ({ code, info }: TswarmError): boolean =>
+  code === "unavailable" && info?.code === LOST.info.code;
 
 /** Nodes call the other services, and have their own rules for repeating a request. */
 const FOR_USERS = /\.(Control|NodeLocal)$/;

@@ -33,7 +33,7 @@ import {
 import { encodeMessage } from "#proto/rpc/encode.ts";
 import { hasPieces, PIECES_HEADER, splitResponse } from "#proto/rpc/pieces.ts";
 import { type CountingReader, noReadLimit, type ReadLimit } from "#proto/rpc/read-limit.ts";
-import { toServiceError, transportStatus } from "#proto/rpc/status.ts";
+import { forwardedError, toServiceError } from "#proto/rpc/status.ts";
 import { decodeCompletely } from "#proto/rpc/unknown-fields.ts";
 
 /** The identity of a caller, from its certificate. */
@@ -435,7 +435,7 @@ const forward = (call: Call, path: string, channel: Client, caller: Peer | null 
     hasFailed = true;
     // As in `serve`: with unsent messages, the call would end without a status.
     await writer.flushed();
-    call.emit("error", { ...transportStatus(error), metadata: error.metadata });
+    call.emit("error", forwardedError(error));
   });
 };
 

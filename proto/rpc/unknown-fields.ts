@@ -2,7 +2,7 @@
 // without a word. Services for users therefore refuse such requests. The server only knows the numbers of these fields,
 // and the client adds their names.
 import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
-import { type Issue, TswarmError, validationError } from "#base/errors.ts";
+import { renameFields, TswarmError, validationError } from "#base/errors.ts";
 import { VERSION } from "#base/version.ts";
 import type { MethodDefinition } from "#proto/rpc/definition.ts";
 import { encodeMessage } from "#proto/rpc/encode.ts";
@@ -84,11 +84,9 @@ const namesIn = (value: unknown): string[] => {
 /** Replaces the numbers of fields by their names in an error of `decodeCompletely`. Returns other errors unchanged. */
 export const withFieldNames = (error: unknown, method: MethodDefinition, request: unknown): unknown => {
   if (!(error instanceof TswarmError) || error.code !== "unsupported") return error;
-  const nameOf = ({ field }: Issue): string => {
-    const numbers = field.slice(1).split(".").map(Number);
-    return namesIn(method.requestType.decode(only(encodeMessage(method.requestType, request), numbers))).join(".");
-  };
-  if (!error.issues.every(({ field }) => /^#[\d.]+$/.test(field))) return error;
-  const issues = error.issues.map((issue) => ({ ...issue, field: nameOf(issue) || issue.field }));
-  return validationError("unsupported", `the request ${method.name}`, issues);
+  return renameFields(error, (field) => {
+    if (!/^#[\d.]+$/.test(field)) return field;
+    const bytes = only(encodeMessage(method.requestType, request), field.slice(1).split(".").map(Number));
+    return namesIn(method.requestType.decode(bytes)).join(".") || field;
+  });
 };

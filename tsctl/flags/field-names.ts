@@ -1,6 +1,6 @@
 // Translates the fields in errors. The managers name the field of the API that is wrong, but the user knows the flag
 // that sets it. `field-names.test.ts` checks all flags.
-import { TswarmError } from "#base/errors.ts";
+import { renameFields, type TswarmError } from "#base/errors.ts";
 import { fieldNames } from "#specs/settings/flags.ts";
 
 type Names = Readonly<Record<string, string>>;
@@ -107,11 +107,5 @@ export const flagOf = (command: string, field: string): string => {
 };
 
 /** Replaces fields of the API in an error with the flags of the command. */
-export const withFlagNames = (error: TswarmError, command: string): TswarmError => {
-  const issues = error.issues.map((issue) => ({ ...issue, field: flagOf(command, issue.field) }));
-  const message = error.issues.reduce(
-    (text, { field, reason }, i) => text.replace(`${field}: ${reason}`, () => `${issues[i]!.field}: ${reason}`),
-    error.message,
-  );
-  return new TswarmError(error.code, message, { issues, retryable: error.retryable, cause: error });
-};
+export const withFlagNames = (error: TswarmError, command: string): TswarmError =>
+  renameFields(error, (field) => flagOf(command, field));

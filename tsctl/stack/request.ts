@@ -1,5 +1,5 @@
 import { type Command, Option } from "commander";
-import { TswarmError } from "#base/errors.ts";
+import { TswarmError, validationError } from "#base/errors.ts";
 import { type DeployStackResponse, ResolveImage } from "#proto/gen/control.ts";
 import type { Places } from "#specs/stack/locate.ts";
 import type { NetworkTest } from "#specs/stack/network-tests.ts";
@@ -37,7 +37,7 @@ const adviseBuild = (error: TswarmError, { services }: Places): TswarmError => {
   if (!error.issues.some(({ field }) => fields.has(field))) return error;
   const remedy = "Build it with `tsctl stack deploy --build`";
   const issues = error.issues.map((issue) => (fields.has(issue.field) ? { ...issue, remedy } : issue));
-  return new TswarmError(error.code, error.message, { issues });
+  return validationError(error.code, "The stack", issues);
 };
 
 /**
