@@ -7,6 +7,7 @@ import { canonicalAddress, contains } from "#net/model/cidr.ts";
 import { type Node, NodeRole, type Placement, type Platform } from "#proto/gen/types.ts";
 import { imageArchitecture } from "#proto/model/architecture.ts";
 import { renderPlatform } from "#proto/model/platforms.ts";
+import { isNot } from "#proto/model/reasons.ts";
 import type { Issues } from "./issues.ts";
 
 export type Constraint = { readonly key: string; readonly equal: boolean; readonly value: string };
@@ -59,7 +60,7 @@ export const checkConstraints = (issues: Issues, at: string, constraints: readon
     issues.check(
       parseConstraint(text) !== undefined,
       `${at}[${i}]`,
-      `${JSON.stringify(text)} is not a constraint`,
+      isNot(text, "a constraint"),
       "Write KEY==VALUE or KEY!=VALUE, where KEY is node.id, node.hostname, node.ip, node.role, node.platform.os, " +
         "node.platform.arch, node.labels.X or engine.labels.X",
     );

@@ -3,6 +3,7 @@
 // Reference: dockerd --node-generic-resource, docker service create --generic-resource.
 import { type Issue, throwIfInvalid } from "#base/errors.ts";
 import type { GenericResource } from "#proto/gen/types.ts";
+import { isNot } from "#proto/model/reasons.ts";
 import type { Issues } from "./issues.ts";
 import { splitPair } from "./quantities.ts";
 
@@ -57,7 +58,7 @@ export const checkReservedResources = (issues: Issues, at: string, resources: re
   const seen = new Set<string>();
   for (const [i, { kind, count, names }] of resources.entries()) {
     const field = `${at}[${i}]`;
-    issues.check(KIND.test(kind), field, `${JSON.stringify(kind)} is not a kind of resource`, 'Write it like "gpu"');
+    issues.check(KIND.test(kind), field, isNot(kind, "a kind of resource"), 'Write it like "gpu"');
     issues.check(
       count >= 1 && count <= MOST_UNITS && names.length === 0,
       field,

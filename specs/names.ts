@@ -1,4 +1,5 @@
 import type { Annotations } from "#proto/gen/types.ts";
+import { coded, isNot } from "#proto/model/reasons.ts";
 import type { Issues } from "./issues.ts";
 
 /** Docker's pattern for object names. */
@@ -28,14 +29,14 @@ export const checkName = (
     issues.check(
       SERVICE_NAME.test(name),
       field,
-      `${JSON.stringify(name)} is not a DNS name`,
+      coded("invalid_dns_name", { name }, `${JSON.stringify(name)} is not a DNS name`),
       'Use letters, digits, "-" and "_"; begin and end with a letter or digit',
     );
   else
     issues.check(
       (kind === "local" ? LOCAL_NAME : OBJECT_NAME).test(name),
       field,
-      `${JSON.stringify(name)} is not a valid name`,
+      isNot(name, "a valid name"),
       'Use letters, digits, "_", "." and "-"; begin with a letter or digit',
     );
   checkLabels(issues, "annotations.labels", annotations?.labels ?? {});
@@ -43,10 +44,5 @@ export const checkName = (
 
 export const checkLabels = (issues: Issues, field: string, labels: Record<string, string>): void => {
   for (const key of Object.keys(labels))
-    issues.check(
-      key.trim() !== "" && !key.includes("="),
-      field,
-      `${JSON.stringify(key)} is not a valid label name`,
-      "Write KEY=VALUE",
-    );
+    issues.check(key.trim() !== "" && !key.includes("="), field, isNot(key, "a valid label name"), "Write KEY=VALUE");
 };

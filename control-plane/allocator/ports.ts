@@ -2,6 +2,7 @@
 // port belongs to one task on its node; the scheduler chooses it if the user gave no number. Which ports are in use
 // is derived from the state.
 
+import type { CodedText } from "#base/coded-text.ts";
 import { fieldError } from "#base/errors.ts";
 import { MANAGER_PORT } from "#base/manager-port.ts";
 import { countsForCluster } from "#control-plane/reports/counts-for-cluster.ts";
@@ -24,6 +25,7 @@ import {
 } from "#proto/gen/types.ts";
 import { isOnlyCreated } from "#proto/model/container.ts";
 import { nodeName, objectName } from "#proto/model/object-names.ts";
+import { coded } from "#proto/model/reasons.ts";
 import { isStandalone } from "#proto/model/task.ts";
 import {
   hasAddress,
@@ -42,7 +44,7 @@ export const LAST_DYNAMIC = 32_767;
 /** The ingress network gets the default route unless the user gave another network a priority of 1 or more. */
 const INGRESS_PRIORITY = 1;
 
-type Owner = { readonly reason: string; readonly remedy: string };
+type Owner = { readonly reason: string | CodedText; readonly remedy: string };
 
 /**
  * Checks for ports that can't be published on any node. A worker does not listen on the managers' port, but it may be
@@ -159,15 +161,16 @@ const ownersInServices =
     const found = (service: Service, used: Port, mode: string): Owner => {
       const portName = `${protocolName(port.protocol)} port ${port.published}`;
       const where = used.hostIp === "" ? "" : ` on ${used.hostIp}`;
-      const reason = `service ${objectName(service)} publishes ${portName}${where} in mode ${mode}`;
+      const args = { service: objectName(service), port: port.published, mode };
+      const text = `service ${args.service} publishes ${portName}${where} in mode ${mode}`;
       if (used.hostIp === "" && port.hostIp !== "")
         return {
-          reason: `${reason}, on all addresses`,
+          reason: coded("port_taken", args, `${text}, on all addresses`),
           remedy: "Give that service an address too, or publish another port",
         };
       const other =
         used.hostIp === "" ? "Publish another port" : "Publish another port, or this one on another address";
-      return { reason, remedy: `${other}, or remove that service first` };
+      return { reason: coded("port_taken", args, text), remedy: `${other}, or remove that service first` };
     };
     for (const holder of tx.servicesByPort(port.protocol, port.published)) {
       const used = holder.id === serviceId ? undefined : meshPorts(holder).find((other) => portsConflict(other, port));

@@ -12,6 +12,7 @@ import { LAST_VNI } from "#net/model/option-values.ts";
 import { TRANSIT_PAIRS } from "#net/model/own-prefixes.ts";
 import type { IpamConfig, NetworkSpec, Subnet } from "#proto/gen/types.ts";
 import { specName } from "#proto/model/object-names.ts";
+import { coded } from "#proto/model/reasons.ts";
 import { usesLanAddresses } from "#specs/network/network.ts";
 import { avoidedPrefixes, findOnNodes, findOverlap, type Taken, takenPrefixes } from "./taken.ts";
 
@@ -75,10 +76,12 @@ const requestedSubnet = (
   const block = blockOf(config.subnet);
   const other = findOverlap(taken, block) ?? (onParent ? undefined : findOnNodes(tx, spec.node, block));
   if (other === undefined) return subnetOf(spec, config);
+  const text = `${config.subnet} overlaps ${other.prefix} of ${other.owner}`;
+  const reason = other.isNetwork ? coded("subnet_taken", { subnet: config.subnet, other: other.prefix }, text) : text;
   throw fieldError(
     "conflict",
     `ipam[${at}].subnet`,
-    `${config.subnet} overlaps ${other.prefix} of ${other.owner}`,
+    reason,
     "Choose another subnet, or leave it out to get a free one",
   );
 };

@@ -7,7 +7,12 @@ import { RESERVED_FOR_TRANSIT } from "#net/model/own-prefixes.ts";
 import type { Node } from "#proto/gen/types.ts";
 import { nodeName, objectName } from "#proto/model/object-names.ts";
 
-export type Taken = { readonly block: Block; readonly prefix: string; readonly owner: string };
+export type Taken = {
+  readonly block: Block;
+  readonly prefix: string;
+  readonly owner: string;
+  readonly isNetwork: boolean;
+};
 /** A prefix that these nodes use for themselves. */
 type OnNodes = Taken & { readonly nodes: readonly Node[] };
 
@@ -15,6 +20,7 @@ const OWN: readonly Taken[] = RESERVED_FOR_TRANSIT.map((prefix) => ({
   block: blockOf(prefix),
   prefix,
   owner: "tswarm itself, which reserves it for the transit links of overlays",
+  isNetwork: false,
 }));
 
 /**
@@ -28,7 +34,7 @@ export const takenPrefixes = (tx: ReadTx, node: string): Taken[] => {
     const owner = network.spec?.node ?? "";
     if (owner !== "" && owner !== node) continue;
     for (const { subnet } of network.subnets)
-      taken.push({ block: blockOf(subnet), prefix: subnet, owner: `network ${objectName(network)}` });
+      taken.push({ block: blockOf(subnet), prefix: subnet, owner: `network ${objectName(network)}`, isNetwork: true });
   }
   return taken;
 };
@@ -38,28 +44,31 @@ const nodesWith = (tx: ReadTx, node: string): Node[] =>
   [...tx.all("node")].filter(({ id }) => node === "" || id === node);
 
 /** The prefixes of the routes that nodes report, and of networks that belong to one node. */
-function* prefixesOfNodes(tx: ReadTx, having: readonly Node[]): Generator<[Block, Node, owner: string]> {
+function* prefixesOfNodes(
+  tx: ReadTx,
+  having: readonly Node[],
+): Generator<[Block, Node, owner: string, isNetwork: boolean]> {
   for (const node of having)
     for (const route of node.description?.routes ?? []) {
       const block = readBlock(route);
       // A default route overlaps everything, so it is ignored.
-      if (block !== undefined && block.length > 0) yield [block, node, `a route of node ${nodeName(node)}`];
+      if (block !== undefined && block.length > 0) yield [block, node, `a route of node ${nodeName(node)}`, false];
     }
   const byId = new Map(having.map((node) => [node.id, node]));
   for (const network of tx.all("network")) {
     const node = byId.get(network.spec?.node ?? "");
     if (node === undefined) continue;
     for (const { subnet } of network.subnets)
-      yield [blockOf(subnet), node, `network ${objectName(network)} of node ${nodeName(node)}`];
+      yield [blockOf(subnet), node, `network ${objectName(network)} of node ${nodeName(node)}`, true];
   }
 }
 
 const usedByNodes = (tx: ReadTx, having: readonly Node[]): OnNodes[] => {
   const used = new Map<string, Taken & { readonly nodes: Node[] }>();
-  for (const [block, node, owner] of prefixesOfNodes(tx, having)) {
+  for (const [block, node, owner, isNetwork] of prefixesOfNodes(tx, having)) {
     const prefix = formatBlock(block);
     const known = used.get(prefix);
-    if (known === undefined) used.set(prefix, { block, prefix, owner, nodes: [node] });
+    if (known === undefined) used.set(prefix, { block, prefix, owner, isNetwork, nodes: [node] });
     else known.nodes.push(node);
   }
   return [...used.values()];

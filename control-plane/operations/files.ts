@@ -8,11 +8,14 @@ import { kindOfFile } from "#control-plane/state/keys.ts";
 import type { FileKind, ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import { type FileReference, type Service, type ServiceSpec, SharedFile, SharedFileSpec } from "#proto/gen/types.ts";
 import { objectName, STACK_LABEL, specName } from "#proto/model/object-names.ts";
+import { coded, noSuch } from "#proto/model/reasons.ts";
 import { Issues } from "#specs/issues.ts";
 import { checkName } from "#specs/names.ts";
 
 /** Docker's limits. */
 export const MOST_BYTES: Readonly<Record<FileKind, number>> = { secret: 500 << 10, config: 1000 << 10 };
+
+const ONLY_LABELS = coded("immutable", {}, "only labels can be changed");
 
 const checkSpec = (spec: SharedFileSpec | undefined): SharedFileSpec => {
   const issues = new Issues();
@@ -51,7 +54,7 @@ export const resolveFile = (tx: ReadTx, kind: FileKind, ref: string): SharedFile
   if (found.length > 1)
     throw fieldError("invalid", kind, `${JSON.stringify(ref)} matches ${found.length} of them`, "Give more characters");
   if (found[0] !== undefined) return found[0];
-  throw fieldError("not_found", kind, `there is no ${kind} ${JSON.stringify(ref)}`, `See \`tsctl ${kind} ls\``);
+  throw fieldError("not_found", kind, noSuch(kind, ref), `See \`tsctl ${kind} ls\``);
 };
 
 /** Creates a secret or config. Throws TswarmError: invalid, name_conflict. */
@@ -67,7 +70,7 @@ export const createFile = (
     throw fieldError(
       "name_conflict",
       "annotations.name",
-      `${kind} ${objectName(existing)} already exists`,
+      coded("name_taken", { kind, name: objectName(existing) }),
       `Choose another name, or publish a new version with \`tsctl ${kind} rotate\``,
     );
   const file = SharedFile.fromPartial({ id: ctx.newId(), spec });
@@ -94,9 +97,9 @@ export const updateFile = (
   const isChanged = !sameData({ ...spec, annotations: undefined }, { ...before, annotations: undefined });
   const stack = before.annotations?.labels[STACK_LABEL];
   if (isChanged && (stack === undefined || stack !== spec.annotations?.labels[STACK_LABEL]))
-    throw fieldError("invalid", "data", "only labels can be changed", `Publish new data with \`tsctl ${kind} rotate\``);
+    throw fieldError("invalid", "data", ONLY_LABELS, `Publish new data with \`tsctl ${kind} rotate\``);
   if (specName(spec) !== specName(before))
-    throw fieldError("invalid", "annotations.name", `a ${kind} can't be renamed`, `Keep the name ${specName(before)}`);
+    throw fieldError("invalid", "annotations.name", coded("no_rename", { kind }), `Keep the name ${specName(before)}`);
   if (isChanged) return replaceFile(tx, ctx, file, spec);
   const next = { ...file, spec };
   tx.put("file", next);
@@ -126,7 +129,7 @@ export const removeFile = (tx: Tx, input: { readonly kind: FileKind; readonly re
     throw fieldError(
       "conflict",
       input.kind,
-      `${objectName(file)} is used by service ${users.join(", ")}`,
+      coded("file_in_use", { name: objectName(file), services: users.join(", ") }),
       "Remove the services, or update them so that they don't use it",
     );
   retireFile(tx, file);
@@ -167,7 +170,7 @@ export const resolveReferences = (tx: ReadTx, kind: FileKind, references: readon
     throw fieldError(
       "not_found",
       `task.container.${kind}s[${i}]`,
-      `there is no ${kind} ${JSON.stringify(reference.name)}`,
+      noSuch(kind, reference.name),
       `Create it: tsctl ${kind} create ${reference.name} FILE`,
     );
   });

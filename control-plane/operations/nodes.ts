@@ -18,6 +18,7 @@ import {
 } from "#proto/gen/types.ts";
 import { withLanAddresses } from "#proto/model/lan-addresses.ts";
 import { nodeName, specName } from "#proto/model/object-names.ts";
+import { coded } from "#proto/model/reasons.ts";
 import { hasEnded } from "#proto/model/task.ts";
 import { checkNodeSpec } from "#specs/node.ts";
 import { claimHostname, releaseHostname } from "./node-claims.ts";
@@ -218,7 +219,7 @@ export const updateNode = (
     throw fieldError(
       "conflict",
       "role",
-      "it is the last manager",
+      coded("last_manager", {}),
       "Promote another node first (tsctl node promote NODE)",
     );
   const name = specName(spec);
@@ -250,7 +251,7 @@ export const removeNode = (
   const name = nodeName(node);
   const hasFailedToJoin = stateOf(node) === NodeState.NODE_STATE_UNKNOWN && managersOf(tx).length > 1;
   if (node.spec?.role === NodeRole.MANAGER && !(input.force && hasFailedToJoin))
-    throw fieldError("conflict", "node", `${name} is a manager`, `Demote it first (tsctl node demote ${name})`);
+    throw fieldError("conflict", "node", coded("is_manager", { name }), `Demote it first (tsctl node demote ${name})`);
   if (node.spec?.role === NodeRole.WORKER && input.members.includes(node.id))
     throw fieldError(
       "conflict",

@@ -7,6 +7,7 @@ import type { ReadTx, TableName, Tables } from "#control-plane/state/types.ts";
 import type { Cluster, Network, Node, Service, Task } from "#proto/gen/types.ts";
 import { isIdPrefix, taskIdOf } from "#proto/model/container-id.ts";
 import { nodeName, specName } from "#proto/model/object-names.ts";
+import { noSuch } from "#proto/model/reasons.ts";
 import { isGlobal } from "#specs/policies.ts";
 
 const pick = <O extends { id: string }>(
@@ -17,7 +18,7 @@ const pick = <O extends { id: string }>(
   field = kind,
 ): O => {
   const [first, ...others] = found;
-  if (first === undefined) throw fieldError("not_found", field, `there is no ${kind} ${JSON.stringify(ref)}`, hint);
+  if (first === undefined) throw fieldError("not_found", field, noSuch(kind, ref), hint);
   if (others.length > 0)
     throw fieldError(
       "invalid",

@@ -4,6 +4,7 @@ import { sameData } from "#base/same-data.ts";
 import { previousOnPresentNetworks } from "#control-plane/orchestrator/present-networks.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { type Service, type ServiceSpec, UpdateState, UpdateStatus } from "#proto/gen/types.ts";
+import { coded } from "#proto/model/reasons.ts";
 
 const PAUSED: readonly UpdateState[] = [UpdateState.UPDATE_PAUSED, UpdateState.UPDATE_ROLLBACK_PAUSED];
 const UNFINISHED: readonly UpdateState[] = [UpdateState.UPDATE_UPDATING, UpdateState.UPDATE_PAUSED];
@@ -43,7 +44,7 @@ export const specToRestore = (tx: ReadTx, service: Service): ServiceSpec => {
     throw fieldError(
       "conflict",
       "rollback",
-      `there is no previous spec: ${whyNoneIsLeft(service)}`,
+      coded("no_previous_spec", {}, `there is no previous spec: ${whyNoneIsLeft(service)}`),
       "Use `tsctl service update` to change the service",
     );
   // A previous spec does not prevent the removal of its networks.

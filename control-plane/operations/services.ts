@@ -27,6 +27,7 @@ import {
   type UpdateStatus,
 } from "#proto/gen/types.ts";
 import { nodeNameOr, specName } from "#proto/model/object-names.ts";
+import { coded, nameTaken } from "#proto/model/reasons.ts";
 import { observed } from "#proto/model/task.ts";
 import { withPlainName } from "#proto/model/used-images.ts";
 import { checkSysctlsOnDrivers } from "#specs/container/container.ts";
@@ -98,7 +99,7 @@ export const checkPinned = (at: string, config: NetworkAttachmentConfig, { spec,
         throw fieldError(
           "invalid",
           `${at}.${family}`,
-          `${address} is not in a subnet of network ${specName(spec)}`,
+          coded("outside_subnets", { address, network: specName(spec) }),
           `Use an address of ${subnets.map((s) => s.subnet).join(" or ") || "a network that has subnets"}`,
         );
     }
@@ -133,7 +134,7 @@ export const resolveNetworks = (
       throw fieldError(
         "invalid",
         `task.networks[${i}]`,
-        `network ${config.target} (driver ${spec?.driver}) can't be combined with others`,
+        coded("exclusive_network", { name: config.target, driver: spec!.driver }),
         "Use it alone, or omit it",
       );
     return { ...config, target: id };
@@ -307,7 +308,7 @@ export const createService = (
     throw fieldError(
       "name_conflict",
       "annotations.name",
-      `service ${specName(existing.spec)} already exists (${existing.id})`,
+      nameTaken("service", specName(existing.spec), existing.id),
       "Choose another name, or update that service",
     );
   const { spec, imagePlatforms } = storedSpec(tx, checked, undefined, input.answers);
@@ -365,9 +366,9 @@ export const updateService = (
     : storedSpec(tx, input.spec, service, input.answers);
   const name = specName(service.spec);
   if (specName(spec) !== name)
-    throw fieldError("invalid", "annotations.name", "a service can't be renamed", `Keep the name ${name}`);
+    throw fieldError("invalid", "annotations.name", coded("no_rename", { kind: "service" }), `Keep the name ${name}`);
   if (spec.serviceMode !== service.spec?.serviceMode)
-    throw fieldError("invalid", "serviceMode", "it can't be changed", "Remove the service and create it again");
+    throw fieldError("invalid", "serviceMode", coded("immutable", {}), "Remove the service and create it again");
   checkPins(tx, spec, service.id);
   const changed = needsNewTasks(tx, service, spec);
   const status = (): UpdateStatus | undefined => {

@@ -20,6 +20,7 @@ import type {
   SharedFileSpec,
 } from "#proto/gen/types.ts";
 import { nodeName, objectName, STACK_LABEL, specName } from "#proto/model/object-names.ts";
+import { isNot } from "#proto/model/reasons.ts";
 import { isLive } from "#proto/model/task.ts";
 import { portDefaults } from "#specs/network/ports.ts";
 import { createFile, replaceFile, retireFile } from "./files.ts";
@@ -247,7 +248,7 @@ export const deployStack = function* (
     throw fieldError(
       "invalid",
       "name",
-      `${JSON.stringify(stack)} is not a valid stack name`,
+      isNot(stack, "a valid stack name"),
       "Use up to 40 letters, digits, - and _; begin with a letter or digit",
     );
   const networks = new Map([...tx.all("network")].map((network) => [network.id, network]));

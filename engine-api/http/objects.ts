@@ -1,6 +1,7 @@
 // What the routes of the cluster's objects have in common.
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { integerOf } from "#engine-api/http/query.ts";
+import { coded } from "#proto/model/reasons.ts";
 
 /** Clients look for this text to repeat an update. */
 const OUT_OF_SEQUENCE = "rpc error: code = Unknown desc = update out of sequence";
@@ -22,10 +23,5 @@ export const withObject = async <T>(kind: string, ref: string, work: () => Promi
 export const versionOf = (kind: string, query: URLSearchParams): number => {
   const version = integerOf(query, "version");
   if (version !== undefined) return version;
-  throw fieldError(
-    "invalid",
-    "version",
-    `the update has no version of the ${kind}`,
-    "Read it first, and send its version",
-  );
+  throw fieldError("invalid", "version", coded("no_version", { kind }), "Read it first, and send its version");
 };

@@ -2,6 +2,7 @@ import { fieldError } from "#base/errors.ts";
 import { parseSignal } from "#base/signal.ts";
 import { driverProperties } from "#net/model/drivers.ts";
 import type { ContainerSpec } from "#proto/gen/types.ts";
+import { coded, isNot } from "#proto/model/reasons.ts";
 import { hostnameProblem } from "#specs/container/hostname.ts";
 import type { Issues } from "#specs/issues.ts";
 import { recursiveProblem } from "./bind-mounts.ts";
@@ -42,10 +43,7 @@ const isNetworkSysctl = (key: string): boolean => dotted(key).startsWith("net.")
 export const checkSysctls = (issues: Issues, at: string, sysctls: ContainerSpec["sysctls"]): void => {
   for (const key of Object.keys(sysctls)) {
     const name = dotted(key);
-    if (
-      !issues.check(SYSCTL.test(key), at, `${JSON.stringify(key)} is not a sysctl`, "Write it like net.ipv4.ip_forward")
-    )
-      continue;
+    if (!issues.check(SYSCTL.test(key), at, isNot(key, "a sysctl"), "Write it like net.ipv4.ip_forward")) continue;
     if (name === "kernel.hostname")
       issues.add(at, "kernel.hostname can't be set as a sysctl", "Set the hostname instead");
     else if (name === DOMAIN_SYSCTL)
@@ -82,7 +80,7 @@ export const checkMounts = (issues: Issues, at: string, mounts: ContainerSpec["m
     issues.check(
       MOUNT_TYPES.includes(mount.type),
       `${path}.type`,
-      `${JSON.stringify(mount.type)} is not supported`,
+      isNot(mount.type, "supported"),
       "Use volume, bind, tmpfs or image",
     );
     issues.check(
@@ -94,7 +92,7 @@ export const checkMounts = (issues: Issues, at: string, mounts: ContainerSpec["m
     issues.check(
       !targets.has(mount.target),
       `${path}.target`,
-      `${mount.target} is used by two mounts`,
+      coded("duplicate_mount", { target: mount.target }),
       "Use each target only once",
     );
     targets.add(mount.target);
@@ -102,14 +100,14 @@ export const checkMounts = (issues: Issues, at: string, mounts: ContainerSpec["m
       issues.check(
         mount.source.startsWith("/"),
         `${path}.source`,
-        `${JSON.stringify(mount.source)} is not an absolute path`,
+        isNot(mount.source, "an absolute path"),
         "Use an absolute path on the node",
       );
     if (mount.type === "volume")
       issues.check(
         mount.source === "" || isVolumeName(mount.source),
         `${path}.source`,
-        `${JSON.stringify(mount.source)} is not a name of a volume`,
+        isNot(mount.source, "a name of a volume"),
         "Use letters, digits, dots, dashes and underscores, or an absolute path",
       );
     if (mount.type === "image") {
@@ -130,45 +128,41 @@ export const checkMounts = (issues: Issues, at: string, mounts: ContainerSpec["m
     issues.check(
       mount.propagation === "" || (mount.type === "bind" && PROPAGATIONS.includes(mount.propagation)),
       `${path}.propagation`,
-      `${JSON.stringify(mount.propagation)} is not possible`,
+      isNot(mount.propagation, "possible"),
       `Use ${PROPAGATIONS.join(", ")}, and only for bind mounts`,
     );
     const problem = recursiveProblem(mount);
-    if (problem !== undefined) issues.check(false, `${path}.recursive`, problem.reason, problem.remedy);
+    if (problem !== undefined) issues.add(`${path}.recursive`, problem.reason, problem.remedy);
     checkVolumeOptions(issues, `${path}.driverOpts`, mount.driverOpts);
     issues.check(
       areTmpfsOptions(mount.tmpfsOptions),
       `${path}.tmpfsOptions`,
-      `${JSON.stringify(mount.tmpfsOptions)} is not possible`,
+      isNot(mount.tmpfsOptions, "possible"),
       "Use mode=…, uid=…, gid=…, exec, suid and dev",
     );
     if (mount.type === "tmpfs")
-      issues.check(mount.source === "", `${path}.source`, "a tmpfs can't have a source", "Leave it out");
+      issues.check(mount.source === "", `${path}.source`, coded("tmpfs_source", {}), "Leave it out");
   }
 };
 
 export const checkImage = (issues: Issues, at: string, image: string): void => {
-  if (issues.check(image !== "", at, "it is empty", "Specify an image"))
+  if (issues.check(image !== "", at, coded("missing", {}), "Specify an image"))
     issues.check(
       IMAGE.test(image),
       at,
-      `${JSON.stringify(image)} is not an image reference`,
+      isNot(image, "an image reference"),
       "Write NAME[:TAG] in lower case, such as localhost/web:1",
     );
 };
 
 export const checkEnvironment = (issues: Issues, at: string, env: ContainerSpec["env"]): void => {
   for (const name of Object.keys(env))
-    issues.check(
-      ENV_NAME.test(name),
-      at,
-      `${JSON.stringify(name)} is not a valid variable name`,
-      'Use a name without "="',
-    );
+    issues.check(ENV_NAME.test(name), at, isNot(name, "a valid variable name"), 'Use a name without "="');
 };
 
 export const checkFolder = (issues: Issues, at: string, dir: string): void => {
-  issues.check(dir === "" || dir.startsWith("/"), at, `${dir} is a relative path`, "Use an absolute path");
+  const reason = coded("invalid_value", { value: dir }, `${dir} is a relative path`);
+  issues.check(dir === "" || dir.startsWith("/"), at, reason, "Use an absolute path");
 };
 
 export const checkHostname = (issues: Issues, at: string, hostname: string): void => {
@@ -178,18 +172,15 @@ export const checkHostname = (issues: Issues, at: string, hostname: string): voi
 
 export const checkSignal = (issues: Issues, at: string, signal: string): void => {
   const exists = signal === "" || parseSignal(signal) !== undefined;
-  issues.check(exists, at, `${JSON.stringify(signal)} is not a signal`, "Use a name such as SIGTERM, or a number");
+  issues.check(exists, at, isNot(signal, "a signal"), "Use a name such as SIGTERM, or a number");
 };
 
 /** The name without the prefix, such as "NET_ADMIN". */
 export const plainCapability = (name: string): string => name.toUpperCase().replace(/^CAP_/, "");
 
 export const checkCapabilities = (issues: Issues, at: string, names: readonly string[]): void => {
-  for (const name of names)
-    issues.check(
-      CAPABILITIES.has(plainCapability(name)),
-      at,
-      `there is no capability ${name}`,
-      "See capabilities(7) for the names",
-    );
+  for (const name of names) {
+    const reason = coded("no_such", { kind: "capability", name }, `there is no capability ${name}`);
+    issues.check(CAPABILITIES.has(plainCapability(name)), at, reason, "See capabilities(7) for the names");
+  }
 };

@@ -1,5 +1,6 @@
 // Devices of a node in a container, in the format of `docker run --device`: "/dev/sda:/dev/disk:r".
 import type { Device } from "#proto/gen/types.ts";
+import { isNot } from "#proto/model/reasons.ts";
 import type { Issues } from "#specs/issues.ts";
 
 export const ALL_PERMISSIONS = "rwm";
@@ -57,7 +58,7 @@ export const checkDeviceRules = (issues: Issues, at: string, rules: readonly str
     issues.check(
       parseDeviceRule(rule) !== undefined,
       `${at}[${i}]`,
-      `${JSON.stringify(rule)} is not a rule for devices`,
+      isNot(rule, "a rule for devices"),
       'Write TYPE MAJOR:MINOR PERMISSIONS, such as "c 189:* rwm"',
     );
 };
@@ -68,8 +69,8 @@ export const checkDevices = (issues: Issues, at: string, devices: readonly Devic
     const field = `${at}[${i}]`;
     const remedy = "Use an absolute path, such as /dev/ttyUSB0";
     const isPath = (path: string): boolean => path.startsWith("/") || (isCdiName(source) && target === source);
-    issues.check(isPath(source), `${field}.source`, `${JSON.stringify(source)} is not an absolute path`, remedy);
-    issues.check(isPath(target), `${field}.target`, `${JSON.stringify(target)} is not an absolute path`, remedy);
+    issues.check(isPath(source), `${field}.source`, isNot(source, "an absolute path"), remedy);
+    issues.check(isPath(target), `${field}.target`, isNot(target, "an absolute path"), remedy);
     issues.check(
       isPermissions(permissions),
       `${field}.permissions`,

@@ -1,5 +1,6 @@
 // Limits of a container for the disks of its node, in the format of `docker run --device-read-bps`: "/dev/sda:10m".
 import type { DiskRate } from "#proto/gen/types.ts";
+import { isNot } from "#proto/model/reasons.ts";
 import type { Issues } from "#specs/issues.ts";
 
 /** Parses "PATH:RATE". The path may have colons, as those in /dev/disk/by-path do. Undefined if the text is malformed. */
@@ -17,7 +18,7 @@ const isRate = (rate: number): boolean => rate === 0 || rate >= 2;
 
 const checkPath = (issues: Issues, at: string, path: string): void => {
   const remedy = "Use the path of a disk on the node, such as /dev/sda";
-  issues.check(path.startsWith("/dev/"), at, `${JSON.stringify(path)} is not in /dev`, remedy);
+  issues.check(path.startsWith("/dev/"), at, isNot(path, "in /dev"), remedy);
 };
 
 export const checkDiskRates = (issues: Issues, at: string, rates: readonly DiskRate[]): void => {

@@ -1,4 +1,5 @@
 import { fieldError } from "#base/errors.ts";
+import { isNot } from "#proto/model/reasons.ts";
 
 /** Far more than a container can have, because lines may be comments or repeat a name. */
 export const MAX_ENV_LINES = 50_000;
@@ -18,7 +19,7 @@ export const parseEnvFile = (path: string, text: string): string[] => {
     if (line === "" || line.startsWith("#")) return [];
     const name = line.split("=", 1)[0]!;
     if (name !== "" && !/\s/.test(name)) return [line];
-    const reason = `${JSON.stringify(name)} is not a valid name`;
+    const reason = isNot(name, "a valid name");
     throw fieldError("invalid", `${path}, line ${i + 1}`, reason, "Write NAME=value, without whitespace in NAME");
   });
 };

@@ -2,6 +2,7 @@
 // "source=key,target=tls.key,uid=1000,gid=1000,mode=0400". `signal=HUP` is an addition of tswarm.
 import { parseSignal } from "#base/signal.ts";
 import type { FileReference } from "#proto/gen/types.ts";
+import { isNot } from "#proto/model/reasons.ts";
 import type { FlagReader } from "#specs/flags/amounts.ts";
 import { joinFields, splitFields } from "#specs/flags/csv.ts";
 import type { Issues } from "#specs/issues.ts";
@@ -58,18 +59,13 @@ export const checkReferences = (issues: Issues, at: string, references: readonly
     // The path is created in the container's filesystem by the runtime.
     const isPath =
       target !== "" && !target.endsWith("/") && !target.split("/").some((part) => part === ".." || part === ".");
-    issues.check(
-      isPath,
-      `${field}.target`,
-      `${JSON.stringify(target)} is not a path of a file`,
-      "Use a path without ..",
-    );
+    issues.check(isPath, `${field}.target`, isNot(target, "a path of a file"), "Use a path without ..");
     issues.check(!targets.has(target), `${field}.target`, `${target} is used twice`, "Use each target only once");
     issues.check(mode <= 0o777, `${field}.mode`, "it has more than read, write and execute permissions", "Write 0400");
     issues.check(
       signal === "" || parseSignal(signal) !== undefined,
       `${field}.signal`,
-      `${JSON.stringify(signal)} is not a signal`,
+      isNot(signal, "a signal"),
       "Use a name such as HUP",
     );
     targets.add(target);

@@ -2,6 +2,7 @@
 // except with `none`. The drivers syslog, journald and gelf send a copy of each line.
 import { ownValue } from "#base/own-value.ts";
 import type { ContainerSpec, LogConfig, ServiceSpec } from "#proto/gen/types.ts";
+import { coded } from "#proto/model/reasons.ts";
 import type { Issues } from "#specs/issues.ts";
 import { parseSize } from "#specs/quantities.ts";
 
@@ -107,14 +108,7 @@ export const checkLogOptions = (
   if (known === undefined) return;
   const remedy = known.length === 0 ? "Remove it" : `Use ${known.join(", ")}`;
   for (const [name, value] of Object.entries(options)) {
-    if (
-      !issues.check(
-        known.includes(name),
-        `${field}.${name}`,
-        `the log driver ${driver} has no option "${name}"`,
-        remedy,
-      )
-    )
+    if (!issues.check(known.includes(name), `${field}.${name}`, coded("unknown_log_option", { driver, name }), remedy))
       continue;
     const [isValid, howTo] = ownValue(CHECKS, name) ?? [() => true, ""];
     issues.check(isValid(value), `${field}.${name}`, `"${value}" is not valid`, howTo);

@@ -1,5 +1,6 @@
 // Validates the entries for /etc/resolv.conf and /etc/hosts of containers.
 import { isAddress } from "#net/model/cidr.ts";
+import { isNot } from "#proto/model/reasons.ts";
 import type { Issues } from "#specs/issues.ts";
 
 /** RFC 1035, with underscores, which are common in practice. As in Docker, "." means no search domain. */
@@ -11,7 +12,7 @@ const HOST = /^([^:\s]+):(\S+)$/;
 
 export const checkNameServers = (issues: Issues, at: string, servers: readonly string[]): void => {
   for (const server of servers)
-    issues.check(isAddress(server), at, `${JSON.stringify(server)} is not an IP address`, "Use an IP address");
+    issues.check(isAddress(server), at, isNot(server, "an IP address"), "Use an IP address");
 };
 
 export const checkSearchDomains = (issues: Issues, at: string, domains: readonly string[]): void => {
@@ -19,7 +20,7 @@ export const checkSearchDomains = (issues: Issues, at: string, domains: readonly
     issues.check(
       DOMAIN.test(domain),
       at,
-      `${JSON.stringify(domain)} is not a domain`,
+      isNot(domain, "a domain"),
       'Use a domain such as example.org, or "." for none',
     );
 };
@@ -29,7 +30,7 @@ export const checkResolverOptions = (issues: Issues, at: string, options: readon
     issues.check(
       OPTION.test(option),
       at,
-      `${JSON.stringify(option)} is not an option of resolv.conf`,
+      isNot(option, "an option of resolv.conf"),
       "Write it like ndots:1; see resolv.conf(5)",
     );
 };
@@ -48,7 +49,7 @@ export const checkHosts = (issues: Issues, at: string, hosts: readonly string[])
     issues.check(
       DOMAIN.test(name) && name !== "." && (isAddress(address) || address === "host-gateway"),
       at,
-      `${JSON.stringify(host)} is not name:address`,
+      isNot(host, "name:address"),
       "Write it like name:10.0.0.5, or name:host-gateway for the container's node",
     );
   }

@@ -2,6 +2,7 @@
 // while tasks use the volume.
 import { throwIfInvalid } from "#base/errors.ts";
 import type { CreateVolumeRequest } from "#proto/gen/control.ts";
+import { coded } from "#proto/model/reasons.ts";
 import { checkAllFields } from "#specs/all-fields.ts";
 import { Issues } from "#specs/issues.ts";
 
@@ -20,14 +21,14 @@ export const checkVolumeOptions = (issues: Issues, at: string, options: Readonly
     issues.check(
       KNOWN.has(name),
       `${at}.${name}`,
-      `there is no option "${name}"`,
+      coded("unknown_volume_option", { name }),
       "Use type, device and o, as for mount(8)",
     );
   for (const name of ["type", "device"])
     issues.check(
       given.length === 0 || (options[name] ?? "") !== "",
       `${at}.${name}`,
-      `the option ${name} is missing`,
+      coded("missing_volume_option", { name }),
       "Specify type and device, such as type=nfs, device=:/export and o=addr=10.0.0.5",
     );
 };

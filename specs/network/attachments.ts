@@ -2,6 +2,7 @@
 // sysctls.
 import { canonicalAddress, type Family, familyOf, parseAddress } from "#net/model/cidr.ts";
 import { type NetworkAttachmentConfig, type ServiceSpec, UpdateOrder } from "#proto/gen/types.ts";
+import { isNot } from "#proto/model/reasons.ts";
 import type { Issues } from "#specs/issues.ts";
 import { isGlobal } from "#specs/policies.ts";
 
@@ -41,7 +42,7 @@ const checkAddresses = (issues: Issues, at: string, list: readonly string[], fam
     issues.check(
       readAddress(address) !== undefined && familyOf(address) === family,
       at,
-      `${JSON.stringify(address)} is not an IPv${family} address`,
+      isNot(address, `an IPv${family} address`),
       "Use an address of the network's subnet, without a prefix length",
     );
     issues.check(!seen.has(address), at, `${address} is specified twice`, "Use a different address for each slot");
@@ -89,7 +90,7 @@ const checkLinkLocal = (issues: Issues, at: string, addresses: readonly string[]
     issues.check(
       address.startsWith("169.254.") && readAddress(address) === address,
       at,
-      `${JSON.stringify(address)} is not a link-local IPv4 address`,
+      isNot(address, "a link-local IPv4 address"),
       "Use an address in 169.254.0.0/16",
     );
 };
@@ -97,24 +98,19 @@ const checkLinkLocal = (issues: Issues, at: string, addresses: readonly string[]
 const checkMac = (issues: Issues, at: string, mac: string, replicas: number): void => {
   if (mac === "") return;
   const valid = MAC.test(mac) && mac !== "00:00:00:00:00:00" && (Number.parseInt(mac.slice(0, 2), 16) & 1) === 0;
-  issues.check(valid, at, `${JSON.stringify(mac)} is not a unicast MAC address`, "Write it like 02:42:0a:00:00:05");
+  issues.check(valid, at, isNot(mac, "a unicast MAC address"), "Write it like 02:42:0a:00:00:05");
   issues.check(replicas <= 1, at, `${replicas} replicas can't have the same MAC`, "Use one replica, or leave it out");
 };
 
 const checkAttachment = (issues: Issues, at: string, config: NetworkAttachmentConfig, spec: ServiceSpec): void => {
   issues.check(config.target !== "", `${at}.target`, "it is empty", "Specify a network");
   for (const alias of config.aliases)
-    issues.check(
-      ALIAS.test(alias),
-      `${at}.aliases`,
-      `${JSON.stringify(alias)} is not a DNS name`,
-      "Use letters, digits, - and _",
-    );
+    issues.check(ALIAS.test(alias), `${at}.aliases`, isNot(alias, "a DNS name"), "Use letters, digits, - and _");
   for (const alias of Object.keys(config.links))
     issues.check(
       !ENDS_HOST_NAME.test(alias),
       `${at}.links`,
-      `${JSON.stringify(alias)} is not a name for a link`,
+      isNot(alias, "a name for a link"),
       "Use letters, digits, - and _",
     );
   checkAddresses(issues, `${at}.ipv4`, config.ipv4, 4);
@@ -127,7 +123,7 @@ const checkAttachment = (issues: Issues, at: string, config: NetworkAttachmentCo
     issues.check(
       INTERFACE.test(interfaceName) && interfaceName !== "lo",
       `${at}.interfaceName`,
-      `${JSON.stringify(interfaceName)} is not a valid interface name`,
+      isNot(interfaceName, "a valid interface name"),
       'Use up to 15 letters, digits, ".", "-" and "_", but not "lo"',
     );
   issues.check(
@@ -140,7 +136,7 @@ const checkAttachment = (issues: Issues, at: string, config: NetworkAttachmentCo
     issues.check(
       SYSCTL.test(key),
       `${at}.sysctls`,
-      `${JSON.stringify(key)} is not a sysctl of an interface`,
+      isNot(key, "a sysctl of an interface"),
       "Write it like net.ipv4.conf.IFNAME.log_martians, or use the sysctls of the container",
     );
 };

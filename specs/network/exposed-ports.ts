@@ -2,6 +2,7 @@
 // unless they are published.
 import { fieldError } from "#base/errors.ts";
 import { PortConfig, PortMode } from "#proto/gen/types.ts";
+import { isNot } from "#proto/model/reasons.ts";
 import { MAX_ENTRIES } from "#specs/all-fields.ts";
 import type { Issues } from "#specs/issues.ts";
 import { parsePortRange, type Range, TOO_MANY_PORTS } from "./port-text.ts";
@@ -41,7 +42,7 @@ export const checkExposed = (issues: Issues, at: string, texts: readonly string[
     issues.check(
       parseRange(text) !== undefined,
       at,
-      `${JSON.stringify(text)} is not a port`,
+      isNot(text, "a port"),
       'Write it like "80", "53/udp" or "8000-8010"',
     );
 };

@@ -5,6 +5,7 @@ import { CREATABLE_DRIVERS, driverProperties, isDriver } from "#net/model/driver
 import { MTU } from "#net/model/option-values.ts";
 import { type IpamConfig, NetworkSpec } from "#proto/gen/types.ts";
 import { specName } from "#proto/model/object-names.ts";
+import { coded, noSuch } from "#proto/model/reasons.ts";
 import { checkAllFields } from "#specs/all-fields.ts";
 import { Issues } from "#specs/issues.ts";
 import { checkName } from "#specs/names.ts";
@@ -20,12 +21,10 @@ const checkDriver = (issues: Issues, spec: NetworkSpec): Record<string, string> 
   // A config-only network may leave the driver to the networks that use it. Their creation validates the options.
   if (driver === "" && spec.configOnly) return spec.options;
   if (isDriver(driver) && !CREATABLE_DRIVERS.includes(driver)) {
-    issues.add("driver", `every cluster has exactly one network with driver ${driver}`, remedy);
+    issues.add("driver", coded("builtin_driver", { driver }), remedy);
     return spec.options;
   }
-  if (
-    !issues.check(CREATABLE_DRIVERS.includes(driver), "driver", `there is no driver ${JSON.stringify(driver)}`, remedy)
-  )
+  if (!issues.check(CREATABLE_DRIVERS.includes(driver), "driver", noSuch("driver", driver), remedy))
     return spec.options;
   const { options, issues: found } = canonicalOptions(driver, spec.options);
   // As in Docker, a network of one node needs no parent. That is the only option that can be missing.
@@ -61,7 +60,7 @@ const checkRoles = (issues: Issues, spec: NetworkSpec): void => {
   const { driver, ingress, configOnly } = spec;
   if (ingress) {
     const connectsNodes = driverProperties(driver).spansNodes;
-    issues.check(connectsNodes, "ingress", "the ingress network must connect all nodes", "Use --driver overlay");
+    issues.check(connectsNodes, "ingress", coded("local_ingress", {}), "Use --driver overlay");
     const reason = "it can't be set for the ingress network, which only carries published ports";
     issues.check(!spec.attachable, "attachable", reason, "Leave out --attachable");
     issues.check(!spec.internal, "internal", reason, "Leave out --internal");
@@ -92,7 +91,7 @@ export const usesLanAddresses = (spec: Pick<NetworkSpec, "ipamDriver"> | undefin
 const checkIpamDriver = (issues: Issues, { ipamDriver, driver, options, ipam, configOnly }: NetworkSpec): void => {
   if (ipamDriver === "") return;
   const remedy = `Use ${LAN_IPAM_DRIVER}, or leave it out: then the managers allocate the addresses`;
-  const reason = `there is no IPAM driver ${JSON.stringify(ipamDriver)}`;
+  const reason = noSuch("IPAM driver", ipamDriver);
   if (!issues.check(ipamDriver === LAN_IPAM_DRIVER, "ipamDriver", reason, remedy)) return;
   issues.check(
     driverProperties(driver).takesLanAddresses || (configOnly && driver === ""),

@@ -4,6 +4,7 @@ import { fieldError } from "#base/errors.ts";
 import { canonicalAddress, contains, parseAddress } from "#net/model/cidr.ts";
 import { driverProperties } from "#net/model/drivers.ts";
 import { EndpointMode, type PortConfig, PortMode, PortProtocol, type ServiceSpec } from "#proto/gen/types.ts";
+import { coded, isNot } from "#proto/model/reasons.ts";
 import type { Issues } from "#specs/issues.ts";
 
 export const PROTOCOLS: Readonly<Record<string, PortProtocol>> = {
@@ -123,13 +124,13 @@ const checkPort = (issues: Issues, at: string, port: PortConfig): void => {
   issues.check(
     name === "" || PORT_NAME.test(name),
     `${at}.name`,
-    `${JSON.stringify(name)} is not a valid name for a port`,
+    isNot(name, "a valid name for a port"),
     'Use letters, digits and "-"',
   );
   issues.check(
     hostIp === "" || readAddress(hostIp) !== undefined,
     `${at}.hostIp`,
-    `${JSON.stringify(hostIp)} is not an IP address`,
+    isNot(hostIp, "an IP address"),
     "Use an address of the nodes, or leave it out to use all addresses",
   );
 };
@@ -153,7 +154,7 @@ export const checkPorts = (issues: Issues, { ports, endpointMode }: ServiceSpec)
   issues.check(
     ingressPorts(ports).length === 0 || endpointMode !== EndpointMode.DNSRR,
     "endpointMode",
-    "a port published in mode ingress can't be used with endpoint mode dnsrr",
+    coded("ingress_with_dnsrr", {}),
     "Use endpoint mode vip, or publish the port in mode host",
   );
 };

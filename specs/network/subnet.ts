@@ -4,6 +4,7 @@ import { blockOf, canonicalPrefix, hasHostBits, within } from "#net/ipam/prefix.
 import { SPECIAL } from "#net/ipam/special-use.ts";
 import { canonicalAddress, type Family, parseAddress } from "#net/model/cidr.ts";
 import type { IpamConfig } from "#proto/gen/types.ts";
+import { isNot } from "#proto/model/reasons.ts";
 import type { Issues } from "#specs/issues.ts";
 
 export const PREFIX_LENGTHS = { 4: { shortest: 8, longest: 29 }, 6: { shortest: 16, longest: 125 } } as const;
@@ -39,14 +40,7 @@ export const checkIpam = (issues: Issues, path: string, config: IpamConfig): Fam
   const { subnet, range, gateway, reserved } = config;
   const field = `${path}.subnet`;
   const readable = succeeds(() => blockOf(subnet));
-  if (
-    !issues.check(
-      readable,
-      field,
-      `${JSON.stringify(subnet)} is not a subnet`,
-      "Write ADDRESS/LENGTH, such as 10.77.0.0/24",
-    )
-  )
+  if (!issues.check(readable, field, isNot(subnet, "a subnet"), "Write ADDRESS/LENGTH, such as 10.77.0.0/24"))
     return undefined;
   const block = blockOf(subnet);
   issues.check(!hasHostBits(subnet), field, `${subnet} has host bits set`, `Write ${canonicalPrefix(subnet)}`);
@@ -62,7 +56,7 @@ export const checkIpam = (issues: Issues, path: string, config: IpamConfig): Fam
     );
   if (range !== "") {
     const ok = succeeds(() => blockOf(range));
-    if (issues.check(ok, `${path}.range`, `${JSON.stringify(range)} is not a subnet`, `Use a part of ${subnet}`))
+    if (issues.check(ok, `${path}.range`, isNot(range, "a subnet"), `Use a part of ${subnet}`))
       issues.check(
         within(block, blockOf(range)),
         `${path}.range`,

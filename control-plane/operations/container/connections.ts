@@ -21,6 +21,7 @@ import {
 } from "#proto/gen/types.ts";
 import { isAtRest } from "#proto/model/container.ts";
 import { nodeNameOr, objectName } from "#proto/model/object-names.ts";
+import { coded } from "#proto/model/reasons.ts";
 import { isLost, isRunning, isStandalone } from "#proto/model/task.ts";
 import { checkAllFields } from "#specs/all-fields.ts";
 import { Issues } from "#specs/issues.ts";
@@ -34,7 +35,7 @@ const connectableTask = (tx: ReadTx, ref: string): Task => {
     throw fieldError(
       "invalid",
       "task",
-      `${task.name} uses the network of another container`,
+      coded("shared_network", { owner: task.networkOwner }, `${task.name} uses the network of another container`),
       `Name that container instead: ${tx.get("task", task.networkOwner)?.name ?? task.networkOwner}`,
     );
   if (isRunning(task) || isAtRest(task)) return task;
@@ -54,11 +55,11 @@ const refuseExclusive = (tx: ReadTx, task: Task, network: Network): void => {
   );
   if (exclusive === undefined) return;
   const name = objectName(exclusive);
-  const { driver } = exclusive.spec!;
+  const { text, info } = coded("exclusive_network", { name, driver: exclusive.spec!.driver });
   throw fieldError(
     "invalid",
     "network",
-    `network ${name} (driver ${driver}) can't be combined with others, or connected while a container runs`,
+    { text: `${text}, or connected while a container runs`, info },
     `Start the container with --network ${name}, or without it`,
   );
 };
@@ -171,7 +172,7 @@ export const connectNetwork = (
     throw fieldError(
       "conflict",
       "network",
-      `${task.name} is already connected to network ${objectName(network)}`,
+      coded("already_connected", { task: task.name, network: objectName(network) }),
       "Name another network",
     );
   if (!isConnected) refuseExclusive(tx, task, network);

@@ -7,6 +7,7 @@ import { homeOf } from "#control-plane/state/keys.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { NetworkAttachmentConfig, type Node, type ServiceSpec, type Task } from "#proto/gen/types.ts";
 import { nodeName } from "#proto/model/object-names.ts";
+import { coded } from "#proto/model/reasons.ts";
 import { namespaceOwner, namespaceOwners, withNamespaceOwners } from "#proto/model/shared-namespaces.ts";
 import { checkSysctlsOnDrivers } from "#specs/container/container.ts";
 import { Issues } from "#specs/issues.ts";
@@ -29,11 +30,11 @@ const findOwner = (tx: ReadTx, field: string, ref: string, node: Node | undefine
 const refuseNetworkSettings = ({ task, ports }: ServiceSpec, owner: Task): void => {
   const { networks, container } = task!;
   const issues = new Issues();
-  const reason = `the container uses the network of ${owner.name}`;
+  const reason = coded("shared_network", { owner: owner.name });
   const remedy = `Set it for ${owner.name} instead`;
   const plain = NetworkAttachmentConfig.fromPartial({ target: networks[0]!.target });
   const hasOnlyThat = sameData(networks, [plain]);
-  issues.check(hasOnlyThat, "task.networks", `${reason}, so it has no networks, addresses or aliases`, remedy);
+  issues.check(hasOnlyThat, "task.networks", `${reason.text}, so it has no networks, addresses or aliases`, remedy);
   issues.check(ports.length === 0, "ports", reason, remedy);
   for (const field of ["hostname", "hosts", "dns", "dnsSearch", "dnsOptions"] as const)
     issues.check(container![field].length === 0, `task.container.${field}`, reason, remedy);
