@@ -4,6 +4,7 @@ import { fieldError } from "#base/errors.ts";
 import { ownValue } from "#base/own-value.ts";
 import type { Filter, Volume } from "#proto/gen/control.ts";
 import { isNameOrId } from "#proto/model/name-or-id.ts";
+import { coded } from "#proto/model/reasons.ts";
 
 type Matcher<O> = (object: O, value: string) => boolean;
 /** A filter with a fixed set of values. Upper and lower case don't matter. */
@@ -21,7 +22,7 @@ const testOf = <O>(matcher: Matcher<O> | FixedMatcher<O>, { key, values }: Filte
     throw fieldError(
       "invalid",
       `filter ${key}`,
-      `there is no value ${JSON.stringify(wrong)}`,
+      coded("invalid_filter", { key, value: wrong }, `there is no value ${JSON.stringify(wrong)}`),
       `Use one of: ${matcher.values.join(", ")}`,
     );
   return (object) => values.some((value) => matcher.matches(object, value.toLowerCase()));

@@ -3,8 +3,8 @@ import { createQueue } from "#base/queue.ts";
 import { createManualClock } from "#base/testing/manual-clock.ts";
 import { createBroker } from "#control-plane/dispatcher/broker.ts";
 import type { AgentFrame, StreamRequest } from "#proto/gen/dispatcher.ts";
+import { toErrorDetail } from "#proto/rpc/error-detail.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
-import { toErrorDetail } from "#proto/rpc/status.ts";
 
 const request = {
   $case: "logs" as const,

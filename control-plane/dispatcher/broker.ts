@@ -8,8 +8,8 @@ import { messageBytes } from "#base/message-bytes.ts";
 import { createQueue } from "#base/queue.ts";
 import { createSessions } from "#control-plane/dispatcher/node-sessions.ts";
 import type { AgentFrame, ClientFrame, StreamRequest } from "#proto/gen/dispatcher.ts";
+import { fromErrorDetail } from "#proto/rpc/error-detail.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
-import { fromErrorDetail } from "#proto/rpc/status.ts";
 
 const OPEN_TIMEOUT_MS = 10_000;
 /** A complete check of a node's networking takes several seconds. */

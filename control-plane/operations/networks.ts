@@ -13,6 +13,7 @@ import type { Filter, NetworkView } from "#proto/gen/control.ts";
 import { Network, type NetworkSpec, type Task, TaskState } from "#proto/gen/types.ts";
 import { isOnlyCreated } from "#proto/model/container.ts";
 import { nodeNameOr, objectName, specName } from "#proto/model/object-names.ts";
+import { nameTaken } from "#proto/model/reasons.ts";
 import { hasEnded, isLeaving, isLost, isStandalone } from "#proto/model/task.ts";
 import { hasLabel } from "#specs/filters.ts";
 import { Issues } from "#specs/issues.ts";
@@ -97,7 +98,7 @@ export const createNetwork = (
     throw fieldError(
       "name_conflict",
       "annotations.name",
-      `network ${objectName(same)} already exists (${same.id})`,
+      nameTaken("network", objectName(same), same.id),
       "Choose another name",
     );
   const ingress = spec.ingress ? tx.ingressNetwork() : undefined;

@@ -1,6 +1,9 @@
 // Reads the output of `buildah build`. It mixes its own lines with those of the programs that it runs.
+
+import type { CodedText } from "#base/coded-text.ts";
 import { TswarmError } from "#base/errors.ts";
 import { BuildImageResponse } from "#proto/gen/node.ts";
+import { coded } from "#proto/model/reasons.ts";
 import type { StagePlan, StepKind } from "./steps.ts";
 import { createWaitingSteps } from "./waiting-steps.ts";
 
@@ -29,13 +32,14 @@ const EXIT_STATUS = /exit status (\d+)$/;
 const FAILED_WRITE = /storing layer "\w+" to file: io: read\/write on closed pipe$/;
 
 /** Describes a failed RUN step as Docker does. Not with one pattern, which could take hours: programs can write this text. */
-const failedRun = (problem: string): string | undefined => {
+const failedRun = (problem: string): CodedText | undefined => {
   const step = FAILED_STEP.exec(problem);
   const status = EXIT_STATUS.exec(problem)?.[1];
   const end = problem.lastIndexOf('": ');
   if (step === null || status === undefined || end < step.index) return undefined;
   const command = problem.slice(step.index + step[0].length, end);
-  return `The command '${command.startsWith("[") ? command : `/bin/sh -c ${command}`}' returned a non-zero code: ${status}`;
+  const shell = command.startsWith("[") ? "" : "/bin/sh -c ";
+  return coded("build_step_failed", { command: shell + command, exitCode: status });
 };
 
 const MISSING_SOURCE =
@@ -145,12 +149,10 @@ export const readBuildOutput = (
     stageIds: () => results,
     error(code) {
       steps.resume();
-      const message =
-        failedRun(original(problem)) ?? (explainMissing(original(problem)) || `buildah ended with exit code ${code}`);
-      return new TswarmError(
-        "invalid",
-        FAILED_WRITE.test(message) ? `${message}. The disk is full, or it has failed.` : message,
-      );
+      const said = original(problem);
+      const hint = FAILED_WRITE.test(said) ? ". The disk is full, or it has failed." : "";
+      const message = explainMissing(said) || `buildah ended with exit code ${code}`;
+      return new TswarmError("invalid", failedRun(said) ?? message + hint);
     },
   };
   return output;

@@ -17,11 +17,6 @@ export const archiveError = (thrown: unknown): TswarmError => {
     );
   if (error.syscall !== undefined)
     return new TswarmError("internal", `failed to load image: ${error.message}`, { cause: thrown });
-  const issue = {
-    field: "archive",
-    reason: `it is damaged, truncated or not a tar archive (${error.message})`,
-    remedy: "Copy or save the archive again",
-  };
-  const text = `${issue.field}: ${issue.reason}. ${issue.remedy}.`;
-  return new TswarmError("invalid", text, { issues: [issue], cause: thrown });
+  const reason = `it is damaged, truncated or not a tar archive (${error.message})`;
+  return fieldError("invalid", "archive", reason, "Copy or save the archive again", thrown);
 };

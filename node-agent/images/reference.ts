@@ -2,6 +2,7 @@
 // Docker Hub's names imply.
 import { fieldError } from "#base/errors.ts";
 import { registryOf } from "#proto/model/image-name.ts";
+import { coded } from "#proto/model/reasons.ts";
 
 const COMPONENT = "[a-z0-9]+(?:(?:\\.|_|__|-+)[a-z0-9]+)*";
 const REGISTRY = "[a-zA-Z0-9.-]+(?::[0-9]+)?";
@@ -74,7 +75,7 @@ export const requireName = (field: string, text: string): string => {
   throw fieldError(
     "invalid",
     field,
-    `"${text}" is not an image name`,
+    coded("invalid_image_name", { name: text }),
     "Write it as [registry/]name[:tag] in lower case, such as localhost/web:1",
   );
 };

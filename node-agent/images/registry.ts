@@ -6,6 +6,7 @@ import { realClock } from "#base/node/system.ts";
 import { sleepWith } from "#base/sleep.ts";
 import type { GetManifestResponse, PushImageResponse } from "#proto/gen/node.ts";
 import type { PlatformList, RegistryAuth } from "#proto/gen/types.ts";
+import { coded } from "#proto/model/reasons.ts";
 import { isRepository, splitName } from "#specs/image-filters.ts";
 import { type ClientOptions, createClient, type Remote } from "./client/client.ts";
 import { createDocuments } from "./client/documents.ts";
@@ -73,7 +74,7 @@ const requireReference = (image: string, ifLocal = LOAD_INSTEAD): RemoteReferenc
     throw fieldError(
       "invalid",
       "image",
-      `"${image}" is not the name of an image`,
+      coded("invalid_image_name", { name: image }, `"${image}" is not the name of an image`),
       "Write it as [registry/]name[:tag] or name@sha256:DIGEST",
     );
   if (reference.registry !== "localhost") return reference;

@@ -69,5 +69,6 @@ export const skopeoFailure = (registry: string, stderr: string): RegistryFailure
     .filter((word) => !word.includes(`${registry}/`))
     .join(" ");
   const [, code, remedy, retry] = kindsFor(registry).find(([pattern]) => pattern.test(cause))!;
-  return new RegistryFailure(code, message || "skopeo failed without a message", remedy, { retry });
+  const isDenied = /\bdenied\b/.test(cause);
+  return new RegistryFailure(code, message || "skopeo failed without a message", remedy, { retry, isDenied });
 };

@@ -1,5 +1,8 @@
 // Settings for namespaces, security and CPUs. As in Docker, `service create` has no flags for them.
 
+import type { CodedText } from "#base/coded-text.ts";
+import type { Problem } from "#base/errors.ts";
+import { isNot } from "#proto/model/reasons.ts";
 import { checkDeviceRules } from "#specs/container/devices.ts";
 import { checkRuntimeAnnotations } from "#specs/container/runtime-annotations.ts";
 import { profileProblem, seccompValue } from "#specs/container/seccomp-profile.ts";
@@ -27,25 +30,25 @@ const mode =
   (issues: Issues, field: string, written: string): void => {
     const isKnown = written === "" || words.includes(written) || (mayJoin && /^container:.+/.test(written));
     const choices = mayJoin ? [...words, "container:NAME"] : words;
-    issues.check(isKnown, field, `${JSON.stringify(written)} is not a mode`, `Use ${choices.join(", ")}`);
+    issues.check(isKnown, field, isNot(written, "a mode"), `Use ${choices.join(", ")}`);
   };
 
 const CPU_LIST = /^\d+(-\d+)?(,\d+(-\d+)?)*$/;
 const cpuList = (issues: Issues, field: string, written: string): void => {
   const isValid = written === "" || CPU_LIST.test(written);
-  issues.check(isValid, field, `${JSON.stringify(written)} is not a list of numbers`, "Write it like 0-2,4");
+  issues.check(isValid, field, isNot(written, "a list of numbers"), "Write it like 0-2,4");
 };
 
 /** AppArmor and SELinux are not used, so their options have no effect, as in Docker on hosts without them. */
 const SECURITY_OPT =
   /^(no-new-privileges([:=]([01tTfF]|[tT]rue|TRUE|[fF]alse|FALSE))?|seccomp[:=](unconfined|builtin)|systempaths[:=]unconfined|(apparmor|label)[:=].+|disable)$/;
 
-const securityProblem = (option: string): ReturnType<typeof profileProblem> => {
+const securityProblem = (option: string): Problem<string | CodedText> | undefined => {
   if (SECURITY_OPT.test(option)) return undefined;
   const profile = seccompValue(option);
   if (profile !== undefined) return profileProblem(profile);
   const remedy = "Use no-new-privileges, seccomp=FILE, seccomp=unconfined or systempaths=unconfined";
-  return { reason: `${JSON.stringify(option)} is not supported`, remedy };
+  return { reason: isNot(option, "supported"), remedy };
 };
 
 /** In stack files, options that are not supported, and own seccomp profiles, are ignored with a warning. */

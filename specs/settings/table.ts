@@ -3,6 +3,7 @@
 // managers, `inspect --pretty` and docs/reference/settings.md. A new setting needs a field in the spec, a row here, and code
 // in the agent that applies it.
 import { EndpointMode, FailureAction, RestartCondition, ServiceMode } from "#proto/gen/types.ts";
+import { coded } from "#proto/model/reasons.ts";
 import { checkConstraints, checkSpread } from "#specs/constraint.ts";
 import {
   checkCapabilities,
@@ -708,7 +709,7 @@ const resources: readonly Setting[] = [
       issues.check(
         bytes === 0 || bytes >= MIN_MEMORY,
         field,
-        `${bytes} bytes are not enough for a container`,
+        coded("out_of_range", { value: bytes }, `${bytes} bytes are not enough for a container`),
         "Use at least 6 MiB",
       ),
   }),
@@ -725,8 +726,8 @@ const resources: readonly Setting[] = [
     check: (issues, field, bytes, { task }) => {
       const memory = task?.limits?.memoryBytes ?? 0;
       const remedy = "Use a number that is not below the memory limit, or -1";
-      if (issues.check(bytes <= 0 || memory > 0, field, "there is no memory limit", "Limit the memory too"))
-        issues.check(bytes <= 0 || bytes >= memory, field, "it is below the memory limit", remedy);
+      if (issues.check(bytes <= 0 || memory > 0, field, coded("no_memory_limit", {}), "Limit the memory too"))
+        issues.check(bytes <= 0 || bytes >= memory, field, coded("below_memory_limit", {}), remedy);
     },
   }),
   setting("task.container.memorySwappiness", integer, {
@@ -740,7 +741,7 @@ const resources: readonly Setting[] = [
     example: "10",
     docker: "Docker Swarm ignores `mem_swappiness`",
     check: (issues, field, value) =>
-      issues.check(value >= -1 && value <= 100, field, `${value} is out of range`, "Use a number from 0 to 100"),
+      issues.check(value >= -1 && value <= 100, field, coded("out_of_range", { value }), "Use a number from 0 to 100"),
   }),
   setting("task.limits.pids", count, {
     service: "--limit-pids",
@@ -765,7 +766,7 @@ const resources: readonly Setting[] = [
       issues.check(
         Math.abs(score) <= MAX_OOM_SCORE,
         field,
-        `${score} is out of range`,
+        coded("out_of_range", { value: score }),
         `Use a number from -${MAX_OOM_SCORE} to ${MAX_OOM_SCORE}`,
       ),
   }),

@@ -1,6 +1,6 @@
 // Reads the state of a cluster during an upgrade, and waits until it is healthy. It only uses calls that all versions have.
 
-import { type Issue, TswarmError } from "#base/errors.ts";
+import { firstOf, type Issue, issueText, TswarmError } from "#base/errors.ts";
 import { retried } from "#client/retry.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import type { ClusterState, Workload } from "#tsctl/cluster/upgrade-plan.ts";
@@ -36,7 +36,8 @@ export const asIssue = (field: string, error: unknown, remedy: string): Issue =>
 
 /** Throws an error that lists the issues, if there are any. */
 export const stopFor = (issues: readonly Issue[], message: string): void => {
-  if (issues.length > 0) throw new TswarmError("conflict", message, { issues });
+  const lines = firstOf(issues.map(issueText), "more");
+  if (issues.length > 0) throw new TswarmError("conflict", [message, ...lines].join("\n  "), { issues });
 };
 
 export type HealthWait = {

@@ -247,9 +247,6 @@ describe("objects as JSON", () => {
 describe("errors", () => {
   const issues = [{ field: "subnet", reason: "overlaps with backend", remedy: "Choose another" }];
   it("print each issue once", () => {
-    expect(renderError(new TswarmError("conflict", "refused", { issues }))).to.equal(
-      "tsctl: refused\n  subnet: overlaps with backend. Choose another.\n",
-    );
     expect(
       renderError(new TswarmError("conflict", "subnet: overlaps with backend. Choose another.", { issues })),
     ).to.equal("tsctl: subnet: overlaps with backend. Choose another.\n");

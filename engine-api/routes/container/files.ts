@@ -8,6 +8,7 @@ import { instructionsOf } from "#engine-api/translate/container/config.ts";
 import { pathStat } from "#engine-api/translate/container/file-info.ts";
 import { containerEvent, tagEvents } from "#engine-api/translate/events.ts";
 import type { FileInfo, FilesInput, FilesOutput, FilesStart } from "#proto/gen/control.ts";
+import { coded } from "#proto/model/reasons.ts";
 
 type Output = NonNullable<FilesOutput["output"]>;
 type Request = NonNullable<FilesStart["request"]>;
@@ -41,7 +42,7 @@ async function* askFiles({ params, signal }: Call, api: Api, request: Request, a
 const pathOf = ({ query }: Call): string => {
   const path = query.get("path");
   if (path) return path;
-  throw fieldError("invalid", "path", "it is missing", "Name a file or folder of the container");
+  throw fieldError("invalid", "path", coded("missing", {}, "it is missing"), "Name a file or folder of the container");
 };
 
 /** Clients recognize missing files by these words of Docker. */

@@ -4,6 +4,7 @@
 import { fieldError } from "#base/errors.ts";
 import type { Fields } from "#engine-api/translate/fields.ts";
 import { isEmpty } from "#engine-api/translate/omit-empty.ts";
+import { coded } from "#proto/model/reasons.ts";
 import { SETTINGS } from "#specs/settings/table.ts";
 
 /** Values that only name what all containers have. */
@@ -39,7 +40,13 @@ const REMEDIES: Readonly<Record<string, string>> = {
 export const refuseIfSet = (fields: Fields, name: string, remedy: string): void => {
   const value = fields.value(name);
   if (isEmpty(value) || USUAL[name]?.includes(value as string)) return;
-  throw fieldError("invalid", fields.path(name), `${JSON.stringify(value).slice(0, 100)} is not supported`, remedy);
+  const json = JSON.stringify(value).slice(0, 100);
+  const reason = coded(
+    "invalid_value",
+    { value: typeof value === "string" ? value : json },
+    `${json} is not supported`,
+  );
+  throw fieldError("invalid", fields.path(name), reason, remedy);
 };
 
 /** A field is supported as soon as it has a row in the table of settings. */

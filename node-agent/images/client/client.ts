@@ -58,6 +58,7 @@ const combined = (failures: readonly RegistryFailure[]): RegistryFailure => {
   return new RegistryFailure(code, message + mirrors.join(""), remedy, {
     ...(transient ?? details),
     status: details.status,
+    isDenied: details.isDenied,
   });
 };
 

@@ -2,6 +2,7 @@
 // be asked. `not_found` and `forbidden` are its answers.
 import { STATUS_CODES } from "node:http";
 import { type ErrorCode, fieldError } from "#base/errors.ts";
+import { coded } from "#proto/model/reasons.ts";
 import { asArray, asObject, asString } from "../image-config.ts";
 
 type Details = {
@@ -10,6 +11,8 @@ type Details = {
   readonly retryAfterMs?: number | undefined;
   /** The HTTP status, if the registry itself has answered. */
   readonly status?: number | undefined;
+  /** The answer refuses the repository, and not the password. */
+  readonly isDenied?: boolean | undefined;
 };
 
 /** Does not name the image: `naming` adds that. */
@@ -32,7 +35,10 @@ export const naming = async <T>(image: string, work: () => Promise<T>): Promise<
     return await work();
   } catch (error) {
     if (!(error instanceof RegistryFailure)) throw error;
-    throw fieldError(error.code, "image", `${image}: ${error.message}`, error.remedy, error);
+    const text = `${image}: ${error.message}`;
+    const reason =
+      error.code === "forbidden" && error.details.isDenied ? coded("access_denied", { image }, text) : text;
+    throw fieldError(error.code, "image", reason, error.remedy, error);
   }
 };
 
@@ -107,7 +113,7 @@ export const statusFailure = (host: string, { status, headers, body }: Refusal, 
   const retryAfterMs = waitMs(headers["retry-after"], headers.date);
   const wait = retryAfterMs ? ` (retry after ${Math.ceil(retryAfterMs / 1_000)} s)` : "";
   const answer = `${other ?? host} answered ${status} ${STATUS_CODES[status] ?? "Error"}${wait}${text && `: ${text}`}`;
-  const final: Details = { status: other === undefined ? status : undefined };
+  const final: Details = { status: other === undefined ? status : undefined, isDenied: /\bdenied\b/.test(text) };
   const transient: Details = { ...final, retry: "always", retryAfterMs };
   if (status === 429)
     return new RegistryFailure("unavailable", `rate limit reached: ${answer}`, REMEDIES.rateLimit(host), transient);
