@@ -3,6 +3,7 @@
 import { fieldError } from "#base/errors.ts";
 import { ownValue } from "#base/own-value.ts";
 import type { Filter, Volume } from "#proto/gen/control.ts";
+import type { Task } from "#proto/gen/types.ts";
 import { isNameOrId } from "#proto/model/name-or-id.ts";
 import { coded } from "#proto/model/reasons.ts";
 
@@ -50,6 +51,22 @@ export const hasLabel = (labels: Record<string, string> | undefined, text: strin
   if (at < 0) return labels !== undefined && Object.hasOwn(labels, text);
   return labels?.[text.slice(0, at)] === text.slice(at + 1);
 };
+
+/** `label` selects objects with the label, `label!` those without it, and `until` those created before a time (ms since the epoch). */
+export const PRUNE_FILTERS: readonly string[] = ["label", "label!", "until"];
+
+/** Whether an object matches all values of these `PRUNE_FILTERS`. */
+export const isPruned = (
+  filters: readonly Filter[],
+  { meta }: Pick<Task, "meta">,
+  labels: Record<string, string> = {},
+): boolean =>
+  filters.every(({ key, values }) => {
+    if (key === "label") return values.every((value) => hasLabel(labels, value));
+    if (key === "label!") return !values.some((value) => hasLabel(labels, value));
+    return values.every((value) => (meta?.createdAt ?? 0) <= Number(value));
+  });
+
 export const selectVolumes = (volumes: readonly Volume[], filters: readonly Filter[]): Volume[] =>
   select<Volume>(volumes, filters, {
     name: (volume, v) => volume.name.includes(v),

@@ -15,7 +15,7 @@ import { isOnlyCreated } from "#proto/model/container.ts";
 import { nodeNameOr, objectName, specName } from "#proto/model/object-names.ts";
 import { nameTaken } from "#proto/model/reasons.ts";
 import { hasEnded, isLeaving, isLost, isStandalone } from "#proto/model/task.ts";
-import { hasLabel } from "#specs/filters.ts";
+import { isPruned, PRUNE_FILTERS } from "#specs/filters.ts";
 import { Issues } from "#specs/issues.ts";
 import { applyConfigFrom, checkNetworkSpec } from "#specs/network/network.ts";
 import { resolveNetwork, resolveNode } from "./references.ts";
@@ -339,20 +339,6 @@ export const deleteRetiredNetworks = (tx: Tx): void => {
 };
 
 /**
- * Docker's filters. `label` selects networks with the label, `label!` those without it, and `until` those created
- * before a time (ms since the epoch).
- */
-const PRUNE_FILTERS = ["label", "label!", "until"] as const;
-
-const prunable = (network: Network, filters: readonly Filter[]): boolean =>
-  filters.every(({ key, values }) => {
-    const labels = network.spec?.annotations?.labels;
-    if (key === "label") return values.every((value) => hasLabel(labels, value));
-    if (key === "label!") return !values.some((value) => hasLabel(labels, value));
-    return values.every((value) => (network.meta?.createdAt ?? 0) <= Number(value));
-  });
-
-/**
  * Removes unused networks that users created. Keeps the ingress network and config-only networks.
  * @param input.node keep the networks of all other nodes; empty: of none
  * @param input.onlyOfNode keep those of the cluster too, and all that a worker may not remove
@@ -363,8 +349,7 @@ export const pruneNetworks = (
   input: { readonly filters: readonly Filter[]; readonly node?: string; readonly onlyOfNode?: boolean },
 ): Network[] => {
   for (const { key, values } of input.filters) {
-    const known = (PRUNE_FILTERS as readonly string[]).includes(key);
-    if (!known)
+    if (!PRUNE_FILTERS.includes(key))
       throw fieldError(
         "invalid",
         `filter ${key}`,
@@ -387,7 +372,8 @@ export const pruneNetworks = (
   for (const network of [...tx.all("network")]) {
     if (isElsewhere(network.spec?.node) || (input.onlyOfNode && !isBridge(network.spec!))) continue;
     if (network.predefined || network.spec?.ingress || network.spec?.configOnly) continue;
-    if (!prunable(network, input.filters) || usersOf(tx, network).length > 0) continue;
+    if (!isPruned(input.filters, network, network.spec?.annotations?.labels) || usersOf(tx, network).length > 0)
+      continue;
     if (leavingTasks(tx, network).length > 0) continue;
     removed.push(removeNetwork(tx, ctx, { ref: network.id }));
   }

@@ -7,7 +7,7 @@ import { findContainer } from "#engine-api/routes/container/find-container.ts";
 import { scopeWarnings } from "#engine-api/translate/container/ignored-settings.ts";
 import { pruneEvent } from "#engine-api/translate/events.ts";
 import { fieldsOf } from "#engine-api/translate/fields.ts";
-import { toFilters } from "#engine-api/translate/filters.ts";
+import { pruneFilters, toFilters } from "#engine-api/translate/filters.ts";
 import { pickNamed } from "#engine-api/translate/image/references.ts";
 import { filterByName } from "#engine-api/translate/name-filter.ts";
 import { optionWarnings } from "#engine-api/translate/network-options.ts";
@@ -18,7 +18,6 @@ import {
   networkFromDocker,
   networkToDocker,
 } from "#engine-api/translate/networks.ts";
-import { timeFromDocker } from "#engine-api/translate/times.ts";
 import { driverProperties } from "#net/model/drivers.ts";
 import type { Network } from "#proto/gen/types.ts";
 import { isUp } from "#proto/model/container.ts";
@@ -136,14 +135,7 @@ export const networkRoutes: readonly Route[] = [
     method: "POST",
     path: "/networks/prune",
     async handle({ query }, api) {
-      const given = new Map(filtersOf(query, ["label", "label!", "until"]));
-      const until = given.get("until");
-      if (until)
-        given.set(
-          "until",
-          until.map((text) => String(timeFromDocker("until", text, Date.now()))),
-        );
-      const filters = toFilters(given);
+      const filters = pruneFilters(query, Date.now());
       const { removed } = await api.control.pruneNetworks({ filters, node: await nodeIdOf(api) });
       api.events.add(pruneEvent("network", 0, Date.now()));
       return { body: { NetworksDeleted: removed.map(({ spec }) => specName(spec)) } };

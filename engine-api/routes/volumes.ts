@@ -1,13 +1,14 @@
 import { TswarmError } from "#base/errors.ts";
+import { pruneVolumes } from "#client/remove-unused.ts";
 import { limitFilter } from "#engine-api/http/limit-filter.ts";
 import { type Filters, filtersOf, flagOf } from "#engine-api/http/query.ts";
 import type { Api, Route } from "#engine-api/http/route.ts";
-import { readVolumeUsers, removeUnused } from "#engine-api/routes/container/volumes.ts";
+import { readVolumeUsers } from "#engine-api/routes/container/volumes.ts";
 import { prefixedWith } from "#engine-api/translate/docker-words.ts";
 import { pruneEvent } from "#engine-api/translate/events.ts";
 import { toFilters } from "#engine-api/translate/filters.ts";
 import { filterByName } from "#engine-api/translate/name-filter.ts";
-import { ANONYMOUS, volumeFromDocker, volumeToDocker } from "#engine-api/translate/volumes.ts";
+import { volumeFromDocker, volumeToDocker } from "#engine-api/translate/volumes.ts";
 import type { Volume } from "#proto/gen/control.ts";
 import { isTrue } from "#specs/filters.ts";
 
@@ -89,10 +90,7 @@ export const volumeRoutes: readonly Route[] = [
       const { all, ...given } = Object.fromEntries(filtersOf(query, ["all", "label", "label!"]));
       const isForAll = version < ANONYMOUS_ONLY || ["1", "true"].includes(all?.[0] ?? "");
       const { volumes } = await listVolumes(api, new Map(Object.entries({ ...given, dangling: ["true"] })), true);
-      const chosen = volumes.filter(({ labels }) => isForAll || Object.hasOwn(labels, ANONYMOUS));
-      const removed: Volume[] = [];
-      for (const volume of chosen) if (await removeUnused(api, volume.name)) removed.push(volume);
-      const SpaceReclaimed = removed.reduce((sum, { sizeBytes }) => sum + (sizeBytes ?? 0), 0);
+      const { removed, bytes: SpaceReclaimed } = await pruneVolumes(api.local, volumes, isForAll);
       api.events.add(pruneEvent("volume", SpaceReclaimed, Date.now()));
       return { body: { VolumesDeleted: removed.map(({ name }) => name), SpaceReclaimed } };
     },

@@ -4,9 +4,6 @@ import { fieldsOf } from "#engine-api/translate/fields.ts";
 import { CreateVolumeRequest, type Volume } from "#proto/gen/control.ts";
 import { driverProblem } from "#specs/container/volume-options.ts";
 
-/** Docker marks volumes without a name with this label. */
-export const ANONYMOUS = "com.docker.volume.anonymous";
-
 /** Docker's times of volumes are in seconds. */
 const secondsText = (ms: number): string => new Date(ms).toISOString().replace(/\.\d+Z$/, "Z");
 

@@ -40,13 +40,12 @@ import {
 import { type CreateVolumeRequest, Volume } from "#proto/gen/control.ts";
 import type { WatchVolumesResponse } from "#proto/gen/node.ts";
 import type { Task, VolumeOwner } from "#proto/gen/types.ts";
+import { ANONYMOUS_LABEL } from "#proto/model/container-volumes.ts";
 import { isVolumeName } from "#specs/container/mount-text.ts";
 
 /** To link all files of a volume. */
 const FOLDER_LIMIT_MS = 3_600_000;
 const RELEASE_LIMIT_MS = 10_000;
-/** The label with which Docker marks volumes without a name. */
-const ANONYMOUS = "com.docker.volume.anonymous";
 
 export type Filling = {
   /** A tar archive. */
@@ -236,7 +235,7 @@ export const openVolumes = (options: TaskVolumesOptions): Volumes => {
       await checkFilesystem(name, folder);
       const existing = readSpec(folder);
       if (existing === undefined) {
-        const all = wanted === "" ? { ...labels, [ANONYMOUS]: "" } : labels;
+        const all = wanted === "" ? { ...labels, [ANONYMOUS_LABEL]: "" } : labels;
         createVolume(folder, { driverOpts, labels: all, createdAt: Date.now() });
         changes.report(name, false);
         onChange();

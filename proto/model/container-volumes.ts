@@ -5,6 +5,9 @@ import type { Mount, Task } from "#proto/gen/types.ts";
 import { isAutoRemoved } from "#proto/model/container.ts";
 import { hasEnded, isStandalone } from "#proto/model/task.ts";
 
+/** Docker marks volumes without a name with this label. */
+export const ANONYMOUS_LABEL = "com.docker.volume.anonymous";
+
 const mountsOf = ({ expanded, spec }: Task): readonly Mount[] => (expanded ?? spec?.container)?.mounts ?? [];
 
 type VolumesFrom = { readonly ref: string; readonly readOnly: boolean };

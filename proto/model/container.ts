@@ -1,5 +1,6 @@
 // The parts of standalone containers that managers, agents and clients must agree on.
 
+import { TswarmError } from "#base/errors.ts";
 import { HealthState, type Task, TaskState, type TaskStatus } from "#proto/gen/types.ts";
 import { hasEnded, isStandalone } from "#proto/model/task.ts";
 
@@ -39,6 +40,12 @@ export const containerState = (task: Pick<Task, "status">): ContainerState => {
 
 /** Whether Docker counts the container as running. */
 export const isUp = (task: Task): boolean => hasProcess(task) || containerState(task) === "restarting";
+
+/** Throws `conflict` for the start of a paused container. */
+export const checkNotPaused = (task: Task): void => {
+  if (containerState(task) === "paused")
+    throw new TswarmError("conflict", "cannot start a paused container, try unpause instead");
+};
 
 /** The exit code of the last run, or that of a start that has failed or was refused. */
 export const containerExitCode = (task: Task): number => {

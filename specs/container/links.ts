@@ -1,9 +1,7 @@
 // Links of containers, from before there were networks with names: the linked container gets another name. On the default network
 // the name is in /etc/hosts too and follows the container, and its variables are passed on.
 
-import { TswarmError } from "#base/errors.ts";
 import type { Network, Task } from "#proto/gen/types.ts";
-import { containerState } from "#proto/model/container.ts";
 import { defaultHostname } from "#proto/model/container-id.ts";
 import { hostsLine } from "#specs/container/etc-fields.ts";
 import { expandExposed } from "#specs/network/exposed-ports.ts";
@@ -94,10 +92,4 @@ export const linkVariables = (
     `${prefix}_NAME=/${owner}/${link.alias}`,
     ...env.filter((line) => !/^(HOME|PATH)=/.test(line)).map((line) => `${prefix}_ENV_${line}`),
   ];
-};
-
-/** Throws `conflict` unless a linked container runs. On the default network it must, when the other one starts. */
-export const checkLinkedRuns = (alias: string, linked: Task): void => {
-  if (containerState(linked) !== "running")
-    throw new TswarmError("conflict", `Cannot link to a non running container: /${linked.name} AS ${alias}`);
 };

@@ -2,12 +2,13 @@ import { humanDuration } from "#base/text/human-duration.ts";
 import type { Control } from "#client/connection.ts";
 import { followChanges } from "#client/watch.ts";
 import type { CaNode, CaRotationView, GetCaResponse, RootCertificate } from "#proto/gen/control.ts";
-import { type Node, NodeState } from "#proto/gen/types.ts";
+import type { Node } from "#proto/gen/types.ts";
+import { isReady, nodeState } from "#proto/model/node.ts";
 import { nodeName } from "#proto/model/object-names.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
 import { escapeLine } from "#tsctl/output/control-characters.ts";
 import { type InspectOptions, inspectOptions, printInspect } from "#tsctl/output/inspect.ts";
-import { enumName, plain } from "#tsctl/output/plain.ts";
+import { plain } from "#tsctl/output/plain.ts";
 import { lineDisplay } from "#tsctl/output/progress.ts";
 import { startWaiting, type TimeoutOption, timeoutOption } from "#tsctl/waiting.ts";
 
@@ -17,7 +18,7 @@ type Options = InspectOptions &
 /** In a cluster with more nodes, only nodes without a new certificate are listed, and at most this many. */
 const MAX_NODES = 20;
 
-const isAway = ({ status }: CaNode): boolean => status?.state !== NodeState.NODE_READY;
+const isAway = (node: CaNode): boolean => !isReady(node);
 
 /** Terminals get the progress lines as raw bytes, so control characters in names must be escaped here. */
 const nameOf = ({ name }: CaNode): string => escapeLine(name);
@@ -25,8 +26,8 @@ const nameOf = ({ name }: CaNode): string => escapeLine(name);
 const nodeLine = (node: CaNode, now: number): string => {
   if (node.renewed) return `${nameOf(node)}: renewed`;
   if (!isAway(node)) return `${nameOf(node)}: renewing`;
-  const { state = NodeState.NODE_STATE_UNKNOWN, since = now } = node.status ?? {};
-  return `${nameOf(node)}: ${enumName(NodeState, state)} for ${humanDuration(Math.max(0, now - since)).toLowerCase()}`;
+  const { since = now } = node.status ?? {};
+  return `${nameOf(node)}: ${nodeState(node)} for ${humanDuration(Math.max(0, now - since)).toLowerCase()}`;
 };
 
 /** A line for the whole rotation and one for each node. If only unavailable nodes are left, another says what to do. */

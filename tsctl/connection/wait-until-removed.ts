@@ -5,7 +5,8 @@ import { undefinedIfMissing } from "#base/errors.ts";
 import type { Control } from "#client/connection.ts";
 import { type Change, followChanges, readTask } from "#client/watch.ts";
 import type { WatchSelector } from "#proto/gen/control.ts";
-import { type Node, NodeState, type Task } from "#proto/gen/types.ts";
+import type { Node, Task } from "#proto/gen/types.ts";
+import { nodeState } from "#proto/model/node.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { nodeNameOf } from "#tsctl/output/nodes.ts";
 import { startWaiting, type TimeoutOption } from "#tsctl/waiting.ts";
@@ -33,7 +34,7 @@ export const waitUntilRemoved = async (
   const leftNetworks = new Set(networks);
   const tasks = new Map<string, Task>();
   const nodes = new Map<string, Node>();
-  const isDown = (nodeId: string): boolean => nodes.get(nodeId)?.status?.state === NodeState.NODE_DOWN;
+  const isDown = (nodeId: string): boolean => nodeState(nodes.get(nodeId)) === "down";
   const tasksOf = (id: string): Task[] =>
     [...tasks.values()].filter((task) => id === (table === "service" ? task.serviceId : task.id));
 

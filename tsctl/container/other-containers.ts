@@ -2,11 +2,9 @@
 // volumes, namespaces and default network are there.
 
 import { fieldError } from "#base/errors.ts";
+import { resolveOtherContainers } from "#client/other-containers.ts";
 import type { RunContainerRequest } from "#proto/gen/control.ts";
 import type { Task } from "#proto/gen/types.ts";
-import { mountsFrom, parseVolumesFrom } from "#proto/model/container-volumes.ts";
-import { namespaceOwners } from "#proto/model/shared-namespaces.ts";
-import { checkLinkedRuns, parseLinks } from "#specs/container/links.ts";
 import type { RunFlags } from "#specs/flags/container.ts";
 import type { Cli } from "#tsctl/cli.ts";
 
@@ -35,25 +33,15 @@ export const useOtherContainers = async (
   { spec, node }: RunContainerRequest,
   { volumesFrom = [], link = [] }: RunFlags,
 ): Promise<string> => {
-  const container = spec!.container!;
   const others: Named[] = [];
   const find = async (field: string, ref: string): Promise<Task> => {
     const { task } = await (await cli.control()).getTask({ ref });
     others.push({ field, task: task! });
     return task!;
   };
-  for (const text of volumesFrom) {
-    const { ref, readOnly } = parseVolumesFrom(text, "--volumes-from");
-    const task = await find("--volumes-from", ref);
-    container.mounts.push(...mountsFrom(task, readOnly, container.mounts, "--volumes-from"));
-  }
-  // As in Docker, links on other networks than the default one are only aliases.
-  const links = spec!.networks[0]?.target === "bridge" ? parseLinks(link) : {};
-  for (const [alias, name] of Object.entries(links)) {
-    const task = await find("--link", name);
-    checkLinkedRuns(alias, task);
-    spec!.networks[0]!.links[alias] = task.name;
-  }
-  for (const { field, ref } of namespaceOwners(spec!)) await find(field, ref);
+  // Links on other networks than the default one may name containers of any node.
+  const links = { field: "--link", values: spec!.networks[0]?.target === "bridge" ? link : [] };
+  const settings = { links, volumesFrom: { field: "--volumes-from", values: volumesFrom } };
+  await resolveOtherContainers(spec!, settings, find);
   return commonNode(cli, node, others);
 };

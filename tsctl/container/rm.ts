@@ -1,5 +1,7 @@
-import { TswarmError } from "#base/errors.ts";
-import { anonymousVolumes, keepersOf } from "#proto/model/container-volumes.ts";
+import { undefinedIfMissing } from "#base/errors.ts";
+import { removeAnonymousVolumes, removeVolumes } from "#client/remove-unused.ts";
+import type { Task } from "#proto/gen/types.ts";
+import { anonymousVolumes } from "#proto/model/container-volumes.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
 import { waitUntilRemoved } from "#tsctl/connection/wait-until-removed.ts";
 import { refusedOptions } from "#tsctl/flags/refused-options.ts";
@@ -7,19 +9,11 @@ import { connectedNode } from "#tsctl/node/self.ts";
 import { forEachName } from "#tsctl/output/each.ts";
 import { type TimeoutOption, timeoutOption } from "#tsctl/waiting.ts";
 
-type Volume = { readonly name: string; readonly node: string };
-
-/** Removes a volume unless another container has it. @param removed ids of containers, which their node may still list */
-const removeVolume = async (cli: Cli, volume: Volume, removed: readonly string[]): Promise<void> => {
+const removeVolumesOf = async (cli: Cli, removed: readonly Task[]): Promise<void> => {
   // A worker can only remove the volumes of its own node, and does so without a manager.
-  const isLocal = volume.node === (await connectedNode(cli));
-  const { tasks = [] } = isLocal ? await (await cli.local()).listContainers({ ref: "" }) : {};
-  if (keepersOf(volume.name, tasks).some(({ id }) => !removed.includes(id))) return;
-  try {
-    await (isLocal ? await cli.local() : await cli.control()).removeVolume(volume);
-  } catch (error) {
-    if (!(error instanceof TswarmError && ["conflict", "not_found"].includes(error.code))) throw error;
-  }
+  for (const [node, tasks] of Map.groupBy(removed, ({ nodeId }) => nodeId))
+    if (node === (await connectedNode(cli))) await removeAnonymousVolumes(await cli.local(), tasks);
+    else await removeVolumes(await cli.control(), tasks.flatMap(anonymousVolumes), node);
 };
 
 const LINK = {
@@ -38,17 +32,14 @@ export const containerRm: Verb = (program, cli) =>
     .action(async (refs: string[], options: TimeoutOption & { force?: true; volumes?: true }) => {
       const control = await cli.control();
       const removed: string[] = [];
-      const volumes: Volume[] = [];
-      await forEachName(cli, refs, async (ref) => {
-        try {
-          const { task } = options.volumes ? await control.getTask({ ref }) : {};
-          if (task) volumes.push(...anonymousVolumes(task).map((name) => ({ name, node: task.nodeId })));
-          removed.push((await control.removeContainer({ ref, force: options.force ?? false })).id);
-          cli.out.write(`${ref}\n`);
-        } catch (error) {
-          if (!(options.force && error instanceof TswarmError && error.code === "not_found")) throw error;
-        }
-      });
+      const withVolumes: Task[] = [];
+      const remove = async (ref: string): Promise<void> => {
+        const { task } = options.volumes ? await control.getTask({ ref }) : {};
+        removed.push((await control.removeContainer({ ref, force: options.force ?? false })).id);
+        if (task) withVolumes.push(task);
+        cli.out.write(`${ref}\n`);
+      };
+      await forEachName(cli, refs, (ref) => (options.force ? undefinedIfMissing(remove(ref)) : remove(ref)));
       await waitUntilRemoved(cli, "task", removed, options);
-      for (const volume of volumes) await removeVolume(cli, volume, removed);
+      await removeVolumesOf(cli, withVolumes);
     });

@@ -1,41 +1,13 @@
-import type { Filter } from "#proto/gen/control.ts";
-import type { Cli, Verb } from "#tsctl/cli.ts";
+import { PRUNE_FILTERS } from "#specs/filters.ts";
+import type { Verb } from "#tsctl/cli.ts";
 import { confirm } from "#tsctl/output/confirm.ts";
 import { humanSize } from "#tsctl/output/human.ts";
 import { filterOption } from "#tsctl/output/list.ts";
-import { pruneFilters } from "#tsctl/output/prune-filters.ts";
-import { askForDisk, describeNodes, type NodeOptions, nodeOptions } from "#tsctl/system/nodes.ts";
-
-export type PruneOptions = NodeOptions & { readonly filter: string[]; readonly all?: true; readonly force?: true };
-
-/**
- * Removes unused images, prints their digests, and returns the bytes that became free.
- * @param given the result of `pruneFilters`
- */
-export const pruneImages = async (
-  cli: Cli,
-  options: PruneOptions,
-  given: readonly Filter[],
-  buildCache = false,
-): Promise<number> => {
-  // Filters of images have times in seconds, as in Docker's API.
-  const filters = given.map(({ key, values }) => ({
-    key,
-    values: key === "until" ? values.map((ms) => String(Number(ms) / 1_000)) : values,
-  }));
-  const answers = await askForDisk(cli, options, {
-    images: true,
-    named: options.all ?? false,
-    filters,
-    buildCache,
-  });
-  for (const { hostname, deletedImages } of answers)
-    for (const digest of deletedImages) cli.out.write(`Deleted: ${digest}${hostname && ` (${hostname})`}\n`);
-  return answers.reduce((sum, { reclaimedBytes }) => sum + reclaimedBytes, 0);
-};
+import { describeNodes, nodeOptions } from "#tsctl/system/nodes.ts";
+import { type PruneOptions, pruneFilters, pruneImages } from "#tsctl/system/pruning.ts";
 
 export const imagePrune: Verb = (noun, cli) =>
-  nodeOptions(filterOption(noun.command("prune"), "--filter", ["label", "label!", "until"]))
+  nodeOptions(filterOption(noun.command("prune"), "--filter", PRUNE_FILTERS))
     .description("Remove unused images without a name from nodes")
     .option("-a, --all", "remove unused images with a name too")
     .option("-f, --force", "skip the confirmation prompt")

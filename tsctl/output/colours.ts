@@ -2,7 +2,7 @@
 const RED = "31";
 const YELLOW = "33";
 
-const FAILED = /\b(down|failed|rejected|orphaned)\b|^exited \((?!0\))/i;
+const FAILED = /\b(down|failed|rejected|orphaned)\b|^dead\b|^created: |^exited \((?!0\))/i;
 const WAITING = /\b(degraded|pending|paused?|drain|unknown|waiting)\b/i;
 
 const paint = (text: string, colour: string): string => `\x1b[${colour}m${text}\x1b[0m`;

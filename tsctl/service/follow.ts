@@ -6,6 +6,7 @@ import { acrossLeaders, streamEnded } from "#client/retry.ts";
 import { RolloutPhase, type ServiceRollout } from "#proto/gen/control.ts";
 import type { Service } from "#proto/gen/types.ts";
 import { objectName } from "#proto/model/object-names.ts";
+import { withoutTaskPrefix } from "#proto/model/task-error.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { escapeLine, writeLine } from "#tsctl/output/control-characters.ts";
 import { renderError } from "#tsctl/output/errors.ts";
@@ -67,11 +68,9 @@ const followOne = async (cli: Cli, service: Followed, changed: () => void, signa
   }
 };
 
-const withoutPrefix = (error: string): string => error.replace(/^task: /, "");
-
 const reportReasons = (cli: Cli, rollout: ServiceRollout | undefined): void => {
   for (const { error, slots } of rollout?.reasons ?? [])
-    writeLine(cli.err, `  ${slots} ${slots === 1 ? "task" : "tasks"}: ${withoutPrefix(error)}`);
+    writeLine(cli.err, `  ${slots} ${slots === 1 ? "task" : "tasks"}: ${withoutTaskPrefix(error)}`);
 };
 
 /** Why the rollout did not succeed. Undefined if it did. */
@@ -188,5 +187,5 @@ const severalLine = (service: Followed): string => {
   if (over) return summaryLine(name, rollout!, failureOf(service) === undefined ? "converged" : "failed");
   if (isVerifying(rollout!)) return summaryLine(name, rollout!, "verifying");
   const [reason] = rollout!.reasons;
-  return summaryLine(name, rollout!, reason === undefined ? "" : escapeLine(withoutPrefix(reason.error)));
+  return summaryLine(name, rollout!, reason === undefined ? "" : escapeLine(withoutTaskPrefix(reason.error)));
 };

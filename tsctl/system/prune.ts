@@ -1,17 +1,21 @@
 import { fieldError } from "#base/errors.ts";
+import { PRUNE_FILTERS } from "#specs/filters.ts";
 import type { Verb } from "#tsctl/cli.ts";
-import { pruneContainers } from "#tsctl/container/prune.ts";
-import { type PruneOptions, pruneImages } from "#tsctl/image/prune.ts";
-import { pruneNetworks } from "#tsctl/network/prune.ts";
 import { confirm } from "#tsctl/output/confirm.ts";
 import { humanSize } from "#tsctl/output/human.ts";
 import { filterOption } from "#tsctl/output/list.ts";
-import { pruneFilters } from "#tsctl/output/prune-filters.ts";
 import { describeNodes, nodeOptions } from "#tsctl/system/nodes.ts";
-import { pruneVolumes, UNUSED } from "#tsctl/volume/prune.ts";
+import {
+  type PruneOptions,
+  pruneContainers,
+  pruneFilters,
+  pruneImages,
+  pruneNetworks,
+  pruneVolumes,
+} from "#tsctl/system/pruning.ts";
 
 export const systemPrune: Verb = (noun, cli) =>
-  nodeOptions(filterOption(noun.command("prune"), "--filter", ["label", "label!", "until"]))
+  nodeOptions(filterOption(noun.command("prune"), "--filter", PRUNE_FILTERS))
     .description("Remove what is not used: stopped containers, networks, images without a name, and the build cache")
     .option("-a, --all", "remove all unused images, not only those without a name")
     .option("--volumes", "delete unused anonymous volumes too")
@@ -35,7 +39,7 @@ export const systemPrune: Verb = (noun, cli) =>
       if (!force && !(await confirm(cli, question.join("\n")))) return;
       await pruneContainers(cli, filters);
       await pruneNetworks(cli, filters);
-      const ofVolumes = volumes ? await pruneVolumes(cli, [...filters, UNUSED], false) : 0;
+      const ofVolumes = volumes ? await pruneVolumes(cli, filters, false) : 0;
       // The build cache has no labels, and can only be removed as a whole.
       const ofImages = await pruneImages(cli, options, filters, filters.length === 0);
       cli.out.write(`Total reclaimed space: ${humanSize(ofVolumes + ofImages)}\n`);

@@ -10,6 +10,7 @@ import { type Node, NodeAvailability, NodeState, type Task, TaskState, TaskStatu
 import { nodeNameOr } from "#proto/model/object-names.ts";
 import { hasEnded } from "#proto/model/task.ts";
 import { portsConflict, portText } from "#specs/network/ports.ts";
+import { checkLinks } from "./links.ts";
 
 /** Throws unless the node accepts new tasks now. A container whose node was named does not wait for that node. */
 export const checkNode = (node: Node): void => {
@@ -81,6 +82,7 @@ export const nextRun = (task: Task, ctx: WriteContext, awaitAttach: boolean): Ta
  * passes of the leader loop, which otherwise does both and tries again what is not possible yet.
  */
 export const place = (tx: Tx, ctx: WriteContext, task: Task, node: Node): Task => {
+  if (task.run > 0) checkLinks(tx, task, node.id);
   // The node's resources and ports that the task had in its last run are free.
   tx.put("task", { ...task, nodeId: "" });
   const tasks = [task.id];

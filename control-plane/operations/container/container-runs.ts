@@ -18,7 +18,7 @@ import { homeOf } from "#control-plane/state/keys.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import type { RestartContainerRequest, StopContainerRequest, UpdateContainerRequest } from "#proto/gen/control.ts";
 import { Resources, ServiceSpec, type StopConfig, type Task, TaskState } from "#proto/gen/types.ts";
-import { isAtRest, isAutoRemoved, isOnlyCreated } from "#proto/model/container.ts";
+import { checkNotPaused, isAtRest, isAutoRemoved, isOnlyCreated } from "#proto/model/container.ts";
 import { nodeNameOr } from "#proto/model/object-names.ts";
 import { portRefusal } from "#proto/model/port-refusal.ts";
 import { hasEnded, isAssigned, isLost, isStandalone, isWanted } from "#proto/model/task.ts";
@@ -26,7 +26,7 @@ import { containerRestart } from "#specs/policies.ts";
 import { checkServiceSpec } from "#specs/service.ts";
 import { checkFree, checkNode, nextRun, place } from "./begin-run.ts";
 import { refuseTakenName } from "./containers.ts";
-import { followRename, withoutLink } from "./links.ts";
+import { checkLinks, followRename, withoutLink } from "./links.ts";
 
 /** Finds a standalone container by name, id or unique id prefix. */
 const resolveContainer = (tx: ReadTx, ref: string): Task => {
@@ -58,8 +58,8 @@ const refuseRemoved = (task: Task): void => {
 
 /**
  * Begins a run of a container that has ended, was only created, or is being stopped. Does nothing if it runs. Throws
- * TswarmError: not_found, conflict (address or port in use, node accepts no tasks, being removed), unavailable (node not
- * ready), forbidden (needs allow-privileged).
+ * TswarmError: not_found, conflict (address or port in use, node accepts no tasks, being removed, paused, link),
+ * unavailable (node not ready), forbidden (needs allow-privileged).
  */
 export const startContainer = (
   tx: Tx,
@@ -68,7 +68,8 @@ export const startContainer = (
 ): Task => {
   const task = resolveContainer(tx, input.ref);
   refuseRemoved(task);
-  const isStarted = !isOnlyCreated(task) && !hasEnded(task);
+  checkNotPaused(task);
+  const isStarted = !isAtRest(task);
   if (isStarted && isWanted(task)) return task;
   return isStarted ? runAgain(tx, ctx, task) : startOnNode(tx, ctx, nextRun(task, ctx, input.awaitAttach));
 };
@@ -85,6 +86,7 @@ export const recordRefusedStart = (tx: Tx, ref: string, refusal: TswarmError): v
 /** The container stops, and starts again with the same addresses and ports. */
 const runAgain = (tx: Tx, ctx: WriteContext, task: Task, stop?: StopConfig): Task => {
   checkReachable(tx, task);
+  checkLinks(tx, task, task.nodeId);
   const next = nextRun(task, ctx, false);
   const again = { ...next, stop, status: { ...next.status!, state: TaskState.TASK_ASSIGNED } };
   tx.put("task", again);

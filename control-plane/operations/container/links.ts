@@ -1,10 +1,12 @@
-// Changes the links of standalone containers on the default network. Links on other networks are only names.
+// Checks and changes the links of standalone containers on the default network. Links on other networks are only names.
 
+import { TswarmError } from "#base/errors.ts";
 import { checkWorkerUpdate } from "#control-plane/operations/worker-limits.ts";
 import { homeOf } from "#control-plane/state/keys.ts";
 import type { ReadTx, Tx } from "#control-plane/state/types.ts";
 import type { NetworkAttachmentConfig, Task } from "#proto/gen/types.ts";
-import { isDefaultNetwork } from "#specs/container/links.ts";
+import { containerState } from "#proto/model/container.ts";
+import { defaultLinks, isDefaultNetwork } from "#specs/container/links.ts";
 
 type Links = readonly (readonly [alias: string, name: string])[];
 
@@ -33,5 +35,16 @@ export const followRename = (tx: Tx, renamed: Task, newName: string): void => {
     const next = { ...task, spec: { ...task.spec!, networks: withLinks(tx, task, follow) } };
     if (task.byWorker) checkWorkerUpdate(next);
     tx.put("task", next);
+  }
+};
+
+/** Throws `conflict` if a container can't start because a linked one does not run. As in Docker, removed ones are ignored. */
+export const checkLinks = (tx: ReadTx, task: Task, nodeId: string): void => {
+  const links = defaultLinks(task, { get: (id) => tx.get("network", id) }) ?? {};
+  for (const [alias, name] of Object.entries(links)) {
+    // The tasks of one slot have the same name.
+    const linked = tx.tasksOfNode(nodeId).filter((other) => other.name === name);
+    if (linked.length > 0 && !linked.some((other) => containerState(other) === "running"))
+      throw new TswarmError("conflict", `Cannot link to a non running container: /${name} AS /${task.name}/${alias}`);
   }
 };

@@ -1,7 +1,7 @@
 // Finds containers of this node, and what their descriptions refer to.
 
 import { isDeepStrictEqual } from "node:util";
-import { TswarmError } from "#base/errors.ts";
+import { TswarmError, undefinedIfMissing } from "#base/errors.ts";
 import type { Api } from "#engine-api/http/route.ts";
 import type { Surroundings } from "#engine-api/translate/container/summary.ts";
 import { type ImageConfig, parseImageConfig } from "#engine-api/translate/image/config.ts";
@@ -91,11 +91,7 @@ export const readSurroundings = async (
 
 /** Removes a container, also a running one. Does nothing if it does not exist any more. */
 export const removeTask = async ({ control }: Pick<Api, "control">, id: string): Promise<void> => {
-  try {
-    await control.removeContainer({ ref: id, force: true });
-  } catch (error) {
-    if (!(error instanceof TswarmError) || error.code !== "not_found") throw error;
-  }
+  await undefinedIfMissing(control.removeContainer({ ref: id, force: true }));
 };
 
 /**

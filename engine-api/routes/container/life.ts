@@ -2,10 +2,12 @@
 
 import { TswarmError } from "#base/errors.ts";
 import { parseSignal } from "#base/signal.ts";
-import { killRestarting, pendingReason, untilStopped } from "#client/container-runs.ts";
+import { killRestarting, pendingReason, untilEndIsKnown, untilStopped } from "#client/container-runs.ts";
+import { resolveOtherContainers } from "#client/other-containers.ts";
+import { pruneContainer, removeAnonymousVolumes, removeVolumes } from "#client/remove-unused.ts";
 import { untilTask } from "#client/watch.ts";
 import { ensureCluster } from "#engine-api/http/own-cluster.ts";
-import { filtersOf, flagOf, integerOf } from "#engine-api/http/query.ts";
+import { flagOf, integerOf } from "#engine-api/http/query.ts";
 import { type Answer, type Api, type Call, managersOf, type Route } from "#engine-api/http/route.ts";
 import {
   findContainer,
@@ -16,16 +18,10 @@ import {
   untilGone,
   untilKnown,
 } from "#engine-api/routes/container/find-container.ts";
-import { addLinks, removeLink } from "#engine-api/routes/container/links.ts";
+import { removeLink } from "#engine-api/routes/container/links.ts";
 import { removeServiceContainer, stopServiceContainer } from "#engine-api/routes/container/service-containers.ts";
 import { startRun } from "#engine-api/routes/container/start.ts";
-import {
-  addVolumesFrom,
-  createNamedVolumes,
-  nameVolumes,
-  readVolumeUsers,
-  removeVolumes,
-} from "#engine-api/routes/container/volumes.ts";
+import { createNamedVolumes, nameVolumes } from "#engine-api/routes/container/volumes.ts";
 import { commandOf } from "#engine-api/translate/container/command.ts";
 import { createRequest, restartPolicy, withMovedFields } from "#engine-api/translate/container/create.ts";
 import { limitsUpdate } from "#engine-api/translate/container/docker-settings.ts";
@@ -37,16 +33,16 @@ import { updatedLimits } from "#engine-api/translate/container/settings.ts";
 import { checkUpdatable } from "#engine-api/translate/container/unsupported-settings.ts";
 import { inDockerWords, prefixedWith } from "#engine-api/translate/docker-words.ts";
 import { containerEvent, pruneEvent } from "#engine-api/translate/events.ts";
-import { fieldsOf } from "#engine-api/translate/fields.ts";
-import { graceMsOf, timeFromDocker } from "#engine-api/translate/times.ts";
+import { type Fields, fieldsOf } from "#engine-api/translate/fields.ts";
+import { pruneFilters } from "#engine-api/translate/filters.ts";
+import { graceMsOf } from "#engine-api/translate/times.ts";
 import { RestartCondition, type Task, type TaskSpec, TaskState } from "#proto/gen/types.ts";
-import { containerState, isAutoRemoved, isUp } from "#proto/model/container.ts";
+import { checkNotPaused, containerState, isAutoRemoved, isUp } from "#proto/model/container.ts";
 import { containerId } from "#proto/model/container-id.ts";
-import { anonymousVolumes } from "#proto/model/container-volumes.ts";
-import { namespaceOwners, withNamespaceOwners } from "#proto/model/shared-namespaces.ts";
+import { namespaceOwners } from "#proto/model/shared-namespaces.ts";
 import { hasEnded, isStandalone, observed } from "#proto/model/task.ts";
 import { checkPropagation, withDefaultPropagation } from "#specs/container/bind-mounts.ts";
-import { hasLabel } from "#specs/filters.ts";
+import { isPruned } from "#specs/filters.ts";
 
 const NAME = /^[a-zA-Z0-9][a-zA-Z0-9_.-]+$/;
 
@@ -74,13 +70,15 @@ const isNotTheImage = (error: unknown): never => {
 };
 
 /** The managers don't know all names that Docker's clients have for containers, such as "/db" and "web.1.ID". */
-const withOwnerIds = async (api: Api, spec: TaskSpec): Promise<TaskSpec> => {
-  const ids = new Map<string, string>();
-  for (const { ref } of namespaceOwners(spec)) {
-    if (ref === "") throw new TswarmError("invalid", "invalid container format container:<name|id>");
-    ids.set(ref, (await findContainer(api, ref)).task.id);
-  }
-  return withNamespaceOwners(spec, ids);
+const resolveOthers = (api: Api, spec: TaskSpec, hostConfig: Fields): Promise<void> => {
+  if (namespaceOwners(spec).some(({ ref }) => ref === ""))
+    throw new TswarmError("invalid", "invalid container format container:<name|id>");
+  const setting = (field: string) => ({ field, values: hostConfig.texts(field) });
+  const find = async (field: string, ref: string): Promise<Task> => {
+    const found = findContainer(api, ref);
+    return (await (field === "Links" ? found.catch(prefixedWith(`could not get container for ${ref}`)) : found)).task;
+  };
+  return resolveOtherContainers(spec, { volumesFrom: setting("VolumesFrom"), links: setting("Links") }, find);
 };
 
 const createContainer = async (call: Call, api: Api): Promise<Answer> => {
@@ -98,8 +96,7 @@ const createContainer = async (call: Call, api: Api): Promise<Answer> => {
   if (found === undefined)
     throw new TswarmError("not_found", `No such image: ${image}${platform === "" ? "" : ` for ${platform}`}`);
   const request = createRequest(name, body, found.config);
-  request.spec = await withOwnerIds(api, request.spec!).catch(isNotTheImage);
-  const container = request.spec.container!;
+  const container = request.spec!.container!;
   if (call.version < 40) container.ipcMode ||= "shareable";
   const { entrypoint, args } = commandOf(container, found.config);
   if (entrypoint.length + args.length === 0) throw new TswarmError("invalid", "no command specified");
@@ -112,11 +109,10 @@ const createContainer = async (call: Call, api: Api): Promise<Answer> => {
   for (const mount of container.mounts) checkPropagation(mount, info.dataDir);
   container.mounts = container.mounts.map((mount) => withDefaultPropagation(mount, info.dataDir));
   request.node = info.nodeId;
-  await addLinks(api, request.spec, body).catch(isNotTheImage);
-  await addVolumesFrom(api, container, body).catch(isNotTheImage);
+  await resolveOthers(api, request.spec!, body.object("HostConfig")).catch(isNotTheImage);
   const volumes = await nameVolumes(api, container);
   const { task, warnings } = await api.control.runContainer(request).catch(async (error) => {
-    await removeVolumes(api, volumes);
+    await removeVolumes(api.local, volumes);
     if (hasCode(error, "name_conflict")) return nameConflict(api, name, error);
     return isNotTheImage(error);
   });
@@ -128,7 +124,7 @@ const createContainer = async (call: Call, api: Api): Promise<Answer> => {
     await createNamedVolumes(api, container);
   } catch (error) {
     await removeTask(api, task!.id);
-    await removeVolumes(api, volumes);
+    await removeVolumes(api.local, volumes);
     throw error;
   }
   return { status: 201, body: { Id: containerId(task!.id), Warnings: [...createWarnings(body), ...warnings] } };
@@ -147,8 +143,7 @@ const startContainer = async (call: Call, api: Api): Promise<Answer> => {
       "starting container with non-empty request body was deprecated since API v1.22 and removed in v1.24",
     );
   const { task } = await findContainer(api, call.params.id!);
-  if (containerState(task) === "paused")
-    throw new TswarmError("conflict", "cannot start a paused container, try unpause instead");
+  checkNotPaused(task);
   if (isUp(task)) return NOT_MODIFIED;
   await startRun(call, api, task, () => api.control.startContainer({ ref: task.id, awaitAttach: false }));
   return {};
@@ -327,41 +322,26 @@ const removeContainer = async (call: Call, api: Api): Promise<Answer> => {
     return {};
   }
   await removeTask(api, task.id);
-  const volumes = flagOf(call.query, "v") ? anonymousVolumes(task) : [];
   await untilGone(api, task.id, call.signal);
-  if (volumes.length === 0) return {};
-  const usersOf = await readVolumeUsers(api);
-  await removeVolumes(
-    api,
-    volumes.filter((name) => usersOf(name).length === 0),
-  );
+  if (flagOf(call.query, "v")) await removeAnonymousVolumes(api.local, [task]);
   return {};
 };
 
-const PRUNE_FILTERS = ["until", "label", "label!"];
-
-const pruneContainers = async ({ query }: Call, api: Api): Promise<Answer> => {
-  const filters = filtersOf(query, PRUNE_FILTERS);
-  const now = Date.now();
-  const until = Math.min(now, ...(filters.get("until") ?? []).map((text) => timeFromDocker("until", text, now)));
+const pruneContainers = async ({ query, signal }: Call, api: Api): Promise<Answer> => {
+  const filters = pruneFilters(query, Date.now());
   const [{ tasks, networks }, { containers: sizes }] = await Promise.all([
     api.local.listContainers({ ref: "" }),
     api.local.diskUsage({}),
   ]);
   const { images } = await readSurroundings(api, tasks, networks);
-  const removed = tasks.filter(
-    (task) =>
-      isStandalone(task) &&
-      !isUp(task) &&
-      (task.meta?.createdAt ?? 0) <= until &&
-      (filters.get("label") ?? []).every((label) => hasLabel(filteredLabels(task, images), label)) &&
-      !(filters.get("label!") ?? []).some((label) => hasLabel(filteredLabels(task, images), label)),
-  );
-  const gone = removed.map(async ({ id }) => {
-    await removeTask(api, id);
-    await untilGone(api, id);
-  });
-  await Promise.all(gone);
+  const matching = tasks.filter((task) => isStandalone(task) && isPruned(filters, task, filteredLabels(task, images)));
+  const prune = async (task: Task): Promise<Task[]> => {
+    await untilEndIsKnown(managersOf(api), task, signal);
+    if (!(await pruneContainer(api.control, task))) return [];
+    await untilGone(api, task.id);
+    return [task];
+  };
+  const removed = (await Promise.all(matching.map(prune))).flat();
   const SpaceReclaimed = removed.reduce((sum, { id }) => sum + (sizes[id] ?? 0), 0);
   api.events.add(pruneEvent("container", SpaceReclaimed, Date.now()));
   return { body: { ContainersDeleted: removed.map(({ id }) => containerId(id)), SpaceReclaimed } };

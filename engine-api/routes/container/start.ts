@@ -5,7 +5,6 @@ import { untilEndIsKnown, untilStarted } from "#client/container-runs.ts";
 import { readTask } from "#client/watch.ts";
 import { type Api, type Call, managersOf } from "#engine-api/http/route.ts";
 import { findContainer, untilGone, untilKnown } from "#engine-api/routes/container/find-container.ts";
-import { checkLinks } from "#engine-api/routes/container/links.ts";
 import { startFailureText } from "#engine-api/translate/docker-words.ts";
 import type { Task, TaskStatus } from "#proto/gen/types.ts";
 import { CANNOT_EXECUTE, containerState, isAutoRemoved, isUp, PROGRAM_NOT_FOUND } from "#proto/model/container.ts";
@@ -55,7 +54,6 @@ const cleanUp = async ({ signal }: Call, api: Api, task: Task): Promise<void> =>
 /** Begins a run, and waits until it has a process or has ended. Throws if the program could not be started. */
 export const startRun = async (call: Call, api: Api, task: Task, begin: Begin): Promise<void> => {
   try {
-    await checkLinks(api, task);
     await untilEndIsKnown(managersOf(api), task, call.signal);
     const now = await untilStarted(managersOf(api), (await begin()).task!, call.signal);
     if (now && containerState(now) === "created") throw (await ownerError(api, now)) ?? startError(now.status ?? {});

@@ -1,32 +1,10 @@
-// Creates and removes volumes, also those without a name, and finds those that a container has from others.
+// Creates the volumes of containers, also those without a name, and finds the containers that keep a volume.
 
 import { TswarmError } from "#base/errors.ts";
 import type { Api } from "#engine-api/http/route.ts";
-import { findContainer } from "#engine-api/routes/container/find-container.ts";
-import type { Fields } from "#engine-api/translate/fields.ts";
 import type { ContainerSpec } from "#proto/gen/types.ts";
 import { containerId } from "#proto/model/container-id.ts";
-import { keepersOf, mountsFrom, parseVolumesFrom } from "#proto/model/container-volumes.ts";
-
-/** Adds the mounts of the containers in `VolumesFrom`, such as "db:ro". */
-export const addVolumesFrom = async (api: Api, container: ContainerSpec, body: Fields): Promise<void> => {
-  for (const text of body.object("HostConfig").texts("VolumesFrom")) {
-    const { ref, readOnly } = parseVolumesFrom(text, "VolumesFrom");
-    const { task } = await findContainer(api, ref);
-    container.mounts.push(...mountsFrom(task, readOnly, container.mounts, "VolumesFrom"));
-  }
-};
-
-/** Removes a volume unless it is gone, or a container has begun to use it. Returns whether it was removed. */
-export const removeUnused = async (api: Api, name: string): Promise<boolean> => {
-  try {
-    await api.local.removeVolume({ name, node: "" });
-    return true;
-  } catch (error) {
-    if (error instanceof TswarmError && ["conflict", "not_found"].includes(error.code)) return false;
-    throw error;
-  }
-};
+import { keepersOf } from "#proto/model/container-volumes.ts";
 
 /** Creates the volumes that a new container names. As in Docker, clients can inspect them before its start. */
 export const createNamedVolumes = async (api: Api, { mounts }: ContainerSpec): Promise<void> => {
@@ -64,9 +42,4 @@ export const nameVolumes = async (api: Api, container: ContainerSpec): Promise<s
 export const readVolumeUsers = async ({ local }: Api): Promise<(volume: string) => string[]> => {
   const { tasks } = await local.listContainers({ ref: "" });
   return (volume) => keepersOf(volume, tasks).map(({ id }) => containerId(id));
-};
-
-/** Removes volumes that no running container uses. */
-export const removeVolumes = async (api: Api, names: readonly string[]): Promise<void> => {
-  for (const name of names) await removeUnused(api, name);
 };

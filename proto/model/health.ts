@@ -1,1 +1,0 @@
-export { healthText } from "#proto/model/container.ts";
