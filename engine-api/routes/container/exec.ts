@@ -11,13 +11,14 @@ import { findContainer, notRunning } from "#engine-api/routes/container/find-con
 import { openTerminal, type Terminal } from "#engine-api/routes/container/terminal.ts";
 import { consoleSizeOf } from "#engine-api/translate/container/console-size.ts";
 import { setVariables } from "#engine-api/translate/container/environment.ts";
-import { startFailureText } from "#engine-api/translate/docker-words.ts";
+import { startFailureText } from "#engine-api/translate/container/start-failure.ts";
 import { containerEvent } from "#engine-api/translate/events.ts";
 import { type Fields, fieldsOf } from "#engine-api/translate/fields.ts";
 import type { TerminalSize } from "#proto/gen/control.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { containerState } from "#proto/model/container.ts";
 import { containerId } from "#proto/model/container-id.ts";
+import { crunErrorInfo } from "#proto/model/crun-error.ts";
 import { hasEnded } from "#proto/model/task.ts";
 
 type Exec = {
@@ -86,7 +87,7 @@ const createExec = async (call: Call, api: Api): Promise<Answer> => {
 /** crun writes this error to the output of the command. Clients look for Docker's words. */
 const explainMissingProgram = (output: Uint8Array): Uint8Array => {
   const [, message, lineEnd] = /^(executable file `.*` not found.*)(\r?\n)$/.exec(Buffer.from(output).toString()) ?? [];
-  return message === undefined ? output : Buffer.from(`${startFailureText(message)}${lineEnd}`);
+  return message === undefined ? output : Buffer.from(`${startFailureText(message, crunErrorInfo(message))}${lineEnd}`);
 };
 
 const startExec = async (call: Call, api: Api): Promise<Answer> => {
@@ -161,7 +162,8 @@ const startExec = async (call: Call, api: Api): Promise<Answer> => {
   } catch (error) {
     exec.exitCode = CANNOT_START;
     end();
-    const message = Buffer.from(`${startFailureText(TswarmError.from(error).message)}\r\n`);
+    const failure = TswarmError.from(error);
+    const message = Buffer.from(`${startFailureText(failure.message, failure.info)}\r\n`);
     if (isDetached) throw error;
     // Docker's clients show the output, and then ask for the exit code.
     return {

@@ -5,12 +5,13 @@ import { untilEndIsKnown, untilStarted } from "#client/container-runs.ts";
 import { readTask } from "#client/watch.ts";
 import { type Api, type Call, managersOf } from "#engine-api/http/route.ts";
 import { findContainer, untilGone, untilKnown } from "#engine-api/routes/container/find-container.ts";
-import { startFailureText } from "#engine-api/translate/docker-words.ts";
+import { startFailureText } from "#engine-api/translate/container/start-failure.ts";
 import type { Task, TaskStatus } from "#proto/gen/types.ts";
 import { CANNOT_EXECUTE, containerState, isAutoRemoved, isUp, PROGRAM_NOT_FOUND } from "#proto/model/container.ts";
 import { containerId } from "#proto/model/container-id.ts";
 import { portRefusal } from "#proto/model/port-refusal.ts";
 import { namespaceOwner } from "#proto/model/shared-namespaces.ts";
+import { errorInfoOf } from "#proto/model/task-error.ts";
 
 /** Asks the managers for a run. */
 type Begin = () => Promise<{ task?: Task }>;
@@ -34,8 +35,10 @@ const ownerError = async (api: Api, { networkOwner, spec }: Task): Promise<Tswar
 };
 
 /** Docker's command line chooses its exit code by these words. */
-const startError = ({ error = "", exitCode = 0 }: Partial<TaskStatus>): TswarmError => {
-  const why = exitCode === CANNOT_EXECUTE ? `${error}: permission denied` : startFailureText(error || "it was stopped");
+const startError = (status: TaskStatus): TswarmError => {
+  const { error, exitCode } = status;
+  const text = startFailureText(error || "it was stopped", errorInfoOf(status));
+  const why = exitCode === CANNOT_EXECUTE ? `${error}: permission denied` : text;
   if (exitCode !== CANNOT_EXECUTE && exitCode !== PROGRAM_NOT_FOUND) return hostError(why);
   return new TswarmError("invalid", `failed to create task for container: ${why}`);
 };
@@ -56,7 +59,7 @@ export const startRun = async (call: Call, api: Api, task: Task, begin: Begin): 
   try {
     await untilEndIsKnown(managersOf(api), task, call.signal);
     const now = await untilStarted(managersOf(api), (await begin()).task!, call.signal);
-    if (now && containerState(now) === "created") throw (await ownerError(api, now)) ?? startError(now.status ?? {});
+    if (now && containerState(now) === "created") throw (await ownerError(api, now)) ?? startError(now.status!);
   } catch (thrown) {
     const error = TswarmError.from(thrown);
     const port = portRefusal(task, error);

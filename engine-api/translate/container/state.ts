@@ -1,10 +1,11 @@
 // The state of a container in Docker's words.
 
 import { humanDuration } from "#base/text/human-duration.ts";
-import { startFailureText } from "#engine-api/translate/docker-words.ts";
+import { startFailureText } from "#engine-api/translate/container/start-failure.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { containerStatus, hasProcess } from "#proto/model/container.ts";
 import { hasEnded } from "#proto/model/task.ts";
+import { errorInfoOf } from "#proto/model/task-error.ts";
 
 export {
   containerExitCode as dockerExitCode,
@@ -17,10 +18,9 @@ export const withHeldAddresses = (task: Task): Task => (hasEnded(task) ? { ...ta
 
 /** Why the program could not be started, or "". A program that has only ended with another code than 0 has no error in Docker. */
 export const startFailure = ({ status, startRefusal }: Task): string =>
-  startRefusal ?? (status?.startedAt === 0 ? startFailureText(status.error) : "");
+  startRefusal ?? (status?.startedAt === 0 ? startFailureText(status.error, errorInfoOf(status)) : "");
 
-/** Whether the kernel has killed a process of the container for lack of memory. */
-export const isOomKilled = ({ status }: Task): boolean => /out of memory/i.test(status?.error ?? "");
+export { isOomKilled } from "#proto/model/task-error.ts";
 
 /** The column STATUS of `docker ps`: "Up 5 minutes (healthy)". @param now ms since the epoch */
 export const statusText = (task: Task, now: number): string => {
