@@ -179,7 +179,7 @@ describe("runs of standalone containers", () => {
   it("keep their links on the default network when a container is renamed, until a link is removed", () => {
     const state = cluster();
     create(state, network("lab", { driver: "bridge" }));
-    start(state, running("db"));
+    report(state, start(state, running("db")), TaskState.TASK_RUNNING);
     const { id } = start(
       state,
       running(
