@@ -3,7 +3,7 @@ import { chmodSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
-import type { Control } from "#client/connection.ts";
+import { fakeControl } from "#client/testing/fake-control.ts";
 import { Task } from "#proto/gen/types.ts";
 import { FakeCluster, tsctl } from "#tsctl/testing/fake-cluster.ts";
 
@@ -52,7 +52,7 @@ describe("tsctl completion", () => {
   });
 
   it("does not wait for a cluster that does not answer", async () => {
-    const control = { listServices: () => new Promise(() => {}) } as unknown as Partial<Control>;
+    const control = fakeControl({ listServices: () => new Promise(() => {}) });
     const { out, err } = await tsctl(new FakeCluster(), ["__complete", "--", "service", "ps", ""], { control });
     expect([out, err]).to.deep.equal(["", ""]);
   });

@@ -1,6 +1,6 @@
 import { expect } from "chai";
 import { TswarmError } from "#base/errors.ts";
-import type { Control } from "#client/connection.ts";
+import { fakeControl } from "#client/testing/fake-control.ts";
 import { Event, type EventsRequest, EventsResponse } from "#proto/gen/control.ts";
 import { FakeCluster, NOW, tsctl } from "#tsctl/testing/fake-cluster.ts";
 
@@ -34,7 +34,7 @@ const run = async (args: string[], ...streams: (Event[] | Partial<EventsResponse
         signal.addEventListener("abort", () => resolve(), { once: true });
       });
   };
-  const control = { events } as unknown as Partial<Control>;
+  const control = fakeControl({ events });
   return { ...(await tsctl(new FakeCluster(), ["events", ...args], { control })), requests };
 };
 

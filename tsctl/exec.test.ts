@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import type { Control } from "#client/connection.ts";
+import { fakeControl } from "#client/testing/fake-control.ts";
 import type { ExecInput, ExecOutput } from "#proto/gen/control.ts";
 import { Task } from "#proto/gen/types.ts";
 import { FakeCluster, type FakeOptions, tsctl } from "#tsctl/testing/fake-cluster.ts";
@@ -8,7 +8,7 @@ describe("flags of tsctl exec", () => {
   /** @param outputs what the node sends after it has got all inputs */
   const exec = async (line: string, outputs: ExecOutput["output"][], options: FakeOptions = {}) => {
     const sent: ExecInput["input"][] = [];
-    const control = {
+    const control = fakeControl({
       exec: async function* (inputs: AsyncIterable<ExecInput>): AsyncGenerator<ExecOutput> {
         for await (const { input } of inputs) {
           sent.push(input);
@@ -17,7 +17,7 @@ describe("flags of tsctl exec", () => {
         for (const output of outputs) yield { output };
       },
       getTask: async () => ({ task: Task.fromPartial({ name: "web.1", spec: { container: {} } }) }),
-    } as unknown as Partial<Control>;
+    });
     const ran = await tsctl(new FakeCluster(), ["exec", ...line.split(" ")], { ...options, control });
     return { ...ran, sent };
   };

@@ -1,6 +1,7 @@
 import { expect } from "chai";
 import { fieldError, TswarmError } from "#base/errors.ts";
 import type { Control } from "#client/connection.ts";
+import { fakeControl } from "#client/testing/fake-control.ts";
 import { type DiskRequest, DiskResponse, type ExecInput, ResolveImage } from "#proto/gen/control.ts";
 import { InfoResponse } from "#proto/gen/node.ts";
 import {
@@ -139,12 +140,12 @@ describe("tsctl service", () => {
     const cluster = new FakeCluster();
     cluster.onTask = () => [{ state: TASK_PREPARING }, { state: TASK_RUNNING }];
     let broken = 0;
-    const control = {
+    const control = fakeControl({
       followService: async function* (request: never, options: never) {
         if (broken++ === 0) throw new TswarmError("unavailable", "no leader");
         yield* cluster.control.followService(request, options);
       },
-    } as unknown as Partial<Control>;
+    });
     expect((await tsctl(cluster, [...create, "i"], { control })).out).to.contain("verify: Service web converged");
     expect(broken).to.equal(2);
   });
@@ -228,11 +229,11 @@ failedbefore    \\_ web.2   localhost/web:1   node-2    Shutdown        Failed 3
       stderr: i === 1,
       data: Buffer.from(text),
     }));
-    const control = {
+    const control = fakeControl({
       logs: async function* () {
         yield { lines, warnings: ["node-3 does not answer"] };
       },
-    } as unknown as Partial<Control>;
+    });
     const ran = await tsctl(cluster, ["service", "logs", "--timestamps", "web"], { control });
     expect(ran.out).to.equal("2026-11-21T12:00:00.000005Z web.1.web1v101-012@node-1 | one\n");
     expect(ran.err).to.equal(
@@ -517,7 +518,7 @@ node3-012345     node-3     Down      Active                          0.1.0
       for (; read < 100; read++) yield Buffer.alloc(32 << 10);
     };
     let before = 0;
-    const control = {
+    const control = fakeControl({
       exec: async function* (inputs: AsyncIterable<ExecInput>) {
         for await (const message of inputs) {
           if (message.input?.$case === "start") await new Promise((resolve) => setTimeout(resolve, 20));
@@ -526,7 +527,7 @@ node3-012345     node-3     Down      Active                          0.1.0
         }
         yield { output: { $case: "exitCode", value: 0 } };
       },
-    } as unknown as Partial<Control>;
+    });
     const ran = await tsctl(new FakeCluster(), ["exec", "-i", "client.1", "cat"], { control, input: input() });
     expect(ran.code).to.equal(0);
     expect(before).to.be.within(1, 16);
@@ -535,7 +536,7 @@ node3-012345     node-3     Down      Active                          0.1.0
 
   it("exec forwards the exit code and both outputs", async () => {
     const sent: unknown[] = [];
-    const control = {
+    const control = fakeControl({
       exec: async function* (inputs: AsyncIterable<unknown>) {
         for await (const input of inputs) {
           sent.push(input);
@@ -546,7 +547,7 @@ node3-012345     node-3     Down      Active                          0.1.0
         yield { output: { $case: "stderr", value: Buffer.from("err") } };
         yield { output: { $case: "exitCode", value: 3 } };
       },
-    } as unknown as Partial<Control>;
+    });
     const ran = await tsctl(
       new FakeCluster(),
       ["exec", "-e", "A=1", "-u", "0", "client.1", "curl", "-s", "http://web/"],
@@ -568,7 +569,7 @@ node3-012345     node-3     Down      Active                          0.1.0
         },
       },
     });
-    const cut = { exec: async function* () {} } as unknown as Partial<Control>;
+    const cut = fakeControl({ exec: async function* () {} });
     expect((await tsctl(new FakeCluster(), ["exec", "a.1", "x"], { control: cut })).code).to.equal(1);
   });
 
@@ -577,14 +578,14 @@ node3-012345     node-3     Down      Active                          0.1.0
       for (let i = 0; i < 50; i++) await new Promise((resolve) => setImmediate(resolve));
     };
     const reader = (read: (inputs: AsyncIterator<ExecInput>, signal?: AbortSignal) => Promise<void>) =>
-      ({
+      fakeControl({
         exec: async function* (inputs: AsyncIterable<ExecInput>, options?: { signal?: AbortSignal }) {
           const iterator = inputs[Symbol.asyncIterator]();
           await iterator.next();
           await read(iterator, options?.signal);
           yield { output: { $case: "exitCode", value: 0 } };
         },
-      }) as unknown as Partial<Control>;
+      });
 
     it("Ctrl-C ends a command that does not read its input", async () => {
       const input = async function* () {
@@ -617,7 +618,7 @@ node3-012345     node-3     Down      Active                          0.1.0
 
     it("passes on only variables that are set locally", async () => {
       let env: unknown;
-      const control = {
+      const control = fakeControl({
         exec: async function* (inputs: AsyncIterable<ExecInput>) {
           for await (const { input } of inputs) {
             env = input?.$case === "start" && input.value.env;
@@ -625,7 +626,7 @@ node3-012345     node-3     Down      Active                          0.1.0
           }
           yield { output: { $case: "exitCode", value: 0 } };
         },
-      } as unknown as Partial<Control>;
+      });
       const flags = ["-e", "SET", "-e", "UNSET", "-e", "EMPTY="];
       await tsctl(new FakeCluster(), ["exec", ...flags, "a.1", "env"], { control, env: { SET: "x" } });
       expect(env).to.deep.equal({ SET: "x", EMPTY: "" });
@@ -648,7 +649,7 @@ node3-012345     node-3     Down      Active                          0.1.0
         const running = tsctl(
           new FakeCluster(),
           verb === "exec" ? ["exec", "a.1", "x"] : ["service", "logs", "--raw", "a"],
-          { control: { [verb]: outputs } as unknown as Partial<Control>, drained: () => full },
+          { control: fakeControl({ [verb]: outputs }), drained: () => full },
         );
         await turns();
         expect(given).to.equal(0);
@@ -666,7 +667,7 @@ node3-012345     node-3     Down      Active                          0.1.0
       yield { lines: [{ taskId: "t1", data: Buffer.from("x"), atUs: 1 }], warnings: [] };
       if (asked.length === 2) throw new TswarmError("unavailable", "it leads no more");
     };
-    const control = { logs } as unknown as Partial<Control>;
+    const control = fakeControl({ logs });
     const ran = await tsctl(new FakeCluster(), ["service", "logs", "-f", "--tail", "1", "a"], { control });
     expect(ran.code, ran.err).to.equal(0);
     expect(asked.map(({ tail }) => tail)).to.deep.equal([1, 1, -1]);
@@ -683,7 +684,7 @@ node3-012345     node-3     Down      Active                          0.1.0
       }),
       services: ["web", "db"],
     });
-    const control = { getFile } as unknown as Partial<Control>;
+    const control = fakeControl({ getFile });
     const pretty = async (kind: string) =>
       (await tsctl(new FakeCluster(), [kind, "inspect", "--pretty", "app"], { control })).out;
     const [created, updated] = [NOW, NOW + 1_000].map((at) => new Date(at).toISOString());

@@ -1,4 +1,5 @@
 // A client of BuildKit against the HTTP server, with a fake builder.
+
 import { randomUUID } from "node:crypto";
 import { once } from "node:events";
 import { request } from "node:http";
@@ -13,6 +14,7 @@ import { transportOver } from "#engine-api/buildkit/transport.ts";
 import type { Api } from "#engine-api/http/route.ts";
 import { createEngineServer } from "#engine-api/http/server.ts";
 import { buildRoutes } from "#engine-api/routes/build.ts";
+import { fakeApi } from "#engine-api/testing/fake-api.ts";
 import { ControlDefinition, SolveRequest, StatusResponse } from "#proto/gen/buildkit-control.ts";
 import { AuthDefinition, FileSyncDefinition } from "#proto/gen/buildkit-files.ts";
 import { SecretsDefinition } from "#proto/gen/buildkit-secrets.ts";
@@ -46,7 +48,7 @@ describe("requests of BuildKit's clients", () => {
   };
 
   before(async () => {
-    const api = { control: {}, local: { info: async () => ({ state: "active" }), buildImage } } as unknown as Api;
+    const api = fakeApi({ control: {}, local: { info: async () => ({ state: "active" }), buildImage } });
     const server = createEngineServer({ api, routes: buildRoutes, isReadOnly: false, logger: silentLogger });
     listener = createServer({ allowHalfOpen: true }, (socket) => server.emit("connection", socket));
     listener.on("connection", (socket) => sockets.push(socket));

@@ -1,7 +1,7 @@
 import { expect } from "chai";
 import { createQueue } from "#base/queue.ts";
 import { polledAnswers } from "#engine-api/http/polled-answers.ts";
-import type { Api } from "#engine-api/http/route.ts";
+import { fakeApi } from "#engine-api/testing/fake-api.ts";
 import type { WatchRequest } from "#proto/gen/control.ts";
 
 describe("answers to clients that poll", () => {
@@ -11,13 +11,13 @@ describe("answers to clients that poll", () => {
       tables.push(...selectors.map(({ table }) => table));
       return [];
     };
-    await polledAnswers({ control: { watch } } as unknown as Api).get("/nodes", () => ({}));
+    await polledAnswers(fakeApi({ control: { watch } })).get("/nodes", () => ({}));
     expect(tables).to.include.members(["cluster", "node"]);
   });
 
   it("are kept until the cluster changes", async () => {
     const changes = createQueue<object>(() => 1);
-    const api = { control: { watch: () => changes } } as unknown as Api;
+    const api = fakeApi({ control: { watch: () => changes } });
     const answers = polledAnswers(api);
     expect(polledAnswers({ ...api })).to.equal(answers);
     let asked = 0;

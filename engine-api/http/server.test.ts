@@ -7,8 +7,9 @@ import { text } from "node:stream/consumers";
 import { expect } from "chai";
 import { TswarmError } from "#base/errors.ts";
 import { silentLogger } from "#base/log.ts";
-import type { Api, Route } from "#engine-api/http/route.ts";
+import type { Route } from "#engine-api/http/route.ts";
 import { createEngineServer } from "#engine-api/http/server.ts";
+import { fakeApi } from "#engine-api/testing/fake-api.ts";
 
 /** Sends the input back in upper case, and says when it has ended. */
 const shout: Route["handle"] = async (call) => {
@@ -87,7 +88,7 @@ const routes: readonly Route[] = [
   },
 ];
 
-const api = { control: {}, local: { info: async () => ({ state: "active" }) } } as unknown as Api;
+const api = fakeApi({ control: {}, local: { info: async () => ({ state: "active" }) } });
 
 describe("server of the Engine API", () => {
   const createEngine = (isReadOnly: boolean) => createEngineServer({ api, routes, isReadOnly, logger: silentLogger });
@@ -215,7 +216,7 @@ describe("server of the Engine API", () => {
     };
     const ofLoneNode = async (isReadOnly: boolean): Promise<number> => {
       const server = createEngineServer({
-        api: { control: {}, local } as unknown as Api,
+        api: fakeApi({ control: {}, local }),
         routes,
         isReadOnly,
         logger: silentLogger,

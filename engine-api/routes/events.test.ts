@@ -5,18 +5,19 @@ import { TswarmError } from "#base/errors.ts";
 import { silentLogger } from "#base/log.ts";
 import { createQueue } from "#base/queue.ts";
 import { createEventLog } from "#engine-api/event-log.ts";
-import type { Api, Call, StreamAnswer } from "#engine-api/http/route.ts";
+import type { StreamAnswer } from "#engine-api/http/route.ts";
 import { eventRoutes } from "#engine-api/routes/events.ts";
+import { fakeApi, fakeCall } from "#engine-api/testing/fake-api.ts";
 import { type DockerEvent, dockerEvent } from "#engine-api/translate/events.ts";
 
 describe("events", () => {
   it("are not kept without limit for a client that does not read", async () => {
     const stop = new AbortController();
     const never = { [Symbol.asyncIterator]: () => ({ next: () => new Promise<never>(() => {}) }) };
-    const local = { watchContainers: () => never, watchVolumes: () => never } as unknown as Api["local"];
+    const local = fakeApi({ local: { watchContainers: () => never, watchVolumes: () => never } }).local;
     const events = createEventLog(local, silentLogger);
-    const api = { local, events, control: { events: () => never } } as unknown as Api;
-    const call = { query: new URLSearchParams(), signal: stop.signal } as unknown as Call;
+    const api = fakeApi({ local, events, control: { events: () => never } });
+    const call = fakeCall({ query: new URLSearchParams(), signal: stop.signal });
     const { stream } = (await eventRoutes[0]!.handle(call, api)) as StreamAnswer;
     const lines = stream[Symbol.asyncIterator]();
     const first = lines.next();
@@ -46,8 +47,8 @@ describe("events", () => {
       },
     };
     const own = { recorded: [], live: createQueue<DockerEvent>() };
-    const following = { control: cluster, events: { follow: () => own } } as unknown as Api;
-    const call = { query: new URLSearchParams(), signal: stop.signal } as unknown as Call;
+    const following = fakeApi({ control: cluster, events: { follow: () => own } });
+    const call = fakeCall({ query: new URLSearchParams(), signal: stop.signal });
     const { stream } = (await eventRoutes[0]!.handle(call, following)) as StreamAnswer;
     const seen: string[] = [];
     for await (const each of stream) {
@@ -67,8 +68,8 @@ describe("events", () => {
     };
     const own = { recorded, live: createQueue<DockerEvent>() };
     own.live.push(dockerEvent("container", "now", "c", {}, NOW));
-    const worker = { control: refusing, events: { follow: () => own } } as unknown as Api;
-    const call = { query: new URLSearchParams("since=1"), signal: stop.signal } as unknown as Call;
+    const worker = fakeApi({ control: refusing, events: { follow: () => own } });
+    const call = fakeCall({ query: new URLSearchParams("since=1"), signal: stop.signal });
     const { stream } = (await eventRoutes[0]!.handle(call, worker)) as StreamAnswer;
     const seen: string[] = [];
     for await (const each of stream) {
@@ -88,10 +89,10 @@ const control = {
   },
 };
 const live = createQueue<DockerEvent>();
-const api = { control, events: { follow: () => ({ recorded, live }) } } as unknown as Api;
+const api = fakeApi({ control, events: { follow: () => ({ recorded, live }) } });
 
 const ages = async (query: string): Promise<string[]> => {
-  const call = { query: new URLSearchParams(query), signal: new AbortController().signal } as unknown as Call;
+  const call = fakeCall({ query: new URLSearchParams(query), signal: new AbortController().signal });
   const lines = await text(((await eventRoutes[0]!.handle(call, api)) as StreamAnswer).stream);
   return lines
     .split("\n")

@@ -1,9 +1,11 @@
 // No setting is accepted without effect. Each field of the specification is added to a valid request. That must change what the
 // route asks of the cluster, be refused, or cause a warning.
+
 import { expect } from "chai";
 import { TswarmError } from "#base/errors.ts";
-import type { Api, Call, JsonAnswer } from "#engine-api/http/route.ts";
+import type { JsonAnswer } from "#engine-api/http/route.ts";
 import { ROUTES } from "#engine-api/routes/routes.ts";
+import { fakeApi, fakeCall } from "#engine-api/testing/fake-api.ts";
 import { type RequestField, requestFields } from "#engine-api/testing/specification.ts";
 import { Volume } from "#proto/gen/control.ts";
 import { InfoResponse } from "#proto/gen/node.ts";
@@ -52,7 +54,7 @@ const effectOf = async (path: string, body: unknown): Promise<string> => {
   const client = new Proxy(streams, {
     get: (_, name: string) => (name === "then" ? undefined : (streams[name] ?? record)),
   });
-  const api = { control: client, local: client, events: { add() {} } } as unknown as Api;
+  const api = fakeApi({ control: client, local: client, events: { add() {} } });
   const post = async (to: string, id: string, sent: unknown) => {
     const call = {
       params: { id },
@@ -63,7 +65,7 @@ const effectOf = async (path: string, body: unknown): Promise<string> => {
       body: async () => sent,
     };
     const route = ROUTES.find((each) => each.method === "POST" && each.path === to)!;
-    return ((await route.handle(call as unknown as Call, api)) as JsonAnswer).body as Record<string, string>;
+    return ((await route.handle(fakeCall(call), api)) as JsonAnswer).body as Record<string, string>;
   };
   const { Id = "", Warning, Warnings } = (await post(path, "n1", body)) ?? {};
   if (path.endsWith("/exec")) await post("/exec/{id}/start", Id, {});

@@ -1,7 +1,7 @@
 import { text } from "node:stream/consumers";
 import { expect } from "chai";
-import type { Api, Call } from "#engine-api/http/route.ts";
 import { imageRoutes, withTag } from "#engine-api/routes/images.ts";
+import { fakeApi, fakeCall } from "#engine-api/testing/fake-api.ts";
 import type { DockerEvent } from "#engine-api/translate/events.ts";
 import { Image } from "#proto/gen/node.ts";
 
@@ -25,10 +25,10 @@ const local = {
 /** Sends a request. Returns the streamed answer, and the events as "action id name". */
 const send = async (method: string, path: string, query = "") => {
   const events: DockerEvent[] = [];
-  const api = { local, events: { add: (event: DockerEvent) => events.push(event) } } as unknown as Api;
+  const api = fakeApi({ local, events: { add: (event: DockerEvent) => events.push(event) } });
   const call = { params: { name: "alpine:3" }, query: new URLSearchParams(query), request: { headers: {} } };
   const route = imageRoutes.find((one) => one.method === method && one.path === path)!;
-  const answer = await route.handle(call as unknown as Call, api);
+  const answer = await route.handle(fakeCall(call), api);
   const body = "stream" in answer ? await text(answer.stream) : "";
   return { body, events: events.map(({ status, id, Actor }) => `${status} ${id} ${Actor.Attributes.name}`) };
 };
@@ -50,8 +50,8 @@ describe("the parameter `tag`", () => {
 describe("GET /images/json", () => {
   it("counts the shared size on request", async () => {
     const { handle } = imageRoutes.find(({ path }) => path === "/images/json")!;
-    const call = { query: new URLSearchParams("shared-size=1") } as Call;
-    expect(await handle(call, { local } as unknown as Api)).to.have.nested.property("body[0].SharedSize", 0);
+    const call = fakeCall({ query: new URLSearchParams("shared-size=1") });
+    expect(await handle(call, fakeApi({ local }))).to.have.nested.property("body[0].SharedSize", 0);
   });
 });
 

@@ -3,9 +3,9 @@ import { request } from "node:http";
 import { type AddressInfo, createServer } from "node:net";
 import { expect } from "chai";
 import { silentLogger } from "#base/log.ts";
-import type { Api } from "#engine-api/http/route.ts";
 import { createEngineServer } from "#engine-api/http/server.ts";
 import { ROUTES } from "#engine-api/routes/routes.ts";
+import { fakeApi } from "#engine-api/testing/fake-api.ts";
 import { OPERATIONS } from "#engine-api/testing/specification.ts";
 
 describe("routes", () => {
@@ -20,7 +20,7 @@ describe("routes", () => {
 
 describe("read-only socket", () => {
   it("refuses requests whose answers may contain secrets", async () => {
-    const api = { control: {}, local: { info: async () => ({ state: "active" }) } } as unknown as Api;
+    const api = fakeApi({ control: {}, local: { info: async () => ({ state: "active" }) } });
     const server = createEngineServer({ api, routes: ROUTES, isReadOnly: true, logger: silentLogger });
     const listener = createServer((socket) => server.emit("connection", socket));
     await once(listener.listen(0, "127.0.0.1"), "listening");

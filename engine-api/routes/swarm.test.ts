@@ -1,15 +1,16 @@
 import { expect } from "chai";
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { ensureCluster } from "#engine-api/http/own-cluster.ts";
-import type { Api, Call } from "#engine-api/http/route.ts";
+import type { Api } from "#engine-api/http/route.ts";
 import { swarmRoutes } from "#engine-api/routes/swarm.ts";
+import { fakeApi, fakeCall } from "#engine-api/testing/fake-api.ts";
 import { NodeRole } from "#proto/gen/types.ts";
 
 /** Returns the body of the answer, or the code of the error. */
-const post = async (path: string, body: object, api: object): Promise<unknown> => {
+const post = async (path: string, body: object, api: Api): Promise<unknown> => {
   const { handle } = swarmRoutes.find((route) => route.path === path)!;
   try {
-    const answer = await handle({ body: async () => body } as Call, api as Api);
+    const answer = await handle(fakeCall({ body: async () => body }), api);
     return "body" in answer ? answer.body : undefined;
   } catch (error) {
     return TswarmError.from(error).code;
@@ -25,7 +26,7 @@ describe("swarm init --force-new-cluster", () => {
       },
     };
     const control = { getCluster: async () => ({ view: { cluster: { private: false }, members: Array(managers) } }) };
-    return post("/swarm/init", { ForceNewCluster: true }, { local, control });
+    return post("/swarm/init", { ForceNewCluster: true }, fakeApi({ local, control }));
   };
 
   it("leaves this manager as the only one, unless others have a quorum", async () => {
@@ -45,7 +46,7 @@ describe("a node that has failed to join", () => {
       join: () => Promise.reject(new TswarmError("invalid", "not a join token")),
     };
     const control = { getCluster: async () => ({ view: { cluster: { private: true } } }) };
-    const api = { local, control } as unknown as Api;
+    const api = fakeApi({ local, control });
     await ensureCluster(api);
     expect(await post("/swarm/join", {}, api)).to.equal("invalid");
     await ensureCluster(api);

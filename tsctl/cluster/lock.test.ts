@@ -2,7 +2,7 @@ import { expect } from "chai";
 import { fieldError } from "#base/errors.ts";
 import { seededRandom } from "#base/random.ts";
 import { newUnlockKey } from "#base/unlock-key.ts";
-import type { Control } from "#client/connection.ts";
+import { fakeControl } from "#client/testing/fake-control.ts";
 import { Cluster, type ClusterSpec } from "#proto/gen/types.ts";
 import type { NodeLocal } from "#tsctl/cli.ts";
 import { FakeCluster, tsctl } from "#tsctl/testing/fake-cluster.ts";
@@ -14,14 +14,14 @@ describe("tsctl cluster update, unlock-key, unlock", () => {
     let version = 4;
     const specs: ClusterSpec[] = [];
     const spec = { name: "c", heartbeatMs: 5_000, taskHistory: 5, certValidityMs: 1, poolsV4: ["10.0.0.0/8"] };
-    const control = {
+    const control = fakeControl({
       getCluster: async () => ({ view: { cluster: Cluster.fromPartial({ meta: { version: version++ }, spec }) } }),
       updateCluster: async (request: { version: number; spec: ClusterSpec }) => {
         if (request.version < 6) throw fieldError("stale_version", "version", "changed", "Again");
         specs.push(request.spec);
         return { cluster: undefined, unlockKey: request.spec.autolock ? KEY : "" };
       },
-    } as unknown as Partial<Control>;
+    });
     return { specs, run: (line: string) => tsctl(new FakeCluster(), ["cluster", ...line.split(" ")], { control }) };
   };
 
@@ -68,12 +68,12 @@ describe("tsctl cluster update, unlock-key, unlock", () => {
   it("unlock-key shows or rotates the key, and fails if autolock is off", async () => {
     const asked: boolean[] = [];
     const control = (unlockKey: string) =>
-      ({
+      fakeControl({
         getUnlockKey: async ({ rotate }: { rotate: boolean }) => {
           asked.push(rotate);
           return { unlockKey };
         },
-      }) as Partial<Control>;
+      });
     const run = (args: string[], key = KEY) =>
       tsctl(new FakeCluster(), ["cluster", "unlock-key", ...args], { control: control(key) });
     expect((await run(["-q"])).out).to.equal(`${KEY}\n`);

@@ -17,10 +17,7 @@ describe("tsctl cluster rebalance", () => {
 
   before(async () => {
     manager = await startTestManager();
-    control = createClient(
-      ControlDefinition,
-      manager.dial(await manager.identity("m1", "manager")),
-    ) as unknown as Control;
+    control = createClient(ControlDefinition, manager.dial(await manager.identity("m1", "manager")));
   });
   after(() => manager.close());
 

@@ -1,8 +1,10 @@
 // The whole command against hosts in memory. test-cluster/install/cluster-upgrade.test.ts runs its scripts on real ones.
+
 import { text } from "node:stream/consumers";
 import { expect } from "chai";
 import { TswarmError } from "#base/errors.ts";
 import type { Control } from "#client/connection.ts";
+import { fakeControl } from "#client/testing/fake-control.ts";
 import { encodeBackup } from "#control-plane/backup/format.ts";
 import { CLUSTER, oldState } from "#control-plane/recovery/testing/old-manager.ts";
 import { GetNodeResponse, GetUnlockKeyResponse, ListNodesResponse } from "#proto/gen/control.ts";
@@ -87,7 +89,7 @@ class Host implements RemoteHost {
   }
 
   async control(): Promise<Control> {
-    return this.#world.control as Control;
+    return fakeControl(this.#world.control);
   }
 
   async close(): Promise<void> {

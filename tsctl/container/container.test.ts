@@ -1,6 +1,6 @@
 import { expect } from "chai";
 import { fieldError, TswarmError } from "#base/errors.ts";
-import type { Control } from "#client/connection.ts";
+import { fakeControl } from "#client/testing/fake-control.ts";
 import {
   type ConnectNetworkRequest,
   type ExecInput,
@@ -36,7 +36,7 @@ const setup = (statuses: object[], lines: string[] = [], failures = 0) => {
   };
   const asked: LogsRequest[] = [];
   const sent: ExecInput["input"][] = [];
-  const control = {
+  const control = fakeControl({
     runContainer: async (_: RunContainerRequest) => {
       cluster.putTask(task);
       void (async () => {
@@ -88,7 +88,7 @@ const setup = (statuses: object[], lines: string[] = [], failures = 0) => {
       yield { lines: isFirst ? newer.slice(0, 3) : newer, warnings: [] };
       if (isFirst && newer.length > 3) throw new TswarmError("not_leader", "this manager is no longer the leader");
     },
-  } as unknown as Partial<Control>;
+  });
   const run = (line: string[], options: FakeOptions = {}) => tsctl(cluster, line, { ...options, control });
   const calls = (name: string) => cluster.calls.filter(([called]) => called === name).map(([, request]) => request);
   return { cluster, run, calls, sent };
@@ -99,13 +99,13 @@ describe("tsctl run", () => {
     const sent: RunContainerRequest[] = [];
     const cluster = new FakeCluster();
     const running = Task.fromPartial({ id: ID, meta: { version: 1 }, status: { state: TASK_RUNNING } });
-    const control = {
+    const control = fakeControl({
       getTask: async () => ({ task: running }),
       runContainer: async (request: RunContainerRequest) => {
         sent.push(request);
         return { task: Task.fromPartial({ id: ID }), warnings: ["so so"] };
       },
-    } as unknown as Partial<Control>;
+    });
     const line =
       "run -d --rm --name box --network name=back,ip=10.0.0.9 --network lan -p 8080:80 -e A=1 -v /srv:/data:ro " +
       "--tmpfs /run:size=1m --hostname h --dns 192.0.2.53 --add-host db:192.0.2.9 --cap-add NET_ADMIN --user 1:2 -w /tmp -l a=b " +
@@ -302,13 +302,13 @@ describe("tsctl ps, stop, rm, network connect", () => {
       ["far", two!.id],
     ] as const)
       cluster.putTask(Task.fromPartial({ id: name, name, nodeId, spec: { container } }));
-    const control = {
+    const control = fakeControl({
       async *stats({ files }: StatsRequest) {
         expect(files).to.equal(true);
         yield StatsResponse.fromPartial({ containers: [{ taskId: "box", filesBytes: 12_000 }] });
         yield StatsResponse.fromPartial({ error: "node node-2 is not connected" });
       },
-    } as unknown as Partial<Control>;
+    });
     const sizes = await tsctl(cluster, ["ps", "-s", "--format", "{{.Names}}: {{.Size}}"], { control });
     expect(sizes).to.deep.equal({
       out: "box: 12kB (virtual 5.01MB)\nfar: \n",
@@ -330,7 +330,7 @@ describe("tsctl ps, stop, rm, network connect", () => {
     const task = Task.fromPartial({ id: ID, name: "box", nodeId: "n7", spec: { container: { mounts } } });
     const removed: object[] = [];
     let isThere = true;
-    const control = {
+    const control = fakeControl({
       getTask: async () => {
         if (isThere) return { task };
         throw fieldError("not_found", "task", "it is gone", "See `tsctl ps`");
@@ -343,7 +343,7 @@ describe("tsctl ps, stop, rm, network connect", () => {
         removed.push(volume);
         throw fieldError("conflict", "volume", "another container uses it", "Remove it first");
       },
-    } as unknown as Partial<Control>;
+    });
     expect(await tsctl(cluster, ["rm", "-v", "box"], { control })).to.deep.equal({ out: "box\n", err: "", code: 0 });
     expect(removed).to.deep.equal(volumes.map((name) => ({ name, node: "n7" })));
   });
@@ -367,9 +367,9 @@ describe("tsctl ps, stop, rm, network connect", () => {
   it("network connect sends all settings, and names wrong flags", async () => {
     const cluster = new FakeCluster();
     const sent: ConnectNetworkRequest[] = [];
-    const control = {
+    const control = fakeControl({
       connectNetwork: async (r: ConnectNetworkRequest) => void sent.push(r),
-    } as unknown as Partial<Control>;
+    });
     const line =
       "network connect --ip 10.0.0.9 --alias a --alias b --gw-priority 5 --mac-address 02:42:00:00:00:01 back web.1";
     expect(await tsctl(cluster, line.split(" "), { control })).to.deep.equal({ out: "", err: "", code: 0 });

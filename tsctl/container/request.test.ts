@@ -1,6 +1,6 @@
 import { expect } from "chai";
 import { fieldError } from "#base/errors.ts";
-import type { Control } from "#client/connection.ts";
+import { fakeControl } from "#client/testing/fake-control.ts";
 import type { RunContainerRequest } from "#proto/gen/control.ts";
 import { Task, TaskState } from "#proto/gen/types.ts";
 import { portKey } from "#specs/network/exposed-ports.ts";
@@ -13,13 +13,13 @@ const ID = "box-0123456789abcdefghijk";
 const create = async (line: string, options: FakeOptions = {}) => {
   const cluster = new FakeCluster();
   const sent: RunContainerRequest[] = [];
-  const control = {
+  const control = fakeControl({
     runContainer: async (request: RunContainerRequest) => {
       sent.push(request);
       return { task: Task.fromPartial({ id: ID }), warnings: [] };
     },
     ...options.control,
-  } as unknown as Partial<Control>;
+  });
   const ran = await tsctl(cluster, ["create", ...line.split(" ")], { ...options, control });
   return { ...ran, cluster, request: sent[0] };
 };
@@ -106,7 +106,7 @@ describe("flags of tsctl run and create that refer to something", () => {
     const getTask = async () => ({
       task: Task.fromPartial({ id: "db", name: "db", nodeId: "n7", spec: { container: { mounts } } }),
     });
-    const control = { getTask } as unknown as Partial<Control>;
+    const control = fakeControl({ getTask });
     const { request } = await create("--volumes-from db:ro -v logs:/log image", { control });
     expect(request!.node).to.equal("n7");
     expect(request!.spec!.container!.mounts.map((mount) => [mount.source, mount.readOnly])).to.deep.equal([
@@ -121,7 +121,7 @@ describe("flags of tsctl run and create that refer to something", () => {
     const getTask = async ({ ref }: { ref: string }) => ({
       task: Task.fromPartial({ name: ref, nodeId: `of-${ref}` }),
     });
-    const control = { getTask } as unknown as Partial<Control>;
+    const control = fakeControl({ getTask });
     for (const flag of ["--network", "--pid", "--ipc"])
       expect((await create(`${flag} container:web.1 image`, { control })).request!.node).to.equal("of-web.1");
     const { err } = await create("--network container:a --pid container:b image", { control });
@@ -136,7 +136,7 @@ describe("flags of tsctl run and create that refer to something", () => {
       spec: { container: {} },
       status: { state: TaskState.TASK_RUNNING },
     });
-    const control = { getTask: async () => ({ task }) } as unknown as Partial<Control>;
+    const control = fakeControl({ getTask: async () => ({ task }) });
     const linked = async (flags: string) => {
       const { node, spec } = (await create(`${flags} image`, { local, control })).request!;
       return [node, spec!.networks[0]!.links];

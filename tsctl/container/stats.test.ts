@@ -1,6 +1,6 @@
 import { expect } from "chai";
 import { TswarmError } from "#base/errors.ts";
-import type { Control } from "#client/connection.ts";
+import { fakeControl } from "#client/testing/fake-control.ts";
 import { type StatsRequest, StatsResponse } from "#proto/gen/control.ts";
 import { FakeCluster, type FakeOptions, tsctl } from "#tsctl/testing/fake-cluster.ts";
 
@@ -30,12 +30,12 @@ describe("tsctl stats", () => {
     requests = [];
   });
   const run = (line: string, more: FakeOptions = {}, given = answers, format?: string) => {
-    const control = {
+    const control = fakeControl({
       async *stats(request: StatsRequest) {
         requests.push(request);
         yield* given;
       },
-    } as unknown as Partial<Control>;
+    });
     return tsctl(new FakeCluster(), [...line.split(" "), ...(format ? ["--format", format] : [])], {
       control,
       ...more,
@@ -81,14 +81,14 @@ describe("tsctl stats", () => {
     const watch = async (seconds: number, more: FakeOptions) => {
       const controller = new AbortController();
       let failures = 1;
-      const control = {
+      const control = fakeControl({
         async *stats(request: StatsRequest) {
           requests.push(request);
           yield* answers;
           if (failures-- > 0) throw new TswarmError("not_leader", "the leader has changed");
           await new Promise((resolve) => controller.signal.addEventListener("abort", resolve));
         },
-      } as unknown as Partial<Control>;
+      });
       let shown = 0;
       const drained = async () => {
         if (++shown === seconds) controller.abort();

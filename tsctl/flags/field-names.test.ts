@@ -1,6 +1,6 @@
 import { expect } from "chai";
 import { fieldError, TswarmError, throwIfInvalid } from "#base/errors.ts";
-import type { Control } from "#client/connection.ts";
+import { fakeControl } from "#client/testing/fake-control.ts";
 import { Network, NetworkSpec, type ServiceSpec } from "#proto/gen/types.ts";
 import { flagsOf } from "#specs/settings/flags.ts";
 import type { Cli } from "#tsctl/cli.ts";
@@ -96,7 +96,7 @@ describe("names of flags in errors", () => {
       throw new TswarmError("conflict", "that is enough");
     };
     const network = Network.fromPartial({ id: "n", spec: NetworkSpec.fromPartial({ annotations: { name: "back" } }) });
-    const control = {
+    const control = fakeControl({
       createService: async ({ spec }: { spec: ServiceSpec }) => keep(spec),
       updateService: async ({ spec, rollback }: { spec: ServiceSpec; rollback: boolean }) =>
         keep(rollback ? { rollback } : spec),
@@ -107,7 +107,7 @@ describe("names of flags in errors", () => {
       connectNetwork: async ({ config }: { config: unknown }) => keep(config),
       createFile: async ({ spec }: { spec: unknown }) => keep(spec),
       updateNode: async ({ spec, ...rest }: { spec: object }) => keep({ ...rest, ...spec }),
-    } as unknown as Partial<Control>;
+    });
     const { before, after } = COMMANDS[command]!;
     const line = [...command.split(" "), ...before.split(" "), ...more, ...after.split(" ")].filter((w) => w !== "");
     const { err } = await tsctl(cluster, line, { control, files: { "key.txt": "k" } });

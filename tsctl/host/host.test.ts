@@ -6,6 +6,7 @@ import { text } from "node:stream/consumers";
 import { expect } from "chai";
 import { TswarmError } from "#base/errors.ts";
 import type { Control } from "#client/connection.ts";
+import { fakeControl } from "#client/testing/fake-control.ts";
 import type { InitRequest } from "#proto/gen/node.ts";
 import { Node, NodeRole } from "#proto/gen/types.ts";
 import type { NodeLocal, RemoteHost, ScriptOptions } from "#tsctl/cli.ts";
@@ -28,14 +29,14 @@ const FILES = {
 
 /** The API of a manager whose cluster has this name and id. */
 const managerOf = (name: string, id: string): Partial<Control> =>
-  ({
+  fakeControl({
     getCluster: async () => ({ view: { cluster: { id, spec: { name, dataPathPort: 4789 } } } }),
     getNode: async () => ({
       node: { node: Node.fromPartial({ meta: {}, spec: { annotations: { labels: { rack: "a" } } } }) },
     }),
     updateNode: async () => ({}),
     getJoinTokens: async () => ({ worker: "token", manager: "token", managerAddrs: ["192.0.2.9:2377"] }),
-  }) as unknown as Partial<Control>;
+  });
 
 /** The API of an agent about its own node. */
 const agentOf = (clusterId: string, advertiseAddr = "192.0.2.9:2377"): Partial<NodeLocal> =>
@@ -106,11 +107,11 @@ describe("tsctl host", () => {
     }
 
     async control(): Promise<Control> {
-      return {
+      return fakeControl({
         ...managerOf("lab", this.clusterId),
         listNodes: async () => ({ nodes: [{}, {}] }),
         getUnlockKey: async () => ({ unlockKey: "the key" }),
-      } as unknown as Control;
+      });
     }
 
     async close(): Promise<void> {}
@@ -269,10 +270,10 @@ describe("tsctl host", () => {
   it("remove refuses a host of another cluster, also if tsctl connects to one with a single node", async () => {
     const host = new FakeHost(INSTALLED);
     host.clusterId = "c1";
-    const control = {
+    const control = fakeControl({
       ...managerOf("test", "test"),
       listNodes: async () => ({ nodes: [{}] }),
-    } as unknown as Partial<Control>;
+    });
     const options = { testCluster: { host: "unix:/test" }, local: agentOf("test"), control, remote: host };
     const { err, code } = await tsctl(new FakeCluster(), ["host", "remove", "--force", HOST], options);
     expect(err).to.contain(`${HOST} is in the cluster "lab" (c1)`).and.to.contain("test cluster of make up");

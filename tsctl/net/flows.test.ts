@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import type { Control } from "#client/connection.ts";
+import { fakeControl } from "#client/testing/fake-control.ts";
 import { type FlowsRequest, FlowsResponse } from "#proto/gen/control.ts";
 import { PortProtocol } from "#proto/gen/types.ts";
 import { FakeCluster, type FakeOptions, tsctl } from "#tsctl/testing/fake-cluster.ts";
@@ -27,12 +27,12 @@ describe("tsctl net flows", () => {
   let requests: FlowsRequest[];
   const run = (args: string[], more: FakeOptions = {}) => {
     requests = [];
-    const control = {
+    const control = fakeControl({
       async *flows(request: FlowsRequest) {
         requests.push(request);
         yield* answers;
       },
-    } as unknown as Partial<Control>;
+    });
     return tsctl(new FakeCluster(), ["net", "flows", ...args], { control, ...more });
   };
 
@@ -50,7 +50,7 @@ describe("tsctl net flows", () => {
   });
 
   it("says that there were none", async () => {
-    const control = { async *flows() {} } as unknown as Partial<Control>;
+    const control = fakeControl({ async *flows() {} });
     const { err } = await run([], { control });
     expect(err).to.equal("There were no such connections in 5 seconds. --follow counts for longer.\n");
   });

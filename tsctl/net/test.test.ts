@@ -1,5 +1,6 @@
 import { expect } from "chai";
 import type { Control } from "#client/connection.ts";
+import { fakeControl } from "#client/testing/fake-control.ts";
 import { smallCluster } from "#diagnosis/paths/testing/small-cluster.ts";
 import { type Probe, ProbeKind, ProbeResult } from "#proto/gen/control.ts";
 import { PortProtocol, Task } from "#proto/gen/types.ts";
@@ -24,7 +25,7 @@ const answer = ({ taskId, target, port, kind, httpPath }: Probe): Partial<ProbeR
 };
 
 const control = (answerTo = answer): Control =>
-  ({
+  fakeControl({
     listNodes: async () => ({ nodes: smallCluster.nodes.map((node) => ({ node })) }),
     listNetworks: async () => ({ networks: smallCluster.networks }),
     listServices: async () => ({ services: smallCluster.services.map((service) => ({ service })) }),
@@ -35,7 +36,7 @@ const control = (answerTo = answer): Control =>
       for (const [index, probe] of [...probes.entries()].reverse())
         yield ProbeResult.fromPartial({ ...answerTo(probe), index });
     },
-  }) as unknown as Control;
+  });
 
 const net = (line: string[], tests = "", answerTo = answer) =>
   tsctl(new FakeCluster(), ["net", ...line], {
@@ -132,7 +133,7 @@ describe("tsctl net matrix", () => {
 
   it("leaves out machines on the LAN that have no network in common, because others decide about them", async () => {
     const networks = smallCluster.networks.map((each) => ({ ...each, spec: { ...each.spec!, driver: "macvlan" } }));
-    const onLan = { ...control(), listNetworks: async () => ({ networks }) } as unknown as Control;
+    const onLan = fakeControl({ ...control(), listNetworks: async () => ({ networks }) });
     const { out } = await tsctl(new FakeCluster(), ["net", "matrix"], { control: onLan });
     expect(out).to.match(/^2 shop_db {12}yes {9}yes$/m);
     expect(out).to.match(/^0 wrong, 8 correct$/m);

@@ -22,10 +22,7 @@ describe("tsctl network with a manager", () => {
     const loop = createLeaderLoop({ replicated, clock: realClock, logger: silentLogger });
     loop.start();
     stopLoop = () => loop.stop();
-    control = createClient(
-      ControlDefinition,
-      manager.dial(await manager.identity("m1", "manager")),
-    ) as unknown as Control;
+    control = createClient(ControlDefinition, manager.dial(await manager.identity("m1", "manager")));
     await untilOnIngress();
   });
   /** Waits until every node has an address on the network. */

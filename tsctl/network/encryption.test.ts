@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import type { Control } from "#client/connection.ts";
+import { fakeControl } from "#client/testing/fake-control.ts";
 import { DoctorResponse, NetworkView } from "#proto/gen/control.ts";
 import { Cluster, Encryption } from "#proto/gen/types.ts";
 import { FakeCluster, NOW, tsctl } from "#tsctl/testing/fake-cluster.ts";
@@ -39,13 +39,13 @@ describe("encrypted networks", () => {
       { nodeId: two.id, encrypted: [{ ...connection, nodeId: one.id, hasKey: false }] },
       { nodeId: three.id, error: "it is down" },
     ].map(DoctorResponse.fromPartial);
-    const control = {
+    const control = fakeControl({
       getNetwork: async () => ({ view }),
       getCluster: async () => ({ view: { cluster: epochs } }),
       async *doctor() {
         yield* answers;
       },
-    } as unknown as Partial<Control>;
+    });
     const inspect = async (...flags: string[]) =>
       JSON.parse((await tsctl(cluster, ["network", "inspect", ...flags, "secure"], { control })).out)[0];
     const { warnings, ...brief } = await inspect();
@@ -77,14 +77,14 @@ describe("encrypted networks", () => {
       epochs = withEpochs({ active, former });
       cluster.emit("update", { $case: "cluster", value: epochs });
     };
-    const control = {
+    const control = fakeControl({
       rekeyNetworks: async () => ({ encryption: epochs.encryption }),
       async getCluster() {
         setTimeout(() => step(2, 1), 5);
         setTimeout(() => step(2, 0), 10);
         return { view: { cluster: epochs } };
       },
-    } as unknown as Partial<Control>;
+    });
     const { out, code } = await tsctl(cluster, ["network", "rekey"], { control });
     expect([out, code]).to.deep.equal(["All nodes use new keys.\n", 0]);
     expect(epochs.encryption!.former).to.equal(0);

@@ -1,6 +1,6 @@
 import { expect } from "chai";
 import { fieldError } from "#base/errors.ts";
-import type { Control } from "#client/connection.ts";
+import { fakeControl } from "#client/testing/fake-control.ts";
 import { Network, NetworkSpec, Service, Task, TaskState } from "#proto/gen/types.ts";
 import { FakeCluster, type FakeOptions, NOW, tsctl } from "#tsctl/testing/fake-cluster.ts";
 
@@ -43,13 +43,13 @@ const view = {
 const run = (line: string, options: FakeOptions & { network?: Network } = {}) =>
   tsctl(cluster, words(line), {
     ...options,
-    control: {
+    control: fakeControl({
       getNetwork: async (request) => {
         cluster.calls.push(["getNetwork", request]);
         return { view: { ...view, network: options.network ?? backend } };
       },
       ...options.control,
-    } as Partial<Control>,
+    }),
   });
 
 describe("tsctl network", () => {
@@ -132,7 +132,7 @@ describe("tsctl network", () => {
     };
     const line =
       "network update --subnet-add 10.78.0.0/24 --gateway 10.78.0.254 --label-add b=c --label-rm tier backend";
-    const ran = await run(line, { control: { updateNetwork } as unknown as Partial<Control> });
+    const ran = await run(line, { control: fakeControl({ updateNetwork }) });
     expect(ran.err).to.equal("warning: node beta has a route\n");
     expect(ran).to.include({ out: "backend\n", code: 0 });
     expect(sent).to.have.length(2);
@@ -146,12 +146,12 @@ describe("tsctl network", () => {
     const prune = (input?: string, flags = "") =>
       run(`network prune${flags}`, {
         ...(input === undefined ? {} : { input }),
-        control: {
+        control: fakeControl({
           pruneNetworks: async (request: unknown) => {
             cluster.calls.push(["pruneNetworks", request]);
             return { removed: [backend] };
           },
-        } as unknown as Partial<Control>,
+        }),
       });
     for (const answer of ["n\n", "\n", undefined]) {
       const ran = await prune(answer);
@@ -179,7 +179,7 @@ describe("tsctl network", () => {
     const gone = async () => {
       throw fieldError("not_found", "network", 'there is no network "x"', "See `tsctl network ls`");
     };
-    const control = { removeNetwork: gone } as unknown as Partial<Control>;
+    const control = fakeControl({ removeNetwork: gone });
     expect((await run("network rm x", { control })).code).to.equal(1);
     expect((await run("network rm --force x", { control })).code).to.equal(0);
   });
@@ -188,7 +188,7 @@ describe("tsctl network", () => {
     const nodes = cluster.nodes.map((node, i) => ({
       node: { ...node, description: { ...node.description!, routes: i === 1 ? ["10.77.3.1/16", "0.0.0.0/0"] : [] } },
     }));
-    const control = { listNodes: async () => ({ nodes }) } as unknown as Partial<Control>;
+    const control = fakeControl({ listNodes: async () => ({ nodes }) });
     const inspect = async (line: string) => JSON.parse((await run(line, { control })).out)[0];
     const brief = await inspect("network inspect backend");
     expect(brief.usage).to.deep.equal([
@@ -225,7 +225,7 @@ describe("tsctl network", () => {
       Network.fromPartial({ id: "n2", spec: { annotations: { name: "none" }, driver: "none" }, predefined: true }),
       Network.fromPartial({ id: "n3", spec: { annotations: { name: "template" }, configOnly: true } }),
     ];
-    const control = { listNetworks: async () => ({ networks }) } as unknown as Partial<Control>;
+    const control = fakeControl({ listNetworks: async () => ({ networks }) });
     expect((await run("network ls --format {{.Name}}={{.Driver}}/{{.Scope}}", { control })).out).to.equal(
       "backend=overlay/swarm\nnone=null/local\ntemplate=null/local\n",
     );

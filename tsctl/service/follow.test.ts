@@ -1,6 +1,6 @@
 import { expect } from "chai";
 import { TswarmError } from "#base/errors.ts";
-import type { Control } from "#client/connection.ts";
+import { fakeControl } from "#client/testing/fake-control.ts";
 import { RolloutPhase, ServiceRollout } from "#proto/gen/control.ts";
 import { type Service, Task, TaskState, UpdateState } from "#proto/gen/types.ts";
 import { FakeCluster, NOW, tsctl } from "#tsctl/testing/fake-cluster.ts";
@@ -53,7 +53,7 @@ describe("waiting for services", () => {
     cluster.onTask = () => [{ state: TASK_PENDING }];
     await tsctl(cluster, [...create, "-d", "i"]);
     const reasons = [{ error: "task: exit 3", slots: 2 }];
-    const control = {
+    const control = fakeControl({
       // The countdown lets 10 s pass on the fake clock after each message.
       followService: async function* (_: never, { signal }: { signal: AbortSignal }) {
         for (let restarts = 1; !signal.aborted; restarts++) {
@@ -62,7 +62,7 @@ describe("waiting for services", () => {
           if (restarts === 12) cancel.abort();
         }
       },
-    } as unknown as Partial<Control>;
+    });
     const cancel = new AbortController();
     const ran = await tsctl(cluster, ["service", "wait", "web"], { control, interrupt: cancel.signal });
     expect(ran.code).to.equal(1);
@@ -156,7 +156,7 @@ describe("waiting for services", () => {
       for (const failing of [1, 0, 1, 0, 1]) yield ServiceRollout.fromPartial({ desired: 1, failing });
       yield ServiceRollout.fromPartial({ phase: RolloutPhase.ROLLOUT_FAILED });
     }
-    const control = { followService } as unknown as Partial<Control>;
+    const control = fakeControl({ followService });
     const { out } = await tsctl(cluster, ["service", "wait", ...names], { control });
     expect(out.match(/describe service a/g)).to.have.length(1);
   });
@@ -164,14 +164,14 @@ describe("waiting for services", () => {
   it("does not regard a service as stable while the stream is interrupted", async () => {
     const cluster = new FakeCluster();
     let streams = 0;
-    const control = {
+    const control = fakeControl({
       followService: async function* (request: never, options: never) {
         for await (const rollout of cluster.control.followService(request, options)) {
           yield rollout;
           if (rollout.updated === 2 && streams++ === 0) throw new TswarmError("unavailable", "no leader");
         }
       },
-    } as unknown as Partial<Control>;
+    });
     expect((await tsctl(cluster, [...create, "i"], { control })).code).to.equal(0);
     expect(streams).to.be.greaterThan(1);
   });

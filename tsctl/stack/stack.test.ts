@@ -1,6 +1,6 @@
 import { expect } from "chai";
 import { fieldError } from "#base/errors.ts";
-import type { Control } from "#client/connection.ts";
+import { fakeControl } from "#client/testing/fake-control.ts";
 import { type RollBackStackRequest, StackAction } from "#proto/gen/control.ts";
 import { TaskState, TaskStatus } from "#proto/gen/types.ts";
 import { FakeCluster, tsctl } from "#tsctl/testing/fake-cluster.ts";
@@ -23,7 +23,7 @@ describe("stack plan", () => {
   };
   const plan = (actions: Partial<StackAction>[], ...flags: string[]) => {
     const planStack = async () => ({ actions: actions.map((one) => StackAction.fromPartial(one)), planId: "p1" });
-    const control = { planStack } as unknown as Partial<Control>;
+    const control = fakeControl({ planStack });
     return tsctl(new FakeCluster(), ["stack", "plan", "-c", "s.yaml", ...flags, "s"], {
       files,
       control,
@@ -92,7 +92,7 @@ describe("stack deploy", () => {
     await stack(cluster, "deploy", "i:1");
     const [web] = [...cluster.services.values()];
     const requests: RollBackStackRequest[] = [];
-    const control = {
+    const control = fakeControl({
       deployStack: async () => ({
         actions: [
           StackAction.fromPartial({ kind: "network", name: "s_default", action: "recreate", id: "n1" }),
@@ -103,7 +103,7 @@ describe("stack deploy", () => {
         requests.push(request);
         return { actions: [], warnings: ["network s_default was not rolled back: why"] };
       },
-    } as unknown as Partial<Control>;
+    });
     cluster.putTask({
       ...[...cluster.tasks.values()][0]!,
       status: TaskStatus.fromPartial({ state: TaskState.TASK_PENDING }),
@@ -123,7 +123,7 @@ describe("the name of a stack", () => {
       requests.push(request.name);
       return { actions: [], planId: "p1" };
     };
-    const control = { deployStack: answer, planStack: answer } as unknown as Partial<Control>;
+    const control = fakeControl({ deployStack: answer, planStack: answer });
     const errors: string[] = [];
     for (const verb of ["deploy", "plan"]) {
       const command = ["stack", verb, "-c", "s.yaml", ...argument];
@@ -155,7 +155,7 @@ describe("stack rm", () => {
       throw fieldError("not_found", "ref", `no ${ref}`, "See ls");
     };
     const control = { removeStack: async () => ({ actions }), getService: missing, getNetwork: missing };
-    const ran = await tsctl(cluster, ["stack", "rm", "s"], { control: control as unknown as Partial<Control> });
+    const ran = await tsctl(cluster, ["stack", "rm", "s"], { control: fakeControl(control) });
     expect(ran).to.deep.equal({ code: 0, err: "", out: kinds.map((kind) => `Removing ${kind} s_${kind}\n`).join("") });
   });
 });

@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import type { Control } from "#client/connection.ts";
+import { fakeControl } from "#client/testing/fake-control.ts";
 import { ProbeResult } from "#proto/gen/control.ts";
 import { ServiceSpec } from "#proto/gen/types.ts";
 import { FakeCluster, tsctl } from "#tsctl/testing/fake-cluster.ts";
@@ -12,7 +12,7 @@ describe("tsctl stack deploy --test", () => {
       ServiceSpec.fromPartial({ annotations: { name: "demo_web" }, replicas: 1, task: { container: { image } } });
     const { service } = await cluster.control.createService({ spec: spec("web:1") });
     await cluster.control.updateService({ id: service!.id, version: 0, spec: spec("web:2"), rollback: false });
-    const control = {
+    const control = fakeControl({
       deployStack: async () => ({
         actions: [{ kind: "service", name: "demo_web", action: "update", id: service!.id }],
       }),
@@ -20,7 +20,7 @@ describe("tsctl stack deploy --test", () => {
         for (const index of probes.keys())
           yield ProbeResult.fromPartial({ index, outcome, addresses: ["192.0.2.7"], rttUs: 300 });
       },
-    } as unknown as Control;
+    });
     const yaml = "services: { web: { image: web:2 } }\nx-tests: [{ from: node-1, to: 192.0.2.7:80 }]";
     const command = ["stack", "deploy", "--test", "-q", "-c", "-", "demo"];
     const ran = await tsctl(cluster, command, { control, files: { "-": yaml } });

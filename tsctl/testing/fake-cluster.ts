@@ -3,6 +3,7 @@
 
 import { fieldError, type TswarmError } from "#base/errors.ts";
 import type { Control } from "#client/connection.ts";
+import type { FakeMethods } from "#client/testing/fake-control.ts";
 import { rolloutOf } from "#control-plane/orchestrator/rollout.ts";
 import type { ServiceRollout, WatchEvent, WatchResponse } from "#proto/gen/control.ts";
 import { Node, Service, type ServiceSpec, type StoreObject, Task, TaskState, UpdateState } from "#proto/gen/types.ts";
@@ -248,7 +249,7 @@ export type FakeOptions = {
   readonly columns?: number;
   readonly local?: Partial<NodeLocal>;
   readonly interrupt?: AbortSignal;
-  readonly control?: Partial<Control>;
+  readonly control?: FakeMethods<Control>;
   readonly quorum?: Partial<Quorum>;
   /** The host that the command reaches over SSH. test-cluster/install/ tests SSH with a real server. */
   readonly remote?: RemoteHost | Cli["remote"];
@@ -359,9 +360,5 @@ export const tsctl = async (
   return ran;
 };
 
-const withOverrides = (cluster: FakeCluster, options: FakeOptions): Control =>
-  options.control
-    ? (new Proxy(cluster.control, {
-        get: (target, name) => Reflect.get(options.control as object, name) ?? Reflect.get(target, name),
-      }) as Control)
-    : cluster.control;
+const withOverrides = (cluster: FakeCluster, { control = {} }: FakeOptions): Control =>
+  new Proxy(cluster.control, { get: (target, name) => Reflect.get(name in control ? control : target, name) });

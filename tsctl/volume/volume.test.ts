@@ -1,6 +1,6 @@
 import { expect } from "chai";
 import { fieldError, type TswarmError } from "#base/errors.ts";
-import type { Control } from "#client/connection.ts";
+import { fakeControl } from "#client/testing/fake-control.ts";
 import {
   type CreateVolumeRequest,
   type ListVolumesRequest,
@@ -27,7 +27,7 @@ describe("tsctl volume", () => {
     removed = [];
   });
   const run = (line: string, more: FakeOptions = {}) => {
-    const control = {
+    const control = fakeControl({
       listVolumes: async ({ filters }: ListVolumesRequest) => ({
         volumes: filters.some(({ key }) => key === "dangling") ? volumes.filter((v) => v.tasks.length === 0) : volumes,
         warnings: ["node node-3 is not connected"],
@@ -45,7 +45,7 @@ describe("tsctl volume", () => {
         if (request.name === "none") throw fieldError("not_found", "volume", "there is no volume none", "See");
         removed.push(request);
       },
-    } as unknown as Partial<Control>;
+    });
     return tsctl(new FakeCluster(), ["volume", ...line.split(" ")], { control, ...more });
   };
 

@@ -1,6 +1,6 @@
 import { expect } from "chai";
-import type { Api } from "#engine-api/http/route.ts";
 import { findContainer, untilKnown } from "#engine-api/routes/container/find-container.ts";
+import { fakeApi } from "#engine-api/testing/fake-api.ts";
 import { Task } from "#proto/gen/types.ts";
 
 describe("a request that has changed a container", () => {
@@ -19,7 +19,7 @@ describe("a request that has changed a container", () => {
           yield { task };
         }
       };
-      const api = { local: { watchContainers } } as unknown as Api;
+      const api = fakeApi({ local: { watchContainers } });
       await untilKnown(api, named("new", 2), ({ name }) => name, new AbortController().signal);
       expect(read).to.equal(expected);
     });
@@ -28,7 +28,7 @@ describe("a request that has changed a container", () => {
 describe("an empty name", () => {
   for (const ref of ["", "/"])
     it(`selects no container: "${ref}"`, async () => {
-      const api = { local: { listContainers: async () => ({ tasks: [Task.fromPartial({})] }) } } as unknown as Api;
+      const api = fakeApi({ local: { listContainers: async () => ({ tasks: [Task.fromPartial({})] }) } });
       expect(await findContainer(api, ref).catch((error) => error)).to.include({ code: "invalid" });
     });
 });

@@ -1,7 +1,7 @@
 import { expect } from "chai";
 import { fieldError, TswarmError } from "#base/errors.ts";
-import type { Api, Call } from "#engine-api/http/route.ts";
 import { lifeRoutes } from "#engine-api/routes/container/life.ts";
+import { fakeApi, fakeCall } from "#engine-api/testing/fake-api.ts";
 import type { DockerEvent } from "#engine-api/translate/events.ts";
 import { InfoResponse } from "#proto/gen/node.ts";
 import { Task, TaskState } from "#proto/gen/types.ts";
@@ -42,7 +42,7 @@ const createApi = (events: DockerEvent[]) => {
       yield { events: [] };
     },
   };
-  return { local, control, events: { add: (event: DockerEvent) => events.push(event) } } as unknown as Api;
+  return fakeApi({ local, control, events: { add: (event: DockerEvent) => events.push(event) } });
 };
 
 const send = async (
@@ -59,7 +59,7 @@ const send = async (
     request: { headers: { "content-length": String(JSON.stringify(body).length) } },
     body: async () => body,
   };
-  await handle(call as unknown as Call, createApi(events));
+  await handle(fakeCall(call), createApi(events));
   return events;
 };
 
@@ -135,7 +135,7 @@ describe("a start", () => {
     const local = { listContainers: async () => ({ tasks: [created], networks: [] }) };
     const { handle } = lifeRoutes.find(({ path }) => path === "/containers/{id}/start")!;
     const call = { params: { id: "t3" }, request: { headers: {} }, signal: new AbortController().signal };
-    const answer = Promise.resolve(handle(call as unknown as Call, { local, control } as unknown as Api));
+    const answer = Promise.resolve(handle(fakeCall(call), fakeApi({ local, control })));
     expect(await answer.catch(String)).to.contain("no disk");
   });
 
@@ -159,7 +159,7 @@ describe("a start", () => {
     const local = { listContainers: async () => ({ tasks: [exited], networks: [] }) };
     const { handle } = lifeRoutes.find(({ path }) => path === "/containers/{id}/start")!;
     const call = { params: { id: "t4" }, request: { headers: {} }, signal: new AbortController().signal };
-    await handle(call as unknown as Call, { local, control } as unknown as Api);
+    await handle(fakeCall(call), fakeApi({ local, control }));
     expect(stored.run).to.equal(2);
   });
 

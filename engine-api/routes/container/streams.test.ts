@@ -3,9 +3,10 @@ import { text } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect } from "chai";
 import { TswarmError } from "#base/errors.ts";
-import type { Api, Call, HijackAnswer, Route, StreamAnswer } from "#engine-api/http/route.ts";
+import type { HijackAnswer, Route, StreamAnswer } from "#engine-api/http/route.ts";
 import { streamRoutes } from "#engine-api/routes/container/streams.ts";
 import { serviceLogRoutes } from "#engine-api/routes/service-logs.ts";
+import { fakeApi, fakeCall } from "#engine-api/testing/fake-api.ts";
 import type { LogsRequest } from "#proto/gen/control.ts";
 import { Task, TaskState } from "#proto/gen/types.ts";
 
@@ -29,7 +30,7 @@ describe("logs of a container", () => {
     const { handle } = streamRoutes.find(({ path }) => path === "/containers/{id}/logs")!;
     const query = new URLSearchParams("stdout=1&follow=1&tail=3&since=1000&until=2000.5");
     const call = { params: { id: "web" }, query, version: 44, signal: new AbortController().signal };
-    const { stream } = (await handle(call as unknown as Call, { control, local } as unknown as Api)) as StreamAnswer;
+    const { stream } = (await handle(fakeCall(call), fakeApi({ control, local }))) as StreamAnswer;
     expect(await text(stream)).to.equal("old\n");
     const times = { since: 1_000_000, until: 2_000_500 };
     expect(requests).to.deep.equal([
@@ -55,7 +56,7 @@ describe("a client that attaches and asks for the earlier output", () => {
     const query = new URLSearchParams("logs=1&stdout=1");
     const call = { params: { id: "web" }, query, version: 44, signal: new AbortController().signal };
     const api = { control, local, events: { add() {} } };
-    const { serve } = (await handle(call as unknown as Call, api as unknown as Api)) as HijackAnswer;
+    const { serve } = (await handle(fakeCall(call), fakeApi(api))) as HijackAnswer;
     const stalled = new Duplex({ read() {}, write() {} });
     const served = serve(stalled);
     await sleep(0);
@@ -73,7 +74,7 @@ describe("a list of the processes of a container", () => {
     const events = { add: ({ Action }: { Action: string }) => actions.push(Action) };
     const { handle } = streamRoutes.find(({ path }) => path === "/containers/{id}/top")!;
     const call = { params: { id: "web" }, query: new URLSearchParams() };
-    await handle(call as unknown as Call, { control, local, events } as unknown as Api);
+    await handle(fakeCall(call), fakeApi({ control, local, events }));
     expect(actions).to.deep.equal(["top"]);
   });
 });
@@ -85,7 +86,7 @@ describe("streams when the leader changes", () => {
     const found = routes.find((route) => route.path === path)!;
     const call = { params: { id: "web" }, query: new URLSearchParams(query), version: 44 };
     const { signal } = new AbortController();
-    const answer = await found.handle({ ...call, signal } as unknown as Call, { local, control } as unknown as Api);
+    const answer = await found.handle(fakeCall({ ...call, signal }), fakeApi({ local, control }));
     return text((answer as StreamAnswer).stream);
   };
 
@@ -163,7 +164,7 @@ describe("a client that waits for the end of a container", () => {
       const events = { lastExitCode: () => 5 };
       const query = new URLSearchParams("condition=next-exit");
       const call = { params: { id: "web" }, query, version: 44, signal: new AbortController().signal };
-      const answer = await route.handle(call as unknown as Call, { control, local, events } as unknown as Api);
+      const answer = await route.handle(fakeCall(call), fakeApi({ control, local, events }));
       expect(await text((answer as StreamAnswer).stream)).to.equal(`{"StatusCode":${expected}}\n`);
     });
 
@@ -171,7 +172,7 @@ describe("a client that waits for the end of a container", () => {
     const rejected = Task.fromPartial({ ...task, status: { state: TaskState.TASK_REJECTED, error: "no disk" } });
     const control = { getTask: async () => ({ task: rejected }), watch: () => [{ events: [] }] };
     const call = { params: { id: "web" }, query: new URLSearchParams(), signal: new AbortController().signal };
-    const answer = await route.handle(call as unknown as Call, { control, local } as unknown as Api);
+    const answer = await route.handle(fakeCall(call), fakeApi({ control, local }));
     expect(await text((answer as StreamAnswer).stream)).to.equal('{"StatusCode":128,"Error":{"Message":"no disk"}}\n');
   });
 
@@ -195,7 +196,7 @@ describe("a client that waits for the end of a container", () => {
     };
     const query = new URLSearchParams("condition=removed");
     const call = { params: { id: "web" }, query, version: 44, signal: new AbortController().signal };
-    const answer = await route.handle(call as unknown as Call, { control, local: released } as unknown as Api);
+    const answer = await route.handle(fakeCall(call), fakeApi({ control, local: released }));
     await text((answer as StreamAnswer).stream);
     expect(order).to.deep.equal(["released"]);
   });

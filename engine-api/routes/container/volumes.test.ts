@@ -1,14 +1,14 @@
 import { expect } from "chai";
 import { type ErrorCode, TswarmError } from "#base/errors.ts";
-import type { Api } from "#engine-api/http/route.ts";
 import { createNamedVolumes } from "#engine-api/routes/container/volumes.ts";
+import { fakeApi } from "#engine-api/testing/fake-api.ts";
 import { ContainerSpec } from "#proto/gen/types.ts";
 
 describe("the named volumes of a new container", () => {
   const outcome = (code: ErrorCode): Promise<string> => {
     const local = { createVolume: () => Promise.reject(new TswarmError(code, "refused")) };
     const container = ContainerSpec.fromPartial({ mounts: [{ type: "volume", source: "data" }] });
-    return createNamedVolumes({ local } as unknown as Api, container).then(
+    return createNamedVolumes(fakeApi({ local }), container).then(
       () => "created",
       (error) => error.code,
     );
