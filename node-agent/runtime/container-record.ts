@@ -4,6 +4,8 @@ import { join } from "node:path";
 import type { ProcessId } from "#base/linux/pidfd.ts";
 import { DEFAULT_LIMITS, type LogLimits } from "#specs/container/logging.ts";
 
+export const BOOT_ID = readFileSync("/proc/sys/kernel/random/boot_id", "latin1").trim();
+
 export type ContainerRecord = {
   /** Pids and start times are only valid during the boot in which they were recorded. */
   readonly bootId: string;
