@@ -1,7 +1,8 @@
 // Operations on files that node:fs does not have.
-import { closeSync, constants, openSync } from "node:fs";
+import { closeSync, constants, openSync, readlinkSync } from "node:fs";
 import { TswarmError } from "#base/errors.ts";
 import { cPath, rawPath } from "#base/node/file-names.ts";
+import { DEAD_END, unlessMissing } from "#base/node/files.ts";
 import { closeFd, O_CLOEXEC } from "./descriptors.ts";
 import { errnoName, SyscallError } from "./errno.ts";
 import { cFunction, check, lastErrno, libc } from "./glibc.ts";
@@ -31,6 +32,27 @@ export const openInRoot = (dirfd: number, path: string, flags = 0): number => {
   how.writeBigUInt64LE(BigInt(O_CLOEXEC | O_PATH | flags), 0);
   how.writeBigUInt64LE(RESOLVE_IN_ROOT | RESOLVE_NO_MAGICLINKS, 16);
   return check(`open ${path}`, syscallOpenat2(SYS_OPENAT2, dirfd, cPath(rawPath(path)), how, how.length));
+};
+
+/** Like `openInRoot`, with the path of the root. Undefined if there is no such file. */
+export const openBelow = (root: string, path: string): number | undefined => {
+  const folder = openSync(root, "r");
+  try {
+    return unlessMissing(() => openInRoot(folder, path), DEAD_END);
+  } finally {
+    closeSync(folder);
+  }
+};
+
+/** The path of the file that `openBelow` opens, without links. Only safe while nobody changes the files below `root`. */
+export const resolveBelow = (root: string, path: string): string | undefined => {
+  const fd = openBelow(root, path);
+  if (fd === undefined) return undefined;
+  try {
+    return readlinkSync(`/proc/self/fd/${fd}`);
+  } finally {
+    closeFd(fd);
+  }
 };
 
 /** Gives two files or folders each other's name in one step (renameat2(2)). */

@@ -2,6 +2,7 @@
 // process with the same pid.
 import { readFileSync } from "node:fs";
 import { fieldError } from "#base/errors.ts";
+import { unlessMissing } from "#base/node/files.ts";
 import { parseSignal } from "#base/signal.ts";
 import { closeFd, highFd } from "./descriptors.ts";
 import { SyscallError } from "./errno.ts";
@@ -74,14 +75,8 @@ type ProcessStat = {
  * Undefined when the process has ended. Throws when the file can't be read for another reason, such as EMFILE.
  */
 const processStat = (pid: number): ProcessStat | undefined => {
-  let stat: string;
-  try {
-    stat = readFileSync(`/proc/${pid}/stat`, "latin1");
-  } catch (error) {
-    const { code } = error as NodeJS.ErrnoException;
-    if (code !== "ENOENT" && code !== "ESRCH") throw error;
-    return undefined;
-  }
+  const stat = unlessMissing(() => readFileSync(`/proc/${pid}/stat`, "latin1"), ["ENOENT", "ESRCH"]);
+  if (stat === undefined) return undefined;
   // The process name is in parentheses, and may itself contain blanks and parentheses.
   const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" ");
   // The state is that of the first thread. Others may still run after it has ended (pthread_exit).
@@ -98,6 +93,9 @@ const processStat = (pid: number): ProcessStat | undefined => {
 /** The start time of a process, see `ProcessId`. Undefined when it has ended. */
 export const startTicks = (pid: number): number | undefined => processStat(pid)?.startTicks;
 
+/** A process that has ended gets an id that no other one has. */
+export const processId = (pid: number): ProcessId => ({ pid, startTicks: startTicks(pid) ?? -1 });
+
 /** The session of a process. Undefined when it has ended. */
 export const sessionOf = (pid: number): number | undefined => processStat(pid)?.session;
 
@@ -111,6 +109,8 @@ export const isBeforeExec = (process: ProcessId): boolean => {
   const stat = processStat(process.pid);
   return stat?.startTicks === process.startTicks && (stat.flags & PF_FORKNOEXEC) !== 0;
 };
+
+export const SIGKILL = 9;
 
 /** Sends a signal. Returns false when the process has ended. */
 export const sendSignal = (process: ProcessId, signal: number): boolean => {

@@ -1,12 +1,12 @@
 // Runs short-lived programs, and reports their stderr as the error message when they fail.
 import { Socket } from "node:net";
 import { TswarmError } from "#base/errors.ts";
-import { closeFd, openPairs, pipe } from "./descriptors.ts";
-import { type Child, PROGRAM_ENV, spawn } from "./spawn.ts";
+import { openPairs, pipe } from "./descriptors.ts";
+import { type Child, PROGRAM_ENV, spawnAndClose } from "./spawn.ts";
 
 /** More output is ignored, such as an error for each of a million files that did not fit on the disk. */
 const MAX_OUTPUT_BYTES = 8 << 20;
-/** Managers refuse statuses of more than 2 MiB, and keep only the first KiB of an error. */
+/** Errors are logged and sent to other processes, which limit their size. */
 const MAX_MESSAGE_LENGTH = 4_000;
 
 /** Reads a pipe until its last writer closes it. Closes the file descriptor. */
@@ -74,14 +74,15 @@ export const programOutput = async (
 ): Promise<{ readonly code: number; readonly text: string }> => {
   const [readEnd, writeEnd] = pipe();
   const text = readPipe(readEnd);
-  let child: Child;
-  try {
-    child = spawn(argv, ["null", stdout ? writeEnd : "null", writeEnd], PROGRAM_ENV);
-  } finally {
-    closeFd(writeEnd);
-  }
+  const child = spawnAndClose(argv, ["null", stdout ? writeEnd : "null", writeEnd], PROGRAM_ENV);
   const code = await withinLimit(child, failure, limitMs, child.exit);
   return { code, text: await text };
+};
+
+const exitOrAbort = (child: Child, signal: AbortSignal | undefined): Promise<number> => {
+  const kill = (): void => killGroup(child);
+  signal?.addEventListener("abort", kill, { once: true });
+  return child.exit.finally(() => signal?.removeEventListener("abort", kill));
 };
 
 export type CaptureOptions = {
@@ -102,16 +103,8 @@ export const captureProgram = async (
   // Not written at once: a pipe holds only 64 KiB. Errors mean that the program does not read it.
   new Socket({ fd: stdin[1], readable: false, writable: true }).on("error", () => {}).end(input);
   const outputs = Promise.all([readBytes(stdout[0]), readPipe(stderr[0])]);
-  let child: Child;
-  try {
-    child = spawn(argv, [stdin[0], stdout[1], stderr[1]], env);
-  } finally {
-    for (const fd of [stdin[0], stdout[1], stderr[1]]) closeFd(fd);
-  }
-  const kill = (): void => killGroup(child);
-  signal?.addEventListener("abort", kill, { once: true });
-  const code = await child.exit;
-  signal?.removeEventListener("abort", kill);
+  const child = spawnAndClose(argv, [stdin[0], stdout[1], stderr[1]], env);
+  const code = await exitOrAbort(child, signal);
   const [out, errors] = await outputs;
   return { code, stdout: out, stderr: errors };
 };
@@ -151,16 +144,8 @@ export const followProgram = async (
   ]);
   // Errors are handled below. This only prevents an unhandled rejection until then.
   outputs.catch(() => {});
-  let child: Child;
-  try {
-    child = spawn(argv, ["null", stdout[1], stderr[1]], env);
-  } finally {
-    for (const fd of [stdout[1], stderr[1]]) closeFd(fd);
-  }
-  const kill = (): void => killGroup(child);
-  signal?.addEventListener("abort", kill, { once: true });
-  const code = await child.exit;
-  signal?.removeEventListener("abort", kill);
+  const child = spawnAndClose(argv, ["null", stdout[1], stderr[1]], env);
+  const code = await exitOrAbort(child, signal);
   await outputs;
   return code;
 };
@@ -174,11 +159,11 @@ export const runProgram = async (failure: string, argv: readonly string[], limit
   if (code !== 0) throw new TswarmError("internal", `${failure}: ${cleanMessage(text) || `exit code ${code}`}`);
 };
 
-/** Removes the timestamps and log prefixes of crun and conmon, joins the lines, and shortens the result. */
+/** Removes the timestamps of log lines, joins the lines, and shortens the result. */
 export const cleanMessage = (text: string): string =>
   text
     .slice(0, MAX_MESSAGE_LENGTH)
     .split("\n")
-    .map((line) => line.replace(/^\d{4}-\d\d-\d\dT\S+ /, "").replace(/^\[conmon:.\]: /, ""))
+    .map((line) => line.replace(/^\d{4}-\d\d-\d\dT\S+ /, ""))
     .filter((line) => line !== "")
     .join("; ");

@@ -5,6 +5,7 @@
 
 import { existsSync } from "node:fs";
 import { fieldError } from "#base/errors.ts";
+import { closeFd } from "./descriptors.ts";
 import { SyscallError } from "./errno.ts";
 import { cFunction } from "./glibc.ts";
 import { watchProcess } from "./pidfd.ts";
@@ -78,6 +79,15 @@ export const spawn = (
   }
   const child = pid.readInt32LE(0);
   return { pid: child, exit: new Promise((resolve) => awaitExit(child, resolve)) };
+};
+
+/** Like `spawn`, but closes the caller's copies of `fds`, also if the program can't be started. */
+export const spawnAndClose: typeof spawn = (argv, fds, env, cwd) => {
+  try {
+    return spawn(argv, fds, env, cwd);
+  } finally {
+    for (const fd of new Set(fds)) if (fd !== "null") closeFd(fd);
+  }
 };
 
 /**

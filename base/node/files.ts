@@ -1,5 +1,20 @@
-import { closeSync, fchmodSync, fsyncSync, openSync, renameSync, writeSync } from "node:fs";
+import { closeSync, fchmodSync, fsyncSync, openSync, readFileSync, renameSync, writeSync } from "node:fs";
 import { dirname } from "node:path";
+
+/** Returns undefined if `action` throws because a file does not exist. @param codes the errors that say so */
+export const unlessMissing = <T>(action: () => T, codes: readonly string[] = ["ENOENT"]): T | undefined => {
+  try {
+    return action();
+  } catch (error) {
+    if (codes.includes((error as NodeJS.ErrnoException).code ?? "")) return undefined;
+    throw error;
+  }
+};
+
+/** The errors of a path that leads to no file, whatever its folders and links are. */
+export const DEAD_END = ["ENOENT", "ENOTDIR", "ELOOP"] as const;
+
+export const readTextIfExists = (path: string): string | undefined => unlessMissing(() => readFileSync(path, "utf8"));
 
 /** Makes the names in a folder survive a power loss. */
 export const syncFolder = (path: string): void => {

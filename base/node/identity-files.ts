@@ -3,10 +3,11 @@
 // cluster with autolock, a manager's keys are encrypted with the unlock key. So nobody can impersonate a manager with
 // just its disk.
 import { createHash, createPrivateKey, X509Certificate } from "node:crypto";
-import { mkdirSync, readFileSync, rmSync } from "node:fs";
+import { mkdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { decodeOrThrow, fieldError, TswarmError } from "#base/errors.ts";
 import { existsWithCopy, removeWithCopy, repairFromCopy, writeWithCopy } from "#base/node/copied-file.ts";
+import { readTextIfExists } from "#base/node/files.ts";
 import { readCa, readCertificate, type Subject } from "#base/node/pki.ts";
 import { type Box, openBox, sealBox, unlockBoxKey } from "#base/node/sealed-box.ts";
 import { lockedError } from "#base/unlock-key.ts";
@@ -61,14 +62,8 @@ const isStored = (found: (Partial<Keys & { locked: Box }> & Partial<Stored>) | n
 };
 
 const load = (dir: string): Stored | undefined => {
-  let text: string;
-  try {
-    text = readFileSync(fileIn(dir), "utf8");
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === "ENOENT") return undefined;
-    throw error;
-  }
-  return parse(dir, text);
+  const text = readTextIfExists(fileIn(dir));
+  return text === undefined ? undefined : parse(dir, text);
 };
 
 const parse = (dir: string, text: string): Stored => {

@@ -4,18 +4,10 @@
 // Renaming a file over an existing one makes ext4 flush the data immediately (mount option auto_da_alloc), which takes
 // a millisecond or more. So the old file is removed before the new one gets its name.
 import { readFileSync, renameSync, rmSync, unlinkSync, writeFileSync } from "node:fs";
+import { unlessMissing } from "#base/node/files.ts";
 
 /** The path of a complete new version, before it is renamed to `path`. */
 const pending = (path: string): string => `${path}.new`;
-
-const unlessMissing = <T>(action: () => T): T | undefined => {
-  try {
-    return action();
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === "ENOENT") return undefined;
-    throw error;
-  }
-};
 
 /** At any time during the replacement, `readReplacedFile` returns either the old content or the new one. */
 export const replaceFile = (path: string, data: Uint8Array): void => {

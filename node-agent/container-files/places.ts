@@ -8,19 +8,13 @@ import { closeFd } from "#base/linux/descriptors.ts";
 import { SyscallError } from "#base/linux/errno.ts";
 import { openInRoot } from "#base/linux/files.ts";
 import { type RawPath, rawPath } from "#base/node/file-names.ts";
+import { DEAD_END, unlessMissing } from "#base/node/files.ts";
 
 /** A path with which this process reaches what `name` is in an open folder. */
 export const pathIn = (folder: number, name: string): RawPath => rawPath(`/proc/self/fd/${folder}/${name}`);
 
 /** Returns undefined if the container has deleted or replaced the file meanwhile. */
-export const unlessGone = <T>(look: () => T): T | undefined => {
-  try {
-    return look();
-  } catch (error) {
-    if (["ENOENT", "ENOTDIR", "ELOOP"].includes((error as NodeJS.ErrnoException).code ?? "")) return undefined;
-    throw error;
-  }
-};
+export const unlessGone = <T>(look: () => T): T | undefined => unlessMissing(look, DEAD_END);
 
 /** PATH_MAX (linux/limits.h). */
 const MAX_LENGTH = 4_096;

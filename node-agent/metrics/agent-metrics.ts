@@ -13,8 +13,9 @@ import type { Networking } from "#node-agent/networking/networking.ts";
 import type { TaskRunner } from "#node-agent/reconcile/task-runner.ts";
 import type { Meter } from "#node-agent/usage/meter.ts";
 import { QuorumDefinition } from "#proto/gen/quorum.ts";
-import { NodeRole, TaskState } from "#proto/gen/types.ts";
+import { NodeRole } from "#proto/gen/types.ts";
 import { countTaskStates } from "#proto/model/state-counts.ts";
+import { observed } from "#proto/model/task.ts";
 import { createClient } from "#proto/rpc/client.ts";
 
 type ValueOf<M> = M extends ReadonlyMap<string, infer V> ? V : never;
@@ -52,7 +53,7 @@ export const createAgentMetrics = (options: AgentMetricsOptions): CollectMetrics
     const counts = networking.counts();
     const disk = health.fullestDisk();
     const { user, system } = process.cpuUsage();
-    const states = tasks.statuses().map(({ status }) => status?.state ?? TaskState.TASK_NEW);
+    const states = tasks.statuses().map(observed);
     const values: MetricValues<typeof AGENT_METRICS> = {
       tswarm_build_info: { [VERSION]: 1 },
       tswarm_node_info: { [hostname]: 1 },

@@ -20,9 +20,10 @@ import { meshMac } from "#net/model/mac.ts";
 import type { LanPlan } from "#node-agent/networking/lan-attachment.ts";
 import type { View } from "#node-agent/session/view.ts";
 import type { Endpoint, PublishedService, ServiceEndpoint } from "#proto/gen/dispatcher.ts";
-import { type Network, type PortConfig, PortProtocol, type Task, TaskState } from "#proto/gen/types.ts";
+import { type Network, type PortConfig, PortProtocol, type Task } from "#proto/gen/types.ts";
 import { listedAddress } from "#proto/model/listed-addresses.ts";
 import { specName } from "#proto/model/object-names.ts";
+import { isWanted } from "#proto/model/task.ts";
 import { sameHostIp } from "#specs/network/ports.ts";
 
 /** The networking part of the node view. */
@@ -132,7 +133,7 @@ const publishedPortsOf = ({ ports, backends }: PublishedService): PublishedPort[
  * task that should stop has none, so that it gets no new connections.
  */
 const hostPortsOf = (task: Task, networks: ReadonlyMap<string, Network>): PublishedPort[] => {
-  if (task.ports.length === 0 || task.desiredState > TaskState.TASK_RUNNING) return [];
+  if (task.ports.length === 0 || !isWanted(task)) return [];
   const attachmentTo = (condition: (network: Network) => boolean) =>
     task.attachments.find(({ networkId }) => {
       const network = networks.get(networkId);

@@ -13,7 +13,7 @@ import type { View } from "#node-agent/session/view.ts";
 import { isAhead, isRepeatable, newerTask } from "#node-agent/task/saved-tasks.ts";
 import { type Task, TaskState, TaskStatus } from "#proto/gen/types.ts";
 import { isOnlyCreated } from "#proto/model/container.ts";
-import { isEnded, isStandalone } from "#proto/model/task.ts";
+import { isEnded, isStandalone, isWanted } from "#proto/model/task.ts";
 import { isWithdrawn } from "#proto/model/withdrawn-task.ts";
 
 const { TASK_ASSIGNED, TASK_READY, TASK_RUNNING, TASK_STARTING } = TaskState;
@@ -110,7 +110,7 @@ const mayContinue = ({ task: { id }, status, container }: Entry, saved: TasksVie
   const task = saved.tasks.get(id);
   if (task === undefined) return false;
   const isSameRun = task.run === status.run;
-  if (task.desiredState > TASK_RUNNING || (isSameRun && isEnded(status.state))) return true;
+  if (!isWanted(task) || (isSameRun && isEnded(status.state))) return true;
   const seemsNew = container === "none" && (!isSameRun || status.state < TASK_STARTING);
   return hasNetworks(task, saved) && (!seemsNew || isRepeatable(task));
 };

@@ -10,7 +10,7 @@ import type { Counters } from "#node-agent/usage/counters.ts";
 import type { HealthLog } from "#proto/gen/node.ts";
 import { HealthState, type Task, TaskState, TaskStatus } from "#proto/gen/types.ts";
 import { isOnlyCreated } from "#proto/model/container.ts";
-import { isEnded, isStandalone } from "#proto/model/task.ts";
+import { isEnded, isStandalone, isWanted as isTaskWanted } from "#proto/model/task.ts";
 import { taskError } from "#proto/model/task-error.ts";
 
 export type Entry = {
@@ -57,9 +57,11 @@ const ASSIGNED = TaskStatus.fromPartial({ state: TaskState.TASK_ASSIGNED });
 /** Whether the control plane has begun another run than the one that this node knows. */
 export const isOutdated = ({ task, status }: Entry): boolean => task.run !== status.run;
 
+/** Whether the managers have not told the task to stop. */
+export const shouldRun = ({ assigned, task }: Entry): boolean => assigned && isTaskWanted(task);
+
 /** Whether the task should run, or be prepared for it. The files of a new container are prepared for all runs. */
-export const isWanted = (entry: Entry): boolean =>
-  entry.assigned && entry.task.desiredState <= TaskState.TASK_RUNNING && (!isOutdated(entry) || entry.status.run === 0);
+export const isWanted = (entry: Entry): boolean => shouldRun(entry) && (!isOutdated(entry) || entry.status.run === 0);
 
 /** Continues with the task's current run. */
 export const beginRun = (entry: Entry): void => {

@@ -2,9 +2,10 @@
 // are written before the container is created, and bind-mounted into it. The container may change them. While it runs,
 // only the lines with its own addresses and those of its links are updated.
 
-import { linkSync, readFileSync, rmSync, statSync } from "node:fs";
+import { linkSync, rmSync, statSync } from "node:fs";
 import { hostname as hostsName } from "node:os";
 import { TswarmError } from "#base/errors.ts";
+import { readTextIfExists } from "#base/node/files.ts";
 import { parseResolvConf } from "#net/dns/resolv-conf.ts";
 import type { TaskPaths } from "#node-agent/reconcile/task-files.ts";
 import { readContainerFile, writeContainerFile } from "#node-agent/runtime/container-file.ts";
@@ -54,7 +55,7 @@ export const writeEtcFiles = ({ task, netns, paths, hostGateway }: EtcInput): vo
   writeContainerFile(
     paths.hosts,
     netns === "host"
-      ? `${readIfExists(HOSTS)}${extra}`
+      ? `${readTextIfExists(HOSTS) ?? ""}${extra}`
       : `${hostsFile({ hostname: fullNameOf(task, netns), attachments })}${extra}`,
   );
   checkEtcFields("/etc/hostname", [hostname]);
@@ -64,7 +65,7 @@ export const writeEtcFiles = ({ task, netns, paths, hostGateway }: EtcInput): vo
   const network = netns === "host" ? "host" : ownNetwork;
   writeContainerFile(
     paths.resolvConf,
-    resolvConfFile({ network, dns, search, options, host: readIfExists(RESOLV_CONF) }),
+    resolvConfFile({ network, dns, search, options, host: readTextIfExists(RESOLV_CONF) ?? "" }),
   );
 };
 
@@ -73,15 +74,6 @@ export const shareEtcFiles = (owner: TaskPaths, paths: TaskPaths): void => {
   for (const file of ["hosts", "hostname", "resolvConf"] as const) {
     rmSync(paths[file], { force: true });
     linkSync(owner[file], paths[file]);
-  }
-};
-
-const readIfExists = (path: string): string => {
-  try {
-    return readFileSync(path, "utf8");
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === "ENOENT") return "";
-    throw error;
   }
 };
 

@@ -2,10 +2,11 @@
 // DHCP client or a VPN replaces that file, which a bind mount would not follow. When the host's file has changed, the
 // copies are updated in place, except those that were edited. The text that was copied last is kept on disk, because
 // the host's file may change while no agent runs.
-import { existsSync, readFileSync, writeFileSync } from "node:fs";
+import { existsSync, writeFileSync } from "node:fs";
 import type { Clock } from "#base/clock.ts";
 import { TswarmError } from "#base/errors.ts";
 import type { Logger } from "#base/log.ts";
+import { readTextIfExists } from "#base/node/files.ts";
 import { readContainerFile, writeContainerFile } from "#node-agent/runtime/container-file.ts";
 
 const PERIOD_MS = 5_000;
@@ -22,7 +23,7 @@ export type ResolvConfCopies = {
 
 /** Checks the host's file immediately and then every 5 s. Returns a function that ends this. */
 export const followResolvConf = ({ clock, logger, hostPath, seenPath, copies }: ResolvConfCopies): (() => void) => {
-  let seen = textOf(seenPath);
+  let seen = readTextIfExists(seenPath);
   let cancel = (): void => {};
   const update = (copy: string, before: string, now: string): void => {
     try {
@@ -36,7 +37,7 @@ export const followResolvConf = ({ clock, logger, hostPath, seenPath, copies }: 
   const check = (): void => {
     cancel = clock.after(PERIOD_MS, check);
     try {
-      const now = textOf(hostPath);
+      const now = readTextIfExists(hostPath);
       // Ignore an empty or missing file: another program may be writing it.
       if (now === undefined || now.trim() === "" || now === seen) return;
       for (const copy of copies()) if (seen !== undefined) update(copy, seen, now);
@@ -53,12 +54,3 @@ export const followResolvConf = ({ clock, logger, hostPath, seenPath, copies }: 
 /** Reads only the beginning, because a container can fill its file. */
 const hasText = (path: string, text: string): boolean =>
   existsSync(path) && readContainerFile(path, Buffer.byteLength(text) + 1).toString() === text;
-
-const textOf = (path: string): string | undefined => {
-  try {
-    return readFileSync(path, "utf8");
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === "ENOENT") return undefined;
-    throw error;
-  }
-};

@@ -1,10 +1,5 @@
-// Gives containers the files of other images. Each is mounted like a root filesystem, and unmounted together with that of the
-// container.
-import { closeSync, openSync, readlinkSync } from "node:fs";
 import { fieldError } from "#base/errors.ts";
-import { closeFd } from "#base/linux/descriptors.ts";
-import { SyscallError } from "#base/linux/errno.ts";
-import { openInRoot } from "#base/linux/files.ts";
+import { resolveBelow } from "#base/linux/files.ts";
 import {
   type createRootfs,
   imageFolder,
@@ -29,20 +24,9 @@ export type Rootfs = {
 
 /** The path of a file or folder of an image. Links in the image can't lead to files of the node. */
 const pathInImage = (merged: string, { source, subpath }: Mount): string => {
-  if (subpath === "") return merged;
-  const root = openSync(merged, "r");
-  try {
-    const found = openInRoot(root, subpath);
-    // Nobody changes the image, so the path stays valid.
-    const path = readlinkSync(`/proc/self/fd/${found}`);
-    closeFd(found);
-    return path;
-  } catch (error) {
-    if (!(error instanceof SyscallError && ["ENOENT", "ENOTDIR", "ELOOP"].includes(error.code))) throw error;
-    throw fieldError("not_found", "subpath", `image ${source} has no ${subpath}`, "Correct the path of the mount");
-  } finally {
-    closeSync(root);
-  }
+  const path = subpath === "" ? merged : resolveBelow(merged, subpath);
+  if (path !== undefined) return path;
+  throw fieldError("not_found", "subpath", `image ${source} has no ${subpath}`, "Correct the path of the mount");
 };
 
 export type MountImages = (mounts: readonly Mount[], rootfsDir: string) => Mount[];

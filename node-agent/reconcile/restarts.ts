@@ -9,6 +9,7 @@ import { localRestart } from "#node-agent/task/local-restart.ts";
 import { restartDelay } from "#node-agent/task/restart.ts";
 import { SHUT_DOWN_ERROR } from "#node-agent/task/step.ts";
 import { TaskState } from "#proto/gen/types.ts";
+import { isStandalone } from "#proto/model/task.ts";
 
 export type RestartsOptions = {
   readonly preparation: Pick<Preparation, "release" | "removeFiles">;
@@ -50,9 +51,8 @@ export const createRestarts = ({ preparation, statuses, managers, clock, logger 
 
     async restart(entry: Entry): Promise<void> {
       const ranMs = clock.now() - entry.status.startedAt;
-      const isStandalone = entry.task.serviceId === "";
       await preparation.release(entry, { keepsSharedFiles: true });
-      if (isStandalone) entry.restartDelayMs = restartDelay(entry.restartDelayMs, ranMs);
+      if (isStandalone(entry.task)) entry.restartDelayMs = restartDelay(entry.restartDelayMs, ranMs);
       else await resetTask(entry);
       entry.waitUntil = clock.monotonic() + entry.restartDelayMs;
       entry.status = {

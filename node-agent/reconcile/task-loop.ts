@@ -20,7 +20,7 @@ import { type Action, type Observed, type Step, step } from "#node-agent/task/st
 import { HealthState, TaskState } from "#proto/gen/types.ts";
 import { isOnlyCreated } from "#proto/model/container.ts";
 import { startFailureCode } from "#proto/model/crun-error.ts";
-import { isEnded } from "#proto/model/task.ts";
+import { hasEnded, isEnded, isStandalone } from "#proto/model/task.ts";
 import { errorFields, failedStep } from "#proto/model/task-error.ts";
 import { isWithdrawn } from "#proto/model/withdrawn-task.ts";
 
@@ -47,12 +47,11 @@ export type TaskLoopOptions = {
 /**
  * The task's desired state. A task that has ended for the control plane must not run, whatever this node has recorded.
  */
-const desiredOf = ({ task }: Entry): TaskState =>
-  isEnded(task.status?.state ?? TaskState.TASK_NEW) ? TaskState.TASK_SHUTDOWN : task.desiredState;
+const desiredOf = ({ task }: Entry): TaskState => (hasEnded(task) ? TaskState.TASK_SHUTDOWN : task.desiredState);
 
 /** The health on which the task depends. As in Docker, the health of a standalone container is only shown. */
 const healthOf = ({ task, status }: Entry): HealthState =>
-  (task.serviceId !== "" && status.health?.state) || HealthState.HEALTH_NONE;
+  (!isStandalone(task) && status.health?.state) || HealthState.HEALTH_NONE;
 
 /** Whether the container's health check or the hooks after its start have not succeeded yet. */
 const isStarting = (entry: Entry): boolean =>
@@ -70,13 +69,13 @@ const faultOf = (entry: Entry): Observed["fault"] => {
 /** Whether the agent starts a standalone container again. A shutdown counts as a failure, as a power loss does. */
 const isRestartedByPolicy = ({ task, status, exit, isKilled, shutdown }: Entry): boolean => {
   const code = shutdown === "stopped" ? UNKNOWN_EXIT_CODE : (exit?.code ?? 0);
-  return task.serviceId === "" && !isKilled && isRestarted(task.spec?.restart, code, status.restarts);
+  return isStandalone(task) && !isKilled && isRestarted(task.spec?.restart, code, status.restarts);
 };
 
 const shutdownOf = ({ task, status, shutdown: phase }: Entry): Observed["shutdown"] => {
   if (phase === undefined) return undefined;
-  const isStandalone = task.serviceId === "";
-  return { phase, isStandalone, mustWithdraw: !isStandalone && !isWithdrawn(status), isResumable: isResumable(task) };
+  const mustWithdraw = !isStandalone(task) && !isWithdrawn(status);
+  return { phase, isStandalone: isStandalone(task), mustWithdraw, isResumable: isResumable(task) };
 };
 
 /** Returns the loop. It ends when the task is forgotten or `entry.changes` has ended, and never rejects. */

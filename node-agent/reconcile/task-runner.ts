@@ -23,7 +23,7 @@ import { createAttachments } from "#node-agent/reconcile/attachments.ts";
 import { createClients } from "#node-agent/reconcile/clients.ts";
 import { type ContainerRequests, createContainerRequests } from "#node-agent/reconcile/container-requests.ts";
 import { type ContainerSockets, containerSockets } from "#node-agent/reconcile/container-sockets.ts";
-import { containerNamed, type Entry, isWanted, newEntry, pidOf } from "#node-agent/reconcile/entry.ts";
+import { containerNamed, type Entry, isWanted, newEntry, pidOf, shouldRun } from "#node-agent/reconcile/entry.ts";
 import type { Rootfs } from "#node-agent/reconcile/image-mounts.ts";
 import { createNamespaceOwners } from "#node-agent/reconcile/namespace-owners.ts";
 import { createOpenFiles, type OpenFiles } from "#node-agent/reconcile/open-files.ts";
@@ -43,7 +43,7 @@ import type { Volumes } from "#node-agent/volumes/volumes.ts";
 import type { TaskStatusUpdate } from "#proto/gen/dispatcher.ts";
 import type { HealthLog } from "#proto/gen/node.ts";
 import { type Task, TaskState } from "#proto/gen/types.ts";
-import { isEnded } from "#proto/model/task.ts";
+import { hasEnded, isEnded } from "#proto/model/task.ts";
 import { errorFields, taskError } from "#proto/model/task-error.ts";
 
 /** Creating and starting containers is limited by the CPU. More at a time would only need more memory. */
@@ -165,9 +165,6 @@ const catchUpRestarts = (entry: Entry): boolean => {
   return true;
 };
 
-/** Whether the managers have not told the task to stop. */
-const shouldRun = ({ assigned, task }: Entry): boolean => assigned && task.desiredState <= TaskState.TASK_RUNNING;
-
 /** Returns a function that gives an entry what a view says about its task. */
 const followView =
   ({ networking, report }: TaskRunnerOptions, statuses: Statuses, update: (entry: Entry, task: Task) => void) =>
@@ -270,7 +267,7 @@ export const startTaskRunner = async (given: TaskRunnerOptions): Promise<TaskRun
     for (const entry of resumed) void run(entry);
     for (const [id, task] of view.tasks) {
       // The control plane knows that the task has ended, and this node has already removed its record.
-      if (entries.has(id) || isEnded(task.status?.state ?? TaskState.TASK_NEW)) continue;
+      if (entries.has(id) || hasEnded(task)) continue;
       if (adoption.isUnrecorded(id)) continue;
       const entry = newEntry(task, clock);
       if (isShuttingDown) entry.shutdown = "waiting";

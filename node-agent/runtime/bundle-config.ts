@@ -9,8 +9,7 @@ import { grantedDevices } from "./devices.ts";
 import { withDiskLimits } from "./disk-limits.ts";
 import { withNestedMounts } from "./nested-mounts.ts";
 import { type HostFacts, isTerm, type OciConfig, ociConfig, parseConfig } from "./oci/bundle.ts";
-import { resolveUser } from "./oci/user.ts";
-import { readRootfsFile } from "./rootfs-file.ts";
+import { userIn } from "./rootfs-file.ts";
 import type { ContainerSpec } from "./runtime.ts";
 
 type Cdi = Awaited<ReturnType<typeof resolveCdi>>;
@@ -25,8 +24,7 @@ export const configOf = (
     const remedy = "Install tini or catatonit on the node, or disable init";
     throw fieldError("unsupported", "init", "this node has no init program for containers", remedy);
   }
-  const read = (path: string) => readRootfsFile(spec.rootfs, path);
-  const user = resolveUser(spec.user, read("/etc/passwd"), read("/etc/group"), spec.groups);
+  const user = userIn(spec.rootfs, spec.user, spec.groups);
   const granted = grantedDevices({ privileged: spec.privileged, devices });
   const plain = withNestedMounts(ociConfig(spec, user, host, granted, memoryPath));
   return withDiskLimits(withCdiEdits(plain, edits), spec.diskLimits, spec.deviceWeights);

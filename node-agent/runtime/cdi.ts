@@ -3,6 +3,7 @@
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { fieldError } from "#base/errors.ts";
+import { unlessMissing } from "#base/node/files.ts";
 import { decodeText } from "#base/text/decode-text.ts";
 import type { Device } from "#proto/gen/types.ts";
 import { ALL_PERMISSIONS, isCdiName } from "#specs/container/devices.ts";
@@ -28,14 +29,8 @@ type CdiFile = {
 };
 
 const filesIn = (folder: string): string[] => {
-  try {
-    return readdirSync(folder)
-      .filter((name) => /\.(json|ya?ml)$/.test(name))
-      .map((name) => join(folder, name));
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === "ENOENT") return [];
-    throw error;
-  }
+  const names = unlessMissing(() => readdirSync(folder)) ?? [];
+  return names.filter((name) => /\.(json|ya?ml)$/.test(name)).map((name) => join(folder, name));
 };
 
 const isCdiFile = (found: Partial<CdiFile> | null): found is CdiFile =>

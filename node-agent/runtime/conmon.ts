@@ -6,9 +6,10 @@ import { open } from "node:fs/promises";
 import { join } from "node:path";
 import type { ErrorInfo } from "#base/coded-text.ts";
 import { TswarmError } from "#base/errors.ts";
-import { closeFd, pipe } from "#base/linux/descriptors.ts";
+import { pipe } from "#base/linux/descriptors.ts";
 import { cleanMessage, readLine, withinLimit } from "#base/linux/program.ts";
-import { type Child, PROGRAM_ENV, spawn } from "#base/linux/spawn.ts";
+import { type Child, PROGRAM_ENV, spawnAndClose } from "#base/linux/spawn.ts";
+import { unlessMissing } from "#base/node/files.ts";
 import { crunErrorInfo } from "#proto/model/crun-error.ts";
 import type { TerminalSize } from "./runtime.ts";
 
@@ -73,49 +74,36 @@ const creationError = ({ bundle }: ConmonOptions, message: string, info?: ErrorI
  */
 export const createWithConmon = async (options: ConmonOptions): Promise<{ pid: number; conmon: Child }> => {
   const [readEnd, writeEnd] = pipe();
-  let conmon: Child;
   const answer = readLine(readEnd);
-  try {
-    const env = [...PROGRAM_ENV, `_OCI_SYNCPIPE=${SYNC_FD}`];
-    // The working directory is the bundle because conmon creates a file "oom" there.
-    conmon = spawn(conmonArgs(options), ["null", "null", "null", writeEnd], env, options.bundle);
-  } finally {
-    closeFd(writeEnd);
-  }
+  const env = [...PROGRAM_ENV, `_OCI_SYNCPIPE=${SYNC_FD}`];
+  // The working directory is the bundle because conmon creates a file "oom" there.
+  const conmon = spawnAndClose(conmonArgs(options), ["null", "null", "null", writeEnd], env, options.bundle);
   const line = await withinLimit(conmon, "failed to create container", options.limitMs, answer);
   if (line === "")
     throw creationError(options, `conmon exited with code ${await conmon.exit} before the container was created`);
-  const { data, message } = JSON.parse(line) as { data: number; message?: string };
+  const { data, message = "" } = JSON.parse(line) as { data: number; message?: string };
   if (data > 0) return { pid: data, conmon };
   await conmon.exit;
-  const reason = cleanMessage(message ?? "") || `code ${data}`;
+  const reason = cleanMessage(message.replace(/^\[conmon:.\]: /gm, "")) || `code ${data}`;
   // A missing file may also be a mount or a library.
   const info = reason.includes("executable") ? crunErrorInfo(reason) : undefined;
   throw creationError(options, `failed to create container: ${reason}`, info);
 };
 
 /** The exit code that conmon wrote to `path`, and the time in whole ms. Undefined when conmon wrote none. */
-export const readExit = (path: string): { code: number; at: number } | undefined => {
-  try {
+export const readExit = (path: string): { code: number; at: number } | undefined =>
+  unlessMissing(() => {
     const code = Number.parseInt(readFileSync(path, "latin1"), 10);
     return Number.isNaN(code) ? undefined : { code, at: Math.floor(statSync(path).mtimeMs) };
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code !== "ENOENT") throw error;
-    return undefined;
-  }
-};
+  });
 
 /** Whether a conmon has a file open. True if conmon has ended. */
 export const hasOpen = (pid: number, { dev, ino }: Stats): boolean => {
   const folder = `/proc/${pid}/fd`;
-  try {
-    const open = readdirSync(folder).map((fd) => statSync(join(folder, fd), { throwIfNoEntry: false }));
-    // A process that has ended but was not reaped yet has no files.
-    return open.length === 0 || open.some((file) => file?.ino === ino && file.dev === dev);
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code !== "ENOENT") throw error;
-    return true;
-  }
+  const fds = unlessMissing(() => readdirSync(folder)) ?? [];
+  const open = fds.map((fd) => statSync(join(folder, fd), { throwIfNoEntry: false }));
+  // A process that has ended but was not reaped yet has no files.
+  return open.length === 0 || open.some((file) => file?.ino === ino && file.dev === dev);
 };
 
 /**

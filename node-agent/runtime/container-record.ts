@@ -2,6 +2,7 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { ProcessId } from "#base/linux/pidfd.ts";
+import { readTextIfExists } from "#base/node/files.ts";
 import { DEFAULT_LIMITS, type LogLimits } from "#specs/container/logging.ts";
 
 export const BOOT_ID = readFileSync("/proc/sys/kernel/random/boot_id", "latin1").trim();
@@ -30,13 +31,8 @@ export const writeRecord = (bundle: string, record: ContainerRecord): void =>
 
 /** Returns undefined if there is no record, or if a power loss has damaged it. */
 export const readRecord = (bundle: string): ContainerRecord | undefined => {
-  let text: string;
-  try {
-    text = readFileSync(join(bundle, "record.json"), "utf8");
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code !== "ENOENT") throw error;
-    return undefined;
-  }
+  const text = readTextIfExists(join(bundle, "record.json"));
+  if (text === undefined) return undefined;
   try {
     const record: ContainerRecord = JSON.parse(text);
     if (!Number.isInteger(record.container.pid) || !Number.isInteger(record.conmon.pid)) return undefined;

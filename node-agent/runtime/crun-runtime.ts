@@ -11,7 +11,7 @@
 import { existsSync, mkdirSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { fieldError, TswarmError } from "#base/errors.ts";
-import { isAlive, sendSignal, signalNumber, startTicks } from "#base/linux/pidfd.ts";
+import { isAlive, processId, SIGKILL, sendSignal, signalNumber } from "#base/linux/pidfd.ts";
 import { type Logger, silentLogger } from "#base/log.ts";
 import { parseSignal } from "#base/signal.ts";
 import { type Rotation, startLogRotation } from "#node-agent/logs/rotate.ts";
@@ -88,7 +88,6 @@ type Entry = ContainerRecord & {
 
 /** Longer ones of Node.js end at once. */
 const LONGEST_TIMER_MS = 2 ** 31 - 1;
-const SIGKILL = 9;
 const SIGTERM = 15;
 
 /**
@@ -152,8 +151,8 @@ export class CrunRuntime implements Runtime {
       setDiskWeight(this.#cgroups, this.#cgroup(spec.id), spec.limits.diskWeight ?? 0);
       const record: ContainerRecord = {
         bootId: BOOT_ID,
-        container: { pid, startTicks: startTicks(pid) ?? 0 },
-        conmon: { pid: conmon.pid, startTicks: startTicks(conmon.pid) ?? 0 },
+        container: processId(pid),
+        conmon: processId(conmon.pid),
         stopSignal: spec.stopSignal,
         logPath: spec.logPath,
         logLimits: spec.logLimits,
@@ -258,7 +257,10 @@ export class CrunRuntime implements Runtime {
   #execTarget(id: string): ExecTarget {
     const entry = this.#running(id);
     const config = readConfig(entry.bundle, entry, this.#host);
-    const crun = (logPath: string) => this.#crun.command(`--log=${logPath}`, "exec");
+    // crun sets oom_score_adj only for a container's first process. Without choom, an exec would inherit the
+    // agent's.
+    const choom = ["choom", "-n", `${config.process.oomScoreAdj}`, "--"];
+    const crun = (logPath: string) => [...choom, ...this.#crun.command(`--log=${logPath}`, "exec")];
     return {
       id,
       crun,

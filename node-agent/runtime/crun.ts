@@ -3,14 +3,12 @@
 import { existsSync, mkdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { TswarmError } from "#base/errors.ts";
-import { sendSignal } from "#base/linux/pidfd.ts";
+import { SIGKILL, sendSignal } from "#base/linux/pidfd.ts";
 import { runProgram } from "#base/linux/program.ts";
 import type { Logger } from "#base/log.ts";
 import type { ContainerRecord } from "./container-record.ts";
 import type { OciConfig } from "./oci/bundle.ts";
 import { continueContainer, finishInterruptedStart, START_FIFO } from "./start-fifo.ts";
-
-const SIGKILL = 9;
 
 type Options = { readonly crunPath: string; readonly limitMs: number; readonly logger: Logger };
 

@@ -8,20 +8,19 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { ReadStream } from "node:tty";
 import { TswarmError } from "#base/errors.ts";
 import { closeFd, openPairs, pipe, setWindowSize } from "#base/linux/descriptors.ts";
-import { signalGroup, signalNumber, startTicks } from "#base/linux/pidfd.ts";
+import { processId, signalGroup, signalNumber } from "#base/linux/pidfd.ts";
 import { cleanMessage } from "#base/linux/program.ts";
-import { type Child, PROGRAM_ENV, spawn } from "#base/linux/spawn.ts";
+import { type Child, PROGRAM_ENV, spawn, spawnAndClose } from "#base/linux/spawn.ts";
 import { crunErrorInfo, startFailureCode } from "#proto/model/crun-error.ts";
 import { listenForTerminal } from "./console-socket.ts";
 import { execProcess, type OciProcess } from "./oci/bundle.ts";
-import { resolveUser } from "./oci/user.ts";
 import { copyOutput } from "./program-output.ts";
-import { readRootfsFile } from "./rootfs-file.ts";
+import { userIn } from "./rootfs-file.ts";
 import type { ExecHandle, ExecSpec, TerminalSize } from "./runtime.ts";
 
 export type ExecTarget = {
   readonly id: string;
-  /** Returns argv up to and including "exec". crun writes its messages to `logPath`. */
+  /** Returns argv up to and including crun's "exec". crun writes its messages to `logPath`. */
   readonly crun: (logPath: string) => string[];
   /** The directory for files that exist as long as the exec. */
   readonly folder: string;
@@ -41,9 +40,7 @@ let counter = 0;
 
 /** What crun needs to know of a process that should run in the container. Throws `invalid` if the image has no such user. */
 export const processOf = (target: ExecTarget, spec: ExecSpec): OciProcess => {
-  const read = (path: string) => readRootfsFile(target.root, path);
-  const user =
-    spec.user === undefined ? undefined : resolveUser(spec.user, read("/etc/passwd"), read("/etc/group"), spec.groups);
+  const user = spec.user === undefined ? undefined : userIn(target.root, spec.user, spec.groups);
   const capabilities = spec.privileged ? target.capabilities : undefined;
   const change = { args: spec.args, env: spec.env ?? [], cwd: spec.cwd, tty: spec.tty ?? false, capabilities };
   return execProcess(target.process, change, user, spec.size);
@@ -57,10 +54,7 @@ export const startExec = async (target: ExecTarget, spec: ExecSpec): Promise<Exe
   // Somebody may have emptied the agent's run folder.
   mkdirSync(target.folder, { recursive: true, mode: 0o700 });
   writeFileSync(paths.process, JSON.stringify(processOf(target, spec)));
-  // crun sets oom_score_adj only for a container's first process. Without choom, this process would inherit the
-  // agent's.
-  const choom = ["choom", "-n", `${target.process.oomScoreAdj}`, "--"];
-  const argv = [...choom, ...target.crun(paths.log), `--process=${paths.process}`, `--pid-file=${paths.pid}`];
+  const argv = [...target.crun(paths.log), `--process=${paths.process}`, `--pid-file=${paths.pid}`];
 
   const stdout = new PassThrough();
   const stderr = new PassThrough();
@@ -97,10 +91,7 @@ export const startExec = async (target: ExecTarget, spec: ExecSpec): Promise<Exe
     // crun, and crun creates one for the process.
     const written = Number(readText(paths.pid));
     if (written === 0 && waitMs > 0 && !hasEnded) signalLater(signal, waitMs - PID_FILE_RETRY_MS);
-    else {
-      const pid = written || child.pid;
-      signalGroup({ pid, startTicks: startTicks(pid) ?? -1 }, signal);
-    }
+    else signalGroup(processId(written || child.pid), signal);
   };
   const signalLater = (signal: number, waitMs: number): void => {
     setTimeout(() => {
@@ -139,12 +130,10 @@ const startWithPipes = (argv: string[], stdout: PassThrough, stderr: PassThrough
   const [[inRead, inWrite], [outRead, outWrite], [errRead, errWrite]] = openPairs(pipe, pipe, pipe);
   let child: Child;
   try {
-    child = spawn(argv, [inRead, outWrite, errWrite], PROGRAM_ENV);
+    child = spawnAndClose(argv, [inRead, outWrite, errWrite], PROGRAM_ENV);
   } catch (e) {
     for (const fd of [inWrite, outRead, errRead]) closeFd(fd);
     throw e;
-  } finally {
-    for (const fd of [inRead, outWrite, errWrite]) closeFd(fd);
   }
   const stdin = new Socket({ fd: inWrite, readable: false, writable: true });
   // Ignore EPIPE, which only means that the process did not read all input.

@@ -3,7 +3,7 @@
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { TswarmError } from "#base/errors.ts";
-import { isAlive, type ProcessId, type ProcessWatch, sendSignal, watchProcess } from "#base/linux/pidfd.ts";
+import { isAlive, type ProcessId, type ProcessWatch, SIGKILL, sendSignal, watchProcess } from "#base/linux/pidfd.ts";
 import type { Logger } from "#base/log.ts";
 import { taskError } from "#proto/model/task-error.ts";
 import { readExit } from "./conmon.ts";
@@ -17,7 +17,6 @@ const OUTPUT_DRAIN_MS = 10_000;
 const KILL_LIMIT_MS = 10_000;
 /** The delay before another attempt to watch a container. */
 const RETRY_MS = 1000;
-const SIGKILL = 9;
 
 export class ExitWatcher {
   readonly #exitDir: string;

@@ -2,7 +2,7 @@
 // being refused. The agent that stops gives them to a process that only sleeps, and the next one takes them from there.
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { closeFd, highFd } from "#base/linux/descriptors.ts";
-import { isAlive, type ProcessId, pidfdGetFd, pidfdOpen, sendSignal, startTicks } from "#base/linux/pidfd.ts";
+import { isAlive, type ProcessId, pidfdGetFd, pidfdOpen, processId, SIGKILL, sendSignal } from "#base/linux/pidfd.ts";
 import { PROGRAM_ENV, spawn } from "#base/linux/spawn.ts";
 
 /**
@@ -18,13 +18,12 @@ export type Sockets = Map<string, number>;
 type Handover = { readonly holder: ProcessId; readonly names: readonly string[] };
 
 const STREAMS = ["null", "null", "null"] as const;
-const SIGKILL = 9;
 
 /** Starts the holder, and describes it in the file `path`. The caller still has to close its descriptors. */
 export const handOver = (path: string, sockets: Sockets): void => {
   if (sockets.size === 0) return;
   const { pid } = spawn(["sleep", String(HANDOVER_MS / 1000)], [...STREAMS, ...sockets.values()], PROGRAM_ENV);
-  const handover: Handover = { holder: { pid, startTicks: startTicks(pid) ?? 0 }, names: [...sockets.keys()] };
+  const handover: Handover = { holder: processId(pid), names: [...sockets.keys()] };
   writeFileSync(path, JSON.stringify(handover));
 };
 

@@ -5,17 +5,17 @@
 //   record.json    the shell, and the program that reads the output
 //   exit           the exit code, written when the command has ended
 //   output         the last part of the output
-import { closeSync, existsSync, mkdirSync, openSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { closeSync, mkdirSync, openSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { closeFd, pipe } from "#base/linux/descriptors.ts";
-import { isAlive, type ProcessId, signalGroup, startTicks, watchProcess } from "#base/linux/pidfd.ts";
+import { isAlive, type ProcessId, processId, SIGKILL, signalGroup, watchProcess } from "#base/linux/pidfd.ts";
 import { cleanMessage } from "#base/linux/program.ts";
 import { PROGRAM_ENV, spawn } from "#base/linux/spawn.ts";
+import { readTextIfExists } from "#base/node/files.ts";
 import { type ExecTarget, processOf } from "./exec.ts";
 import type { ExecSpec, HookRun } from "./runtime.ts";
 
-const SIGKILL = 9;
 /** As in health checks. The end of the output usually says why a command has failed. */
 const MAX_OUTPUT = 4_096;
 /**
@@ -30,9 +30,7 @@ const WAIT_FOR_EXIT = '"$@"; echo $? >"$0.new" && mv "$0.new" "$0"';
 
 type HookRecord = { readonly shell: ProcessId; readonly reader: ProcessId };
 
-const readText = (path: string): string => (existsSync(path) ? readFileSync(path, "utf8") : "");
-
-const identify = (pid: number): ProcessId => ({ pid, startTicks: startTicks(pid) ?? -1 });
+const readText = (path: string): string => readTextIfExists(path) ?? "";
 
 const start = (target: ExecTarget, folder: string, spec: ExecSpec): HookRecord => {
   // An agent that ended before it had written the record may have left files.
@@ -45,19 +43,9 @@ const start = (target: ExecTarget, folder: string, spec: ExecSpec): HookRecord =
   const [readEnd, writeEnd] = pipe();
   try {
     const reader = spawn(["tail", "-c", `${MAX_OUTPUT}`], [readEnd, output, "null"], PROGRAM_ENV);
-    const argv = [
-      "sh",
-      "-c",
-      WAIT_FOR_EXIT,
-      at("exit"),
-      "choom",
-      "-n",
-      `${target.process.oomScoreAdj}`,
-      "--",
-      ...command,
-    ];
+    const argv = ["sh", "-c", WAIT_FOR_EXIT, at("exit"), ...command];
     const shell = spawn(argv, ["null", writeEnd, writeEnd], PROGRAM_ENV);
-    const record = { shell: identify(shell.pid), reader: identify(reader.pid) };
+    const record = { shell: processId(shell.pid), reader: processId(reader.pid) };
     writeFileSync(at("record.json"), JSON.stringify(record));
     return record;
   } finally {
@@ -98,7 +86,7 @@ export const runHook = (target: ExecTarget, folder: string, spec: ExecSpec): Hoo
       // The pids of an ended hook may belong to other processes now.
       if (!isAlive(shell)) return;
       const pid = Number(readText(join(folder, "pid")));
-      if (pid > 0) signalGroup(identify(pid), SIGKILL);
+      if (pid > 0) signalGroup(processId(pid), SIGKILL);
       signalGroup(shell, SIGKILL);
     },
   };

@@ -1,10 +1,10 @@
 // Reads files of an image or container safely: its symbolic links can't lead to files of the host.
-import { closeSync, fstatSync, openSync } from "node:fs";
+import { fstatSync } from "node:fs";
 import { fieldError } from "#base/errors.ts";
 import { closeFd } from "#base/linux/descriptors.ts";
-import { SyscallError } from "#base/linux/errno.ts";
-import { openInRoot } from "#base/linux/files.ts";
+import { openBelow } from "#base/linux/files.ts";
 import { readContainerFile } from "./container-file.ts";
+import { type ResolvedUser, resolveUser } from "./oci/user.ts";
 
 const MAX_BYTES = 4 << 20;
 
@@ -13,10 +13,9 @@ const MAX_BYTES = 4 << 20;
  * Throws `invalid` when it is larger than 4 MiB.
  */
 export const readRootfsFile = (root: string, path: string): string => {
-  const dir = openSync(root, "r");
-  let fd: number | undefined;
+  const fd = openBelow(root, path);
+  if (fd === undefined) return "";
   try {
-    fd = openInRoot(dir, path);
     const { size } = fstatSync(fd);
     if (!fstatSync(fd).isFile()) return "";
     if (size > MAX_BYTES)
@@ -27,11 +26,11 @@ export const readRootfsFile = (root: string, path: string): string => {
         `Use an image where it has at most ${MAX_BYTES}`,
       );
     return readContainerFile(`/proc/self/fd/${fd}`, MAX_BYTES).toString();
-  } catch (e) {
-    if (e instanceof SyscallError && ["ENOENT", "ENOTDIR", "ELOOP"].includes(e.code)) return "";
-    throw e;
   } finally {
-    if (fd !== undefined) closeFd(fd);
-    closeSync(dir);
+    closeFd(fd);
   }
 };
+
+/** Like `resolveUser`, with the files below `root`. */
+export const userIn = (root: string, user: string, groups?: readonly string[]): ResolvedUser =>
+  resolveUser(user, readRootfsFile(root, "/etc/passwd"), readRootfsFile(root, "/etc/group"), groups);

@@ -13,8 +13,7 @@ import { unpackFiles } from "#node-agent/container-files/unpack-files.ts";
 import { createWriteGuard } from "#node-agent/images/layers/write-guard.ts";
 import type { OpenFiles } from "#node-agent/reconcile/open-files.ts";
 import type { TaskRunner } from "#node-agent/reconcile/task-runner.ts";
-import { resolveUser } from "#node-agent/runtime/oci/user.ts";
-import { readRootfsFile } from "#node-agent/runtime/rootfs-file.ts";
+import { userIn } from "#node-agent/runtime/rootfs-file.ts";
 import { MAX_WAITING_BYTES, type StreamContext } from "#node-agent/streams/stream-context.ts";
 import { verifyChecksum, withChecksum } from "#node-agent/volumes/archive-checksum.ts";
 import { isMounted } from "#node-agent/volumes/filesystem.ts";
@@ -56,7 +55,7 @@ const explain = (thrown: unknown, path: string, container: string): unknown => {
 const ownerOf = ({ task, image, merged }: OpenFiles): { readonly uid: number; readonly gid: number } | undefined => {
   const user = task.spec!.container!.user || image.config.user;
   if (user === "") return undefined;
-  return resolveUser(user, readRootfsFile(merged, "/etc/passwd"), readRootfsFile(merged, "/etc/group"));
+  return userIn(merged, user);
 };
 
 const write = async (

@@ -1,21 +1,10 @@
 // Mounts a part of a volume for a moment, until the container that uses it was created. A path alone would not be safe:
 // another container could replace one of its folders by a symbolic link that leads out of the volume.
-import {
-  closeSync,
-  fstatSync,
-  mkdirSync,
-  mkdtempSync,
-  openSync,
-  readdirSync,
-  rmdirSync,
-  unlinkSync,
-  writeFileSync,
-} from "node:fs";
+import { fstatSync, mkdirSync, mkdtempSync, readdirSync, rmdirSync, unlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { closeFd } from "#base/linux/descriptors.ts";
-import { SyscallError } from "#base/linux/errno.ts";
-import { openInRoot } from "#base/linux/files.ts";
+import { openBelow } from "#base/linux/files.ts";
 import { MNT_DETACH, MS_BIND, mount, UMOUNT_NOFOLLOW, umount } from "#base/linux/mount.ts";
 import { runProgram } from "#base/linux/program.ts";
 import { isMounted } from "#node-agent/volumes/filesystem.ts";
@@ -48,15 +37,9 @@ const openPart = async (volume: string, files: string, subpath: string): Promise
   await runProgram(`volume ${volume}`, ["/usr/bin/stat", join(files, subpath)], ANSWER_LIMIT_MS).catch((error) => {
     if (TswarmError.from(error).code === "unavailable") throw error;
   });
-  const root = openSync(files, "r");
-  try {
-    return openInRoot(root, subpath);
-  } catch (error) {
-    if (!(error instanceof SyscallError && ["ENOENT", "ENOTDIR"].includes(error.code))) throw error;
-    throw fieldError("not_found", "subpath", `volume ${volume} has no ${subpath}`, "Create it in the volume first");
-  } finally {
-    closeSync(root);
-  }
+  const part = openBelow(files, subpath);
+  if (part !== undefined) return part;
+  throw fieldError("not_found", "subpath", `volume ${volume} has no ${subpath}`, "Create it in the volume first");
 };
 
 /**

@@ -8,15 +8,11 @@
 import { createHash } from "node:crypto";
 import {
   chmodSync,
-  closeSync,
   existsSync,
-  fstatSync,
   mkdirSync,
   mkdtempSync,
-  openSync,
   readdirSync,
   readFileSync,
-  readlinkSync,
   renameSync,
   rmSync,
   statSync,
@@ -24,11 +20,9 @@ import {
 } from "node:fs";
 import { dirname, join } from "node:path";
 import { decodeOrThrow, fieldError } from "#base/errors.ts";
-import { closeFd } from "#base/linux/descriptors.ts";
-import { SyscallError } from "#base/linux/errno.ts";
-import { openInRoot, syncFilesystem } from "#base/linux/files.ts";
+import { resolveBelow, syncFilesystem } from "#base/linux/files.ts";
 import { programOutput, runProgram } from "#base/linux/program.ts";
-import { syncFolder, writeFileDurably } from "#base/node/files.ts";
+import { syncFolder, unlessMissing, writeFileDurably } from "#base/node/files.ts";
 import { type DriverOptions, mountPoints } from "#node-agent/volumes/filesystem.ts";
 import type { Owner } from "#node-agent/volumes/owners.ts";
 import { Volume } from "#proto/gen/control.ts";
@@ -76,15 +70,8 @@ export const filesPath = (folder: string, options: DriverOptions): string => {
   return join(folder, MOUNT + createHash("sha256").update(sorted).digest("hex").slice(0, 16));
 };
 
-const entriesOf = (folder: string): string[] => {
-  try {
-    return readdirSync(folder);
-  } catch (error) {
-    // ENOTDIR: Docker has files beside the folders of its volumes, which somebody may have copied.
-    if (!["ENOENT", "ENOTDIR"].includes((error as NodeJS.ErrnoException).code ?? "")) throw error;
-    return [];
-  }
-};
+/** ENOTDIR: Docker has files beside the folders of its volumes, which somebody may have copied. */
+const entriesOf = (folder: string): string[] => unlessMissing(() => readdirSync(folder), ["ENOENT", "ENOTDIR"]) ?? [];
 
 /** Where filesystems with driver options are mounted now. */
 export const mountedFilesystems = (folder: string): string[] => mountPoints(join(folder, MOUNT));
@@ -235,19 +222,9 @@ exec chroot . /bin/cp -a /from/. /to`;
 
 /** Copies a folder of an image. Does nothing if the image does not have it. */
 export const copyFromImage = async ({ rootfs, target }: ImageFolder, to: string): Promise<void> => {
-  const root = openSync(rootfs, "r");
-  let folder: number | undefined;
-  try {
-    // Symbolic links of the image must not lead to folders of the host.
-    folder = openInRoot(root, target);
-    if (!fstatSync(folder).isDirectory()) return;
-    const path = readlinkSync(`/proc/self/fd/${folder}`);
-    const command = ["/usr/bin/unshare", "--mount", "/bin/sh", "-c", COPY, "sh", path, to];
-    await runProgram("failed to copy the image's files", command, COPY_LIMIT_MS);
-  } catch (error) {
-    if (!(error instanceof SyscallError && ["ENOENT", "ENOTDIR", "ELOOP"].includes(error.code))) throw error;
-  } finally {
-    if (folder !== undefined) closeFd(folder);
-    closeSync(root);
-  }
+  // Symbolic links of the image must not lead to folders of the host.
+  const path = resolveBelow(rootfs, target);
+  if (path === undefined || !statSync(path).isDirectory()) return;
+  const command = ["/usr/bin/unshare", "--mount", "/bin/sh", "-c", COPY, "sh", path, to];
+  await runProgram("failed to copy the image's files", command, COPY_LIMIT_MS);
 };
