@@ -32,7 +32,7 @@ import { type PathProbes, startPathProbes } from "#node-agent/networking/path-pr
 import { portInUseError } from "#node-agent/networking/published-ports.ts";
 import { createUsableBackends, isServing } from "#node-agent/networking/usable-backends.ts";
 import { isSameBesidesServices } from "#node-agent/networking/view-changes.ts";
-import { handOver, takeOver } from "#node-agent/runtime/handover.ts";
+import { handOver, takeOver } from "#node-agent/networking.ts";
 import type { ContainerSpec } from "#node-agent/runtime/runtime.ts";
 import { emptyView, type View } from "#node-agent/session/view.ts";
 import type { LanAddress } from "#proto/gen/dispatcher.ts";
