@@ -105,7 +105,7 @@ export const connect = async (endpoint: Endpoint, onTime?: (time: number) => voi
  * repeated, such as the removal of a stack.
  * @param isRepeatable whether it may also be repeated after the connection to the leader was lost, with an unknown outcome
  */
-export const untilLeaderAnswers = async <T>(request: () => Promise<T>, isRepeatable = () => false): Promise<T> => {
+const untilLeaderAnswers = <T>(request: () => Promise<T>, isRepeatable: () => boolean): Promise<T> => {
   const isTransient = (error: TswarmError): boolean =>
     error.code === "not_leader" || (isLostConnection(error) && isRepeatable());
   return retried({ ...realTime, retryMs: ELECTION_MS, isTransient }, request);

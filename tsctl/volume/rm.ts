@@ -1,4 +1,4 @@
-import { TswarmError } from "#base/errors.ts";
+import { undefinedIfMissing } from "#base/errors.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { forEachName } from "#tsctl/output/each.ts";
 
@@ -13,11 +13,8 @@ export const volumeRm: Verb = (noun, cli) =>
     .action(async (names: string[], options: { node?: string; force?: true }) => {
       const control = await cli.control();
       await forEachName(cli, names, async (name) => {
-        try {
-          await control.removeVolume({ name, node: options.node ?? "" });
-        } catch (error) {
-          if (!(options.force && error instanceof TswarmError && error.code === "not_found")) throw error;
-        }
+        const removal = control.removeVolume({ name, node: options.node ?? "" });
+        await (options.force ? undefinedIfMissing(removal) : removal);
         cli.out.write(`${name}\n`);
       });
     });

@@ -7,12 +7,6 @@ import { containerStatus, hasProcess } from "#proto/model/container.ts";
 import { hasEnded } from "#proto/model/task.ts";
 import { errorInfoOf } from "#proto/model/task-error.ts";
 
-export {
-  containerExitCode as dockerExitCode,
-  containerHealth as dockerHealth,
-  containerState as dockerState,
-} from "#proto/model/container.ts";
-
 /** An ended task remembers its addresses, but another container may have them now. */
 export const withHeldAddresses = (task: Task): Task => (hasEnded(task) ? { ...task, attachments: [] } : task);
 
