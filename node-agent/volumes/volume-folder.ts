@@ -26,6 +26,7 @@ import { syncFolder, unlessMissing, writeFileDurably } from "#base/node/files.ts
 import { type DriverOptions, mountPoints } from "#node-agent/volumes/filesystem.ts";
 import type { Owner } from "#node-agent/volumes/owners.ts";
 import { Volume } from "#proto/gen/control.ts";
+import { isNot } from "#proto/model/reasons.ts";
 import { isVolumeName } from "#specs/container/mount-text.ts";
 
 export type VolumeSpec = {
@@ -56,7 +57,7 @@ export const checkVolumeName = (name: string): void => {
     throw fieldError(
       "invalid",
       "volume",
-      `${JSON.stringify(name)} is not a name of a volume`,
+      isNot(name, "a name of a volume"),
       "Use letters, digits, dots, dashes and underscores",
     );
 };

@@ -1,46 +1,41 @@
 // Parses the flags --publish, --publish-add and --publish-rm.
-import type { Issue } from "#base/errors.ts";
+import type { Issue, Problem } from "#base/errors.ts";
 import type { PortConfig } from "#proto/gen/types.ts";
 import { joinFields, splitFields } from "#specs/flags/csv.ts";
-import { type PortProblem, pairRanges, parsePortRange, parseShortPort } from "#specs/network/port-text.ts";
+import { pairRanges, parsePortRange, parseShortPort } from "#specs/network/port-text.ts";
 import { MODES, PROTOCOLS, protocolName } from "#specs/network/ports.ts";
 import { splitPair } from "#specs/quantities.ts";
 
 const KEYS = ["published", "target", "protocol", "mode", "host_ip", "name"] as const;
 
-type Problem = readonly [reason: string, remedy: string];
-
-const isProblem = (parsed: readonly PortConfig[] | Problem): parsed is Problem => typeof parsed[0] === "string";
-
-const orProblem = (parsed: PortConfig[] | PortProblem): PortConfig[] | Problem =>
-  "reason" in parsed ? [parsed.reason, parsed.remedy] : parsed;
-
 const parseLongPort = (written: string): PortConfig[] | Problem => {
   const given = new Map(splitFields(written).map(splitPair));
   const unknown = [...given.keys()].find((key) => !(KEYS as readonly string[]).includes(key));
-  if (unknown !== undefined) return [`"${unknown}" is not supported in "${written}"`, `Use ${KEYS.join(", ")}`];
+  if (unknown !== undefined)
+    return { reason: `"${unknown}" is not supported in "${written}"`, remedy: `Use ${KEYS.join(", ")}` };
   const of = (key: (typeof KEYS)[number]): string => given.get(key) ?? "";
   const target = parsePortRange(of("target"));
   const published = of("published") === "" ? undefined : parsePortRange(of("published"));
   if (target === undefined || (of("published") !== "" && published === undefined))
-    return [
-      `"${written}" has no valid ${target ? "published" : "target"} port`,
-      "Write it like published=8080,target=80",
-    ];
+    return {
+      reason: `"${written}" has no valid ${target ? "published" : "target"} port`,
+      remedy: "Write it like published=8080,target=80",
+    };
   const protocol = PROTOCOLS[of("protocol") || "tcp"];
   const mode = MODES[of("mode") || "ingress"];
-  if (protocol === undefined) return [`"${of("protocol")}" in "${written}" is not a protocol`, "Use tcp, udp or sctp"];
-  if (mode === undefined) return [`"${of("mode")}" in "${written}" is not a mode`, "Use ingress or host"];
+  if (protocol === undefined)
+    return { reason: `"${of("protocol")}" in "${written}" is not a protocol`, remedy: "Use tcp, udp or sctp" };
+  if (mode === undefined)
+    return { reason: `"${of("mode")}" in "${written}" is not a mode`, remedy: "Use ingress or host" };
   const rest = { name: of("name"), protocol, mode, hostIp: of("host_ip") };
-  return orProblem(pairRanges(published, target, rest, `the ranges in "${written}"`));
+  return pairRanges(published, target, rest, `the ranges in "${written}"`);
 };
 
 /** Parses "8080:80" or "published=8080,target=80,protocol=tcp,mode=ingress,host_ip=192.0.2.1,name=http". */
 export const parsePublish = (flag: string, written: string, issues: Issue[]): PortConfig[] => {
-  const parsed = written.includes("=") ? parseLongPort(written) : orProblem(parseShortPort(written));
-  if (!isProblem(parsed)) return parsed;
-  const [reason, remedy] = parsed;
-  issues.push({ field: flag, reason, remedy });
+  const parsed = written.includes("=") ? parseLongPort(written) : parseShortPort(written);
+  if (Array.isArray(parsed)) return parsed;
+  issues.push({ field: flag, ...parsed });
   return [];
 };
 
