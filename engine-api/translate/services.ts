@@ -19,22 +19,13 @@ import {
   ServiceSpec,
   TaskSpec,
   type UpdateConfig,
-  UpdateState,
 } from "#proto/gen/types.ts";
 import { specName } from "#proto/model/object-names.ts";
+import { replicaCounts, updateState } from "#proto/model/service.ts";
 import { isDefaultNetwork } from "#specs/container/links.ts";
 import { ingressPorts, MODES, PROTOCOLS } from "#specs/network/ports.ts";
 import { FAILURE_ACTIONS, isJob } from "#specs/policies.ts";
 import { withDefaults } from "#specs/service.ts";
-
-const UPDATE_STATES = {
-  updating: UpdateState.UPDATE_UPDATING,
-  paused: UpdateState.UPDATE_PAUSED,
-  completed: UpdateState.UPDATE_COMPLETED,
-  rollback_started: UpdateState.UPDATE_ROLLBACK_STARTED,
-  rollback_paused: UpdateState.UPDATE_ROLLBACK_PAUSED,
-  rollback_completed: UpdateState.UPDATE_ROLLBACK_COMPLETED,
-} as const;
 
 type Mode = Pick<ServiceSpec, "serviceMode" | "replicas" | "maxConcurrent">;
 
@@ -171,15 +162,13 @@ const vipsToDocker = (service: Service, networks: ReadonlyMap<string, Network>):
       .map((address) => ({ NetworkID: networkId, Addr: withLength(address) }));
   });
 
-const updateStatusToDocker = ({ updateStatus }: Service): object | undefined =>
-  updateStatus && updateStatus.state !== UpdateState.UPDATE_STATE_UNSPECIFIED
-    ? {
-        State: enumToDocker<number>(UPDATE_STATES, updateStatus.state),
-        StartedAt: timeText(updateStatus.startedAt),
-        ...(updateStatus.completedAt !== 0 && { CompletedAt: timeText(updateStatus.completedAt) }),
-        Message: updateStatus.message,
-      }
-    : undefined;
+const updateStatusToDocker = (service: Service): object | undefined => {
+  const state = updateState(service);
+  if (state === undefined) return undefined;
+  const { startedAt, completedAt, message } = service.updateStatus!;
+  const end = completedAt !== 0 && { CompletedAt: timeText(completedAt) };
+  return { State: state, StartedAt: timeText(startedAt), ...end, Message: message };
+};
 
 /**
  * @param networks by id
@@ -210,8 +199,7 @@ export const serviceToDocker = (
 };
 
 /** The numbers of tasks, for `GET /services?status=true`. */
-export const serviceStatusToDocker = ({ running, desired, rollout }: ServiceView): object => ({
-  RunningTasks: running,
-  DesiredTasks: desired,
-  CompletedTasks: rollout?.completed ?? 0,
-});
+export const serviceStatusToDocker = (view: ServiceView): object => {
+  const { running, desired, completed } = replicaCounts(view);
+  return { RunningTasks: running, DesiredTasks: desired, CompletedTasks: completed };
+};
