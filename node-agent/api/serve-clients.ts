@@ -7,7 +7,7 @@ import { createSupervisor, type Supervisor } from "#base/supervisor.ts";
 import { serveEngineApi } from "#engine-api/serve.ts";
 import { createLocalServer, type LocalServerOptions } from "#node-agent/api/local-server.ts";
 import type { LocalOptions } from "#node-agent/api/local-service.ts";
-import { untilRead } from "#node-agent/api.ts";
+import { untilRead } from "#node-agent/api/until-read.ts";
 import type { AgentConfig } from "#node-agent/config.ts";
 import { type AgentMetricsOptions, createAgentMetrics } from "#node-agent/metrics/agent-metrics.ts";
 import { type CollectMetrics, metricsServer } from "#node-agent/metrics/server.ts";

@@ -16,7 +16,7 @@ import { Rtnl } from "#net/kernel/rtnl.ts";
 import { tcpListenerIn, udpSocketIn } from "#net/kernel/sockets.ts";
 import { type ScratchNetns, scratchNetns } from "#net/kernel/testing/scratch-netns.ts";
 import { createDnsServers, type DnsServers } from "#node-agent/networking/dns-servers.ts";
-import { handOver, takeOver } from "#node-agent/networking.ts";
+import { handOver, takeOver } from "#node-agent/networking/handover.ts";
 import { emptyView } from "#node-agent/session/view.ts";
 import { Network, Task } from "#proto/gen/types.ts";
 

@@ -12,8 +12,8 @@ import { outletIn } from "#net/dns/outlet.ts";
 import { DNS_OUTCOMES, type DnsOutcome, DnsServer, type Outside } from "#net/dns/server.ts";
 import { tcpListenerIn, udpSocketIn } from "#net/kernel/sockets.ts";
 import { createFailedLookups, type FailedLookup } from "#node-agent/flows/failed-lookups.ts";
+import { HANDOVER_MS, type Sockets } from "#node-agent/networking/handover.ts";
 import { Zones, type ZoneView } from "#node-agent/networking/zones.ts";
-import { HANDOVER_MS, type Sockets } from "#node-agent/networking.ts";
 import type { Task } from "#proto/gen/types.ts";
 
 export const DNS_ADDRESS = "127.0.0.11";

@@ -8,7 +8,7 @@ import { netnsPathOf } from "#net/exec/kernel.ts";
 import { socketFdsOf, udpSocketInode } from "#net/kernel/listeners.ts";
 import { taskOfContainerNs } from "#net/model/ifname.ts";
 import { DNS_ADDRESS, DNS_PORT, dnsHandoverPath } from "#node-agent/networking/dns-servers.ts";
-import { handOver, type Sockets } from "#node-agent/networking.ts";
+import { handOver, type Sockets } from "#node-agent/networking/handover.ts";
 
 /** The agent keeps using the sockets until it stops. */
 export const keepDnsSockets = (agentPid: number, runDirOfAgent: string): void => {

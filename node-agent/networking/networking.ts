@@ -24,6 +24,7 @@ import {
   dnsHandoverPath,
 } from "#node-agent/networking/dns-servers.ts";
 import type { Doctor } from "#node-agent/networking/doctor.ts";
+import { handOver, takeOver } from "#node-agent/networking/handover.ts";
 import { hostGatewayOf } from "#node-agent/networking/host-gateway.ts";
 import { type HostReconciler, startHostReconciler } from "#node-agent/networking/host-reconciler.ts";
 import { createLanAddresses } from "#node-agent/networking/lan-addresses.ts";
@@ -32,7 +33,6 @@ import { type PathProbes, startPathProbes } from "#node-agent/networking/path-pr
 import { portInUseError } from "#node-agent/networking/published-ports.ts";
 import { createUsableBackends, isServing } from "#node-agent/networking/usable-backends.ts";
 import { isSameBesidesServices } from "#node-agent/networking/view-changes.ts";
-import { handOver, takeOver } from "#node-agent/networking.ts";
 import type { ContainerSpec } from "#node-agent/runtime/runtime.ts";
 import { emptyView, type View } from "#node-agent/session/view.ts";
 import type { LanAddress } from "#proto/gen/dispatcher.ts";

@@ -93,7 +93,8 @@ const untilHealthy = async ({ old }: Run): Promise<void> => {
 };
 
 /** Whether the agents of a build keep the DNS sockets of their containers open when they stop. */
-const handsOver = ({ root }: Build): boolean => existsSync(join(root, "node-agent/networking.ts"));
+const handsOver = ({ root }: Build): boolean =>
+  ["runtime", "networking"].some((folder) => existsSync(join(root, "node-agent", folder, "handover.ts")));
 
 const switchNodes = async (context: Run, build: Build, enter: (phase: string) => void): Promise<void> => {
   const { cluster, from, old, isLeaderFirst, note } = context;

@@ -2,7 +2,7 @@ import { once } from "node:events";
 import { connect, createServer, type Socket } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect } from "chai";
-import { untilRead } from "./api.ts";
+import { untilRead } from "./until-read.ts";
 
 describe("untilRead", () => {
   it("waits until the other side of a Unix socket has read", async () => {
