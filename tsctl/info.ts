@@ -3,7 +3,7 @@ import type { Verb } from "#tsctl/cli.ts";
 import { describeMissing } from "#tsctl/node/missing.ts";
 import { renderFields } from "#tsctl/output/fields.ts";
 import { humanMemory } from "#tsctl/output/human.ts";
-import { type InspectOptions, inspectOptions, printInspect } from "#tsctl/output/inspect.ts";
+import { type InspectOptions, inspectOptions, printWithDockerPaths } from "#tsctl/output/inspect.ts";
 import { enumName, plain } from "#tsctl/output/plain.ts";
 
 export const info: Verb = (program, cli) =>
@@ -11,9 +11,8 @@ export const info: Verb = (program, cli) =>
     .description("Show information about the connected node")
     .action(async (options: InspectOptions) => {
       const answer = await (await cli.local()).info({});
-      // `plain` would read `state` as a number of an enum, but here it is a string.
       if (options.format !== undefined)
-        return printInspect(cli, [{ ...(plain({ ...answer, state: "" }) as object), state: answer.state }], options);
+        return printWithDockerPaths(cli, [plain(answer)], options, (docker) => [docker.infoView(answer)]);
       const description = answer.description;
       cli.out.write(
         renderFields([

@@ -84,7 +84,7 @@ export const networkToDocker = (network: Network) => {
 const isRunning = ({ status }: Task): boolean => status?.state === TaskState.TASK_RUNNING;
 
 /** Containers by id, with their addresses on the network. */
-const containersOf = (tasks: readonly Task[], networkId: string): object =>
+export const containersOf = (tasks: readonly Task[], networkId: string): object =>
   Object.fromEntries(
     tasks.flatMap((task) =>
       task.attachments

@@ -5,7 +5,7 @@ import type { Cli, Verb } from "#tsctl/cli.ts";
 import { readFileSizes } from "#tsctl/container/files/file-sizes.ts";
 import { imageDetails } from "#tsctl/image/details.ts";
 import { findEach } from "#tsctl/output/each.ts";
-import { type InspectOptions, inspectOptions, printInspect } from "#tsctl/output/inspect.ts";
+import { type InspectOptions, inspectOptions, printWithDockerPaths } from "#tsctl/output/inspect.ts";
 import { plain } from "#tsctl/output/plain.ts";
 
 type Options = InspectOptions & { size?: true; type?: string };
@@ -43,7 +43,10 @@ const show = async (cli: Cli, refs: readonly string[], find: typeof findAny, opt
   const readSizes = async () => readFileSizes(cli, (await (await cli.control()).listNodes({ filters: [] })).nodes, ids);
   const sizesOf = options.size && ids.length > 0 ? await readSizes() : undefined;
   const objects = found.map((item) => ("task" in item ? plain({ ...item.task, ...sizesOf?.(item.task) }) : item.image));
-  printInspect(cli, objects, options);
+  await printWithDockerPaths(cli, objects, options, async (docker) => {
+    const networks = ids.length > 0 ? await docker.readNetworks(cli) : new Map();
+    return found.map((item) => ("task" in item ? docker.taskView(item.task, networks) : {}));
+  });
 };
 
 const inspectCommand = (parent: Command): Command =>

@@ -9,7 +9,7 @@ import { readFileOf } from "#tsctl/flags/read-file.ts";
 import { findEach, forEachName } from "#tsctl/output/each.ts";
 import { renderFields } from "#tsctl/output/fields.ts";
 import { ago } from "#tsctl/output/human.ts";
-import { type InspectOptions, inspectOptions, printInspect } from "#tsctl/output/inspect.ts";
+import { type InspectOptions, inspectOptions, printWithDockerPaths } from "#tsctl/output/inspect.ts";
 import { collect, type ListOptions, listOptions, printList, shortId, toFilters } from "#tsctl/output/list.ts";
 import { plain } from "#tsctl/output/plain.ts";
 
@@ -99,12 +99,12 @@ const inspect =
         const control = await cli.control();
         const found = await findEach(cli, refs, (ref) => control.getFile({ secret: kind === "secret", ref }));
         if (options.pretty) for (const { file, services } of found) cli.out.write(pretty(file!, services));
-        else
-          printInspect(
-            cli,
-            found.map(({ file, services }) => shown(file!, services)),
-            options,
+        else {
+          const objects = found.map(({ file, services }) => shown(file!, services));
+          await printWithDockerPaths(cli, objects, options, (docker) =>
+            found.map(({ file }) => docker.fileToDocker(file!)),
           );
+        }
       });
 
 const rm =

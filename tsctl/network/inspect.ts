@@ -7,7 +7,7 @@ import { networkDetails, networkWarnings } from "#tsctl/network/details.ts";
 import { encryptionDetails } from "#tsctl/network/encryption.ts";
 import { networkText } from "#tsctl/network/text.ts";
 import { findEach } from "#tsctl/output/each.ts";
-import { type InspectOptions, inspectOptions, printInspect } from "#tsctl/output/inspect.ts";
+import { type InspectOptions, inspectOptions, printWithDockerPaths } from "#tsctl/output/inspect.ts";
 import { plain } from "#tsctl/output/plain.ts";
 
 /** The address of a node, if it has one. Nodes have addresses only on the ingress network. */
@@ -71,5 +71,5 @@ export const networkInspect: Verb = (noun, cli) =>
         options.verbose ? { ...networkDetails(view, nodes), ...(await encryptionDetails(control, view, nodes)) } : {};
       const objects: object[] = [];
       for (const view of views) objects.push({ ...summary(view, nodes), ...(await details(view)) });
-      printInspect(cli, objects, options);
+      await printWithDockerPaths(cli, objects, options, (docker) => views.map(docker.networkView));
     });

@@ -17,3 +17,19 @@ export const printInspect = (cli: Cli, objects: readonly unknown[], options: Ins
     for (const object of objects) cli.out.write(`${renderTemplate(template, object)}\n`);
   }
 };
+
+/**
+ * Like `printInspect`, for objects that Docker has too. Only templates load and run the translation.
+ * @param translate returns each object in Docker's JSON
+ */
+export const printWithDockerPaths = async (
+  cli: Cli,
+  objects: readonly unknown[],
+  options: InspectOptions,
+  translate: (docker: typeof import("#tsctl/output/docker-views.ts")) => object[] | Promise<object[]>,
+): Promise<void> => {
+  if (options.format === undefined || options.format === "json") return printInspect(cli, objects, options);
+  const template = parseTemplate(options.format);
+  const translations = await translate(await import("#tsctl/output/docker-views.ts"));
+  for (const [i, object] of objects.entries()) cli.out.write(`${renderTemplate(template, object, translations[i])}\n`);
+};

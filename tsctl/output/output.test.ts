@@ -1,18 +1,7 @@
 import { expect } from "chai";
 import { TswarmError } from "#base/errors.ts";
 import { humanDuration } from "#base/text/human-duration.ts";
-import {
-  EndpointMode,
-  FileReference,
-  HealthState,
-  Network,
-  Node,
-  Service,
-  ServiceSpec,
-  Task,
-  TaskState,
-  UpdateOrder,
-} from "#proto/gen/types.ts";
+import { FileReference, HealthState, Task, TaskState } from "#proto/gen/types.ts";
 import { paintState } from "#tsctl/output/colours.ts";
 import { renderError } from "#tsctl/output/errors.ts";
 import { ago, humanMemory, humanSize } from "#tsctl/output/human.ts";
@@ -46,60 +35,6 @@ describe("templates", () => {
   ];
   for (const [source, expected] of cases)
     it(source, () => expect(renderTemplate(parseTemplate(source), value)).to.equal(expected));
-
-  it("accepts paths of Docker's objects", () => {
-    const spec = ServiceSpec.fromPartial({
-      annotations: { name: "web", labels: { a: "b" } },
-      replicas: 3,
-      endpointMode: EndpointMode.DNSRR,
-      ports: [{ published: 80 }],
-      update: { order: UpdateOrder.START_FIRST },
-      task: { container: { image: "i:1", env: { A: "1" } }, limits: { memoryBytes: 9 } },
-    });
-    const vips = [{ networkId: "n", ipv4: "10.0.0.2/24" }];
-    const service = plain(Service.fromPartial({ id: "s1", meta: { version: 7 }, spec, vips }));
-    const task = plain(
-      Task.fromPartial({
-        ...{ id: "t", name: "box", status: { state: 0x200, exitCode: 3 } },
-        attachments: [{ ipv4: "10.0.0.7/24" }],
-      }),
-    );
-    const node = plain(Node.fromPartial({ status: { state: 2 }, description: { hostname: "h" }, spec: { role: 2 } }));
-    const network = plain(
-      Network.fromPartial({
-        spec: { driver: "overlay", annotations: { name: "back" } },
-        subnets: [{ subnet: "10.0.0.0/24" }],
-      }),
-    );
-    const ended = plain(Task.fromPartial({ status: { state: TaskState.TASK_FAILED } }));
-    const cases: [unknown, string, string][] = [
-      [ended, "{{.State.Status}} {{.State.Running}} {{.Status.State}}", "exited false failed"],
-      [service, "{{.ID}} {{.Spec.Name}} {{json .Spec.Labels}} {{.Version.Index}}", 's1 web {"a":"b"} 7'],
-      [service, "{{.Spec.TaskTemplate.ContainerSpec.Image}} {{.Spec.Mode.Replicated.Replicas}}", "i:1 3"],
-      [service, "{{range .Endpoint.VirtualIPs}}{{.NetworkID}}={{.Addr}}{{end}}", "n=10.0.0.2/24"],
-      [service, "[{{.UpdateStatus.State}}]", "[]"],
-      [
-        { tasks: [{ name: "box", ipv4: "10.0.0.7/24" }] },
-        "{{range .Containers}}{{.IPv4Address}}{{end}}",
-        "10.0.0.7/24",
-      ],
-      [node, "{{.Status.State}} {{.Description.Hostname}} {{.Spec.Role}}", "ready h manager"],
-      [network, "{{.Name}} {{.Driver}} {{range .IPAM.Config}}{{.Subnet}}{{end}}", "back overlay 10.0.0.0/24"],
-      [service, "{{.Spec.EndpointSpec.Mode}} {{range .Spec.EndpointSpec.Ports}}{{.PublishedPort}}{{end}}", "dnsrr 80"],
-      [service, "{{.Spec.TaskTemplate.Resources.Limits.MemoryBytes}} {{.Spec.UpdateConfig.Order}}", "9 start-first"],
-      [task, "{{.Name}} {{.State.ExitCode}}", "box 3"],
-      [task, "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}", "10.0.0.7"],
-      [
-        task,
-        "{{.State.Status}} {{.State.Running}} {{.Status.State}} {{.NetworkSettings.IPAddress}}",
-        "running true running 10.0.0.7",
-      ],
-      [service, "{{range .Spec.TaskTemplate.ContainerSpec.Env}}{{.}};{{end}}", "A=1;"],
-      [service, "{{.Spec.Task.Container.Env.A}}", "1"],
-    ];
-    for (const [object, template, expected] of cases)
-      expect(renderTemplate(parseTemplate(template), object), template).to.equal(expected);
-  });
 
   it("refuses unknown fields and actions", () => {
     expect(() => parseTemplate("{{range .X}}")).to.throw("--format, character 3: range has no {{end}}");

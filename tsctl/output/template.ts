@@ -4,7 +4,7 @@ import { TemplateError } from "#base/template/error.ts";
 import { type Budget, executeTemplate } from "#base/template/execute.ts";
 import { DOCKER_FUNCTIONS, GO_FUNCTIONS, MAX_CREATED, type TemplateFunctions } from "#base/template/functions.ts";
 import * as engine from "#base/template/parse.ts";
-import { fieldOf } from "#tsctl/output/docker-paths.ts";
+import { fieldFinder } from "#tsctl/output/template-fields.ts";
 
 export type Template = engine.Template;
 
@@ -32,8 +32,13 @@ export const parseTemplate = (source: string): Template => {
   return ofFlag(() => engine.parseTemplate(unescaped, Object.keys(FUNCTIONS)));
 };
 
-export const renderTemplate = (template: Template, value: unknown): string =>
-  ofFlag(() => executeTemplate(template, value, { functions: FUNCTIONS, fieldOf, budget: { ...FORMAT_BUDGET } }));
+/** @param translation the value in Docker's JSON */
+export const renderTemplate = (template: Template, value: unknown, translation?: object): string => {
+  const fieldOf = fieldFinder(value, translation);
+  return ofFlag(() =>
+    executeTemplate(template, value, { functions: FUNCTIONS, fieldOf, budget: { ...FORMAT_BUDGET } }),
+  );
+};
 
 /** In the header of a table, functions that change a field leave its title unchanged. */
 const HEADER_FUNCTIONS: TemplateFunctions = {

@@ -1,0 +1,102 @@
+import { expect } from "chai";
+import { NetworkView, NodeView } from "#proto/gen/control.ts";
+import { InfoResponse } from "#proto/gen/node.ts";
+import { Cluster, EndpointMode, Network, Service, Task, TaskState, UpdateOrder } from "#proto/gen/types.ts";
+import { infoView, networkView, nodeViews, serviceViews, taskView } from "#tsctl/output/docker-views.ts";
+import { plain } from "#tsctl/output/plain.ts";
+import { parseTemplate, renderTemplate } from "#tsctl/output/template.ts";
+
+const network = Network.fromPartial({
+  id: "n",
+  spec: { driver: "overlay", annotations: { name: "back" } },
+  subnets: [{ subnet: "10.0.0.0/24" }],
+});
+const control = {
+  listNetworks: () => ({ networks: [network] }),
+  getCluster: () => ({ view: { cluster: Cluster.fromPartial({}) } }),
+};
+const cli = { control: () => control };
+
+const spec = {
+  container: { image: "i:1", env: { A: "1" }, mounts: [{ type: "volume", source: "data", target: "/d" }] },
+  limits: { memoryBytes: 9 },
+};
+const taskWith = (status: object): Task =>
+  Task.fromPartial({
+    id: "t",
+    name: "box",
+    spec,
+    status: { state: TaskState.TASK_RUNNING, startedAt: 1, ...status },
+    attachments: [{ networkId: "n", ipv4: "10.0.0.7/24" }],
+  });
+
+const expectResults = (object: object, translation: object | undefined, results: Record<string, string>): void => {
+  for (const [template, result] of Object.entries(results))
+    expect(renderTemplate(parseTemplate(template), plain(object), translation), template).to.equal(result);
+};
+const expectOfTask = (task: Task, results: Record<string, string>): void =>
+  expectResults(task, taskView(task, new Map([["n", network]])), results);
+
+describe("templates with Docker's paths", () => {
+  it("show the state of a container as Docker does", () => {
+    const state = "{{.State.Status}} {{.State.Running}} {{.State.ExitCode}} {{.Status.State}}";
+    expectOfTask(taskWith({}), { [state]: "running true 0 running" });
+    expectOfTask(taskWith({ paused: true }), { [state]: "paused true 0 running" });
+    expectOfTask(taskWith({ state: TaskState.TASK_FAILED, exitCode: 3 }), { [state]: "exited false 3 failed" });
+  });
+
+  it("work for containers, together with our own paths", () =>
+    expectOfTask(taskWith({}), {
+      "{{.ID}} {{.Name}} {{.HostConfig.Memory}} {{.Spec.ContainerSpec.Image}}": "t box 9 i:1",
+      "{{.Config.Env}} {{.Config.Env.A}} {{.Config.Cmd}} {{.Config.ReadOnly}}": "[A=1] 1 [] false",
+      "{{range .Mounts}}{{.Source}} {{.Destination}} {{.Target}}{{end}}": "data /d /d",
+      "{{range .NetworkSettings.Networks}}{{.IPAddress}} {{.IPv4}}{{end}}": "10.0.0.7 10.0.0.7/24",
+      "{{.NetworkSettings.IPAddress}} {{.NetworkSettings.Networks.back.IPPrefixLen}}": "10.0.0.7 24",
+    }));
+
+  it("work for services, also with fields that Docker leaves out", async () => {
+    const service = Service.fromPartial({
+      id: "s1",
+      meta: { version: 7 },
+      spec: {
+        annotations: { name: "web", labels: { a: "b" } },
+        replicas: 3,
+        endpointMode: EndpointMode.DNSRR,
+        ports: [{ published: 80 }],
+        update: { order: UpdateOrder.START_FIRST },
+        task: spec,
+      },
+      vips: [{ networkId: "n", ipv4: "10.0.0.2" }],
+    });
+    expectResults(service, (await serviceViews(cli, [service]))[0], {
+      "{{.ID}} {{.Spec.Name}} {{json .Spec.Labels}} {{.Version.Index}}": 's1 web {"a":"b"} 7',
+      "{{.Spec.Mode.Replicated.Replicas}} {{.Spec.UpdateConfig.Order}}": "3 start-first",
+      "{{range .Endpoint.VirtualIPs}}{{.NetworkID}}={{.Addr}}{{end}}": "n=10.0.0.2/24",
+      "{{.Spec.EndpointSpec.Mode}} {{range .Spec.EndpointSpec.Ports}}{{.PublishedPort}}{{end}}": "dnsrr 80",
+      "{{with .Spec.TaskTemplate.ContainerSpec}}{{.Image}} {{.Env}} {{.TTY}}{{end}}": "i:1 [A=1] false",
+      "{{with .Spec.TaskTemplate.Resources}}{{.Limits.MemoryBytes}} [{{.Reservations.NanoCPUs}}]{{end}}": "9 []",
+      "[{{.UpdateStatus.State}}] {{.Spec.Task.Container.Env.A}}": "[] 1",
+    });
+  });
+
+  it("work for nodes, networks and info", async () => {
+    const view = NodeView.fromPartial({ node: { status: { state: 2 }, description: { arch: "amd64" } } });
+    expectResults(view.node, (await nodeViews(cli, [view]))[0], {
+      "{{.Status.State}} {{.Description.Platform.Architecture}} [{{.ManagerStatus.Addr}}]": "ready x86_64 []",
+    });
+    expectResults(network, networkView(NetworkView.fromPartial({ network, tasks: [taskWith({})] })), {
+      "{{.Name}} {{.Driver}} {{range .IPAM.Config}}{{.Subnet}}{{end}}": "back overlay 10.0.0.0/24",
+      "{{range .Containers}}{{.IPv4Address}}{{end}}": "10.0.0.7/24",
+    });
+    const info = InfoResponse.fromPartial({ state: "active", clusterId: "c" });
+    expectResults(info, infoView(info), {
+      "{{.State}} {{.Swarm.LocalNodeState}} {{.Swarm.Cluster.ID}}": "active active c",
+    });
+  });
+
+  it("keep the variables of an image, which are a list already", () =>
+    expectResults({ Config: { Env: ["A=1"] } }, undefined, { "{{.Config.Env}}": "[A=1]" }));
+
+  it("refuse a field that no view has", () =>
+    expect(() => expectOfTask(taskWith({}), { "{{.State.Nope}}": "" })).to.throw("there is no field .Nope"));
+});
