@@ -1,6 +1,8 @@
 // docs/reference/settings.md: the table of settings.
+
 import type { Setting } from "#specs/settings/setting.ts";
 import { SETTINGS } from "#specs/settings/table.ts";
+import { SERVICE_KEYS } from "#specs/stack/service/service-keys.ts";
 
 const INTRO = `# Settings
 
@@ -45,5 +47,13 @@ const line = (rows: readonly Setting[]): string => {
 
 export const settingsPage = (): string => {
   const lines = [...Map.groupBy(SETTINGS, ({ field }) => field).values()].map(line);
-  return `${INTRO}${lines.join("\n")}\n`;
+  const ignored = Object.entries(SERVICE_KEYS).flatMap(([path, { ignored = [] }]) =>
+    ignored.map((key) => (path === "" ? key : `${path}.${key}`)),
+  );
+  return `${INTRO}${lines.join("\n")}
+
+## Ignored keys
+
+Stack files may have these keys in a service. They are ignored with a warning: ${code(ignored)}.
+`;
 };

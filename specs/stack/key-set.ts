@@ -18,4 +18,6 @@ export const keys = <const K extends string>(
   name,
   supported: Object.fromEntries(supported.map((key) => [key, true])) as Record<K, true>,
   ...rest,
+  // A key is no longer ignored as soon as it has a row in the table of settings.
+  ignored: rest.ignored?.filter((key) => !supported.includes(key as K)) ?? [],
 });

@@ -17,20 +17,18 @@ const quoted = (text: string): string[] => [...text.matchAll(/`([^`]+)`/g)].map(
 const listed = (section: string, word: string): string[] =>
   quoted(new RegExp(`^${word}: ([^.]*)\\.`, "m").exec(section)?.[1] ?? "");
 
-/** The keys of settings are in docs/reference/settings.md, which is generated. */
+/** The keys of settings, and the ignored keys of services, are in docs/reference/settings.md, which is generated. */
 const isSetting = (path: string, key: string): boolean => {
   const full = path === "" ? key : `${path}.${key}`;
   return SETTINGS.some(({ stack }) => stack === full || stack?.startsWith(`${full}.`));
 };
 const ofService = Object.entries(SERVICE_KEYS).map(([path, keys]): Keys<string> => {
   const own = Object.keys(keys.supported).filter((key) => !isSetting(path, key));
-  return { ...keys, supported: Object.fromEntries(own.map((key) => [key, true as const])) };
+  return { ...keys, ignored: [], supported: Object.fromEntries(own.map((key) => [key, true as const])) };
 });
 const mappings: readonly Keys<string>[] = [
   ...Object.values(tables),
-  ...ofService.filter(
-    ({ supported, ignored = [], refused }) => ignored.length + Object.keys({ ...supported, ...refused }).length > 0,
-  ),
+  ...ofService.filter(({ supported, refused }) => Object.keys({ ...supported, ...refused }).length > 0),
 ];
 
 describe("reference of stack files", () => {

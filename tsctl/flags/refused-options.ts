@@ -22,11 +22,14 @@ export class RefusedOption extends Option {
   }
 }
 
+/** Skips the flags that the command has already, such as those that have got a row in the table of settings. */
 export const refusedOptions = (command: Command, ...refusals: readonly Refusal[]): Command => {
   for (const { flags, reason, remedy = "Leave it out", usual = [] } of refusals)
-    for (const option of flags.map((names) => new RefusedOption(names, usual)))
+    for (const option of flags.map((names) => new RefusedOption(names, usual))) {
+      if (command.options.some(({ long }) => long === option.long)) continue;
       command.addOption(option).on(`option:${option.name()}`, (value: string) => {
         if (!usual.includes(value)) throw fieldError("unsupported", option.long!, reason, remedy);
       });
+    }
   return command;
 };
