@@ -1,8 +1,8 @@
 import { expect } from "chai";
 import { NetworkView, NodeView } from "#proto/gen/control.ts";
 import { InfoResponse } from "#proto/gen/node.ts";
-import { Cluster, EndpointMode, Network, Service, Task, TaskState, UpdateOrder } from "#proto/gen/types.ts";
-import { infoView, networkView, nodeViews, serviceViews, taskView } from "#tsctl/output/docker-views.ts";
+import { EndpointMode, Network, Service, Task, TaskState, UpdateOrder } from "#proto/gen/types.ts";
+import { infoView, networkView, nodeView, serviceViews, taskView } from "#tsctl/output/docker-views.ts";
 import { plain } from "#tsctl/output/plain.ts";
 import { parseTemplate, renderTemplate } from "#tsctl/output/template.ts";
 
@@ -13,7 +13,6 @@ const network = Network.fromPartial({
 });
 const control = {
   listNetworks: () => ({ networks: [network] }),
-  getCluster: () => ({ view: { cluster: Cluster.fromPartial({}) } }),
 };
 const cli = { control: () => control };
 
@@ -79,9 +78,9 @@ describe("templates with Docker's paths", () => {
     });
   });
 
-  it("work for nodes, networks and info", async () => {
+  it("work for nodes, networks and info", () => {
     const view = NodeView.fromPartial({ node: { status: { state: 2 }, description: { arch: "amd64" } } });
-    expectResults(view.node, (await nodeViews(cli, [view]))[0], {
+    expectResults(view.node, nodeView(view), {
       "{{.Status.State}} {{.Description.Platform.Architecture}} [{{.ManagerStatus.Addr}}]": "ready x86_64 []",
     });
     expectResults(network, networkView(NetworkView.fromPartial({ network, tasks: [taskWith({})] })), {

@@ -8,7 +8,7 @@ import { serviceToDocker } from "#engine-api/translate/services.ts";
 import { taskToDocker } from "#engine-api/translate/tasks.ts";
 import type { NetworkView, NodeView } from "#proto/gen/control.ts";
 import type { InfoResponse } from "#proto/gen/node.ts";
-import type { Network, Service, Task } from "#proto/gen/types.ts";
+import { Cluster, type Network, type Service, type Task } from "#proto/gen/types.ts";
 import type { Cli } from "#tsctl/cli.ts";
 
 export { fileToDocker } from "#engine-api/translate/files.ts";
@@ -34,9 +34,11 @@ export const serviceViews = async (cli: Cli, services: readonly Service[]): Prom
   return services.map((service) => serviceToDocker(service, networks, true));
 };
 
-export const nodeViews = async (cli: Cli, nodes: readonly NodeView[]): Promise<object[]> => {
-  const { view } = await (await cli.control()).getCluster({});
-  return nodes.map((node) => nodeToDocker(node, view!.cluster!));
+/** Without the certificate of the cluster, which would need another call. */
+export const nodeView = (view: NodeView): object => {
+  const node = nodeToDocker(view, Cluster.fromPartial({}));
+  const { TLSInfo: _, ...Description } = (node as { Description: Record<string, unknown> }).Description;
+  return { ...node, Description };
 };
 
 /** With the containers of all nodes. */
