@@ -9,7 +9,7 @@ import { resolveSelf } from "#tsctl/node/self.ts";
 import { findEach } from "#tsctl/output/each.ts";
 import { renderFields } from "#tsctl/output/fields.ts";
 import { ago, humanMemory } from "#tsctl/output/human.ts";
-import { type InspectOptions, inspectOptions, printInspect } from "#tsctl/output/inspect.ts";
+import { type InspectOptions, inspectOptions, printWithDockerPaths } from "#tsctl/output/inspect.ts";
 import { freeResources, nodeNameOf, resourcesText } from "#tsctl/output/nodes.ts";
 import { plain } from "#tsctl/output/plain.ts";
 
@@ -68,11 +68,11 @@ export const nodeInspect: Verb = (noun, cli) =>
       const views = await findEach(
         cli,
         refs,
-        async (ref) => (await control.getNode({ ref: await resolveSelf(cli, ref) })).node,
+        async (ref) => (await control.getNode({ ref: await resolveSelf(cli, ref) })).node!,
       );
       if (options.pretty) for (const view of views) cli.out.write(view ? pretty(view, cli.now()) : "");
       else
-        printInspect(
+        await printWithDockerPaths(
           cli,
           views.map((view) => ({
             ...(plain(view?.node) as object),
@@ -80,5 +80,6 @@ export const nodeInspect: Verb = (noun, cli) =>
             leader: view?.leader,
           })),
           options,
+          (docker) => views.map(docker.nodeView),
         );
     });

@@ -7,7 +7,7 @@ import { SETTINGS } from "#specs/settings/table.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { findEach } from "#tsctl/output/each.ts";
 import { renderFields } from "#tsctl/output/fields.ts";
-import { type InspectOptions, inspectOptions, printInspect } from "#tsctl/output/inspect.ts";
+import { type InspectOptions, inspectOptions, printWithDockerPaths } from "#tsctl/output/inspect.ts";
 import { plain } from "#tsctl/output/plain.ts";
 import { modeText } from "#tsctl/output/services.ts";
 import { portLines } from "#tsctl/service/ports.ts";
@@ -102,10 +102,11 @@ export const serviceInspect: Verb = (noun, cli) =>
       const control = await cli.control();
       const services = await findEach(cli, refs, async (ref) => (await control.getService({ ref })).service!);
       if (!options.pretty)
-        return printInspect(
+        return printWithDockerPaths(
           cli,
           services.map((service) => plain(service)),
           options,
+          (docker) => docker.serviceViews(cli, services),
         );
       const { networks } = await control.listNetworks({ filters: [] });
       const names = new Map(networks.map((n) => [n.id, objectName(n)]));
