@@ -23,7 +23,8 @@ const nodeReady = (view: NodeView | undefined, task: Task): Condition[] => {
   const name = view === undefined ? task.nodeId : nodeNameOf(view);
   const status = view?.node?.status;
   const text = status === undefined ? `${name} was removed` : `${name} ${status.message}`.trim();
-  return [{ name: "node ready", holds: isReady(view?.node), since: status?.since, text }];
+  const next = status && `tsctl describe node ${name}`;
+  return [{ name: "node ready", holds: isReady(view?.node), since: status?.since, text, next }];
 };
 
 /** How often the node has restarted a standalone container. */

@@ -71,7 +71,7 @@ describe("tsctl net doctor", () => {
         if (++calls === 1) throw new TswarmError("not_leader", "this manager is no longer the leader");
         yield answer("b");
       },
-    } as unknown as Control;
+    };
     const { out, code } = await tsctl(new FakeCluster(), ["net", "doctor"], { control });
     expect(out.match(/^\w+(?=: no differences)/gm)).to.deep.equal(["a", "b"]);
     expect(code).to.equal(0);
@@ -84,7 +84,7 @@ describe("tsctl net doctor", () => {
         yield DoctorResponse.fromPartial({ hostname: "a", findings: [{ ...repaired, object: `call ${++calls}` }] });
         if (calls === 1) throw new TswarmError("not_leader", "this manager is no longer the leader");
       },
-    } as unknown as Control;
+    };
     const { out, code } = await tsctl(new FakeCluster(), ["net", "doctor", "--watch"], { control });
     expect(out.match(/call \d/g)).to.deep.equal(["call 1", "call 2"]);
     expect(code).to.equal(0);

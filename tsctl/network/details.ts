@@ -3,7 +3,7 @@
 import { conflictText, routeConflicts } from "#control-plane/reports/route-conflicts.ts";
 import type { NetworkView, NodeView } from "#proto/gen/control.ts";
 import { type Network, type Node, type Task, TaskState } from "#proto/gen/types.ts";
-import { specName } from "#proto/model/object-names.ts";
+import { nodeName, specName } from "#proto/model/object-names.ts";
 import { encryptionObstacle, isEncrypted } from "#specs/network/encrypted-network.ts";
 import { enumName } from "#tsctl/output/plain.ts";
 
@@ -31,20 +31,20 @@ export const networkWarnings = (view: NetworkView, nodes: readonly NodeView[]): 
     ...conflicts,
     ...without.map(
       (node) =>
-        `node ${node.description?.hostname} can't forward connections to published ports: it has no address on this ` +
+        `node ${nodeName(node)} can't forward connections to published ports: it has no address on this ` +
         `network, because the network is full. Add a subnet: tsctl network update --subnet-add SUBNET ${name}`,
     ),
   ];
 };
 
 const encryptionWarnings = (network: Network, nodes: readonly NodeView[]): string[] =>
-  nodesOf(nodes).flatMap(({ joinKey, description }) => {
-    const obstacle = isEncrypted(network) && joinKey === "" ? encryptionObstacle(description) : "";
+  nodesOf(nodes).flatMap((node) => {
+    const obstacle = isEncrypted(network) && node.joinKey === "" ? encryptionObstacle(node.description) : "";
     if (obstacle === "") return [];
     const effect = network.spec?.ingress
       ? "accepts no connections to published ports"
       : "gets no containers on this network";
-    return [`node ${description?.hostname} ${effect}: ${obstacle}`];
+    return [`node ${nodeName(node)} ${effect}: ${obstacle}`];
   });
 
 /** The nodes that exchange packets on the network: those with a task on it, and all nodes on the ingress network. */
