@@ -1,8 +1,10 @@
 // Validates all reports of agents about their node and tasks before they are written to the state or sent to other
 // nodes.
-import { TswarmError } from "#base/errors.ts";
+import { fieldError, TswarmError } from "#base/errors.ts";
 import type { Logger } from "#base/log.ts";
+import type { Connections } from "#control-plane/dispatcher/connections.ts";
 import type { DescriptionLimit } from "#control-plane/dispatcher/description-limit.ts";
+import type { Session } from "#control-plane/dispatcher/session.ts";
 import { type Operation, writeAll } from "#control-plane/dispatcher/write-all.ts";
 import { isVoid } from "#control-plane/identity/present-peer.ts";
 import type { Refusals } from "#control-plane/identity/refusals.ts";
@@ -24,11 +26,10 @@ import type { RpcContext } from "#proto/rpc/server.ts";
 
 const LOOPBACK = "127.0.0.1";
 
-export type Sender = {
-  readonly nodeId: string;
-  /** "host:port" of the agent's end of the session. */
-  readonly address: string;
-};
+const addressTaken = (): TswarmError =>
+  fieldError("conflict", "addr", "another node connects from this address", "Choose another one with --advertise-addr");
+
+type Sender = Pick<Session, "nodeId" | "address">;
 
 export type Admission = {
   /**
@@ -47,10 +48,7 @@ export type AdmissionOptions = {
   readonly logger: Logger;
   readonly refusals: Pick<Refusals, "note">;
   readonly descriptions: DescriptionLimit;
-  /** Checks whether the node has a session from this address, or may still be reconnecting after a change of leader. */
-  readonly isAt: (nodeId: string, addr: string) => boolean;
-  /** Ends the session of a node whose address belongs to another node, which has just connected from it. */
-  readonly endSession: (nodeId: string) => void;
+  readonly connections: Pick<Connections, "isAt" | "sessions">;
 };
 
 /** One operation per status, so that a status that can't be written does not block the others. */
@@ -62,8 +60,7 @@ export const createAdmission = ({
   logger,
   refusals,
   descriptions,
-  isAt,
-  endSession,
+  connections,
 }: AdmissionOptions): Admission => {
   /** Address → the last attempt to open a session for it. */
   const opening = new Map<string, Promise<unknown>>();
@@ -106,11 +103,12 @@ export const createAdmission = ({
     const { nodeId, certificate } = peer!;
     const sender = { nodeId, address };
     // A node can take over an address from another node only if it connects from that address.
-    const mayTake = (other: string): boolean => comesFrom(address, addr) && !isAt(other, addr);
+    const mayTake = (other: string): boolean => comesFrom(address, addr) && !connections.isAt(other, addr);
     // Check first, so that a refused node writes nothing.
     checkNodeVersion(replicated.state, start.description);
     claimAddress(replicated.state.begin(), replicated.context(), nodeId, addr, mayTake);
-    for (const other of replicated.state.nodesByAddress(addr)) if (other.id !== nodeId) endSession(other.id);
+    for (const other of replicated.state.nodesByAddress(addr))
+      if (other.id !== nodeId) connections.sessions.get(other.id)?.end(addressTaken());
     const accepted = description(sender, start.description ?? NodeDescription.fromPartial({}));
     const isWritten = descriptions.admit(nodeId, accepted);
     const described = isWritten ? accepted : { description: undefined };

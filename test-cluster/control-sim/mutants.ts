@@ -11,8 +11,8 @@ export type Mutant = Edit & {
 export const MUTANTS: readonly Mutant[] = [
   {
     name: "a new leader does not expect the nodes that were up",
-    file: "control-plane/dispatcher/dispatcher.ts",
-    from: "heartbeats.expect(expected, formerLeader);",
+    file: "control-plane/dispatcher/connections.ts",
+    from: "this.#heartbeats.expect(expected, formerLeader);",
     to: "",
     faults: {
       managers: 3,
