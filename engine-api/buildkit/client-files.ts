@@ -1,9 +1,7 @@
 // Reads the Dockerfile and the context of a build from a client's session.
-import { once } from "node:events";
 import { posix } from "node:path";
-import { pack } from "tar-stream";
 import { fieldError } from "#base/errors.ts";
-import { createQueue } from "#base/queue.ts";
+import { paddingFor, tarEnd, tarHeader } from "#base/node/tar/write-header.ts";
 import { MAX_TEXT_FILE_BYTES } from "#base/text/decode-text.ts";
 import { type Entry, MAX_PATH_LENGTH, type Piece, receiveFiles } from "#engine-api/buildkit/file-sync.ts";
 import type { Selection, Session } from "#engine-api/buildkit/session.ts";
@@ -13,8 +11,6 @@ import { ignoreRules, renderRule } from "#specs/dockerignore.ts";
 /** The Dockerfile must fit into the first message of the build. */
 export const MAX_TEXT_BYTES = MAX_TEXT_FILE_BYTES;
 export const MAX_CONTEXT_BYTES = 64 * 2 ** 30;
-/** The part of the archive that the builder has not received yet. */
-const MAX_WAITING_BYTES = 1 << 20;
 const JOINED_BYTES = 192 << 10;
 /** As in Linux. */
 const MAX_LINKS = 40;
@@ -67,42 +63,15 @@ export const fetchDockerfile = async (session: Session, name: string): Promise<D
 
 /** Packs files as tar. They belong to root, as in Docker. */
 async function* archiveOf(pieces: AsyncIterable<Piece>): AsyncGenerator<Buffer> {
-  const archive = pack();
-  const output = createQueue<Buffer>(({ length }) => length);
-  archive.on("data", (data) => output.push(data as Buffer));
-  archive.on("end", output.end).on("error", output.fail);
-  const fill = async (): Promise<void> => {
-    let content: ReturnType<typeof archive.entry> | undefined;
-    let missing = 0;
-    let written = Promise.resolve();
-    for await (const piece of pieces) {
-      if (archive.destroyed) return;
-      if (Buffer.isBuffer(piece)) {
-        missing -= piece.length;
-        if (missing === 0) content!.end(piece);
-        else if (!content!.write(piece)) await once(content as unknown as NodeJS.EventEmitter, "drain");
-      } else {
-        const { path: name, type, mode, size, modified: mtime, link: linkname } = piece;
-        const header = { name, type, mode, size, mtime, linkname };
-        missing = size;
-        written = new Promise((resolve) => {
-          const done = (): void => resolve();
-          content = size === 0 ? archive.entry(header, Buffer.alloc(0), done) : archive.entry(header, done);
-          // The archive reports the same error.
-          content.on("error", done);
-        });
-      }
-      if (missing === 0) await written;
-      await output.waitForRoom(MAX_WAITING_BYTES);
+  let lastSize = 0;
+  for await (const piece of pieces)
+    if (Buffer.isBuffer(piece)) yield piece;
+    else {
+      const { path: name, type, mode, size, modified: mtime, link: linkname } = piece;
+      yield* [paddingFor(lastSize), tarHeader({ name, type, mode, size, mtime, linkname, uid: 0, gid: 0 })];
+      lastSize = size;
     }
-    archive.finalize();
-  };
-  fill().catch(output.fail);
-  try {
-    yield* output;
-  } finally {
-    archive.destroy();
-  }
+  yield* [paddingFor(lastSize), tarEnd()];
 }
 
 /** Joins small pieces, because each one becomes a message to the builder. */

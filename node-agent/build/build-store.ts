@@ -1,17 +1,6 @@
 // buildah has a store of its own. Base images are copied there when a build needs them for the first time, and finished images are
 // copied back. Only layers that the other store lacks are transferred.
-import { createHash } from "node:crypto";
-import {
-  existsSync,
-  mkdirSync,
-  readdirSync,
-  readFileSync,
-  renameSync,
-  rmSync,
-  statSync,
-  symlinkSync,
-  writeFileSync,
-} from "node:fs";
+import { existsSync, mkdirSync, readdirSync, renameSync, rmSync, statSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { TswarmError } from "#base/errors.ts";
 import { sizesOf } from "#base/linux/folder-sizes.ts";
@@ -21,8 +10,9 @@ import { PROGRAM_ENV } from "#base/linux/spawn.ts";
 import { packFiles } from "#node-agent/container-files/pack-files.ts";
 import { layerType, PLAIN_LAYER } from "#node-agent/images/layers/layer-type.ts";
 import { writeLayer } from "#node-agent/images/layers/write-layer.ts";
-import { indexText } from "#node-agent/images/layout.ts";
-import type { ImageStore, ReceivingFolders } from "#node-agent/images/store.ts";
+import { blobFile, type ReceivingFolders, readJson, setManifest, writeJsonBlob } from "#node-agent/images/layout.ts";
+import { type Descriptor, hexOf, type Manifest, ociManifest } from "#node-agent/images/oci.ts";
+import type { ImageStore } from "#node-agent/images/store.ts";
 import {
   BASES,
   type Configuration,
@@ -31,8 +21,6 @@ import {
   withHistory,
 } from "./build-configuration.ts";
 
-type Blob = { readonly digest: string; readonly size: number; readonly mediaType: string };
-type Manifest = { readonly config: Blob; readonly layers?: readonly Blob[] | null };
 type ListedImage = { readonly id: string; readonly names?: readonly string[] };
 
 export type BaseImage = {
@@ -42,7 +30,7 @@ export type BaseImage = {
   /** Its name for buildah. */
   readonly name: string;
   /** The layers as the image store has them, by the digest of the uncompressed archive. */
-  readonly layers: ReadonlyMap<string, Blob>;
+  readonly layers: ReadonlyMap<string, Descriptor>;
   /** Its variables, as NAME=VALUE. */
   readonly env: readonly string[];
   /** What SHELL has set. */
@@ -79,41 +67,16 @@ export type BuildStore = {
   removeImages(force: boolean): Promise<void>;
 };
 
-const MANIFEST = "application/vnd.oci.image.manifest.v1+json";
-const CONFIG = "application/vnd.oci.image.config.v1+json";
-
-const digestOf = (bytes: Uint8Array): string => `sha256:${createHash("sha256").update(bytes).digest("hex")}`;
-const blobIn = (folder: string, digest: string): string => join(folder, "sha256", digest.slice("sha256:".length));
-const readJson = <T>(path: string): T => JSON.parse(readFileSync(path, "utf8"));
-
-const describeLayer = (folder: string, { digest }: Blob): Blob => {
-  const path = blobIn(folder, digest);
+const describeLayer = (folders: ReceivingFolders, { digest }: Descriptor): Descriptor => {
+  const path = blobFile(folders, digest);
   return { mediaType: layerType(path), digest, size: statSync(path).size };
 };
 
-const writeBlob = (folder: string, value: object): { readonly digest: string; readonly size: number } => {
-  const bytes = Buffer.from(JSON.stringify(value));
-  const digest = digestOf(bytes);
-  const path = blobIn(folder, digest);
-  writeFileSync(`${path}.part`, bytes);
-  renameSync(`${path}.part`, path);
-  return { digest, size: bytes.length };
-};
-
 /** Makes a base image, in a form that buildah accepts, the only one of the layout. */
-const writeBase = (
-  { layout, blobs }: ReceivingFolders,
-  configuration: Configuration,
-  archives: readonly Blob[],
-): void => {
-  const manifest = {
-    schemaVersion: 2,
-    mediaType: MANIFEST,
-    config: { mediaType: CONFIG, ...writeBlob(blobs, withHistory(configuration)) },
-    // buildah converts this manifest to Docker's format, which has no type for zstd. Its store goes by the content.
-    layers: archives.map((layer) => ({ ...layer, mediaType: PLAIN_LAYER })),
-  };
-  writeFileSync(join(layout, "index.json"), indexText([{ mediaType: MANIFEST, ...writeBlob(blobs, manifest) }]));
+const writeBase = (folders: ReceivingFolders, configuration: Configuration, archives: readonly Descriptor[]): void => {
+  // buildah converts this manifest to Docker's format, which has no type for zstd. Its store goes by the content.
+  const layers = archives.map((layer) => ({ ...layer, mediaType: PLAIN_LAYER }));
+  setManifest(folders, ociManifest(writeJsonBlob(folders, withHistory(configuration)), layers));
 };
 
 /**
@@ -125,7 +88,7 @@ const repackBase = async (
   configuration: Configuration,
   unpacked: readonly string[],
 ): Promise<void> => {
-  const archives: Blob[] = [];
+  const archives: Descriptor[] = [];
   for (const dir of unpacked) archives.push(await writeLayer(packFiles(`${dir}/`, "", { isLayer: true }), folders));
   const rootfs = { ...configuration.rootfs, diff_ids: archives.map(({ digest }) => digest) };
   writeBase(folders, { ...configuration, rootfs }, archives);
@@ -204,23 +167,24 @@ export const openBuildStore = (dir: string, runDir: string, tmp: string, images:
     },
 
     addBase: (digest) =>
-      images.withLayout(digest, async ({ layout, blobs }) => {
-        const manifest = readJson<Manifest>(blobIn(blobs, digest));
-        const configuration = readJson<Configuration>(blobIn(blobs, manifest.config.digest));
-        const name = `${BASES}:${digest.slice("sha256:".length)}`;
-        const archives = (manifest.layers ?? []).map((layer) => describeLayer(blobs, layer));
+      images.withLayout(digest, async (folders) => {
+        const manifest = readJson<Manifest>(blobFile(folders, digest));
+        const configuration = readJson<Configuration>(blobFile(folders, manifest.config.digest));
+        const name = `${BASES}:${hexOf(digest)}`;
+        const archives = (manifest.layers ?? []).map((layer) => describeLayer(folders, layer));
         const layers = new Map(configuration.rootfs.diff_ids?.map((id, i) => [id, archives[i]!]));
         const env = configuration.config?.Env ?? [];
         const words = [configuration.config?.Shell ?? []].flat();
         const triggers = configuration.config?.OnBuild?.length ?? 0;
         const base = { digest, triggers, name, layers, env, shell: words.length > 0 ? words : undefined };
         if (isPresent(name)) return base;
-        const send = (): Promise<void> => copy("--src-shared-blob-dir", blobs, `oci:${layout}`, `${place}${name}`);
-        writeBase({ layout, blobs }, configuration, archives);
+        const send = (): Promise<void> =>
+          copy("--src-shared-blob-dir", folders.blobs, `oci:${folders.layout}`, `${place}${name}`);
+        writeBase(folders, configuration, archives);
         await send().catch(async (error) => {
           const unpacked = images.resolve(digest);
           if (unpacked === undefined) throw error;
-          await repackBase({ layout, blobs }, configuration, unpacked.layers);
+          await repackBase(folders, configuration, unpacked.layers);
           await send();
         });
         return base;
@@ -228,25 +192,23 @@ export const openBuildStore = (dir: string, runDir: string, tmp: string, images:
 
     async takeImage(id, names, bases, corrections) {
       const known = new Map(bases.flatMap(({ layers }) => [...layers]));
-      const { digest } = await images.receive({ digest: "", names, isPulled: false }, async ({ layout, blobs }) => {
-        const built = join(layout, "built");
-        const copied = join(built, "blobs");
-        mkdirSync(join(copied, "sha256"), { recursive: true });
+      const { digest } = await images.receive({ digest: "", names, isPulled: false }, async (folders) => {
+        const built = join(folders.layout, "built");
+        const copied = { blobs: join(built, "blobs") };
+        mkdirSync(join(copied.blobs, "sha256"), { recursive: true });
         // skopeo does not write layers that are there already.
-        for (const layer of known.keys()) writeFileSync(blobIn(copied, layer), "");
+        for (const layer of known.keys()) writeFileSync(blobFile(copied, layer), "");
         await copy("--dest-oci-accept-uncompressed-layers", `${place}@${id}`, `oci:${built}`);
-        const [entry] = readJson<{ readonly manifests: readonly Blob[] }>(join(built, "index.json")).manifests;
-        const manifest = readJson<Manifest>(blobIn(copied, entry!.digest));
+        const [entry] = readJson<{ readonly manifests: readonly Descriptor[] }>(join(built, "index.json")).manifests;
+        const manifest = readJson<Manifest>(blobFile(copied, entry!.digest));
         // Steps with the same result have the same layer.
         for (const digest of new Set(manifest.layers?.map((layer) => layer.digest)))
-          if (!known.has(digest)) renameSync(blobIn(copied, digest), blobIn(blobs, digest));
-        const changed = {
+          if (!known.has(digest)) renameSync(blobFile(copied, digest), blobFile(folders, digest));
+        setManifest(folders, {
           ...manifest,
-          config: { ...manifest.config, ...writeBlob(blobs, await configurationOf(id, corrections)) },
+          config: { ...manifest.config, ...writeJsonBlob(folders, await configurationOf(id, corrections)) },
           layers: (manifest.layers ?? []).map((layer) => known.get(layer.digest) ?? layer),
-        };
-        const { mediaType } = entry!;
-        writeFileSync(join(layout, "index.json"), indexText([{ mediaType, ...writeBlob(blobs, changed) }]));
+        });
       });
       return digest;
     },

@@ -1,7 +1,6 @@
 // Reads the images of a spooled archive. It is either a docker archive (manifest.json, from `docker save`) or an OCI
 // layout (index.json, see image-layout.md of the image-spec). Archives of Docker 25 and later are both. Then the OCI
 // layout is used, because only that has the original manifests.
-import { createHash } from "node:crypto";
 import { readFile } from "node:fs/promises";
 import { posix } from "node:path";
 import { fieldError } from "#base/errors.ts";
@@ -16,6 +15,7 @@ import {
   parseJson,
   parseJsonObject,
 } from "./image-config.ts";
+import { blobName, digestOf, ociManifest } from "./oci.ts";
 import { ANY_ARCHITECTURE, bestFirst, canRun, platformIn } from "./platform.ts";
 import { assignableName, isDigest } from "./reference.ts";
 import type { SpooledArchive, SpooledFile } from "./spool.ts";
@@ -78,24 +78,10 @@ const readDockerArchive = async (archive: Files, file: SpooledFile, architecture
     const layers = asArray(item.Layers).map((name) => requireEntry(archive, asString(name)));
     // A docker archive has no OCI manifest, so create one. It depends only on the archive's content, which gives the
     // image the same digest on every node.
-    const manifest = Buffer.from(
-      JSON.stringify({
-        schemaVersion: 2,
-        mediaType: "application/vnd.oci.image.manifest.v1+json",
-        config: {
-          mediaType: "application/vnd.oci.image.config.v1+json",
-          digest: configFile.digest,
-          size: configFile.sizeBytes,
-        },
-        layers: layers.map((layer) => ({
-          mediaType: layerType(layer.path),
-          digest: layer.digest,
-          size: layer.sizeBytes,
-        })),
-      }),
-    );
+    const archives = layers.map(({ path, digest, size }) => ({ mediaType: layerType(path), digest, size }));
+    const manifest = Buffer.from(JSON.stringify(ociManifest(configFile, archives)));
     images.push({
-      digest: sha256(manifest),
+      digest: digestOf(manifest),
       manifest,
       configDigest: configFile.digest,
       configBytes,
@@ -183,8 +169,6 @@ const requireEntry = (archive: Files, name: string): SpooledFile => {
   throw fieldError("invalid", "archive", `it refers to the file "${name}", which is missing`, REMEDY);
 };
 
-const blobName = (digest: string): string => `blobs/sha256/${digest.slice("sha256:".length)}`;
-
 const requireBlob = (archive: Files, digest: string): SpooledFile => {
   if (!isDigest(digest)) throw fieldError("invalid", "archive", `"${digest}" is not a sha256 digest`, REMEDY);
   const file = requireEntry(archive, blobName(digest));
@@ -221,14 +205,12 @@ const namesOf = (texts: readonly unknown[]): readonly string[] => [
 
 const createReader = (): Files["read"] => {
   let total = 0;
-  return async ({ path, sizeBytes }, where) => {
-    if (sizeBytes > MAX_JSON_BYTES)
-      throw fieldError("invalid", where, `it has ${sizeBytes} bytes, the limit is ${MAX_JSON_BYTES}`, REMEDY);
-    total += sizeBytes;
+  return async ({ path, size }, where) => {
+    if (size > MAX_JSON_BYTES)
+      throw fieldError("invalid", where, `it has ${size} bytes, the limit is ${MAX_JSON_BYTES}`, REMEDY);
+    total += size;
     if (total <= MAX_TOTAL_BYTES) return readFile(path);
     const reason = `its manifests and configurations have more than ${MAX_TOTAL_BYTES} bytes in total`;
     throw fieldError("invalid", "archive", reason, "Save fewer images at once");
   };
 };
-
-const sha256 = (bytes: Uint8Array): string => `sha256:${createHash("sha256").update(bytes).digest("hex")}`;

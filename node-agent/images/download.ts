@@ -4,10 +4,10 @@ import { existsSync, statfsSync } from "node:fs";
 import { type FileHandle, open, rename } from "node:fs/promises";
 import { join } from "node:path";
 import type { Remote } from "./client/client.ts";
-import { digestOf } from "./client/documents.ts";
 import { REMEDIES, RegistryFailure } from "./client/failure.ts";
+import { blobFile, type ReceivingFolders } from "./layout.ts";
 import type { ListedBlob } from "./manifest.ts";
-import type { ReceivingFolders } from "./store.ts";
+import { digestOf } from "./oci.ts";
 
 /** As in containerd. A mirror may send nothing until it has a whole layer itself. */
 export const MAX_SILENCE_MS = 300_000;
@@ -25,8 +25,6 @@ export type Download = {
   /** For how long the registry may send nothing. */
   readonly maxSilenceMs?: number | undefined;
 };
-
-export const blobFile = ({ blobs }: ReceivingFolders, digest: string): string => join(blobs, digest.replace(":", "/"));
 
 const sum = (numbers: Iterable<number>): number => [...numbers].reduce((total, number) => total + number, 0);
 

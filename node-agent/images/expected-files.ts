@@ -3,32 +3,24 @@
 import { readFile } from "node:fs/promises";
 import { fieldError } from "#base/errors.ts";
 import { asArray, asObject, asString, parseJsonObject } from "./image-config.ts";
-import type { SpooledFile } from "./spool.ts";
+import { blobName } from "./oci.ts";
+import type { ExpectedFiles } from "./spool.ts";
 
 /** For the wanted manifest, and for other indexes that the image belongs to. */
 const MAX_UNEXPECTED_BYTES = 64 << 20;
 /** The size of a tar header. */
 const HEADER_BYTES = 512;
 
-export type ExpectedFiles = {
-  /** Must be called before a file is received. Throws `invalid` if too much data does not belong to the image. */
-  check(name: string, sizeBytes: number): void;
-  /** Must be called when a file was received. */
-  received(name: string, file: SpooledFile): Promise<void>;
-};
-
-const nameOf = (digest: string): string => `blobs/${digest.replace(":", "/")}`;
-
 export const expectImage = (digest: string): ExpectedFiles => {
   /** The manifests and indexes that are known to belong to the image. */
-  const lists = new Set([nameOf(digest)]);
+  const lists = new Set([blobName(digest)]);
   /** The sizes of files that have not been received yet. */
   const sizes = new Map<string, number>();
   let unexpected = 0;
 
   const expect = (descriptor: unknown): string => {
     const { digest, size } = asObject(descriptor);
-    const name = nameOf(asString(digest));
+    const name = blobName(asString(digest));
     // Some tools write no sizes.
     sizes.set(name, typeof size === "number" ? size : Number.POSITIVE_INFINITY);
     return name;
@@ -45,7 +37,7 @@ export const expectImage = (digest: string): ExpectedFiles => {
     },
     async received(name, file) {
       // Only the right content names further files.
-      if (!lists.delete(name) || name !== nameOf(file.digest)) return;
+      if (!lists.delete(name) || name !== blobName(file.digest)) return;
       const { manifests, config, layers } = parseJsonObject(await readFile(file.path), file.digest);
       for (const manifest of asArray(manifests)) lists.add(expect(manifest));
       for (const blob of [config, ...asArray(layers)]) expect(blob);

@@ -108,3 +108,20 @@ export const withoutImage = (index: ImageIndex, digest: string): ImageIndex => {
 
 export const sizeOf = (index: ImageIndex, image: IndexedImage): number =>
   image.layers.reduce((sum, diffId) => sum + (index.layers[diffId]?.sizeBytes ?? 0), 0);
+
+export const blobsOf = ({ digest, configDigest, blobs, indexes }: IndexedImage): readonly string[] => [
+  // The outermost first, because a receiving node only expects what an earlier file lists.
+  ...indexes.toReversed(),
+  digest,
+  configDigest,
+  ...blobs,
+];
+
+/** Services are pinned to the digest of the image, or to that of an index. */
+export const isUsed = ({ digest, indexes }: IndexedImage, inUse: (digest: string) => boolean): boolean =>
+  [digest, ...indexes].some(inUse);
+
+export const withChanged = (index: ImageIndex, image: IndexedImage): ImageIndex => ({
+  ...index,
+  images: index.images.map((other) => (other.digest === image.digest ? image : other)),
+});

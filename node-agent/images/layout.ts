@@ -1,22 +1,21 @@
 // OCI layouts (image-layout.md of the image-spec) that use the blobs of the image store.
-import { createReadStream, statSync } from "node:fs";
-import { readFile } from "node:fs/promises";
+import { createReadStream, readFileSync, renameSync, statSync, writeFileSync } from "node:fs";
 import { basename, join } from "node:path";
-import { pipeline } from "node:stream/promises";
-import { type Pack, pack } from "tar-stream";
+import { paddingFor, tarEnd, tarHeader } from "#base/node/tar/write-header.ts";
+import { type Blob, blobName, type Descriptor, digestOf, hexOf, OCI_INDEX, OCI_MANIFEST } from "./oci.ts";
 import { remoteReference } from "./reference.ts";
 import type { SpooledArchive } from "./spool.ts";
 
-/** An image, or an index of images for several platforms. */
-export type Descriptor = { readonly digest: string; readonly mediaType: string; readonly size: number };
+/** Files on the disk of the store. `layout` is a new folder, `blobs` has a folder "sha256" with existing blobs. */
+export type ReceivingFolders = { readonly layout: string; readonly blobs: string };
 /** A descriptor for index.json. */
 export type LayoutEntry = Descriptor & { readonly annotations?: Readonly<Record<string, string>> };
 
 export const OCI_LAYOUT = '{"imageLayoutVersion":"1.0.0"}';
 
 /** The text of the file index.json. */
-export const indexText = (manifests: readonly LayoutEntry[]): string =>
-  JSON.stringify({ schemaVersion: 2, mediaType: "application/vnd.oci.image.index.v1+json", manifests });
+const indexText = (manifests: readonly LayoutEntry[]): string =>
+  JSON.stringify({ schemaVersion: 2, mediaType: OCI_INDEX, manifests });
 
 /** As Docker writes them: the name with its registry for containerd, and the tag for other tools. */
 const annotationsOf = (name: string): Record<string, string> => {
@@ -40,20 +39,18 @@ export const layoutFiles = (index: string, blobs: string): Pick<SpooledArchive, 
   get(name) {
     if (name !== "index.json" && !name.startsWith("blobs/sha256/")) return undefined;
     const path = name === "index.json" ? index : join(blobs, basename(name));
-    const sizeBytes = statSync(path, { throwIfNoEntry: false })?.size;
-    return sizeBytes === undefined ? undefined : { path, digest: `sha256:${basename(name)}`, sizeBytes };
+    const size = statSync(path, { throwIfNoEntry: false })?.size;
+    return size === undefined ? undefined : { path, digest: `sha256:${basename(name)}`, size };
   },
 });
 
 /** With a fixed time, the same images always give the same archive. */
-const mtime = new Date(0);
+const fileHeader = (name: string, size: number): Buffer =>
+  tarHeader({ type: "file", name, size, mode: 0o644, uid: 0, gid: 0, mtime: new Date(0) });
 
-const addBlobs = async (archive: Pack, paths: readonly string[]): Promise<void> => {
-  for (const path of paths) {
-    const entry = archive.entry({ name: `blobs/sha256/${basename(path)}`, size: statSync(path).size, mtime });
-    await pipeline(createReadStream(path, { highWaterMark: 1 << 18 }), entry);
-  }
-  archive.finalize();
+const textEntry = (name: string, text: string): Buffer => {
+  const bytes = Buffer.from(text);
+  return Buffer.concat([fileHeader(name, bytes.length), bytes, paddingFor(bytes.length)]);
 };
 
 /** An image in manifest.json, the list that Docker before version 25 reads. `layers`: digests of blobs, lowest one first. */
@@ -62,8 +59,6 @@ export type DockerEntry = {
   readonly names: readonly string[];
   readonly layers: readonly string[];
 };
-
-const blobName = (digest: string): string => `blobs/sha256/${digest.slice("sha256:".length)}`;
 
 /** An image has one entry with all its names. */
 const dockerManifest = (images: readonly DockerEntry[]): string =>
@@ -80,7 +75,7 @@ const repositories = (images: readonly DockerEntry[]): string => {
   const tags = new Map<string, Record<string, string>>();
   for (const { names, layers } of images)
     for (const { repository, tag } of names.map((name) => remoteReference(name)!))
-      tags.set(repository, { ...tags.get(repository), [tag]: layers.at(-1)?.slice("sha256:".length) ?? "" });
+      tags.set(repository, { ...tags.get(repository), [tag]: hexOf(layers.at(-1) ?? "") });
   return JSON.stringify(Object.fromEntries(tags));
 };
 
@@ -90,24 +85,46 @@ export async function* layoutArchive(
   paths: readonly string[],
   images?: readonly DockerEntry[],
 ): AsyncGenerator<Uint8Array> {
-  const archive = pack();
-  if (images !== undefined) archive.entry({ name: "manifest.json", mtime }, dockerManifest(images));
-  if (images?.some(({ names }) => names.length > 0))
-    archive.entry({ name: "repositories", mtime }, repositories(images));
-  archive.entry({ name: "oci-layout", mtime }, OCI_LAYOUT);
-  archive.entry({ name: "index.json", mtime }, indexText(entries));
-  addBlobs(archive, paths).catch((error) => archive.destroy(error));
-  yield* archive as AsyncIterable<Uint8Array>;
+  if (images !== undefined) yield textEntry("manifest.json", dockerManifest(images));
+  if (images?.some(({ names }) => names.length > 0)) yield textEntry("repositories", repositories(images));
+  yield textEntry("oci-layout", OCI_LAYOUT);
+  yield textEntry("index.json", indexText(entries));
+  for (const path of paths) {
+    const { size } = statSync(path);
+    yield fileHeader(`blobs/sha256/${basename(path)}`, size);
+    yield* createReadStream(path, { highWaterMark: 1 << 18 });
+    yield paddingFor(size);
+  }
+  yield tarEnd();
 }
 
+export const readJson = <T>(path: string): T => JSON.parse(readFileSync(path, "utf8"));
+
 /** The descriptor of a manifest or index that is stored at `path`. */
-export const descriptorOf = async (path: string): Promise<Descriptor> => {
-  const bytes = await readFile(path);
-  const { mediaType, manifests } = JSON.parse(bytes.toString()) as { mediaType?: string; manifests?: unknown };
-  const type = manifests === undefined ? "manifest" : "index";
-  return {
-    digest: `sha256:${basename(path)}`,
-    mediaType: mediaType ?? `application/vnd.oci.image.${type}.v1+json`,
-    size: bytes.length,
-  };
+export const descriptorOf = (path: string): Descriptor => {
+  const { mediaType, manifests } = readJson<{ mediaType?: string; manifests?: unknown }>(path);
+  const type = mediaType ?? (manifests === undefined ? OCI_MANIFEST : OCI_INDEX);
+  return { digest: `sha256:${basename(path)}`, mediaType: type, size: statSync(path).size };
 };
+
+export const blobFile = ({ blobs }: Pick<ReceivingFolders, "blobs">, digest: string): string =>
+  join(blobs, "sha256", hexOf(digest));
+
+/** The disk may be full. Then an existing blob stays whole, and there is no part of a new one. */
+export const writeBlob = (folders: ReceivingFolders, bytes: Uint8Array, digest = digestOf(bytes)): Blob => {
+  const part = join(folders.layout, "part");
+  writeFileSync(part, bytes);
+  renameSync(part, blobFile(folders, digest));
+  return { digest, size: bytes.length };
+};
+
+export const writeJsonBlob = (folders: ReceivingFolders, value: object): Blob =>
+  writeBlob(folders, Buffer.from(JSON.stringify(value)));
+
+/** Makes a manifest or index among the blobs the only image of the layout. */
+export const setLayoutImage = (folders: ReceivingFolders, digest: string): void =>
+  writeFileSync(join(folders.layout, "index.json"), indexText([descriptorOf(blobFile(folders, digest))]));
+
+/** The same for a new manifest. */
+export const setManifest = (folders: ReceivingFolders, manifest: object): void =>
+  setLayoutImage(folders, writeJsonBlob(folders, manifest).digest);

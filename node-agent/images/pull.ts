@@ -1,6 +1,4 @@
 // Adds an image of a registry to the store.
-import { writeFileSync } from "node:fs";
-import { join } from "node:path";
 import { TswarmError } from "#base/errors.ts";
 import type { NodeImage } from "#proto/gen/types.ts";
 import type { Call, Client, Remote } from "./client/client.ts";
@@ -9,15 +7,15 @@ import { naming } from "./client/failure.ts";
 import { fullRepository, pullEndpoints } from "./client/registries-conf.ts";
 import { MAX_RETRY_AFTER_MS } from "./client/retry.ts";
 import { ANSWER_LIMIT_MS } from "./client/transport.ts";
-import { addDocument, blobFile, type Download, downloadLayers } from "./download.ts";
-import { descriptorOf, indexText } from "./layout.ts";
+import { addDocument, type Download, downloadLayers } from "./download.ts";
+import { type ReceivingFolders, setLayoutImage } from "./layout.ts";
 import { ANY_ARCHITECTURE, parsePlatform } from "./platform.ts";
 import type { RemoteReference } from "./reference.ts";
 import { type ChosenImage, chooseImage, type RemoteImage } from "./remote-image.ts";
 import { createSharedWork } from "./shared-work.ts";
 import { policyFor } from "./signature-policy.ts";
 import type { SkopeoCopy } from "./skopeo.ts";
-import type { ImageStore, ReceivingFolders, WantedImage } from "./store.ts";
+import type { ImageStore, WantedImage } from "./store.ts";
 
 export type PullOptions = Pick<Call, "auth" | "signal"> & {
   /** Such as "linux/arm/v7"; default: that of this node. */
@@ -84,10 +82,7 @@ const transferImage = (context: PullContext, transfer: Transfer, signal: AbortSi
       await downloadLayers({ remote, folders, signal, onProgress, maxSilenceMs }, chosen.layers);
       await checkPolicy(context, transfer, folders, signal);
       for (const bytes of [chosen.config, chosen.manifest, ...indexes]) await addDocument(folders, bytes);
-      writeFileSync(
-        join(folders.layout, "index.json"),
-        indexText([await descriptorOf(blobFile(folders, wanted.digest))]),
-      );
+      setLayoutImage(folders, wanted.digest);
     });
   return images.receive(wanted, copy, { signal, ...(indexes.length === 0 && { architecture: ANY_ARCHITECTURE }) });
 };

@@ -68,6 +68,8 @@ export const remoteReference = (text: string): RemoteReference | undefined => {
   return { registry: registryOf(repository), repository, tag: digest === "" ? name.slice(colon + 1) : "", digest };
 };
 
+export const repositoryOf = (name: string): string | undefined => remoteReference(name)?.repository;
+
 /** Like `assignableName`, but throws `invalid` for `field` when the name is invalid. */
 export const requireName = (field: string, text: string): string => {
   const name = assignableName(text);

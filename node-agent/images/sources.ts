@@ -1,8 +1,6 @@
 // Where registries may have an image of the store.
 import type { ImageSource, IndexedImage } from "./image-index.ts";
-import { remoteReference } from "./reference.ts";
-
-const repositoryOf = (name: string): string | undefined => remoteReference(name)?.repository;
+import { repositoryOf } from "./reference.ts";
 
 /**
  * Returns the places from which the image was pulled, and to which it was pushed. Returns none if a user has given it a name that

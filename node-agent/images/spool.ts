@@ -5,15 +5,22 @@ import { open } from "node:fs/promises";
 import { join, posix } from "node:path";
 import { tarEntries } from "#node-agent/images/layers/tar-entries.ts";
 import { ENTRY_BYTES, type WriteGuard } from "#node-agent/images/layers/write-guard.ts";
-import type { ExpectedFiles } from "./expected-files.ts";
+import type { Blob } from "./oci.ts";
 
-export type SpooledFile = { readonly path: string; readonly digest: string; readonly sizeBytes: number };
+export type SpooledFile = Blob & { readonly path: string };
 
 /**
  * The file of each entry, by the entry's name. Links are resolved: older versions of `docker save` write equal layers
  * once and link to them.
  */
 export type SpooledArchive = ReadonlyMap<string, SpooledFile>;
+
+export type ExpectedFiles = {
+  /** Must be called before a file is received. Throws `invalid` if too much data does not belong to the image. */
+  check(name: string, sizeBytes: number): void;
+  /** Must be called when a file was received. */
+  received(name: string, file: SpooledFile): Promise<void>;
+};
 
 /**
  * Reads a tar archive (optionally compressed) and writes its files into the existing directory `dir`.
@@ -48,19 +55,24 @@ export const spoolArchive = async (
   return files;
 };
 
-const spoolFile = async (content: AsyncIterable<Uint8Array>, path: string, guard: WriteGuard): Promise<SpooledFile> => {
+/** Writes a new file, and computes its digest. */
+export const spoolFile = async (
+  content: AsyncIterable<Uint8Array>,
+  path: string,
+  guard: WriteGuard,
+): Promise<SpooledFile> => {
   const hash = createHash("sha256");
-  let sizeBytes = 0;
+  let size = 0;
   const handle = await open(path, "wx", 0o600);
   try {
     for await (const chunk of content) {
       guard(chunk.byteLength);
       hash.update(chunk);
-      sizeBytes += chunk.byteLength;
+      size += chunk.byteLength;
       await handle.writeFile(chunk);
     }
   } finally {
     await handle.close();
   }
-  return { path, digest: `sha256:${hash.digest("hex")}`, sizeBytes };
+  return { path, digest: `sha256:${hash.digest("hex")}`, size };
 };

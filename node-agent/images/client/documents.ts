@@ -1,7 +1,7 @@
 // Gets manifests, indexes and configurations. Docker Hub counts each GET of a manifest as a pull, but no HEAD. So tags are resolved
 // by HEAD, and what the node knows by digest is not requested again.
-import { hash } from "node:crypto";
 import { LRUCache } from "lru-cache";
+import { digestOf, OCI_INDEX, OCI_MANIFEST } from "../oci.ts";
 import { isDigest } from "../reference.ts";
 import { createSharedWork } from "../shared-work.ts";
 import type { Remote, Repository } from "./client.ts";
@@ -12,15 +12,13 @@ export const MAX_DOCUMENT_BYTES = 8 << 20;
 
 const headers = {
   accept: [
-    "application/vnd.oci.image.index.v1+json",
-    "application/vnd.oci.image.manifest.v1+json",
+    OCI_INDEX,
+    OCI_MANIFEST,
     "application/vnd.docker.distribution.manifest.list.v2+json",
     "application/vnd.docker.distribution.manifest.v2+json",
     "*/*",
   ].join(", "),
 };
-
-export const digestOf = (bytes: Uint8Array): string => `sha256:${hash("sha256", bytes)}`;
 
 export type Documents = {
   /** Asks the registry for the digest of an image, also if its name has one. */

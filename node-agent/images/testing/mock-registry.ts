@@ -8,7 +8,7 @@ import { createServer, type IncomingMessage, type RequestListener, type ServerRe
 import type { AddressInfo } from "node:net";
 import { buffer, text } from "node:stream/consumers";
 import { gzipSync } from "node:zlib";
-import type { Descriptor } from "../layout.ts";
+import type { Descriptor } from "../oci.ts";
 import { nodeArchitecture } from "../platform.ts";
 import { digestOf, tar } from "./testdata-archives.ts";
 
