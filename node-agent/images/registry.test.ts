@@ -343,6 +343,8 @@ describe("registry", () => {
         get(`http://${server.host}${url}`, { headers }, (answer) => {
           response.writeHead(answer.statusCode!, answer.headers);
           if (!url.endsWith(large) || countOf(large) > breaks) answer.pipe(response);
+          // Attempts that get further don't count.
+          else if (countOf(large) > 2) void cut(response);
           else answer.once("data", (piece) => response.write(piece, () => void cut(response)));
         });
       }).listen(0, "127.0.0.1");
