@@ -1,7 +1,6 @@
 // Calls that the node of a container answers: `tsctl attach`, `kill`, `pause`, `unpause` and `top`.
-
 import { fieldError, TswarmError } from "#base/errors.ts";
-import { connectClient, firstInput } from "#control-plane/api/exec.ts";
+import { connectClient } from "#control-plane/api/exec.ts";
 import type { Broker } from "#control-plane/dispatcher/broker.ts";
 import { resolveTask } from "#control-plane/operations/references.ts";
 import type { ReadTx, State } from "#control-plane/state/types.ts";
@@ -9,6 +8,7 @@ import type { ExecInput, ExecOutput } from "#proto/gen/control.ts";
 import type { AgentContainerRequest, AgentFrame } from "#proto/gen/dispatcher.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { hasEnded, isRunning, isStandalone } from "#proto/model/task.ts";
+import { firstInput } from "#proto/rpc/inputs.ts";
 import { unknownOutcome } from "#proto/rpc/lost-connection.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
 
@@ -41,9 +41,8 @@ export async function* streamAttach(
   inputs: AsyncIterable<ExecInput>,
   { signal }: RpcContext,
 ): AsyncGenerator<ExecOutput> {
-  const { first, rest } = await firstInput(inputs);
-  if (first?.$case !== "attach") throw new TswarmError("invalid", "the first message of attach must be `attach`");
-  const task = resolveTask(state, first.value.ref);
+  const [start, rest] = await firstInput(inputs, "attach", "attach");
+  const task = resolveTask(state, start.ref);
   if (!isStandalone(task) && !isRunning(task))
     throw fieldError(
       "conflict",
@@ -52,7 +51,7 @@ export async function* streamAttach(
       `Find a running one with \`tsctl service ps ${task.serviceName}\``,
     );
   const nodeId = await untilAssigned(state, task, signal);
-  const request = { $case: "attach", value: { taskId: task.id, start: first.value } } as const;
+  const request = { $case: "attach", value: { taskId: task.id, start } } as const;
   yield* connectClient(await broker.open(nodeId, request), rest, signal);
 }
 

@@ -1,6 +1,5 @@
 // `tsctl exec`: the manager opens a stream to the node that runs the task and connects it to the client's stream.
-
-import { fieldError, TswarmError } from "#base/errors.ts";
+import { fieldError } from "#base/errors.ts";
 import type { AgentStream, Broker } from "#control-plane/dispatcher/broker.ts";
 import { requirePrivileged } from "#control-plane/operations/privileged.ts";
 import { resolveTask } from "#control-plane/operations/references.ts";
@@ -8,6 +7,7 @@ import type { ReadTx } from "#control-plane/state/types.ts";
 import type { ExecInput, ExecOutput } from "#proto/gen/control.ts";
 import { type Task, TaskState } from "#proto/gen/types.ts";
 import { hasEnded, observed } from "#proto/model/task.ts";
+import { firstInput } from "#proto/rpc/inputs.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
 
 /** The task of the service `ref`, if it has only one. A container of the same name comes first. */
@@ -32,9 +32,7 @@ export async function* streamExec(
   inputs: AsyncIterable<ExecInput>,
   { signal }: RpcContext,
 ): AsyncGenerator<ExecOutput> {
-  const { first, rest } = await firstInput(inputs);
-  if (first?.$case !== "start") throw new TswarmError("invalid", "the first message of exec must be `start`");
-  const start = first.value;
+  const [start, rest] = await firstInput(inputs, "start", "exec");
   if (start.command.length === 0)
     throw fieldError("invalid", "command", "it is empty", "Name a program: tsctl exec TASK COMMAND");
   if (start.privileged) requirePrivileged(state, "privileged", "run privileged commands");
@@ -50,15 +48,6 @@ export async function* streamExec(
   const request = { $case: "exec", value: { taskId: task.id, start } } as const;
   yield* connectClient(await broker.open(task.nodeId, request), rest, signal);
 }
-
-/** Splits the first message of a client, which says what it wants, from the others. */
-export const firstInput = async (
-  inputs: AsyncIterable<ExecInput>,
-): Promise<{ readonly first: ExecInput["input"]; readonly rest: AsyncIterator<ExecInput> }> => {
-  const rest = inputs[Symbol.asyncIterator]();
-  const { done, value } = await rest.next();
-  return { first: done ? undefined : value.input, rest };
-};
 
 /** Passes on the messages between a client and a program, until the agent has finished or the client has gone. */
 export async function* connectClient(

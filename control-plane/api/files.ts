@@ -1,10 +1,11 @@
 // `tsctl cp`, `diff`, `export` and `commit`: the manager connects the client's stream with the node that has the container.
-import { fieldError, TswarmError } from "#base/errors.ts";
+import { fieldError } from "#base/errors.ts";
 import { nodeOfVolume } from "#control-plane/api/volumes.ts";
 import type { Broker } from "#control-plane/dispatcher/broker.ts";
 import { resolveNode, resolveTask } from "#control-plane/operations/references.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { FilesInput, FilesOutput, FilesStart } from "#proto/gen/control.ts";
+import { firstInput } from "#proto/rpc/inputs.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
 
 type Place = { readonly nodeId: string; readonly taskId: string };
@@ -29,18 +30,14 @@ export async function* streamFiles(
   inputs: AsyncIterable<FilesInput>,
   { signal }: RpcContext,
 ): AsyncGenerator<FilesOutput> {
-  const iterator = inputs[Symbol.asyncIterator]();
-  const first = await iterator.next();
-  if (first.done || first.value.input?.$case !== "start")
-    throw new TswarmError("invalid", "the first message about files must be `start`");
-  const start = first.value.input.value;
+  const [start, rest] = await firstInput(inputs, "start", "a call for files");
   const { nodeId, taskId } = await placeOf(state, broker, start);
   const stream = await broker.open(nodeId, { $case: "files", value: { taskId, start } });
   if (signal.aborted) stream.close();
   signal.addEventListener("abort", () => stream.close(), { once: true });
   const send = (value: FilesInput): Promise<void> => stream.send({ frame: { $case: "files", value } });
   void (async () => {
-    for (let m = await iterator.next(); !m.done; m = await iterator.next()) await send(m.value);
+    for (let m = await rest.next(); !m.done; m = await rest.next()) await send(m.value);
     await send({ input: { $case: "end", value: true } });
   })().catch(() => stream.close());
   try {

@@ -1,10 +1,9 @@
 // Authorisation: guards for `addService` that decide who may call a service. Authentication is in
 // identity/present-peer.ts.
-
 import { fieldError } from "#base/errors.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
-import { type Node, NodeRole, NodeState } from "#proto/gen/types.ts";
-import { nodeNameOr } from "#proto/model/object-names.ts";
+import { NodeRole, NodeState } from "#proto/gen/types.ts";
+import { nodeName, nodeNameOr } from "#proto/model/object-names.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
 
 type Guard = (method: string, context: Pick<RpcContext, "peer">) => void;
@@ -23,15 +22,13 @@ export const nodesOnly: Guard = (_method, { peer }) => {
 /** Users of a worker can't look up the managers, so the error names up to this many of them. */
 const MOST_NAMED = 5;
 
-const hostOf = (node: Node | undefined): string => nodeNameOr(node, "");
-
 const managersOf = (state: ReadTx): string => {
   const managers = [...state.all("node")].filter(
     ({ spec, status }) => spec?.role === NodeRole.MANAGER && status?.state === NodeState.NODE_READY,
   );
   return managers
     .slice(0, MOST_NAMED)
-    .map((node) => `${hostOf(node)} (${node.status?.addr})`)
+    .map((node) => `${nodeName(node)} (${node.status?.addr})`)
     .join(" or ");
 };
 
@@ -48,7 +45,7 @@ export const managersOnly =
     throw fieldError(
       "forbidden",
       "node",
-      `${hostOf(state.get("node", nodeId)) || nodeId} is a worker, and only managers can run this command`,
+      `${nodeNameOr(state.get("node", nodeId), nodeId)} is a worker, and only managers can run this command`,
       `Run the command on ${managersOf(state) || "a manager"}`,
     );
   };

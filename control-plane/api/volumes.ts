@@ -1,6 +1,5 @@
 // `tsctl volume`: volumes exist only on the nodes, so the manager asks these. Of a node that is not connected it knows
 // the names of the volumes, from the node's last description.
-
 import { fieldError, TswarmError } from "#base/errors.ts";
 import type { Broker } from "#control-plane/dispatcher/broker.ts";
 import { resolveNode } from "#control-plane/operations/references.ts";
@@ -17,13 +16,12 @@ import {
 import type { AgentVolumesRequest, StreamRequest } from "#proto/gen/dispatcher.ts";
 import type { Node } from "#proto/gen/types.ts";
 import { keepersOf } from "#proto/model/container-volumes.ts";
+import { nodeName } from "#proto/model/object-names.ts";
 import { unknownOutcome } from "#proto/rpc/lost-connection.ts";
 import { checkVolume } from "#specs/container/volume-options.ts";
 import { selectVolumes } from "#specs/filters.ts";
 
 type Asking = Pick<Broker, "ask">;
-
-const hostnameOf = ({ id, description }: Node): string => description?.hostname || id;
 
 /**
  * Sends the request to the node, and returns the volumes in its answer. Throws `unavailable` if the node does not
@@ -39,14 +37,14 @@ const ask = async (broker: Asking, node: Node, request: AgentVolumesRequest["req
   let mayHaveChanged = false;
   const send = (): NonNullable<StreamRequest["request"]> => {
     // The broker asks again when the node has a new session.
-    if (mayHaveChanged) throw new TswarmError("unavailable", `node ${hostnameOf(node)} has not answered`);
+    if (mayHaveChanged) throw new TswarmError("unavailable", `node ${nodeName(node)} has not answered`);
     mayHaveChanged = request?.$case !== "list";
     return { $case: "volumes", value: { request } };
   };
   try {
     for await (const { frame } of broker.ask(node.id, send, onLost, controller.signal))
       if (frame?.$case === "volumes")
-        return frame.value.volumes.map((volume) => ({ ...volume, nodeId: node.id, hostname: hostnameOf(node) }));
+        return frame.value.volumes.map((volume) => ({ ...volume, nodeId: node.id, hostname: nodeName(node) }));
   } catch (error) {
     throw mayHaveChanged && error instanceof TswarmError && error.retryable ? unknownOutcome(error) : error;
   }
@@ -69,7 +67,7 @@ const findVolumes = async (state: ReadTx, broker: Asking, size: boolean): Promis
     } catch (thrown) {
       const error = TswarmError.from(thrown);
       if (error.retryable) throw error;
-      const place = { nodeId: node.id, hostname: hostnameOf(node) };
+      const place = { nodeId: node.id, hostname: nodeName(node) };
       const names = node.description?.volumes ?? [];
       return names.map((name) => ({ volume: Volume.fromPartial({ name, ...place }), error }));
     }

@@ -55,12 +55,7 @@ export type Broker = {
    * Like `follow`, for requests with a single response: returns only the first frame. `onLost` is also called if there
    * is no response within 30 s, and must abort `signal` then.
    */
-  ask(
-    nodeId: string,
-    request: () => Request,
-    onLost: (error: TswarmError) => void,
-    signal: AbortSignal,
-  ): AsyncGenerator<AgentFrame>;
+  readonly ask: Broker["follow"];
   /** Handles the Dispatcher.Serve call, with which an agent opens a stream. */
   serve(frames: AsyncIterable<AgentFrame>, context: RpcContext): AsyncIterable<ClientFrame>;
   /** Must be called when a node has a new session. */

@@ -13,7 +13,8 @@ import { requireName } from "#node-agent/images/reference.ts";
 import type { Registry } from "#node-agent/images/registry.ts";
 import type { ImageStore } from "#node-agent/images/store.ts";
 import { type BuildImageRequest, BuildImageResponse, type BuildStart } from "#proto/gen/node.ts";
-import { registryOf } from "#proto/model/image-name.ts";
+import { isLocalImage, registryOf } from "#proto/model/image-name.ts";
+import { firstInput, inputData } from "#proto/rpc/inputs.ts";
 import { decodeBuildText } from "#specs/build-text.ts";
 import { renderUlimit } from "#specs/container/ulimits.ts";
 import { buildArguments, platformVariables } from "./build-arguments.ts";
@@ -54,13 +55,6 @@ export type BuilderOptions = WorkspaceOptions & {
   readonly images: ImageStore;
   readonly registry: Pick<Registry, "pull">;
 };
-
-async function* filesOf(requests: AsyncIterator<BuildImageRequest>): AsyncGenerator<Uint8Array> {
-  for (let next = await requests.next(); !next.done; next = await requests.next()) {
-    if (next.value.input?.$case === "dataEnd") return;
-    if (next.value.input?.$case === "data") yield next.value.input.value;
-  }
-}
 
 /** Output that the client has not received. Above it, the build waits. */
 const MAX_WAITING_BYTES = 1 << 20;
@@ -140,8 +134,7 @@ const findBase = async (
   signal: AbortSignal,
 ): Promise<string> => {
   const present = images.resolve(image);
-  const isLocal = image.startsWith("localhost/");
-  if (present !== undefined && (!start.pull || isLocal)) return present.digest;
+  if (present !== undefined && (!start.pull || isLocalImage(image))) return present.digest;
   const auth = await client.registryAuth(registryOf(image));
   return (await registry.pull(image, "", { platform: start.platform, auth, signal })).image.digest;
 };
@@ -214,11 +207,7 @@ export const createBuilder = (options: BuilderOptions): Builder => {
   };
 
   const buildImage: Builder["build"] = async function* (requests, networks, signal) {
-    const iterator = requests[Symbol.asyncIterator]();
-    const first = await iterator.next();
-    if (first.done || first.value.input?.$case !== "start")
-      throw new TswarmError("invalid", "the first message of a build must be `start`");
-    const start = first.value.input.value;
+    const [start, rest] = await firstInput(requests, "start", "a build");
     if (!isInstalled("buildah"))
       throw fieldError("unsupported", "build", "buildah is not installed on this node", "Install the package buildah");
     const workspace = await workspaces.open();
@@ -228,12 +217,12 @@ export const createBuilder = (options: BuilderOptions): Builder => {
     try {
       const root = openSync(workspace.context, constants.O_RDONLY | constants.O_DIRECTORY);
       const guard = createWriteGuard(workspace.context, signal);
-      await unpackFiles(root, "/", filesOf(iterator), { keepsKinds: false, isRoot: true, guard }).finally(() =>
+      await unpackFiles(root, "/", inputData(rest), { keepsKinds: false, isRoot: true, guard }).finally(() =>
         closeSync(root),
       );
       const responses = createQueue<BuildImageResponse>(messageBytes);
       const cancelled = AbortSignal.any([signal, ending.signal]);
-      const client = followClient(start, iterator, responses.push, cancelled);
+      const client = followClient(start, rest, responses.push, cancelled);
       const built = build(start, workspace, networks, client, responses, cancelled)
         .finally(client.close)
         .finally(responses.end);

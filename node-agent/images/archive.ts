@@ -14,6 +14,7 @@ import {
   parseImageConfig,
   parseJson,
   parseJsonObject,
+  REMEDY,
 } from "./image-config.ts";
 import { blobName, digestOf, ociManifest } from "./oci.ts";
 import { ANY_ARCHITECTURE, bestFirst, canRun, platformIn } from "./platform.ts";
@@ -42,8 +43,6 @@ type Files = Pick<SpooledArchive, "get"> & {
 };
 
 const MAX_INDEX_DEPTH = 32;
-
-const REMEDY = "Save the image again as a docker archive or an OCI layout";
 const MAX_JSON_BYTES = 8 << 20;
 /** An index can list one image a hundred thousand times. */
 const MAX_TOTAL_BYTES = 32 << 20;

@@ -2,6 +2,7 @@
 // configuration is a superset.
 import { fieldError } from "#base/errors.ts";
 import type { HealthCheck } from "#proto/gen/types.ts";
+import { isDigest } from "./reference.ts";
 
 export type OciImageConfig = {
   readonly entrypoint: readonly string[];
@@ -38,7 +39,7 @@ export const parseImageConfig = (bytes: Uint8Array, where: string): ImageConfigF
   const file = parseJsonObject(bytes, where);
   // Go writes null for an empty list, or leaves it out.
   const diffIds = file.rootfs ? (asObject(file.rootfs).diff_ids ?? []) : undefined;
-  if (!Array.isArray(diffIds) || !diffIds.every((id) => typeof id === "string" && /^sha256:[0-9a-f]{64}$/.test(id))) {
+  if (!Array.isArray(diffIds) || !diffIds.every((id) => typeof id === "string" && isDigest(id))) {
     throw fieldError(
       "invalid",
       where,
@@ -101,4 +102,4 @@ const asHealthCheck = (check: Json): HealthCheck => ({
   startIntervalMs: asMs(check.StartInterval),
 });
 
-const REMEDY = "Save the image again as a docker archive or an OCI layout";
+export const REMEDY = "Save the image again as a docker archive or an OCI layout";

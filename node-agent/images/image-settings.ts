@@ -106,7 +106,7 @@ const keysOf = (names: readonly string[]): Readonly<Record<string, object>> =>
 
 /** Returns the changed settings. Throws `invalid` for other instructions and for wrong ones. */
 export const changeSettings = (before: ImageSettings, instructions: readonly string[]): ImageSettings => {
-  let settings = before;
+  const settings = { ...before };
   let hasCommand = false;
   for (const text of instructions) {
     const [instruction, ...more] = DockerfileParser.parse(text).getInstructions();
@@ -125,25 +125,20 @@ export const changeSettings = (before: ImageSettings, instructions: readonly str
         .map((property) => [property.getName(), expand(property.getValue() ?? "")]);
     hasCommand ||= keyword === "CMD";
     // The former command was meant for another program.
-    if (keyword === "ENTRYPOINT" && !hasCommand) settings = { ...settings, Cmd: null };
+    if (keyword === "ENTRYPOINT" && !hasCommand) settings.Cmd = null;
     if (keyword === "ENV")
-      for (const [name, text] of properties())
-        settings = { ...settings, Env: withVariable(settings.Env ?? [], name, text) };
-    else if (keyword === "LABEL")
-      settings = { ...settings, Labels: { ...settings.Labels, ...Object.fromEntries(properties()) } };
-    else if (keyword === "CMD") settings = { ...settings, Cmd: commandOf(raw) };
-    else if (keyword === "ENTRYPOINT") settings = { ...settings, Entrypoint: commandOf(raw) };
-    else if (keyword === "USER") settings = { ...settings, User: value };
-    else if (keyword === "WORKDIR")
-      settings = { ...settings, WorkingDir: posix.resolve("/", settings.WorkingDir ?? "", value) };
-    else if (keyword === "STOPSIGNAL") settings = { ...settings, StopSignal: value };
-    else if (keyword === "ONBUILD") settings = { ...settings, OnBuild: [...(settings.OnBuild ?? []), raw] };
-    else if (keyword === "HEALTHCHECK")
-      settings = { ...settings, Healthcheck: healthCheckOf(instruction as Healthcheck) };
+      for (const [name, text] of properties()) settings.Env = withVariable(settings.Env ?? [], name, text);
+    else if (keyword === "LABEL") settings.Labels = { ...settings.Labels, ...Object.fromEntries(properties()) };
+    else if (keyword === "CMD") settings.Cmd = commandOf(raw);
+    else if (keyword === "ENTRYPOINT") settings.Entrypoint = commandOf(raw);
+    else if (keyword === "USER") settings.User = value;
+    else if (keyword === "WORKDIR") settings.WorkingDir = posix.resolve("/", settings.WorkingDir ?? "", value);
+    else if (keyword === "STOPSIGNAL") settings.StopSignal = value;
+    else if (keyword === "ONBUILD") settings.OnBuild = [...(settings.OnBuild ?? []), raw];
+    else if (keyword === "HEALTHCHECK") settings.Healthcheck = healthCheckOf(instruction as Healthcheck);
     else if (keyword === "EXPOSE")
-      settings = { ...settings, ExposedPorts: { ...settings.ExposedPorts, ...exposedPorts(wordsOf(value)) } };
-    else if (keyword === "VOLUME")
-      settings = { ...settings, Volumes: { ...settings.Volumes, ...keysOf(wordsOf(value)) } };
+      settings.ExposedPorts = { ...settings.ExposedPorts, ...exposedPorts(wordsOf(value)) };
+    else if (keyword === "VOLUME") settings.Volumes = { ...settings.Volumes, ...keysOf(wordsOf(value)) };
     else
       throw fieldError(
         "invalid",

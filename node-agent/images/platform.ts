@@ -8,11 +8,8 @@ export type ImagePlatform = { readonly os: string; readonly architecture: string
 /** Accepts an image whatever its configuration says. */
 export const ANY_ARCHITECTURE = "";
 
-/** Node's names of architectures → those of images. */
-const ARCHITECTURES: Readonly<Record<string, string>> = { x64: "amd64", arm64: "arm64" };
-
 /** The architecture of this node, such as "amd64". */
-export const nodeArchitecture = ARCHITECTURES[process.arch] ?? process.arch;
+export const nodeArchitecture: string = process.arch === "x64" ? "amd64" : process.arch;
 
 /** Those for which Go, and therefore Docker, builds programs. Others are probably spelling mistakes. */
 const KNOWN = new Set(

@@ -80,12 +80,7 @@ export const mountRootfs = ({
   dir: string;
   isDurable?: boolean;
 }): Rootfs => {
-  const [upper, work, merged, empty] = ["upper", "work", "merged", "empty"].map((name) => join(dir, name)) as [
-    string,
-    string,
-    string,
-    string,
-  ];
+  const [upper, work, merged, empty] = [join(dir, "upper"), join(dir, "work"), mergedPath(dir), join(dir, "empty")];
   // A volatile mount that was not unmounted cleanly leaves a directory in work/, which makes the next mount fail.
   rmSync(work, { recursive: true, force: true });
   createRootfs({ dir });
