@@ -199,7 +199,7 @@ describe("a running task", () => {
       await answer(DENIED);
       await clock.pass(31_000);
       expect(task().nodeId).to.equal(nodeId);
-      expect(task().drainError).to.match(/can't get the image: denied.*--deadline/);
+      expect(task().drainError).to.match(/--deadline 0s.*can't get the image: denied/);
       return { task, nodeId, setNode, answer, clock, write };
     };
 

@@ -44,7 +44,7 @@ const waitsForImage = ({ tx, imageWaits }: Pass, task: Task): boolean => {
   const wait = imageWaits?.get(task.id);
   if (wait?.error === undefined) return wait !== undefined;
   if (isRebalanced(task)) return false;
-  const drainError = `it stays on its drained node, because ${wait.error} To stop it anyway, drain with --deadline 0s`;
+  const drainError = `it keeps running, unless you drain with --deadline 0s. ${wait.error}`;
   if (task.drainError !== drainError) tx.put("task", { ...task, drainError });
   return true;
 };
