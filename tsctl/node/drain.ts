@@ -2,9 +2,10 @@
 
 import { followChanges } from "#client/watch.ts";
 import type { Task } from "#proto/gen/types.ts";
-import { hasEnded, isStandalone } from "#proto/model/task.ts";
+import { hasEnded, isRunning, isStandalone } from "#proto/model/task.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { resolveSelf } from "#tsctl/node/self.ts";
+import { writeLine } from "#tsctl/output/control-characters.ts";
 import { startWaiting, type TimeoutOption } from "#tsctl/waiting.ts";
 
 const tasks = (count: number): string => (count === 1 ? "1 task leaves" : `${count} tasks leave`);
@@ -19,10 +20,12 @@ export const followDrain = async (
 ): Promise<void> => {
   const control = await cli.control();
   const { id } = (await control.getNode({ ref: await resolveSelf(cli, ref) })).node!.node!;
-  const left = new Set<string>();
+  const left = new Map<string, Task>();
   // Standalone containers stay on their node.
   const note = (task: Task, isGone = false): void => {
-    if (!isGone && !isStandalone(task) && !hasEnded(task)) left.add(task.id);
+    if (wait && task.drainError && isRunning(task) && task.drainError !== left.get(task.id)?.drainError)
+      writeLine(cli.err, `warning: ${task.name}: ${task.drainError}`);
+    if (!isGone && !isStandalone(task) && !hasEnded(task)) left.set(task.id, task);
     else left.delete(task.id);
   };
   const load = async (): Promise<void> => {

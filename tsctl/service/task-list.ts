@@ -108,8 +108,9 @@ const printWaiting = (cli: Cli, tasks: readonly Task[]): void => {
 };
 
 const printWarnings = (cli: Cli, tasks: readonly Task[]): void => {
-  const warned = tasks.filter(({ status }) => status?.warning && status.state <= TaskState.TASK_RUNNING);
-  for (const [warning, alike] of Map.groupBy(orderTasks(warned), ({ status }) => status!.warning))
+  const warningOf = ({ drainError, status }: Task): string | undefined => drainError ?? status?.warning;
+  const warned = tasks.filter((task) => warningOf(task) && task.status!.state <= TaskState.TASK_RUNNING);
+  for (const [warning, alike] of Map.groupBy(orderTasks(warned), warningOf))
     writeLine(cli.err, `warning: ${namesOf(alike)}: ${warning}`);
 };
 
