@@ -54,10 +54,10 @@ export const readImage = async (
   { local }: Api,
   ref: string,
   platform = "",
-): Promise<{ readonly digest: string; readonly config: ImageConfig } | undefined> => {
+): Promise<{ readonly digest: string; readonly config: ImageConfig; readonly warning?: string } | undefined> => {
   try {
-    const { digest, config } = await local.inspectImage({ ref, platform });
-    return { digest, config: parseImageConfig(config) };
+    const image = await local.inspectImage({ ref, platform });
+    return { ...image, config: parseImageConfig(image.config) };
   } catch (error) {
     if (error instanceof TswarmError && (error.code === "not_found" || error.issues[0]?.field === "platform"))
       return undefined;

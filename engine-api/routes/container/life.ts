@@ -127,6 +127,7 @@ const createContainer = async (call: Call, api: Api): Promise<Answer> => {
     await removeVolumes(api.local, volumes);
     throw error;
   }
+  if (found.warning) warnings.push(found.warning);
   return { status: 201, body: { Id: containerId(task!.id), Warnings: [...createWarnings(body), ...warnings] } };
 };
 
