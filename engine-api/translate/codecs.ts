@@ -1,8 +1,10 @@
 // Converts the values of settings to and from Docker's JSON.
+
 import { fieldError } from "#base/errors.ts";
 import type { Fields } from "#engine-api/translate/fields.ts";
 import { msOf, nsOf } from "#engine-api/translate/times.ts";
 import type { DiskRate } from "#proto/gen/types.ts";
+import { wordFor } from "#proto/model/enum-word.ts";
 import type { JsonType } from "#specs/settings/setting.ts";
 
 export type Codec<T = unknown> = {
@@ -44,8 +46,8 @@ export const enumFromDocker = <T extends number>(
 };
 
 /** The word for a value of an enum. */
-export const enumToDocker = <T extends number>(words: Readonly<Record<string, T>>, value: T | undefined): string =>
-  Object.entries(words).find(([, known]) => known === value)?.[0] ?? "";
+export const enumToDocker = (words: Readonly<Record<string, number>>, value: number | undefined): string =>
+  wordFor(words, value) ?? "";
 
 export const enumOf = (words: Readonly<Record<string, number>>): Codec<number> => ({
   read: (parent, name) => enumFromDocker(parent, name, words),

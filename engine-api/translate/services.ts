@@ -81,10 +81,10 @@ const portFromDocker = (fields: Fields): PortConfig =>
 
 export const portToDocker = ({ name, protocol, target, published, mode }: PortConfig): object => ({
   ...omitEmpty({ Name: name }),
-  Protocol: enumToDocker<number>(PROTOCOLS, protocol),
+  Protocol: enumToDocker(PROTOCOLS, protocol),
   TargetPort: target,
   ...omitEmpty({ PublishedPort: published }),
-  PublishMode: enumToDocker<number>(MODES, mode),
+  PublishMode: enumToDocker(MODES, mode),
 });
 
 const settings = settingFields<ServiceSpec>("service", {

@@ -15,8 +15,6 @@ import { driverProblem } from "#specs/container/volume-options.ts";
 import { endpointOptions } from "#specs/network/attachment-text.ts";
 import { splitPair } from "#specs/quantities.ts";
 
-export { enumFromDocker, enumToDocker } from "#engine-api/translate/codecs.ts";
-
 /** In services, lines for /etc/hosts are "ADDRESS NAME…". Here each is "NAME:ADDRESS". */
 const hostsFromDocker = (lines: readonly string[]): string[] =>
   lines.flatMap((line) => {

@@ -5,7 +5,7 @@ import { checkDeviceWeights, checkDiskRates, checkDiskWeight, parseDiskRate } fr
 import { formatSize, parseInteger, parseSize } from "#specs/quantities.ts";
 import { DISK_RATE } from "#specs/stack/keys.ts";
 import { addIssue, fields, items, missing, text, type Value } from "#specs/stack/reader.ts";
-import { arrayOf } from "./lists.ts";
+import { arrayOf, parsedBy } from "./lists.ts";
 import { count } from "./scalars.ts";
 import { type List, type Placed, type Setting, setting } from "./setting.ts";
 
@@ -29,13 +29,7 @@ const stackRate = (at: Value, { parse, example }: Unit): Placed<DiskRate>[] => {
 const rates = (unit: Unit): List<DiskRate[], DiskRate> => ({
   ...arrayOf("<path:rate>", "<path>"),
   json: "rates",
-  fromFlag: ({ issues }, flag, written) => {
-    const item = parseDiskRate(written, unit.parse);
-    if (item !== undefined) return [item];
-    const remedy = `Write it like "/dev/sda:${unit.example}"`;
-    issues.push({ field: flag, reason: `"${written}" is not a disk with a rate`, remedy });
-    return [];
-  },
+  fromFlag: parsedBy((written) => parseDiskRate(written, unit.parse), "a disk with a rate", `/dev/sda:${unit.example}`),
   removes: (_, __, written) => (item) => item.path === written,
   fromStack: (value) => items(value).flatMap((at) => stackRate(at, unit)),
   render: ({ path, rate }) => `${path}:${unit.format(rate)}`,

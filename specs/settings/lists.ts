@@ -55,6 +55,16 @@ const keyedBy = <Item>(field: keyof Item): Pick<List<Item[], Item>, "add" | "rem
   removes: (_, __, written) => (item) => item[field] === written,
 });
 
+/** Reads a flag with a parser that returns undefined for a wrong text. @param what completes "… is not" */
+export const parsedBy =
+  <Item>(parse: (written: string) => Item | undefined, what: string, example: string) =>
+  ({ issues }: FlagReader, flag: string, written: string): Item[] => {
+    const item = parse(written);
+    if (item !== undefined) return [item];
+    issues.push({ field: flag, reason: `"${written}" is not ${what}`, remedy: `Write it like "${example}"` });
+    return [];
+  };
+
 const placed = (list: readonly Value[]): Placed<string>[] => list.map((at) => ({ item: text(at), at }));
 
 /** A list of unique strings. */
@@ -85,34 +95,20 @@ export const textOrList = (placeholder: string): List<string[], string> => ({
   fromStack: (v) => placed(v?.node.kind === "text" && !v.node.isNull ? [v] : items(v)),
 });
 
-const spreadOf = ({ issues }: FlagReader, flag: string, written: string): string => {
-  const [key, value] = splitPair(written);
-  if (key !== "spread" || value === "")
-    issues.push({
-      field: flag,
-      reason: `"${written}" is not a preference`,
-      remedy: 'Write it like "spread=node.labels.dc"',
-    });
-  return value;
-};
+const spreadOf = parsedBy((written) => /^spread=(.+)/s.exec(written)?.[1], "a preference", "spread=node.labels.dc");
 
 export const spread: List<string[], string> = {
   ...texts("<spread=label>"),
-  fromFlag: (read, flag, written) => [spreadOf(read, flag, written)],
+  fromFlag: spreadOf,
   removes: (read, flag, written) => {
-    const removed = spreadOf(read, flag, written);
+    const [removed] = spreadOf(read, flag, written);
     return (item) => item === removed;
   },
   fromStack: preferences,
   render: (item) => `spread=${item}`,
 };
 
-const platformOf = ({ issues }: FlagReader, flag: string, written: string): Platform[] => {
-  const platform = parsePlatform(written);
-  if (platform !== undefined) return [platform];
-  issues.push({ field: flag, reason: `"${written}" is not os/architecture`, remedy: 'Write it like "linux/arm64"' });
-  return [];
-};
+const platformOf = parsedBy(parsePlatform, "os/architecture", "linux/arm64");
 
 const isAmong = (list: readonly Platform[]) => (item: Platform) => list.some((other) => isSamePlatform(item, other));
 
@@ -128,21 +124,10 @@ export const platforms: List<Platform[], Platform> = {
 
 export const hosts: List<string[], string> = {
   ...texts("<name:address>"),
-  fromFlag: ({ issues }, flag, written) => {
-    const entry = hostEntry(written);
-    if (entry === undefined)
-      issues.push({ field: flag, reason: `"${written}" is not name:address`, remedy: 'Write it like "db:10.0.0.5"' });
-    return entry === undefined ? [] : [entry];
-  },
+  fromFlag: parsedBy(hostEntry, "name:address", "db:10.0.0.5"),
   // A name without an address removes all entries of the name, as in Docker.
   removes: (_, __, written) => (host) => host === written || host.startsWith(`${written}:`),
   fromStack: extraHosts,
-};
-
-const ulimitOf = (written: string, refuse: () => void): readonly Ulimit[] => {
-  const limit = parseUlimit(written);
-  if (limit === undefined) refuse();
-  return limit === undefined ? [] : [limit];
 };
 
 /** In stack files, a mapping from the name to a number or to `soft` and `hard`. */
@@ -155,10 +140,9 @@ export const ulimits: List<Ulimit[], Ulimit> = {
     entries(value).flatMap(([name, at]) => {
       const given = at.node.kind === "mapping" ? fields(at, ULIMIT) : { soft: at };
       const limits = [given.soft, given.hard].filter((limit) => limit !== undefined).map(text);
-      const read = ulimitOf(`${name}=${limits.join(":")}`, () =>
-        addIssue(at, "is not a limit", "Write a number, or soft and hard"),
-      );
-      return read.map((item) => ({ item, at }));
+      const item = parseUlimit(`${name}=${limits.join(":")}`);
+      if (item === undefined) addIssue(at, "is not a limit", "Write a number, or soft and hard");
+      return item === undefined ? [] : [{ item, at }];
     }),
   render: renderUlimit,
 };

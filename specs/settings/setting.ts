@@ -107,6 +107,8 @@ type FieldOf<Message, Path extends string> = Path extends `${infer Name}.${infer
     : never;
 
 export type Row<T> = {
+  /** Short for the same flag in `service` and `run`. */
+  readonly flag?: string;
   /** The flag of `service create` and `service update`, such as "-w, --workdir". */
   readonly service?: string;
   /**
@@ -154,4 +156,4 @@ export const setting = <Path extends string, Item>(
   field: Path,
   type: Scalar<FieldOf<ServiceSpec, Path>> | List<FieldOf<ServiceSpec, Path>, Item>,
   row: Row<FieldOf<ServiceSpec, Path>>,
-): Setting => ({ ...row, field, type });
+): Setting => ({ ...(row.flag && { service: row.flag, run: row.flag }), ...row, field, type });

@@ -177,8 +177,7 @@ const service: readonly Setting[] = [
 
 const networking: readonly Setting[] = [
   setting("task.networks", networks, {
-    service: "--network",
-    run: "--network",
+    flag: "--network",
     stack: "networks",
     api: { container: "NetworkingConfig.EndpointsConfig", task: "Networks" },
     title: "Networks",
@@ -188,8 +187,7 @@ const networking: readonly Setting[] = [
     check: (issues, _, __, spec) => checkAttachments(issues, spec),
   }),
   setting("ports", published, {
-    service: "-p, --publish",
-    run: "-p, --publish",
+    flag: "-p, --publish",
     stack: "ports",
     api: { container: "HostConfig.PortBindings", service: "EndpointSpec.Ports" },
     title: "Ports",
@@ -231,8 +229,7 @@ const networking: readonly Setting[] = [
     check: checkHosts,
   }),
   setting("task.container.dns", textOrList("<address>"), {
-    service: "--dns",
-    run: "--dns",
+    flag: "--dns",
     stack: "dns",
     api: { container: "HostConfig.Dns", task: "ContainerSpec.DNSConfig.Nameservers" },
     title: "DNS servers",
@@ -242,8 +239,7 @@ const networking: readonly Setting[] = [
     check: checkNameServers,
   }),
   setting("task.container.dnsOptions", texts("<option>"), {
-    service: "--dns-option",
-    run: "--dns-option",
+    flag: "--dns-option",
     stack: "dns_opt",
     api: { container: "HostConfig.DnsOptions", task: "ContainerSpec.DNSConfig.Options" },
     title: "DNS options",
@@ -253,8 +249,7 @@ const networking: readonly Setting[] = [
     check: checkResolverOptions,
   }),
   setting("task.container.dnsSearch", textOrList("<domain>"), {
-    service: "--dns-search",
-    run: "--dns-search",
+    flag: "--dns-search",
     stack: "dns_search",
     api: { container: "HostConfig.DnsSearch", task: "ContainerSpec.DNSConfig.Search" },
     title: "DNS search",
@@ -287,8 +282,7 @@ const container: readonly Setting[] = [
     docker: "with `never`, nodes still get the image from each other",
   }),
   setting("task.container.command", entrypoint, {
-    service: "--entrypoint",
-    run: "--entrypoint",
+    flag: "--entrypoint",
     stack: "entrypoint",
     api: { container: "Entrypoint", task: "ContainerSpec.Command" },
     title: "Entrypoint",
@@ -307,8 +301,7 @@ const container: readonly Setting[] = [
     example: "a",
   }),
   setting("task.container.env", environment, {
-    service: "-e, --env",
-    run: "-e, --env",
+    flag: "-e, --env",
     stack: "environment",
     api: { container: "Env", task: "ContainerSpec.Env" },
     title: "Env",
@@ -319,8 +312,7 @@ const container: readonly Setting[] = [
     check: checkEnvironment,
   }),
   setting("task.container.dir", text("<path>"), {
-    service: "-w, --workdir",
-    run: "-w, --workdir",
+    flag: "-w, --workdir",
     stack: "working_dir",
     api: { container: "WorkingDir", task: "ContainerSpec.Dir" },
     title: "Dir",
@@ -330,8 +322,7 @@ const container: readonly Setting[] = [
     check: checkFolder,
   }),
   setting("task.container.user", text("<user>"), {
-    service: "-u, --user",
-    run: "-u, --user",
+    flag: "-u, --user",
     stack: "user",
     api: { container: "User", task: "ContainerSpec.User" },
     title: "User",
@@ -363,8 +354,7 @@ const container: readonly Setting[] = [
     check: checkHostname,
   }),
   setting("task.container.mounts", mounts, {
-    service: "--mount",
-    run: "--mount",
+    flag: "--mount",
     stack: "volumes",
     api: { container: "HostConfig.Mounts", task: "ContainerSpec.Mounts" },
     title: "Mounts",
@@ -399,8 +389,7 @@ const container: readonly Setting[] = [
     docker: "Docker Swarm ignores `shm_size`",
   }),
   setting("task.container.logging.driver", text("<driver>"), {
-    service: "--log-driver",
-    run: "--log-driver",
+    flag: "--log-driver",
     stack: "logging.driver",
     api: { container: "HostConfig.LogConfig.Type", task: "LogDriver.Name" },
     title: "Log driver",
@@ -411,8 +400,7 @@ const container: readonly Setting[] = [
     check: checkLogDriver,
   }),
   setting("task.container.logging.options", mapping("<name=value>"), {
-    service: "--log-opt",
-    run: "--log-opt",
+    flag: "--log-opt",
     stack: "logging.options",
     isReplaced: true,
     api: { container: "HostConfig.LogConfig.Config", task: "LogDriver.Options" },
@@ -424,8 +412,7 @@ const container: readonly Setting[] = [
     check: checkLogOptions,
   }),
   setting("task.container.tty", toggle, {
-    service: "-t, --tty",
-    run: "-t, --tty",
+    flag: "-t, --tty",
     stack: "tty",
     api: { container: "Tty", task: "ContainerSpec.TTY" },
     title: "TTY",
@@ -433,8 +420,7 @@ const container: readonly Setting[] = [
     example: "true",
   }),
   setting("task.container.init", toggle, {
-    service: "--init",
-    run: "--init",
+    flag: "--init",
     stack: "init",
     api: { container: "HostConfig.Init", task: "ContainerSpec.Init" },
     title: "Init",
@@ -442,8 +428,7 @@ const container: readonly Setting[] = [
     example: "true",
   }),
   setting("task.container.readOnly", toggle, {
-    service: "--read-only",
-    run: "--read-only",
+    flag: "--read-only",
     stack: "read_only",
     api: { container: "HostConfig.ReadonlyRootfs", task: "ContainerSpec.ReadOnly" },
     title: "Read-only",
@@ -451,8 +436,7 @@ const container: readonly Setting[] = [
     example: "true",
   }),
   setting("task.container.stopSignal", text("<signal>"), {
-    service: "--stop-signal",
-    run: "--stop-signal",
+    flag: "--stop-signal",
     stack: "stop_signal",
     api: { container: "StopSignal", task: "ContainerSpec.StopSignal" },
     title: "Stop signal",
@@ -479,8 +463,7 @@ const container: readonly Setting[] = [
     example: "7",
   }),
   setting("task.container.postStart", hooks, {
-    service: "--post-start",
-    run: "--post-start",
+    flag: "--post-start",
     stack: "post_start",
     title: "Post-start hooks",
     text: "a command to run in the container after its start",
@@ -490,8 +473,7 @@ const container: readonly Setting[] = [
     check: checkHooks,
   }),
   setting("task.container.preStop", hooks, {
-    service: "--pre-stop",
-    run: "--pre-stop",
+    flag: "--pre-stop",
     stack: "pre_stop",
     title: "Pre-stop hooks",
     text: "a command to run in the container before its stop signal",
@@ -500,8 +482,7 @@ const container: readonly Setting[] = [
     check: checkHooks,
   }),
   setting("task.container.capAdd", capabilities, {
-    service: "--cap-add",
-    run: "--cap-add",
+    flag: "--cap-add",
     stack: "cap_add",
     opposite: "task.container.capDrop",
     api: { container: "HostConfig.CapAdd", task: "ContainerSpec.CapabilityAdd" },
@@ -511,8 +492,7 @@ const container: readonly Setting[] = [
     check: checkCapabilities,
   }),
   setting("task.container.capDrop", capabilities, {
-    service: "--cap-drop",
-    run: "--cap-drop",
+    flag: "--cap-drop",
     stack: "cap_drop",
     opposite: "task.container.capAdd",
     api: { container: "HostConfig.CapDrop", task: "ContainerSpec.CapabilityDrop" },
@@ -522,8 +502,7 @@ const container: readonly Setting[] = [
     check: checkCapabilities,
   }),
   setting("task.container.devices", devices, {
-    service: "--device",
-    run: "--device",
+    flag: "--device",
     stack: "devices",
     api: { container: "HostConfig.Devices" },
     title: "Devices",
@@ -543,8 +522,7 @@ const container: readonly Setting[] = [
     docker: "see [GPUs](devices.md#gpus)",
   }),
   setting("task.container.privileged", toggle, {
-    service: "--privileged",
-    run: "--privileged",
+    flag: "--privileged",
     stack: "privileged",
     api: { container: "HostConfig.Privileged" },
     title: "Privileged",
@@ -573,8 +551,7 @@ const container: readonly Setting[] = [
     check: checkReferences,
   }),
   setting("task.container.ulimits", ulimits, {
-    service: "--ulimit",
-    run: "--ulimit",
+    flag: "--ulimit",
     stack: "ulimits",
     api: { container: "HostConfig.Ulimits", task: "ContainerSpec.Ulimits" },
     title: "Ulimits",
@@ -584,8 +561,7 @@ const container: readonly Setting[] = [
     check: checkUlimits,
   }),
   setting("task.container.sysctls", mapping("<name=value>"), {
-    service: "--sysctl",
-    run: "--sysctl",
+    flag: "--sysctl",
     stack: "sysctls",
     api: { container: "HostConfig.Sysctls", task: "ContainerSpec.Sysctls" },
     title: "Sysctls",
@@ -607,8 +583,7 @@ const container: readonly Setting[] = [
 
 const health: readonly Setting[] = [
   setting("task.container.health.test", healthTest, {
-    service: "--health-cmd",
-    run: "--health-cmd",
+    flag: "--health-cmd",
     stack: "healthcheck.test",
     api: { container: "Healthcheck.Test", task: "ContainerSpec.Healthcheck.Test" },
     title: "Health check",
@@ -619,16 +594,14 @@ const health: readonly Setting[] = [
   }),
   // After --health-cmd, because this one has more weight.
   setting("task.container.health.test", noHealthCheck, {
-    service: "--no-healthcheck",
-    run: "--no-healthcheck",
+    flag: "--no-healthcheck",
     stack: "healthcheck.disable",
     title: "Health check",
     text: "ignore the health check of the image",
     example: "true",
   }),
   setting("task.container.health.intervalMs", duration, {
-    service: "--health-interval",
-    run: "--health-interval",
+    flag: "--health-interval",
     stack: "healthcheck.interval",
     api: { container: "Healthcheck.Interval", task: "ContainerSpec.Healthcheck.Interval" },
     title: "Health interval",
@@ -639,8 +612,7 @@ const health: readonly Setting[] = [
     check: atMostOneDay,
   }),
   setting("task.container.health.timeoutMs", duration, {
-    service: "--health-timeout",
-    run: "--health-timeout",
+    flag: "--health-timeout",
     stack: "healthcheck.timeout",
     api: { container: "Healthcheck.Timeout", task: "ContainerSpec.Healthcheck.Timeout" },
     title: "Health timeout",
@@ -650,8 +622,7 @@ const health: readonly Setting[] = [
     check: atMostOneDay,
   }),
   setting("task.container.health.retries", count, {
-    service: "--health-retries",
-    run: "--health-retries",
+    flag: "--health-retries",
     stack: "healthcheck.retries",
     api: { container: "Healthcheck.Retries", task: "ContainerSpec.Healthcheck.Retries" },
     title: "Health retries",
@@ -660,8 +631,7 @@ const health: readonly Setting[] = [
     example: "7",
   }),
   setting("task.container.health.startPeriodMs", duration, {
-    service: "--health-start-period",
-    run: "--health-start-period",
+    flag: "--health-start-period",
     stack: "healthcheck.start_period",
     api: { container: "Healthcheck.StartPeriod", task: "ContainerSpec.Healthcheck.StartPeriod" },
     title: "Health start period",
@@ -672,8 +642,7 @@ const health: readonly Setting[] = [
     check: atMostOneDay,
   }),
   setting("task.container.health.startIntervalMs", duration, {
-    service: "--health-start-interval",
-    run: "--health-start-interval",
+    flag: "--health-start-interval",
     stack: "healthcheck.start_interval",
     api: { container: "Healthcheck.StartInterval", task: "ContainerSpec.Healthcheck.StartInterval" },
     title: "Health start interval",
@@ -714,8 +683,7 @@ const resources: readonly Setting[] = [
       ),
   }),
   setting("task.container.memorySwapBytes", sizeOrUnlimited, {
-    service: "--memory-swap",
-    run: "--memory-swap",
+    flag: "--memory-swap",
     stack: "memswap_limit",
     api: { container: "HostConfig.MemorySwap" },
     title: "Memory and swap limit",
@@ -731,8 +699,7 @@ const resources: readonly Setting[] = [
     },
   }),
   setting("task.container.memorySwappiness", integer, {
-    service: "--memory-swappiness",
-    run: "--memory-swappiness",
+    flag: "--memory-swappiness",
     stack: "mem_swappiness",
     api: { container: "HostConfig.MemorySwappiness" },
     title: "Swappiness",
@@ -754,8 +721,7 @@ const resources: readonly Setting[] = [
     example: "9",
   }),
   setting("task.container.oomScoreAdj", integer, {
-    service: "--oom-score-adj",
-    run: "--oom-score-adj",
+    flag: "--oom-score-adj",
     stack: "oom_score_adj",
     api: { container: "HostConfig.OomScoreAdj", task: "ContainerSpec.OomScoreAdj" },
     title: "OOM score",

@@ -61,8 +61,6 @@ const parsePorts = (text: string): { readonly first: number; readonly last: numb
   return { first: from, last: to, protocol };
 };
 
-const usesHostNetwork = (host: Fields): boolean => host.text("NetworkMode") === "host";
-
 /**
  * The bindings of a port. An empty list means any free port. "0.0.0.0" and "::" both mean all addresses here, so only one of them is
  * kept for each port of the node.
@@ -76,7 +74,7 @@ const distinctBindings = (bindings: Fields, key: string): Fields[] => {
 };
 
 const publishedPorts = (config: Fields, host: Fields, image: ImageConfig): PortConfig[] => {
-  if (usesHostNetwork(host) || host.text("NetworkMode") === "none" || config.flag("NetworkDisabled")) return [];
+  if (["host", "none"].includes(host.text("NetworkMode")) || config.flag("NetworkDisabled")) return [];
   const bindings = host.object("PortBindings");
   const port = (target: number, protocol: string, published: number, hostIp = ""): PortConfig =>
     PortConfig.fromPartial({ target, protocol: PROTOCOLS[protocol]!, published, hostIp, mode: PortMode.HOST });
@@ -100,11 +98,6 @@ const exposedBy = (config: Fields): string[] => {
   return ports;
 };
 
-const parsedMount = (mount: ReturnType<typeof parseVolumeFlag>): Mount => {
-  if ("reason" in mount) throw invalid(`invalid volume specification: ${mount.reason}. ${mount.remedy}.`);
-  return mount;
-};
-
 const shortMount = (text: string): Mount => {
   const [source = "", target = source, mode] = text.split(":");
   const wrong = (reason: string): TswarmError => invalid(`invalid volume specification: '${text}': ${reason}`);
@@ -119,7 +112,9 @@ const shortMount = (text: string): Mount => {
 
 const tmpfsMount = (target: string, options: string): Mount => {
   if (!target.startsWith("/")) throw invalid(`invalid mount path: '${target}' mount path must be absolute`);
-  return parsedMount(parseTmpfs(options === "" ? target : `${target}:${options}`));
+  const mount = parseTmpfs(options === "" ? target : `${target}:${options}`);
+  if ("reason" in mount) throw invalid(`invalid volume specification: ${mount.reason}. ${mount.remedy}.`);
+  return mount;
 };
 
 const MOUNT_OPTIONS = { bind: "BindOptions", volume: "VolumeOptions" };

@@ -19,7 +19,7 @@ import {
   usualMode,
 } from "#engine-api/translate/container/parts.ts";
 import { containerSettings } from "#engine-api/translate/container/settings.ts";
-import { isOomKilled, startFailure, withHeldAddresses } from "#engine-api/translate/container/state.ts";
+import { startFailure, withHeldAddresses } from "#engine-api/translate/container/state.ts";
 import type { Surroundings } from "#engine-api/translate/container/summary.ts";
 import type { ImageConfig } from "#engine-api/translate/image/config.ts";
 import { NEVER, stopTimeoutOf, timeText } from "#engine-api/translate/times.ts";
@@ -33,6 +33,7 @@ import {
   isAutoRemoved,
 } from "#proto/model/container.ts";
 import { containerId, defaultHostname } from "#proto/model/container-id.ts";
+import { isOomKilled } from "#proto/model/task-error.ts";
 import { DOMAIN_SYSCTL } from "#specs/container/container.ts";
 import { defaultLinks, parseLinks } from "#specs/container/links.ts";
 import { protectedPaths } from "#specs/container/system-paths.ts";
