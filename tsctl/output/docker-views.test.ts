@@ -4,7 +4,7 @@ import { InfoResponse } from "#proto/gen/node.ts";
 import { EndpointMode, Network, Service, Task, TaskState, UpdateOrder } from "#proto/gen/types.ts";
 import { infoView, networkView, nodeView, serviceViews, taskView } from "#tsctl/output/docker-views.ts";
 import { plain } from "#tsctl/output/plain.ts";
-import { parseTemplate, renderTemplate } from "#tsctl/output/template.ts";
+import { hasAllFields, parseTemplate, renderTemplate } from "#tsctl/output/template.ts";
 
 const network = Network.fromPartial({
   id: "n",
@@ -95,6 +95,11 @@ describe("templates with Docker's paths", () => {
 
   it("keep the variables of an image, which are a list already", () =>
     expectResults({ Config: { Env: ["A=1"] } }, undefined, { "{{.Config.Env}}": "[A=1]" }));
+
+  it("are the only ones that need the translation", () => {
+    const isOwn = (template: string) => hasAllFields(parseTemplate(template), plain(taskWith({})));
+    expect(["{{.Status.State}}", "{{.State.Status}}"].map(isOwn)).to.deep.equal([true, false]);
+  });
 
   it("refuse a field that no view has", () =>
     expect(() => expectOfTask(taskWith({}), { "{{.State.Nope}}": "" })).to.throw("there is no field .Nope"));

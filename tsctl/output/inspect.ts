@@ -1,6 +1,6 @@
 import type { Command } from "commander";
 import type { Cli } from "#tsctl/cli.ts";
-import { parseTemplate, renderTemplate } from "#tsctl/output/template.ts";
+import { hasAllFields, parseTemplate, renderTemplate } from "#tsctl/output/template.ts";
 
 export type InspectOptions = { format?: string };
 
@@ -19,7 +19,7 @@ export const printInspect = (cli: Cli, objects: readonly unknown[], options: Ins
 };
 
 /**
- * Like `printInspect`, for objects that Docker has too. Only templates load and run the translation.
+ * Like `printInspect`, for objects that Docker has too. Only templates with Docker's paths load the translation.
  * @param translate returns each object in Docker's JSON
  */
 export const printWithDockerPaths = async (
@@ -30,6 +30,7 @@ export const printWithDockerPaths = async (
 ): Promise<void> => {
   if (options.format === undefined || options.format === "json") return printInspect(cli, objects, options);
   const template = parseTemplate(options.format);
+  if (objects.every((object) => hasAllFields(template, object))) return printInspect(cli, objects, options);
   const translations = await translate(await import("#tsctl/output/docker-views.ts"));
   for (const [i, object] of objects.entries()) cli.out.write(`${renderTemplate(template, object, translations[i])}\n`);
 };

@@ -57,6 +57,13 @@ const child = (value: unknown, name: string): unknown[] => {
 const at = (value: unknown, path: string): unknown[] =>
   path === "" ? [value] : path.split(".").reduce((found, name) => child(found[0], name), [value]);
 
+/** Finds only the fields of the value itself. Throws for others, and for Env, which Docker has as a list. */
+export const ownField = (value: unknown, name: string): unknown => {
+  const found = child(value, name);
+  if (found.length === 0 || name === "Env") throw new Error(`.${name} is not our own field`);
+  return found[0];
+};
+
 /** Returns the function that finds a field in `root` or below. It throws an Error with the known fields if there is none. */
 export const fieldFinder = (root: unknown, translation: object = {}) => {
   const viewsOf = new Map<unknown, readonly unknown[]>([[root, [root, translation]]]);

@@ -4,7 +4,7 @@ import { TemplateError } from "#base/template/error.ts";
 import { type Budget, executeTemplate } from "#base/template/execute.ts";
 import { DOCKER_FUNCTIONS, GO_FUNCTIONS, MAX_CREATED, type TemplateFunctions } from "#base/template/functions.ts";
 import * as engine from "#base/template/parse.ts";
-import { fieldFinder } from "#tsctl/output/template-fields.ts";
+import { fieldFinder, ownField } from "#tsctl/output/template-fields.ts";
 
 export type Template = engine.Template;
 
@@ -38,6 +38,17 @@ export const renderTemplate = (template: Template, value: unknown, translation?:
   return ofFlag(() =>
     executeTemplate(template, value, { functions: FUNCTIONS, fieldOf, budget: { ...FORMAT_BUDGET } }),
   );
+};
+
+/** Whether the value has all fields that the template uses, so that it needs no translation. */
+export const hasAllFields = (template: Template, value: unknown): boolean => {
+  try {
+    executeTemplate(template, value, { functions: FUNCTIONS, fieldOf: ownField, budget: { ...FORMAT_BUDGET } });
+    return true;
+  } catch {
+    // `renderTemplate` reports the errors that remain.
+    return false;
+  }
 };
 
 /** In the header of a table, functions that change a field leave its title unchanged. */
