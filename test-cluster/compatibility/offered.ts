@@ -1,11 +1,15 @@
 // Lists what programs can use. Every item is read from the table or the code that implements it.
 import type { Registry } from "@bufbuild/protobuf";
+import { ERROR_CODES } from "#base/errors.ts";
 import type { MetricDefinitions } from "#base/metrics.ts";
 import { MANAGER_METRICS } from "#control-plane/metrics/definitions.ts";
 import { ROUTES } from "#engine-api/routes/routes.ts";
 import { unsupportedRoutes } from "#engine-api/routes/unsupported.ts";
 import { AGENT_FLAGS } from "#node-agent/config.ts";
 import { AGENT_METRICS } from "#node-agent/metrics/definitions.ts";
+import { EVENT_REASONS } from "#proto/model/event-info.ts";
+import { REASONS } from "#proto/model/reasons.ts";
+import { TASK_ERRORS } from "#proto/model/task-error.ts";
 import * as stackKeys from "#specs/stack/keys.ts";
 import { SERVICE_KEYS } from "#specs/stack/service/service-keys.ts";
 import { outputItems } from "./command-output.ts";
@@ -28,6 +32,13 @@ const stackKeyItems = (): string[] =>
 
 const metricItems = (definitions: MetricDefinitions): string[] =>
   Object.entries(definitions).map(([name, { type, label }]) => `metric ${name}${label ? `{${label}}` : ""} ${type}`);
+
+/** Each code, and each of its arguments. */
+const codeItems = (kind: string, texts: Readonly<Record<string, string>>): string[] =>
+  Object.entries(texts).flatMap(([code, text]) => [
+    `${kind} ${code}`,
+    ...(text.match(/\{\w+\}/g) ?? []).map((argument) => `${kind} ${code} ${argument}`),
+  ]);
 
 const grpcItems = (registry: Registry): string[] =>
   [...registry].flatMap((type) =>
@@ -52,6 +63,10 @@ export const offeredItems = async (): Promise<string[]> => {
     ...metricItems({ ...AGENT_METRICS, ...MANAGER_METRICS }),
     ...(await eventItems(registry)),
     ...grpcItems(registry),
+    ...codeItems("error-code", ERROR_CODES),
+    ...codeItems("error-reason", REASONS),
+    ...codeItems("task-error", TASK_ERRORS),
+    ...codeItems("event-reason", EVENT_REASONS),
     ...dockerRouteItems(),
   ];
   return [...new Set(items)];
