@@ -7,10 +7,11 @@ import { errorLine, jsonLines } from "#engine-api/http/json-lines.ts";
 import { flagOf } from "#engine-api/http/query.ts";
 import type { Api, Call, Route } from "#engine-api/http/route.ts";
 import { tagEvents } from "#engine-api/translate/events.ts";
-import { buildLines, buildStart, cacheImages, exitCodeOf } from "#engine-api/translate/image/build.ts";
+import { buildLines, buildStart, cacheImages } from "#engine-api/translate/image/build.ts";
 import { explainName } from "#engine-api/translate/image/errors.ts";
 import { DiskRequest } from "#proto/gen/control.ts";
 import type { BuildStart } from "#proto/gen/node.ts";
+import { argsOf } from "#proto/model/reasons.ts";
 
 /** Most agents never see a client of BuildKit, so its code is loaded by the first one. */
 const buildKit = () => import("#engine-api/buildkit/requests.ts");
@@ -70,7 +71,8 @@ async function* build(call: Call, api: Api): AsyncGenerator<object> {
     const error = TswarmError.from(thrown);
     if (!hasBegun && !isAboutStep(error)) throw explainName(thrown);
     yield* withheld;
-    yield errorLine(error.message, exitCodeOf(error.message));
+    const step = argsOf(error.info, "build_step_failed");
+    yield errorLine(error.message, step && Number(step.exitCode));
   }
 }
 

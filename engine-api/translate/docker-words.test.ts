@@ -1,7 +1,7 @@
 import { expect } from "chai";
 import { TswarmError } from "#base/errors.ts";
 import { createRequest } from "#engine-api/translate/container/create.ts";
-import { inDockerWords, startFailureText } from "#engine-api/translate/docker-words.ts";
+import { inDockerWords } from "#engine-api/translate/docker-words.ts";
 import { fieldsOf } from "#engine-api/translate/fields.ts";
 import { ServiceSpec } from "#proto/gen/types.ts";
 import { checkServiceSpec } from "#specs/service.ts";
@@ -60,10 +60,4 @@ describe("errors for Docker's clients", () => {
   });
 
   it("still say what to do", () => expect(refusal({ Memory: 1_000 })).to.contain("Use at least 6 MiB"));
-
-  it("tell a missing path from a missing program and a missing user", () => {
-    expect(startFailureText("executable file `/a` not found in $PATH")).to.contain("no such file or directory");
-    expect(startFailureText("executable file `a` not found in $PATH")).to.contain("executable file not found");
-    expect(startFailureText('user: the image has no user "ann".')).to.contain("unable to find user ann");
-  });
 });

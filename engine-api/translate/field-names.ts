@@ -1,6 +1,5 @@
 // The managers name fields by their paths in specs. Docker's clients only know the names in their requests.
 
-import type { TswarmError } from "#base/errors.ts";
 import { SETTINGS } from "#specs/settings/table.ts";
 
 /** Other names than those of settings that differ by more than their first letter. The second one is that in services. */
@@ -32,7 +31,7 @@ const withDockerSetting = (path: string, isService: boolean): string => {
 };
 
 /** "task.container.mounts[0].target" becomes "Mounts[0].Target". Plain words, such as parameters of the query, stay. */
-const dockerField = (field: string, isService: boolean): string => {
+export const dockerField = (field: string, isService: boolean): string => {
   if (!/^[a-z]+[.[A-Z]/.test(field)) return field;
   const [path = "", ...key] = field.split(MAPS);
   const renamed = withDockerSetting(path, isService).replace(/[a-z]\w*/gi, (name) => {
@@ -42,7 +41,3 @@ const dockerField = (field: string, isService: boolean): string => {
   });
   return renamed + key.join("");
 };
-
-/** Returns the message of an error with Docker's names for the fields of its issues. */
-export const withDockerFields = ({ message, issues }: TswarmError, isService: boolean): string =>
-  issues.reduce((text, { field }) => text.replace(`${field}: `, () => `${dockerField(field, isService)}: `), message);

@@ -90,5 +90,3 @@ export const fromServiceError = (error: ServiceError): TswarmError => {
 /** The error of a forwarded call for its caller. A trailer stays as it is, because a newer version may have written it. */
 export const forwardedError = (error: ServiceError): ReturnType<typeof toServiceError> =>
   error.metadata.get(TRAILER).length > 0 ? error : toServiceError(fromServiceError(error));
-
-export { fromErrorDetail, toErrorDetail };

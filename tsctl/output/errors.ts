@@ -1,4 +1,4 @@
-import { MAX_SHOWN_ISSUES, TswarmError } from "#base/errors.ts";
+import { TswarmError } from "#base/errors.ts";
 import { isSshHost, type Resolved } from "#tsctl/context.ts";
 
 const MAX_LINE = 4_000;
@@ -7,14 +7,8 @@ const MAX_LINE = 4_000;
 const withoutMiddle = (line: string): string =>
   line.length <= MAX_LINE ? line : `${line.slice(0, 300)}…${line.slice(-300)}`;
 
-/** Formats an error for stderr: the message, then every issue that the message does not contain. */
-export const renderError = (error: TswarmError): string => {
-  const lines = [`tsctl: ${error.message}`];
-  for (const { field, reason, remedy } of error.issues.slice(0, MAX_SHOWN_ISSUES))
-    if (!error.message.includes(reason) || !error.message.includes(remedy))
-      lines.push(`  ${field}: ${reason}. ${remedy}.`);
-  return `${lines.join("\n").replace(/.+/g, withoutMiddle)}\n`;
-};
+/** Formats an error for stderr. */
+export const renderError = ({ message }: TswarmError): string => `tsctl: ${message}\n`.replace(/.+/g, withoutMiddle);
 
 const FILE_REASONS: Readonly<Record<string, string>> = {
   ENOENT: "no such file or directory",

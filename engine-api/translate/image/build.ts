@@ -129,9 +129,3 @@ export const buildLines = (output: Output, names: readonly string[]): object[] =
       ];
   }
 };
-
-/** The exit code in the error of a failed RUN step. */
-export const exitCodeOf = (message: string): number | undefined => {
-  const code = /returned a non-zero code: (\d+)$/.exec(message)?.[1];
-  return code === undefined ? undefined : Number(code);
-};

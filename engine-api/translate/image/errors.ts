@@ -3,20 +3,22 @@ import { TswarmError } from "#base/errors.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { containerState } from "#proto/model/container.ts";
 import { containerId } from "#proto/model/container-id.ts";
+import { argsOf } from "#proto/model/reasons.ts";
 import { withLatest } from "#specs/image-filters.ts";
 
 const ID = /^(?:sha256:)?[0-9a-f]{4,64}$/;
 
 const shortId = (id: string): string => id.replace("sha256:", "").slice(0, 12);
 
+export const invalidReference = ({ name }: { readonly name: string }): string => {
+  const hasCapitals = /[A-Z]/.test(name.slice(0, 300).replace(/:[^/]*$/, ""));
+  return `invalid reference format${hasCapitals ? ": repository name must be lowercase" : ""}`;
+};
+
 /** Converts the error for a name that is wrong. Returns others as they are. */
 export const explainName = (error: unknown): unknown => {
-  const [issue] = error instanceof TswarmError ? error.issues : [];
-  const name = /^"(.*)" is not (?:an image name|the name of an image)$/s.exec(issue?.reason ?? "")?.[1];
-  if (name === undefined) return error;
-  const hasCapitals = /(?:^|\/)[^/:]*[A-Z][^/]*$/.test(name.slice(0, 300));
-  const message = `invalid reference format${hasCapitals ? ": repository name must be lowercase" : ""}`;
-  return new TswarmError("invalid", message, { cause: error });
+  const args = argsOf(TswarmError.from(error).info, "invalid_image_name");
+  return args === undefined ? error : new TswarmError("invalid", invalidReference(args), { cause: error });
 };
 
 /** Converts the error for a missing image. Returns others as they are. */
@@ -28,7 +30,7 @@ export const explainMissing = (error: unknown, ref: string): unknown => {
 
 /** Converts the error of a pull. Docker Hub denies access to repositories that don't exist, and libraries expect status 404 then. */
 export const explainDenied = (error: unknown, repository: string): unknown => {
-  if (!(error instanceof TswarmError && error.code === "forbidden" && /\bdenied\b/.test(error.message))) return error;
+  if (!(error instanceof TswarmError && argsOf(error.info, "access_denied"))) return error;
   const message = `pull access denied for ${repository}, repository does not exist or may require 'docker login'`;
   return new TswarmError("not_found", `${message}: ${error.issues[0]?.reason}`, { cause: error });
 };
