@@ -126,7 +126,7 @@ const pump = async (
 async function* responses(
   call: ClientReadableStream<unknown> | ClientDuplexStream<Buffer, unknown>,
   options: RpcOptions,
-  sendError: () => unknown = () => undefined,
+  sendError: () => unknown,
 ): AsyncGenerator<unknown> {
   const abort = () => call.cancel();
   options.signal?.addEventListener("abort", abort, { once: true });
@@ -142,98 +142,58 @@ async function* responses(
   }
 }
 
-/** Creates a client for one of the `…Definition`s in proto/gen. Several clients can share a channel. */
-export const createClient = <D extends RpcDefinition>(definition: D, channel: Client): RpcClient<D> => {
-  const client: Record<string, unknown> = {};
-  for (const [name, method] of Object.entries(definition.methods)) {
-    const path = methodPath(definition, method);
-    const deserialize = (bytes: Buffer): unknown => method.responseType.decode(bytes);
-    const callOptions = (o: RpcOptions): CallOptions =>
-      o.deadlineMs === undefined ? {} : { deadline: Date.now() + o.deadlineMs };
+type Start = (done: (error: ServiceError | null, value?: unknown) => void) => { cancel(): void };
 
-    const single = (
-      start: (done: (error: ServiceError | null, value?: unknown) => void) => { cancel(): void },
-      options: RpcOptions,
-    ) =>
-      new Promise((resolve, reject) => {
-        const call = start((error, value) => {
-          options.signal?.removeEventListener("abort", abort);
-          if (error) reject(fromServiceError(error));
-          else resolve(value);
-        });
-        const abort = () => call.cancel();
-        if (options.signal?.aborted) abort();
-        else options.signal?.addEventListener("abort", abort, { once: true });
+/** Returns the only response of the call that `start` makes. */
+const single = (start: Start, options: RpcOptions): Promise<unknown> =>
+  new Promise((resolve, reject) => {
+    const call = start((error, value) => {
+      options.signal?.removeEventListener("abort", abort);
+      if (error) reject(fromServiceError(error));
+      else resolve(value);
+    });
+    const abort = () => call.cancel();
+    if (options.signal?.aborted) abort();
+    else options.signal?.addEventListener("abort", abort, { once: true });
+  });
+
+/** Returns the function that calls a method. Its `input` is a request, or a stream of requests. */
+const callerOf = (definition: RpcDefinition, method: MethodDefinition, channel: Client) => {
+  const route = [methodPath(definition, method), raw, (bytes: Buffer) => method.responseType.decode(bytes)] as const;
+  return (input: unknown, options: RpcOptions = {}): unknown => {
+    const metadata = new Metadata();
+    const limits: CallOptions = options.deadlineMs === undefined ? {} : { deadline: Date.now() + options.deadlineMs };
+    let sendError: unknown;
+    /** If sending fails, `pump` cancels the call, and the reader gets that error. */
+    const sending = <Call extends Parameters<typeof pump>[2]>(call: Call): Call => {
+      pump(method, input as AsyncIterable<unknown>, call).catch((error) => {
+        sendError = error;
       });
-
-    if (hasPieces(method))
-      client[name] = async (request: unknown, options: RpcOptions = {}) => {
-        const metadata = new Metadata();
-        metadata.set(PIECES_HEADER, "1");
-        const bytes = encodeRequest(method, request);
-        const call = channel.makeServerStreamRequest(path, raw, deserialize, bytes, metadata, callOptions(options));
-        return joinResponse(method, responses(call, options));
-      };
-    else if (!method.requestStream && !method.responseStream)
-      client[name] = (request: unknown, options: RpcOptions = {}) =>
-        single(
-          (done) =>
-            channel.makeUnaryRequest(
-              path,
-              raw,
-              deserialize,
-              encodeRequest(method, request),
-              new Metadata(),
-              callOptions(options),
-              done,
-            ),
-          options,
-        ).catch((error) => {
-          throw errorOfCall(definition, method, request, error);
-        });
-    else if (!method.requestStream)
-      client[name] = (request: unknown, options: RpcOptions = {}) =>
-        responses(
-          channel.makeServerStreamRequest(
-            path,
-            raw,
-            deserialize,
-            encodeRequest(method, request),
-            new Metadata(),
-            callOptions(options),
-          ),
-          options,
-        );
-    else if (!method.responseStream)
-      client[name] = (requests: AsyncIterable<unknown>, options: RpcOptions = {}) => {
-        let failed: unknown;
-        return single((done) => {
-          const call = channel.makeClientStreamRequest(
-            path,
-            raw,
-            deserialize,
-            new Metadata(),
-            callOptions(options),
-            done,
-          );
-          pump(method, requests, call).catch((error) => {
-            failed = error;
-          });
-          return call;
-        }, options).catch((error) => {
-          throw failed ?? errorOfCall(definition, method, requests, error);
-        });
-      };
-    else
-      client[name] = (requests: AsyncIterable<unknown>, options: RpcOptions = {}) => {
-        const call = channel.makeBidiStreamRequest(path, raw, deserialize, new Metadata(), callOptions(options));
-        let failed: unknown;
-        // `pump` has cancelled the call, so its reader gets this error.
-        pump(method, requests, call).catch((error) => {
-          failed = error;
-        });
-        return responses(call, options, () => failed);
-      };
-  }
-  return client as RpcClient<D>;
+      return call;
+    };
+    const readStream = (): AsyncGenerator<unknown> => {
+      const call = method.requestStream
+        ? sending(channel.makeBidiStreamRequest(...route, metadata, limits))
+        : channel.makeServerStreamRequest(...route, encodeRequest(method, input), metadata, limits);
+      return responses(call, options, () => sendError);
+    };
+    if (hasPieces(method)) {
+      metadata.set(PIECES_HEADER, "1");
+      return new Promise((resolve) => resolve(joinResponse(method, readStream())));
+    }
+    if (method.responseStream) return readStream();
+    const start: Start = (done) =>
+      method.requestStream
+        ? sending(channel.makeClientStreamRequest(...route, metadata, limits, done))
+        : channel.makeUnaryRequest(...route, encodeRequest(method, input), metadata, limits, done);
+    return single(start, options).catch((error) => {
+      throw sendError ?? errorOfCall(definition, method, input, error);
+    });
+  };
 };
+
+/** Creates a client for one of the `…Definition`s in proto/gen. Several clients can share a channel. */
+export const createClient = <D extends RpcDefinition>(definition: D, channel: Client): RpcClient<D> =>
+  Object.fromEntries(
+    Object.entries(definition.methods).map(([name, method]) => [name, callerOf(definition, method, channel)]),
+  ) as RpcClient<D>;
