@@ -192,11 +192,8 @@ export const updateCluster = (
   for (const field of ["heartbeatMs", "certValidityMs"] as const)
     if (spec[field] === 0) throw fieldError("invalid", field, "it must not be 0", "Give a longer time");
   throwIfInvalid("The cluster", [...clusterTimeIssues(spec), ...eventBusIssues(spec.eventBus)]);
-  const next = { ...cluster, spec };
-  if (spec.autolock !== before.autolock) {
-    next.unlockKey = spec.autolock ? input.freshKey : "";
-    next.lockVersion = cluster.lockVersion + 1;
-  }
+  const lock = spec.autolock === before.autolock ? {} : lockFor(cluster, spec.autolock ? input.freshKey : "");
+  const next = { ...cluster, spec, ...lock };
   if (before.allowPrivileged && !spec.allowPrivileged) endPrivileged(tx);
   tx.put("cluster", next);
   return next;

@@ -11,6 +11,7 @@ import { objectName, STACK_LABEL, specName } from "#proto/model/object-names.ts"
 import { coded, noSuch } from "#proto/model/reasons.ts";
 import { Issues } from "#specs/issues.ts";
 import { checkName } from "#specs/names.ts";
+import { byIdPrefix, pick } from "./references.ts";
 
 /** Docker's limits. */
 export const MOST_BYTES: Readonly<Record<FileKind, number>> = { secret: 500 << 10, config: 1000 << 10 };
@@ -48,13 +49,8 @@ export const resolveFile = (tx: ReadTx, kind: FileKind, ref: string): SharedFile
   const byId = tx.get("file", ref);
   const exact = byId !== undefined && kindOfFile(byId.spec) === kind ? byId : tx.fileByName(kind, ref);
   if (exact !== undefined) return exact;
-  const found = [...tx.all("file")].filter(
-    ({ id, spec, retired }) => ref !== "" && id.startsWith(ref) && kindOfFile(spec) === kind && !retired,
-  );
-  if (found.length > 1)
-    throw fieldError("invalid", kind, `${JSON.stringify(ref)} matches ${found.length} of them`, "Give more characters");
-  if (found[0] !== undefined) return found[0];
-  throw fieldError("not_found", kind, noSuch(kind, ref), `See \`tsctl ${kind} ls\``);
+  const found = byIdPrefix(tx, "file", ref).filter(({ spec, retired }) => kindOfFile(spec) === kind && !retired);
+  return pick(kind, ref, found, `See \`tsctl ${kind} ls\``);
 };
 
 /** Creates a secret or config. Throws TswarmError: invalid, name_conflict. */

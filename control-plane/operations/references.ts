@@ -10,7 +10,8 @@ import { nodeName, specName } from "#proto/model/object-names.ts";
 import { noSuch } from "#proto/model/reasons.ts";
 import { isGlobal } from "#specs/policies.ts";
 
-const pick = <O extends { id: string }>(
+/** Returns the only object that was found. Throws TswarmError: not_found, invalid (ambiguous). */
+export const pick = <O extends { id: string }>(
   kind: string,
   ref: string,
   found: readonly O[],
@@ -19,20 +20,13 @@ const pick = <O extends { id: string }>(
 ): O => {
   const [first, ...others] = found;
   if (first === undefined) throw fieldError("not_found", field, noSuch(kind, ref), hint);
-  if (others.length > 0)
-    throw fieldError(
-      "invalid",
-      field,
-      `${JSON.stringify(ref)} matches ${found.length} of them: ${found
-        .slice(0, 5)
-        .map((o) => o.id)
-        .join(", ")}`,
-      "Give more characters of the id",
-    );
-  return first;
+  if (others.length === 0) return first;
+  const ids = found.slice(0, 5).map(({ id }) => id);
+  const reason = `${JSON.stringify(ref)} matches ${found.length} of them: ${ids.join(", ")}`;
+  throw fieldError("invalid", field, reason, "Give more characters of the id");
 };
 
-const byIdPrefix = <T extends TableName>(state: ReadTx, table: T, ref: string): Tables[T][] => {
+export const byIdPrefix = <T extends TableName>(state: ReadTx, table: T, ref: string): Tables[T][] => {
   if (ref === "") return [];
   const found: Tables[T][] = [];
   for (const object of state.all(table)) if (object.id.startsWith(ref)) found.push(object);

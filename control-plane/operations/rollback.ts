@@ -1,17 +1,19 @@
 // How a user's change of a service affects an update in progress and the spec that a rollback restores.
+
+import type { CodedText } from "#base/coded-text.ts";
 import { fieldError } from "#base/errors.ts";
 import { sameData } from "#base/same-data.ts";
 import { previousOnPresentNetworks } from "#control-plane/orchestrator/present-networks.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { type Service, type ServiceSpec, UpdateState, UpdateStatus } from "#proto/gen/types.ts";
 import { coded } from "#proto/model/reasons.ts";
+import { isPaused as isPausedState } from "#proto/model/service.ts";
 
-const PAUSED: readonly UpdateState[] = [UpdateState.UPDATE_PAUSED, UpdateState.UPDATE_ROLLBACK_PAUSED];
 const UNFINISHED: readonly UpdateState[] = [UpdateState.UPDATE_UPDATING, UpdateState.UPDATE_PAUSED];
 
 const stateOf = ({ updateStatus }: Service): UpdateState => updateStatus?.state ?? UpdateState.UPDATE_STATE_UNSPECIFIED;
 
-export const isPaused = (service: Service): boolean => PAUSED.includes(stateOf(service));
+export const isPaused = (service: Service): boolean => isPausedState(stateOf(service));
 
 /**
  * The spec that a rollback restores after the service was changed to `next`: the last one that was rolled out
@@ -39,23 +41,14 @@ const whyNoneIsLeft = (service: Service): string => {
 
 /** Returns the previous spec. Throws TswarmError `conflict` if there is none, or if one of its networks was removed. */
 export const specToRestore = (tx: ReadTx, service: Service): ServiceSpec => {
+  const refusal = (reason: string | CodedText) =>
+    fieldError("conflict", "rollback", reason, "Use `tsctl service update` to change the service");
   // A second rollback must not bring the bad version back: two people may react to the same alert.
   if (service.previousSpec === undefined)
-    throw fieldError(
-      "conflict",
-      "rollback",
-      coded("no_previous_spec", {}, `there is no previous spec: ${whyNoneIsLeft(service)}`),
-      "Use `tsctl service update` to change the service",
-    );
+    throw refusal(coded("no_previous_spec", {}, `there is no previous spec: ${whyNoneIsLeft(service)}`));
   // A previous spec does not prevent the removal of its networks.
   const restored = previousOnPresentNetworks(tx, service);
-  if (restored === undefined)
-    throw fieldError(
-      "conflict",
-      "rollback",
-      "a network of the previous spec was removed",
-      "Use `tsctl service update` to change the service",
-    );
+  if (restored === undefined) throw refusal("a network of the previous spec was removed");
   return restored;
 };
 

@@ -123,17 +123,17 @@ export const resolveNetworks = (
     return [NetworkAttachmentConfig.fromPartial({ target: resolveNetwork(tx, DEFAULT_NETWORK).id })];
   const seen = new Set<string>();
   return networks.map((config, i) => {
-    const network = resolveNetwork(tx, config.target, `task.networks[${i}]`, node);
+    const at = `task.networks[${i}]`;
+    const network = resolveNetwork(tx, config.target, at, node);
     const { id, spec } = network;
-    checkTarget(tx, `task.networks[${i}]`, network, node);
-    checkPinned(`task.networks[${i}]`, config, network);
-    if (seen.has(id))
-      throw fieldError("invalid", `task.networks[${i}]`, `network ${config.target} is named twice`, "Name it once");
+    checkTarget(tx, at, network, node);
+    checkPinned(at, config, network);
+    if (seen.has(id)) throw fieldError("invalid", at, `network ${config.target} is named twice`, "Name it once");
     seen.add(id);
     if (networks.length > 1 && driverProperties(spec?.driver).interfaces !== "own")
       throw fieldError(
         "invalid",
-        `task.networks[${i}]`,
+        at,
         coded("exclusive_network", { name: config.target, driver: spec!.driver }),
         "Use it alone, or omit it",
       );
@@ -285,20 +285,18 @@ export const serviceWarnings = (tx: ReadTx, { spec, ports }: Service, answers?: 
   ];
 };
 
+type ServiceInput = {
+  readonly spec: ServiceSpec | undefined;
+  readonly answers?: RegistryAnswers;
+  /** See `allocateVips`. */
+  readonly lastAddresses?: Map<string, string>;
+};
+
 /**
  * Creates a service. Throws TswarmError: invalid, name_conflict, not_found (network, image), conflict (published port
  * in use), exhausted (no address for a VIP, no port), forbidden (privileged).
  */
-export const createService = (
-  tx: Tx,
-  ctx: WriteContext,
-  input: {
-    readonly spec: ServiceSpec | undefined;
-    readonly answers?: RegistryAnswers;
-    /** See `allocateVips`. */
-    readonly lastAddresses?: Map<string, string>;
-  },
-): Service => {
+export const createService = (tx: Tx, ctx: WriteContext, input: ServiceInput): Service => {
   const id = ctx.newId();
   const checked = checkServiceSpec(input.spec && withName(input.spec, id));
   const name = checked.annotations!.name;
@@ -349,15 +347,7 @@ const refuseRemoved = (service: Service): Service => {
 export const updateService = (
   tx: Tx,
   ctx: WriteContext,
-  input: {
-    readonly id: string;
-    readonly version: number;
-    readonly spec: ServiceSpec | undefined;
-    readonly rollback: boolean;
-    readonly answers?: RegistryAnswers;
-    /** See `allocateVips`. */
-    readonly lastAddresses?: Map<string, string>;
-  },
+  input: ServiceInput & { readonly id: string; readonly version: number; readonly rollback: boolean },
 ): Service => {
   const service = refuseRemoved(resolveService(tx, input.id));
   checkVersion("service", service.meta?.version ?? 0, input.version);

@@ -1,7 +1,6 @@
 // What a bind mount does with the filesystems below its source. Reference: `bind-recursive` of `docker run --mount`.
-import { fieldError } from "#base/errors.ts";
+import { fieldError, type Problem } from "#base/errors.ts";
 import type { Mount } from "#proto/gen/types.ts";
-import type { MountProblem } from "#specs/container/mount-text.ts";
 
 export const RECURSIVE_MODES: readonly string[] = ["enabled", "disabled", "writable", "readonly"];
 
@@ -9,7 +8,7 @@ export const RECURSIVE_MODES: readonly string[] = ["enabled", "disabled", "writa
 export const recursiveMode = (written: string): string | undefined =>
   written === "" || written === "enabled" ? undefined : written;
 
-export const recursiveProblem = ({ type, recursive, readOnly, propagation }: Mount): MountProblem | undefined => {
+export const recursiveProblem = ({ type, recursive, readOnly, propagation }: Mount): Problem | undefined => {
   if (recursive === undefined) return undefined;
   if (type !== "bind" || !RECURSIVE_MODES.includes(recursive))
     return {

@@ -1,4 +1,6 @@
 // Devices of a node in a container, in the format of `docker run --device`: "/dev/sda:/dev/disk:r".
+
+import type { Problem } from "#base/errors.ts";
 import type { Device } from "#proto/gen/types.ts";
 import { isNot } from "#proto/model/reasons.ts";
 import type { Issues } from "#specs/issues.ts";
@@ -29,7 +31,7 @@ export const parseDevice = (written: string): Device | undefined => {
 export const renderDevice = ({ source, target, permissions }: Device): string =>
   [source, ...(target === source ? [] : [target]), ...(permissions === ALL_PERMISSIONS ? [] : [permissions])].join(":");
 
-export const deviceProblem = (written: string): { readonly reason: string; readonly remedy: string } => ({
+export const deviceProblem = (written: string): Problem => ({
   reason: `"${written}" is not a device`,
   remedy:
     'Write a path on the node, such as "/dev/ttyUSB0", "/dev/ttyUSB0:/dev/modem" or "/dev/sda:r", or a CDI device',

@@ -1,11 +1,11 @@
 // Parses the short syntax of mounts, which the flags -v and --tmpfs and stack files have in common. Reference:
 // `docker run --volume`, and `volumes` and `tmpfs` in Compose.
+
+import type { Problem } from "#base/errors.ts";
 import { Mount } from "#proto/gen/types.ts";
 import { parseSize } from "#specs/quantities.ts";
 
 export const MOUNT_TYPES: readonly string[] = ["volume", "bind", "tmpfs", "image"];
-
-export type MountProblem = { readonly reason: string; readonly remedy: string };
 
 /** Options for SELinux and Docker Desktop, which are ignored. */
 const NO_EFFECT = new Set(["z", "Z", "cached", "delegated", "consistent"]);
@@ -21,7 +21,7 @@ const MODES = new Set(["ro", "rw", "nocopy"]);
 export const PROPAGATIONS: readonly string[] = ["rprivate", "private", "rshared", "shared", "rslave", "slave"];
 
 /** Parses "/srv/data:/data", "data:/data:ro" (a volume) or "/data" (a new volume that is removed with the task). */
-export const parseShortMount = (written: string): Mount | MountProblem => {
+export const parseShortMount = (written: string): Mount | Problem => {
   const parts = written.split(":");
   const [source = "", target = "", options = "rw", ...more] = parts.length === 1 ? ["", written] : parts;
   const given = options.split(",").filter((option) => !NO_EFFECT.has(option));
@@ -44,7 +44,7 @@ export const parseShortMount = (written: string): Mount | MountProblem => {
 };
 
 /** Parses the flag -v of `docker run`, which also creates the folder on the node. */
-export const parseVolumeFlag = (written: string): Mount | MountProblem => {
+export const parseVolumeFlag = (written: string): Mount | Problem => {
   const mount = parseShortMount(written);
   return "reason" in mount ? mount : { ...mount, createSource: mount.type === "bind" };
 };
@@ -57,7 +57,7 @@ export const areTmpfsOptions = (options: string): boolean =>
   options === "" || options.split(",").every((option) => TMPFS_OPTION.test(option));
 
 /** Parses "/run", "/run:size=64m" or "/run:rw,exec,mode=755". */
-export const parseTmpfs = (written: string): Mount | MountProblem => {
+export const parseTmpfs = (written: string): Mount | Problem => {
   const [target = "", ...given] = written.split(":");
   const options = given.join(":").split(",");
   const size = options.findLast((option) => option.startsWith("size="))?.slice("size=".length);

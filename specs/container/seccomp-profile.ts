@@ -1,6 +1,6 @@
 // Seccomp profiles in Docker's format. It is that of the OCI runtime specification, with rules that only apply to some
 // architectures, capabilities or kernels. The profile is part of a container's spec: the security option "seccomp={…}".
-import { fieldError, TswarmError } from "#base/errors.ts";
+import { fieldError, type Problem, TswarmError } from "#base/errors.ts";
 
 type Condition = { readonly arches: string[]; readonly caps: string[]; readonly minKernel: string };
 /** A number with 64 bits. Those above 2^53 are raw JSON. */
@@ -163,7 +163,7 @@ export const parseSeccompProfile = (text: string): SeccompProfile | undefined =>
 };
 
 /** Why a profile is invalid. Undefined if it is valid. */
-export const profileProblem = (text: string): { readonly reason: string; readonly remedy: string } | undefined => {
+export const profileProblem = (text: string): Problem | undefined => {
   try {
     parseSeccompProfile(text);
     return undefined;

@@ -1,5 +1,5 @@
 // Resource limits of a container's processes, see setrlimit(2). Format of `docker run --ulimit`: "nofile=1024:2048".
-import type { Issue } from "#base/errors.ts";
+import { type Issue, issueOf } from "#base/errors.ts";
 import type { Ulimit } from "#proto/gen/types.ts";
 import type { Issues } from "#specs/issues.ts";
 import { parseInteger, splitPair } from "#specs/quantities.ts";
@@ -22,11 +22,7 @@ export const parseUlimit = (written: string): Ulimit | undefined => {
 export const readUlimit = (flag: string, written: string, issues: Issue[]): Ulimit[] => {
   const limit = parseUlimit(written);
   if (limit !== undefined) return [limit];
-  issues.push({
-    field: flag,
-    reason: `"${written}" is not a limit`,
-    remedy: 'Write it like "nofile=1024" or "nofile=1024:2048"',
-  });
+  issues.push(issueOf(flag, `"${written}" is not a limit`, 'Write it like "nofile=1024" or "nofile=1024:2048"'));
   return [];
 };
 

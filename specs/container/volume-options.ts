@@ -1,6 +1,6 @@
 // The driver options of volumes, which are those of Docker's driver "local". They describe a filesystem that is mounted
 // while tasks use the volume.
-import { throwIfInvalid } from "#base/errors.ts";
+import { type Problem, throwIfInvalid } from "#base/errors.ts";
 import type { CreateVolumeRequest } from "#proto/gen/control.ts";
 import { coded } from "#proto/model/reasons.ts";
 import { checkAllFields } from "#specs/all-fields.ts";
@@ -9,7 +9,7 @@ import { Issues } from "#specs/issues.ts";
 const KNOWN = new Set(["type", "device", "o"]);
 
 /** Refuses other drivers, because volumes exist only on the nodes. */
-export const driverProblem = (driver: string): { readonly reason: string; readonly remedy: string } | undefined =>
+export const driverProblem = (driver: string): Problem | undefined =>
   driver === "" || driver === "local"
     ? undefined
     : { reason: `there is no volume driver "${driver}"`, remedy: "Use local, with the options type, device and o" };

@@ -1,6 +1,6 @@
 // Converts the flags of `tsctl run` to a request. A standalone container is described by a service spec with one task.
 
-import { type Issue, TswarmError, throwIfInvalid } from "#base/errors.ts";
+import { type Issue, issueOf, TswarmError, throwIfInvalid } from "#base/errors.ts";
 import { RunContainerRequest } from "#proto/gen/control.ts";
 import { NetworkAttachmentConfig, PortMode, RestartCondition, type ServiceSpec } from "#proto/gen/types.ts";
 import { AUTO_REMOVE_LABEL } from "#proto/model/container.ts";
@@ -43,11 +43,7 @@ const ownAttachment = (flags: RunFlags, spec: ServiceSpec, issues: Issue[]): Net
   // A link is valid on all networks of the container.
   if (networks.length > 1 && given[0] !== "link") {
     const field = `--${given[0]!.replace(/[A-Z]/g, (c) => `-${c.toLowerCase()}`)}`;
-    issues.push({
-      field,
-      reason: "the container has several networks",
-      remedy: "Use --network name=…,ip=…,alias=… instead",
-    });
+    issues.push(issueOf(field, "the container has several networks", "Use --network name=…,ip=…,alias=… instead"));
   }
   const [first = NetworkAttachmentConfig.fromPartial({ target: "bridge" }), ...others] = networks;
   const own: NetworkAttachmentConfig = {

@@ -1,6 +1,6 @@
 // Converts flags to a new service spec, or applies them to an existing one. Reports all wrong flags at once.
 
-import { throwIfInvalid } from "#base/errors.ts";
+import { issueOf, throwIfInvalid } from "#base/errors.ts";
 import { EndpointMode, ServiceSpec } from "#proto/gen/types.ts";
 import { MAX_ENTRIES } from "#specs/all-fields.ts";
 import { type FlagReader, flagReader } from "#specs/flags/amounts.ts";
@@ -73,11 +73,7 @@ const setOrAdd = (
     added.push(...type.fromFlag(read, long, item, context));
     // Only ranges yield more entries than there are flags. Other entries may still replace each other.
     if (added.length <= Math.max(MAX_ENTRIES, given.length)) continue;
-    read.issues.push({
-      field: long,
-      reason: `it has more than ${MAX_ENTRIES} entries`,
-      remedy: "Use fewer or smaller ranges",
-    });
+    read.issues.push(issueOf(long, `it has more than ${MAX_ENTRIES} entries`, "Use fewer or smaller ranges"));
     return spec;
   }
   const items = type.add(value === undefined ? [] : type.items(value), added, read, long, context);

@@ -1,5 +1,5 @@
 // Validates the address ranges that operators choose for tswarm's own use.
-import type { Issue } from "#base/errors.ts";
+import { type Issue, issueOf } from "#base/errors.ts";
 import { blockOf, overlap, readBlock } from "#net/ipam/prefix.ts";
 import { RESERVED_FOR_TRANSIT } from "#net/model/own-prefixes.ts";
 import { IpamConfig } from "#proto/gen/types.ts";
@@ -37,11 +37,7 @@ export const ingressSubnetIssues = (
   const issues = subnets.flatMap((subnet) => subnetIssues(field, subnet));
   if (issues.length > 0) return issues;
   if (new Set(subnets.map((subnet) => blockOf(subnet).family)).size < subnets.length)
-    issues.push({
-      field,
-      reason: "it has several subnets of one family",
-      remedy: "Give one for IPv4, one for IPv6, or both",
-    });
+    issues.push(issueOf(field, "it has several subnets of one family", "Give one for IPv4, one for IPv6, or both"));
   const taken = [
     ...RESERVED_FOR_TRANSIT.map((prefix) => ({ prefix, use: "which is reserved for the transit links of overlays" })),
     ...routes.map((prefix) => ({ prefix, use: "a route of this host" })),

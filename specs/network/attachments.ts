@@ -1,6 +1,6 @@
 // Validates how the tasks of a service are attached to networks: addresses, MAC, interface name, gateway priority,
 // sysctls.
-import { canonicalAddress, type Family, familyOf, parseAddress } from "#net/model/cidr.ts";
+import { canonicalAddress, type Family, familyOf, isAddress } from "#net/model/cidr.ts";
 import { type NetworkAttachmentConfig, type ServiceSpec, UpdateOrder } from "#proto/gen/types.ts";
 import { isNot } from "#proto/model/reasons.ts";
 import type { Issues } from "#specs/issues.ts";
@@ -19,20 +19,13 @@ const SYSCTL = /^net[./](ipv4|ipv6|mpls)[./](conf|neigh)[./]IFNAME[./][a-z0-9_]+
 const ENDS_HOST_NAME = /[\s#\p{Cc}]/u;
 const INT32 = 2 ** 31;
 
-const readAddress = (text: string): string | undefined => {
-  try {
-    parseAddress(text);
-    return canonicalAddress(text);
-  } catch {
-    return undefined;
-  }
-};
+const canonical = (text: string): string => (isAddress(text) ? canonicalAddress(text) : text);
 
 /** Converts addresses and MACs to their canonical form. */
 export const attachmentDefaults = (config: NetworkAttachmentConfig): NetworkAttachmentConfig => ({
   ...config,
-  ipv4: config.ipv4.map((address) => readAddress(address) ?? address),
-  ipv6: config.ipv6.map((address) => readAddress(address) ?? address),
+  ipv4: config.ipv4.map(canonical),
+  ipv6: config.ipv6.map(canonical),
   mac: config.mac.toLowerCase().replaceAll("-", ":"),
 });
 
@@ -40,7 +33,7 @@ const checkAddresses = (issues: Issues, at: string, list: readonly string[], fam
   const seen = new Set<string>();
   for (const address of list) {
     issues.check(
-      readAddress(address) !== undefined && familyOf(address) === family,
+      isAddress(address) && familyOf(address) === family,
       at,
       isNot(address, `an IPv${family} address`),
       "Use an address of the network's subnet, without a prefix length",
@@ -88,7 +81,7 @@ const checkLinkLocal = (issues: Issues, at: string, addresses: readonly string[]
   issues.check(length <= MOST_LINK_LOCAL, at, `there are ${length} addresses`, `Use at most ${MOST_LINK_LOCAL}`);
   for (const address of addresses)
     issues.check(
-      address.startsWith("169.254.") && readAddress(address) === address,
+      address.startsWith("169.254.") && isAddress(address),
       at,
       isNot(address, "a link-local IPv4 address"),
       "Use an address in 169.254.0.0/16",

@@ -1,5 +1,7 @@
 // Parses the short syntax of published ports, which flags and stack files have in common. Reference: `--publish` in
 // Docker and `ports` in Compose.
+
+import type { Problem } from "#base/errors.ts";
 import { ownValue } from "#base/own-value.ts";
 import { type PortConfig, PortMode } from "#proto/gen/types.ts";
 import { MAX_ENTRIES } from "#specs/all-fields.ts";
@@ -16,11 +18,9 @@ export const parsePortRange = (text: string): Range | undefined => {
   return first <= last && last <= 65_535 ? { first, last } : undefined;
 };
 
-export type PortProblem = { readonly reason: string; readonly remedy: string };
-
 const PORT_REMEDY = 'Write it like "8080:80", "8080:80/udp", "127.0.0.1:8080:80" or "8000-8010:80-90"';
 
-export const TOO_MANY_PORTS: PortProblem = {
+export const TOO_MANY_PORTS: Problem = {
   reason: `more than ${MAX_ENTRIES} ports are published`,
   remedy: "Use smaller ranges, or the network host, which needs no published ports",
 };
@@ -37,7 +37,7 @@ export const pairRanges = (
   target: Range,
   rest: Omit<PortConfig, "target" | "published">,
   what: string,
-): PortConfig[] | PortProblem => {
+): PortConfig[] | Problem => {
   const isSingle = size(target) === 1;
   if (published !== undefined && !isSingle && size(published) !== size(target))
     return { reason: `${what} have different sizes`, remedy: "Use ranges of the same size" };
@@ -59,7 +59,7 @@ type PortRanges = Pick<PortConfig, "protocol" | "hostIp"> & {
 };
 
 /** Parses "80", "8080:80", "8080:80/udp", "127.0.0.1:8080:80", "[::1]:8080:80", "127.0.0.1::80" or "8000-8010:80-90". */
-export const parseShortRanges = (text: string): PortRanges | PortProblem => {
+export const parseShortRanges = (text: string): PortRanges | Problem => {
   const invalid = { reason: `"${text}" is not a port`, remedy: PORT_REMEDY };
   const match = SHORT.exec(text);
   if (match === null) return invalid;
@@ -75,7 +75,7 @@ export const parseShortRanges = (text: string): PortRanges | PortProblem => {
 };
 
 /** Like `parseShortRanges`, with single ports in mode ingress as the result. */
-export const parseShortPort = (text: string): PortConfig[] | PortProblem => {
+export const parseShortPort = (text: string): PortConfig[] | Problem => {
   const ranges = parseShortRanges(text);
   if ("reason" in ranges) return ranges;
   const { published, target, protocol, hostIp } = ranges;

@@ -1,7 +1,7 @@
 // Formats, compares and validates published ports.
 
 import { fieldError } from "#base/errors.ts";
-import { canonicalAddress, contains, parseAddress } from "#net/model/cidr.ts";
+import { canonicalAddress, contains, isAddress } from "#net/model/cidr.ts";
 import { driverProperties } from "#net/model/drivers.ts";
 import { EndpointMode, type PortConfig, PortMode, PortProtocol, type ServiceSpec } from "#proto/gen/types.ts";
 import { coded, isNot } from "#proto/model/reasons.ts";
@@ -70,19 +70,9 @@ export const ingressPorts = (ports: readonly PortConfig[]): PortConfig[] =>
 export const hostPorts = (ports: readonly PortConfig[]): PortConfig[] =>
   ports.filter((port) => port.mode === PortMode.HOST);
 
-/** The canonical form of an address. Undefined if the text is not an address. */
-const readAddress = (text: string): string | undefined => {
-  try {
-    parseAddress(text);
-    return canonicalAddress(text);
-  } catch {
-    return undefined;
-  }
-};
-
 /** Applies the defaults, TCP and mode ingress, and converts the host address to its canonical form. */
 export const portDefaults = (port: PortConfig): PortConfig => {
-  const hostIp = readAddress(port.hostIp) ?? port.hostIp;
+  const hostIp = isAddress(port.hostIp) ? canonicalAddress(port.hostIp) : port.hostIp;
   return {
     ...port,
     protocol: port.protocol || PortProtocol.TCP,
@@ -128,7 +118,7 @@ const checkPort = (issues: Issues, at: string, port: PortConfig): void => {
     'Use letters, digits and "-"',
   );
   issues.check(
-    hostIp === "" || readAddress(hostIp) !== undefined,
+    hostIp === "" || isAddress(hostIp),
     `${at}.hostIp`,
     isNot(hostIp, "an IP address"),
     "Use an address of the nodes, or leave it out to use all addresses",

@@ -1,8 +1,8 @@
 import { succeeds } from "#base/succeeds.ts";
 import { insideOf } from "#net/ipam/addresses.ts";
-import { blockOf, canonicalPrefix, hasHostBits, within } from "#net/ipam/prefix.ts";
+import { blockOf, canonicalPrefix, hasHostBits, readBlock, within } from "#net/ipam/prefix.ts";
 import { SPECIAL } from "#net/ipam/special-use.ts";
-import { canonicalAddress, type Family, parseAddress } from "#net/model/cidr.ts";
+import { canonicalAddress, type Family, isAddress } from "#net/model/cidr.ts";
 import type { IpamConfig } from "#proto/gen/types.ts";
 import { isNot } from "#proto/model/reasons.ts";
 import type { Issues } from "#specs/issues.ts";
@@ -13,23 +13,10 @@ export const PREFIX_LENGTHS = { 4: { shortest: 8, longest: 29 }, 6: { shortest: 
  * Returns the canonical form of the address. Adds an issue and returns undefined if hosts in the subnet can't use it.
  */
 const checkAddress = (issues: Issues, field: string, subnet: string, address: string): string | undefined => {
-  if (
-    !issues.check(
-      succeeds(() => parseAddress(address)),
-      field,
-      `${address} is not an IP address`,
-      `Use an address of ${subnet}`,
-    )
-  )
-    return undefined;
-  const remedy = `Use an address of ${subnet}`;
-  const inside = issues.check(
-    insideOf({ subnet, range: "" })(address),
-    field,
-    `${address} is not a host address of ${subnet}`,
-    remedy,
-  );
-  return inside ? canonicalAddress(address) : undefined;
+  if (isAddress(address) && insideOf({ subnet, range: "" })(address)) return canonicalAddress(address);
+  const expected = isAddress(address) ? `a host address of ${subnet}` : "an IP address";
+  issues.add(field, `${address} is not ${expected}`, `Use an address of ${subnet}`);
+  return undefined;
 };
 
 /**
@@ -55,14 +42,9 @@ export const checkIpam = (issues: Issues, path: string, config: IpamConfig): Fam
       "Use a private subnet, such as 10.77.0.0/24",
     );
   if (range !== "") {
-    const ok = succeeds(() => blockOf(range));
-    if (issues.check(ok, `${path}.range`, isNot(range, "a subnet"), `Use a part of ${subnet}`))
-      issues.check(
-        within(block, blockOf(range)),
-        `${path}.range`,
-        `${range} is outside ${subnet}`,
-        `Use a part of ${subnet}`,
-      );
+    const part = readBlock(range);
+    const reason = part === undefined ? isNot(range, "a subnet") : `${range} is outside ${subnet}`;
+    issues.check(part !== undefined && within(block, part), `${path}.range`, reason, `Use a part of ${subnet}`);
   }
   const owners = new Map<string, string>();
   const note = (at: string, address: string, owner: string): void => {

@@ -1,6 +1,7 @@
 // The tree of a parsed stack file.
 
 import type { Scalar } from "yaml";
+import type { Problem } from "#base/errors.ts";
 import type { Place } from "#specs/stack/place.ts";
 
 /** Tags of Compose: the value replaces that of earlier files (`!override`), or removes it (`!reset`). */
@@ -15,7 +16,7 @@ export type TextNode = Tagged & {
   readonly isNull: boolean;
   /** How the text is written: plain, with quotes or as a block. */
   readonly style?: Scalar.Type;
-  readonly problem?: { readonly reason: string; readonly remedy: string };
+  readonly problem?: Problem;
   /** The variables in the text that are not set. */
   readonly unset?: readonly string[];
   /** The text as it was written, if a relative path in it was made absolute (paths.ts). */

@@ -1,4 +1,4 @@
-import { type Issue, throwIfInvalid } from "#base/errors.ts";
+import { type Issue, issueOf, throwIfInvalid } from "#base/errors.ts";
 import { ClusterSpec } from "#proto/gen/types.ts";
 import { flagReader } from "#specs/flags/amounts.ts";
 import { ingressSubnetIssues } from "#specs/network/address-ranges.ts";
@@ -25,11 +25,7 @@ export const clusterSpec = (flags: InitFlags): ClusterSpec => {
   const issues: Issue[] = read.issues;
   for (const pool of flags.defaultAddrPool)
     if (!/^[0-9a-fA-F.:]+\/\d{1,3}$/.test(pool))
-      issues.push({
-        field: "--default-addr-pool",
-        reason: `"${pool}" is not a subnet`,
-        remedy: 'Write it like "10.0.0.0/8"',
-      });
+      issues.push(issueOf("--default-addr-pool", `"${pool}" is not a subnet`, 'Write it like "10.0.0.0/8"'));
   const ingressSubnets = [...(flags.ingressSubnet ?? [])];
   issues.push(...ingressSubnetIssues("--ingress-subnet", ingressSubnets));
   const spec = ClusterSpec.fromPartial({

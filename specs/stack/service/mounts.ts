@@ -1,11 +1,11 @@
 // Reads `volumes:` and `tmpfs:` of a service, in the short and the long syntax of Compose.
 
+import type { Problem } from "#base/errors.ts";
 import { Mount } from "#proto/gen/types.ts";
 import { RECURSIVE_MODES, recursiveMode } from "#specs/container/bind-mounts.ts";
 import {
   areTmpfsOptions,
   MOUNT_TYPES,
-  type MountProblem,
   PROPAGATIONS,
   parseShortMount,
   parseTmpfs,
@@ -30,7 +30,7 @@ import {
 } from "#specs/stack/reader.ts";
 import { fileMode } from "#specs/stack/shared-files.ts";
 
-const isProblem = (read: Mount | MountProblem): read is MountProblem => "reason" in read;
+const isProblem = (read: Mount | Problem): read is Problem => "reason" in read;
 
 /** One of the names, or "". */
 const nameIn = (names: readonly string[], value: Value | undefined): string =>
@@ -78,7 +78,7 @@ const named = ({ item, at }: Placed<Mount>, { volumes: defined }: StackScope): P
   return { item, at };
 };
 
-const shortMounts = (at: Value, read: Mount | MountProblem): Placed<Mount>[] => {
+const shortMounts = (at: Value, read: Mount | Problem): Placed<Mount>[] => {
   if (!isProblem(read)) return [{ item: read, at }];
   addIssue(at, read.reason, read.remedy);
   return [];

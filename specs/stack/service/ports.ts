@@ -1,15 +1,10 @@
 // Reads `ports:` of a service, in the short and the long syntax of Compose.
 
+import type { Problem } from "#base/errors.ts";
 import { ownValue } from "#base/own-value.ts";
 import type { PortConfig } from "#proto/gen/types.ts";
 import { MAX_ENTRIES } from "#specs/all-fields.ts";
-import {
-  type PortProblem,
-  pairRanges,
-  parsePortRange,
-  parseShortPort,
-  TOO_MANY_PORTS,
-} from "#specs/network/port-text.ts";
+import { pairRanges, parsePortRange, parseShortPort, TOO_MANY_PORTS } from "#specs/network/port-text.ts";
 import { MODES, PROTOCOLS } from "#specs/network/ports.ts";
 import type { Placed } from "#specs/settings/setting.ts";
 import { PORT } from "#specs/stack/keys.ts";
@@ -33,7 +28,7 @@ const choose = <T>(value: Value | undefined, choices: Readonly<Record<string, T>
   return found ?? choices[preset]!;
 };
 
-const longPort = (value: Value): PortConfig[] | PortProblem => {
+const longPort = (value: Value): PortConfig[] | Problem => {
   const given = fields(value, PORT);
   if (text(given.target) === "") addIssue(missing(value, "target"), "is missing", "Specify the port in the container");
   const target = range(given.target);
