@@ -128,6 +128,7 @@ describe("tsctl and the Engine API", () => {
       expect(await run("ps -a --format {{.Status}}")).to.match(text);
       expect((await run("ps -q")) !== "").to.equal((await docker("GET /containers/json")).length > 0);
       expect((await docker("GET /containers/{id}/json", "box")).State.Status).to.equal(state);
+      expect(await run("container inspect -f {{.State.Status}} box")).to.equal(state);
     });
 
   const clients = {
