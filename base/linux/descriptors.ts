@@ -30,6 +30,17 @@ export const closeFd = (fd: number): void => {
   cClose(fd);
 };
 
+/** Returns `fd` after `steps` have prepared it. Closes it if they throw. */
+export const setUpFd = (fd: number, steps: () => void): number => {
+  try {
+    steps();
+    return fd;
+  } catch (error) {
+    closeFd(fd);
+    throw error;
+  }
+};
+
 if (!isMainThread) process.once("exit", () => owned.forEach(closeFd));
 
 export const F_DUPFD_CLOEXEC = 1030;

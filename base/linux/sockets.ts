@@ -8,10 +8,14 @@ export const SOCK_STREAM = 1;
 export const SOCK_DGRAM = 2;
 export const SOCK_RAW = 3;
 export const SOCK_CLOEXEC = 0o2000000;
-export const SOCK_NONBLOCK = 0o4000;
+const SOCK_NONBLOCK = 0o4000;
 export const MSG_DONTWAIT = 0x40;
 export const MSG_TRUNC = 0x20;
 export const SOL_SOCKET = 1;
+
+/** Returns the result of socket(2), for a socket that is non-blocking and close-on-exec. */
+export const socket = (family: number, type: number, protocol = 0): number =>
+  libc.socket(family, type | SOCK_CLOEXEC | SOCK_NONBLOCK, protocol);
 
 /** Reads a 4-byte integer option of a socket; undefined when the descriptor is not an open socket. */
 export const getOption = (fd: number, level: number, name: number): number | undefined => {

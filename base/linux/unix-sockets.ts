@@ -1,9 +1,9 @@
 // Unix sockets for datagrams, packets and file descriptors, which Node's own can't transport (unix(7)).
 
-import { closeFd } from "./descriptors.ts";
+import { setUpFd } from "./descriptors.ts";
 import { SyscallError } from "./errno.ts";
 import { cFunction, check, lastErrno, libc } from "./glibc.ts";
-import { receiveMessage, SOCK_CLOEXEC, SOCK_DGRAM, SOCK_NONBLOCK, SOCK_STREAM, SOL_SOCKET } from "./sockets.ts";
+import { receiveMessage, SOCK_CLOEXEC, SOCK_DGRAM, SOCK_STREAM, SOL_SOCKET, socket } from "./sockets.ts";
 
 const cSocketpair = cFunction("int socketpair(int domain, int type, int protocol, void *fds)");
 const cSendto = cFunction("long sendto(int fd, void *data, ulong size, int flags, void *address, uint length)");
@@ -28,40 +28,29 @@ const unixAddress = (path: string): Buffer => {
 };
 
 /** Creates a non-blocking Unix socket for datagrams. */
-export const unixDatagramSocket = (): number =>
-  check("socket", libc.socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));
+export const unixDatagramSocket = (): number => check("socket", socket(AF_UNIX, SOCK_DGRAM));
 
 /** Sends a datagram to the Unix socket at `path`. Throws EAGAIN if the receiver is busy, and ENOENT if there is none. */
-export const sendDatagram = (socket: number, path: string, data: Uint8Array): void => {
+export const sendDatagram = (fd: number, path: string, data: Uint8Array): void => {
   const address = unixAddress(path);
-  check(`send to ${path}`, cSendto(socket, data, data.length, 0, address, address.length));
+  check(`send to ${path}`, cSendto(fd, data, data.length, 0, address, address.length));
 };
 
 /** Creates a non-blocking Unix socket that listens at `path`, which is limited to 107 bytes. */
 export const unixListener = (path: string): number => {
   const address = unixAddress(path);
-  const fd = check("socket", libc.socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));
-  try {
+  const fd = check("socket", socket(AF_UNIX, SOCK_STREAM));
+  return setUpFd(fd, () => {
     check(`bind ${path}`, libc.bind(fd, address, address.length));
     check("listen", libc.listen(fd, 1));
-    return fd;
-  } catch (e) {
-    closeFd(fd);
-    throw e;
-  }
+  });
 };
 
 /** Connects to the Unix socket at `path`, which preserves the limits of packets. The socket is non-blocking. */
 export const connectPackets = (path: string): number => {
   const address = unixAddress(path);
-  const fd = check("socket", libc.socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));
-  try {
-    check(`connect ${path}`, libc.connect(fd, address, address.length));
-    return fd;
-  } catch (e) {
-    closeFd(fd);
-    throw e;
-  }
+  const fd = check("socket", socket(AF_UNIX, SOCK_SEQPACKET));
+  return setUpFd(fd, () => check(`connect ${path}`, libc.connect(fd, address, address.length)));
 };
 
 /** Sends one packet. Returns false if the receiver must read others first. Throws EPIPE if it has gone. */
@@ -98,10 +87,10 @@ export const acceptConnection = (listener: number): number =>
   check("accept4", cAccept4(listener, null, null, SOCK_CLOEXEC));
 
 /** Waits for one message on a connected Unix socket and returns the file descriptor it carries (unix(7), cmsg(3)). */
-export const receiveFd = (socket: number): number => {
+export const receiveFd = (fd: number): number => {
   const data = Buffer.alloc(4096);
   const control = Buffer.alloc(24);
-  check("recvmsg", receiveMessage(socket, data, control, MSG_CMSG_CLOEXEC));
+  check("recvmsg", receiveMessage(fd, data, control, MSG_CMSG_CLOEXEC));
   if (control.readInt32LE(8) !== SOL_SOCKET || control.readInt32LE(12) !== SCM_RIGHTS)
     throw new Error("recvmsg: the message carries no file descriptor");
   return control.readInt32LE(16);

@@ -1,7 +1,7 @@
 // Sends ICMP echo requests (ping) from a namespace. The packets forbid fragments, so large ones test whether a path
 // carries them.
 
-import { closeFd, highFd, ownFd } from "#base/linux/descriptors.ts";
+import { closeFd, highFd, ownFd, setUpFd } from "#base/linux/descriptors.ts";
 import { errnoName } from "#base/linux/errno.ts";
 import { call, lastErrno, libc } from "#base/linux/glibc.ts";
 import { watchFd } from "#base/linux/poll.ts";
@@ -76,12 +76,10 @@ export const openEchoSocket = (
   const is = FAMILIES[address.includes(":") ? 6 : 4];
   const what = `ping ${address}`;
   const target = sockaddr(address, 0);
-  const fd = withNetns(netnsPath, () =>
-    highFd(call(what, libc.socket(is.family, c.SOCK_RAW | c.SOCK_CLOEXEC | c.SOCK_NONBLOCK, is.protocol))),
-  );
+  const fd = withNetns(netnsPath, () => highFd(call(what, c.socket(is.family, c.SOCK_RAW, is.protocol))));
   ownFd(fd);
   const buffer = new Uint8Array(RECEIVE_BYTES);
-  try {
+  setUpFd(fd, () => {
     call(what, c.setOption(fd, is.level, is.discover, FORBID_FRAGMENTS));
     attachFilter(fd, answersTo(id, is.reply, is.ipHeader === 20 ? AFTER_IPV4_HEADER : AT_START), what);
     if (source !== "") call(what, libc.bind(fd, sockaddr(source, 0), target.length));
@@ -89,10 +87,7 @@ export const openEchoSocket = (
     call(what, libc.connect(fd, target, target.length));
     // Until now it has received all ICMP packets of the namespace. They would be taken for answers.
     for (let i = 0; i < MOST_BUFFERED; i++) if (Number(libc.recv(fd, buffer, buffer.length, c.MSG_DONTWAIT)) < 0) break;
-  } catch (error) {
-    closeFd(fd);
-    throw error;
-  }
+  });
   const view = new DataView(buffer.buffer);
   let isClosed = false;
   const receive = (): void => {

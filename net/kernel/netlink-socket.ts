@@ -4,7 +4,7 @@
 // The kernel handles a request inside send(2), and the answer is there when the call returns. Receiving therefore never
 // blocks.
 import { TswarmError } from "#base/errors.ts";
-import { closeFd, ownFd } from "#base/linux/descriptors.ts";
+import { closeFd, ownFd, setUpFd } from "#base/linux/descriptors.ts";
 import { errnoName, systemError } from "#base/linux/errno.ts";
 import { call, lastErrno, libc } from "#base/linux/glibc.ts";
 import * as c from "#base/linux/sockets.ts";
@@ -59,10 +59,8 @@ export class NetlinkSocket {
     protocol: number = NETLINK_ROUTE,
     groups: readonly number[] = [],
   ): NetlinkSocket {
-    const fd = withNetns(netnsPath, () =>
-      call("open a netlink socket", libc.socket(c.AF_NETLINK, c.SOCK_RAW | c.SOCK_CLOEXEC | c.SOCK_NONBLOCK, protocol)),
-    );
-    try {
+    const fd = withNetns(netnsPath, () => call("open a netlink socket", c.socket(c.AF_NETLINK, c.SOCK_RAW, protocol)));
+    setUpFd(fd, () => {
       call("bind a netlink socket", libc.bind(fd, sockaddr(0), 12));
       c.setOption(fd, c.SOL_SOCKET, SO_RCVBUFFORCE, SOCKET_BUFFER_BYTES);
       c.setOption(fd, c.SOL_SOCKET, SO_SNDBUFFORCE, SOCKET_BUFFER_BYTES);
@@ -72,11 +70,8 @@ export class NetlinkSocket {
       for (const group of groups) {
         call(`join netlink group ${group}`, c.setOption(fd, SOL_NETLINK, NETLINK_ADD_MEMBERSHIP, group));
       }
-      return new NetlinkSocket(ownFd(fd));
-    } catch (error) {
-      closeFd(fd);
-      throw error;
-    }
+    });
+    return new NetlinkSocket(ownFd(fd));
   }
 
   /**

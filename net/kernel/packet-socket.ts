@@ -1,7 +1,7 @@
 // A packet socket (packet(7)): sends and receives whole Ethernet frames on one interface of a namespace, even if the
 // interface has no address. Frames arrive on Node's event loop.
 import { TswarmError } from "#base/errors.ts";
-import { closeFd } from "#base/linux/descriptors.ts";
+import { closeFd, setUpFd } from "#base/linux/descriptors.ts";
 import { errnoName, systemError } from "#base/linux/errno.ts";
 import { call, lastErrno, libc } from "#base/linux/glibc.ts";
 import { watchFd } from "#base/linux/poll.ts";
@@ -48,17 +48,12 @@ export const openPacketSocket = (
   rtnl.close();
   if (link === undefined) throw new TswarmError("not_found", `${what}: there is no such interface`);
   // With protocol 0 the socket receives nothing until it is bound, when the filter is already in place.
-  const fd = withNetns(netnsPath, () =>
-    call(what, libc.socket(AF_PACKET, c.SOCK_RAW | c.SOCK_CLOEXEC | c.SOCK_NONBLOCK, 0)),
-  );
-  try {
+  const fd = withNetns(netnsPath, () => call(what, c.socket(AF_PACKET, c.SOCK_RAW)));
+  setUpFd(fd, () => {
     attachFilter(fd, filter, what);
     const address = sockaddr(link.index);
     call(what, libc.bind(fd, address, address.length));
-  } catch (error) {
-    closeFd(fd);
-    throw error;
-  }
+  });
 
   let isClosed = false;
   const buffer = new Uint8Array(LARGEST_FRAME);

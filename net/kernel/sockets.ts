@@ -1,7 +1,7 @@
 // Opens sockets in other namespaces, which are then passed to Node by descriptor (`dgram.bind({fd})`,
 // `server.listen({fd})`). The caller owns a descriptor until it has passed it to Node.
 
-import { closeFd, highFd } from "#base/linux/descriptors.ts";
+import { highFd, setUpFd } from "#base/linux/descriptors.ts";
 import { call, libc } from "#base/linux/glibc.ts";
 import * as c from "#base/linux/sockets.ts";
 import { addressBytes } from "#net/codec/address.ts";
@@ -34,23 +34,20 @@ type Kind = {
   readonly what: string;
 };
 
-const boundSocket = (netnsPath: string | null, address: string, port: number, kind: Kind): number =>
+export const boundSocket = (netnsPath: string | null, address: string, port: number, kind: Kind): number =>
   withNetns(netnsPath, () => {
     const { protocol, reuse, bothFamilies, what } = kind;
     const target = sockaddr(address, port);
     const v6 = target.length === 28;
     const type = protocol === "udp" ? c.SOCK_DGRAM : c.SOCK_STREAM;
     const family = v6 ? c.AF_INET6 : c.AF_INET;
-    const fd = call(what, libc.socket(family, type | c.SOCK_CLOEXEC | c.SOCK_NONBLOCK, PROTOCOLS[protocol]));
-    try {
+    const fd = call(what, c.socket(family, type, PROTOCOLS[protocol]));
+    setUpFd(fd, () => {
       if (reuse) call(what, c.setOption(fd, c.SOL_SOCKET, SO_REUSEADDR, 1));
       if (v6) call(what, c.setOption(fd, IPPROTO_IPV6, IPV6_V6ONLY, bothFamilies && address === "::" ? 0 : 1));
       call(what, libc.bind(fd, target, target.length));
-      return highFd(fd);
-    } catch (error) {
-      closeFd(fd);
-      throw error;
-    }
+    });
+    return highFd(fd);
   });
 
 /**
@@ -75,18 +72,13 @@ export const boundSocketIn = (
 /** A socket filter: return 0 bytes of each packet. */
 const DROP_ALL: readonly Instruction[] = [[0x06, 0, 0, 0]];
 
-const listenSilently = (fd: number, what: string): number => {
-  try {
+const listenSilently = (fd: number, what: string): number =>
+  setUpFd(fd, () => {
     attachFilter(fd, DROP_ALL, what);
     call(what, libc.listen(fd, 0));
-    return fd;
-  } catch (error) {
-    closeFd(fd);
-    throw error;
-  }
-};
+  });
 
-const UDP = { protocol: "udp", reuse: false, bothFamilies: false } as const;
+export const UDP = { protocol: "udp", reuse: false, bothFamilies: false } as const;
 const TCP = { protocol: "tcp", reuse: true, bothFamilies: false } as const;
 
 /**
@@ -108,12 +100,7 @@ export const tcpSocketIn = (netnsPath: string | null, address: string): number =
 export const tcpListenerIn = (netnsPath: string | null, address: string, port: number, backlog = 128): number => {
   const what = `listen on TCP ${address} port ${port}`;
   const fd = boundSocket(netnsPath, address, port, { ...TCP, what });
-  if (libc.listen(fd, backlog) === 0) return fd;
-  try {
-    return call(what, -1);
-  } finally {
-    closeFd(fd);
-  }
+  return setUpFd(fd, () => call(what, libc.listen(fd, backlog)));
 };
 
 const IPPROTO_TCP = 6;
