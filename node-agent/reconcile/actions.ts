@@ -1,10 +1,6 @@
 // Performs the actions that `task/step.ts` chooses for a task.
 
-import type { Clock } from "#base/clock.ts";
 import { TswarmError } from "#base/errors.ts";
-import type { Logger } from "#base/log.ts";
-import type { ImageStore } from "#node-agent/images/store.ts";
-import type { Networking } from "#node-agent/networking/networking.ts";
 import type { Attachments } from "#node-agent/reconcile/attachments.ts";
 import type { createClients } from "#node-agent/reconcile/clients.ts";
 import { beginRun, type Entry } from "#node-agent/reconcile/entry.ts";
@@ -14,10 +10,9 @@ import type { Preparation } from "#node-agent/reconcile/preparation.ts";
 import { createRestarts } from "#node-agent/reconcile/restarts.ts";
 import { waitForVolumes } from "#node-agent/reconcile/shared-volumes.ts";
 import type { Statuses } from "#node-agent/reconcile/statuses.ts";
-import type { ExitStatus, Runtime } from "#node-agent/runtime/runtime.ts";
-import type { ManagerContact } from "#node-agent/session/manager-contact.ts";
+import type { TaskContext } from "#node-agent/reconcile/task-context.ts";
+import type { ExitStatus } from "#node-agent/runtime/runtime.ts";
 import type { Action } from "#node-agent/task/step.ts";
-import type { Volumes } from "#node-agent/volumes/volumes.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { volumesRemovedWith } from "#proto/model/container-volumes.ts";
 
@@ -25,23 +20,15 @@ const DEFAULT_GRACE_MS = 10_000;
 /** How long a container waits for the client that has started it and wants all of its output. */
 const ATTACH_LIMIT_MS = 10_000;
 
-export type ActionsOptions = {
-  readonly runtime: Runtime;
-  readonly images: Pick<ImageStore, "removeOrphanedLayers">;
+export type ActionsOptions = TaskContext & {
   readonly preparation: Preparation;
-  readonly networking: Pick<Networking, "taskChanged">;
   readonly clients: ReturnType<typeof createClients>;
   readonly statuses: Statuses;
-  readonly volumes: Pick<Volumes, "stopping" | "remove">;
-  readonly entries: ReadonlyMap<string, Entry>;
-  readonly logger: Logger;
   /** Starts the container. May wait for other starts to finish. */
   readonly start: (taskId: string) => Promise<void>;
   /** Removes the task and its record. */
   readonly forget: (task: Task) => void;
   readonly attachments: Pick<Attachments, "connect">;
-  readonly managers: Pick<ManagerContact, "answer">;
-  readonly clock: Clock;
 };
 
 export type Actions = {

@@ -1,14 +1,10 @@
 // Adopts the tasks of an earlier agent process. Running containers keep running. Unfinished preparations are undone.
 // Containers and files without a usable record stay until a view shows their task, or the managers confirm that there is none.
 
-import type { Clock } from "#base/clock.ts";
-import type { Logger } from "#base/log.ts";
-import type { Networking } from "#node-agent/networking/networking.ts";
 import { type Entry, newEntry, noteLostContainer, unknownExit } from "#node-agent/reconcile/entry.ts";
-import type { Rootfs } from "#node-agent/reconcile/image-mounts.ts";
-import type { SharedFiles } from "#node-agent/reconcile/shared-files.ts";
+import type { TaskContext } from "#node-agent/reconcile/task-context.ts";
 import { deleteTask, loadTasks, taskPaths } from "#node-agent/reconcile/task-files.ts";
-import type { ContainerInfo, Runtime } from "#node-agent/runtime/runtime.ts";
+import type { ContainerInfo } from "#node-agent/runtime/runtime.ts";
 import type { View } from "#node-agent/session/view.ts";
 import { isAhead, isRepeatable, newerTask } from "#node-agent/task/saved-tasks.ts";
 import { type Task, TaskState, TaskStatus } from "#proto/gen/types.ts";
@@ -18,14 +14,7 @@ import { isWithdrawn } from "#proto/model/withdrawn-task.ts";
 
 const { TASK_ASSIGNED, TASK_READY, TASK_RUNNING, TASK_STARTING } = TaskState;
 
-export type AdoptionOptions = {
-  readonly tasksDir: string;
-  readonly runtime: Runtime;
-  readonly networking: Networking;
-  readonly rootfs: Pick<Rootfs, "unmount">;
-  readonly sharedFiles: Pick<SharedFiles, "remove">;
-  readonly clock: Clock;
-  readonly logger: Logger;
+export type AdoptionOptions = TaskContext & {
   readonly onAdopted: (entry: Entry) => void;
 };
 

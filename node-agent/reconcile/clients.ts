@@ -1,12 +1,8 @@
-// Waits for the clients of a task: until it listens for them after its start, and until they have disconnected before
-// its stop.
-import type { Clock } from "#base/clock.ts";
-import type { ContainerSockets } from "#node-agent/reconcile/container-sockets.ts";
 import { type Entry, isWanted } from "#node-agent/reconcile/entry.ts";
 import type { Preparation } from "#node-agent/reconcile/preparation.ts";
 import { servedPorts, waitForListener } from "#node-agent/reconcile/readiness.ts";
 import type { Statuses } from "#node-agent/reconcile/statuses.ts";
-import type { View } from "#node-agent/session/view.ts";
+import type { TaskContext } from "#node-agent/reconcile/task-context.ts";
 import { drainMsOf } from "#node-agent/task/drain.ts";
 
 /** How often the connections of a draining task are checked. */
@@ -14,12 +10,9 @@ const CHECK_MS = 100;
 /** Shorter drains are not reported, because most tasks have no connections when they should stop. */
 const REPORT_DRAIN_MS = 300;
 
-export type ClientsOptions = {
-  readonly clock: Clock;
-  readonly sockets: ContainerSockets;
+export type ClientsOptions = TaskContext & {
   readonly statuses: Statuses;
   readonly imageOf: Preparation["imageOf"];
-  readonly view: () => Pick<View, "published" | "drained">;
 };
 
 export const createClients = ({ clock, sockets, statuses, imageOf, view }: ClientsOptions) => {

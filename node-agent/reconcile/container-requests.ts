@@ -6,7 +6,7 @@ import type { Attached, Attachments } from "#node-agent/reconcile/attachments.ts
 import type { Entry } from "#node-agent/reconcile/entry.ts";
 import type { Preparation } from "#node-agent/reconcile/preparation.ts";
 import type { Statuses } from "#node-agent/reconcile/statuses.ts";
-import type { Runtime } from "#node-agent/runtime/runtime.ts";
+import type { TaskContext } from "#node-agent/reconcile/task-context.ts";
 
 export type ContainerRequests = {
   /**
@@ -20,12 +20,10 @@ export type ContainerRequests = {
   attach(taskId: string, run?: number): { readonly attached: Promise<Attached>; cancel(): void };
 };
 
-export type ContainerRequestsOptions = {
-  readonly runtime: Pick<Runtime, "signal" | "pause" | "attach">;
+export type ContainerRequestsOptions = TaskContext & {
   readonly attachments: Pick<Attachments, "waitForStart">;
   readonly preparation: Pick<Preparation, "imageOf">;
   readonly statuses: Pick<Statuses, "update">;
-  readonly entries: ReadonlyMap<string, Entry>;
 };
 
 const KILL = parseSignal("KILL");

@@ -1,7 +1,7 @@
 import { statSync } from "node:fs";
 import { expect } from "chai";
+import type { AssignedView } from "#node-agent/reconcile/task-context.ts";
 import { taskPaths } from "#node-agent/reconcile/task-files.ts";
-import type { AssignedView } from "#node-agent/reconcile/task-runner.ts";
 import { createFakeHost, fakeTask, settle } from "#node-agent/reconcile/testing/fake-host.ts";
 import { emptyView } from "#node-agent/session/view.ts";
 import { RestartCondition, type RestartPolicy, type Task, TaskState, TaskStatus } from "#proto/gen/types.ts";

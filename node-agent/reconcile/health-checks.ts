@@ -1,13 +1,12 @@
 // Runs the health checks of all containers on this node.
 
-import type { Clock } from "#base/clock.ts";
 import { TswarmError } from "#base/errors.ts";
 import { createFairLimiter } from "#base/flow-control/fair-limiter.ts";
-import type { Logger } from "#base/log.ts";
 import type { Entry } from "#node-agent/reconcile/entry.ts";
 import type { Preparation } from "#node-agent/reconcile/preparation.ts";
 import type { Statuses } from "#node-agent/reconcile/statuses.ts";
-import type { Probe, ProbeResult, Runtime } from "#node-agent/runtime/runtime.ts";
+import type { TaskContext } from "#node-agent/reconcile/task-context.ts";
+import type { Probe, ProbeResult } from "#node-agent/runtime/runtime.ts";
 import { afterCheck, type Check, checkOf, delayOf, firstProgress, type Progress } from "#node-agent/task/health.ts";
 import type { HealthLogEntry } from "#proto/gen/node.ts";
 import type { CommandResult } from "#proto/gen/types.ts";
@@ -24,10 +23,7 @@ const MAX_OUTPUT = 256;
 /** As in Docker. */
 const LOG_ENTRIES = 5;
 
-export type HealthChecksOptions = {
-  readonly runtime: Pick<Runtime, "probe">;
-  readonly clock: Clock;
-  readonly logger: Logger;
+export type HealthChecksOptions = TaskContext & {
   readonly statuses: Pick<Statuses, "setResults">;
   readonly imageOf: Preparation["imageOf"];
 };

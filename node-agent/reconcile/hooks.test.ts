@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import type { AssignedView } from "#node-agent/reconcile/task-runner.ts";
+import type { AssignedView } from "#node-agent/reconcile/task-context.ts";
 import { createFakeHost, fakeTask, settle } from "#node-agent/reconcile/testing/fake-host.ts";
 import { emptyView } from "#node-agent/session/view.ts";
 import { ContainerSpec, RestartCondition, Task, TaskState } from "#proto/gen/types.ts";

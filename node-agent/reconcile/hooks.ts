@@ -1,12 +1,9 @@
-// Runs the hooks of containers: commands after the start and before the stop. They don't end with the agent, and their
-// results are in the task's status. So the next agent continues where this one has stopped.
-import type { Clock } from "#base/clock.ts";
 import { TswarmError } from "#base/errors.ts";
-import type { Logger } from "#base/log.ts";
 import { sleepWith } from "#base/sleep.ts";
 import type { Entry } from "#node-agent/reconcile/entry.ts";
 import type { Statuses } from "#node-agent/reconcile/statuses.ts";
-import type { ExecSpec, HookRun, Runtime } from "#node-agent/runtime/runtime.ts";
+import type { TaskContext } from "#node-agent/reconcile/task-context.ts";
+import type { ExecSpec, HookRun } from "#node-agent/runtime/runtime.ts";
 import { hooksState } from "#node-agent/task/hooks.ts";
 import { type CommandResult, type Hook, TaskState } from "#proto/gen/types.ts";
 
@@ -17,10 +14,7 @@ const KILLED = 137;
 /** A hook is killed with its container. The runtime reports the end of the container up to this time later. */
 const END_LIMIT_MS = 1_000;
 
-export type HooksOptions = {
-  readonly runtime: Pick<Runtime, "hook" | "pause" | "wait">;
-  readonly clock: Clock;
-  readonly logger: Logger;
+export type HooksOptions = TaskContext & {
   readonly statuses: Pick<Statuses, "setResults">;
 };
 

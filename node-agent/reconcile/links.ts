@@ -1,12 +1,10 @@
 // Gives containers what their links on the default network promise: lines in /etc/hosts, and variables.
 
-import type { Logger } from "#base/log.ts";
 import type { OciImageConfig } from "#node-agent/images/image-config.ts";
 import { environment } from "#node-agent/reconcile/container-spec.ts";
-import type { Entry } from "#node-agent/reconcile/entry.ts";
 import { editHosts, withLinkLines } from "#node-agent/reconcile/etc-files.ts";
+import type { TaskContext } from "#node-agent/reconcile/task-context.ts";
 import { taskPaths } from "#node-agent/reconcile/task-files.ts";
-import type { View } from "#node-agent/session/view.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { isStandalone } from "#proto/model/task.ts";
 import { defaultLinks, type Link, linkAddresses, linkHosts, linkVariables } from "#specs/container/links.ts";
@@ -21,12 +19,8 @@ export type Links = {
   writeHosts(task: Task): void;
 };
 
-type Options = {
-  readonly tasksDir: string;
-  readonly entries: ReadonlyMap<string, Entry>;
-  readonly view: () => Pick<View, "networks">;
+type Options = TaskContext & {
   readonly imageOf: (task: Task) => { readonly config: OciImageConfig } | undefined;
-  readonly logger: Logger;
 };
 
 export const createLinks = ({ tasksDir, entries, view, imageOf, logger }: Options): Links => {

@@ -41,7 +41,6 @@ describe("files of a container that does not run", () => {
       },
       imageOf: () => ({}) as ResolvedImage,
       mountImages: (mounts) => [...mounts],
-      pidOf: () => 0,
     });
     const files = await open(task.id);
     try {

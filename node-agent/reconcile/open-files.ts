@@ -8,12 +8,12 @@ import { O_PATH, openInRoot } from "#base/linux/files.ts";
 import { MS_BIND, MS_RDONLY, MS_REMOUNT, mount } from "#base/linux/mount.ts";
 import { makeFolder, pathIn } from "#node-agent/container-files/places.ts";
 import type { ResolvedImage } from "#node-agent/images/store.ts";
-import type { Entry } from "#node-agent/reconcile/entry.ts";
-import type { MountImages, Rootfs } from "#node-agent/reconcile/image-mounts.ts";
+import { type Entry, pidOf } from "#node-agent/reconcile/entry.ts";
+import type { MountImages } from "#node-agent/reconcile/image-mounts.ts";
 import { isDurable } from "#node-agent/reconcile/preparation.ts";
+import type { TaskContext } from "#node-agent/reconcile/task-context.ts";
 import { type TaskPaths, taskPaths } from "#node-agent/reconcile/task-files.ts";
 import { writeContainerFile } from "#node-agent/runtime/container-file.ts";
-import type { Volumes } from "#node-agent/volumes/volumes.ts";
 import type { Mount, Task } from "#proto/gen/types.ts";
 
 export type OpenFiles = {
@@ -30,15 +30,9 @@ export type OpenFiles = {
   close(): Promise<void>;
 };
 
-export type OpenFilesOptions = {
-  readonly entries: ReadonlyMap<string, Entry>;
-  readonly tasksDir: string;
-  readonly rootfs: Rootfs;
-  readonly volumes: Pick<Volumes, "prepare" | "release">;
+export type OpenFilesOptions = TaskContext & {
   readonly imageOf: (task: Task) => ResolvedImage | undefined;
   readonly mountImages: MountImages;
-  /** The pid of the container's first process. 0 if it does not exist. */
-  readonly pidOf: (entry: Entry) => number;
 };
 
 const openFolder = (path: string): number => openSync(path, O_PATH | constants.O_DIRECTORY);
@@ -100,15 +94,7 @@ const etcFilesOf = (task: Task, { hosts, hostname, resolvConf }: TaskPaths): Rea
   return files;
 };
 
-export const createOpenFiles = ({
-  entries,
-  tasksDir,
-  rootfs,
-  volumes,
-  imageOf,
-  mountImages,
-  pidOf,
-}: OpenFilesOptions) => {
+export const createOpenFiles = ({ entries, tasksDir, rootfs, volumes, imageOf, mountImages }: OpenFilesOptions) => {
   /** The users of mounts that were created here, by task id. */
   const mounted = new Map<string, { users: number; readonly ready: Promise<void> }>();
 

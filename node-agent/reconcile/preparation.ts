@@ -4,25 +4,19 @@
 import { mkdirSync } from "node:fs";
 import type { Clock } from "#base/clock.ts";
 import { fieldError, TswarmError } from "#base/errors.ts";
-import type { Logger } from "#base/log.ts";
 import { mergedPath } from "#node-agent/images/rootfs.ts";
-import type { ImageStore } from "#node-agent/images/store.ts";
-import type { ImageSupply } from "#node-agent/images/supply.ts";
-import type { Networking } from "#node-agent/networking/networking.ts";
 import { connectContainer } from "#node-agent/reconcile/container-network.ts";
 import { containerSpec, imageCommand } from "#node-agent/reconcile/container-spec.ts";
 import { type Entry, isWanted, pidOf } from "#node-agent/reconcile/entry.ts";
-import { createImageMounts, type Rootfs } from "#node-agent/reconcile/image-mounts.ts";
+import { createImageMounts } from "#node-agent/reconcile/image-mounts.ts";
 import { createLinks } from "#node-agent/reconcile/links.ts";
 import type { NamespaceOwners } from "#node-agent/reconcile/namespace-owners.ts";
-import type { SharedFiles } from "#node-agent/reconcile/shared-files.ts";
 import type { Statuses } from "#node-agent/reconcile/statuses.ts";
+import type { TaskContext } from "#node-agent/reconcile/task-context.ts";
 import { taskPaths } from "#node-agent/reconcile/task-files.ts";
 import type { ContainerSpec, Runtime } from "#node-agent/runtime/runtime.ts";
-import type { View } from "#node-agent/session/view.ts";
 import { readCounters } from "#node-agent/usage/container.ts";
 import type { Counters } from "#node-agent/usage/counters.ts";
-import type { Volumes } from "#node-agent/volumes/volumes.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { isAutoRemoved, isOnlyCreated } from "#proto/model/container.ts";
 import { isStandalone } from "#proto/model/task.ts";
@@ -32,21 +26,9 @@ import { hostnameProblem } from "#specs/container/hostname.ts";
 /** The files of other containers are not used again after a crash of the node. */
 export const isDurable = (task: Task): boolean => isStandalone(task) && !isAutoRemoved(task);
 
-export type PreparationOptions = {
-  readonly tasksDir: string;
-  readonly runtime: Runtime;
-  readonly clock: Clock;
-  readonly images: Pick<ImageStore, "resolve">;
-  readonly supplyImage: ImageSupply;
+export type PreparationOptions = TaskContext & {
   readonly statuses: Pick<Statuses, "set">;
-  readonly networking: Networking;
-  readonly rootfs: Rootfs;
-  readonly volumes: Pick<Volumes, "check" | "prepare" | "release">;
-  readonly sharedFiles: SharedFiles;
   readonly owners: NamespaceOwners;
-  readonly entries: ReadonlyMap<string, Entry>;
-  readonly logger: Logger;
-  readonly view: () => Pick<View, "files" | "networks">;
   /**
    * Creates the container. May wait for others first, and returns undefined when the task should no longer run by then.
    */
@@ -61,29 +43,15 @@ const lastCounters = async (runtime: Runtime, clock: Clock, { task, netns }: Ent
   return counters && { ...counters, memoryBytes: 0 };
 };
 
-export const createPreparation = ({
-  tasksDir,
-  runtime,
-  clock,
-  images,
-  supplyImage,
-  statuses,
-  networking,
-  rootfs,
-  volumes,
-  sharedFiles,
-  owners,
-  entries,
-  logger,
-  view,
-  create,
-}: PreparationOptions) => {
+export const createPreparation = (options: PreparationOptions) => {
+  const { tasksDir, runtime, clock, images, supplyImage, networking, rootfs, volumes, sharedFiles, view } = options;
+  const { statuses, owners, create } = options;
   const mountImages = createImageMounts(images, rootfs);
 
   /** A task with a pinned digest only uses that image, even if the name now belongs to another one. */
   const find = ({ image, imageDigest }: UsedImage) => images.resolve(imageDigest || image);
   const imageOf = (task: Task) => find(task.spec!.container!);
-  const links = createLinks({ tasksDir, entries, view, imageOf, logger });
+  const links = createLinks({ ...options, imageOf });
 
   /** Transfers an image to this node. Stops and returns undefined when the task should no longer run. */
   const transferImage = async (entry: Entry, used: UsedImage) => {

@@ -1,22 +1,16 @@
-// The actions with which a task gets another container on this node: after a crash, or after the node's next boot.
-import type { Clock } from "#base/clock.ts";
-import type { Logger } from "#base/log.ts";
 import { type Entry, endOf, withOwnStatus } from "#node-agent/reconcile/entry.ts";
 import type { Preparation } from "#node-agent/reconcile/preparation.ts";
 import type { Statuses } from "#node-agent/reconcile/statuses.ts";
-import type { ManagerContact } from "#node-agent/session/manager-contact.ts";
+import type { TaskContext } from "#node-agent/reconcile/task-context.ts";
 import { localRestart } from "#node-agent/task/local-restart.ts";
 import { restartDelay } from "#node-agent/task/restart.ts";
 import { SHUT_DOWN_ERROR } from "#node-agent/task/step.ts";
 import { TaskState } from "#proto/gen/types.ts";
 import { isStandalone } from "#proto/model/task.ts";
 
-export type RestartsOptions = {
+export type RestartsOptions = TaskContext & {
   readonly preparation: Pick<Preparation, "release" | "removeFiles">;
   readonly statuses: Pick<Statuses, "set" | "updateOf">;
-  readonly managers: Pick<ManagerContact, "answer">;
-  readonly clock: Clock;
-  readonly logger: Logger;
 };
 
 export const createRestarts = ({ preparation, statuses, managers, clock, logger }: RestartsOptions) => {

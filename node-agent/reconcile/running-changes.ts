@@ -1,30 +1,22 @@
 // Applies those changes of a task that its container takes over while it runs: other networks, which change /etc/hosts, new
 // versions of secrets and configs with a signal, and limits.
 import { isDeepStrictEqual } from "node:util";
-import type { Logger } from "#base/log.ts";
 import { limitsOf } from "#node-agent/reconcile/container-spec.ts";
 import type { Entry } from "#node-agent/reconcile/entry.ts";
 import { rewriteHosts } from "#node-agent/reconcile/etc-files.ts";
-import { replacedFiles, type SharedFiles } from "#node-agent/reconcile/shared-files.ts";
+import { replacedFiles } from "#node-agent/reconcile/shared-files.ts";
 import type { Statuses } from "#node-agent/reconcile/statuses.ts";
+import type { TaskContext } from "#node-agent/reconcile/task-context.ts";
 import { taskPaths } from "#node-agent/reconcile/task-files.ts";
-import type { Runtime } from "#node-agent/runtime/runtime.ts";
-import type { View } from "#node-agent/session/view.ts";
 import type { Task } from "#proto/gen/types.ts";
 
-export type RunningChangesOptions = {
-  readonly tasksDir: string;
-  readonly runtime: Pick<Runtime, "signal" | "limit">;
-  readonly sharedFiles: Pick<SharedFiles, "write">;
+export type RunningChangesOptions = TaskContext & {
   readonly statuses: Pick<Statuses, "tryToRecord">;
-  readonly logger: Logger;
-  /** The secrets and configs that the managers have sent. */
-  readonly files: () => View["files"];
 };
 
 /** Returns a function that replaces the task of an entry. */
 export const createRunningChanges = (options: RunningChangesOptions) => {
-  const { tasksDir, runtime, sharedFiles, statuses, logger, files } = options;
+  const { tasksDir, runtime, sharedFiles, statuses, logger, view } = options;
 
   const updateHosts = ({ task, container, netns }: Entry, before: Task): boolean => {
     const runs = container === "running" && netns !== "host";
@@ -43,7 +35,7 @@ export const createRunningChanges = (options: RunningChangesOptions) => {
     const failed = (error: unknown): void =>
       logger.error("failed to replace secrets or configs", { task: task.id, error });
     try {
-      sharedFiles.write(task, files());
+      sharedFiles.write(task, view().files);
     } catch (error) {
       failed(error);
       return true;

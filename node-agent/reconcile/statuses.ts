@@ -1,28 +1,17 @@
 // Records the status of each task on disk, and then reports it to the managers. Running tasks keep running when the
 // disk is full.
 
-import type { Clock } from "#base/clock.ts";
 import type { CodedText } from "#base/coded-text.ts";
 import { TswarmError } from "#base/errors.ts";
-import type { Logger } from "#base/log.ts";
-import type { Supervisor } from "#base/supervisor.ts";
-import type { Networking } from "#node-agent/networking/networking.ts";
 import type { Entry } from "#node-agent/reconcile/entry.ts";
-import { checkRecordsWritable, type saveTask } from "#node-agent/reconcile/task-files.ts";
+import type { TaskContext } from "#node-agent/reconcile/task-context.ts";
+import { checkRecordsWritable } from "#node-agent/reconcile/task-files.ts";
 import type { TaskStatusUpdate } from "#proto/gen/dispatcher.ts";
 import { HealthState, type Task, TaskState, type TaskStatus } from "#proto/gen/types.ts";
 import { isEnded, isStandalone } from "#proto/model/task.ts";
 import { errorFields } from "#proto/model/task-error.ts";
 
-export type StatusesOptions = {
-  readonly tasksDir: string;
-  readonly save: typeof saveTask;
-  readonly clock: Clock;
-  readonly logger: Logger;
-  readonly supervisor: Supervisor;
-  readonly networking: Pick<Networking, "lanAddresses">;
-  /** @param withinMs the status may be kept this long, to be sent with others */
-  readonly report: (update: TaskStatusUpdate, withinMs: number) => void;
+export type StatusesOptions = TaskContext & {
   /** The number of containers that wait for their turn to be created or started. */
   readonly waitingStarts: () => number;
   /** Called when the status of a task has changed. */

@@ -1,16 +1,10 @@
-// The reconcile loop of a task. It performs one step at a time, records and reports the new state, and sleeps until
-// something changes.
-import type { Clock } from "#base/clock.ts";
 import { TswarmError } from "#base/errors.ts";
-import type { Logger } from "#base/log.ts";
 import type { Actions } from "#node-agent/reconcile/actions.ts";
 import type { Attachments } from "#node-agent/reconcile/attachments.ts";
 import { type Entry, endOf, isOutdated, withOwnStatus } from "#node-agent/reconcile/entry.ts";
-import type { SharedFiles } from "#node-agent/reconcile/shared-files.ts";
 import type { Statuses } from "#node-agent/reconcile/statuses.ts";
+import type { TaskContext } from "#node-agent/reconcile/task-context.ts";
 import { UNKNOWN_EXIT_CODE } from "#node-agent/runtime/runtime.ts";
-import type { ManagerContact } from "#node-agent/session/manager-contact.ts";
-import type { View } from "#node-agent/session/view.ts";
 import { shouldDrain } from "#node-agent/task/drain.ts";
 import { unhealthyError } from "#node-agent/task/health.ts";
 import { hookError, hooksState } from "#node-agent/task/hooks.ts";
@@ -33,15 +27,10 @@ const RETRY_MAX_MS = 16_000;
  */
 const RECORDED_FIRST: ReadonlySet<Action> = new Set(["prepare", "start"]);
 
-export type TaskLoopOptions = {
-  readonly clock: Clock;
-  readonly logger: Logger;
+export type TaskLoopOptions = TaskContext & {
   readonly statuses: Statuses;
   readonly actions: Actions;
   readonly attachments: Pick<Attachments, "isAwaited">;
-  readonly sharedFiles: Pick<SharedFiles, "has">;
-  readonly managers: Pick<ManagerContact, "isOnlyManager">;
-  readonly view: () => Parameters<typeof shouldDrain>[3] & Pick<View, "files" | "isSaved">;
 };
 
 /**

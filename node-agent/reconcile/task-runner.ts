@@ -1,9 +1,6 @@
 // Runs the tasks of this node. Each task has its own reconcile loop (task-loop.ts), so tasks don't wait for each other.
 
-import type { Clock } from "#base/clock.ts";
 import { createFairLimiter, type FairLimiter } from "#base/flow-control/fair-limiter.ts";
-import type { Logger } from "#base/log.ts";
-import type { Supervisor } from "#base/supervisor.ts";
 import {
   createRootfs,
   isRootfsMounted,
@@ -12,34 +9,28 @@ import {
   removeRootfs,
   unmountRootfs,
 } from "#node-agent/images/rootfs.ts";
-import type { ImageStore } from "#node-agent/images/store.ts";
-import type { ImageSupply } from "#node-agent/images/supply.ts";
-import type { LogForwarder } from "#node-agent/logs/forward-log.ts";
 import { withPresentAddresses } from "#node-agent/networking/lan-addresses.ts";
-import type { Networking } from "#node-agent/networking/networking.ts";
 import { createActions } from "#node-agent/reconcile/actions.ts";
 import { type Adoption, adoptTasks } from "#node-agent/reconcile/adoption.ts";
 import { createAttachments } from "#node-agent/reconcile/attachments.ts";
 import { createClients } from "#node-agent/reconcile/clients.ts";
 import { type ContainerRequests, createContainerRequests } from "#node-agent/reconcile/container-requests.ts";
-import { type ContainerSockets, containerSockets } from "#node-agent/reconcile/container-sockets.ts";
+import { containerSockets } from "#node-agent/reconcile/container-sockets.ts";
 import { containerNamed, type Entry, isWanted, newEntry, pidOf, shouldRun } from "#node-agent/reconcile/entry.ts";
 import type { Rootfs } from "#node-agent/reconcile/image-mounts.ts";
 import { createNamespaceOwners } from "#node-agent/reconcile/namespace-owners.ts";
 import { createOpenFiles, type OpenFiles } from "#node-agent/reconcile/open-files.ts";
 import { createPreparation } from "#node-agent/reconcile/preparation.ts";
 import { createRunningChanges } from "#node-agent/reconcile/running-changes.ts";
-import type { SharedFiles } from "#node-agent/reconcile/shared-files.ts";
 import { createStatuses, type Statuses } from "#node-agent/reconcile/statuses.ts";
+import type { AssignedView, TaskContext } from "#node-agent/reconcile/task-context.ts";
 import { deleteTask, saveTask, taskPaths } from "#node-agent/reconcile/task-files.ts";
 import { createTaskLoop } from "#node-agent/reconcile/task-loop.ts";
 import type { ContainerSpec, Runtime } from "#node-agent/runtime/runtime.ts";
-import type { ManagerContact } from "#node-agent/session/manager-contact.ts";
-import { emptyView, type View } from "#node-agent/session/view.ts";
+import { emptyView } from "#node-agent/session/view.ts";
 import { stopContainers } from "#node-agent/shutdown/stop-containers.ts";
 import { hookError } from "#node-agent/task/hooks.ts";
 import type { Counters } from "#node-agent/usage/counters.ts";
-import type { Volumes } from "#node-agent/volumes/volumes.ts";
 import type { TaskStatusUpdate } from "#proto/gen/dispatcher.ts";
 import type { HealthLog } from "#proto/gen/node.ts";
 import { type Task, TaskState } from "#proto/gen/types.ts";
@@ -48,12 +39,6 @@ import { errorFields, taskError } from "#proto/model/task-error.ts";
 
 /** Creating and starting containers is limited by the CPU. More at a time would only need more memory. */
 const MAX_CONCURRENT_STARTS = 4;
-
-/** The parts of the node view that the runner needs. */
-export type AssignedView = Pick<
-  View,
-  "tasks" | "services" | "published" | "drained" | "files" | "networks" | "isSaved"
->;
 
 export type RunnerTask = {
   readonly task: Task;
@@ -100,31 +85,6 @@ export type TaskRunner = Pick<Adoption, "withRecords" | "recover"> & {
   close(): void;
 };
 
-export type TaskRunnerOptions = {
-  readonly tasksDir: string;
-  readonly runtime: Runtime;
-  readonly images: Pick<ImageStore, "resolve" | "removeOrphanedLayers">;
-  readonly supplyImage: ImageSupply;
-  readonly networking: Networking;
-  readonly volumes: Pick<Volumes, "check" | "prepare" | "stopping" | "release" | "remove">;
-  readonly sharedFiles: SharedFiles;
-  readonly logForwarder: LogForwarder;
-  readonly managers: Pick<ManagerContact, "answer" | "isOnlyManager">;
-  readonly clock: Clock;
-  readonly logger: Logger;
-  readonly supervisor: Supervisor;
-  /** @param withinMs the status may be kept this long, to be sent with others. Default: 0 */
-  readonly report: (update: TaskStatusUpdate, withinMs?: number) => void;
-  /** Called when nothing of a task is left on this node. */
-  readonly onRemoved: (task: Task) => void;
-  /** Mounts root filesystems. Tests replace it, so that they don't need overlayfs. */
-  readonly rootfs?: Rootfs;
-  /** Reads the containers' sockets. Replaced by tests. */
-  readonly sockets?: ContainerSockets;
-  /** Writes the tasks' records. Tests replace it to simulate a full disk. */
-  readonly save?: typeof saveTask;
-};
-
 const realRootfs: Rootfs = {
   create: createRootfs,
   mount: mountRootfs,
@@ -133,6 +93,11 @@ const realRootfs: Rootfs = {
   remove: removeRootfs,
   isMounted: isRootfsMounted,
 };
+
+const DEFAULTS = { rootfs: realRootfs, sockets: containerSockets, save: saveTask };
+
+export type TaskRunnerOptions = Omit<TaskContext, keyof typeof DEFAULTS | "entries" | "view"> &
+  Partial<typeof DEFAULTS>;
 
 const runnerTask = (entry: Entry, tasksDir: string): RunnerTask => {
   const { task, ended, used, status } = entry;
@@ -199,10 +164,10 @@ const readersOf = (entries: ReadonlyMap<string, Entry>, tasksDir: string, { upda
 
 /** Adopts the tasks of an earlier agent process. Their loops start with a call of `assign`. */
 export const startTaskRunner = async (given: TaskRunnerOptions): Promise<TaskRunner> => {
-  const options = { rootfs: realRootfs, sockets: containerSockets, save: saveTask, ...given };
-  const { tasksDir, runtime, networking, clock } = options;
   const entries = new Map<string, Entry>();
   let view: AssignedView = emptyView;
+  const options = { ...DEFAULTS, ...given, entries, view: () => view };
+  const { tasksDir, runtime, networking, clock } = options;
   let isShuttingDown = false;
   let whenIdle = (): void => {};
 
@@ -221,16 +186,15 @@ export const startTaskRunner = async (given: TaskRunnerOptions): Promise<TaskRun
       attachments.ended(task, status);
     },
   });
-  const preparation = createPreparation({ ...options, owners, entries, view: () => view, create, statuses });
-  const clients = createClients({ ...options, statuses, imageOf: preparation.imageOf, view: () => view });
-  const openFiles = createOpenFiles({ ...options, ...preparation, entries, pidOf });
+  const preparation = createPreparation({ ...options, owners, create, statuses });
+  const clients = createClients({ ...options, statuses, imageOf: preparation.imageOf });
+  const openFiles = createOpenFiles({ ...options, ...preparation });
   const actions = createActions({
     ...options,
     preparation,
     clients,
     statuses,
     attachments,
-    entries,
     // Starts take precedence over creations. Otherwise no task of a large service would run until all containers were
     // created.
     async start(taskId) {
@@ -245,10 +209,10 @@ export const startTaskRunner = async (given: TaskRunnerOptions): Promise<TaskRun
       if (entries.size === 0) whenIdle();
     },
   });
-  const requests = createContainerRequests({ runtime, attachments, preparation, statuses, entries });
-  const update = createRunningChanges({ ...options, statuses, files: () => view.files });
+  const requests = createContainerRequests({ ...options, attachments, preparation, statuses });
+  const update = createRunningChanges({ ...options, statuses });
   const follow = followView(options, statuses, update);
-  const run = createTaskLoop({ ...options, statuses, actions, attachments, view: () => view });
+  const run = createTaskLoop({ ...options, statuses, actions, attachments });
 
   const onAdopted = (entry: Entry): void => {
     entries.set(entry.task.id, entry);

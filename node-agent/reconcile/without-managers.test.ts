@@ -1,8 +1,9 @@
 import { statSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "chai";
+import type { AssignedView } from "#node-agent/reconcile/task-context.ts";
 import { loadTasks, saveTask } from "#node-agent/reconcile/task-files.ts";
-import type { AssignedView, TaskRunner } from "#node-agent/reconcile/task-runner.ts";
+import type { TaskRunner } from "#node-agent/reconcile/task-runner.ts";
 import { createFakeHost, fakeTask, settle } from "#node-agent/reconcile/testing/fake-host.ts";
 import { followViews } from "#node-agent/session/follow-views.ts";
 import { emptyView } from "#node-agent/session/view.ts";

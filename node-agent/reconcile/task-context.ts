@@ -1,0 +1,53 @@
+// What all parts of the task runner share: its tasks, and the other components of the agent.
+
+import type { Clock } from "#base/clock.ts";
+import type { Logger } from "#base/log.ts";
+import type { Supervisor } from "#base/supervisor.ts";
+import type { ImageStore } from "#node-agent/images/store.ts";
+import type { ImageSupply } from "#node-agent/images/supply.ts";
+import type { LogForwarder } from "#node-agent/logs/forward-log.ts";
+import type { Networking } from "#node-agent/networking/networking.ts";
+import type { ContainerSockets } from "#node-agent/reconcile/container-sockets.ts";
+import type { Entry } from "#node-agent/reconcile/entry.ts";
+import type { Rootfs } from "#node-agent/reconcile/image-mounts.ts";
+import type { SharedFiles } from "#node-agent/reconcile/shared-files.ts";
+import type { saveTask } from "#node-agent/reconcile/task-files.ts";
+import type { Runtime } from "#node-agent/runtime/runtime.ts";
+import type { ManagerContact } from "#node-agent/session/manager-contact.ts";
+import type { View } from "#node-agent/session/view.ts";
+import type { Volumes } from "#node-agent/volumes/volumes.ts";
+import type { TaskStatusUpdate } from "#proto/gen/dispatcher.ts";
+import type { Task } from "#proto/gen/types.ts";
+
+/** The parts of the node view that the runner needs. */
+export type AssignedView = Pick<
+  View,
+  "tasks" | "services" | "published" | "drained" | "files" | "networks" | "isSaved"
+>;
+
+export type TaskContext = {
+  readonly entries: ReadonlyMap<string, Entry>;
+  readonly view: () => AssignedView;
+  readonly tasksDir: string;
+  readonly runtime: Runtime;
+  readonly images: Pick<ImageStore, "resolve" | "removeOrphanedLayers">;
+  readonly supplyImage: ImageSupply;
+  readonly networking: Networking;
+  readonly volumes: Pick<Volumes, "check" | "prepare" | "stopping" | "release" | "remove">;
+  readonly sharedFiles: SharedFiles;
+  readonly logForwarder: LogForwarder;
+  readonly managers: Pick<ManagerContact, "answer" | "isOnlyManager">;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly supervisor: Supervisor;
+  /** @param withinMs the status may be kept this long, to be sent with others. Default: 0 */
+  readonly report: (update: TaskStatusUpdate, withinMs?: number) => void;
+  /** Called when nothing of a task is left on this node. */
+  readonly onRemoved: (task: Task) => void;
+  /** Mounts root filesystems. Tests replace it, so that they don't need overlayfs. */
+  readonly rootfs: Rootfs;
+  /** Reads the containers' sockets. Replaced by tests. */
+  readonly sockets: ContainerSockets;
+  /** Writes the tasks' records. Tests replace it to simulate a full disk. */
+  readonly save: typeof saveTask;
+};
