@@ -14,8 +14,6 @@ export const withHeldAddresses = (task: Task): Task => (hasEnded(task) ? { ...ta
 export const startFailure = ({ status, startRefusal }: Task): string =>
   startRefusal ?? (status?.startedAt === 0 ? startFailureText(status.error, errorInfoOf(status)) : "");
 
-export { isOomKilled } from "#proto/model/task-error.ts";
-
 /** The column STATUS of `docker ps`: "Up 5 minutes (healthy)". @param now ms since the epoch */
 export const statusText = (task: Task, now: number): string => {
   const { at = now, startedAt = 0 } = task.status ?? {};
