@@ -5,7 +5,7 @@ import { spawnSync } from "node:child_process";
 import { createNetwork, createService, updateService } from "#control-plane/operations/index.ts";
 import { MANAGER_HEAP } from "#node-agent/manager/manager-process.ts";
 import { NetworkSpec, PortConfig, ServiceSpec, type Task, TaskState } from "#proto/gen/types.ts";
-import { isLost } from "#proto/model/task.ts";
+import { isLost } from "#proto/model/node.ts";
 import { type Cost, createLeader, IMAGE, type Leader } from "#test-cluster/scale/leader.ts";
 import { spread } from "./measure/figures.ts";
 

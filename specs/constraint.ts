@@ -5,8 +5,7 @@ import { ownValue } from "#base/own-value.ts";
 import { succeeds } from "#base/succeeds.ts";
 import { canonicalAddress, contains } from "#net/model/cidr.ts";
 import { type Node, NodeRole, type Placement, type Platform } from "#proto/gen/types.ts";
-import { imageArchitecture } from "#proto/model/architecture.ts";
-import { renderPlatform } from "#proto/model/platforms.ts";
+import { imageArchitecture, renderPlatform } from "#proto/model/platforms.ts";
 import { isNot } from "#proto/model/reasons.ts";
 import type { Issues } from "./issues.ts";
 

@@ -4,7 +4,7 @@ import { fieldError } from "#base/errors.ts";
 import { ownValue } from "#base/own-value.ts";
 import type { Filter, Volume } from "#proto/gen/control.ts";
 import type { Task } from "#proto/gen/types.ts";
-import { isNameOrId } from "#proto/model/name-or-id.ts";
+import { isNameOrId } from "#proto/model/object-names.ts";
 import { coded } from "#proto/model/reasons.ts";
 
 type Matcher<O> = (object: O, value: string) => boolean;

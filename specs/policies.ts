@@ -10,8 +10,6 @@ import {
   UpdateOrder,
 } from "#proto/gen/types.ts";
 
-export { isGlobal, isJob, SERVICE_MODES } from "#proto/model/service.ts";
-
 /** The number of replicas if none is given. The number of tasks of global services follows from the nodes. */
 export const presetReplicas = (mode: string | undefined): number => (mode?.toLowerCase().startsWith("global") ? 0 : 1);
 

@@ -1,7 +1,7 @@
 // A bridge network connects only the tasks on one node. A label asks the scheduler to keep its services there.
 import type { NetworkSpec, ServiceSpec } from "#proto/gen/types.ts";
+import { isGlobal } from "#proto/model/service.ts";
 import { hostPorts } from "#specs/network/ports.ts";
-import { isGlobal } from "./policies.ts";
 
 export const SAME_NODE_LABEL = "tswarm.same-node";
 

@@ -13,6 +13,7 @@ import {
   UpdateConfig,
   UpdateOrder,
 } from "#proto/gen/types.ts";
+import { isJob } from "#proto/model/service.ts";
 import { plainConstraint } from "#specs/constraint.ts";
 import { checkProtectedPaths } from "#specs/container/system-paths.ts";
 import { attachmentDefaults } from "#specs/network/attachments.ts";
@@ -20,7 +21,6 @@ import { portDefaults } from "#specs/network/ports.ts";
 import { checkAllFields } from "./all-fields.ts";
 import { Issues } from "./issues.ts";
 import { checkName } from "./names.ts";
-import { isJob } from "./policies.ts";
 import { valueAt } from "./settings/spec-path.ts";
 import { SETTINGS } from "./settings/table.ts";
 import { checkTemplates } from "./templates.ts";

@@ -14,8 +14,8 @@ import {
   Task,
   type TemplateObjects,
 } from "#proto/gen/types.ts";
-import { machineArchitecture } from "#proto/model/architecture.ts";
 import { specName } from "#proto/model/object-names.ts";
+import { machineArchitecture } from "#proto/model/platforms.ts";
 import { checkAllFields } from "./all-fields.ts";
 import type { Issues } from "./issues.ts";
 

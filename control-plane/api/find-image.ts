@@ -4,7 +4,7 @@ import { buildOn, isLoaded, pinImage } from "#control-plane/operations/images.ts
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { FindImageRequest, FindImageResponse } from "#proto/gen/control.ts";
 import { PullPolicy } from "#proto/gen/types.ts";
-import { isLocalImage } from "#proto/model/image-name.ts";
+import { isLocalImage } from "#proto/model/image.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
 
 /** Throws TswarmError: not_found, conflict (the nodes have several builds). */

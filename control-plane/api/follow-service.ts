@@ -3,8 +3,8 @@ import { createOutbox } from "#base/flow-control/outbox.ts";
 import { rolloutOf } from "#control-plane/orchestrator/rollout.ts";
 import type { State } from "#control-plane/state/types.ts";
 import { type FollowServiceRequest, RolloutPhase, ServiceRollout } from "#proto/gen/control.ts";
+import { isGlobal } from "#proto/model/service.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
-import { isGlobal } from "#specs/policies.ts";
 
 type Followed = Pick<State, "watch" | "get" | "all" | "ingressNetwork" | "tasksOfService">;
 

@@ -12,7 +12,7 @@ import {
   type RegistryAuth,
   type ServiceSpec,
 } from "#proto/gen/types.ts";
-import { isLocalImage, registryOf } from "#proto/model/image-name.ts";
+import { isLocalImage, registryOf } from "#proto/model/image.ts";
 import { specName } from "#proto/model/object-names.ts";
 import { type UsedImage, usedImages, withDigests, withoutDigest } from "#proto/model/used-images.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";

@@ -10,8 +10,9 @@ import type { ImageWait } from "#control-plane/orchestrator/pass.ts";
 import { hasImages } from "#control-plane/scheduler/filters.ts";
 import type { StateBatch, Tx } from "#control-plane/state/types.ts";
 import type { Node, Task } from "#proto/gen/types.ts";
+import { isLost } from "#proto/model/node.ts";
 import { nodeName } from "#proto/model/object-names.ts";
-import { isLive, isLost, isRunning } from "#proto/model/task.ts";
+import { isLive, isRunning } from "#proto/model/task.ts";
 import { usedImages } from "#proto/model/used-images.ts";
 
 /** How long a node's answer counts. By then its description has the image, or it should try again. */

@@ -9,7 +9,7 @@ import { nextRekeyStep, type RekeyStep, takeRekeyStep } from "#control-plane/ope
 import type { LeaderComponent } from "#control-plane/replicated/leadership.ts";
 import type { ReplicatedState } from "#control-plane/replicated/replicated-state.ts";
 import type { StateBatch, StateEvent } from "#control-plane/state/types.ts";
-import { isLost } from "#proto/model/task.ts";
+import { isLost } from "#proto/model/node.ts";
 
 /** How long a node may take to apply a step until it is asked again. It is not ignored unless it is down. */
 const APPLY_MS = 10_000;

@@ -5,8 +5,8 @@ import { affectsNodes, Candidates } from "#control-plane/scheduler/candidates.ts
 import type { ReadTx, StateBatch, StateEvent } from "#control-plane/state/types.ts";
 import { type Service, type Task, TaskState } from "#proto/gen/types.ts";
 import { objectName } from "#proto/model/object-names.ts";
+import { isGlobal } from "#proto/model/service.ts";
 import { observed } from "#proto/model/task.ts";
-import { isGlobal } from "#specs/policies.ts";
 
 /** The maximum number of tasks that get an address and a node in one pass. */
 const MOST_TASKS = 250;

@@ -4,8 +4,8 @@
 import type { NetworkChange, ViewChanges, ViewUpdate } from "#control-plane/node-view/node-views.ts";
 import type { ReadTx, StateEvent } from "#control-plane/state/types.ts";
 import type { Task } from "#proto/gen/types.ts";
-import { hasEnded, isLeaving, isLost } from "#proto/model/task.ts";
-import { isWithdrawn } from "#proto/model/withdrawn-task.ts";
+import { isLost } from "#proto/model/node.ts";
+import { hasEnded, isLeaving, isWithdrawn } from "#proto/model/task.ts";
 import { drainedKey, endpointKey, type ViewItem } from "#proto/node-view/keys.ts";
 import { ingressPorts } from "#specs/network/ports.ts";
 import { createDrains, WITHOUT_SESSION } from "./drains.ts";

@@ -4,7 +4,7 @@ import { endedByItself } from "#control-plane/orchestrator/restart.ts";
 import type { ReadTx, StateBatch, StateEvent, TableName } from "#control-plane/state/types.ts";
 import { Event } from "#proto/gen/control.ts";
 import type { Annotations, Task } from "#proto/gen/types.ts";
-import { scopeOf } from "#proto/model/network-scope.ts";
+import { scopeOf } from "#proto/model/network.ts";
 import { nodeName, objectName, STACK_LABEL, specName } from "#proto/model/object-names.ts";
 import { type AppliedCommand, appliedCommand, type Change } from "./command.ts";
 import { EVENT_KINDS, type EventKind } from "./kinds.ts";

@@ -1,6 +1,6 @@
 import { fieldError } from "#base/errors.ts";
 import type { Event, Filter } from "#proto/gen/control.ts";
-import { isNameOrId } from "#proto/model/name-or-id.ts";
+import { isNameOrId } from "#proto/model/object-names.ts";
 import { EVENT_KINDS } from "./kinds.ts";
 
 type Matcher = (event: Event, value: string) => boolean;

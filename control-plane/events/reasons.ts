@@ -15,8 +15,9 @@ import {
   TaskState,
 } from "#proto/gen/types.ts";
 import { eventReason } from "#proto/model/event-info.ts";
+import { isDrained, isLost } from "#proto/model/node.ts";
 import { nodeName, objectName } from "#proto/model/object-names.ts";
-import { isDrained, isLost, isRebalanced, isRunning, isStandalone } from "#proto/model/task.ts";
+import { isRebalanced, isRunning, isStandalone } from "#proto/model/task.ts";
 import { matchesConstraints } from "#specs/constraint.ts";
 
 /**

@@ -9,7 +9,7 @@ import { meshPorts } from "#control-plane/state/keys.ts";
 import type { ReadTx, StateBatch, StateEvent } from "#control-plane/state/types.ts";
 import { NetworkItems } from "#proto/gen/dispatcher.ts";
 import type { Node, Service, Task } from "#proto/gen/types.ts";
-import { isLost } from "#proto/model/task.ts";
+import { isLost } from "#proto/model/node.ts";
 import { fileKey, type ShortKey, taskKey, type ViewItem, type ViewKey } from "#proto/node-view/keys.ts";
 import {
   encryptionItem,

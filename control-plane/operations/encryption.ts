@@ -12,8 +12,8 @@ import { existingCluster } from "#control-plane/operations/references.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import { overlayOptions } from "#net/model/driver-options.ts";
 import type { Cluster, Encryption, Node } from "#proto/gen/types.ts";
+import { isLost } from "#proto/model/node.ts";
 import { nodeName } from "#proto/model/object-names.ts";
-import { isLost } from "#proto/model/task.ts";
 
 /** After this time the keys are changed, if there is an encrypted network. */
 const KEY_LIFE_MS = 12 * 3_600_000;

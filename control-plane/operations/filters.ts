@@ -25,13 +25,12 @@ import {
   hasExitedWith,
 } from "#proto/model/container.ts";
 import { isIdPrefix } from "#proto/model/container-id.ts";
-import { isNameOrId } from "#proto/model/name-or-id.ts";
-import { scopeOf } from "#proto/model/network-scope.ts";
-import { specName } from "#proto/model/object-names.ts";
+import { scopeOf } from "#proto/model/network.ts";
+import { isNameOrId, specName } from "#proto/model/object-names.ts";
+import { SERVICE_MODES } from "#proto/model/service.ts";
 import { createdAt, hasEnded, isStandalone } from "#proto/model/task.ts";
 import { BOOLEANS, hasLabel, isTrue, select } from "#specs/filters.ts";
 import { expandExposed } from "#specs/network/exposed-ports.ts";
-import { SERVICE_MODES } from "#specs/policies.ts";
 import { usesImage } from "./images.ts";
 import { resolveTask } from "./references.ts";
 

@@ -9,7 +9,7 @@ import {
   type Platform,
   PullPolicy,
 } from "#proto/gen/types.ts";
-import { isLocalImage } from "#proto/model/image-name.ts";
+import { isLocalImage } from "#proto/model/image.ts";
 import { nodeName } from "#proto/model/object-names.ts";
 import { type UsedImage, usedImages, withoutDigest } from "#proto/model/used-images.ts";
 

@@ -16,7 +16,7 @@ import {
   type Task,
   TaskStatus,
 } from "#proto/gen/types.ts";
-import { withLanAddresses } from "#proto/model/lan-addresses.ts";
+import { withLanAddresses } from "#proto/model/network.ts";
 import { nodeName, specName } from "#proto/model/object-names.ts";
 import { coded } from "#proto/model/reasons.ts";
 import { hasEnded } from "#proto/model/task.ts";

@@ -8,7 +8,7 @@ import type { Cluster, Network, Node, Service, Task } from "#proto/gen/types.ts"
 import { isIdPrefix, taskIdOf } from "#proto/model/container-id.ts";
 import { nodeName, specName } from "#proto/model/object-names.ts";
 import { noSuch } from "#proto/model/reasons.ts";
-import { isGlobal } from "#specs/policies.ts";
+import { isGlobal } from "#proto/model/service.ts";
 
 /** Returns the only object that was found. Throws TswarmError: not_found, invalid (ambiguous). */
 export const pick = <O extends { id: string }>(

@@ -2,7 +2,7 @@
 import { sameData } from "#base/same-data.ts";
 import type { Tx, WriteContext } from "#control-plane/state/types.ts";
 import { FileReference, type RegistryAuth, type ServiceSpec } from "#proto/gen/types.ts";
-import { registryOf } from "#proto/model/image-name.ts";
+import { registryOf } from "#proto/model/image.ts";
 import { createFile, replaceFile } from "./files.ts";
 
 /**

@@ -2,13 +2,13 @@
 
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { Placement, type Platform, type PlatformList, type Service, type ServiceSpec } from "#proto/gen/types.ts";
-import { isLocalImage } from "#proto/model/image-name.ts";
+import { isLocalImage } from "#proto/model/image.ts";
 import { isSamePlatform } from "#proto/model/platforms.ts";
+import { isGlobal } from "#proto/model/service.ts";
 import { type UsedImage, usedImages, withDigests, withoutDigest } from "#proto/model/used-images.ts";
 import { versionOfField } from "#proto/versions.ts";
 import { matchesPlatforms } from "#specs/constraint.ts";
 import { splitName } from "#specs/image-filters.ts";
-import { isGlobal } from "#specs/policies.ts";
 import { nodesBehind } from "./cluster-version.ts";
 import { having, pinImage, presentDigest, type RegistryAnswers } from "./images.ts";
 

@@ -28,12 +28,12 @@ import {
 } from "#proto/gen/types.ts";
 import { nodeNameOr, specName } from "#proto/model/object-names.ts";
 import { coded, nameTaken } from "#proto/model/reasons.ts";
+import { isJob } from "#proto/model/service.ts";
 import { observed } from "#proto/model/task.ts";
 import { withPlainName } from "#proto/model/used-images.ts";
 import { checkSysctlsOnDrivers } from "#specs/container/container.ts";
 import { usesLanAddresses } from "#specs/network/network.ts";
 import { checkPortsOnDrivers, hostPorts, ingressPorts } from "#specs/network/ports.ts";
-import { isJob } from "#specs/policies.ts";
 import { checkServiceSpec } from "#specs/service.ts";
 import { resolveReferences } from "./files.ts";
 import { imageWarnings, type RegistryAnswers } from "./images.ts";

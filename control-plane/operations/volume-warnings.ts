@@ -2,9 +2,9 @@
 
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { ServiceMode, type ServiceSpec, UpdateOrder } from "#proto/gen/types.ts";
+import { isDrained, isLost } from "#proto/model/node.ts";
 import { specName } from "#proto/model/object-names.ts";
-import { writtenVolumes } from "#proto/model/replica-volumes.ts";
-import { isDrained, isLost } from "#proto/model/task.ts";
+import { writtenVolumes } from "#proto/model/task.ts";
 import { matchesPlacement } from "#specs/constraint.ts";
 
 const tooManyReplicas = (tx: ReadTx, spec: ServiceSpec): string[] => {

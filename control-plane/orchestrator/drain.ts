@@ -8,8 +8,9 @@
 
 import { canTake } from "#control-plane/scheduler/schedule.ts";
 import { RestartCondition, type Task, TaskState } from "#proto/gen/types.ts";
-import { changedAt, isAssigned, isDrained, isLive, isRebalanced, isRunning } from "#proto/model/task.ts";
-import { isGlobal } from "#specs/policies.ts";
+import { isDrained } from "#proto/model/node.ts";
+import { isGlobal } from "#proto/model/service.ts";
+import { changedAt, isAssigned, isLive, isRebalanced, isRunning } from "#proto/model/task.ts";
 import type { Pass } from "./pass.ts";
 import { isCurrent, isFinal } from "./slot.ts";
 import { isStartFirst, leavesNode, yieldsTo } from "./takeover.ts";

@@ -3,9 +3,9 @@
 
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { type Node, NodeAvailability, type Service } from "#proto/gen/types.ts";
-import { isLost } from "#proto/model/task.ts";
+import { isLost } from "#proto/model/node.ts";
+import { isGlobal } from "#proto/model/service.ts";
 import { matchesPlacement } from "#specs/constraint.ts";
-import { isGlobal } from "#specs/policies.ts";
 import type { Slot } from "./slot.ts";
 
 /** The nodes that should have a task of a global service. A node that has only registered has none yet. */

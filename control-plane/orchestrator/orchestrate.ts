@@ -3,7 +3,7 @@
 // one stopped.
 import type { Tx, WriteContext } from "#control-plane/state/types.ts";
 import { type Service, TaskState } from "#proto/gen/types.ts";
-import { isGlobal } from "#specs/policies.ts";
+import { isGlobal } from "#proto/model/service.ts";
 import { awaitDependencies } from "./dependencies.ts";
 import { drain } from "./drain.ts";
 import { endRun, startDueRun } from "./job-runs.ts";

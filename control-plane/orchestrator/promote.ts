@@ -2,7 +2,8 @@
 // its slot have ended. A lost node can't report the end of a task, so tasks on lost nodes don't block the slot.
 
 import { TaskState } from "#proto/gen/types.ts";
-import { isLeaving, isLive, isLost } from "#proto/model/task.ts";
+import { isLost } from "#proto/model/node.ts";
+import { isLeaving, isLive } from "#proto/model/task.ts";
 import type { Pass } from "./pass.ts";
 
 export const promote = ({ tx, ctx, tasks, isFull, wake }: Pass): void => {

@@ -3,7 +3,8 @@ import { repetitions } from "#base/testing/repetitions.ts";
 import { rebalance } from "#control-plane/operations/index.ts";
 import type { StateBatch } from "#control-plane/state/types.ts";
 import { TaskState, UpdateState } from "#proto/gen/types.ts";
-import { hasEnded, isLeaving, isLost, isRunning } from "#proto/model/task.ts";
+import { isLost } from "#proto/model/node.ts";
+import { hasEnded, isLeaving, isRunning } from "#proto/model/task.ts";
 import type { FakeCluster } from "./testing/fake-cluster.ts";
 import { createWalk } from "./testing/random-walk.ts";
 

@@ -11,10 +11,11 @@ import { reasons, requirementsOf } from "#control-plane/scheduler/schedule.ts";
 import { meshPorts } from "#control-plane/state/keys.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { type Node, NodeAvailability, NodeState, RestartCondition, type Service, type Task } from "#proto/gen/types.ts";
-import { isDrained, isLive, isLost, isRunning } from "#proto/model/task.ts";
+import { isDrained, isLost } from "#proto/model/node.ts";
+import { isGlobal, isJob } from "#proto/model/service.ts";
+import { isLive, isRunning } from "#proto/model/task.ts";
 import { nodeValue } from "#specs/constraint.ts";
 import { hostPorts } from "#specs/network/ports.ts";
-import { isGlobal, isJob } from "#specs/policies.ts";
 import { isUpdating } from "./update.ts";
 
 export type Move = { readonly task: Task; readonly from: Node; readonly to: Node };

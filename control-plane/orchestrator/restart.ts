@@ -2,10 +2,10 @@
 // the constraints. A replacement keeps the spec of the old task. Only the updater (update.ts) moves tasks to a new
 // spec.
 
-import type { Node, Task } from "#proto/gen/types.ts";
-import { NodeAvailability, RestartCondition, TaskState, TaskStatus } from "#proto/gen/types.ts";
+import { type Node, NodeAvailability, RestartCondition, type Task, TaskState, TaskStatus } from "#proto/gen/types.ts";
+import { isLost } from "#proto/model/node.ts";
 import { countedAttempts, mayRestart, withAnotherAttempt } from "#proto/model/restart-attempts.ts";
-import { byAge, createdAt, hasEnded, isAssigned, isLive, isLost, isWanted, observed } from "#proto/model/task.ts";
+import { byAge, createdAt, hasEnded, isAssigned, isLive, isWanted, observed } from "#proto/model/task.ts";
 import { errorFields, taskError } from "#proto/model/task-error.ts";
 import { matchesConstraints } from "#specs/constraint.ts";
 import type { Pass, TaskPass } from "./pass.ts";

@@ -3,9 +3,9 @@
 
 import { RolloutPhase, type RolloutReason, ServiceRollout, type SlotRollout } from "#proto/gen/control.ts";
 import { type Service, type Task, TaskState, UpdateState } from "#proto/gen/types.ts";
-import { PROGRAM_ENDED } from "#proto/model/program-ended.ts";
 import { isBetweenRuns, isInProgress, isJob, isPaused, isRollback } from "#proto/model/service.ts";
 import { byAge, isLive, isRunning, isWanted, observed } from "#proto/model/task.ts";
+import { PROGRAM_ENDED } from "#proto/model/task-error.ts";
 import { wantedSlots } from "./modes.ts";
 import { isOccupied, isOutdated, type ServiceInState, type Slot, settledSince, slotsOf } from "./slot.ts";
 import { DEFAULT_UPDATE } from "./update.ts";

@@ -2,11 +2,9 @@
 // suitable node. New slots get the lowest free numbers.
 
 import { type Task, TaskState, UpdateState } from "#proto/gen/types.ts";
-import { isLocalVolume } from "#proto/model/replica-volumes.ts";
-import { isBetweenRuns } from "#proto/model/service.ts";
-import { changedAt, isLive, isRunning } from "#proto/model/task.ts";
+import { isBetweenRuns, isGlobal, isJob } from "#proto/model/service.ts";
+import { changedAt, isLive, isLocalVolume, isRunning } from "#proto/model/task.ts";
 import { matchesPlacement } from "#specs/constraint.ts";
-import { isGlobal, isJob } from "#specs/policies.ts";
 import { nodesFor } from "./modes.ts";
 import type { Pass } from "./pass.ts";
 import { endedByItself } from "./restart.ts";

@@ -11,11 +11,12 @@ import {
   type TaskSpec,
   TaskState,
 } from "#proto/gen/types.ts";
-import { changedAt, isLive, isLost, isRunning } from "#proto/model/task.ts";
+import { isLost } from "#proto/model/node.ts";
+import { isGlobal } from "#proto/model/service.ts";
+import { changedAt, isLive, isRunning } from "#proto/model/task.ts";
 import { withPlainName } from "#proto/model/used-images.ts";
 import { matchesPlacement } from "#specs/constraint.ts";
 import { hostPorts, ingressPorts } from "#specs/network/ports.ts";
-import { isGlobal } from "#specs/policies.ts";
 
 export type Slot = {
   readonly number: number;

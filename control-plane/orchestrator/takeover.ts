@@ -1,8 +1,8 @@
 // The update order start-first: a slot has two live tasks until the new one runs, then the old one is stopped.
 
-import type { Service, Task } from "#proto/gen/types.ts";
-import { UpdateOrder, UpdateState } from "#proto/gen/types.ts";
-import { isAssigned, isDrained, isLost, isRebalanced } from "#proto/model/task.ts";
+import { type Service, type Task, UpdateOrder, UpdateState } from "#proto/gen/types.ts";
+import { isDrained, isLost } from "#proto/model/node.ts";
+import { isAssigned, isRebalanced } from "#proto/model/task.ts";
 import type { Pass } from "./pass.ts";
 import { isCurrent } from "./slot.ts";
 

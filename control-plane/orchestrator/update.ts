@@ -5,21 +5,22 @@
 import { hasImages, lacksNetwork, missingImages } from "#control-plane/scheduler/filters.ts";
 import { networksFor } from "#control-plane/scheduler/schedule.ts";
 import { meshPorts } from "#control-plane/state/keys.ts";
-import type { Service, Task } from "#proto/gen/types.ts";
 import {
   FailureAction,
   NodeAvailability,
   RestartCondition,
+  type Service,
+  type Task,
   TaskState,
   UpdateConfig,
   UpdateOrder,
   UpdateState,
 } from "#proto/gen/types.ts";
+import { isLost } from "#proto/model/node.ts";
 import { objectName } from "#proto/model/object-names.ts";
-import { isRollback } from "#proto/model/service.ts";
-import { createdAt, isAssigned, isLive, isLost, isRunning, observed } from "#proto/model/task.ts";
+import { isJob, isRollback } from "#proto/model/service.ts";
+import { createdAt, isAssigned, isLive, isRunning, observed } from "#proto/model/task.ts";
 import { matchesPlacement, platformsText } from "#specs/constraint.ts";
-import { isJob } from "#specs/policies.ts";
 import type { ImageWait, Pass } from "./pass.ts";
 import { previousOnPresentNetworks } from "./present-networks.ts";
 import { endedByItself } from "./restart.ts";

@@ -1,11 +1,10 @@
 // The orchestrator creates tasks and changes their desired state only here. A desired state never decreases.
 
 import type { Tx, WriteContext } from "#control-plane/state/types.ts";
-import type { Service } from "#proto/gen/types.ts";
-import { Task, TaskState, TaskStatus } from "#proto/gen/types.ts";
+import { type Service, Task, TaskState, TaskStatus } from "#proto/gen/types.ts";
 import { STACK_LABEL, specName } from "#proto/model/object-names.ts";
+import { isJob } from "#proto/model/service.ts";
 import { isAssigned } from "#proto/model/task.ts";
-import { isJob } from "#specs/policies.ts";
 
 /** The task starts at `startAfter` (ms) at the earliest. With `ahead` the agent prepares its container before that. */
 type StartDelay = { readonly startAfter: number; readonly ahead: boolean };

@@ -6,9 +6,16 @@ import { naturalOrder } from "#base/text/natural-order.ts";
 import { bridgeOptions, parentFor } from "#net/model/driver-options.ts";
 import { driverProperties } from "#net/model/drivers.ts";
 import { vlanOf } from "#net/model/ifname.ts";
-import type { Network, Node, PortConfig, TaskSpec } from "#proto/gen/types.ts";
-import { NodeAvailability, NodeState, PullPolicy } from "#proto/gen/types.ts";
-import { isLocalImage } from "#proto/model/image-name.ts";
+import {
+  type Network,
+  type Node,
+  NodeAvailability,
+  NodeState,
+  type PortConfig,
+  PullPolicy,
+  type TaskSpec,
+} from "#proto/gen/types.ts";
+import { isLocalImage } from "#proto/model/image.ts";
 import { nodeName, objectName } from "#proto/model/object-names.ts";
 import { type UsedImage, usedImages } from "#proto/model/used-images.ts";
 import { matchesConstraints, matchesPlatforms, platformsText } from "#specs/constraint.ts";

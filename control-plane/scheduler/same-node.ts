@@ -2,8 +2,9 @@
 
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { type Service, Task } from "#proto/gen/types.ts";
+import { isDrained, isLost } from "#proto/model/node.ts";
 import { objectName } from "#proto/model/object-names.ts";
-import { isDrained, isLive, isLost } from "#proto/model/task.ts";
+import { isLive } from "#proto/model/task.ts";
 import { matchesPlacement } from "#specs/constraint.ts";
 import { fitsOneNode, keepsTogether } from "#specs/same-node.ts";
 import type { Candidate } from "./candidate.ts";

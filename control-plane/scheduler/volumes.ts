@@ -2,10 +2,9 @@
 // run there too.
 
 import type { ReadTx } from "#control-plane/state/types.ts";
-import type { Task, VolumeOwner } from "#proto/gen/types.ts";
-import { Node, Service } from "#proto/gen/types.ts";
-import { isLocalVolume, isReplica } from "#proto/model/replica-volumes.ts";
-import { byAge, isLive, isLost, isStandalone } from "#proto/model/task.ts";
+import { Node, Service, type Task, type VolumeOwner } from "#proto/gen/types.ts";
+import { isLost } from "#proto/model/node.ts";
+import { byAge, isLive, isLocalVolume, isReplica, isStandalone } from "#proto/model/task.ts";
 import { matchesPlacement } from "#specs/constraint.ts";
 import { expandText, newBudget } from "#specs/templates.ts";
 import type { Candidate } from "./candidate.ts";

@@ -28,16 +28,13 @@ import {
   UpdateOrder,
 } from "#proto/gen/types.ts";
 import { isAtRest } from "#proto/model/container.ts";
-import { diskWarningText } from "#proto/model/disk-warning.ts";
 import { withFields } from "#proto/model/earlier-drift.ts";
 import { eventInfoOf } from "#proto/model/event-info.ts";
-import { componentErrors, isReady, nodeAvailability, nodeRole, nodeState } from "#proto/model/node.ts";
+import { componentErrors, diskWarningText, isReady, nodeAvailability, nodeRole, nodeState } from "#proto/model/node.ts";
 import { nodeName, objectName, specName } from "#proto/model/object-names.ts";
-import { PROGRAM_ENDED } from "#proto/model/program-ended.ts";
 import { isBetweenRuns, isPaused, isRollback, modeName, replicaCounts, stackOf } from "#proto/model/service.ts";
-import { statusTime } from "#proto/model/status-time.ts";
-import { hasEnded, isAssigned, isStandalone, isUnhealthy, observed } from "#proto/model/task.ts";
-import { errorInfoOf, restartInfoOf, withoutTaskPrefix } from "#proto/model/task-error.ts";
+import { hasEnded, isAssigned, isStandalone, isUnhealthy, observed, statusTime } from "#proto/model/task.ts";
+import { errorInfoOf, PROGRAM_ENDED, restartInfoOf, withoutTaskPrefix } from "#proto/model/task-error.ts";
 import { protocolName } from "#specs/network/ports.ts";
 
 /** Why the node is not as it should be, or "". It may have left the cluster on purpose. */

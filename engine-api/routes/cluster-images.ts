@@ -4,7 +4,7 @@ import { TswarmError } from "#base/errors.ts";
 import type { Api } from "#engine-api/http/route.ts";
 import { readImage } from "#engine-api/routes/container/find-container.ts";
 import type { FindImageResponse } from "#proto/gen/control.ts";
-import { isLocalImage, registryOf } from "#proto/model/image-name.ts";
+import { isLocalImage, registryOf } from "#proto/model/image.ts";
 
 /** Pulls must also work without managers. */
 const ANSWER_MS = 3_000;

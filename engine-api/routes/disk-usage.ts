@@ -4,7 +4,7 @@ import { readSurroundings } from "#engine-api/routes/container/find-container.ts
 import { containerSummary } from "#engine-api/translate/container/summary.ts";
 import { containerSizes, imageUsage } from "#engine-api/translate/disk-usage.ts";
 import { volumeToDocker } from "#engine-api/translate/volumes.ts";
-import { imageBytes } from "#proto/model/image-sizes.ts";
+import { imageBytes } from "#proto/model/image.ts";
 
 /** All results of builds together. */
 const buildCache = (Size: number): object[] => {

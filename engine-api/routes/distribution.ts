@@ -4,7 +4,7 @@ import { findOnNodes } from "#engine-api/routes/cluster-images.ts";
 import { distributionToDocker, loadedImageToDocker } from "#engine-api/translate/image/distribution.ts";
 import { registryAuth } from "#engine-api/translate/image/registry-auth.ts";
 import type { InspectImageResponse } from "#proto/gen/node.ts";
-import { isLocalImage } from "#proto/model/image-name.ts";
+import { isLocalImage } from "#proto/model/image.ts";
 
 /** Returns undefined if the node does not have the image. */
 const findLoaded = async ({ local }: Api, ref: string): Promise<InspectImageResponse | undefined> => {

@@ -17,7 +17,7 @@ import {
 import { registryAuth } from "#engine-api/translate/image/registry-auth.ts";
 import type { Image, ImportImageRequest, LoadImageRequest, RemoveImageResponse } from "#proto/gen/node.ts";
 import type { Task } from "#proto/gen/types.ts";
-import { imageSharing } from "#proto/model/image-sizes.ts";
+import { imageSharing } from "#proto/model/image.ts";
 import { usedImages } from "#proto/model/used-images.ts";
 import { isTrue } from "#specs/filters.ts";
 import { checkImageFilters, filterImages, isRepository, LIST_FILTERS, splitName } from "#specs/image-filters.ts";

@@ -22,7 +22,7 @@ import { driverProperties } from "#net/model/drivers.ts";
 import type { Network } from "#proto/gen/types.ts";
 import { isUp } from "#proto/model/container.ts";
 import { containerId } from "#proto/model/container-id.ts";
-import { dockerNetworkId, scopeOf } from "#proto/model/network-scope.ts";
+import { dockerNetworkId, scopeOf } from "#proto/model/network.ts";
 import { specName } from "#proto/model/object-names.ts";
 import { isStandalone } from "#proto/model/task.ts";
 

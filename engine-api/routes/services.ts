@@ -18,7 +18,7 @@ import {
 import { withTaskDefaults } from "#engine-api/translate/swarm.ts";
 import { taskToDocker } from "#engine-api/translate/tasks.ts";
 import type { Network, RegistryAuthList, Service, ServiceSpec, Task } from "#proto/gen/types.ts";
-import { registryOf } from "#proto/model/image-name.ts";
+import { registryOf } from "#proto/model/image.ts";
 
 const TASK_FILTERS = ["desired-state", "id", "label", "name", "node", "runtime", "service", "_up-to-date"];
 

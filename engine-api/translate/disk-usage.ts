@@ -2,7 +2,7 @@
 import { type ImageSummary, imageSummary } from "#engine-api/translate/image/images.ts";
 import type { Image } from "#proto/gen/node.ts";
 import type { Task } from "#proto/gen/types.ts";
-import { imageSharing, imageSizes } from "#proto/model/image-sizes.ts";
+import { imageSharing, imageSizes } from "#proto/model/image.ts";
 
 /** Images with the number of their containers, and the size of the layers that they share with others. */
 export const imageUsage = (images: readonly Image[], tasks: readonly Task[], version: number): ImageSummary[] =>

@@ -7,7 +7,7 @@ import { type Task, TaskState } from "#proto/gen/types.ts";
 import { containerHealth, containerState, hasProcess } from "#proto/model/container.ts";
 import { containerId } from "#proto/model/container-id.ts";
 import { eventInfoOf } from "#proto/model/event-info.ts";
-import { dockerNetworkId } from "#proto/model/network-scope.ts";
+import { dockerNetworkId } from "#proto/model/network.ts";
 import { hasEnded } from "#proto/model/task.ts";
 import { isOomKilled } from "#proto/model/task-error.ts";
 import { withLatest } from "#specs/image-filters.ts";

@@ -4,8 +4,8 @@ import { NETWORK_DRIVERS } from "#engine-api/translate/nodes.ts";
 import { clusterToDocker } from "#engine-api/translate/swarm.ts";
 import type { InfoResponse } from "#proto/gen/node.ts";
 import { type Cluster, NodeRole, type Task } from "#proto/gen/types.ts";
-import { machineArchitecture } from "#proto/model/architecture.ts";
 import { containerState } from "#proto/model/container.ts";
+import { machineArchitecture } from "#proto/model/platforms.ts";
 import { LOG_DRIVERS } from "#specs/container/logging.ts";
 
 export type InfoInput = {

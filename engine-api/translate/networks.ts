@@ -18,7 +18,7 @@ import {
   TaskState,
 } from "#proto/gen/types.ts";
 import { containerId } from "#proto/model/container-id.ts";
-import { dockerNetworkId, scopeOf } from "#proto/model/network-scope.ts";
+import { dockerNetworkId, scopeOf } from "#proto/model/network.ts";
 import { specName } from "#proto/model/object-names.ts";
 import { parseLinks } from "#specs/container/links.ts";
 import { setEndpointOption } from "#specs/network/attachment-text.ts";

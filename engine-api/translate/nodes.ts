@@ -7,9 +7,9 @@ import { resourcesToDocker } from "#engine-api/translate/task-spec.ts";
 import { CREATABLE_DRIVERS } from "#net/model/drivers.ts";
 import type { NodeView } from "#proto/gen/control.ts";
 import { type Cluster, type NodeAvailability, NodeSpec } from "#proto/gen/types.ts";
-import { machineArchitecture } from "#proto/model/architecture.ts";
 import { NODE_AVAILABILITIES, NODE_ROLES, nodeAvailability, nodeRole, nodeState } from "#proto/model/node.ts";
 import { specName } from "#proto/model/object-names.ts";
+import { machineArchitecture } from "#proto/model/platforms.ts";
 import { LOG_DRIVERS } from "#specs/container/logging.ts";
 
 /** Docker calls the driver of the network none "null". */

@@ -21,10 +21,10 @@ import {
   type UpdateConfig,
 } from "#proto/gen/types.ts";
 import { specName } from "#proto/model/object-names.ts";
-import { replicaCounts, updateState } from "#proto/model/service.ts";
+import { isJob, replicaCounts, updateState } from "#proto/model/service.ts";
 import { isDefaultNetwork } from "#specs/container/links.ts";
 import { ingressPorts, MODES, PROTOCOLS } from "#specs/network/ports.ts";
-import { FAILURE_ACTIONS, isJob } from "#specs/policies.ts";
+import { FAILURE_ACTIONS } from "#specs/policies.ts";
 import { withDefaults } from "#specs/service.ts";
 
 type Mode = Pick<ServiceSpec, "serviceMode" | "replicas" | "maxConcurrent">;

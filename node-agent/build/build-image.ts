@@ -13,7 +13,7 @@ import { requireName } from "#node-agent/images/reference.ts";
 import type { Registry } from "#node-agent/images/registry.ts";
 import type { ImageStore } from "#node-agent/images/store.ts";
 import { type BuildImageRequest, BuildImageResponse, type BuildStart } from "#proto/gen/node.ts";
-import { isLocalImage, registryOf } from "#proto/model/image-name.ts";
+import { isLocalImage, registryOf } from "#proto/model/image.ts";
 import { firstInput, inputData } from "#proto/rpc/inputs.ts";
 import { decodeBuildText } from "#specs/build-text.ts";
 import { renderUlimit } from "#specs/container/ulimits.ts";

@@ -1,7 +1,7 @@
 // Image names: [registry[:port]/]path[:tag]. They are stored as users write them, without the "docker.io/library/" that
 // Docker Hub's names imply.
 import { fieldError } from "#base/errors.ts";
-import { registryOf } from "#proto/model/image-name.ts";
+import { registryOf } from "#proto/model/image.ts";
 import { coded } from "#proto/model/reasons.ts";
 
 const COMPONENT = "[a-z0-9]+(?:(?:\\.|_|__|-+)[a-z0-9]+)*";

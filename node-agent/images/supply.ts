@@ -4,7 +4,7 @@ import { fieldError, TswarmError } from "#base/errors.ts";
 import type { Logger } from "#base/log.ts";
 import type { FetchImageRequest, ImagePiece } from "#proto/gen/dispatcher.ts";
 import { PullPolicy } from "#proto/gen/types.ts";
-import { isLocalImage } from "#proto/model/image-name.ts";
+import { isLocalImage } from "#proto/model/image.ts";
 import type { UsedImage } from "#proto/model/used-images.ts";
 import { digestPrefix, remoteReference } from "./reference.ts";
 import type { Registry } from "./registry.ts";

@@ -10,7 +10,7 @@ import { createLeaseFiles, type LeaseRecords } from "#node-agent/networking/leas
 import type { View } from "#node-agent/session/view.ts";
 import type { LanAddress } from "#proto/gen/dispatcher.ts";
 import type { Task } from "#proto/gen/types.ts";
-import { withLanAddresses } from "#proto/model/lan-addresses.ts";
+import { withLanAddresses } from "#proto/model/network.ts";
 
 /** A server may check for some seconds that nobody uses an address before it offers it. */
 export const ANSWER_LIMIT_MS = 15_000;

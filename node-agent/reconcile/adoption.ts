@@ -9,8 +9,7 @@ import type { View } from "#node-agent/session/view.ts";
 import { isAhead, isRepeatable, newerTask } from "#node-agent/task/saved-tasks.ts";
 import { type Task, TaskState, TaskStatus } from "#proto/gen/types.ts";
 import { isOnlyCreated } from "#proto/model/container.ts";
-import { isEnded, isStandalone, isWanted } from "#proto/model/task.ts";
-import { isWithdrawn } from "#proto/model/withdrawn-task.ts";
+import { isEnded, isStandalone, isWanted, isWithdrawn } from "#proto/model/task.ts";
 
 const { TASK_ASSIGNED, TASK_READY, TASK_RUNNING, TASK_STARTING } = TaskState;
 

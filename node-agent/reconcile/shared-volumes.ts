@@ -2,8 +2,7 @@
 
 import { type Entry, isWanted } from "#node-agent/reconcile/entry.ts";
 import type { Runtime } from "#node-agent/runtime/runtime.ts";
-import { writtenVolumes } from "#proto/model/replica-volumes.ts";
-import { isStandalone } from "#proto/model/task.ts";
+import { isStandalone, writtenVolumes } from "#proto/model/task.ts";
 
 /**
  * To be called before a task starts. Waits for a former task of its slot that is being stopped, such as one of a removed service

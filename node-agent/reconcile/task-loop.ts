@@ -14,9 +14,8 @@ import { type Action, type Observed, type Step, step } from "#node-agent/task/st
 import { HealthState, TaskState } from "#proto/gen/types.ts";
 import { isOnlyCreated } from "#proto/model/container.ts";
 import { startFailureCode } from "#proto/model/crun-error.ts";
-import { hasEnded, isEnded, isStandalone } from "#proto/model/task.ts";
+import { hasEnded, isEnded, isStandalone, isWithdrawn } from "#proto/model/task.ts";
 import { errorFields, failedStep } from "#proto/model/task-error.ts";
-import { isWithdrawn } from "#proto/model/withdrawn-task.ts";
 
 /** The delay before a failed step is retried. It doubles with each failure, from the first to the second value. */
 const RETRY_MIN_MS = 1_000;

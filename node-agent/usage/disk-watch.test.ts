@@ -3,7 +3,7 @@ import { silentLogger } from "#base/log.ts";
 import { createManualClock } from "#base/testing/manual-clock.ts";
 import { diskSpaceOf } from "#node-agent/usage/disk-space.ts";
 import { createDiskWatch } from "#node-agent/usage/disk-watch.ts";
-import { diskWarningText } from "#proto/model/disk-warning.ts";
+import { diskWarningText } from "#proto/model/node.ts";
 
 const disk = (space: number, inodes = 0) =>
   diskSpaceOf({ blocks: 100, bfree: 100 - space, bavail: 100 - space, bsize: 4096, files: 100, ffree: 100 - inodes });

@@ -9,7 +9,7 @@ import type { Volumes } from "#node-agent/volumes/volumes.ts";
 import { type DiskPruning, type DiskRequest, DiskResponse, type DiskShare } from "#proto/gen/control.ts";
 import type { Image, ListContainersResponse } from "#proto/gen/node.ts";
 import { TaskState } from "#proto/gen/types.ts";
-import { imageBytes } from "#proto/model/image-sizes.ts";
+import { imageBytes } from "#proto/model/image.ts";
 import { usedImages } from "#proto/model/used-images.ts";
 import { filterImages } from "#specs/image-filters.ts";
 

@@ -5,7 +5,7 @@ import { TswarmError } from "#base/errors.ts";
 import type { Logger } from "#base/log.ts";
 import type { Registry } from "#node-agent/images/registry.ts";
 import type { ImageUse } from "#node-agent/images/store.ts";
-import { registryOf } from "#proto/model/image-name.ts";
+import { registryOf } from "#proto/model/image.ts";
 
 /** Registries limit the number of requests, and one that is down takes 15 s for each. */
 const RETRY_MS = { image: 3_600_000, registry: 60_000 } as const;

@@ -1,7 +1,7 @@
 // The owners of a volume: the replicas that have written to it, oldest first. They have the name of their service and not its
 // id, so a service that is created again finds its data.
 import type { Task, VolumeOwner } from "#proto/gen/types.ts";
-import { isReplica, writtenVolumes } from "#proto/model/replica-volumes.ts";
+import { isReplica, writtenVolumes } from "#proto/model/task.ts";
 
 export type Owner = Pick<VolumeOwner, "service" | "slot">;
 

@@ -34,8 +34,7 @@ import {
 } from "#node-agent/volumes/volume-folder.ts";
 import type { Mount, Task } from "#proto/gen/types.ts";
 import { STACK_LABEL } from "#proto/model/object-names.ts";
-import { writtenVolumes } from "#proto/model/replica-volumes.ts";
-import { isStandalone } from "#proto/model/task.ts";
+import { isStandalone, writtenVolumes } from "#proto/model/task.ts";
 import { withDefaultPropagation } from "#specs/container/bind-mounts.ts";
 import { ownSocketFor } from "./api-sockets.ts";
 

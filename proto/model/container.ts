@@ -104,3 +104,7 @@ export const AUTO_REMOVE_LABEL = "tswarm.auto-remove";
 
 export const isAutoRemoved = (task: Pick<Task, "spec">): boolean =>
   task.spec?.container?.labels[AUTO_REMOVE_LABEL] === "true";
+
+/** A command as lists show it. Arguments with blanks or quotes are quoted. */
+export const commandText = ([program = "", ...args]: readonly string[]): string =>
+  [program, ...args.map((arg) => (/[\s"']/.test(arg) ? `'${arg}'` : arg))].join(" ");

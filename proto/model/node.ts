@@ -1,5 +1,5 @@
 // Questions about nodes. The answers are Docker's words.
-import { type Node, NodeAvailability, NodeRole, NodeState } from "#proto/gen/types.ts";
+import { type DiskWarning, type Node, NodeAvailability, NodeRole, NodeState } from "#proto/gen/types.ts";
 import { wordFor } from "./enum-word.ts";
 
 export const NODE_ROLES = { worker: NodeRole.WORKER, manager: NodeRole.MANAGER } as const;
@@ -31,3 +31,19 @@ export const isReady = (node: Pick<Node, "status"> | undefined): boolean => node
 /** The errors for which a ready node is degraded, and gets no new tasks. What other nodes have reported is out of date. */
 export const componentErrors = (node: Node | undefined): readonly string[] =>
   isReady(node) ? (node?.description?.componentErrors ?? []) : [];
+
+/** Such as "93% of the space for /var/lib/tswarm is in use". Names what runs out first. Empty without a warning. */
+export const diskWarningText = (warning: DiskWarning | undefined): string => {
+  if (warning === undefined) return "";
+  const { path, spacePercent, inodePercent } = warning;
+  if (inodePercent > spacePercent) return `${inodePercent}% of the inodes for ${path} are in use`;
+  return `${spacePercent}% of the space for ${path} is in use`;
+};
+
+/**
+ * The node was removed or is down, so nobody knows what runs there. A node that is unknown or disconnected is not lost.
+ */
+export const isLost = (node: Node | undefined): boolean =>
+  node === undefined || node.status?.state === NodeState.NODE_DOWN;
+
+export const isDrained = (node: Node | undefined): boolean => node?.spec?.availability === NodeAvailability.DRAIN;

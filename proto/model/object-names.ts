@@ -1,4 +1,5 @@
 // The names that users give to services, networks and nodes, in one place: they are optional fields of optional messages.
+import { isSameName } from "#base/text/same-name.ts";
 import type { Node } from "#proto/gen/types.ts";
 
 type Spec = { readonly annotations?: { readonly name: string } | undefined };
@@ -22,3 +23,13 @@ export const STACK_LABEL = "com.docker.stack.namespace";
 
 /** Like `nodeName`, for a node that may have been removed. */
 export const nodeNameOr = (node: Node | undefined, id: string): string => (node === undefined ? id : nodeName(node));
+
+/** Lists show this many characters of an id. */
+const SHORT_ID = 12;
+
+/**
+ * Whether the value of a filter means this object. A part of an id must be as long as in lists, because a name such as "db"
+ * is the beginning of many ids. Unlike a reference, a filter may name an object that is gone, or does not exist yet.
+ */
+export const isNameOrId = (value: string, name: string, id: string): boolean =>
+  value !== "" && (isSameName(name, value) || id === value || (value.length >= SHORT_ID && id.startsWith(value)));

@@ -58,3 +58,6 @@ export const isOutOfMemory = (info: ErrorInfo | undefined): boolean =>
 
 /** Whether the kernel has killed a process of the container for lack of memory. */
 export const isOomKilled = ({ status }: Pick<Task, "status">): boolean => isOutOfMemory(errorInfoOf(status));
+
+/** Why a service has replaced a task that ended without an error. */
+export const PROGRAM_ENDED = "the program has ended with exit code 0. If it should end, use the mode replicated-job";

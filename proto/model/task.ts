@@ -1,8 +1,7 @@
 // Predicates over the desired and the observed state of a task. All components use these, so that they agree on which
 // tasks run, will run, or have ended.
 
-import type { Node, Task } from "#proto/gen/types.ts";
-import { HealthState, NodeAvailability, NodeState, TaskState } from "#proto/gen/types.ts";
+import { HealthState, type Mount, type Task, type TaskSpec, TaskState, type TaskStatus } from "#proto/gen/types.ts";
 
 export const observed = (task: Pick<Task, "status"> | undefined): TaskState =>
   task?.status?.state ?? TaskState.TASK_NEW;
@@ -36,14 +35,6 @@ export const isRunning = (task: Task): boolean => isStarted(task) && !isUnhealth
 /** The task has a node. From then on only the agent can report that it ended. */
 export const isAssigned = (task: Task): boolean => task.nodeId !== "";
 
-/**
- * The node was removed or is down, so nobody knows what runs there. A node that is unknown or disconnected is not lost.
- */
-export const isLost = (node: Node | undefined): boolean =>
-  node === undefined || node.status?.state === NodeState.NODE_DOWN;
-
-export const isDrained = (node: Node | undefined): boolean => node?.spec?.availability === NodeAvailability.DRAIN;
-
 /** The slot of this task should move to another node, to which rebalancing has assigned it. */
 export const isRebalanced = ({ moveTo, nodeId }: Task): boolean => moveTo !== "" && nodeId !== "" && moveTo !== nodeId;
 
@@ -53,3 +44,30 @@ export const createdAt = (task: Task): number => task.meta?.createdAt ?? 0;
 
 /** Sorts tasks newest first. The order is the same on every manager. */
 export const byAge = (a: Task, b: Task): number => createdAt(b) - createdAt(a) || (a.id < b.id ? 1 : -1);
+
+/**
+ * When a task got its status, in ms since the epoch. That time comes from the clock of the task's node, which may be
+ * wrong. But it can't be before the managers created the task, or after they stored the status.
+ */
+export const statusTime = ({ status, meta }: Pick<Task, "status" | "meta">): number =>
+  Math.max(Math.min(status?.at ?? 0, meta?.updatedAt || Number.POSITIVE_INFINITY), meta?.createdAt ?? 0);
+
+/** The agent stops the task because its node shuts down. The task gets no connections, but stays assigned to the node. */
+export const isWithdrawn = (status: TaskStatus | undefined): boolean =>
+  status?.state === TaskState.TASK_STARTING && status.nodeRestarted;
+
+// The volumes in which a replica keeps its own data. Managers and agents must agree on them.
+
+/** The files of such a volume are on one node. Those with driver options, such as an NFS export, can be used on any. */
+export const isLocalVolume = ({ type, source, driverOpts }: Mount): boolean =>
+  type === "volume" && source !== "" && Object.keys(driverOpts).length === 0;
+
+/** The names of the local volumes to which tasks with this spec can write. */
+export const writtenVolumes = (spec: TaskSpec | undefined): string[] =>
+  (spec?.container?.mounts ?? [])
+    .filter((mount) => isLocalVolume(mount) && !mount.readOnly)
+    .map(({ source }) => source);
+
+/** Whether the task's slot is an identity that lasts. That is not so for containers, jobs and global services. */
+export const isReplica = ({ serviceId, slot, fixedNodeId, serviceTraits }: Task): boolean =>
+  serviceId !== "" && slot > 0 && fixedNodeId === "" && !serviceTraits?.isJob;

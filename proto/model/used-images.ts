@@ -1,6 +1,6 @@
 // The images whose files a container uses: its own, and those that it mounts. Nodes get all of them in the same way.
 import type { ContainerSpec } from "#proto/gen/types.ts";
-import { registryOf } from "#proto/model/image-name.ts";
+import { registryOf } from "#proto/model/image.ts";
 
 export type UsedImage = Pick<ContainerSpec, "image" | "imageDigest" | "pullPolicy" | "registryAuth">;
 

@@ -3,8 +3,8 @@
 import { canonicalAddress, type Family, familyOf, isAddress } from "#net/model/cidr.ts";
 import { type NetworkAttachmentConfig, type ServiceSpec, UpdateOrder } from "#proto/gen/types.ts";
 import { isNot } from "#proto/model/reasons.ts";
+import { isGlobal } from "#proto/model/service.ts";
 import type { Issues } from "#specs/issues.ts";
-import { isGlobal } from "#specs/policies.ts";
 
 /** As long as the name of a container, which Compose adds as an alias. */
 export const ALIAS = /^[a-zA-Z0-9]([a-zA-Z0-9_.-]{0,253}[a-zA-Z0-9])?$/;

@@ -4,6 +4,7 @@
 // in the agent that applies it.
 import { EndpointMode, FailureAction, RestartCondition, ServiceMode } from "#proto/gen/types.ts";
 import { coded } from "#proto/model/reasons.ts";
+import { isGlobal, isJob, SERVICE_MODES } from "#proto/model/service.ts";
 import { checkConstraints, checkSpread } from "#specs/constraint.ts";
 import {
   checkCapabilities,
@@ -28,12 +29,9 @@ import { checkAttachments } from "#specs/network/attachments.ts";
 import { checkPorts } from "#specs/network/ports.ts";
 import {
   FAILURE_ACTIONS,
-  isGlobal,
-  isJob,
   RESTART_CONDITIONS,
   ROLLBACK_FAILURE_ACTIONS,
   SCHEDULE_OVERLAPS,
-  SERVICE_MODES,
   UPDATE_ORDERS,
 } from "#specs/policies.ts";
 import { checkCron, checkTimeZone } from "#specs/schedule.ts";

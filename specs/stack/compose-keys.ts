@@ -1,7 +1,7 @@
 // Keys that only Docker Compose knows, and that change other settings: `network_mode`, `mac_address`, `platform`,
 // `runtime`, `use_api_socket` and `cpu_quota`.
 import { Mount, NetworkAttachmentConfig } from "#proto/gen/types.ts";
-import { imageArchitecture } from "#proto/model/architecture.ts";
+import { imageArchitecture } from "#proto/model/platforms.ts";
 import type { Placed } from "#specs/settings/setting.ts";
 import { count, flag, integer, text, type Value } from "#specs/stack/reader.ts";
 import type { LookUp } from "#specs/stack/service/service-keys.ts";

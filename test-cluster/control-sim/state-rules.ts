@@ -3,7 +3,8 @@
 import type { State, StateEvent } from "#control-plane/state/types.ts";
 import { type Node, RestartCondition, type Service, type Task, TaskState, UpdateOrder } from "#proto/gen/types.ts";
 import { isOnlyCreated } from "#proto/model/container.ts";
-import { hasEnded, isLeaving, isLive, isLost, isRunning, observed } from "#proto/model/task.ts";
+import { isLost } from "#proto/model/node.ts";
+import { hasEnded, isLeaving, isLive, isRunning, observed } from "#proto/model/task.ts";
 import { ClaimChecks } from "#test-cluster/control-sim/claims.ts";
 import type { Commit } from "#test-cluster/control-sim/reference.ts";
 

@@ -1,7 +1,6 @@
 import type { Finding } from "#diagnosis/findings/findings.ts";
 import type { DoctorResponse, NodeView } from "#proto/gen/control.ts";
-import { diskWarningText } from "#proto/model/disk-warning.ts";
-import { isReady, nodeAvailability, nodeRole } from "#proto/model/node.ts";
+import { diskWarningText, isReady, nodeAvailability, nodeRole } from "#proto/model/node.ts";
 import type { Condition, Description } from "#tsctl/describe/description.ts";
 import { networking } from "#tsctl/describe/findings.ts";
 import { describeMissing } from "#tsctl/node/missing.ts";

@@ -1,7 +1,7 @@
 import type { Command } from "commander";
 import { encodeCredential } from "#base/registry-credentials.ts";
 import type { RegistryAuth, RegistryAuthList } from "#proto/gen/types.ts";
-import { registryOf } from "#proto/model/image-name.ts";
+import { registryOf } from "#proto/model/image.ts";
 import type { Cli } from "#tsctl/cli.ts";
 
 export type RegistryAuthFlag = { readonly withRegistryAuth?: true };

@@ -1,5 +1,5 @@
 import { naturalOrder } from "#base/text/natural-order.ts";
-import { scopeOf } from "#proto/model/network-scope.ts";
+import { scopeOf } from "#proto/model/network.ts";
 import { specName } from "#proto/model/object-names.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { type ListOptions, listOptions, printList, shortId, toFilters } from "#tsctl/output/list.ts";

@@ -1,7 +1,6 @@
 import { humanDuration } from "#base/text/human-duration.ts";
 import type { NodeView } from "#proto/gen/control.ts";
-import { diskWarningText } from "#proto/model/disk-warning.ts";
-import { nodeAvailability, nodeRole, nodeState } from "#proto/model/node.ts";
+import { diskWarningText, nodeAvailability, nodeRole, nodeState } from "#proto/model/node.ts";
 import { renderGenericResource, unitsOf } from "#specs/generic-resources.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { describeMissing } from "#tsctl/node/missing.ts";

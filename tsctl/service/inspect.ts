@@ -1,6 +1,6 @@
 import type { Service, ServiceSpec } from "#proto/gen/types.ts";
 import { objectName, specName } from "#proto/model/object-names.ts";
-import { isGlobal } from "#specs/policies.ts";
+import { isGlobal } from "#proto/model/service.ts";
 import type { Setting } from "#specs/settings/setting.ts";
 import { GROUPS, valueAt } from "#specs/settings/spec-path.ts";
 import { SETTINGS } from "#specs/settings/table.ts";

@@ -5,7 +5,7 @@ import { naturalOrder } from "#base/text/natural-order.ts";
 import type { Filter, NodeView } from "#proto/gen/control.ts";
 import { type Task, TaskState } from "#proto/gen/types.ts";
 import { healthText } from "#proto/model/container.ts";
-import { statusTime } from "#proto/model/status-time.ts";
+import { statusTime } from "#proto/model/task.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { writeLine } from "#tsctl/output/control-characters.ts";
 import { ago, capitalize } from "#tsctl/output/human.ts";

@@ -2,7 +2,7 @@
 import { fieldError } from "#base/errors.ts";
 import { naturalOrder } from "#base/text/natural-order.ts";
 import { containerState } from "#proto/model/container.ts";
-import { imageSharing } from "#proto/model/image-sizes.ts";
+import { imageSharing } from "#proto/model/image.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { humanSize } from "#tsctl/output/human.ts";
 import { imageRows } from "#tsctl/output/images.ts";

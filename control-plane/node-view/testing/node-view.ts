@@ -1,6 +1,6 @@
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { Assignment, Assignments } from "#proto/gen/dispatcher.ts";
-import { isLost } from "#proto/model/task.ts";
+import { isLost } from "#proto/model/node.ts";
 import type { ViewItem, ViewKey } from "#proto/node-view/keys.ts";
 import { changesOf, completeItem } from "#proto/node-view/network-items.ts";
 import {

@@ -20,9 +20,10 @@ import {
   type Task,
 } from "#proto/gen/types.ts";
 import { isAtRest } from "#proto/model/container.ts";
+import { isLost } from "#proto/model/node.ts";
 import { nodeNameOr, objectName } from "#proto/model/object-names.ts";
 import { coded } from "#proto/model/reasons.ts";
-import { isLost, isRunning, isStandalone } from "#proto/model/task.ts";
+import { isRunning, isStandalone } from "#proto/model/task.ts";
 import { checkAllFields } from "#specs/all-fields.ts";
 import { Issues } from "#specs/issues.ts";
 import { attachmentDefaults, checkAttachments } from "#specs/network/attachments.ts";

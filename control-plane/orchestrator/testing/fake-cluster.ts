@@ -22,7 +22,8 @@ import {
   TaskState,
   TaskStatus,
 } from "#proto/gen/types.ts";
-import { hasEnded, isLost, isStandalone, observed } from "#proto/model/task.ts";
+import { isLost } from "#proto/model/node.ts";
+import { hasEnded, isStandalone, observed } from "#proto/model/task.ts";
 import { type Dirty, type Limits, orchestrate } from "../orchestrate.ts";
 
 export type FakeCluster = {

@@ -14,7 +14,7 @@ import {
 } from "#proto/gen/types.ts";
 import { AUTO_REMOVE_LABEL } from "#proto/model/container.ts";
 import { containerId, shortContainerId } from "#proto/model/container-id.ts";
-import { dockerNetworkId } from "#proto/model/network-scope.ts";
+import { dockerNetworkId } from "#proto/model/network.ts";
 import { namespaceOwner, sharingMode } from "#proto/model/shared-namespaces.ts";
 import { isStandalone } from "#proto/model/task.ts";
 import { isDefaultNetwork } from "#specs/container/links.ts";

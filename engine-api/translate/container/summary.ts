@@ -14,8 +14,7 @@ import {
 import { statusText, withHeldAddresses } from "#engine-api/translate/container/state.ts";
 import type { ImageConfig } from "#engine-api/translate/image/config.ts";
 import type { Task } from "#proto/gen/types.ts";
-import { commandText } from "#proto/model/command-text.ts";
-import { containerState } from "#proto/model/container.ts";
+import { commandText, containerState } from "#proto/model/container.ts";
 import { containerId } from "#proto/model/container-id.ts";
 import { defaultLinks } from "#specs/container/links.ts";
 import { protocolName } from "#specs/network/ports.ts";

@@ -2,7 +2,7 @@
 import { fieldError } from "#base/errors.ts";
 import { encodeCredential, registryAt } from "#base/registry-credentials.ts";
 import type { BuildStart } from "#proto/gen/node.ts";
-import { registryOf } from "#proto/model/image-name.ts";
+import { registryOf } from "#proto/model/image.ts";
 
 export { registryAt };
 

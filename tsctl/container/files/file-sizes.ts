@@ -1,6 +1,6 @@
 import type { NodeView } from "#proto/gen/control.ts";
 import type { Task } from "#proto/gen/types.ts";
-import { imageSizes } from "#proto/model/image-sizes.ts";
+import { imageSizes } from "#proto/model/image.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { writeLine } from "#tsctl/output/control-characters.ts";
 import { humanSize } from "#tsctl/output/human.ts";

@@ -1,4 +1,7 @@
-import type { Network } from "#proto/gen/types.ts";
+// Questions about networks.
+
+import type { LanAddress } from "#proto/gen/dispatcher.ts";
+import type { Network, NetworkAttachment } from "#proto/gen/types.ts";
 import { containerId } from "#proto/model/container-id.ts";
 
 /**
@@ -13,3 +16,17 @@ export const scopeOf = ({ spec, predefined }: Network): "swarm" | "local" => {
 /** The id that Docker's clients see. Local networks have 64 hexadecimal digits there, which are formed like those of containers. */
 export const dockerNetworkId = (network: Network): string =>
   scopeOf(network) === "local" ? containerId(network.id) : network.id;
+
+/**
+ * Enters the addresses that a task has from the LAN. Attachments to networks whose addresses the managers allocate don't
+ * change.
+ */
+export const withLanAddresses = (
+  attachments: readonly NetworkAttachment[],
+  addresses: readonly LanAddress[],
+): NetworkAttachment[] =>
+  attachments.map((attachment) => {
+    if (attachment.clientId === "") return attachment;
+    const { ipv4 = "", ipv6 = "" } = addresses.find((a) => a.networkId === attachment.networkId) ?? {};
+    return { ...attachment, ipv4, ipv6 };
+  });

@@ -1,6 +1,6 @@
 import { expect } from "chai";
 import { Task } from "#proto/gen/types.ts";
-import { statusTime } from "#proto/model/status-time.ts";
+import { statusTime } from "#proto/model/task.ts";
 
 describe("time of a task's status", () => {
   const timeAt = (at: number) =>
