@@ -4,7 +4,8 @@
 import { ownValue } from "#base/own-value.ts";
 import { succeeds } from "#base/succeeds.ts";
 import { canonicalAddress, contains } from "#net/model/cidr.ts";
-import { type Node, NodeRole, type Placement, type Platform } from "#proto/gen/types.ts";
+import type { Node, Placement, Platform } from "#proto/gen/types.ts";
+import { nodeRole } from "#proto/model/node.ts";
 import { imageArchitecture, renderPlatform } from "#proto/model/platforms.ts";
 import { isNot } from "#proto/model/reasons.ts";
 import type { Issues } from "./issues.ts";
@@ -85,7 +86,7 @@ export const nodeValue = (node: Node, key: string): string => {
     case "node.ip":
       return node.status?.addr ?? "";
     case "node.role":
-      return node.spec?.role === NodeRole.MANAGER ? "manager" : "worker";
+      return nodeRole(node);
     case "node.platform.os":
       return node.description?.os ?? "";
     case "node.platform.arch":

@@ -16,7 +16,9 @@ import {
   TaskState,
   TaskStatus,
 } from "#proto/gen/types.ts";
+import { isReady } from "#proto/model/node.ts";
 import { nodeName, objectName, specName } from "#proto/model/object-names.ts";
+import { isWanted } from "#proto/model/task.ts";
 import { errorFields, taskError } from "#proto/model/task-error.ts";
 import { versionOfField } from "#proto/versions.ts";
 import { addressPair, type Lookups, newLookups, type Pair, waitText } from "./addresses.ts";
@@ -115,7 +117,7 @@ const endQuarantines = (tx: Tx, now: number): number | undefined => {
  * their subnets only when a node has reported its routes, so that they don't overlap.
  */
 const completeNetworks = (tx: Tx): void => {
-  if (![...tx.all("node")].some((n) => n.status?.state === NodeState.NODE_READY)) return;
+  if (![...tx.all("node")].some(isReady)) return;
   for (const network of [...tx.all("network")]) {
     const { spec } = network;
     if (spec === undefined || !needsSubnet(spec)) continue;
@@ -192,7 +194,7 @@ export const allocate = (
   for (const id of scope?.tasks ?? tx.newTasks().map((t) => t.id)) {
     const task = tx.get("task", id);
     if (task === undefined || (task.status?.state ?? 0) !== TaskState.TASK_NEW) continue;
-    if (task.desiredState > TaskState.TASK_RUNNING) continue;
+    if (!isWanted(task)) continue;
     allocateTask(tx, ctx, task, lookups);
   }
   return wakeAt === undefined ? {} : { wakeAt };

@@ -5,15 +5,9 @@ import { withLength } from "#net/ipam/addresses.ts";
 import { contains, familyOf } from "#net/model/cidr.ts";
 import { driverProperties } from "#net/model/drivers.ts";
 import { addressMac, deriveMac } from "#net/model/mac.ts";
-import {
-  type Network,
-  type NetworkAttachment,
-  type NetworkAttachmentConfig,
-  NodeState,
-  type Task,
-  TaskState,
-} from "#proto/gen/types.ts";
-import { hasEnded } from "#proto/model/task.ts";
+import type { Network, NetworkAttachment, NetworkAttachmentConfig, Task } from "#proto/gen/types.ts";
+import { isReady } from "#proto/model/node.ts";
+import { hasEnded, isWanted } from "#proto/model/task.ts";
 import { usesLanAddresses } from "#specs/network/network.ts";
 import { type Pair, subnetsOf } from "./addresses.ts";
 
@@ -50,8 +44,8 @@ export const leavingClient = (
 ): Task | undefined => {
   if (!usesLanAddresses(network.spec)) return undefined;
   const other = sameClient(tx, network, task, slotClientId(network, task, config));
-  const isStopping = other !== undefined && other.desiredState > TaskState.TASK_RUNNING;
-  return isStopping && tx.get("node", other.nodeId)?.status?.state === NodeState.NODE_READY ? other : undefined;
+  const isStopping = other !== undefined && !isWanted(other);
+  return isStopping && isReady(tx.get("node", other.nodeId)) ? other : undefined;
 };
 
 /** The task's own client id if the slot's is in use: the former task runs on (start-first), or its node is lost. */

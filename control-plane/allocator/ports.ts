@@ -13,8 +13,6 @@ import { overlayPorts } from "#net/model/encryption.ts";
 import {
   NetworkAttachmentConfig,
   type Node,
-  NodeRole,
-  NodeState,
   type PortConfig,
   PortMode,
   PortProtocol,
@@ -24,6 +22,7 @@ import {
   type TaskSpec,
 } from "#proto/gen/types.ts";
 import { isOnlyCreated } from "#proto/model/container.ts";
+import { isManager, isReady } from "#proto/model/node.ts";
 import { nodeName, objectName } from "#proto/model/object-names.ts";
 import { coded } from "#proto/model/reasons.ts";
 import { isStandalone } from "#proto/model/task.ts";
@@ -110,9 +109,7 @@ export const listenersIn = (tx: ReadTx): ((port: PortConfig) => Listening[]) => 
   const relevant = (port: PortConfig): Use[] =>
     usesOf(port.protocol, port.published).filter(
       ({ port: used, node }) =>
-        portsConflict(used, port) &&
-        node.status?.state === NodeState.NODE_READY &&
-        hasAddress(node.description?.addresses, port.hostIp),
+        portsConflict(used, port) && isReady(node) && hasAddress(node.description?.addresses, port.hostIp),
     );
   return (port) =>
     [...Map.groupBy(relevant(port), ({ node }) => node).values()].map((uses) => {
@@ -217,7 +214,7 @@ function* freeNumbers(
     tx.serviceByPort(protocol, published) !== undefined ||
     tx.tasksByPort(protocol, published).some((task) => !isStandalone(task)) ||
     tx.servicesByHostPort(protocol, published).some(({ id }) => id !== serviceId);
-  const isOnManager = ({ node }: Use): boolean => node.spec?.role === NodeRole.MANAGER;
+  const isOnManager = ({ node }: Use): boolean => isManager(node);
   for (const isAvoided of [() => true, isOnManager])
     for (let published = FIRST_DYNAMIC; published <= LAST_DYNAMIC; published++)
       if (!isTaken(published) && !usesOf(protocol, published).some(isAvoided)) yield published;

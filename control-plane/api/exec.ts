@@ -1,4 +1,5 @@
 // `tsctl exec`: the manager opens a stream to the node that runs the task and connects it to the client's stream.
+
 import { fieldError } from "#base/errors.ts";
 import type { AgentStream, Broker } from "#control-plane/dispatcher/broker.ts";
 import { requirePrivileged } from "#control-plane/operations/privileged.ts";
@@ -6,7 +7,7 @@ import { resolveTask } from "#control-plane/operations/references.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { ExecInput, ExecOutput } from "#proto/gen/control.ts";
 import { type Task, TaskState } from "#proto/gen/types.ts";
-import { hasEnded, observed } from "#proto/model/task.ts";
+import { hasEnded, isLive, observed } from "#proto/model/task.ts";
 import { firstInput } from "#proto/rpc/inputs.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
 
@@ -14,9 +15,7 @@ import type { RpcContext } from "#proto/rpc/server.ts";
 const onlyReplica = (state: ReadTx, ref: string): Task | undefined => {
   const service = state.serviceByName(ref);
   if (service === undefined || state.containersByName(ref).length > 0) return undefined;
-  const tasks = [...state.tasksOfService(service.id)].filter(
-    (task) => task.desiredState <= TaskState.TASK_RUNNING && !hasEnded(task),
-  );
+  const tasks = [...state.tasksOfService(service.id)].filter(isLive);
   const slots = new Set(tasks.map(({ slot, fixedNodeId }) => fixedNodeId || slot));
   // During an update, a slot has two tasks.
   return slots.size === 1 ? tasks.sort((a, b) => observed(b) - observed(a))[0] : undefined;

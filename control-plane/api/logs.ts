@@ -1,6 +1,7 @@
 // Logs: the manager reads the log lines from the nodes that run the tasks and merges them by time. With `follow`, this
 // includes tasks that start later and nodes that come back. Events of the state and of the nodes' sessions trigger
 // that.
+
 import type { Clock } from "#base/clock.ts";
 import { TswarmError } from "#base/errors.ts";
 import { messageBytes } from "#base/message-bytes.ts";
@@ -13,7 +14,7 @@ import type { LogLine, LogsRequest, LogsResponse } from "#proto/gen/control.ts";
 import type { AgentLogsRequest } from "#proto/gen/dispatcher.ts";
 import { type Task, TaskState } from "#proto/gen/types.ts";
 import { createLogCursor } from "#proto/model/log-cursor.ts";
-import { hasEnded } from "#proto/model/task.ts";
+import { hasEnded, observed } from "#proto/model/task.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
 
 /** Backpressure: if this much data waits for the client, the manager stops reading from the nodes. */
@@ -32,8 +33,7 @@ type Reading = {
 };
 
 /** Whether the task may have output. Its agent reported this state, so it knows the task. */
-const hasStarted = (task: Task): boolean =>
-  task.nodeId !== "" && (task.status?.state ?? TaskState.TASK_NEW) >= TaskState.TASK_STARTING;
+const hasStarted = (task: Task): boolean => task.nodeId !== "" && observed(task) >= TaskState.TASK_STARTING;
 
 /** Splits lines into messages of about BYTES_PER_MESSAGE. */
 function* inMessages(lines: readonly LogLine[]): Generator<LogLine[]> {

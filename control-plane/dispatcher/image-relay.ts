@@ -7,7 +7,8 @@ import type { Broker } from "#control-plane/dispatcher/broker.ts";
 import type { Prefetch } from "#control-plane/dispatcher/prefetch.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { FetchImageRequest, ImagePiece } from "#proto/gen/dispatcher.ts";
-import { type ContainerSpec, type Node, NodeState } from "#proto/gen/types.ts";
+import type { ContainerSpec, Node } from "#proto/gen/types.ts";
+import { isReady } from "#proto/model/node.ts";
 import { usedImages } from "#proto/model/used-images.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
 
@@ -75,7 +76,7 @@ export const createImageRelay = (
     const nodes = [...state.all("node")].filter(
       (node) =>
         node.id !== receiver?.id &&
-        node.status?.state === NodeState.NODE_READY &&
+        isReady(node) &&
         node.description?.arch === receiver?.description?.arch &&
         imageOn(node, digest) !== undefined,
     );

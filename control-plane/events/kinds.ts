@@ -6,10 +6,11 @@ import { sameData } from "#base/same-data.ts";
 import { kindOfFile } from "#control-plane/state/keys.ts";
 import type { TableName } from "#control-plane/state/types.ts";
 import type { Event } from "#proto/gen/control.ts";
-import { HealthState, NodeRole, NodeState, type Service, TaskState, UpdateState } from "#proto/gen/types.ts";
+import { NodeState, type Service, TaskState, UpdateState } from "#proto/gen/types.ts";
 import { eventReason } from "#proto/model/event-info.ts";
+import { nodeRole } from "#proto/model/node.ts";
 import { specName } from "#proto/model/object-names.ts";
-import { hasEnded, isWanted, observed } from "#proto/model/task.ts";
+import { hasEnded, isUnhealthy, isWanted, observed } from "#proto/model/task.ts";
 import { errorInfoOf, restartInfoOf, withoutTaskPrefix } from "#proto/model/task-error.ts";
 import type { Change } from "./command.ts";
 import { evictionReason, networkUpdateText, nodeUpdateText, serviceUpdateText, stopReason } from "./reasons.ts";
@@ -158,9 +159,6 @@ const restartReason = ({ before, after }: Change<"task">): Reason | undefined =>
   return status.restartReason ? { text: withoutTaskPrefix(status.restartReason), info: restartInfoOf(status) } : EXIT_0;
 };
 
-const isUnhealthy = (task: Change<"task">["after"]): boolean =>
-  task?.status?.health?.state === HealthState.HEALTH_UNHEALTHY;
-
 const healthChange = ({ before, after }: Change<"task">): Reason | undefined => {
   if (before === undefined || after === undefined || isUnhealthy(before) === isUnhealthy(after)) return undefined;
   if (!isUnhealthy(after)) return hasEnded(after) ? undefined : eventReason("healthy", {});
@@ -301,7 +299,7 @@ const NODE: readonly EventKind<"node">[] = [
     find: ({ before, after }) => {
       if (nodeState(before) !== NodeState.NODE_STATE_UNKNOWN || nodeState(after) !== NodeState.NODE_READY)
         return undefined;
-      return after?.spec?.role === NodeRole.MANAGER ? "manager" : "worker";
+      return nodeRole(after);
     },
   },
   {

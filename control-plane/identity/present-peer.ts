@@ -1,10 +1,11 @@
 // Authentication: determines the current identity and role of a caller with a certificate. A certificate is valid for
 // months and contains the node's role at the time of issue, while the state contains the current one. Both must agree.
 // Every service that other hosts can reach uses these checks.
+
 import { fieldError, type TswarmError } from "#base/errors.ts";
 import { isSuperseded } from "#control-plane/identity/issuing-ca.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
-import { NodeRole } from "#proto/gen/types.ts";
+import { isManager } from "#proto/model/node.ts";
 import type { Peer } from "#proto/rpc/server.ts";
 
 const JOIN = "Join it with a token (tsctl cluster join-token)";
@@ -38,7 +39,7 @@ export const isVoid = (state: ReadTx, { nodeId, certificate }: Peer, trustedCas:
 const presentRole = (state: ReadTx, { nodeId, role, certificate }: Peer): Peer["role"] => {
   const node = state.get("node", nodeId)!;
   const isOlder = certificate !== undefined && certificate.issuedAt < node.certificatesSince;
-  return role === "manager" && node.spec?.role === NodeRole.MANAGER && !isOlder ? "manager" : "worker";
+  return role === "manager" && isManager(node) && !isOlder ? "manager" : "worker";
 };
 
 /**

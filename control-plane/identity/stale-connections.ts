@@ -4,12 +4,11 @@
 //
 // Responses that are ready are still sent. For example, a user demotes the manager that tsctl is connected to: the
 // response comes from the leader over a connection that this change closes.
+
 import { isVoid } from "#control-plane/identity/present-peer.ts";
 import type { State, StateEvent } from "#control-plane/state/types.ts";
-import { type Node, NodeRole } from "#proto/gen/types.ts";
+import { isManager } from "#proto/model/node.ts";
 import type { SecureListener } from "#proto/rpc/listener.ts";
-
-const isManager = (node: Node | undefined): boolean => node?.spec?.role === NodeRole.MANAGER;
 
 const hasLostRights = (event: Extract<StateEvent, { table: "node" }>): boolean =>
   event.action === "remove" || (isManager(event.previous) && !isManager(event.object));

@@ -1,13 +1,14 @@
 // Reconciles the raft members with the nodes' roles: removes demoted and deleted nodes from the quorum. Also sends the
 // new list of managers to the agents whenever it changes. A demoted manager keeps its right to send raft messages until
 // it has left the quorum (identity/raft-authority.ts), because removing it can need its own vote.
+
 import type { Clock } from "#base/clock.ts";
 import type { Logger } from "#base/log.ts";
 import type { Dispatcher } from "#control-plane/dispatcher/dispatcher.ts";
 import type { ReplicatedLog } from "#control-plane/log/log.ts";
 import type { LeaderComponent } from "#control-plane/replicated/leadership.ts";
 import type { State } from "#control-plane/state/types.ts";
-import { NodeRole } from "#proto/gen/types.ts";
+import { isManager } from "#proto/model/node.ts";
 
 /**
  * Delay before another attempt to remove a member. An attempt fails during another membership change or without a
@@ -52,7 +53,7 @@ export const managerMembership = ({ log, state, dispatcher, clock, logger }: Mem
   const removeMembers = async (): Promise<void> => {
     for (const member of log.status().members) {
       // Nodes are registered before they join the quorum, so a member without a node object was deleted.
-      if (state.get("node", member.nodeId)?.spec?.role === NodeRole.MANAGER) continue;
+      if (isManager(state.get("node", member.nodeId))) continue;
       logger.info("removing a manager from the quorum", { node: member.nodeId, raftId: member.raftId });
       if (member.leader) {
         // A leader can't remove itself; the next leader does it.

@@ -9,7 +9,6 @@ import {
   type Network,
   type Node,
   NodeAvailability,
-  NodeRole,
   type PortConfig,
   PortProtocol,
   type Service,
@@ -26,9 +25,10 @@ import {
 } from "#proto/model/container.ts";
 import { isIdPrefix } from "#proto/model/container-id.ts";
 import { scopeOf } from "#proto/model/network.ts";
+import { nodeRole } from "#proto/model/node.ts";
 import { isNameOrId, specName } from "#proto/model/object-names.ts";
 import { SERVICE_MODES } from "#proto/model/service.ts";
-import { createdAt, hasEnded, isStandalone } from "#proto/model/task.ts";
+import { createdAt, hasEnded, isStandalone, observed } from "#proto/model/task.ts";
 import { BOOLEANS, hasLabel, isTrue, select } from "#specs/filters.ts";
 import { expandExposed } from "#specs/network/exposed-ports.ts";
 import { usesImage } from "./images.ts";
@@ -42,7 +42,7 @@ export const selectNodes = (state: ReadTx, filters: readonly Filter[]): Node[] =
     name: (n, v) => specName(n.spec).startsWith(v) || (n.description?.hostname ?? "").startsWith(v),
     role: {
       values: ["manager", "worker"],
-      matches: (n, v) => v === (n.spec?.role === NodeRole.MANAGER ? "manager" : "worker"),
+      matches: (n, v) => v === nodeRole(n),
     },
     availability: {
       values: ["active", "pause", "drain"],
@@ -155,7 +155,7 @@ export const selectTasks = (state: ReadTx, filters: readonly Filter[]): Task[] =
     },
     "current-state": {
       values: Object.keys(STATES),
-      matches: (t, v) => (t.status?.state ?? TaskState.TASK_NEW) === STATES[v],
+      matches: (t, v) => observed(t) === STATES[v],
     },
     ip: (t, v) => t.attachments.some((a) => [a.ipv4, a.ipv6].some((ip) => ip !== "" && sameAddress(ip, v))),
     stack: (t, v) => t.stack === v,

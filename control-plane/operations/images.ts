@@ -5,11 +5,11 @@ import {
   type Node,
   type NodeDescription,
   type NodeImage,
-  NodeRole,
   type Platform,
   PullPolicy,
 } from "#proto/gen/types.ts";
 import { isLocalImage } from "#proto/model/image.ts";
+import { isManager } from "#proto/model/node.ts";
 import { nodeName } from "#proto/model/object-names.ts";
 import { type UsedImage, usedImages, withoutDigest } from "#proto/model/used-images.ts";
 
@@ -96,8 +96,6 @@ const digestsWithId = (nodes: Iterable<Node>, id: string): string[] => {
   const digests = [...nodes].flatMap(({ description }) => description?.images.map(({ digest }) => digest) ?? []);
   return [...new Set(digests)].filter((digest) => digest.startsWith(start));
 };
-
-const isManager = ({ spec }: Node): boolean => spec?.role === NodeRole.MANAGER;
 
 /** The nodes that have the image. With `digest`, those on which it is this build. */
 export const having = (tx: ReadTx, image: string, digest?: string): Node[] => {

@@ -15,7 +15,7 @@ import { isOnlyCreated } from "#proto/model/container.ts";
 import { isLost } from "#proto/model/node.ts";
 import { nodeNameOr, objectName, specName } from "#proto/model/object-names.ts";
 import { nameTaken } from "#proto/model/reasons.ts";
-import { hasEnded, isLeaving, isStandalone } from "#proto/model/task.ts";
+import { hasEnded, isLeaving, isStandalone, observed } from "#proto/model/task.ts";
 import { isPruned, PRUNE_FILTERS } from "#specs/filters.ts";
 import { Issues } from "#specs/issues.ts";
 import { applyConfigFrom, checkNetworkSpec } from "#specs/network/network.ts";
@@ -386,8 +386,7 @@ export const pruneNetworks = (
  * disconnected from a network of its service.
  */
 const isOn = (task: Task, networkId: string): boolean =>
-  (task.status?.state ?? TaskState.TASK_NEW) === TaskState.TASK_NEW ||
-  task.attachments.some((attachment) => attachment.networkId === networkId);
+  observed(task) === TaskState.TASK_NEW || task.attachments.some((attachment) => attachment.networkId === networkId);
 
 /** A network with the tasks and services that use it and the number of used addresses. */
 export const viewNetwork = (tx: ReadTx, network: Network): NetworkView => ({

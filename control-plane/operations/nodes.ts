@@ -17,6 +17,7 @@ import {
   TaskStatus,
 } from "#proto/gen/types.ts";
 import { withLanAddresses } from "#proto/model/network.ts";
+import { isManager } from "#proto/model/node.ts";
 import { nodeName, specName } from "#proto/model/object-names.ts";
 import { coded } from "#proto/model/reasons.ts";
 import { hasEnded } from "#proto/model/task.ts";
@@ -183,7 +184,7 @@ export const applyTaskStatuses = (
   }
 };
 
-const managersOf = (tx: ReadTx): Node[] => [...tx.all("node")].filter((n) => n.spec?.role === NodeRole.MANAGER);
+const managersOf = (tx: ReadTx): Node[] => [...tx.all("node")].filter(isManager);
 
 export const MAX_DRAIN_MS = 366 * 24 * 3_600_000;
 
@@ -214,7 +215,7 @@ export const updateNode = (
   const node = resolveNode(tx, input.id);
   checkVersion("node", node.meta?.version ?? 0, input.version);
   const spec = checkNodeSpec(input.spec);
-  const demoted = node.spec?.role === NodeRole.MANAGER && spec.role === NodeRole.WORKER;
+  const demoted = isManager(node) && spec.role === NodeRole.WORKER;
   if (demoted && managersOf(tx).length === 1)
     throw fieldError(
       "conflict",
@@ -250,7 +251,7 @@ export const removeNode = (
   const node = resolveNode(tx, input.ref);
   const name = nodeName(node);
   const hasFailedToJoin = stateOf(node) === NodeState.NODE_STATE_UNKNOWN && managersOf(tx).length > 1;
-  if (node.spec?.role === NodeRole.MANAGER && !(input.force && hasFailedToJoin))
+  if (isManager(node) && !(input.force && hasFailedToJoin))
     throw fieldError("conflict", "node", coded("is_manager", { name }), `Demote it first (tsctl node demote ${name})`);
   if (node.spec?.role === NodeRole.WORKER && input.members.includes(node.id))
     throw fieldError(
@@ -275,7 +276,7 @@ const forgetNode = (tx: Tx, node: Node): void => {
   for (const network of [...tx.all("network")])
     if (network.spec?.node === node.id) tx.put("network", { ...network, pendingDelete: true });
   const cluster = tx.cluster();
-  const wasManager = node.spec?.role === NodeRole.MANAGER || node.certificatesSince > 0;
+  const wasManager = isManager(node) || node.certificatesSince > 0;
   if (cluster !== undefined && wasManager)
     tx.put("cluster", { ...cluster, removedManagers: [...cluster.removedManagers, node.id] });
   rekeyAfterRemoval(tx, node);

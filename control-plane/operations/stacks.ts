@@ -19,7 +19,7 @@ import type {
   SharedFile,
   SharedFileSpec,
 } from "#proto/gen/types.ts";
-import { nodeName, objectName, STACK_LABEL, specName } from "#proto/model/object-names.ts";
+import { nodeName, objectName, STACK_LABEL, specName, stackOf } from "#proto/model/object-names.ts";
 import { isNot } from "#proto/model/reasons.ts";
 import { isLive } from "#proto/model/task.ts";
 import { portDefaults } from "#specs/network/ports.ts";
@@ -40,8 +40,6 @@ import { isPaused } from "./rollback.ts";
 import { createService, removeService, updateService } from "./services.ts";
 import { addressChanges, type NetworkNames, networkChanges, serviceChanges } from "./spec-changes.ts";
 import { foreignVolumesCheck } from "./stack-volumes.ts";
-
-const stackOf = (object: Service | Network | SharedFile): string => object.spec?.annotations?.labels[STACK_LABEL] ?? "";
 
 const labelled = (annotations: Annotations | undefined, stack: string): Annotations => ({
   name: annotations?.name ?? "",

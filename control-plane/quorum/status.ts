@@ -1,11 +1,12 @@
 // Computes the status of the quorum from the reports of all managers that answer. It works without a leader too, and
 // then says which managers are missing and what to do.
+
 import { nodesBehind } from "#control-plane/operations/cluster-version.ts";
 import { listNodes, nodesToRenew } from "#control-plane/operations/index.ts";
 import { majority } from "#control-plane/raft/quorum.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { QuorumManager, QuorumMember, QuorumStatusResponse } from "#proto/gen/quorum.ts";
-import { NodeState } from "#proto/gen/types.ts";
+import { isReady } from "#proto/model/node.ts";
 import { CLUSTER_VERSION } from "#proto/versions.ts";
 
 /** A manager that is this far behind needs a while before it can replace a failed one. */
@@ -75,7 +76,7 @@ export const quorumView = (
 export const rotationWarnings = (state: Pick<ReadTx, "cluster" | "all" | "count">): string[] => {
   const outdated = nodesToRenew(state);
   if (outdated.length === 0) return [];
-  const unavailable = outdated.filter((node) => node.status?.state !== NodeState.NODE_READY);
+  const unavailable = outdated.filter((node) => !isReady(node));
   const { startedAt } = state.cluster()!.caRotation!;
   const progress = `a CA rotation is in progress since ${new Date(startedAt).toISOString()}`;
   if (unavailable.length === 0)

@@ -1,8 +1,10 @@
 // Prepares a state for a cluster with a single manager.
+
 import { fieldError } from "#base/errors.ts";
 import type { State, Tx, WriteContext } from "#control-plane/state/types.ts";
 import { Command } from "#proto/gen/store.ts";
 import { type Node, NodeRole } from "#proto/gen/types.ts";
+import { isManager } from "#proto/model/node.ts";
 
 /**
  * Number of log indexes that a recovery or restore skips. The old cluster may have committed more changes than the
@@ -21,7 +23,7 @@ export const becomeOnlyManager = (tx: Tx, nodeId: string): Node[] => {
   if (own?.spec === undefined)
     throw fieldError("conflict", "node", `${nodeId} is not a node of this cluster`, "Restore a backup on it instead");
   if (own.spec.role !== NodeRole.MANAGER) tx.put("node", { ...own, spec: { ...own.spec, role: NodeRole.MANAGER } });
-  const others = [...tx.all("node")].filter((n) => n.id !== nodeId && n.spec?.role === NodeRole.MANAGER);
+  const others = [...tx.all("node")].filter((n) => n.id !== nodeId && isManager(n));
   for (const node of others) {
     // Revokes their manager certificates, as any demotion does.
     const certificatesSince = Math.max(node.certificatesSince, node.certificateShown) + 1;

@@ -1,4 +1,5 @@
-import { type Node, NodeRole, NodeState } from "#proto/gen/types.ts";
+import type { Node } from "#proto/gen/types.ts";
+import { isManager, isReady } from "#proto/model/node.ts";
 
 /**
  * Returns a function that checks whether reports of some nodes about their hosts may affect the whole cluster. They do
@@ -8,9 +9,6 @@ import { type Node, NodeRole, NodeState } from "#proto/gen/types.ts";
  * @return takes the reporting nodes. A node that reports the same several times counts once.
  */
 export const countsForCluster = (nodes: Iterable<Node>): ((reporting: readonly Node[]) => boolean) => {
-  const isReady = (node: Node): boolean => node.status?.state === NodeState.NODE_READY;
   const ready = [...nodes].filter(isReady).length;
-  return (reporting) =>
-    reporting.some((node) => node.spec?.role === NodeRole.MANAGER) ||
-    2 * new Set(reporting.filter(isReady)).size > ready;
+  return (reporting) => reporting.some(isManager) || 2 * new Set(reporting.filter(isReady)).size > ready;
 };

@@ -3,12 +3,12 @@
 // Nodes have a fixed order, and each one relies only on nodes before it. So the first node with an image never removes it, even if
 // all nodes ask at once, their descriptions are outdated, or different leaders answer. Managers come first, because their images
 // decide what a name means.
-import { type Node, NodeAvailability, type NodeImage, NodeRole, NodeState } from "#proto/gen/types.ts";
+
+import { type Node, NodeAvailability, type NodeImage, NodeState } from "#proto/gen/types.ts";
+import { isManager } from "#proto/model/node.ts";
 
 /** A change of role changes the order. By this time, removals that relied on the former order are in the descriptions. */
 export const ROLE_CHANGE_MS = 600_000;
-
-const isManager = ({ spec }: Node): boolean => spec?.role === NodeRole.MANAGER;
 
 const comesBefore = (a: Node, b: Node): boolean => (isManager(a) === isManager(b) ? a.id < b.id : isManager(a));
 

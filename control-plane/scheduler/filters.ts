@@ -10,12 +10,12 @@ import {
   type Network,
   type Node,
   NodeAvailability,
-  NodeState,
   type PortConfig,
   PullPolicy,
   type TaskSpec,
 } from "#proto/gen/types.ts";
 import { isLocalImage } from "#proto/model/image.ts";
+import { isReady } from "#proto/model/node.ts";
 import { nodeName, objectName } from "#proto/model/object-names.ts";
 import { type UsedImage, usedImages } from "#proto/model/used-images.ts";
 import { matchesConstraints, matchesPlatforms, platformsText } from "#specs/constraint.ts";
@@ -63,8 +63,7 @@ const nodes = (refused: readonly Candidate[]): string =>
 export const available: Filter = {
   name: "available",
   accepts: ({ node }) =>
-    node.status?.state === NodeState.NODE_READY &&
-    (node.spec?.availability ?? NodeAvailability.ACTIVE) <= NodeAvailability.ACTIVE,
+    isReady(node) && (node.spec?.availability ?? NodeAvailability.ACTIVE) <= NodeAvailability.ACTIVE,
   explain: (refused) => `${nodes(refused)} not available for new tasks`,
 };
 
@@ -276,7 +275,7 @@ export const missingImages = (nodes: Iterable<Node>, { container }: TaskSpec): s
   let missing = used.filter(({ image, pullPolicy }) => isLocalImage(image) || pullPolicy === PullPolicy.PULL_NEVER);
   for (const node of nodes) {
     if (missing.length === 0) break;
-    if (node.status?.state === NodeState.NODE_READY) missing = missing.filter((image) => !hasImage(node, image));
+    if (isReady(node)) missing = missing.filter((image) => !hasImage(node, image));
   }
   return missing.map(({ image }) => image);
 };

@@ -15,7 +15,7 @@ import {
   TaskState,
 } from "#proto/gen/types.ts";
 import { specName } from "#proto/model/object-names.ts";
-import { hasEnded, isStandalone } from "#proto/model/task.ts";
+import { hasEnded, isStandalone, observed } from "#proto/model/task.ts";
 import type { FileKind, TableName, Tables } from "./types.ts";
 
 /**
@@ -185,7 +185,7 @@ const taskGroups = (task: Task): string[] => {
   if (task.nodeId !== "") keys.push(groupKey.nodeTasks(task.nodeId));
   for (const { networkId } of task.attachments) keys.push(groupKey.networkTasks(networkId));
   for (const { target } of task.spec?.networks ?? []) keys.push(groupKey.networkTasks(target));
-  if ((task.status?.state ?? TaskState.TASK_NEW) === TaskState.TASK_NEW) keys.push(groupKey.newTasks);
+  if (observed(task) === TaskState.TASK_NEW) keys.push(groupKey.newTasks);
   if (isStandalone(task) && task.name !== "") keys.push(groupKey.containersByName(task.name));
   if (!hasEnded(task))
     for (const { protocol, published } of task.ports) keys.push(groupKey.tasksByPort(protocol, published));

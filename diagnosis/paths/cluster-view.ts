@@ -4,8 +4,7 @@
 import type { Control } from "#client/connection.ts";
 import { driverProperties } from "#net/model/drivers.ts";
 import type { Network, Node, Service, Task } from "#proto/gen/types.ts";
-import { objectName, specName } from "#proto/model/object-names.ts";
-import { stackOf } from "#proto/model/service.ts";
+import { objectName, specName, stackOf } from "#proto/model/object-names.ts";
 
 export type ClusterView = {
   readonly nodes: readonly Node[];

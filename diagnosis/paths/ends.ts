@@ -3,8 +3,7 @@ import { fieldError } from "#base/errors.ts";
 import { isSameName, nameKey } from "#base/text/same-name.ts";
 import { type ClusterView, shortName } from "#diagnosis/paths/cluster-view.ts";
 import type { Node, Service, Task } from "#proto/gen/types.ts";
-import { nodeName, objectName, specName } from "#proto/model/object-names.ts";
-import { stackOf } from "#proto/model/service.ts";
+import { nodeName, objectName, specName, stackOf } from "#proto/model/object-names.ts";
 import { isStarted } from "#proto/model/task.ts";
 import { closestName } from "#specs/stack/closest.ts";
 

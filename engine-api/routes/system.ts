@@ -7,6 +7,7 @@ import { fieldsOf } from "#engine-api/translate/fields.ts";
 import { registryAt } from "#engine-api/translate/image/registry-auth.ts";
 import { engineInfo, type InfoInput } from "#engine-api/translate/info.ts";
 import { NodeRole } from "#proto/gen/types.ts";
+import { isManager } from "#proto/model/node.ts";
 
 const MANAGER_LIMIT_MS = 2_000;
 
@@ -31,7 +32,7 @@ const readSwarm = async ({ control }: Api): Promise<InfoInput["swarm"]> => {
       control.listNodes({ filters: [] }, options),
       control.getCluster({}, options),
     ]);
-    const managers = nodes.filter(({ node }) => node?.spec?.role === NodeRole.MANAGER).length;
+    const managers = nodes.filter(({ node }) => isManager(node)).length;
     return { cluster: view!.cluster!, nodes: nodes.length, managers };
   } catch (error) {
     if (error instanceof TswarmError && error.code !== "internal") return undefined;

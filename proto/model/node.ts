@@ -26,7 +26,10 @@ export const nodeAvailability = (node: Node | undefined): keyof typeof NODE_AVAI
 export const nodeState = (node: Pick<Node, "status"> | undefined): keyof typeof NODE_STATES =>
   wordFor(NODE_STATES, node?.status?.state) ?? "unknown";
 
-export const isReady = (node: Pick<Node, "status"> | undefined): boolean => nodeState(node) === "ready";
+export const isReady = (node: Pick<Node, "status"> | undefined): boolean =>
+  node?.status?.state === NodeState.NODE_READY;
+
+export const isManager = (node: Node | undefined): boolean => node?.spec?.role === NodeRole.MANAGER;
 
 /** The errors for which a ready node is degraded, and gets no new tasks. What other nodes have reported is out of date. */
 export const componentErrors = (node: Node | undefined): readonly string[] =>

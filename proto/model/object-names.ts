@@ -1,6 +1,7 @@
 // The names that users give to services, networks and nodes, in one place: they are optional fields of optional messages.
+
 import { isSameName } from "#base/text/same-name.ts";
-import type { Node } from "#proto/gen/types.ts";
+import type { Network, Node, Service, SharedFile } from "#proto/gen/types.ts";
 
 type Spec = { readonly annotations?: { readonly name: string } | undefined };
 
@@ -20,6 +21,10 @@ export const nodeName = (node: {
 
 /** Docker's label for the name of the stack to which an object belongs. */
 export const STACK_LABEL = "com.docker.stack.namespace";
+
+/** Empty if the object belongs to no stack. */
+export const stackOf = ({ spec }: Service | Network | SharedFile): string =>
+  spec?.annotations?.labels[STACK_LABEL] ?? "";
 
 /** Like `nodeName`, for a node that may have been removed. */
 export const nodeNameOr = (node: Node | undefined, id: string): string => (node === undefined ? id : nodeName(node));

@@ -2,7 +2,6 @@
 import type { ServiceView } from "#proto/gen/control.ts";
 import { type Service, ServiceMode, UpdateState } from "#proto/gen/types.ts";
 import { wordFor } from "./enum-word.ts";
-import { STACK_LABEL } from "./object-names.ts";
 
 export const SERVICE_MODES: Readonly<Record<string, ServiceMode>> = {
   replicated: ServiceMode.REPLICATED,
@@ -20,9 +19,6 @@ export const isJob = (spec: { readonly serviceMode: ServiceMode } | undefined): 
   spec?.serviceMode === ServiceMode.REPLICATED_JOB || spec?.serviceMode === ServiceMode.GLOBAL_JOB;
 
 export const modeName = (mode: ServiceMode | undefined): string => wordFor(SERVICE_MODES, mode) ?? "replicated";
-
-/** Empty if the service belongs to no stack. */
-export const stackOf = ({ spec }: Service): string => spec?.annotations?.labels[STACK_LABEL] ?? "";
 
 /** The job has a schedule and waits for its next run. Until then it gets no new tasks. */
 export const isBetweenRuns = ({ runs }: Service): boolean =>

@@ -23,7 +23,8 @@ export const isLive = (task: Task): boolean => isWanted(task) && !hasEnded(task)
 /** The task should stop but has not ended yet. It still holds its addresses and resources. */
 export const isLeaving = (task: Task): boolean => !isWanted(task) && !hasEnded(task);
 
-export const isUnhealthy = ({ status }: Task): boolean => status?.health?.state === HealthState.HEALTH_UNHEALTHY;
+export const isUnhealthy = (task: Task | undefined): boolean =>
+  task?.status?.health?.state === HealthState.HEALTH_UNHEALTHY;
 
 /** The task runs and should go on, whatever its health is. */
 export const isStarted = (task: Task): boolean =>

@@ -15,8 +15,7 @@ import { connectsContainers, protectsContainers } from "#net/model/driver-option
 import { driverProperties } from "#net/model/drivers.ts";
 import { type Probe, ProbeKind, type ProbeResult } from "#proto/gen/control.ts";
 import type { Network, Service, Task } from "#proto/gen/types.ts";
-import { objectName, specName } from "#proto/model/object-names.ts";
-import { stackOf } from "#proto/model/service.ts";
+import { objectName, specName, stackOf } from "#proto/model/object-names.ts";
 import { isStarted } from "#proto/model/task.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
 import { layoutTable } from "#tsctl/output/table.ts";

@@ -6,7 +6,8 @@ import { onlyLacksAddress } from "#control-plane/scheduler/degraded.ts";
 import { HostPorts } from "#control-plane/scheduler/host-ports.ts";
 import { schedule } from "#control-plane/scheduler/schedule.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
-import { type Node, NodeAvailability, NodeState, type Task, TaskState, TaskStatus } from "#proto/gen/types.ts";
+import { type Node, NodeAvailability, type Task, TaskState, TaskStatus } from "#proto/gen/types.ts";
+import { isReady } from "#proto/model/node.ts";
 import { nodeNameOr } from "#proto/model/object-names.ts";
 import { hasEnded } from "#proto/model/task.ts";
 import { portsConflict, portText } from "#specs/network/ports.ts";
@@ -15,7 +16,7 @@ import { checkLinks } from "./links.ts";
 /** Throws unless the node accepts new tasks now. A container whose node was named does not wait for that node. */
 export const checkNode = (node: Node): void => {
   const name = nodeNameOr(node, node.id);
-  if (node.status?.state !== NodeState.NODE_READY)
+  if (!isReady(node))
     throw fieldError(
       "unavailable",
       "node",

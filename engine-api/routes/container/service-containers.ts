@@ -5,7 +5,7 @@ import type { Api } from "#engine-api/http/route.ts";
 import { untilGone } from "#engine-api/routes/container/find-container.ts";
 import { type Task, TaskState } from "#proto/gen/types.ts";
 import { isUp } from "#proto/model/container.ts";
-import { hasEnded } from "#proto/model/task.ts";
+import { hasEnded, isWanted } from "#proto/model/task.ts";
 
 /** Ignores a refusal because of the state of the task. */
 const unlessRefused = (error: unknown): undefined => {
@@ -39,7 +39,7 @@ export const stopServiceContainer = async (api: Api, task: Task, signal: string,
 /** Kills the container. Its ended task stays if the service still needs it, or if this node is a worker. */
 export const removeServiceContainer = async (api: Api, task: Task, signal: AbortSignal): Promise<void> => {
   if (isUp(task)) await stopServiceContainer(api, task, "KILL", 0);
-  await until(api, task.id, signal, (now) => !hasEnded(now) || now.desiredState > TaskState.TASK_RUNNING);
+  await until(api, task.id, signal, (now) => !hasEnded(now) || !isWanted(now));
   const removed = await api.control.removeContainer({ ref: task.id, force: false }).catch(unlessRefused);
   if (removed || task.desiredState === TaskState.TASK_REMOVE) await untilGone(api, task.id, signal);
 };
