@@ -2,7 +2,7 @@
 import { existsSync, readFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { TswarmError } from "#base/errors.ts";
-import { COMPILER_PACKAGES, HOST_PACKAGES, type HostPackageName } from "#base/linux/host-packages.ts";
+import { COMPILER_PACKAGES, HOST_PACKAGES, type HostPackageName } from "#base/host-packages.ts";
 import { isInstalled } from "#base/linux/spawn.ts";
 import type { Logger } from "#base/log.ts";
 import { hostFacts } from "#node-agent/runtime/host-facts.ts";

@@ -1,8 +1,8 @@
 // Placement constraints such as "node.labels.rack==a" and "node.role!=manager". As in Swarm, comparisons and keys are
 // case-insensitive, except for the names of labels. A label that a node does not have counts as an empty string.
 
+import { succeeds } from "#base/attempt.ts";
 import { ownValue } from "#base/own-value.ts";
-import { succeeds } from "#base/succeeds.ts";
 import { canonicalAddress, contains } from "#net/model/cidr.ts";
 import type { Node, Placement, Platform } from "#proto/gen/types.ts";
 import { nodeRole } from "#proto/model/node.ts";

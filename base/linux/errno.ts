@@ -1,6 +1,8 @@
 // Converts errno values into names, texts and TswarmErrors.
+
 import { constants } from "node:os";
 import { getSystemErrorMessage } from "node:util";
+import { attempt } from "#base/attempt.ts";
 import { type ErrorCode, TswarmError } from "#base/errors.ts";
 
 // Errors that Node's own table lacks, because no system call of libuv returns them.
@@ -44,13 +46,7 @@ const CODES: Readonly<Record<string, ErrorCode>> = {
 
 export const errnoName = (errno: number): string => NAMES.get(errno) ?? `errno ${errno}`;
 
-const errnoText = (errno: number): string => {
-  try {
-    return getSystemErrorMessage(-errno) ?? errnoName(errno);
-  } catch {
-    return errnoName(errno);
-  }
-};
+const errnoText = (errno: number): string => attempt(() => getSystemErrorMessage(-errno)) ?? errnoName(errno);
 
 /**
  * The error for a failed system call, such as "link add eth0: EEXIST, file already exists (detail)". `what`: the

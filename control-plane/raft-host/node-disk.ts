@@ -1,8 +1,10 @@
 // The real disk. Writes are synchronous, because they only reach the page cache. Syncs are asynchronous, so that the
 // next batch can queue up meanwhile. This combination measured fastest on Node.
+
 import fs from "node:fs";
 import { open as openAsync } from "node:fs/promises";
 import path from "node:path";
+import { attempt } from "#base/attempt.ts";
 import { TswarmError } from "#base/errors.ts";
 import type { Disk, DiskFile } from "#control-plane/raft-host/disk.ts";
 
@@ -54,13 +56,8 @@ const isAlive = (pid: number): boolean => {
  * The start time of a process in clock ticks since boot (field 22 of /proc/PID/stat); "" when there is none. It tells a
  * process from a later one with the same pid.
  */
-const startTimeOf = (pid: number): string => {
-  try {
-    return fs.readFileSync(`/proc/${pid}/stat`, "utf8").split(") ")[1]?.split(" ")[19] ?? "";
-  } catch {
-    return "";
-  }
-};
+const startTimeOf = (pid: number): string =>
+  attempt(() => fs.readFileSync(`/proc/${pid}/stat`, "utf8").split(") ")[1]?.split(" ")[19]) ?? "";
 
 const lockedFiles = new Set<string>();
 

@@ -1,17 +1,12 @@
 // Finds the route for a request.
+import { attempt } from "#base/attempt.ts";
 import type { Method, Route } from "#engine-api/http/route.ts";
 
 type Pattern = Pick<Route, "method" | "path">;
 
 export type Match<R = Route> = { readonly route: R; readonly params: Readonly<Record<string, string>> };
 
-const decode = (text: string): string | undefined => {
-  try {
-    return decodeURIComponent(text);
-  } catch {
-    return undefined;
-  }
-};
+const decode = (text: string): string | undefined => attempt(() => decodeURIComponent(text));
 
 const compile = <R extends Pattern>(route: R) => {
   const names = [...route.path.matchAll(/\{(\w+)\}/g)].map(([, name]) => name!);

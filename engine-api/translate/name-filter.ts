@@ -1,11 +1,7 @@
+import { attempt } from "#base/attempt.ts";
 /** Docker's filters for names are regular expressions. One that is not valid only matches the same text. */
-export const matchesPattern = (name: string, pattern: string): boolean => {
-  try {
-    return name === pattern || new RegExp(pattern).test(name);
-  } catch {
-    return false;
-  }
-};
+export const matchesPattern = (name: string, pattern: string): boolean =>
+  attempt(() => name === pattern || new RegExp(pattern).test(name)) ?? false;
 
 /** The objects whose name matches one of the patterns, or all if there are none. Call it through `limitFilter`. */
 export const filterByName = <T>(

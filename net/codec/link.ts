@@ -63,7 +63,6 @@ const MACVLAN_MODES = { private: 1, vepa: 2, bridge: 4, passthru: 8 } as const;
 const IPVLAN = { MODE: 1, FLAGS: 2 } as const;
 const IPVLAN_MODES = { l2: 0, l3: 1, l3s: 2 } as const;
 const IPVLAN_FLAGS = { bridge: 0, private: 1, vepa: 2 } as const;
-const OPERSTATES = ["unknown", "notpresent", "down", "lowerlayerdown", "testing", "dormant", "up"] as const;
 
 /**
  * Attributes of every kind of link. The caller resolves names to indexes and opens file descriptors: this module makes
@@ -146,8 +145,6 @@ export type Link = {
   readonly index: number;
   readonly name: string;
   readonly up: boolean;
-  readonly carrier: boolean;
-  readonly operstate: string;
   readonly mtu: number;
   readonly address: string | undefined;
   readonly alias: string | undefined;
@@ -361,8 +358,6 @@ export const decodeLink = (payload: Uint8Array): Link => {
     index: view.getInt32(4, true),
     name: readString(a.get(IFLA.IFNAME)) ?? "",
     up: (flags & IFF.UP) !== 0,
-    carrier: (flags & IFF.LOWER_UP) !== 0,
-    operstate: OPERSTATES[readU8(a.get(IFLA.OPERSTATE)) ?? 0] ?? "unknown",
     mtu: readU32(a.get(IFLA.MTU)) ?? 0,
     address: mac?.length === 6 ? macText(mac) : undefined,
     alias: readString(a.get(IFLA.IFALIAS)),

@@ -83,9 +83,6 @@ export class MessageWriter {
     this.u16(4 + value.length).u16(type);
     return this.raw(value).#pad();
   }
-  attrFlag(type: number): this {
-    return this.u16(4).u16(type);
-  }
   attrU8(type: number, value: number): this {
     return this.u16(5).u16(type).u8(value).#pad();
   }

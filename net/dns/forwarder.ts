@@ -2,8 +2,8 @@
 // and sends identical queries only once at a time. All containers that use the host's resolvers share one forwarder. A
 // container with its own resolvers has its own forwarder.
 
+import { succeeds } from "#base/attempt.ts";
 import type { Clock } from "#base/clock.ts";
-import { succeeds } from "#base/succeeds.ts";
 import { AnswerCache } from "./cache.ts";
 import { hostOutlet, type Outlet } from "./outlet.ts";
 import { type Query, RCODE, response, upstreamQuery } from "./packet.ts";

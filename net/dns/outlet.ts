@@ -1,6 +1,8 @@
 // The namespace from which queries are sent to resolvers: the host's, which is that of this process, or a container's.
+
 import { createSocket, type Socket } from "node:dgram";
 import { connect, isIPv6, Socket as TcpSocket } from "node:net";
+import { attempt } from "#base/attempt.ts";
 import { tcpSocketIn, udpSocketIn } from "#net/kernel/sockets.ts";
 import type { Upstream } from "./resolv-conf.ts";
 
@@ -31,15 +33,3 @@ export const outletIn = (netnsPath: string): Outlet => ({
     return attempt(() => new TcpSocket({ fd: tcpSocketIn(netnsPath, any) }).connect({ host: address, port }));
   },
 });
-
-/**
- * Returns undefined when `open` throws: the namespace may be gone, or no descriptors may be left. The resolver is then
- * unreachable.
- */
-const attempt = <T>(open: () => T): T | undefined => {
-  try {
-    return open();
-  } catch {
-    return undefined;
-  }
-};

@@ -1,5 +1,7 @@
 // Arithmetic on prefixes. Numbers are bigint, and text is in canonical form (RFC 5952 for IPv6).
+
 import { IPv4CidrRange, IPv6CidrRange } from "ip-num";
+import { attempt } from "#base/attempt.ts";
 import {
   canonicalAddress,
   type Family,
@@ -46,13 +48,7 @@ const parseBlock = (prefix: string): Block => {
 };
 
 /** Like `blockOf`, but returns undefined when the text is no prefix. */
-export const readBlock = (text: string): Block | undefined => {
-  try {
-    return blockOf(text);
-  } catch {
-    return undefined;
-  }
-};
+export const readBlock = (text: string): Block | undefined => attempt(() => blockOf(text));
 
 export const formatBlock = (block: Block): string => `${formatAddress(block.family, block.first)}/${block.length}`;
 

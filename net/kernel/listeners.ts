@@ -1,8 +1,10 @@
 // Finds out which programs listen on the ports of a host, and reserves ports. The agent binds each published port
 // without answering on it. Other programs can't use the port then, and a conflict is detected before any connection is
 // translated.
+
 import { readdirSync, readFileSync, readlinkSync } from "node:fs";
 import { basename } from "node:path";
+import { attempt } from "#base/attempt.ts";
 import { TswarmError } from "#base/errors.ts";
 import { closeFd } from "#base/linux/descriptors.ts";
 import { errnoOf } from "#base/linux/errno.ts";
@@ -156,13 +158,7 @@ export const udpSocketInode = (netnsPath: string, address: string, port: number)
     (socket) => socket.hostIp === address && socket.port === port,
   )?.inode;
 
-const linkOf = (path: string): string => {
-  try {
-    return readlinkSync(path);
-  } catch {
-    return "";
-  }
-};
+const linkOf = (path: string): string => attempt(() => readlinkSync(path)) ?? "";
 
 /**
  * Reserves a port. Returns the descriptor that holds it, for `releasePort`; undefined when the kernel lacks the

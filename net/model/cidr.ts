@@ -1,5 +1,5 @@
 // Addresses and prefixes as text in canonical form (dotted quad, RFC 5952), so that equal addresses are equal strings.
-import { succeeds } from "#base/succeeds.ts";
+import { succeeds } from "#base/attempt.ts";
 
 export type Family = 4 | 6;
 

@@ -2,6 +2,7 @@
 // that made the planner fail would leave the whole host without networking. An invalid item is therefore left out and
 // reported, and everything else is planned as if the item had never existed.
 
+import { attempt } from "#base/attempt.ts";
 import { canonicalAddress, contains, familyOf, splitPrefix } from "#net/model/cidr.ts";
 import { canonicalOptions } from "#net/model/driver-options.ts";
 import { driverProperties, isDriver } from "#net/model/drivers.ts";
@@ -61,13 +62,7 @@ type Rules<T> = {
 const OCTET = "(?:25[0-5]|2[0-4]\\d|1\\d\\d|[1-9]?\\d)";
 const IPV4 = new RegExp(`^${OCTET}(?:\\.${OCTET}){3}$`);
 
-const succeeds = (check: () => boolean): boolean => {
-  try {
-    return check();
-  } catch {
-    return false;
-  }
-};
+const succeeds = (check: () => boolean): boolean => attempt(check) ?? false;
 
 /**
  * An address in canonical form. The kernel reports no other form, so with another one the planner would never see the

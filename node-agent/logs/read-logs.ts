@@ -1,9 +1,11 @@
 // Reads a container's log: first the rotated files from oldest to newest, then the current file, which it can follow
 // with inotify. The memory use does not depend on the size of the log: files are read in blocks, and the last N lines
 // are searched from the end.
+
 import { statSync, watch } from "node:fs";
 import { type FileHandle, open, readdir } from "node:fs/promises";
 import { basename, dirname } from "node:path";
+import { attempt } from "#base/attempt.ts";
 import { createJoiner, type LogPiece, parseLine } from "./k8s-file.ts";
 import { startOfTail } from "./tail.ts";
 
@@ -95,13 +97,7 @@ const openLog = async (path: string): Promise<LogFile[]> => {
   return files;
 };
 
-const inodeOf = (path: string): number | undefined => {
-  try {
-    return statSync(path).ino;
-  } catch {
-    return undefined;
-  }
-};
+const inodeOf = (path: string): number | undefined => attempt(() => statSync(path).ino);
 
 /**
  * Watches a log. `next` resolves when its folder has changed or a signal was aborted since the last call. The first

@@ -1,11 +1,13 @@
 // Runs another process in a running container. `crun exec` stays its parent and passes on the exit code. crun writes
 // its own errors to a log file, which keeps them apart from the output of the process.
+
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { Socket } from "node:net";
 import { join } from "node:path";
 import { PassThrough, Writable } from "node:stream";
 import { setTimeout as sleep } from "node:timers/promises";
 import { ReadStream } from "node:tty";
+import { attempt } from "#base/attempt.ts";
 import { TswarmError } from "#base/errors.ts";
 import { closeFd, openPairs, pipe, setWindowSize } from "#base/linux/descriptors.ts";
 import { processId, signalGroup, signalNumber } from "#base/linux/pidfd.ts";
@@ -194,10 +196,4 @@ const startWithTerminal = (argv: string[], socketPath: string, stdout: PassThrou
   return { child, stdin, outputDone, resize };
 };
 
-const readText = (path: string): string => {
-  try {
-    return readFileSync(path, "utf8");
-  } catch {
-    return "";
-  }
-};
+const readText = (path: string): string => attempt(() => readFileSync(path, "utf8")) ?? "";

@@ -5,6 +5,7 @@
 //   mount-…       where a filesystem with driver options is mounted, one folder for each set of options
 // A filesystem may be mounted at each of these folders, also at that of the volume. If its server is down, reading it would
 // block the agent. So call `checkFilesystem` before the functions that read a folder.
+
 import { createHash } from "node:crypto";
 import {
   chmodSync,
@@ -19,6 +20,7 @@ import {
   utimesSync,
 } from "node:fs";
 import { dirname, join } from "node:path";
+import { attempt } from "#base/attempt.ts";
 import { decodeOrThrow, fieldError } from "#base/errors.ts";
 import { resolveBelow, syncFilesystem } from "#base/linux/files.ts";
 import { programOutput, runProgram } from "#base/linux/program.ts";
@@ -96,13 +98,7 @@ const readOwner = ({ service, slot }: Owner): Owner => {
 export const hasOwnFiles = (folder: string): boolean => entriesOf(folder).includes(DATA);
 
 /** Empty if they are unknown, for example because the file is damaged. */
-export const ownersOf = (folder: string): readonly Owner[] => {
-  try {
-    return readSpec(folder)?.owners ?? [];
-  } catch {
-    return [];
-  }
-};
+export const ownersOf = (folder: string): readonly Owner[] => attempt(() => readSpec(folder)?.owners) ?? [];
 
 /** Returns undefined if there is no such volume. Throws an error that names the file if it is damaged. */
 export const readSpec = (folder: string): VolumeSpec | undefined => {
@@ -141,13 +137,7 @@ export const markUsed = (folder: string): void => {
 };
 
 /** When the volume was used last: Unix time in ms. 0 if that is unknown, for example because the disk is damaged. */
-export const lastUse = (folder: string): number => {
-  try {
-    return Math.floor(statSync(join(folder, SPEC)).mtimeMs);
-  } catch {
-    return 0;
-  }
-};
+export const lastUse = (folder: string): number => attempt(() => Math.floor(statSync(join(folder, SPEC)).mtimeMs)) ?? 0;
 
 const writeVolume = (folder: string, spec: VolumeSpec): void => {
   if (!hasOptions(spec.driverOpts))

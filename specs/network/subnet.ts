@@ -1,4 +1,4 @@
-import { succeeds } from "#base/succeeds.ts";
+import { succeeds } from "#base/attempt.ts";
 import { insideOf } from "#net/ipam/addresses.ts";
 import { blockOf, canonicalPrefix, hasHostBits, readBlock, within } from "#net/ipam/prefix.ts";
 import { SPECIAL } from "#net/ipam/special-use.ts";

@@ -2,8 +2,8 @@
 
 import { posix } from "node:path";
 import { constants, zstdCompressSync, zstdDecompressSync } from "node:zlib";
+import { succeeds } from "#base/attempt.ts";
 import { type NewEntry, paddingFor, tarEnd, tarHeader } from "#base/node/tar/write-header.ts";
-import { succeeds } from "#base/succeeds.ts";
 
 export type Member = Buffer | { readonly linkTo: string };
 

@@ -1,5 +1,5 @@
 // The description of the Debian package, see deb-control(5).
-import { COMPILER_PACKAGES, HOST_PACKAGES, type HostPackage } from "#base/linux/host-packages.ts";
+import { COMPILER_PACKAGES, HOST_PACKAGES, type HostPackage } from "#base/host-packages.ts";
 
 export type PackageFacts = {
   readonly version: string;

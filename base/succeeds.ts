@@ -1,9 +1,0 @@
-/** Whether `parse` returns without an error. */
-export const succeeds = (parse: () => unknown): boolean => {
-  try {
-    parse();
-    return true;
-  } catch {
-    return false;
-  }
-};
