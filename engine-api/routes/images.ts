@@ -6,14 +6,9 @@ import { filtersOf, flagOf } from "#engine-api/http/query.ts";
 import type { Api, Call, Route } from "#engine-api/http/route.ts";
 import { pullOrCopy } from "#engine-api/routes/cluster-images.ts";
 import { imageEvent, pruneEvent, tagEvents } from "#engine-api/translate/events.ts";
+import type { ImageConfiguration } from "#engine-api/translate/image/config.ts";
 import { explainDenied, explainMissing, explainName, removalConflict } from "#engine-api/translate/image/errors.ts";
-import {
-  type ImageConfiguration,
-  type ImageSummary,
-  imageDetails,
-  imageHistory,
-  imageSummary,
-} from "#engine-api/translate/image/images.ts";
+import { type ImageSummary, imageDetails, imageHistory, imageSummary } from "#engine-api/translate/image/images.ts";
 import { registryAuth } from "#engine-api/translate/image/registry-auth.ts";
 import type { Image, ImportImageRequest, LoadImageRequest, RemoveImageResponse } from "#proto/gen/node.ts";
 import type { Task } from "#proto/gen/types.ts";

@@ -1,10 +1,10 @@
 // The node itself: whether it answers, its version.
 
 import { TswarmError } from "#base/errors.ts";
+import { registryAt } from "#base/registry-credentials.ts";
 import type { Api, Headers, Route } from "#engine-api/http/route.ts";
 import { NEWEST_VERSION, OLDEST_VERSION, versionText } from "#engine-api/http/versions.ts";
 import { fieldsOf } from "#engine-api/translate/fields.ts";
-import { registryAt } from "#engine-api/translate/image/registry-auth.ts";
 import { engineInfo, type InfoInput } from "#engine-api/translate/info.ts";
 import { NodeRole } from "#proto/gen/types.ts";
 import { isManager } from "#proto/model/node.ts";

@@ -1,5 +1,5 @@
+import type { ImageConfiguration } from "#engine-api/translate/image/config.ts";
 import type { NodeLocal } from "#tsctl/cli.ts";
-import type { ImageConfiguration } from "#tsctl/image/configuration.ts";
 
 /** What `inspect` shows about an image of the connected node. Throws `not_found`. */
 export const imageDetails = async (local: NodeLocal, ref: string, platform?: string): Promise<object> => {

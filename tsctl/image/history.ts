@@ -1,8 +1,8 @@
+import type { HistoryEntry, ImageConfiguration } from "#engine-api/translate/image/config.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { type PlatformOption, platformOption } from "#tsctl/image/options.ts";
 import { ago } from "#tsctl/output/human.ts";
 import { type ListOptions, listOptions, printList, type Row } from "#tsctl/output/list.ts";
-import type { HistoryEntry, ImageConfiguration } from "./configuration.ts";
 
 const LAYOUT = {
   headers: { CreatedSince: "CREATED", CreatedBy: "CREATED BY", Layer: "LAYER", Comment: "COMMENT" },

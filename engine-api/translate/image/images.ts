@@ -1,26 +1,7 @@
 // Images in Docker's JSON.
+import type { ImageConfiguration } from "#engine-api/translate/image/config.ts";
 import type { Image } from "#proto/gen/node.ts";
 import { splitName } from "#specs/image-filters.ts";
-
-/** The configuration of an image, as the image-spec and Docker define it. */
-export type ImageConfiguration = {
-  readonly architecture?: string;
-  readonly variant?: string;
-  readonly os?: string;
-  readonly created?: string;
-  readonly author?: string;
-  readonly comment?: string;
-  readonly config?: Readonly<Record<string, unknown>> | null;
-  readonly rootfs?: { readonly diff_ids?: readonly string[] };
-  readonly history?:
-    | readonly {
-        readonly created?: string;
-        readonly created_by?: string;
-        readonly comment?: string;
-        readonly empty_layer?: boolean;
-      }[]
-    | null;
-};
 
 /** Docker's clients read these fields without checking whether they are there. */
 const EMPTY_CONFIG = {

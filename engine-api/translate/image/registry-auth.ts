@@ -4,8 +4,6 @@ import { encodeCredential, registryAt } from "#base/registry-credentials.ts";
 import type { BuildStart } from "#proto/gen/node.ts";
 import { registryOf } from "#proto/model/image.ts";
 
-export { registryAt };
-
 const REMEDY = "Encode it as base64 of a JSON object with username and password";
 
 /** Returns the credentials for one registry as containers-auth.json(5). */
