@@ -1,7 +1,7 @@
 // The parts of standalone containers that managers, agents and clients must agree on.
 
 import { TswarmError } from "#base/errors.ts";
-import { HealthState, type Task, TaskState, type TaskStatus } from "#proto/gen/types.ts";
+import { HealthState, type Task, TaskState } from "#proto/gen/types.ts";
 import { hasEnded, isStandalone } from "#proto/model/task.ts";
 
 /** The container was never started. It has files on its node, but no addresses, ports and processes. */
@@ -21,21 +21,23 @@ const START_FAILED = 128;
 export const hasProcess = ({ status }: Pick<Task, "status">): boolean =>
   status?.state === TaskState.TASK_RUNNING || (status?.state === TaskState.TASK_STARTING && status.pid > 0);
 
-const hasRun = ({ state, run, startedAt, exitCode }: TaskStatus): boolean => {
+const hasRun = (task: Task): boolean => {
+  const { state, run, startedAt, exitCode } = task.status!;
   if (startedAt > 0 || state === TaskState.TASK_COMPLETE) return true;
   // Early versions have stored neither runs nor start times.
+  if (state === TaskState.TASK_SHUTDOWN && !isStandalone(task)) return true;
   return run === 0 && ![0, CANNOT_EXECUTE, PROGRAM_NOT_FOUND].includes(exitCode);
 };
 
 /** The state with Docker's meaning: a container whose start has failed is still "created", although its task has ended. */
-export const containerState = (task: Pick<Task, "status">): ContainerState => {
+export const containerState = (task: Task): ContainerState => {
   const { status } = task;
   if (status === undefined) return "created";
   if (hasProcess(task)) return status.paused ? "paused" : "running";
   if (!hasEnded(task)) return status.restarts > 0 ? "restarting" : "created";
   if (status.state === TaskState.TASK_REMOVE) return "removing";
   if (status.state === TaskState.TASK_ORPHANED) return "dead";
-  return hasRun(status) ? "exited" : "created";
+  return hasRun(task) ? "exited" : "created";
 };
 
 /** Whether Docker counts the container as running. */
@@ -50,7 +52,7 @@ export const checkNotPaused = (task: Task): void => {
 /** The exit code of the last run, or that of a start that has failed or was refused. */
 export const containerExitCode = (task: Task): number => {
   const { status, startRefusal } = task;
-  const hasFailed = startRefusal !== undefined || (hasEnded(task) && !hasRun(status!) && status!.error !== "");
+  const hasFailed = startRefusal !== undefined || (hasEnded(task) && !hasRun(task) && status!.error !== "");
   return status?.exitCode || (hasFailed ? START_FAILED : 0);
 };
 
