@@ -2,7 +2,7 @@ import { constants, mkdtempSync, rmSync, symlinkSync, truncateSync, writeFileSyn
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
-import { makeNode } from "#node-agent/runtime/overlay-whiteout.ts";
+import { makeNode } from "#base/linux/special-files.ts";
 import { readContextFile } from "./context-file.ts";
 
 describe("files of a build's context", () => {

@@ -2,7 +2,9 @@
 // pipes in place of any file.
 import { closeSync, constants, fstatSync, openSync, readFileSync } from "node:fs";
 import { fieldError } from "#base/errors.ts";
-import { closeFd, openInRoot, SyscallError } from "#base/linux/libc.ts";
+import { closeFd } from "#base/linux/descriptors.ts";
+import { SyscallError } from "#base/linux/errno.ts";
+import { openInRoot } from "#base/linux/files.ts";
 
 export const MAX_BYTES = 4 << 20;
 

@@ -2,7 +2,7 @@
 import { closeSync, constants, openSync } from "node:fs";
 import { posix } from "node:path";
 import { type Copy, type Instruction, Keyword } from "dockerfile-ast";
-import { closeFd } from "#base/linux/libc.ts";
+import { closeFd } from "#base/linux/descriptors.ts";
 import { namesIn } from "#base/node/file-names.ts";
 import { openFolder, pathIn, unlessGone } from "#node-agent/container-files/places.ts";
 import { ignoreTest } from "#specs/dockerignore.ts";

@@ -5,7 +5,7 @@ import { pipeline } from "node:stream/promises";
 import { createGunzip, createZstdDecompress } from "node:zlib";
 import { type Compression, compressionOf, MAGIC_BYTES } from "#base/compression.ts";
 import { fieldError } from "#base/errors.ts";
-import { closeFd, openPairs, pipe } from "#base/linux/libc.ts";
+import { closeFd, openPairs, pipe } from "#base/linux/descriptors.ts";
 import { cleanMessage, readPipe } from "#base/linux/program.ts";
 import { type Child, isInstalled, PROGRAM_ENV, spawn } from "#base/linux/spawn.ts";
 import { peek } from "#base/node/peek.ts";

@@ -1,8 +1,8 @@
 // Looks up files in unpacked layers as overlayfs does, without mounting them.
 import { lstatSync, type Stats } from "node:fs";
 import { join } from "node:path";
+import { getXattr } from "#base/linux/special-files.ts";
 import { type RawPath, rawPath } from "#base/node/file-names.ts";
-import { getXattr } from "#node-agent/runtime/overlay-whiteout.ts";
 
 export type LayerFile = { readonly path: RawPath; readonly stat: Stats };
 

@@ -1,8 +1,8 @@
 // Completes an unpacked layer with what it takes from the layers below it. These are only read, because other images share them.
 import { chmodSync, chownSync, copyFileSync, readlinkSync, utimesSync } from "node:fs";
 import { join } from "node:path";
+import { getXattr, setXattr } from "#base/linux/special-files.ts";
 import { decodeName, type RawPath, rawPath } from "#base/node/file-names.ts";
-import { getXattr, setXattr } from "#node-agent/runtime/overlay-whiteout.ts";
 import { findInLayers, type InLayers, type LayerFile } from "./find-in-layers.ts";
 import { invalidEntry, resolveParents } from "./layer-paths.ts";
 import type { WriteGuard } from "./write-guard.ts";

@@ -25,10 +25,10 @@ import {
 } from "node:fs";
 import { join, posix } from "node:path";
 import { TswarmError } from "#base/errors.ts";
+import { makeNode, makeWhiteout, markOpaque, setXattr } from "#base/linux/special-files.ts";
 import { namesIn, type RawPath, rawPath } from "#base/node/file-names.ts";
 import { plainTarEntries, xattrsOf } from "#base/node/tar/read-entries.ts";
 import type { TarHeader } from "#base/node/tar/read-header.ts";
-import { makeNode, makeWhiteout, markOpaque, setXattr } from "#node-agent/runtime/overlay-whiteout.ts";
 import { decompress } from "./decompress.ts";
 import type { Inherited } from "./inherit-files.ts";
 import { entryName, invalidEntry, parentOf, resolveParents } from "./layer-paths.ts";

@@ -1,2 +1,0 @@
-export { syncFilesystem } from "#base/linux/files.ts";
-export * from "#base/linux/special-files.ts";
