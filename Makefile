@@ -108,10 +108,11 @@ docker-clients: ## Install docker, Compose, buildx and Traefik for test-clients 
 	micromamba create --yes --quiet --prefix "$(CURDIR)/build/docker-clients" --override-channels --channel conda-forge $(DOCKER_CLIENTS) && \
 	echo "$(DOCKER_CLIENTS)" >build/docker-clients/.installed
 
-check: build ## Check types, style, import rules, generated files, and links and paths in the docs
+check: build ## Check types, style, unused code, import rules, generated files, and links and paths in the docs
 	@tsc
 	@tsc -p dashboard/page
 	@biome check --error-on-warnings .
+	@knip --no-progress
 	@$(NODEJS) scripts/check-imports.ts
 	@$(NODEJS) scripts/check-docs.ts
 	@$(NODEJS) scripts/proto.ts --check
