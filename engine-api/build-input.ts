@@ -1,12 +1,9 @@
-// What the node's builder gets from the Engine API, whichever protocol the client speaks.
+// Downloads the files of a build from a URL, whichever protocol the client speaks.
 
 import { compressionOf } from "#base/compression.ts";
 import { fieldError } from "#base/errors.ts";
 import { peek } from "#base/node/peek.ts";
 import { BLOCK, paddingFor, tarEnd, tarHeader } from "#base/node/tar/write-header.ts";
-import type { BuildImageRequest, BuildStart } from "#proto/gen/node.ts";
-
-const PIECE = 256 << 10;
 
 /** A Dockerfile at a URL is kept in memory. */
 const MAX_DOCKERFILE_BYTES = 4 << 20;
@@ -46,14 +43,3 @@ export const remoteFiles = async (
   const isArchive = compressionOf(head) !== undefined || head.subarray(0, BLOCK).includes(0);
   return isArchive ? whole : archiveOf(whole, dockerfile || "Dockerfile");
 };
-
-/** The messages that begin a build. @param files an archive */
-export async function* buildRequests(
-  start: BuildStart,
-  files: AsyncIterable<Uint8Array>,
-): AsyncGenerator<BuildImageRequest> {
-  yield { input: { $case: "start", value: start } };
-  for await (const chunk of files)
-    for (let at = 0; at < chunk.length; at += PIECE)
-      yield { input: { $case: "data", value: Buffer.from(chunk.subarray(at, at + PIECE)) } };
-}

@@ -2,7 +2,7 @@
 import { TswarmError } from "#base/errors.ts";
 import { messageBytes } from "#base/message-bytes.ts";
 import { createQueue, type Queue } from "#base/queue.ts";
-import { buildRequests } from "#engine-api/build-input.ts";
+import { upload } from "#client/archives.ts";
 import { fetchContext, fetchDockerfile } from "#engine-api/buildkit/client-files.ts";
 import { createProgress, type Progress } from "#engine-api/buildkit/progress.ts";
 import type { Session } from "#engine-api/buildkit/session.ts";
@@ -43,7 +43,7 @@ async function* requestsOf(
   const files = Symbol.asyncIterator in build.context ? build.context : fetchContext(build.context, ignored);
   const answersQuestions = build.session !== undefined;
   const start = { ...build.start, dockerfileText: text, isFiltered: !isArchive, answersQuestions };
-  yield* buildRequests(start, progress.transfer(files));
+  yield* upload(start, progress.transfer(files));
   yield { input: { $case: "dataEnd", value: true } };
   yield* replies;
 }

@@ -2,7 +2,8 @@
 // engine-api/buildkit.
 
 import { fieldError, TswarmError } from "#base/errors.ts";
-import { buildRequests, remoteFiles } from "#engine-api/build-input.ts";
+import { upload } from "#client/archives.ts";
+import { remoteFiles } from "#engine-api/build-input.ts";
 import { errorLine, jsonLines } from "#engine-api/http/json-lines.ts";
 import { flagOf } from "#engine-api/http/query.ts";
 import type { Api, Call, Route } from "#engine-api/http/route.ts";
@@ -55,7 +56,7 @@ async function* build(call: Call, api: Api): AsyncGenerator<object> {
   const withheld: object[] = [];
   let hasBegun = false;
   try {
-    for await (const { output } of api.local.buildImage(buildRequests(start, files), { signal })) {
+    for await (const { output } of api.local.buildImage(upload(start, files), { signal })) {
       if (output === undefined) continue;
       hasBegun = true;
       if (output.$case === "image")

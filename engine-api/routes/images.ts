@@ -1,5 +1,6 @@
 // Images of this node.
 import { fieldError, TswarmError } from "#base/errors.ts";
+import { bytesOf, inPieces, upload } from "#client/archives.ts";
 import { errorLine, jsonLines, whileWaiting } from "#engine-api/http/json-lines.ts";
 import { limitFilter } from "#engine-api/http/limit-filter.ts";
 import { filtersOf, flagOf } from "#engine-api/http/query.ts";
@@ -10,22 +11,15 @@ import type { ImageConfiguration } from "#engine-api/translate/image/config.ts";
 import { explainDenied, explainMissing, explainName, removalConflict } from "#engine-api/translate/image/errors.ts";
 import { type ImageSummary, imageDetails, imageHistory, imageSummary } from "#engine-api/translate/image/images.ts";
 import { registryAuth } from "#engine-api/translate/image/registry-auth.ts";
-import type { Image, ImportImageRequest, LoadImageRequest, RemoveImageResponse } from "#proto/gen/node.ts";
+import type { Image, RemoveImageResponse } from "#proto/gen/node.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { imageSharing } from "#proto/model/image.ts";
 import { usedImages } from "#proto/model/used-images.ts";
 import { isTrue } from "#specs/filters.ts";
 import { checkImageFilters, filterImages, isRepository, LIST_FILTERS, splitName } from "#specs/image-filters.ts";
 
-/** Messages of gRPC should be small, because both sides hold them in memory. */
-const PIECE = 256 << 10;
 const TAR: Readonly<Record<string, string>> = { "Content-Type": "application/x-tar" };
 const JSON_LINES: Readonly<Record<string, string>> = { "Content-Type": "application/json" };
-
-async function* pieces(body: AsyncIterable<Uint8Array>): AsyncGenerator<Buffer> {
-  for await (const chunk of body)
-    for (let at = 0; at < chunk.length; at += PIECE) yield Buffer.from(chunk.subarray(at, at + PIECE));
-}
 
 const findImage = async ({ local }: Api, ref: string): Promise<{ image: Image; configuration: ImageConfiguration }> => {
   const { digest, config } = await local
@@ -144,25 +138,14 @@ async function* importImage(call: Call, { local, events }: Api): AsyncGenerator<
     platform: query.get("platform") ?? "",
   };
   const source = await importSource(call);
-  const { digest } = await local.importImage(
-    (async function* (): AsyncGenerator<ImportImageRequest> {
-      yield { input: { $case: "start", value: start } };
-      for await (const value of pieces(source)) yield { input: { $case: "data", value } };
-    })(),
-    { signal: call.signal },
-  );
+  const { digest } = await local.importImage(upload(start, source), { signal: call.signal });
   if (start.image !== "") for (const event of tagEvents(digest, [start.image], Date.now())) events.add(event);
   events.add(imageEvent("import", digest, Date.now(), start.image));
   yield { status: digest };
 }
 
 async function* loadImages({ request, signal }: Call, { local, events }: Api): AsyncGenerator<object> {
-  const { loaded } = await local.loadImage(
-    (async function* (): AsyncGenerator<LoadImageRequest> {
-      for await (const data of pieces(request)) yield { data };
-    })(),
-    { signal },
-  );
+  const { loaded } = await local.loadImage(inPieces(request), { signal });
   for (const { names, digest } of loaded) {
     events.add(imageEvent("load", digest, Date.now()));
     for (const name of names) yield { stream: `Loaded image: ${name}\n` };
@@ -209,7 +192,7 @@ async function* pushImage(
 }
 
 async function* savedImages({ local }: Api, images: string[]): AsyncGenerator<Uint8Array> {
-  for await (const { data } of local.saveImages({ images })) yield data;
+  yield* bytesOf(local.saveImages({ images }));
 }
 
 /** Returns the names to save, and publishes their events. A repository stands for all its names. */

@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { fieldError } from "#base/errors.ts";
 import { createQueue } from "#base/queue.ts";
 import { VERSION } from "#base/version.ts";
+import { inPieces } from "#client/archives.ts";
 import type { ContainerFeed } from "#node-agent/api/container-feed.ts";
 import type { Builder } from "#node-agent/build/build-image.ts";
 import type { BuildNetworks } from "#node-agent/build/build-network.ts";
@@ -48,9 +49,6 @@ const operatingSystem = (): string => {
   const text = existsSync("/etc/os-release") ? readFileSync("/etc/os-release", "utf8") : "";
   return /^PRETTY_NAME="?(.*?)"?$/m.exec(text)?.[1] ?? "Linux";
 };
-
-/** Images are sent in pieces of this many bytes, because both sides hold whole messages in memory. */
-const PIECE = 256 << 10;
 
 /** Yields the progress, and then the image. */
 async function* pullImage(
@@ -152,8 +150,7 @@ export const createLocalService = (
     return { ...image, warning: checkPlatform(ref, image.config, platform ?? "") };
   },
   async *saveImages({ images: refs }) {
-    for await (const chunk of await images.save(refs))
-      for (let at = 0; at < chunk.length; at += PIECE) yield { data: Buffer.from(chunk.subarray(at, at + PIECE)) };
+    yield* inPieces(await images.save(refs));
   },
   listTags: async ({ repository, auth, onNode }) => ({
     tags: onNode ? registry.ownTags(repository) : await registry.tags(repository, auth),

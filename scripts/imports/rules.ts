@@ -57,7 +57,7 @@ export const ALLOWED: Readonly<Record<string, readonly string[]>> = {
   "engine-api": ["proto", "net/model", "specs", "client"],
   "node-agent/task": ["proto/node-view", "specs"],
   "node-agent/membership/state": [],
-  "node-agent": ["proto", "net", "specs", "engine-api/serve.ts"],
+  "node-agent": ["proto", "net", "specs", "client/archives.ts", "engine-api/serve.ts"],
   "dashboard/model": PURE_DIAGNOSIS,
   "dashboard/page": [...PURE_DIAGNOSIS, "dashboard/model"],
   "dashboard/server": ["proto", "net/model", "specs", "client", "diagnosis", "dashboard/model"],

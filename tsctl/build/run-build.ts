@@ -1,6 +1,7 @@
 // Sends a build to the connected node, and shows its output.
 import { TswarmError } from "#base/errors.ts";
 import { createQueue } from "#base/queue.ts";
+import { upload } from "#client/archives.ts";
 import { type BuildImageRequest, type BuildImageResponse, BuildStart, type SshData } from "#proto/gen/node.ts";
 import type { Sources } from "#tsctl/build/sources.ts";
 import { connectAgents } from "#tsctl/build/ssh-agents.ts";
@@ -14,18 +15,13 @@ export type Build = {
   readonly sockets: ReadonlyMap<string, string>;
 };
 
-const PIECE = 256 << 10;
-
 /** @param ssh what the SSH agents of the user answer, until the end of the build */
 async function* requests(
   start: BuildStart,
   files: ReturnType<Sources["files"]>,
   ssh: AsyncIterable<SshData>,
 ): AsyncGenerator<BuildImageRequest> {
-  yield { input: { $case: "start", value: start } };
-  for await (const chunk of files)
-    for (let at = 0; at < chunk.length; at += PIECE)
-      yield { input: { $case: "data", value: Buffer.from(chunk.subarray(at, at + PIECE)) } };
+  yield* upload(start, files);
   if (start.sshAgents.length === 0) return;
   yield { input: { $case: "dataEnd", value: true } };
   for await (const value of ssh) yield { input: { $case: "ssh", value } };

@@ -1,9 +1,10 @@
 import { sep } from "node:path";
 import { fieldError } from "#base/errors.ts";
+import { archiveOf, callFiles } from "#client/archives.ts";
 import type { FileInfo } from "#proto/gen/control.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
 import { type CopySource, copyTarget, splitPath } from "#tsctl/container/files/copy-target.ts";
-import { archiveOf, askFiles, callFiles, statFile } from "#tsctl/container/files/files.ts";
+import { askFiles, statFile } from "#tsctl/container/files/files.ts";
 import { renameEntries } from "#tsctl/container/files/rename-entries.ts";
 import { disableOptimizer } from "#tsctl/disable-optimizer.ts";
 
@@ -65,7 +66,7 @@ const copyToContainer = async (cli: Cli, source: string, to: ContainerPath, opti
 const copyFromContainer = async (cli: Cli, source: ContainerPath, to: string, options: Options): Promise<void> => {
   const { ref } = source;
   const path = options.followLink ? (await follow(cli, source)).path : source.path;
-  const outputs = callFiles(cli, ref, { $case: "read", value: path });
+  const outputs = callFiles(await cli.control(), ref, { $case: "read", value: path });
   const first = await outputs.next();
   const info = first.value?.$case === "info" ? first.value.value : undefined;
   if (info === undefined) throw fieldError("unsupported", "container", "its node is too old", "Upgrade the node");

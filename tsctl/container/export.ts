@@ -1,6 +1,6 @@
 import { fieldError } from "#base/errors.ts";
+import { archiveOf, callFiles } from "#client/archives.ts";
 import type { Verb } from "#tsctl/cli.ts";
-import { archiveOf, callFiles } from "#tsctl/container/files/files.ts";
 import { disableOptimizer } from "#tsctl/disable-optimizer.ts";
 
 export const containerExport: Verb = (program, cli) =>
@@ -13,7 +13,7 @@ export const containerExport: Verb = (program, cli) =>
       if (options.output === undefined && cli.out.isTTY)
         throw fieldError("invalid", "--output", "the archive can't be shown on a terminal", "Name a file with -o FILE");
       await disableOptimizer();
-      const archive = archiveOf(callFiles(cli, ref, { $case: "export", value: true }));
+      const archive = archiveOf(callFiles(await cli.control(), ref, { $case: "export", value: true }));
       if (options.output !== undefined) {
         await cli.save(options.output, archive);
         return;

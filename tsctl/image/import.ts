@@ -1,17 +1,8 @@
 import { fieldError } from "#base/errors.ts";
-import type { ImportImageRequest, ImportImageStart } from "#proto/gen/node.ts";
-import type { Cli, Verb } from "#tsctl/cli.ts";
+import { upload } from "#client/archives.ts";
+import type { Verb } from "#tsctl/cli.ts";
 import { disableOptimizer } from "#tsctl/disable-optimizer.ts";
 import { collect } from "#tsctl/output/list.ts";
-
-const PIECE = 256 << 10;
-
-async function* requests(cli: Cli, path: string, start: ImportImageStart): AsyncGenerator<ImportImageRequest> {
-  yield { input: { $case: "start", value: start } };
-  for await (const chunk of cli.pieces(path))
-    for (let at = 0; at < chunk.length; at += PIECE)
-      yield { input: { $case: "data", value: Buffer.from(chunk.subarray(at, at + PIECE)) } };
-}
 
 type Options = { change: string[]; message?: string; platform?: string };
 
@@ -30,6 +21,6 @@ export const imageImport: Verb = (noun, cli) =>
       const { change: changes, message: comment = "", platform = "" } = options;
       await disableOptimizer();
       const start = { image: image ?? "", comment, changes, platform };
-      const { digest } = await (await cli.local()).importImage(requests(cli, file, start));
+      const { digest } = await (await cli.local()).importImage(upload(start, cli.pieces(file)));
       cli.out.write(`${digest}\n`);
     });

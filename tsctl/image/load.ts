@@ -1,16 +1,8 @@
 import { TswarmError } from "#base/errors.ts";
-import type { LoadImageRequest } from "#proto/gen/node.ts";
-import type { Cli, Verb } from "#tsctl/cli.ts";
+import { inPieces } from "#client/archives.ts";
+import type { Verb } from "#tsctl/cli.ts";
 import { disableOptimizer } from "#tsctl/disable-optimizer.ts";
 import { refusedOptions } from "#tsctl/flags/refused-options.ts";
-
-/** Archives are sent in pieces of this many bytes, because both sides hold whole gRPC messages in memory. */
-const PIECE = 256 << 10;
-
-async function* requests(cli: Cli, path: string): AsyncGenerator<LoadImageRequest> {
-  for await (const chunk of cli.pieces(path))
-    for (let at = 0; at < chunk.length; at += PIECE) yield { data: Buffer.from(chunk.subarray(at, at + PIECE)) };
-}
 
 const PLATFORM = {
   flags: ["--platform <platform>"],
@@ -29,7 +21,7 @@ export const imageLoad: Verb = (noun, cli) =>
           "no archive was specified. Use --input FILE, or pipe an archive to this command.",
         );
       await disableOptimizer();
-      const { loaded } = await (await cli.local()).loadImage(requests(cli, options.input));
+      const { loaded } = await (await cli.local()).loadImage(inPieces(cli.pieces(options.input)));
       if (options.quiet) return;
       for (const image of loaded)
         for (const name of image.names.length > 0 ? image.names : [image.digest])

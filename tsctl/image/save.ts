@@ -1,12 +1,8 @@
 import { fieldError } from "#base/errors.ts";
-import type { SaveImagesResponse } from "#proto/gen/node.ts";
+import { bytesOf } from "#client/archives.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { disableOptimizer } from "#tsctl/disable-optimizer.ts";
 import { checkPlatform, type PlatformOption, platformOption } from "#tsctl/image/options.ts";
-
-async function* bytesOf(pieces: AsyncIterable<SaveImagesResponse>): AsyncGenerator<Uint8Array> {
-  for await (const { data } of pieces) yield data;
-}
 
 export const imageSave: Verb = (noun, cli) =>
   platformOption(noun.command("save"))

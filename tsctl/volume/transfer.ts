@@ -1,8 +1,9 @@
 // Reads and fills volumes as archives.
 
 import { TswarmError } from "#base/errors.ts";
+import { archiveOf, callFiles } from "#client/archives.ts";
 import type { Cli } from "#tsctl/cli.ts";
-import { archiveOf, askFiles, callFiles } from "#tsctl/container/files/files.ts";
+import { askFiles } from "#tsctl/container/files/files.ts";
 import { connectedNode } from "#tsctl/node/self.ts";
 import { writeLine } from "#tsctl/output/control-characters.ts";
 
@@ -15,7 +16,7 @@ export async function* readVolume(cli: Cli, volume: string, node: string): Async
   const users = volumes.filter(({ name }) => name === volume).flatMap(({ tasks }) => tasks);
   if (users.length > 0)
     writeLine(cli.err, `warning: ${users.join(", ")} may change files meanwhile. Stop it if they belong together`);
-  yield* archiveOf(callFiles(cli, { volume, node }, { $case: "read", value: "/" }));
+  yield* archiveOf(callFiles(await cli.control(), { volume, node }, { $case: "read", value: "/" }));
 }
 
 /** Unpacks an archive in a volume, which is created if it does not exist. */

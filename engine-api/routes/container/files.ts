@@ -1,5 +1,6 @@
 // Files of containers: copies, changes, exports and images that are made from them.
 import { fieldError, TswarmError } from "#base/errors.ts";
+import { archiveOf, callFiles, type FilesAnswer, type FilesRequest, isMissingFile } from "#client/archives.ts";
 import { flagOf } from "#engine-api/http/query.ts";
 import type { Api, Call, Headers, Route } from "#engine-api/http/route.ts";
 import { findContainer } from "#engine-api/routes/container/find-container.ts";
@@ -7,23 +8,11 @@ import { changesOf, withTag } from "#engine-api/routes/images.ts";
 import { instructionsOf } from "#engine-api/translate/container/config.ts";
 import { pathStat } from "#engine-api/translate/container/file-info.ts";
 import { containerEvent, tagEvents } from "#engine-api/translate/events.ts";
-import type { FileInfo, FilesInput, FilesOutput, FilesStart } from "#proto/gen/control.ts";
+import type { FileInfo } from "#proto/gen/control.ts";
 import { coded } from "#proto/model/reasons.ts";
 
-type Output = NonNullable<FilesOutput["output"]>;
-type Request = NonNullable<FilesStart["request"]>;
-
-const PIECE = 256 << 10;
-
-async function* inputs(start: FilesStart, archive?: AsyncIterable<Uint8Array>): AsyncGenerator<FilesInput> {
-  yield { input: { $case: "start", value: start } };
-  for await (const chunk of archive ?? [])
-    for (let at = 0; at < chunk.length; at += PIECE)
-      yield { input: { $case: "data", value: Buffer.from(chunk.subarray(at, at + PIECE)) } };
-}
-
 /** Docker's events for requests that copy files. */
-const ACTIONS: Partial<Record<Request["$case"], string>> = {
+const ACTIONS: Partial<Record<FilesRequest["$case"], string>> = {
   commit: "commit",
   export: "export",
   read: "archive-path",
@@ -31,10 +20,14 @@ const ACTIONS: Partial<Record<Request["$case"], string>> = {
 };
 
 /** Yields the answers to a request about the files of the container `{id}`. */
-async function* askFiles({ params, signal }: Call, api: Api, request: Request, archive?: AsyncIterable<Uint8Array>) {
+async function* askFiles(
+  { params, signal }: Call,
+  api: Api,
+  request: FilesRequest,
+  archive?: AsyncIterable<Uint8Array>,
+) {
   const { task } = await findContainer(api, params.id!);
-  const start = { ref: task.id, volume: "", node: "", request };
-  for await (const { output } of api.control.files(inputs(start, archive), { signal })) if (output) yield output;
+  yield* callFiles(api.control, task.id, request, archive, signal);
   const action = ACTIONS[request.$case];
   if (action !== undefined) api.events.add(containerEvent(task, action, Date.now()));
 }
@@ -46,10 +39,10 @@ const pathOf = ({ query }: Call): string => {
 };
 
 /** Clients recognize missing files by these words of Docker. */
-const explainMissing = (error: unknown, { params }: Call, path: string): unknown => {
-  const isMissing = error instanceof TswarmError && error.code === "not_found" && error.issues[0]?.field === "path";
-  return isMissing ? new TswarmError("not_found", `Could not find the file ${path} in container ${params.id}`) : error;
-};
+const explainMissing = (error: unknown, { params }: Call, path: string): unknown =>
+  isMissingFile(error)
+    ? new TswarmError("not_found", `Could not find the file ${path} in container ${params.id}`)
+    : error;
 
 /** Returns the description of a file, and the rest of the answers. */
 const openFile = async (call: Call, api: Api, $case: "stat" | "read") => {
@@ -58,14 +51,10 @@ const openFile = async (call: Call, api: Api, $case: "stat" | "read") => {
   const first = await outputs.next().catch((error) => {
     throw explainMissing(error, call, path);
   });
-  const info = (first.value as Output & { readonly $case: "info" }).value as FileInfo;
+  const info = (first.value as FilesAnswer & { readonly $case: "info" }).value as FileInfo;
   const headers: Headers = { "Content-Type": "application/x-tar", "X-Docker-Container-Path-Stat": pathStat(info) };
   return { headers, outputs };
 };
-
-async function* dataOf(outputs: AsyncIterable<Output>): AsyncGenerator<Uint8Array> {
-  for await (const output of outputs) if (output.$case === "data") yield output.value;
-}
 
 export const containerFileRoutes: readonly Route[] = [
   {
@@ -83,7 +72,7 @@ export const containerFileRoutes: readonly Route[] = [
     isPrivileged: true,
     async handle(call, api) {
       const { headers, outputs } = await openFile(call, api, "read");
-      return { headers, stream: dataOf(outputs) };
+      return { headers, stream: archiveOf(outputs) };
     },
   },
   {
@@ -119,7 +108,7 @@ export const containerFileRoutes: readonly Route[] = [
       // An unknown container must have a status of an error, so wait for the description of its root folder.
       for await (const _ of askFiles(call, api, { $case: "stat", value: "/" }));
       const outputs = askFiles(call, api, { $case: "export", value: true });
-      return { headers: { "Content-Type": "application/octet-stream" }, stream: dataOf(outputs) };
+      return { headers: { "Content-Type": "application/octet-stream" }, stream: archiveOf(outputs) };
     },
   },
   {
