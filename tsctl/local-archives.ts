@@ -39,42 +39,35 @@ const finished = async (program: ChildProcess): Promise<void> => {
  */
 const tarEnv = (): NodeJS.ProcessEnv => ({ ...process.env, COPYFILE_DISABLE: "1", TAR_OPTIONS: "--no-unquote" });
 
+/** Starts `tar`. Errors of `done` wait until the caller has transferred the data. */
+const startTar = (args: readonly string[]) => {
+  const program = spawn("tar", args, { env: tarEnv() });
+  const done = finished(program);
+  done.catch(() => {});
+  return { stdin: program.stdin, stdout: program.stdout, done };
+};
+
+async function* createArchive(folder: string, args: readonly string[], input = ""): AsyncGenerator<Uint8Array> {
+  const { stdin, stdout, done } = startTar(["-c", "-f", "-", "-C", folder, ...args]);
+  stdin.on("error", () => {}).end(input);
+  yield* stdout;
+  await done;
+}
+
 export const localArchives: LocalArchives = {
   kindOf(path) {
     const stat = statSync(path, { throwIfNoEntry: false });
     if (stat === undefined) return undefined;
     return stat.isDirectory() ? "folder" : "file";
   },
-  async *pack(folder, name, followLinks) {
-    const flags = followLinks ? ["--dereference"] : [];
-    const program = spawn("tar", ["-c", ...flags, "-f", "-", "-C", folder, "--", name], {
-      stdio: ["ignore", "pipe", "pipe"],
-      env: tarEnv(),
-    });
-    const done = finished(program);
-    done.catch(() => {});
-    yield* program.stdout! as AsyncIterable<Uint8Array>;
-    await done;
-  },
-  async *packFiles(folder, names) {
-    const args = ["-c", "--no-recursion", "-f", "-", "-C", folder, "--null", "-T", "-"];
-    const program = spawn("tar", args, { stdio: "pipe", env: tarEnv() });
-    const done = finished(program);
-    done.catch(() => {});
-    program.stdin.on("error", () => {}).end(names.map((name) => `./${name}\0`).join(""));
-    yield* program.stdout as AsyncIterable<Uint8Array>;
-    await done;
-  },
+  pack: (folder, name, followLinks) => createArchive(folder, [...(followLinks ? ["--dereference"] : []), "--", name]),
+  packFiles: (folder, names) =>
+    createArchive(folder, ["--no-recursion", "--null", "-T", "-"], names.map((name) => `./${name}\0`).join("")),
   async unpack(folder, archive, keepOwners) {
     const owners = keepOwners ? "--same-owner" : "--no-same-owner";
-    const program = spawn("tar", ["-x", "-p", owners, "-f", "-", "-C", folder], {
-      stdio: ["pipe", "ignore", "pipe"],
-      env: tarEnv(),
-    });
-    const done = finished(program);
-    done.catch(() => {});
+    const { stdin, done } = startTar(["-x", "-p", owners, "-f", "-", "-C", folder]);
     // If the program has ended early, its own error says why.
-    await pipeline(archive, program.stdin!).catch((error) => {
+    await pipeline(archive, stdin).catch((error) => {
       if (error.code !== "EPIPE" && error.code !== "ERR_STREAM_PREMATURE_CLOSE") throw error;
     });
     await done;

@@ -7,6 +7,7 @@ import { type CopySource, copyTarget, splitPath } from "#tsctl/container/files/c
 import { askFiles, statFile } from "#tsctl/container/files/files.ts";
 import { renameEntries } from "#tsctl/container/files/rename-entries.ts";
 import { disableOptimizer } from "#tsctl/disable-optimizer.ts";
+import { printArchive } from "#tsctl/output/archive.ts";
 
 type Options = { archive?: true; followLink?: true };
 type ContainerPath = { readonly ref: string; readonly path: string };
@@ -71,13 +72,7 @@ const copyFromContainer = async (cli: Cli, source: ContainerPath, to: string, op
   const info = first.value?.$case === "info" ? first.value.value : undefined;
   if (info === undefined) throw fieldError("unsupported", "container", "its node is too old", "Upgrade the node");
   const archive = archiveOf(outputs);
-  if (to === "-") {
-    for await (const bytes of archive) {
-      cli.out.write(bytes);
-      await cli.out.drained();
-    }
-    return;
-  }
+  if (to === "-") return printArchive(cli, archive);
   const top = isContent(path) ? "." : info.name;
   const from = { name: splitPath(source.path).name || ".", isFolder: isFolder(info), isContent: isContent(path) };
   const target = copyTarget(from, { path: to, kind: cli.archives.kindOf(to) });

@@ -1,5 +1,6 @@
 // Copies a context to another machine, as JSON with its certificates and its private key.
 
+import { Readable } from "node:stream";
 import { fieldError } from "#base/errors.ts";
 import { decodeText } from "#base/text/decode-text.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
@@ -38,10 +39,6 @@ const readContext = async (cli: Cli, file: string): Promise<Context> => {
   return context;
 };
 
-async function* whole(bytes: Uint8Array): AsyncGenerator<Uint8Array> {
-  yield bytes;
-}
-
 export const contextExport: Verb = (noun, cli) =>
   noun
     .command("export")
@@ -52,7 +49,7 @@ export const contextExport: Verb = (noun, cli) =>
       const bytes = Buffer.from(`${JSON.stringify(requireContext(cli, name), null, 2)}\n`);
       const file = given ?? `${name}.tswarmcontext`;
       if (file === "-") return cli.out.write(bytes);
-      await cli.save(file, whole(bytes));
+      await cli.save(file, Readable.from([bytes]));
       cli.out.write(`${file}\n`);
     });
 

@@ -1,4 +1,5 @@
 // Files with the id of a new container or image, for scripts: --cidfile and --iidfile.
+import { Readable } from "node:stream";
 import type { Cli } from "#tsctl/cli.ts";
 
 /**
@@ -12,12 +13,7 @@ export const withIdFile = async <T>(
   work: (saveId: (id: string) => Promise<void>) => Promise<T>,
 ): Promise<T> => {
   if (path === undefined) return work(async () => {});
-  const save = async (id: string): Promise<void> => {
-    const pieces = async function* () {
-      yield Buffer.from(id);
-    };
-    await cli.save(path, pieces());
-  };
+  const save = (id: string): Promise<boolean> => cli.save(path, Readable.from([Buffer.from(id)]));
   await save("");
   let isSaved = false;
   try {

@@ -1,5 +1,6 @@
 // Installs the Debian package on a host with deploy/install.sh.
 
+import { Readable } from "node:stream";
 import { TswarmError } from "#base/errors.ts";
 import { shellWord } from "#base/text/shell-word.ts";
 import { NodeRole } from "#proto/gen/types.ts";
@@ -8,10 +9,6 @@ import { DEFAULT_HOST } from "#tsctl/context.ts";
 import { checkSpace } from "#tsctl/host/checks.ts";
 import { LOCK_INSTALLATION } from "#tsctl/host/locks.ts";
 import { type PackageFile, sizeInMb } from "#tsctl/host/package-file.ts";
-
-async function* bytes(...pieces: readonly Uint8Array[]): AsyncGenerator<Uint8Array> {
-  yield* pieces;
-}
 
 const readInstaller = (cli: Cli): Promise<Uint8Array> => cli.read(cli.projectFile("deploy/install.sh"));
 
@@ -22,7 +19,7 @@ export const runInstaller = async (
   flags: string,
   onLine: (line: string) => void,
 ): Promise<void> => {
-  await remote.run(`sh -s -- ${flags}`, { input: bytes(await readInstaller(cli)), onLine });
+  await remote.run(`sh -s -- ${flags}`, { input: Readable.from([await readInstaller(cli)]), onLine });
 };
 
 /**
@@ -33,7 +30,9 @@ const copyPackage = (remote: RemoteHost, data: Uint8Array): Promise<string> => {
   const file = "/var/cache/tswarm-$$.deb";
   // If the connection ends early, `cat` succeeds with a part of the data.
   const isComplete = `cat >${file} && [ "$(stat -c %s ${file})" = ${data.length} ]`;
-  return remote.run(`if ${isComplete}; then echo ${file}; else rm -f ${file}; exit 1; fi`, { input: bytes(data) });
+  return remote.run(`if ${isComplete}; then echo ${file}; else rm -f ${file}; exit 1; fi`, {
+    input: Readable.from([data]),
+  });
 };
 
 export type Installation = {
@@ -113,6 +112,6 @@ export const install = async (
     await remote.run(`rm -f ${copy}`).catch(() => {});
     throw error;
   });
-  const input = bytes(Buffer.from(`${unlock?.key ?? ""}\n`), installer);
+  const input = Readable.from([Buffer.from(`${unlock?.key ?? ""}\n`), installer]);
   await remote.run(installScript(copy, unlock, flags), { input, onLine });
 };

@@ -1,6 +1,7 @@
 // Reads and fills volumes as archives.
 
 import { TswarmError } from "#base/errors.ts";
+import { peek } from "#base/node/peek.ts";
 import { archiveOf, callFiles } from "#client/archives.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { askFiles } from "#tsctl/container/files/files.ts";
@@ -29,11 +30,7 @@ export const fillVolume = async (
   const place = node ?? (await connectedNode(cli));
   if (place === "") throw new TswarmError("invalid", "tsctl is connected to a manager. Choose a node with --node.");
   // If there is no archive, no volume must be created.
-  const iterator = archive[Symbol.asyncIterator]();
-  const first = await iterator.next();
-  const whole = (async function* () {
-    for (let next = first; !next.done; next = await iterator.next()) yield next.value;
-  })();
+  const { whole } = await peek(archive, 1);
   const control = await cli.control();
   const { volumes } = await control.listVolumes({ filters: [{ key: "name", values: [name] }], size: false });
   const { volume } = await control.createVolume({ name, node: place, driverOpts: {}, labels: {} });
