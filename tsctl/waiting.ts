@@ -1,19 +1,13 @@
 // Shared by commands that wait for an operation. Ctrl-C and --timeout end the wait, but not the operation.
 import type { Command } from "commander";
-import { throwIfInvalid } from "#base/errors.ts";
-import { flagReader } from "#specs/flags/amounts.ts";
+import { readFlags } from "#specs/flags/amounts.ts";
 import type { Cli } from "#tsctl/cli.ts";
 
 /** The exit code of timeout(1). */
 const TIMED_OUT = 124;
 const INTERRUPTED = 130;
 
-const parseTimeout = (written: string): number => {
-  const read = flagReader();
-  const ms = read.duration("--timeout", written);
-  throwIfInvalid("The command", read.issues);
-  return ms ?? 0;
-};
+const parseTimeout = (written: string): number | undefined => readFlags((read) => read.duration("--timeout", written));
 
 export type TimeoutOption = { readonly timeout?: number | undefined };
 

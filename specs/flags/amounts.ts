@@ -1,5 +1,5 @@
 // Converts flags with amounts and choices. Each invalid flag adds an issue, so that the user sees all problems at once.
-import type { Issue } from "#base/errors.ts";
+import { type Issue, throwIfInvalid } from "#base/errors.ts";
 import { parseCpus, parseDuration, parseInteger, parseSize } from "#specs/quantities.ts";
 
 /**
@@ -49,4 +49,12 @@ export const flagReader = (): FlagReader => {
       return undefined;
     },
   };
+};
+
+/** Returns the result of `convert`. Throws `invalid` naming every wrong flag that it has read. */
+export const readFlags = <T>(convert: (read: FlagReader) => T): T => {
+  const read = flagReader();
+  const result = convert(read);
+  throwIfInvalid("The command", read.issues);
+  return result;
 };

@@ -1,6 +1,6 @@
-import { fieldError, throwIfInvalid } from "#base/errors.ts";
+import { fieldError } from "#base/errors.ts";
 import { readUlimit } from "#specs/container/ulimits.ts";
-import { flagReader } from "#specs/flags/amounts.ts";
+import { readFlags } from "#specs/flags/amounts.ts";
 import { readPairs } from "#specs/flags/pairs.ts";
 import { splitPair } from "#specs/quantities.ts";
 import { runBuild } from "#tsctl/build/run-build.ts";
@@ -90,20 +90,20 @@ export const build: Verb = (program, cli) =>
     .action(async (folder: string, options: Options) => {
       if (options.push && options.tag.length === 0)
         throw fieldError("invalid", "--push", "the image has no name", "Add one with --tag");
-      const read = flagReader();
-      const labels = readPairs("--label", options.label, read.issues);
-      const memoryBytes = read.size("--memory", options.memory) ?? 0;
-      const shmSizeBytes = read.size("--shm-size", options.shmSize) ?? 0;
-      const ulimits = options.ulimit.flatMap((written) => readUlimit("--ulimit", written, read.issues));
-      throwIfInvalid("The command", read.issues);
+      const settings = readFlags((read) => ({
+        labels: readPairs("--label", options.label, read.issues),
+        memoryBytes: read.size("--memory", options.memory) ?? 0,
+        shmSizeBytes: read.size("--shm-size", options.shmSize) ?? 0,
+        ulimits: options.ulimit.flatMap((written) => readUlimit("--ulimit", written, read.issues)),
+      }));
       const sockets = sshSockets(cli, options.ssh);
       const { file, quiet = false } = options;
       const sources =
         folder === "-" ? await inputSources(cli, file) : await folderSources(cli, folder, { field: "--file", file });
       const start = {
+        ...settings,
         names: options.tag,
         args: pairsOf(cli, options.buildArg),
-        labels,
         target: options.target ?? "",
         platform: options.platform ?? "",
         network: options.network === "default" ? "" : (options.network ?? ""),
@@ -111,9 +111,6 @@ export const build: Verb = (program, cli) =>
         pull: options.pull ?? false,
         noCache: !options.cache,
         squash: options.squash ?? false,
-        ulimits,
-        memoryBytes,
-        shmSizeBytes,
         secrets: Object.fromEntries(await Promise.all(options.secret.map((secret) => secretOf(cli, secret)))),
       };
       const local = await cli.local();

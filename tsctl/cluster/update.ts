@@ -1,7 +1,7 @@
-import { fieldError, throwIfInvalid } from "#base/errors.ts";
+import { fieldError } from "#base/errors.ts";
 import { retryConflicts } from "#client/retry.ts";
 import { ClusterSpec, type EventBus } from "#proto/gen/types.ts";
-import { flagReader } from "#specs/flags/amounts.ts";
+import { type FlagReader, readFlags } from "#specs/flags/amounts.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { unlockHelp } from "#tsctl/cluster/help-texts.ts";
 
@@ -34,19 +34,18 @@ const changedBus = (before: EventBus | undefined, flags: Flags): EventBus | unde
   };
 };
 
+const readSwitch = (read: FlagReader, flag: string, given: Switch | undefined): boolean | undefined =>
+  read.choice(flag, given === true ? "true" : given, { true: true, false: false });
+
 /** The fields of the spec that the flags change. Throws `invalid` naming every wrong flag. */
 const changesOf = (flags: Flags): Partial<ClusterSpec> => {
-  const read = flagReader();
-  const toggle = (flag: string, given: Switch | undefined) =>
-    read.choice(flag, given === true ? "true" : given, { true: true, false: false });
-  const changes = {
-    allowPrivileged: toggle("--allow-privileged", flags.allowPrivileged),
-    autolock: toggle("--autolock", flags.autolock),
+  const changes = readFlags((read) => ({
+    allowPrivileged: readSwitch(read, "--allow-privileged", flags.allowPrivileged),
+    autolock: readSwitch(read, "--autolock", flags.autolock),
     certValidityMs: read.duration("--cert-expiry", flags.certExpiry),
     heartbeatMs: read.duration("--dispatcher-heartbeat", flags.dispatcherHeartbeat),
     taskHistory: read.count("--task-history-limit", flags.taskHistoryLimit),
-  };
-  throwIfInvalid("The command", read.issues);
+  }));
   const given = Object.entries(changes).filter(([, value]) => value !== undefined);
   const isBusGiven = flags.eventBus ?? flags.eventBusCa ?? flags.eventBusCredentials;
   if (given.length === 0 && isBusGiven === undefined)

@@ -1,9 +1,9 @@
 // Upgrades the hosts of a cluster over SSH, one after the other. upgrade-plan.ts makes the decisions.
 import { join } from "node:path";
-import { fieldError, type Issue, TswarmError, throwIfInvalid } from "#base/errors.ts";
+import { fieldError, type Issue, TswarmError } from "#base/errors.ts";
 import type { Node } from "#proto/gen/types.ts";
 import { nodeName } from "#proto/model/object-names.ts";
-import { flagReader } from "#specs/flags/amounts.ts";
+import { readFlags } from "#specs/flags/amounts.ts";
 import type { Cli, RemoteHost, Verb } from "#tsctl/cli.ts";
 import { saveBackup, tryBackup } from "#tsctl/cluster/backup-file.ts";
 import { asIssue, awaitHealth, readState, readWorkload, stopFor } from "#tsctl/cluster/upgrade-health.ts";
@@ -296,10 +296,10 @@ export const clusterUpgrade: Verb = (noun, cli) =>
       "\nThe order is workers, managers, leader. To continue after an interruption, repeat the command.",
     )
     .action(async (options: Options) => {
-      const read = flagReader();
-      const monitorMs = read.duration("--monitor", options.monitor)!;
-      const timeoutMs = read.duration("--health-timeout", options.healthTimeout)!;
-      throwIfInvalid("The command", read.issues);
+      const { monitorMs, timeoutMs } = readFlags((read) => ({
+        monitorMs: read.duration("--monitor", options.monitor)!,
+        timeoutMs: read.duration("--health-timeout", options.healthTimeout)!,
+      }));
       for (const path of options.package) await readPackageData(cli, path);
       const context = resolveContext(noun.parent!.opts<ContextChoice>(), cli.env, cli.contexts);
       const state = await readState(cli);

@@ -1,6 +1,5 @@
 // Lists the containers of the whole cluster, including those of services, as `docker ps` does for one host.
 
-import { throwIfInvalid } from "#base/errors.ts";
 import { humanDuration } from "#base/text/human-duration.ts";
 import { naturalOrder } from "#base/text/natural-order.ts";
 import type { NodeView } from "#proto/gen/control.ts";
@@ -8,7 +7,7 @@ import { type Task, TaskState } from "#proto/gen/types.ts";
 import { commandText, containerState, containerStatus, isOnlyCreated } from "#proto/model/container.ts";
 import { specName } from "#proto/model/object-names.ts";
 import { createdAt, hasEnded, observed, statusTime } from "#proto/model/task.ts";
-import { flagReader } from "#specs/flags/amounts.ts";
+import { readFlags } from "#specs/flags/amounts.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { type FileSizes, fileSizesText, readFileSizes } from "#tsctl/container/files/file-sizes.ts";
 import { ago, capitalize } from "#tsctl/output/human.ts";
@@ -93,12 +92,7 @@ const containerRows = (
     }));
 };
 
-const parseCount = (written: string): number => {
-  const read = flagReader();
-  const count = read.count("--last", written);
-  throwIfInvalid("The command", read.issues);
-  return count ?? 0;
-};
+const parseCount = (written: string): number | undefined => readFlags((read) => read.count("--last", written));
 
 export const containerPs: Verb = (program, cli) =>
   listOptions(LAYOUT, program.command("ps").description("List containers on all nodes, including those of services"), [

@@ -1,7 +1,6 @@
 import { type Command, Option } from "commander";
-import { throwIfInvalid } from "#base/errors.ts";
 import type { StopContainerRequest } from "#proto/gen/control.ts";
-import { flagReader } from "#specs/flags/amounts.ts";
+import { readFlags } from "#specs/flags/amounts.ts";
 
 export type StopOptions = {
   readonly timeout?: number | undefined;
@@ -10,12 +9,7 @@ export type StopOptions = {
 };
 
 /** Seconds, as in Docker. -1: without a limit. */
-const parseSeconds = (written: string): number | undefined => {
-  const read = flagReader();
-  const seconds = read.integer("--timeout", written);
-  throwIfInvalid("The command", read.issues);
-  return seconds;
-};
+const parseSeconds = (written: string): number | undefined => readFlags((read) => read.integer("--timeout", written));
 
 /** Adds `--timeout` and `--signal`, with which Docker's stop and restart end a container. */
 export const stopOptions = (command: Command): Command =>

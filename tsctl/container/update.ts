@@ -1,6 +1,5 @@
-import { throwIfInvalid } from "#base/errors.ts";
 import { UpdateContainerRequest } from "#proto/gen/control.ts";
-import { flagReader } from "#specs/flags/amounts.ts";
+import { readFlags } from "#specs/flags/amounts.ts";
 import { type CpuQuotaFlags, readCpuQuota } from "#specs/flags/cpu-quota.ts";
 import { readRestart } from "#specs/flags/restart.ts";
 import type { Verb } from "#tsctl/cli.ts";
@@ -25,8 +24,7 @@ type Options = CpuQuotaFlags & {
 
 /** Converts the flags. Throws `invalid` naming every wrong one. */
 const changesOf = (options: Options): Omit<UpdateContainerRequest, "ref" | "name"> => {
-  const read = flagReader();
-  const changes = {
+  const changes = readFlags((read) => ({
     memoryBytes: read.size("--memory", options.memory),
     memorySwapBytes: options.memorySwap === "-1" ? -1 : read.size("--memory-swap", options.memorySwap),
     memoryReservationBytes: read.size("--memory-reservation", options.memoryReservation),
@@ -37,8 +35,7 @@ const changesOf = (options: Options): Omit<UpdateContainerRequest, "ref" | "name
     cpusetMems: options.cpusetMems,
     pids: options.pidsLimit === "-1" ? 0 : read.count("--pids-limit", options.pidsLimit),
     restart: readRestart(options.restart, read.issues),
-  };
-  throwIfInvalid("The command", read.issues);
+  }));
   return UpdateContainerRequest.fromPartial(changes as Partial<UpdateContainerRequest>);
 };
 

@@ -1,9 +1,9 @@
 import { Option } from "commander";
-import { fieldError, throwIfInvalid } from "#base/errors.ts";
+import { fieldError } from "#base/errors.ts";
 import type { NodeSpec } from "#proto/gen/types.ts";
 import { NODE_AVAILABILITIES, NODE_ROLES } from "#proto/model/node.ts";
 import { specName } from "#proto/model/object-names.ts";
-import { flagReader } from "#specs/flags/amounts.ts";
+import { readFlags } from "#specs/flags/amounts.ts";
 import { labelPairs } from "#specs/flags/pairs.ts";
 import type { Missing } from "#specs/settings/setting.ts";
 import type { Verb } from "#tsctl/cli.ts";
@@ -22,12 +22,8 @@ type Options = TimeoutOption & {
   labelRm: string[];
 };
 
-const parseDeadline = (written: string): number => {
-  const read = flagReader();
-  const ms = read.duration("--deadline", written);
-  throwIfInvalid("The command", read.issues);
-  return ms ?? 0;
-};
+const parseDeadline = (written: string): number | undefined =>
+  readFlags((read) => read.duration("--deadline", written));
 
 /** Refuses flags that have no effect without others. */
 const checkOptions = ({ availability, wait, timeout, deadline }: Options): void => {

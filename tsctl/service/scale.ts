@@ -1,6 +1,5 @@
-import { type Issue, throwIfInvalid } from "#base/errors.ts";
 import { type Service, ServiceSpec } from "#proto/gen/types.ts";
-import { flagReader } from "#specs/flags/amounts.ts";
+import { readFlags } from "#specs/flags/amounts.ts";
 import { splitPair } from "#specs/quantities.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { forEachName } from "#tsctl/output/each.ts";
@@ -9,20 +8,17 @@ import { type FollowOptions, followServices } from "#tsctl/service/follow.ts";
 import { timeoutOption } from "#tsctl/waiting.ts";
 
 /** Parses "web=3" items. Throws `invalid` naming every wrong one. */
-export const parseScales = (written: readonly string[]): [string, number][] => {
-  const read = flagReader();
-  const issues: Issue[] = read.issues;
-  const out = written.map((item): [string, number] => {
-    const [name, count] = splitPair(item);
-    if (name === "" || count === "") {
-      issues.push({ field: item, reason: "the number of replicas is missing", remedy: 'Write it like "web=3"' });
-      return [name, 0];
-    }
-    return [name, read.count(item, count) ?? 0];
-  });
-  throwIfInvalid("The command", issues);
-  return out;
-};
+export const parseScales = (written: readonly string[]): [string, number][] =>
+  readFlags((read) =>
+    written.map((item): [string, number] => {
+      const [name, count] = splitPair(item);
+      if (name === "" || count === "") {
+        read.issues.push({ field: item, reason: "the number of replicas is missing", remedy: 'Write it like "web=3"' });
+        return [name, 0];
+      }
+      return [name, read.count(item, count) ?? 0];
+    }),
+  );
 
 export const serviceScale: Verb = (noun, cli) =>
   timeoutOption(noun.command("scale").description("Set the number of replicas of services"))
