@@ -3,7 +3,7 @@ import { readEvents } from "#client/streams.ts";
 import type { Event } from "#proto/gen/control.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
 import { askTime, parseTime } from "#tsctl/flags/time.ts";
-import { writeLine } from "#tsctl/output/control-characters.ts";
+import { warn } from "#tsctl/output/control-characters.ts";
 import { combinedEventLines, eventLines } from "#tsctl/output/event-lines.ts";
 import { filterOption, toFilters } from "#tsctl/output/list.ts";
 import { parseTemplate, renderTemplate } from "#tsctl/output/template.ts";
@@ -124,8 +124,7 @@ export const events: Verb = (noun, cli) =>
       let count = 0;
       try {
         for await (const { events, missingBefore } of readEvents(cli, request, over.signal)) {
-          if (missingBefore > 0)
-            writeLine(cli.err, `warning: events before ${new Date(missingBefore).toISOString()} may be missing`);
+          if (missingBefore > 0) warn(cli, `events before ${new Date(missingBefore).toISOString()} may be missing`);
           count += events.length;
           printer.add(events);
           await cli.out.drained();

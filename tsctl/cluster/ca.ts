@@ -1,4 +1,3 @@
-import { humanDuration } from "#base/text/human-duration.ts";
 import type { Control } from "#client/connection.ts";
 import { followChanges } from "#client/watch.ts";
 import type { CaNode, CaRotationView, GetCaResponse, RootCertificate } from "#proto/gen/control.ts";
@@ -7,6 +6,7 @@ import { isReady, nodeState } from "#proto/model/node.ts";
 import { nodeName } from "#proto/model/object-names.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
 import { escapeLine } from "#tsctl/output/control-characters.ts";
+import { durationText } from "#tsctl/output/human.ts";
 import { type InspectOptions, inspectOptions, printInspect } from "#tsctl/output/inspect.ts";
 import { plain } from "#tsctl/output/plain.ts";
 import { lineDisplay } from "#tsctl/output/progress.ts";
@@ -27,7 +27,7 @@ const nodeLine = (node: CaNode, now: number): string => {
   if (node.renewed) return `${nameOf(node)}: renewed`;
   if (!isAway(node)) return `${nameOf(node)}: renewing`;
   const { since = now } = node.status ?? {};
-  return `${nameOf(node)}: ${nodeState(node)} for ${humanDuration(Math.max(0, now - since)).toLowerCase()}`;
+  return `${nameOf(node)}: ${nodeState(node)} for ${durationText(now - since)}`;
 };
 
 /** A line for the whole rotation and one for each node. If only unavailable nodes are left, another says what to do. */

@@ -1,4 +1,5 @@
 import { naturalOrder } from "#base/text/natural-order.ts";
+import { count } from "#diagnosis/records/text.ts";
 import type { RebalanceClusterResponse, TaskStay } from "#proto/gen/control.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { type InspectOptions, inspectOptions, printInspect } from "#tsctl/output/inspect.ts";
@@ -10,16 +11,14 @@ const LAYOUT: ListLayout = {
   key: "Task",
 };
 
-const count = (tasks: number): string => (tasks === 1 ? "1 task" : `${tasks} tasks`);
-
 const stayText = ({ service, node, tasks, reason }: TaskStay): string =>
-  `${node} keeps ${count(tasks)}${service === "" ? "" : ` of ${service}`}: ${reason}\n`;
+  `${node} keeps ${count(tasks, "task")}${service === "" ? "" : ` of ${service}`}: ${reason}\n`;
 
 const headline = ({ moves, stays, inProgress }: RebalanceClusterResponse, isPlan: boolean): string => {
-  if (inProgress) return `An earlier rebalancing is in progress. ${count(moves.length)} still to move:\n`;
+  if (inProgress) return `An earlier rebalancing is in progress. ${count(moves.length, "task")} still to move:\n`;
   if (moves.length === 0 && stays.length > 0) return "The cluster is not balanced, but no task can move:\n";
   if (moves.length === 0) return "The cluster is balanced\n";
-  return isPlan ? `${count(moves.length)} would move:\n` : `${count(moves.length)} will move:\n`;
+  return isPlan ? `${count(moves.length, "task")} would move:\n` : `${count(moves.length, "task")} will move:\n`;
 };
 
 export const clusterRebalance: Verb = (noun, cli) =>

@@ -1,10 +1,9 @@
-import { humanDuration } from "#base/text/human-duration.ts";
 import type { QuorumManager, QuorumStatusResponse } from "#proto/gen/quorum.ts";
 import type { EventBus } from "#proto/gen/types.ts";
 import { formatDuration } from "#specs/quantities.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { renderFields } from "#tsctl/output/fields.ts";
-import { ago, capitalize, humanSize } from "#tsctl/output/human.ts";
+import { ago, capitalize, durationText, humanSize } from "#tsctl/output/human.ts";
 import { type InspectOptions, inspectOptions, printInspect } from "#tsctl/output/inspect.ts";
 import { plain } from "#tsctl/output/plain.ts";
 import { layoutTable } from "#tsctl/output/table.ts";
@@ -25,9 +24,7 @@ const HEADERS = [
 
 const statusOf = (manager: QuorumManager, now: number): string => {
   if (!manager.reachable)
-    return manager.heardAt > 0
-      ? `Unreachable for ${humanDuration(Math.max(0, now - manager.heardAt)).toLowerCase()}`
-      : "Unreachable";
+    return manager.heardAt > 0 ? `Unreachable for ${durationText(now - manager.heardAt)}` : "Unreachable";
   if (manager.role === "") return manager.voter ? "Reachable" : "Learner";
   return capitalize(manager.role);
 };

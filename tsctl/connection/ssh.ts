@@ -2,6 +2,7 @@
 // ssh://[user@]host[:port], which `ssh` reads itself.
 import type { ChildProcess } from "node:child_process";
 import { Duplex } from "node:stream";
+import { shellWord } from "#base/text/shell-word.ts";
 
 /** The bundle replaces imports of this module by a stub, see scripts/build.ts. */
 const { spawn } = process.getBuiltinModule("node:child_process");
@@ -23,12 +24,10 @@ export const startSsh = (host: string, flags: readonly string[], command: string
   return spawn("sh", ["-c", 'trap "" INT; exec ssh "$@"', "sh", ...args], { stdio: "pipe" });
 };
 
-const quote = (word: string): string => `'${word.replaceAll("'", `'\\''`)}'`;
-
 /** A command line that runs a script as root, in any login shell. Other users need `sudo` without a password. */
 export const asRoot = (script: string): string => {
   const root = `if [ "$(id -u)" = 0 ]; then exec sh -c "$1"; else exec sudo -n env "SSH_CONNECTION=$SSH_CONNECTION" sh -c "$1"; fi`;
-  return `sh -c ${quote(root)} sh ${quote(script)}`;
+  return `sh -c ${shellWord(root)} sh ${shellWord(script)}`;
 };
 
 /** What `ssh` has printed, as a part of a sentence. It ends lines with CR LF. */

@@ -4,6 +4,7 @@ import { Readable } from "node:stream";
 import { undefinedIfMissing } from "#base/errors.ts";
 import type { Control } from "#client/connection.ts";
 import { type Change, followChanges, readTask } from "#client/watch.ts";
+import { count } from "#diagnosis/records/text.ts";
 import type { WatchSelector } from "#proto/gen/control.ts";
 import type { Node, Task } from "#proto/gen/types.ts";
 import { nodeState } from "#proto/model/node.ts";
@@ -91,13 +92,11 @@ export const waitUntilRemoved = async (
     [left.size, table === "service" ? "service" : "container"],
     [leftNetworks.size, "network"],
   ] as const;
-  const awaited = counts
-    .filter(([count]) => count > 0)
-    .map(([count, what]) => `${count} ${what}${count > 1 ? "s" : ""}`);
+  const awaited = counts.filter(([size]) => size > 0).map(([size, what]) => count(size, what));
   if (awaited.length > 0 && waiting.reportEarlyEnd(`${awaited.join(" and ")} to be removed`, "tsctl ps")) return;
   for (const [nodeId, lost] of Map.groupBy([...left].flatMap(tasksOf), (task) => task.nodeId)) {
     const name = nodeNameOf({ node: nodes.get(nodeId) });
-    const what = lost.length === 1 ? "1 task is" : `${lost.length} tasks are`;
+    const what = count(lost.length, "task is", "tasks are");
     const remedy = `If the node will not come back: tsctl node rm --force ${name}`;
     cli.err.write(`${what} on node ${name}, which is down, and will be removed when it is back. ${remedy}\n`);
   }

@@ -2,7 +2,7 @@ import type { RunFlags } from "#specs/flags/container.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { runOptions } from "#tsctl/container/options.ts";
 import { completeRequest, createContainer, readRequest } from "#tsctl/container/request.ts";
-import { writeLine } from "#tsctl/output/control-characters.ts";
+import { warn } from "#tsctl/output/control-characters.ts";
 
 export const CREATE_TEXT = "Create a standalone container without starting it";
 
@@ -15,6 +15,6 @@ export const containerCreate: Verb = (program, cli) =>
     .action(async (image: string, args: string[], flags: RunFlags & { cidfile?: string }) => {
       const request = await completeRequest(cli, await readRequest(cli, image, args, flags), flags);
       const { task, warnings } = await createContainer(cli, { ...request, noStart: true }, flags.cidfile);
-      for (const warning of warnings) writeLine(cli.err, `warning: ${warning}`);
+      warn(cli, ...warnings);
       cli.out.write(`${task!.id}\n`);
     });

@@ -1,6 +1,5 @@
 // Lists the containers of the whole cluster, including those of services, as `docker ps` does for one host.
 
-import { humanDuration } from "#base/text/human-duration.ts";
 import { naturalOrder } from "#base/text/natural-order.ts";
 import type { NodeView } from "#proto/gen/control.ts";
 import { type Task, TaskState } from "#proto/gen/types.ts";
@@ -10,9 +9,17 @@ import { createdAt, hasEnded, observed, statusTime } from "#proto/model/task.ts"
 import { readFlags } from "#specs/flags/amounts.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { type FileSizes, fileSizesText, readFileSizes } from "#tsctl/container/files/file-sizes.ts";
-import { ago, capitalize } from "#tsctl/output/human.ts";
-import { type ListOptions, listOptions, printList, type Row, shortId, toFilters } from "#tsctl/output/list.ts";
-import { downSince, nodeNameOf } from "#tsctl/output/nodes.ts";
+import { ago, capitalize, durationText } from "#tsctl/output/human.ts";
+import {
+  type ListOptions,
+  listOptions,
+  printList,
+  type Row,
+  shortId,
+  shortText,
+  toFilters,
+} from "#tsctl/output/list.ts";
+import { downSince, nodeNamesById } from "#tsctl/output/nodes.ts";
 import { enumName } from "#tsctl/output/plain.ts";
 import { taskPorts } from "#tsctl/service/ports.ts";
 
@@ -49,7 +56,7 @@ const statusText = (task: Task, down: ReadonlyMap<string, number>, now: number):
   const error = task.status?.error && state !== "exited" && state !== "restarting" ? `: ${task.status.error}` : "";
   const isSettled = hasEnded(task) || (isOnlyCreated(task) && observed(task) === TaskState.TASK_READY);
   if (state === "created" && !isSettled) return capitalize(enumName(TaskState, observed(task))) + error;
-  return containerStatus(task, humanDuration(Math.max(0, now - statusTime(task))).toLowerCase()) + error;
+  return containerStatus(task, durationText(now - statusTime(task))) + error;
 };
 
 const commandCell = ({ spec, status }: Task, { trunc }: { trunc: boolean }): string => {
@@ -57,7 +64,7 @@ const commandCell = ({ spec, status }: Task, { trunc }: { trunc: boolean }): str
   // One empty string as the command means that the image's entrypoint is not used.
   const own = [...command, ...args].filter((word, i) => i > 0 || word !== "");
   const text = commandText([...(status?.imageCommand ?? []), ...own]);
-  return text === "" ? "" : `"${trunc && text.length > MAX_COMMAND ? `${text.slice(0, MAX_COMMAND - 1)}…` : text}"`;
+  return text === "" ? "" : `"${shortText(text, MAX_COMMAND, { trunc })}"`;
 };
 
 const containerRows = (
@@ -68,7 +75,7 @@ const containerRows = (
   options: { trunc: boolean },
   sizeOf: ((task: Task) => FileSizes | undefined) | undefined,
 ): Row[] => {
-  const names = new Map(nodes.map((view) => [view.node?.id ?? "", nodeNameOf(view)]));
+  const names = nodeNamesById(nodes);
   const down = downSince(nodes);
   return [...tasks]
     .sort((a, b) => createdAt(b) - createdAt(a) || naturalOrder(a.name, b.name) || naturalOrder(a.id, b.id))

@@ -6,7 +6,7 @@ import { followContainer, waitUntilStarted } from "#tsctl/container/follow.ts";
 import { runOptions } from "#tsctl/container/options.ts";
 import { completeRequest, createContainer, readRequest } from "#tsctl/container/request.ts";
 import { disableOptimizer } from "#tsctl/disable-optimizer.ts";
-import { writeLine } from "#tsctl/output/control-characters.ts";
+import { warn } from "#tsctl/output/control-characters.ts";
 
 type Flags = RunFlags & { cidfile?: string; detachKeys: string; sigProxy: boolean };
 
@@ -33,7 +33,7 @@ Examples:
       if (!flags.detach) cli.interrupt();
       const complete = { ...(await completeRequest(cli, request, flags)), awaitAttach: !flags.detach };
       const { task, warnings } = await createContainer(cli, complete, flags.cidfile);
-      for (const warning of warnings) writeLine(cli.err, `warning: ${warning}`);
+      warn(cli, ...warnings);
       if (flags.detach) {
         cli.out.write(`${task!.id}\n`);
         cli.exit(await waitUntilStarted(cli, task!));

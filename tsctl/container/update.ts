@@ -6,7 +6,7 @@ import type { Verb } from "#tsctl/cli.ts";
 import { cpuQuotaOptions } from "#tsctl/container/options.ts";
 import { UPDATE_REFUSALS } from "#tsctl/container/refusals.ts";
 import { refusedOptions } from "#tsctl/flags/refused-options.ts";
-import { writeLine } from "#tsctl/output/control-characters.ts";
+import { warn } from "#tsctl/output/control-characters.ts";
 import { forEachName } from "#tsctl/output/each.ts";
 
 type Options = CpuQuotaFlags & {
@@ -58,7 +58,7 @@ export const containerUpdate: Verb = (program, cli) =>
       const control = await cli.control();
       await forEachName(cli, refs, async (ref) => {
         const { warnings } = await control.updateContainer({ ...changes, ref, name: "" });
-        for (const warning of warnings) writeLine(cli.err, `warning: ${warning}`);
+        warn(cli, ...warnings);
         cli.out.write(`${ref}\n`);
       });
     });

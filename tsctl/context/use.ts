@@ -1,6 +1,6 @@
 import type { Verb } from "#tsctl/cli.ts";
 import { requireContext } from "#tsctl/context/saved.ts";
-import { writeLine } from "#tsctl/output/control-characters.ts";
+import { warn } from "#tsctl/output/control-characters.ts";
 
 export const contextUse: Verb = (noun, cli) =>
   noun
@@ -13,5 +13,5 @@ export const contextUse: Verb = (noun, cli) =>
       cli.contexts.saveConfig(name === "default" ? { contexts } : { current: name, contexts });
       cli.out.write(`${name}\n`);
       for (const variable of ["TSWARM_HOST", "TSWARM_CONTEXT"])
-        if (cli.env[variable]) writeLine(cli.err, `warning: ${variable} is set and overrides the current context`);
+        if (cli.env[variable]) warn(cli, `${variable} is set and overrides the current context`);
     });

@@ -2,7 +2,7 @@ import type { HistoryEntry, ImageConfiguration } from "#engine-api/translate/ima
 import type { Verb } from "#tsctl/cli.ts";
 import { type PlatformOption, platformOption } from "#tsctl/image/options.ts";
 import { ago } from "#tsctl/output/human.ts";
-import { type ListOptions, listOptions, printList, type Row } from "#tsctl/output/list.ts";
+import { type ListOptions, listOptions, printList, type Row, shortText } from "#tsctl/output/list.ts";
 
 const LAYOUT = {
   headers: { CreatedSince: "CREATED", CreatedBy: "CREATED BY", Layer: "LAYER", Comment: "COMMENT" },
@@ -20,7 +20,7 @@ const historyRows = (
 ): Row[] =>
   history.toReversed().map(({ created, created_by: by = "", comment = "", empty_layer: isEmpty = false }) => ({
     CreatedSince: human && created !== undefined ? ago(Date.parse(created), now) : (created ?? "N/A"),
-    CreatedBy: trunc && by.length > MAX_LENGTH ? `${by.slice(0, MAX_LENGTH - 1)}…` : by,
+    CreatedBy: shortText(by, MAX_LENGTH, { trunc }),
     Layer: !isEmpty,
     Comment: comment,
   }));

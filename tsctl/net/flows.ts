@@ -6,7 +6,7 @@ import { type Flow, FlowsRequest } from "#proto/gen/control.ts";
 import { PortProtocol } from "#proto/gen/types.ts";
 import { createFlowSums, failedAttempts } from "#proto/model/flow-sums.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
-import { escapeLine, writeLine } from "#tsctl/output/control-characters.ts";
+import { escapeLine, warn } from "#tsctl/output/control-characters.ts";
 import { humanSize } from "#tsctl/output/human.ts";
 import { formatTable, isTable, type ListLayout, printList, type Row } from "#tsctl/output/list.ts";
 import { terminalDisplay } from "#tsctl/output/progress.ts";
@@ -91,11 +91,6 @@ const read = async (
   }
 };
 
-const warn =
-  (cli: Cli) =>
-  (problem: string): void =>
-    writeLine(cli.err, `warning: ${problem}`);
-
 const showOnce = async (cli: Cli, options: Options): Promise<void> => {
   const seconds = COUNTING_MS / 1_000;
   if (cli.out.isTTY) cli.err.write(`Counting for ${seconds} seconds\n`);
@@ -103,7 +98,10 @@ const showOnce = async (cli: Cli, options: Options): Promise<void> => {
   const over = new AbortController();
   const signal = AbortSignal.any([over.signal, cli.interrupt()]);
   void cli.sleep(COUNTING_MS, signal).then(() => over.abort());
-  await read(cli, options, signal, { onFlows: (flows) => flows.forEach(sums.add), onProblem: warn(cli) });
+  await read(cli, options, signal, {
+    onFlows: (flows) => flows.forEach(sums.add),
+    onProblem: (problem) => warn(cli, problem),
+  });
   const rows = rowsOf(sums.all());
   if (rows.length === 0)
     cli.err.write(`There were no such connections in ${seconds} seconds. --follow counts for longer.\n`);
@@ -117,7 +115,7 @@ const follow = async (cli: Cli, options: Options): Promise<void> => {
     const onFlows = (flows: readonly Flow[]): void => {
       if (flows.length > 0) printList(cli, LAYOUT, rowsOf(flows), { ...options, filter: [] });
     };
-    return read(cli, options, signal, { onFlows, onProblem: warn(cli) });
+    return read(cli, options, signal, { onFlows, onProblem: (problem) => warn(cli, problem) });
   }
   const sums = createFlowSums();
   const problems = new Set<string>();

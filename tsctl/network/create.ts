@@ -1,6 +1,6 @@
 import type { Verb } from "#tsctl/cli.ts";
 import { type NetworkFlags, networkSpec } from "#tsctl/network/spec.ts";
-import { writeLine } from "#tsctl/output/control-characters.ts";
+import { warn } from "#tsctl/output/control-characters.ts";
 import { collect } from "#tsctl/output/list.ts";
 
 const EXAMPLES = `
@@ -53,6 +53,6 @@ export const networkCreate: Verb = (noun, cli) =>
     .action(async (name: string, flags: NetworkFlags) => {
       const spec = networkSpec(name, flags);
       const { network, warnings } = await (await cli.control()).createNetwork({ spec });
-      for (const warning of warnings) writeLine(cli.err, `warning: ${warning}`);
+      warn(cli, ...warnings);
       cli.out.write(`${network!.id}\n`);
     });

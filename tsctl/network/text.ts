@@ -8,7 +8,7 @@ import { isStandalone } from "#proto/model/task.ts";
 import { usesLanAddresses } from "#specs/network/network.ts";
 import { networkWarnings } from "#tsctl/network/details.ts";
 import { renderFields } from "#tsctl/output/fields.ts";
-import { nodeNameOf } from "#tsctl/output/nodes.ts";
+import { nodeNamesById } from "#tsctl/output/nodes.ts";
 import { enumName } from "#tsctl/output/plain.ts";
 import { layoutTable } from "#tsctl/output/table.ts";
 import { servicePorts, taskPorts } from "#tsctl/service/ports.ts";
@@ -26,7 +26,7 @@ const table = (header: readonly string[], rows: readonly (readonly string[])[]):
 
 export const networkText = (view: NetworkView, nodes: readonly NodeView[]): string => {
   const { id, spec, subnets } = view.network!;
-  const hostnames = new Map(nodes.map((node) => [node.node?.id ?? "", nodeNameOf(node)]));
+  const hostnames = nodeNamesById(nodes);
 
   const serviceRow = (service: Service): string[] => [
     objectName(service),

@@ -9,7 +9,7 @@ import type { Missing } from "#specs/settings/setting.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { warnAboutMissing, withoutLabels } from "#tsctl/flags/removals.ts";
 import { type IpamFlags, ipamConfigs } from "#tsctl/network/ipam-flags.ts";
-import { writeLine } from "#tsctl/output/control-characters.ts";
+import { warn } from "#tsctl/output/control-characters.ts";
 import { collect } from "#tsctl/output/list.ts";
 
 type UpdateFlags = IpamFlags & {
@@ -61,7 +61,7 @@ export const networkUpdate: Verb = (noun, cli) =>
           spec: change(NetworkSpec.fromPartial(spec!)),
         });
       });
-      for (const warning of warnings) writeLine(cli.err, `warning: ${warning}`);
+      warn(cli, ...warnings);
       warnAboutMissing(cli, ref, missing);
       cli.out.write(`${ref}\n`);
     });

@@ -1,14 +1,13 @@
 // Follows the draining of a node. The tasks of services move to other nodes, as fast as their update policies allow.
 
 import { followChanges } from "#client/watch.ts";
+import { count } from "#diagnosis/records/text.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { hasEnded, isRunning, isStandalone } from "#proto/model/task.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { resolveSelf } from "#tsctl/node/self.ts";
-import { writeLine } from "#tsctl/output/control-characters.ts";
+import { warn } from "#tsctl/output/control-characters.ts";
 import { startWaiting, type TimeoutOption } from "#tsctl/waiting.ts";
-
-const tasks = (count: number): string => (count === 1 ? "1 task leaves" : `${count} tasks leave`);
 
 /**
  * Prints how many tasks leave the node. With `wait`, also waits until they have ended, or until Ctrl-C or the timeout.
@@ -24,7 +23,7 @@ export const followDrain = async (
   // Standalone containers stay on their node.
   const note = (task: Task, isGone = false): void => {
     if (wait && task.drainError && isRunning(task) && task.drainError !== left.get(task.id)?.drainError)
-      writeLine(cli.err, `warning: ${task.name}: ${task.drainError}`);
+      warn(cli, `${task.name}: ${task.drainError}`);
     if (!isGone && !isStandalone(task) && !hasEnded(task)) left.set(task.id, task);
     else left.delete(task.id);
   };
@@ -35,7 +34,7 @@ export const followDrain = async (
   };
   await load();
   if (left.size === 0) return;
-  cli.err.write(`${tasks(left.size)} ${ref}. Watch them with: tsctl node ps ${ref}\n`);
+  cli.err.write(`${count(left.size, "task leaves", "tasks leave")} ${ref}. Watch them with: tsctl node ps ${ref}\n`);
   if (!wait) return;
   const waiting = startWaiting(cli, limit);
   const selectors = [{ table: "task", nodeId: id }];

@@ -1,4 +1,3 @@
-import { humanDuration } from "#base/text/human-duration.ts";
 import type { NodeView } from "#proto/gen/control.ts";
 import { diskWarningText, nodeAvailability, nodeRole, nodeState } from "#proto/model/node.ts";
 import { renderGenericResource, unitsOf } from "#specs/generic-resources.ts";
@@ -7,7 +6,7 @@ import { describeMissing } from "#tsctl/node/missing.ts";
 import { resolveSelf } from "#tsctl/node/self.ts";
 import { findEach } from "#tsctl/output/each.ts";
 import { renderFields } from "#tsctl/output/fields.ts";
-import { ago, humanMemory } from "#tsctl/output/human.ts";
+import { ago, durationText, humanMemory } from "#tsctl/output/human.ts";
 import { type InspectOptions, inspectOptions, printWithDockerPaths } from "#tsctl/output/inspect.ts";
 import { freeResources, nodeNameOf, resourcesText } from "#tsctl/output/nodes.ts";
 import { plain } from "#tsctl/output/plain.ts";
@@ -15,7 +14,7 @@ import { plain } from "#tsctl/output/plain.ts";
 /** When the drained node loses its last tasks: "in 5 minutes", "2 hours ago". */
 const deadlineText = (deadline: number, now: number): string | undefined => {
   if (deadline === 0) return undefined;
-  return deadline <= now ? ago(deadline, now) : `in ${humanDuration(deadline - now).toLowerCase()}`;
+  return deadline <= now ? ago(deadline, now) : `in ${durationText(deadline - now)}`;
 };
 
 /** Such as "gpu=UUID1,UUID2 (1 free)". */

@@ -1,6 +1,6 @@
 // Escapes control characters in output. Names, errors and other texts may come from untrusted images and nodes. In the
 // administrator's terminal, escape sequences could hide lines, change the title or even simulate keyboard input.
-import type { Output } from "#tsctl/cli.ts";
+import type { Cli, Output } from "#tsctl/cli.ts";
 
 /** Escapes a character as JSON does, so that JSON output keeps its meaning. */
 const escaped = (character: string): string => `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`;
@@ -22,6 +22,10 @@ export const escapeLine = (text: string): string => text.replace(CONTROLS, escap
 
 /** Writes one line, whatever the text contains. For texts that come from containers or nodes. */
 export const writeLine = (output: Pick<Output, "write">, text: string): void => output.write(`${escapeLine(text)}\n`);
+
+export const warn = ({ err }: Pick<Cli, "err">, ...warnings: readonly string[]): void => {
+  for (const warning of warnings) writeLine(err, `warning: ${warning}`);
+};
 
 /** Escapes strings. Bytes (logs, output of programs, tsctl's own escape sequences) are written unchanged. */
 export const escapingOutput = (output: Output): Output => ({

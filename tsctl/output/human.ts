@@ -1,8 +1,11 @@
 // Formats times and sizes as Docker does (github.com/docker/go-units).
 import { humanDuration } from "#base/text/human-duration.ts";
 
+/** A duration within a sentence: "about a minute". */
+export const durationText = (ms: number): string => humanDuration(ms).toLowerCase();
+
 /** Both times in ms since the epoch. Clocks of hosts differ, so a time in the future counts as now. */
-export const ago = (at: number, now: number): string => `${humanDuration(Math.max(0, now - at))} ago`.toLowerCase();
+export const ago = (at: number, now: number): string => `${durationText(now - at)} ago`;
 
 const SIZES = ["B", "kB", "MB", "GB", "TB"];
 

@@ -83,6 +83,9 @@ export const toFilters = (written: readonly string[]): Filter[] => {
 
 export const shortId = (id: string, options: { trunc: boolean }): string => (options.trunc ? id.slice(0, 12) : id);
 
+export const shortText = (text: string, most: number, options: { trunc: boolean }): string =>
+  options.trunc && text.length > most ? `${text.slice(0, most - 1)}…` : text;
+
 export const isTable = (format: string | undefined): boolean => format === undefined || /^table(\s|$)/.test(format);
 
 /**

@@ -8,6 +8,9 @@ import { humanMemory } from "#tsctl/output/human.ts";
 /** The name of a node as users know it. Empty if the answer has no node. */
 export const nodeNameOf = ({ node }: Pick<NodeView, "node">): string => (node ? nodeName(node) : "");
 
+export const nodeNamesById = (views: readonly NodeView[]): ReadonlyMap<string, string> =>
+  new Map(views.map((view) => [view.node?.id ?? "", nodeNameOf(view)]));
+
 const MIB = 2 ** 20;
 
 /** The CPUs and memory that are not reserved. Undefined if the node is down or has not reported its resources. */

@@ -5,7 +5,7 @@ import type { ServiceView } from "#proto/gen/control.ts";
 import { Service, type ServiceMode } from "#proto/gen/types.ts";
 import { specName } from "#proto/model/object-names.ts";
 import { isJob, modeName, replicaCounts } from "#proto/model/service.ts";
-import { type Row, shortId } from "#tsctl/output/list.ts";
+import { type Row, shortId, shortText } from "#tsctl/output/list.ts";
 import { servicePorts } from "#tsctl/service/ports.ts";
 import { lastRunText, nextRunText } from "#tsctl/service/runs.ts";
 import { pausedText } from "#tsctl/service/update-status.ts";
@@ -43,7 +43,7 @@ const replicasText = (view: ServiceView, { trunc }: { trunc: boolean }, nextRun:
   if (completed > 0) return `${count} (${completed} completed)`;
   const reason = rollout?.reasons[0]?.error ?? "";
   if (running > 0 || reason === "") return count;
-  return `${count} (${trunc && reason.length > MAX_REASON ? `${reason.slice(0, MAX_REASON - 1)}…` : reason})`;
+  return `${count} (${shortText(reason, MAX_REASON, { trunc })})`;
 };
 
 /** "replicated" or "global job", as in Docker. */

@@ -4,7 +4,7 @@ import type { Command } from "commander";
 import { acrossLeaders } from "#client/retry.ts";
 import { StatsRequest, type StatsResponse, type Usage } from "#proto/gen/control.ts";
 import type { Cli } from "#tsctl/cli.ts";
-import { escapeLine, writeLine } from "#tsctl/output/control-characters.ts";
+import { escapeLine, warn } from "#tsctl/output/control-characters.ts";
 import { humanMemory, humanSize } from "#tsctl/output/human.ts";
 import { formatTable, isTable, type ListLayout, printList, type Row } from "#tsctl/output/list.ts";
 import { terminalDisplay } from "#tsctl/output/progress.ts";
@@ -58,7 +58,7 @@ type View = {
 const showOnce = async (cli: Cli, request: StatsRequest, { layout, toRows }: View, options: StatsOptions) => {
   const answers: StatsResponse[] = [];
   for await (const answer of (await cli.control()).stats(request)) answers.push(answer);
-  for (const { error } of answers) if (error !== "") writeLine(cli.err, `warning: ${error}`);
+  for (const { error } of answers) if (error !== "") warn(cli, error);
   printList(cli, layout, toRows(answers), { ...options, filter: [] });
 };
 
@@ -84,7 +84,7 @@ const display = (cli: Cli, { layout, toRows }: View, options: StatsOptions): ((l
     const rows = toRows(current.map(({ answer }) => answer));
     const problems = problemsOf(latest, now);
     if (!isLive) {
-      for (const problem of problems) if (!reported.has(problem)) writeLine(cli.err, `warning: ${problem}`);
+      for (const problem of problems) if (!reported.has(problem)) warn(cli, problem);
       reported = new Set(problems);
       printList(cli, layout, rows, { ...options, filter: [] });
       return;

@@ -3,7 +3,7 @@ import { retryConflicts } from "#client/retry.ts";
 import type { UpdateServiceRequest } from "#proto/gen/control.ts";
 import { type Service, ServiceSpec } from "#proto/gen/types.ts";
 import type { Cli } from "#tsctl/cli.ts";
-import { writeLine } from "#tsctl/output/control-characters.ts";
+import { warn } from "#tsctl/output/control-characters.ts";
 
 /** A new spec, or "rollback" to return to the previous one. */
 export type ServiceChange = { readonly spec: ServiceSpec } | "rollback";
@@ -41,7 +41,7 @@ export const changeService = async (
       noResolveImage: true,
       ...options,
     });
-    for (const warning of answer.warnings) writeLine(cli.err, `warning: ${warning}`);
+    warn(cli, ...answer.warnings);
     return answer.service!;
   });
 };

@@ -3,7 +3,7 @@ import { type Flags, newServiceSpec } from "#specs/flags/service.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
 import { readEnvFiles } from "#tsctl/flags/env-file.ts";
 import { type RegistryAuthFlag, registryAuth } from "#tsctl/flags/registry-auth.ts";
-import { writeLine } from "#tsctl/output/control-characters.ts";
+import { warn } from "#tsctl/output/control-characters.ts";
 import { type FollowOptions, followServices } from "#tsctl/service/follow.ts";
 import { createOptions } from "#tsctl/service/options.ts";
 
@@ -37,7 +37,7 @@ Examples:
         noResolveImage: !flags.resolveImage,
         registryAuth: await registryAuth(cli, flags, [image]),
       });
-      for (const warning of warnings) writeLine(cli.err, `warning: ${warning}`);
+      warn(cli, ...warnings);
       cli.out.write(`${service!.id}\n`);
       if (!flags.detach) await followServices(cli, [service!], flags);
     });

@@ -10,7 +10,7 @@ import { logAttributes } from "#specs/container/logging.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { disableOptimizer } from "#tsctl/disable-optimizer.ts";
 import { askTime, parseTime } from "#tsctl/flags/time.ts";
-import { escapeLine, writeLine } from "#tsctl/output/control-characters.ts";
+import { escapeLine, warn } from "#tsctl/output/control-characters.ts";
 import { createLogWriter } from "#tsctl/output/log-writer.ts";
 import { nodeNameOf } from "#tsctl/output/nodes.ts";
 
@@ -132,7 +132,7 @@ export const printLogs = async (cli: Cli, refs: readonly string[], options: LogO
     if (request.follow) source.caughtUp();
     try {
       for await (const { lines, warnings } of readLogs(cli, { ...request, ref })) {
-        for (const warning of warnings) writeLine(cli.err, `warning: ${warning}`);
+        warn(cli, ...warnings);
         if (!options.raw || options.details) await names.learn(lines);
         await source.push(lines);
         await Promise.all([cli.out.drained(), cli.err.drained()]);

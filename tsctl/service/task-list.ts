@@ -7,10 +7,10 @@ import { type Task, TaskState } from "#proto/gen/types.ts";
 import { healthText } from "#proto/model/container.ts";
 import { statusTime } from "#proto/model/task.ts";
 import type { Cli } from "#tsctl/cli.ts";
-import { writeLine } from "#tsctl/output/control-characters.ts";
+import { warn, writeLine } from "#tsctl/output/control-characters.ts";
 import { ago, capitalize } from "#tsctl/output/human.ts";
 import { type ListOptions, listOptions, printList, type Row, shortId, toFilters } from "#tsctl/output/list.ts";
-import { downSince, nodeNameOf } from "#tsctl/output/nodes.ts";
+import { downSince, nodeNamesById } from "#tsctl/output/nodes.ts";
 import { enumName } from "#tsctl/output/plain.ts";
 import { taskPorts } from "#tsctl/service/ports.ts";
 
@@ -58,7 +58,7 @@ export const taskRows = (
   now: number,
   options: { trunc: boolean; resolve: boolean; nested: boolean },
 ): Row[] => {
-  const names = new Map(nodes.map((view) => [view.node?.id ?? "", nodeNameOf(view)]));
+  const names = nodeNamesById(nodes);
   const down = downSince(nodes);
   const stateText = (task: Task): string => {
     const { nodeId, status } = task;
@@ -110,8 +110,7 @@ const printWaiting = (cli: Cli, tasks: readonly Task[]): void => {
 const printWarnings = (cli: Cli, tasks: readonly Task[]): void => {
   const warningOf = ({ drainError, status }: Task): string | undefined => drainError ?? status?.warning;
   const warned = tasks.filter((task) => warningOf(task) && task.status!.state <= TaskState.TASK_RUNNING);
-  for (const [warning, alike] of Map.groupBy(orderTasks(warned), warningOf))
-    writeLine(cli.err, `warning: ${namesOf(alike)}: ${warning}`);
+  for (const [warning, alike] of Map.groupBy(orderTasks(warned), warningOf)) warn(cli, `${namesOf(alike)}: ${warning}`);
 };
 
 /** Lists the tasks that match both `filters` and the filters of the user. */

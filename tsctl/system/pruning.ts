@@ -5,7 +5,7 @@ import { objectName } from "#proto/model/object-names.ts";
 import { isPruned, PRUNE_FILTERS } from "#specs/filters.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { askTime, parseTime } from "#tsctl/flags/time.ts";
-import { writeLine } from "#tsctl/output/control-characters.ts";
+import { warn } from "#tsctl/output/control-characters.ts";
 import { toFilters } from "#tsctl/output/list.ts";
 import { askForDisk, type NodeOptions } from "#tsctl/system/nodes.ts";
 
@@ -48,7 +48,7 @@ export const pruneVolumes = async (cli: Cli, given: readonly Filter[], all: bool
   const control = await cli.control();
   const filters = [...given, { key: "dangling", values: ["true"] }];
   const { volumes, warnings } = await control.listVolumes({ filters, size: true });
-  for (const warning of warnings) writeLine(cli.err, `warning: ${warning}`);
+  warn(cli, ...warnings);
   const { removed, bytes } = await unused.pruneVolumes(control, volumes, all);
   if (removed.length > 0)
     cli.out.write(`Deleted Volumes:\n${removed.map(({ name, hostname }) => `${name} (${hostname})\n`).join("")}\n`);

@@ -1,6 +1,6 @@
 import { fieldError } from "#base/errors.ts";
 import type { Verb } from "#tsctl/cli.ts";
-import { writeLine } from "#tsctl/output/control-characters.ts";
+import { warn } from "#tsctl/output/control-characters.ts";
 import { findEach } from "#tsctl/output/each.ts";
 import { type InspectOptions, inspectOptions, printInspect } from "#tsctl/output/inspect.ts";
 import { plain } from "#tsctl/output/plain.ts";
@@ -14,7 +14,7 @@ export const volumeInspect: Verb = (noun, cli) =>
     .action(async (names: string[], options: InspectOptions) => {
       const filters = [{ key: "name", values: names }];
       const { volumes, warnings } = await (await cli.control()).listVolumes({ filters, size: false });
-      for (const warning of warnings) writeLine(cli.err, `warning: ${warning}`);
+      warn(cli, ...warnings);
       const found = await findEach(cli, names, async (name) => {
         const named = volumes.filter((volume) => volume.name === name);
         if (named.length > 0) return named.map((volume) => plain(volume));

@@ -2,7 +2,7 @@ import { naturalOrder } from "#base/text/natural-order.ts";
 import type { Volume } from "#proto/gen/control.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { refusedOptions } from "#tsctl/flags/refused-options.ts";
-import { writeLine } from "#tsctl/output/control-characters.ts";
+import { warn } from "#tsctl/output/control-characters.ts";
 import { humanSize } from "#tsctl/output/human.ts";
 import { type ListOptions, listOptions, printList, type Row, toFilters } from "#tsctl/output/list.ts";
 import { clusterVolumeRefusal } from "#tsctl/volume/cluster-volumes.ts";
@@ -54,7 +54,7 @@ export const volumeLs: Verb = (noun, cli) =>
         filters: toFilters(options.filter),
         size,
       });
-      for (const warning of warnings) writeLine(cli.err, `warning: ${warning}`);
+      warn(cli, ...warnings);
       const rows = volumes
         .map(toRow)
         .sort((a, b) => naturalOrder(String(a.Name), String(b.Name)) || naturalOrder(String(a.Node), String(b.Node)));

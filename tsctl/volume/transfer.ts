@@ -6,7 +6,7 @@ import { archiveOf, callFiles } from "#client/archives.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { askFiles } from "#tsctl/container/files/files.ts";
 import { connectedNode } from "#tsctl/node/self.ts";
-import { writeLine } from "#tsctl/output/control-characters.ts";
+import { warn } from "#tsctl/output/control-characters.ts";
 
 /** Yields the files of a volume as a tar archive. Warns if tasks may change them meanwhile. */
 export async function* readVolume(cli: Cli, volume: string, node: string): AsyncGenerator<Uint8Array> {
@@ -15,8 +15,7 @@ export async function* readVolume(cli: Cli, volume: string, node: string): Async
     size: false,
   });
   const users = volumes.filter(({ name }) => name === volume).flatMap(({ tasks }) => tasks);
-  if (users.length > 0)
-    writeLine(cli.err, `warning: ${users.join(", ")} may change files meanwhile. Stop it if they belong together`);
+  if (users.length > 0) warn(cli, `${users.join(", ")} may change files meanwhile. Stop it if they belong together`);
   yield* archiveOf(callFiles(await cli.control(), { volume, node }, { $case: "read", value: "/" }));
 }
 

@@ -2,7 +2,7 @@ import type { NodeView } from "#proto/gen/control.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { imageSizes } from "#proto/model/image.ts";
 import type { Cli } from "#tsctl/cli.ts";
-import { writeLine } from "#tsctl/output/control-characters.ts";
+import { warn } from "#tsctl/output/control-characters.ts";
 import { humanSize } from "#tsctl/output/human.ts";
 
 /** The bytes that a container has written, and these with the files of its image. Docker has the same names. */
@@ -25,7 +25,7 @@ export const readFileSizes = async (
   const written = new Map<string, number>();
   const request = { refs, nodes: [], hosts: false, all: true, watch: false, files: true };
   for await (const { containers, error } of (await cli.control()).stats(request)) {
-    if (error !== "") writeLine(cli.err, `warning: ${error}`);
+    if (error !== "") warn(cli, error);
     for (const { taskId, filesBytes } of containers) if (filesBytes !== undefined) written.set(taskId, filesBytes);
   }
   const images = new Map(nodes.map(({ node }) => [node?.id ?? "", imageSizes(node?.description?.images ?? [])]));
