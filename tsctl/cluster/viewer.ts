@@ -10,7 +10,7 @@ import { credentialOf } from "#dashboard/server/credential.ts";
 import { Viewer } from "#proto/gen/types.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
 import { readFileOf } from "#tsctl/flags/read-file.ts";
-import { forEachName } from "#tsctl/output/each.ts";
+import { changeEach } from "#tsctl/output/each.ts";
 import { ago } from "#tsctl/output/human.ts";
 import { type ListOptions, listOptions, printList } from "#tsctl/output/list.ts";
 
@@ -71,10 +71,7 @@ const rm: Verb = (noun, cli) =>
     .argument("<name...>")
     .action(async (names: string[]) => {
       const control = await cli.control();
-      await forEachName(cli, names, async (name) => {
-        await control.removeViewer({ name });
-        cli.out.write(`${name}\n`);
-      });
+      await changeEach(cli, names, (name) => control.removeViewer({ name }));
     });
 
 export const clusterViewer: Verb = (noun, cli) => {

@@ -2,7 +2,6 @@ import type { RunFlags } from "#specs/flags/container.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { runOptions } from "#tsctl/container/options.ts";
 import { completeRequest, createContainer, readRequest } from "#tsctl/container/request.ts";
-import { warn } from "#tsctl/output/control-characters.ts";
 
 export const CREATE_TEXT = "Create a standalone container without starting it";
 
@@ -14,7 +13,6 @@ export const containerCreate: Verb = (program, cli) =>
     .passThroughOptions()
     .action(async (image: string, args: string[], flags: RunFlags & { cidfile?: string }) => {
       const request = await completeRequest(cli, await readRequest(cli, image, args, flags), flags);
-      const { task, warnings } = await createContainer(cli, { ...request, noStart: true }, flags.cidfile);
-      warn(cli, ...warnings);
-      cli.out.write(`${task!.id}\n`);
+      const task = await createContainer(cli, { ...request, noStart: true }, flags.cidfile);
+      cli.out.write(`${task.id}\n`);
     });

@@ -4,7 +4,7 @@ import { readTask } from "#client/watch.ts";
 import { containerState } from "#proto/model/container.ts";
 import { isStandalone } from "#proto/model/task.ts";
 import type { Verb } from "#tsctl/cli.ts";
-import { forEachName } from "#tsctl/output/each.ts";
+import { changeEach } from "#tsctl/output/each.ts";
 
 export const containerKill: Verb = (program, cli) =>
   program
@@ -14,12 +14,11 @@ export const containerKill: Verb = (program, cli) =>
     .option("-s, --signal <signal>", "name or number of the signal", "SIGKILL")
     .action(async (refs: string[], { signal }: { signal: string }) => {
       const control = await cli.control();
-      await forEachName(cli, refs, async (ref) => {
+      await changeEach(cli, refs, async (ref) => {
         await control.killContainer({ ref, signal }).catch(async (error) => {
           const task = TswarmError.from(error).code === "conflict" ? await readTask(control, ref) : undefined;
           if (task === undefined || !isStandalone(task) || containerState(task) !== "restarting") throw error;
           await killRestarting(cli, task, signal, task.spec!.container!.stopSignal || "TERM");
         });
-        cli.out.write(`${ref}\n`);
       });
     });

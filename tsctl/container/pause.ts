@@ -1,5 +1,5 @@
 import type { Verb } from "#tsctl/cli.ts";
-import { forEachName } from "#tsctl/output/each.ts";
+import { changeEach } from "#tsctl/output/each.ts";
 
 const pauseVerb =
   (name: string, text: string, unpause: boolean): Verb =>
@@ -10,10 +10,7 @@ const pauseVerb =
       .argument("<container...>", 'name such as "web.1", id or unique prefix of an id')
       .action(async (refs: string[]) => {
         const control = await cli.control();
-        await forEachName(cli, refs, async (ref) => {
-          await control.pauseContainer({ ref, unpause });
-          cli.out.write(`${ref}\n`);
-        });
+        await changeEach(cli, refs, (ref) => control.pauseContainer({ ref, unpause }));
       });
 
 export const containerPause = pauseVerb("pause", "Freeze all processes of containers", false);

@@ -2,8 +2,8 @@
 // containers.
 
 import { fieldError, TswarmError } from "#base/errors.ts";
-import type { RunContainerRequest, RunContainerResponse } from "#proto/gen/control.ts";
-import { type ContainerSpec, PullPolicy } from "#proto/gen/types.ts";
+import type { RunContainerRequest } from "#proto/gen/control.ts";
+import { type ContainerSpec, PullPolicy, type Task } from "#proto/gen/types.ts";
 import { isOwnProfile, seccompValue } from "#specs/container/seccomp-profile.ts";
 import { type RunFlags, runRequest } from "#specs/flags/container.ts";
 import { publishOthers } from "#specs/network/exposed-ports.ts";
@@ -15,6 +15,7 @@ import { readTextOf } from "#tsctl/flags/read-file.ts";
 import { type ImagePorts, readImagePorts } from "#tsctl/image/image-ports.ts";
 import { pullImage } from "#tsctl/image/pull-image.ts";
 import { connectedNode } from "#tsctl/node/self.ts";
+import { warn } from "#tsctl/output/control-characters.ts";
 
 /** Replaces the path of a seccomp profile by its content. */
 const withProfile = async (cli: Cli, option: string): Promise<string> => {
@@ -75,17 +76,18 @@ export const completeRequest = async (
   return { ...request, node, ports: [...request.ports, ...publishOthers(exposed, request.ports)] };
 };
 
-/** Sends the request, and writes the id of the new container to `idFile`. Throws `conflict` if that file exists. */
+/** Creates a container, prints warnings, and writes its id to `idFile`. Throws `conflict` if that file exists. */
 export const createContainer = async (
   cli: Cli,
   request: RunContainerRequest,
   idFile: string | undefined,
-): Promise<RunContainerResponse> => {
+): Promise<Task> => {
   if (idFile !== undefined && cli.archives.kindOf(idFile) !== undefined)
     throw fieldError("conflict", "--cidfile", `${idFile} exists already`, "Remove it, or name another file");
   return withIdFile(cli, idFile, async (saveId) => {
-    const answer = await (await cli.control()).runContainer(request);
-    await saveId(answer.task!.id);
-    return answer;
+    const { task, warnings } = await (await cli.control()).runContainer(request);
+    await saveId(task!.id);
+    warn(cli, ...warnings);
+    return task!;
   });
 };

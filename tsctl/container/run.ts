@@ -6,7 +6,6 @@ import { followContainer, waitUntilStarted } from "#tsctl/container/follow.ts";
 import { runOptions } from "#tsctl/container/options.ts";
 import { completeRequest, createContainer, readRequest } from "#tsctl/container/request.ts";
 import { disableOptimizer } from "#tsctl/disable-optimizer.ts";
-import { warn } from "#tsctl/output/control-characters.ts";
 
 type Flags = RunFlags & { cidfile?: string; detachKeys: string; sigProxy: boolean };
 
@@ -32,20 +31,19 @@ Examples:
       // Handle Ctrl-C from here on. It must also stop a container that is just being created.
       if (!flags.detach) cli.interrupt();
       const complete = { ...(await completeRequest(cli, request, flags)), awaitAttach: !flags.detach };
-      const { task, warnings } = await createContainer(cli, complete, flags.cidfile);
-      warn(cli, ...warnings);
+      const task = await createContainer(cli, complete, flags.cidfile);
       if (flags.detach) {
-        cli.out.write(`${task!.id}\n`);
-        cli.exit(await waitUntilStarted(cli, task!));
+        cli.out.write(`${task.id}\n`);
+        cli.exit(await waitUntilStarted(cli, task));
         return;
       }
       await disableOptimizer();
       const outputs = (flags.attach ?? ["stdout", "stderr"]).filter((stream) => stream !== "stdin");
-      if (outputs.length === 0) cli.out.write(`${task!.id}\n`);
-      const code = await followContainer(cli, task!, { ...flags, tty, interactive, outputs });
+      if (outputs.length === 0) cli.out.write(`${task.id}\n`);
+      const code = await followContainer(cli, task, { ...flags, tty, interactive, outputs });
       // Only when this container is removed, another one can have its name and ports, and its volumes can be removed.
       const hasVolume = mounts.some(({ type, source }) => type === "volume" && source !== "");
       const isShared = flags.name !== undefined || complete.ports.length > 0 || hasVolume;
-      if (flags.rm && isShared && code !== undefined) await waitUntilRemoved(cli, "task", [task!.id], {});
+      if (flags.rm && isShared && code !== undefined) await waitUntilRemoved(cli, "task", [task.id], {});
       cli.exit(code ?? 0);
     });

@@ -7,7 +7,7 @@ import { cpuQuotaOptions } from "#tsctl/container/options.ts";
 import { UPDATE_REFUSALS } from "#tsctl/container/refusals.ts";
 import { refusedOptions } from "#tsctl/flags/refused-options.ts";
 import { warn } from "#tsctl/output/control-characters.ts";
-import { forEachName } from "#tsctl/output/each.ts";
+import { changeEach } from "#tsctl/output/each.ts";
 
 type Options = CpuQuotaFlags & {
   readonly [K in
@@ -56,10 +56,9 @@ export const containerUpdate: Verb = (program, cli) =>
     .action(async (refs: string[], options: Options) => {
       const changes = changesOf(options);
       const control = await cli.control();
-      await forEachName(cli, refs, async (ref) => {
+      await changeEach(cli, refs, async (ref) => {
         const { warnings } = await control.updateContainer({ ...changes, ref, name: "" });
         warn(cli, ...warnings);
-        cli.out.write(`${ref}\n`);
       });
     });
 

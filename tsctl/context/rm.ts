@@ -1,7 +1,7 @@
 import { fieldError } from "#base/errors.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { requireContext } from "#tsctl/context/saved.ts";
-import { forEachName } from "#tsctl/output/each.ts";
+import { changeEach } from "#tsctl/output/each.ts";
 
 export const contextRm: Verb = (noun, cli) =>
   noun
@@ -11,7 +11,7 @@ export const contextRm: Verb = (noun, cli) =>
     .argument("<name...>", "names of contexts")
     .option("-f, --force", "remove the current context too; ignore missing ones")
     .action((names: string[], { force }: { force?: true }) =>
-      forEachName(cli, names, async (name) => {
+      changeEach(cli, names, async (name) => {
         const { current, contexts } = cli.contexts.config();
         if (!force) requireContext(cli, name);
         if (name === current && !force)
@@ -23,6 +23,5 @@ export const contextRm: Verb = (noun, cli) =>
           );
         const { [name]: _, ...others } = contexts;
         cli.contexts.saveConfig(current && current !== name ? { current, contexts: others } : { contexts: others });
-        cli.out.write(`${name}\n`);
       }),
     );

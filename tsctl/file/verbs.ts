@@ -6,7 +6,7 @@ import { specName } from "#proto/model/object-names.ts";
 import { labelPairs } from "#specs/flags/pairs.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { readFileOf } from "#tsctl/flags/read-file.ts";
-import { findEach, forEachName } from "#tsctl/output/each.ts";
+import { changeEach, findEach } from "#tsctl/output/each.ts";
 import { renderFields } from "#tsctl/output/fields.ts";
 import { ago } from "#tsctl/output/human.ts";
 import { type InspectOptions, inspectOptions, printWithDockerPaths } from "#tsctl/output/inspect.ts";
@@ -117,10 +117,7 @@ const rm =
       .argument(`<${kind}...>`, "name, id or unique prefix of an id")
       .action(async (refs: string[]) => {
         const control = await cli.control();
-        await forEachName(cli, refs, async (ref) => {
-          await control.removeFile({ secret: kind === "secret", ref });
-          cli.out.write(`${ref}\n`);
-        });
+        await changeEach(cli, refs, (ref) => control.removeFile({ secret: kind === "secret", ref }));
       });
 
 const rotate =

@@ -1,4 +1,4 @@
-import { TswarmError } from "#base/errors.ts";
+import { undefinedIfMissing } from "#base/errors.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { confirm } from "#tsctl/output/confirm.ts";
 import { forEachName } from "#tsctl/output/each.ts";
@@ -16,12 +16,11 @@ export const networkRm: Verb = (noun, cli) =>
     .action(async (refs: string[], options: { force?: true }) => {
       const control = await cli.control();
       await forEachName(cli, refs, async (ref) => {
-        try {
-          const { view } = options.force ? { view: undefined } : await control.getNetwork({ ref });
+        if (options.force) await undefinedIfMissing(control.removeNetwork({ ref }));
+        else {
+          const { view } = await control.getNetwork({ ref });
           if (view?.network?.spec?.ingress && !(await confirm(cli, INGRESS))) return;
           await control.removeNetwork({ ref });
-        } catch (error) {
-          if (!(options.force && error instanceof TswarmError && error.code === "not_found")) throw error;
         }
         cli.out.write(`${ref}\n`);
       });

@@ -1,5 +1,5 @@
 import type { Verb } from "#tsctl/cli.ts";
-import { forEachName } from "#tsctl/output/each.ts";
+import { changeEach } from "#tsctl/output/each.ts";
 
 export const nodeRm: Verb = (noun, cli) =>
   noun
@@ -10,8 +10,5 @@ export const nodeRm: Verb = (noun, cli) =>
     .option("-f, --force", "remove nodes that are still up too")
     .action(async (refs: string[], options: { force?: true }) => {
       const control = await cli.control();
-      await forEachName(cli, refs, async (ref) => {
-        await control.removeNode({ ref, force: options.force ?? false });
-        cli.out.write(`${ref}\n`);
-      });
+      await changeEach(cli, refs, (ref) => control.removeNode({ ref, force: options.force ?? false }));
     });

@@ -14,3 +14,10 @@ export const connectedNode = async (cli: Cli): Promise<string> => {
     throw error;
   }
 };
+
+/** The node of `--node`, or else the connected one. Throws `invalid` if there is neither. */
+export const chosenNode = async (cli: Cli, given: string | undefined): Promise<string> => {
+  const node = given ?? (await connectedNode(cli));
+  if (node === "") throw new TswarmError("invalid", "tsctl is connected to a manager. Choose a node with --node.");
+  return node;
+};

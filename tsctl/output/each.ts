@@ -30,6 +30,17 @@ export const forEachName = async (
   }
 };
 
+/** Like `forEachName`, and prints the name of each object that was changed or removed, as Docker does. */
+export const changeEach = (
+  cli: Cli,
+  names: readonly string[],
+  change: (name: string) => Promise<unknown>,
+): Promise<void> =>
+  forEachName(cli, names, async (name) => {
+    await change(name);
+    cli.out.write(`${name}\n`);
+  });
+
 /** Gets the object of each name. Errors are handled as in `forEachName`. Throws if no object was found. */
 export const findEach = async <T>(
   cli: Cli,

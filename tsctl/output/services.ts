@@ -27,6 +27,8 @@ export const SERVICE_LAYOUT = {
   states: ["Replicas"],
 };
 
+export const SERVICE_FILTERS = ["id", "name", "label", "mode"];
+
 const MAX_REASON = 40;
 
 /** "3/4", with a note such as "(update paused)". If no task runs, the note is the most common reason. */

@@ -1,4 +1,4 @@
-// The flags of `service create` and `service update` that are not settings. They have the names that Docker uses.
+// The flags of commands for services that are not settings. They have the names that Docker uses.
 import { type Command, Option } from "commander";
 import { registryAuthOption } from "#tsctl/flags/registry-auth.ts";
 import { settingOptions } from "#tsctl/flags/setting-options.ts";
@@ -6,11 +6,13 @@ import { windowsOptions } from "#tsctl/flags/windows-options.ts";
 import { collect } from "#tsctl/output/list.ts";
 import { timeoutOption } from "#tsctl/waiting.ts";
 
-const commonOptions = (command: Command): Command => {
+export const followOptions = (command: Command): Command =>
   command
     .option("-d, --detach", "return immediately instead of following the tasks")
     .option("-q, --quiet", "hide progress output");
-  timeoutOption(command);
+
+const commonOptions = (command: Command): Command => {
+  timeoutOption(followOptions(command));
   windowsOptions(command);
   return registryAuthOption(command).option("--no-resolve-image", "don't ask the registry for the digest of the image");
 };

@@ -1,6 +1,6 @@
 import type { Verb } from "#tsctl/cli.ts";
 import { waitUntilRemoved } from "#tsctl/connection/wait-until-removed.ts";
-import { forEachName } from "#tsctl/output/each.ts";
+import { changeEach } from "#tsctl/output/each.ts";
 import { type TimeoutOption, timeoutOption } from "#tsctl/waiting.ts";
 
 export const serviceRm: Verb = (noun, cli) =>
@@ -12,9 +12,8 @@ export const serviceRm: Verb = (noun, cli) =>
     .action(async (refs: string[], options: TimeoutOption & { detach?: true }) => {
       const control = await cli.control();
       const removed: string[] = [];
-      await forEachName(cli, refs, async (ref) => {
+      await changeEach(cli, refs, async (ref) => {
         removed.push((await control.removeService({ ref })).id);
-        cli.out.write(`${ref}\n`);
       });
       if (!options.detach) await waitUntilRemoved(cli, "service", removed, options);
     });

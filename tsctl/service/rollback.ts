@@ -1,13 +1,13 @@
 import type { Verb } from "#tsctl/cli.ts";
 import { changeService } from "#tsctl/service/change.ts";
 import { type FollowOptions, followServices } from "#tsctl/service/follow.ts";
+import { followOptions } from "#tsctl/service/options.ts";
 import { timeoutOption } from "#tsctl/waiting.ts";
 
 export const serviceRollback: Verb = (noun, cli) =>
-  timeoutOption(noun.command("rollback").description("Revert a service to its previous spec"))
+  followOptions(timeoutOption(noun.command("rollback")))
+    .description("Revert a service to its previous spec")
     .argument("<service>", "name, id or unique prefix of an id")
-    .option("-d, --detach", "return immediately instead of following the tasks")
-    .option("-q, --quiet", "hide progress output")
     .action(async (ref: string, options: FollowOptions & { detach?: true }) => {
       const service = await changeService(cli, ref, () => "rollback");
       cli.out.write(`${ref}\n`);

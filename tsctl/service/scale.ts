@@ -5,6 +5,7 @@ import type { Verb } from "#tsctl/cli.ts";
 import { forEachName } from "#tsctl/output/each.ts";
 import { changeService } from "#tsctl/service/change.ts";
 import { type FollowOptions, followServices } from "#tsctl/service/follow.ts";
+import { followOptions } from "#tsctl/service/options.ts";
 import { timeoutOption } from "#tsctl/waiting.ts";
 
 /** Parses "web=3" items. Throws `invalid` naming every wrong one. */
@@ -21,10 +22,9 @@ export const parseScales = (written: readonly string[]): [string, number][] =>
   );
 
 export const serviceScale: Verb = (noun, cli) =>
-  timeoutOption(noun.command("scale").description("Set the number of replicas of services"))
+  followOptions(timeoutOption(noun.command("scale")))
+    .description("Set the number of replicas of services")
     .argument("<service=replicas...>", 'service with its new number of replicas, such as "web=30"')
-    .option("-d, --detach", "return immediately instead of following the tasks")
-    .option("-q, --quiet", "hide progress output")
     .action(async (written: string[], options: FollowOptions & { detach?: true }) => {
       const changed: Service[] = [];
       const scales = new Map(parseScales(written));

@@ -1,15 +1,11 @@
 import type { Verb } from "#tsctl/cli.ts";
 import { type ListOptions, listOptions, printList, toFilters } from "#tsctl/output/list.ts";
-import { SERVICE_LAYOUT, serviceRows } from "#tsctl/output/services.ts";
+import { SERVICE_FILTERS, SERVICE_LAYOUT, serviceRows } from "#tsctl/output/services.ts";
 import { servicesOfStack } from "#tsctl/stack/members.ts";
 
 export const stackServices: Verb = (noun, cli) =>
-  listOptions(SERVICE_LAYOUT, noun.command("services").description("List the services of a stack"), [
-    "id",
-    "name",
-    "label",
-    "mode",
-  ])
+  listOptions(SERVICE_LAYOUT, noun.command("services"), SERVICE_FILTERS)
+    .description("List the services of a stack")
     .argument("<stack>", "name of the stack")
     .action(async (stack: string, options: ListOptions) => {
       const wanted = toFilters(options.filter);

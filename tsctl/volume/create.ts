@@ -1,9 +1,9 @@
-import { TswarmError, throwIfInvalid } from "#base/errors.ts";
+import { throwIfInvalid } from "#base/errors.ts";
 import { driverProblem } from "#specs/container/volume-options.ts";
 import { labelPairs } from "#specs/flags/pairs.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { refusedOptions } from "#tsctl/flags/refused-options.ts";
-import { connectedNode } from "#tsctl/node/self.ts";
+import { chosenNode } from "#tsctl/node/self.ts";
 import { collect } from "#tsctl/output/list.ts";
 import { clusterVolumeRefusal } from "#tsctl/volume/cluster-volumes.ts";
 
@@ -40,8 +40,7 @@ export const volumeCreate: Verb = (noun, cli) =>
       const problem = driverProblem(flags.driver);
       throwIfInvalid("The command", problem === undefined ? [] : [{ field: "--driver", ...problem }]);
       const [driverOpts, labels] = [labelPairs("--opt", flags.opt), labelPairs("--label", flags.label)];
-      const node = flags.node ?? (await connectedNode(cli));
-      if (node === "") throw new TswarmError("invalid", "tsctl is connected to a manager. Choose a node with --node.");
+      const node = await chosenNode(cli, flags.node);
       const { volume } = await (await cli.control()).createVolume({ name: name ?? "", node, driverOpts, labels });
       cli.out.write(`${volume!.name}\n`);
     });

@@ -1,6 +1,6 @@
 import { undefinedIfMissing } from "#base/errors.ts";
 import type { Verb } from "#tsctl/cli.ts";
-import { forEachName } from "#tsctl/output/each.ts";
+import { changeEach } from "#tsctl/output/each.ts";
 
 export const volumeRm: Verb = (noun, cli) =>
   noun
@@ -12,9 +12,8 @@ export const volumeRm: Verb = (noun, cli) =>
     .option("-f, --force", "ignore missing volumes")
     .action(async (names: string[], options: { node?: string; force?: true }) => {
       const control = await cli.control();
-      await forEachName(cli, names, async (name) => {
+      await changeEach(cli, names, async (name) => {
         const removal = control.removeVolume({ name, node: options.node ?? "" });
         await (options.force ? undefinedIfMissing(removal) : removal);
-        cli.out.write(`${name}\n`);
       });
     });

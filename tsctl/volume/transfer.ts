@@ -5,7 +5,7 @@ import { peek } from "#base/node/peek.ts";
 import { archiveOf, callFiles } from "#client/archives.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { askFiles } from "#tsctl/container/files/files.ts";
-import { connectedNode } from "#tsctl/node/self.ts";
+import { chosenNode } from "#tsctl/node/self.ts";
 import { warn } from "#tsctl/output/control-characters.ts";
 
 /** Yields the files of a volume as a tar archive. Warns if tasks may change them meanwhile. */
@@ -26,8 +26,7 @@ export const fillVolume = async (
   { node, force }: { readonly node?: string | undefined; readonly force?: true | undefined },
   archive: AsyncIterable<Uint8Array>,
 ): Promise<void> => {
-  const place = node ?? (await connectedNode(cli));
-  if (place === "") throw new TswarmError("invalid", "tsctl is connected to a manager. Choose a node with --node.");
+  const place = await chosenNode(cli, node);
   // If there is no archive, no volume must be created.
   const { whole } = await peek(archive, 1);
   const control = await cli.control();
