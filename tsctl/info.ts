@@ -2,8 +2,8 @@ import { NodeRole } from "#proto/gen/types.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { describeMissing } from "#tsctl/node/missing.ts";
 import { renderFields } from "#tsctl/output/fields.ts";
-import { humanMemory } from "#tsctl/output/human.ts";
 import { type InspectOptions, inspectOptions, printWithDockerPaths } from "#tsctl/output/inspect.ts";
+import { hostFields } from "#tsctl/output/nodes.ts";
 import { enumName, plain } from "#tsctl/output/plain.ts";
 
 export const info: Verb = (program, cli) =>
@@ -24,9 +24,7 @@ export const info: Verb = (program, cli) =>
           ["Address", answer.advertiseAddr],
           ["Managers", answer.managerAddrs.join(", ")],
           ["Hostname", description?.hostname],
-          ["Platform", description && `${description.os}/${description.arch}, kernel ${description.kernel}`],
-          ["CPUs", description?.resources && description.resources.nanoCpus / 1e9],
-          ["Memory", description?.resources && humanMemory(description.resources.memoryBytes)],
+          ...hostFields(description),
           ["Unsupported", describeMissing(description)],
           ["Containers running", answer.containersRunning],
           ["Agent", `version ${answer.version}, pid ${answer.agentPid}`],

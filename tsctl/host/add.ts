@@ -1,19 +1,19 @@
 import { Option } from "commander";
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { compareVersions } from "#base/version.ts";
-import type { Control } from "#client/connection.ts";
-import { retryConflicts } from "#client/retry.ts";
-import { type ClusterSpec, NodeSpec } from "#proto/gen/types.ts";
+import type { ClusterSpec } from "#proto/gen/types.ts";
+import { specName } from "#proto/model/object-names.ts";
 import type { Cli, NodeLocal, RemoteHost, Verb } from "#tsctl/cli.ts";
 import { clusterSpec } from "#tsctl/cluster/spec.ts";
 import { type ContextChoice, DEFAULT_HOST, isSshHost, type Resolved, resolveContext } from "#tsctl/context.ts";
 import { checkClock, checkOverlayPort, splitAddress, unreachableManagers } from "#tsctl/host/checks.ts";
-import { closeFirewalls, openFirewalls } from "#tsctl/host/firewalls.ts";
+import { closeFirewalls, openFirewalls, type Progress } from "#tsctl/host/firewalls.ts";
 import { install, installationOf, type Unlock, unlockOf } from "#tsctl/host/install.ts";
 import { untilInterrupted } from "#tsctl/host/interrupt.ts";
 import { membershipOf, requireSameCluster } from "#tsctl/host/membership.ts";
 import { packageOfHost, readPackage, readPackageData } from "#tsctl/host/package-file.ts";
 import { SSH_LABEL, sshHost } from "#tsctl/host/ssh-host.ts";
+import { changeNode } from "#tsctl/node/change.ts";
 
 type Options = {
   role: "worker" | "manager";
@@ -23,7 +23,6 @@ type Options = {
   dataPathPort?: string;
   firewall: boolean;
 };
-type Progress = { step(line: string): void; warn(line: string): void };
 
 /** The name of the new context: the host without user and port. */
 const contextName = (host: string): string => new URL(host).hostname.replace(/^\[|\]$/g, "").replaceAll(":", "-");
@@ -76,19 +75,15 @@ const checkOverlays = async (cli: Cli, context: Resolved, remote: RemoteHost, ow
 };
 
 /** Stores in a label how the host was reached, for `tsctl cluster upgrade`. */
-const rememberHost = (control: Control, nodeId: string, remote: RemoteHost): Promise<void> =>
-  retryConflicts(async () => {
-    const { node } = await control.getNode({ ref: nodeId });
-    const { meta, spec } = node!.node!;
-    const labels = spec?.annotations?.labels;
-    if (labels?.[SSH_LABEL] === remote.name) return;
-    const annotations = { ...spec?.annotations, labels: { ...labels, [SSH_LABEL]: remote.name } };
-    await control.updateNode({
-      id: nodeId,
-      version: meta!.version,
-      spec: NodeSpec.fromPartial({ ...spec, annotations }),
-    });
-  });
+const rememberHost = (cluster: Cli | RemoteHost, nodeId: string, remote: RemoteHost): Promise<boolean> =>
+  changeNode(cluster, nodeId, (spec) => ({
+    ...spec,
+    annotations: {
+      ...spec.annotations,
+      name: specName(spec),
+      labels: { ...spec.annotations?.labels, [SSH_LABEL]: remote.name },
+    },
+  }));
 
 /**
  * Installs or upgrades tswarm. Without --package, a host keeps the version of tsctl and newer ones.
@@ -185,7 +180,7 @@ const addHost = async (
   };
   const remember = async (nodeId: string): Promise<void> => {
     try {
-      await rememberHost(await (context ? cli.control() : remote.control()), nodeId, remote);
+      await rememberHost(context ? cli : remote, nodeId, remote);
     } catch (error) {
       if (!(error instanceof TswarmError)) throw error;
       progress.warn(

@@ -3,7 +3,7 @@ import { TswarmError } from "#base/errors.ts";
 import { MANAGER_PORT } from "#base/manager-port.ts";
 import type { RemoteHost } from "#tsctl/cli.ts";
 
-type Progress = { step(line: string): void; warn(line: string): void };
+export type Progress = { step(line: string): void; warn(line: string): void };
 
 const run = async (remote: RemoteHost, words: string, { step, warn }: Progress): Promise<void> => {
   try {

@@ -9,7 +9,7 @@ import { resolveSelf } from "#tsctl/node/self.ts";
  * @return false if that made no difference
  */
 export const changeNode = async (
-  cli: Cli,
+  cli: Pick<Cli, "control" | "local">,
   ref: string,
   change: (spec: NodeSpec) => NodeSpec,
   drainDeadlineMs?: number,
@@ -17,8 +17,7 @@ export const changeNode = async (
   const control = await cli.control();
   const resolved = await resolveSelf(cli, ref);
   return retryConflicts(async () => {
-    const { node } = await control.getNode({ ref: resolved });
-    const { id, meta, spec } = node!.node!;
+    const { id, meta, spec } = (await control.getNode({ ref: resolved })).node!.node!;
     const next = change(NodeSpec.fromPartial(spec ?? {}));
     const isSame = JSON.stringify(next) === JSON.stringify(NodeSpec.fromPartial(spec ?? {}));
     if (isSame && drainDeadlineMs === undefined) return false;

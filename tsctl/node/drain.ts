@@ -5,7 +5,7 @@ import { count } from "#diagnosis/records/text.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { hasEnded, isRunning, isStandalone } from "#proto/model/task.ts";
 import type { Cli } from "#tsctl/cli.ts";
-import { resolveSelf } from "#tsctl/node/self.ts";
+import { readNode } from "#tsctl/node/self.ts";
 import { warn } from "#tsctl/output/control-characters.ts";
 import { startWaiting, type TimeoutOption } from "#tsctl/waiting.ts";
 
@@ -17,8 +17,7 @@ export const followDrain = async (
   ref: string,
   { wait, ...limit }: { readonly wait?: boolean } & TimeoutOption,
 ): Promise<void> => {
-  const control = await cli.control();
-  const { id } = (await control.getNode({ ref: await resolveSelf(cli, ref) })).node!.node!;
+  const { id } = (await readNode(cli, ref)).node!;
   const left = new Map<string, Task>();
   // Standalone containers stay on their node.
   const note = (task: Task, isGone = false): void => {

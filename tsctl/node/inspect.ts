@@ -3,12 +3,12 @@ import { diskWarningText, nodeAvailability, nodeRole, nodeState } from "#proto/m
 import { renderGenericResource, unitsOf } from "#specs/generic-resources.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { describeMissing } from "#tsctl/node/missing.ts";
-import { resolveSelf } from "#tsctl/node/self.ts";
+import { readNode } from "#tsctl/node/self.ts";
 import { findEach } from "#tsctl/output/each.ts";
 import { renderFields } from "#tsctl/output/fields.ts";
-import { ago, durationText, humanMemory } from "#tsctl/output/human.ts";
+import { ago, durationText } from "#tsctl/output/human.ts";
 import { type InspectOptions, inspectOptions, printWithDockerPaths } from "#tsctl/output/inspect.ts";
-import { freeResources, nodeNameOf, resourcesText } from "#tsctl/output/nodes.ts";
+import { freeResources, hostFields, nodeNameOf, resourcesText } from "#tsctl/output/nodes.ts";
 import { plain } from "#tsctl/output/plain.ts";
 
 /** When the drained node loses its last tasks: "in 5 minutes", "2 hours ago". */
@@ -38,9 +38,7 @@ const pretty = (view: NodeView, now: number): string => {
     ["State", `${nodeState(node)} ${node?.status?.message ?? ""}`.trim()],
     ["Address", node?.status?.addr],
     ["Manager", node?.manager ? `${node.manager.addr} ${view.leader ? "leader" : view.reachability}` : undefined],
-    ["Platform", description && `${description.os}/${description.arch}, kernel ${description.kernel}`],
-    ["CPUs", description?.resources && description.resources.nanoCpus / 1e9],
-    ["Memory", description?.resources && humanMemory(description.resources.memoryBytes)],
+    ...hostFields(description),
     [
       "Reserved",
       description?.resources && resourcesText((view.reserved?.nanoCpus ?? 0) / 1e9, view.reserved?.memoryBytes ?? 0),
@@ -62,20 +60,15 @@ export const nodeInspect: Verb = (noun, cli) =>
     .argument("<node...>", 'name, id or unique prefix of an id, or "self" for the connected node')
     .option("--pretty", "show as text")
     .action(async (refs: string[], options: InspectOptions & { pretty?: true }) => {
-      const control = await cli.control();
-      const views = await findEach(
-        cli,
-        refs,
-        async (ref) => (await control.getNode({ ref: await resolveSelf(cli, ref) })).node!,
-      );
-      if (options.pretty) for (const view of views) cli.out.write(view ? pretty(view, cli.now()) : "");
+      const views = await findEach(cli, refs, (ref) => readNode(cli, ref));
+      if (options.pretty) for (const view of views) cli.out.write(pretty(view, cli.now()));
       else
         await printWithDockerPaths(
           cli,
           views.map((view) => ({
-            ...(plain(view?.node) as object),
-            reachability: view?.reachability,
-            leader: view?.leader,
+            ...(plain(view.node) as object),
+            reachability: view.reachability,
+            leader: view.leader,
           })),
           options,
           (docker) => views.map(docker.nodeView),

@@ -1,9 +1,14 @@
 import { TswarmError } from "#base/errors.ts";
+import type { NodeView } from "#proto/gen/control.ts";
 import type { Cli } from "#tsctl/cli.ts";
 
 /** Replaces "self" with the id of the connected node. Other references are returned unchanged. */
-export const resolveSelf = async (cli: Cli, ref: string): Promise<string> =>
+export const resolveSelf = async (cli: Pick<Cli, "local">, ref: string): Promise<string> =>
   ref === "self" ? (await (await cli.local()).info({})).nodeId : ref;
+
+/** Reads a node by its name or id, or "self". Throws `not_found`. */
+export const readNode = async (cli: Cli, ref: string): Promise<NodeView> =>
+  (await (await cli.control()).getNode({ ref: await resolveSelf(cli, ref) })).node!;
 
 /** The id of the connected node. Empty when tsctl is connected to a manager directly. */
 export const connectedNode = async (cli: Cli): Promise<string> => {

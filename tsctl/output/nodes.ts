@@ -1,6 +1,7 @@
 // Nodes in columns and descriptions.
 
 import type { NodeView } from "#proto/gen/control.ts";
+import type { NodeDescription } from "#proto/gen/types.ts";
 import { nodeState } from "#proto/model/node.ts";
 import { nodeName } from "#proto/model/object-names.ts";
 import { humanMemory } from "#tsctl/output/human.ts";
@@ -32,3 +33,10 @@ export const downSince = (views: readonly NodeView[]): ReadonlyMap<string, numbe
       node?.status && nodeState(node) === "down" ? [[node.id, node.status.since] as const] : [],
     ),
   );
+
+/** The fields that `info` and `node inspect` show about the host. */
+export const hostFields = (description: NodeDescription | undefined): [string, unknown][] => [
+  ["Platform", description && `${description.os}/${description.arch}, kernel ${description.kernel}`],
+  ["CPUs", description?.resources && description.resources.nanoCpus / 1e9],
+  ["Memory", description?.resources && humanMemory(description.resources.memoryBytes)],
+];
