@@ -1,5 +1,6 @@
 // The networks, and below them who reaches whom: expected against measured.
 
+import { TIGHT } from "#dashboard/page/parts.tsx";
 import { commandLine } from "#diagnosis/findings/command-line.ts";
 import type { Cluster, Network, Node } from "#diagnosis/records/cluster.ts";
 import { nodeRef } from "#diagnosis/records/cluster.ts";
@@ -59,7 +60,7 @@ const columnsFor = (cluster: Cluster): Column<Network>[] => [
       addresses && (
         <>
           <Bar part={addresses.used / addresses.size} />{" "}
-          <span class={addresses.used / addresses.size >= 0.8 ? "change" : "muted"}>
+          <span class={addresses.used / addresses.size >= TIGHT ? "change" : "muted"}>
             {addresses.used} of {addresses.size.toLocaleString("en")}
           </span>
         </>

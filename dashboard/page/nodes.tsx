@@ -1,12 +1,13 @@
 // Which node is wrong? Versions that differ from most are amber, and drift is written out below its node.
 
+import { nameColumn, trafficColumn } from "#dashboard/page/table.tsx";
 import type { Cluster, Node } from "#diagnosis/records/cluster.ts";
-import { count, percent, shortImage, size, taskName } from "#diagnosis/records/text.ts";
+import { count, percent, shortImage, taskName } from "#diagnosis/records/text.ts";
 import { Findings } from "./map-details.tsx";
 import { DifferenceDetails, Filter, Head, matchesFilter, Spark, TIGHT, taskTitle } from "./parts.tsx";
 import { linkTo, route } from "./route.ts";
 import { findings } from "./store.ts";
-import { type Column, RowLink, Table } from "./table.tsx";
+import { type Column, Table } from "./table.tsx";
 
 const mostCommon = (values: readonly string[]): string => {
   const groups = [...Map.groupBy(values, (value) => value).values()];
@@ -40,7 +41,7 @@ const Lag = ({ node: { manager } }: { node: Node }) => {
   if (manager === undefined) return <span class="faint">–</span>;
   if (!manager.isReachable) return <b class="wrong">unreachable</b>;
   if (manager.isLeader) return <span class="muted">disk {manager.syncMs.toFixed(1)} ms</span>;
-  return <>{manager.lag === 1 ? "1 entry" : `${manager.lag} entries`}</>;
+  return <>{count(manager.lag, "entry", "entries")}</>;
 };
 
 const Drift = ({ node: { drift } }: { node: Node }) => {
@@ -57,27 +58,13 @@ const Drift = ({ node: { drift } }: { node: Node }) => {
 const columnsFor = (nodes: readonly Node[]): Column<Node>[] => {
   const [agent, kernel] = [mostCommon(nodes.map((node) => node.agent)), mostCommon(nodes.map((node) => node.kernel))];
   return [
-    {
-      title: "Node",
-      cell: ({ name }) => <RowLink href={linkTo("nodes", name)} text={name} />,
-      order: ({ name }) => name,
-    },
+    nameColumn("Node", "nodes"),
     { title: "Role", cell: (node) => <Role node={node} />, order: ({ role }) => role },
     { title: "Raft lag", cell: (node) => <Lag node={node} />, order: ({ manager }) => manager?.lag ?? -1 },
     { title: "Address", kind: "low", cell: ({ address }) => <code class="muted">{address}</code> },
     { title: "CPU", cell: (node) => <Load node={node} of="cpu" />, order: ({ usage }) => usage?.cpu ?? 0 },
     { title: "Memory", cell: (node) => <Load node={node} of="memory" />, order: ({ usage }) => usage?.memory ?? 0 },
-    {
-      title: "Traffic",
-      cell: ({ usage }) =>
-        usage && (
-          <span class="measured usage">
-            <Spark values={usage.history.traffic} width={80} />
-            <span class="muted">{size(usage.traffic)}/s</span>
-          </span>
-        ),
-      order: ({ usage }) => usage?.traffic ?? 0,
-    },
+    trafficColumn(80),
     { title: "Tasks", kind: "num", cell: ({ tasks }) => tasks.length, order: ({ tasks }) => tasks.length },
     { title: "Agent", kind: "low", cell: ({ agent: own }) => <Version version={own} usual={agent} /> },
     { title: "Kernel", kind: "low", cell: ({ kernel: own }) => <Version version={own} usual={kernel} /> },

@@ -14,8 +14,8 @@ export const CommandLink = ({ text }: { text: string }) => (
   </button>
 );
 
-export const NetworkLink = ({ network, isBig = false }: { network: Network; isBig?: boolean }) => (
-  <a class={`net n${network.hue} ${isBig ? "big" : ""}`} href={linkTo("networks", network.name)}>
+export const NetworkLink = ({ network }: { network: Network }) => (
+  <a class={`net n${network.hue}`} href={linkTo("networks", network.name)}>
     {network.name}
   </a>
 );
@@ -28,8 +28,8 @@ export const networksOf = (cluster: Cluster, ids: readonly string[]): Network[] 
 export const TIGHT = 0.8;
 
 /** How much of something is used. Amber if little is left. */
-export const Bar = ({ part, tight = TIGHT }: { part: number; tight?: number }) => (
-  <span class={`bar ${part >= tight ? "tight" : ""}`}>
+export const Bar = ({ part }: { part: number }) => (
+  <span class={`bar ${part >= TIGHT ? "tight" : ""}`}>
     <i style={{ width: `${Math.min(100, Math.round(part * 100))}%` }} />
   </span>
 );
@@ -37,15 +37,8 @@ export const Bar = ({ part, tight = TIGHT }: { part: number; tight?: number }) =
 const SPARK_POINTS = 40;
 
 /** A line of the last values. It grows from the right until there are enough. */
-export const Spark = ({
-  values,
-  width = 96,
-  height = 18,
-}: {
-  values: readonly number[];
-  width?: number;
-  height?: number;
-}) => {
+export const Spark = ({ values, width }: { values: readonly number[]; width: number }) => {
+  const height = 18;
   const most = Math.max(1, ...values) * 1.1;
   const step = width / (SPARK_POINTS - 1);
   const first = width - step * (values.length - 1);

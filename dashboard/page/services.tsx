@@ -1,23 +1,19 @@
 // Is everything as wanted? One line for each service, and a second one only for an update or an error.
 
+import { nameColumn, trafficColumn } from "#dashboard/page/table.tsx";
 import { failureOf, failureText } from "#diagnosis/findings/kinds/services.ts";
 import type { Cluster, Service } from "#diagnosis/records/cluster.ts";
 import type { UpdateRecord } from "#diagnosis/records/records.ts";
-import { duration, shortImage, size, taskName } from "#diagnosis/records/text.ts";
-import { Filter, Head, matchesFilter, NetworkLink, networksOf, Slots, Spark } from "./parts.tsx";
-import { linkTo } from "./route.ts";
+import { duration, shortImage, taskName } from "#diagnosis/records/text.ts";
+import { Filter, Head, matchesFilter, NetworkLink, networksOf, Slots } from "./parts.tsx";
 import { now } from "./store.ts";
-import { type Column, RowLink, Table } from "./table.tsx";
+import { type Column, Table } from "./table.tsx";
 
 export const portsText = ({ ports }: Service): string =>
   ports.map(({ published, protocol }) => (protocol === "tcp" ? published : `${published}/${protocol}`)).join(" ");
 
 const columnsFor = (cluster: Cluster): Column<Service>[] => [
-  {
-    title: "Service",
-    cell: ({ name }) => <RowLink href={linkTo("services", name)} text={name} />,
-    order: ({ name }) => name,
-  },
+  nameColumn("Service", "services"),
   { title: "Image", cell: ({ image }) => <code class="muted">{shortImage(image)}</code>, order: ({ image }) => image },
   {
     title: "Tasks",
@@ -31,17 +27,7 @@ const columnsFor = (cluster: Cluster): Column<Service>[] => [
     order: ({ running, completed, desired }) => (running + completed) / Math.max(1, desired),
   },
   { title: "Slots", cell: (service) => <Slots service={service} /> },
-  {
-    title: "Traffic",
-    cell: ({ usage }) =>
-      usage && (
-        <span class="measured usage">
-          <Spark values={usage.history.traffic} />
-          <span class="muted">{size(usage.traffic)}/s</span>
-        </span>
-      ),
-    order: ({ usage }) => usage?.traffic ?? 0,
-  },
+  trafficColumn(96),
   {
     title: "Networks",
     cell: ({ networks }) =>

@@ -1,5 +1,9 @@
 // A table that can be sorted by its heads. A row may have a second line over the whole width.
 import { type ComponentChildren, Fragment } from "preact";
+import { Spark } from "#dashboard/page/parts.tsx";
+import { linkTo, type View } from "#dashboard/page/route.ts";
+import type { UsageRecord } from "#diagnosis/records/records.ts";
+import { size } from "#diagnosis/records/text.ts";
 import { go, here, route } from "./route.ts";
 
 export type Column<T> = {
@@ -81,9 +85,25 @@ export const Table = <T extends { readonly id: string }>({ rows, columns, note }
   </table>
 );
 
-/** The name of a row, which keys J and K reach. */
-export const RowLink = ({ href, text }: { href: string; text: string }) => (
-  <a class="main" href={href} data-row>
-    {text}
-  </a>
-);
+/** The names of the rows, which keys J and K reach. They link to the objects in `view`. */
+export const nameColumn = (title: string, view: View): Column<{ readonly name: string }> => ({
+  title,
+  cell: ({ name }) => (
+    <a class="main" href={linkTo(view, name)} data-row>
+      {name}
+    </a>
+  ),
+  order: ({ name }) => name,
+});
+
+export const trafficColumn = (width: number): Column<{ readonly usage?: UsageRecord | undefined }> => ({
+  title: "Traffic",
+  cell: ({ usage }) =>
+    usage && (
+      <span class="measured usage">
+        <Spark values={usage.history.traffic} width={width} />
+        <span class="muted">{size(usage.traffic)}/s</span>
+      </span>
+    ),
+  order: ({ usage }) => usage?.traffic ?? 0,
+});
