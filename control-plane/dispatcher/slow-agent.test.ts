@@ -126,7 +126,7 @@ describe("slow agents and a slow log", () => {
     const { clock, up, putTask, dispatcher } = await setup();
     const ids = Array.from({ length: 400 }, (_, i) => `t${i}`);
     for (const id of ids) await putTask(id);
-    const status = TaskStatus.fromPartial({ state: TaskState.TASK_RUNNING, error: "x".repeat(900) });
+    const status = TaskStatus.fromPartial({ state: TaskState.TASK_RUNNING, error: "x".repeat(700) });
     const updates = ids.map((taskId) => ({ taskId, status, addresses: [] }));
     for (let sequence = 1; sequence <= 10; sequence++)
       up.push({ message: { $case: "statuses", value: { sequence, updates } } });

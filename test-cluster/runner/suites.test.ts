@@ -20,7 +20,7 @@ describe("suites of tests", () => {
   });
 
   it("refuse a file that none of them would run", () => {
-    for (const file of ["client/a.test.ts", "test-cluster/new/a.test.ts"])
+    for (const file of ["new/a.test.ts", "test-cluster/new/a.test.ts"])
       expect(() => suiteOf(file)).to.throw(`${file} belongs to no suite`);
   });
 
