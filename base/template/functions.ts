@@ -49,7 +49,9 @@ const isLess = (a: unknown, b: unknown): boolean =>
 const itemOf = (value: unknown, key: unknown): unknown => {
   if (!isObject(value)) throw new Error("the first argument has no items");
   if (Array.isArray(value) && !(numberOf(key) in value)) throw new Error(`the list has only ${value.length} items`);
-  return Object.hasOwn(value, textOf(key)) ? value[textOf(key)] : undefined;
+  if (Object.hasOwn(value, textOf(key))) return value[textOf(key)];
+  // Go refuses a number for a map. Here it is a position, because earlier versions had lists where Docker has maps.
+  return typeof key === "number" ? Object.values(value)[key] : undefined;
 };
 
 /** Wider fields are refused, because a template must not fill the memory. */
