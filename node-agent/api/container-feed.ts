@@ -3,7 +3,7 @@
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { messageBytes } from "#base/message-bytes.ts";
 import { createQueue, type Queue } from "#base/queue.ts";
-import { withPresentAddresses } from "#node-agent/networking/lan-addresses.ts";
+import { withPresentAddresses } from "#node-agent/networking/lan/lan-addresses.ts";
 import type { View } from "#node-agent/session/view.ts";
 import type { TaskStatusUpdate } from "#proto/gen/dispatcher.ts";
 import type { ContainerPaths, HealthLog, ListContainersResponse, WatchContainersResponse } from "#proto/gen/node.ts";

@@ -17,7 +17,7 @@ import type {
 } from "#net/model/host-networks.ts";
 import { containerNs } from "#net/model/ifname.ts";
 import { meshMac } from "#net/model/mac.ts";
-import type { LanPlan } from "#node-agent/networking/lan-attachment.ts";
+import type { LanPlan } from "#node-agent/networking/lan/lan-attachment.ts";
 import type { View } from "#node-agent/session/view.ts";
 import type { Endpoint, PublishedService, ServiceEndpoint } from "#proto/gen/dispatcher.ts";
 import { type Network, type PortConfig, PortProtocol, type Task } from "#proto/gen/types.ts";

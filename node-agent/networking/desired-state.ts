@@ -6,7 +6,7 @@ import { describeInvalid, type InvalidItem, withoutInvalid } from "#net/model/va
 import type { Encryption } from "#node-agent/encryption/encryption.ts";
 import { encryptionPeers } from "#node-agent/encryption/peers.ts";
 import { desiredNetworks, type Self } from "#node-agent/networking/desired-networks.ts";
-import { type LanAddresses, withPresentAddresses } from "#node-agent/networking/lan-addresses.ts";
+import { type LanAddresses, withPresentAddresses } from "#node-agent/networking/lan/lan-addresses.ts";
 import type { PublishedPorts } from "#node-agent/networking/published-ports.ts";
 import { followVanishedNetworks } from "#node-agent/networking/vanished-networks.ts";
 import type { View } from "#node-agent/session/view.ts";

@@ -9,7 +9,7 @@ import { attach, container, host, overlayNetwork } from "#net/plan/testing/testd
 import { describeObject } from "#node-agent/networking/describe-object.ts";
 import type { DnsProblem } from "#node-agent/networking/dns-servers.ts";
 import { startDoctor } from "#node-agent/networking/doctor.ts";
-import type { LanProblem } from "#node-agent/networking/lan-addresses.ts";
+import type { LanProblem } from "#node-agent/networking/lan/lan-addresses.ts";
 import type { PathProblem } from "#node-agent/networking/path-states.ts";
 
 const difference = (change: Partial<Difference> = {}): Difference => ({

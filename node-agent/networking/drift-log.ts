@@ -6,7 +6,7 @@ import type { FirewallFinding } from "#net/firewall/examine.ts";
 import type { InvalidItem } from "#net/model/valid-networks.ts";
 import type { Difference } from "#net/plan/differences.ts";
 import type { DnsProblem } from "#node-agent/networking/dns-servers.ts";
-import type { LanProblem } from "#node-agent/networking/lan-addresses.ts";
+import type { LanProblem } from "#node-agent/networking/lan/lan-addresses.ts";
 import type { PathProblem } from "#node-agent/networking/path-states.ts";
 import type { PortProblem } from "#node-agent/networking/published-ports.ts";
 import type { Drift, DriftOutcome } from "#proto/model/drift.ts";

@@ -21,7 +21,7 @@ import { createDesiredState, type NetworkingInputs } from "#node-agent/networkin
 import { type Doctor, startDoctor } from "#node-agent/networking/doctor.ts";
 import type { DriftLogOptions } from "#node-agent/networking/drift-log.ts";
 import { watchHostAddresses } from "#node-agent/networking/host-addresses.ts";
-import type { LanAddresses } from "#node-agent/networking/lan-addresses.ts";
+import type { LanAddresses } from "#node-agent/networking/lan/lan-addresses.ts";
 import { createPublishedPorts, type PublishedPorts } from "#node-agent/networking/published-ports.ts";
 import { createSharedErrors } from "#node-agent/networking/shared-errors.ts";
 import { describeError, errorsForTask } from "#node-agent/networking/task-errors.ts";

@@ -27,7 +27,7 @@ import type { Doctor } from "#node-agent/networking/doctor.ts";
 import { handOver, takeOver } from "#node-agent/networking/handover.ts";
 import { hostGatewayOf } from "#node-agent/networking/host-gateway.ts";
 import { type HostReconciler, startHostReconciler } from "#node-agent/networking/host-reconciler.ts";
-import { createLanAddresses } from "#node-agent/networking/lan-addresses.ts";
+import { createLanAddresses } from "#node-agent/networking/lan/lan-addresses.ts";
 import { pingSources } from "#node-agent/networking/node-pings.ts";
 import { type PathProbes, startPathProbes } from "#node-agent/networking/path-probes.ts";
 import { portInUseError } from "#node-agent/networking/published-ports.ts";

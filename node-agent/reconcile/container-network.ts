@@ -1,5 +1,5 @@
 // Gives a container its network namespace, its hostname and its files in /etc: its own, or those of another container.
-import { withPresentAddresses } from "#node-agent/networking/lan-addresses.ts";
+import { withPresentAddresses } from "#node-agent/networking/lan/lan-addresses.ts";
 import type { Networking } from "#node-agent/networking/networking.ts";
 import type { Entry } from "#node-agent/reconcile/entry.ts";
 import { hostnameOf, shareEtcFiles, writeEtcFiles } from "#node-agent/reconcile/etc-files.ts";

@@ -9,7 +9,7 @@ import {
   removeRootfs,
   unmountRootfs,
 } from "#node-agent/images/rootfs.ts";
-import { withPresentAddresses } from "#node-agent/networking/lan-addresses.ts";
+import { withPresentAddresses } from "#node-agent/networking/lan/lan-addresses.ts";
 import { createActions } from "#node-agent/reconcile/actions.ts";
 import { type Adoption, adoptTasks } from "#node-agent/reconcile/adoption.ts";
 import { createAttachments } from "#node-agent/reconcile/attachments.ts";

@@ -35,7 +35,7 @@ import { MAX_SILENCE_MS } from "#node-agent/images/download.ts";
 import { MAX_RESERVED_BYTES, RESERVED_SHARE } from "#node-agent/images/layers/write-guard.ts";
 import { MAX_MANIFESTS } from "#node-agent/images/remote-image.ts";
 import { MAX_BYTES as MAX_FORWARDED_LINE } from "#node-agent/logs/forward-log.ts";
-import { ANSWER_LIMIT_MS as DHCP_LIMIT_MS } from "#node-agent/networking/lan-addresses.ts";
+import { ANSWER_LIMIT_MS as DHCP_LIMIT_MS } from "#node-agent/networking/lan/lan-addresses.ts";
 import { MIN_INTERVAL_MS } from "#node-agent/task/health.ts";
 import { LIMIT_MS as MOUNT_LIMIT_MS } from "#node-agent/volumes/filesystem.ts";
 import { MAX_OWNERS } from "#node-agent/volumes/owners.ts";

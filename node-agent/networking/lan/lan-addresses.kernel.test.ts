@@ -11,8 +11,8 @@ import { type ScratchHost, scratchHost } from "#net/exec/testing/scratch-host.ts
 import { probeCapabilities } from "#net/kernel/capabilities.ts";
 import { scratchNetns } from "#net/kernel/testing/scratch-netns.ts";
 import { type HostReconciler, startHostReconciler } from "#node-agent/networking/host-reconciler.ts";
-import { createLanAddresses, type LanAddresses } from "#node-agent/networking/lan-addresses.ts";
-import { createLeaseFiles } from "#node-agent/networking/lease-files.ts";
+import { createLanAddresses, type LanAddresses } from "#node-agent/networking/lan/lan-addresses.ts";
+import { createLeaseFiles } from "#node-agent/networking/lan/lease-files.ts";
 import { createLan, type Lan, ROUTER } from "#node-agent/networking/testing/lan.ts";
 import { emptyView } from "#node-agent/session/view.ts";
 import { Network, Task } from "#proto/gen/types.ts";
