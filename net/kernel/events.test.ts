@@ -29,13 +29,17 @@ describe("kernel events", () => {
     rtnl.linkAdd({ name: "a", up: true, spec: { kind: "veth", peer: { name: "b", up: true } } });
     ns.exec("ip", "addr", "add", "10.3.0.1/24", "dev", "a");
     rtnl.routeReplace({ destination: "10.4.0.0/16", gateway: "10.3.0.2", protocol: 117 });
-    rtnl.neighReplace({ link: "a", address: "10.3.0.2", mac: "02:00:00:00:00:02" });
+    expect(
+      rtnl.neighBatch([{ op: "neigh-replace", link: "a", address: "10.3.0.2", mac: "02:00:00:00:00:02" }]),
+    ).to.deep.equal([null]);
     rtnl.linkAdd({
       name: "vx",
       up: true,
       spec: { kind: "vxlan", id: 3, local: "10.3.0.1", port: 4789, learning: false, proxy: true },
     });
-    rtnl.fdbReplace({ link: "vx", mac: "02:00:00:00:00:03", destination: "10.3.0.2" });
+    expect(
+      rtnl.neighBatch([{ op: "fdb-replace", link: "vx", mac: "02:00:00:00:00:03", destination: "10.3.0.2" }]),
+    ).to.deep.equal([null]);
     ns.exec("ip", "rule", "add", "pref", "77", "table", "7");
     ns.exec("ip", "link", "del", "dev", "a");
     await until(() => seen.some((e) => e.topic === "link" && e.gone && e.link.name === "a"));
@@ -57,7 +61,7 @@ describe("kernel events", () => {
     }
     await until(() => seen.some((e) => e.topic === "overrun"));
     seen = [];
-    rtnl.neighReplace(entry(1000));
+    expect(rtnl.neighBatch([{ op: "neigh-replace", ...entry(1000) }])).to.deep.equal([null]);
     await until(() => seen.some((e) => e.topic === "neigh" && e.neighbour.address === "10.3.3.232"));
   });
 });

@@ -191,13 +191,25 @@ describe("rtnetlink operations, observed by iproute2", () => {
       up: true,
       spec: { kind: "vxlan", id: 7, local: "10.9.0.1", port: 4789, learning: false, proxy: true },
     });
-    rtnl.neighReplace({ link: "vx", address: "10.1.0.9", mac: "02:00:00:00:00:09" });
-    rtnl.neighReplace({ link: "vx", address: "fd01::9", mac: "02:00:00:00:00:09" });
-    rtnl.fdbReplace({ link: "vx", mac: "02:00:00:00:00:09", destination: "10.9.0.2" });
-    rtnl.fdbReplace({ link: "vx", mac: "02:00:00:00:00:09", destination: "10.9.0.3" });
-    rtnl.fdbReplace({ link: "vx", mac: "02:00:00:00:00:09" });
-    rtnl.fdbAppend({ link: "vx", mac: "00:00:00:00:00:00", destination: "10.9.0.3" });
-    rtnl.fdbAppend({ link: "vx", mac: "00:00:00:00:00:00", destination: "10.9.0.4" });
+    expect(
+      rtnl.neighBatch([{ op: "neigh-replace", link: "vx", address: "10.1.0.9", mac: "02:00:00:00:00:09" }]),
+    ).to.deep.equal([null]);
+    expect(
+      rtnl.neighBatch([{ op: "neigh-replace", link: "vx", address: "fd01::9", mac: "02:00:00:00:00:09" }]),
+    ).to.deep.equal([null]);
+    expect(
+      rtnl.neighBatch([{ op: "fdb-replace", link: "vx", mac: "02:00:00:00:00:09", destination: "10.9.0.2" }]),
+    ).to.deep.equal([null]);
+    expect(
+      rtnl.neighBatch([{ op: "fdb-replace", link: "vx", mac: "02:00:00:00:00:09", destination: "10.9.0.3" }]),
+    ).to.deep.equal([null]);
+    expect(rtnl.neighBatch([{ op: "fdb-replace", link: "vx", mac: "02:00:00:00:00:09" }])).to.deep.equal([null]);
+    expect(
+      rtnl.neighBatch([{ op: "fdb-append", link: "vx", mac: "00:00:00:00:00:00", destination: "10.9.0.3" }]),
+    ).to.deep.equal([null]);
+    expect(
+      rtnl.neighBatch([{ op: "fdb-append", link: "vx", mac: "00:00:00:00:00:00", destination: "10.9.0.4" }]),
+    ).to.deep.equal([null]);
     const neighbours = [...host.ip("neigh", "show", "dev", "vx"), ...host.ip("-6", "neigh", "show", "dev", "vx")];
     expect(neighbours).to.deep.include({ dst: "10.1.0.9", lladdr: "02:00:00:00:00:09", state: ["PERMANENT"] });
     expect(neighbours.map((n) => n.dst)).to.include("fd01::9");
@@ -243,8 +255,12 @@ describe("rtnetlink operations, observed by iproute2", () => {
     );
     expect(results.flatMap((r, i) => (r === null ? [] : [[i, r.code]]))).to.deep.equal([[700, "not_found"]]);
     expect(rtnl.fdbDump().filter((e) => e.destination === "10.9.0.5")).to.have.length(1499);
-    rtnl.fdbDel({ link: "vx", mac: "02:00:00:00:00:09", destination: "10.9.0.3" });
-    rtnl.neighDel({ link: "vx", address: "10.1.0.9", mac: "02:00:00:00:00:09" });
+    expect(
+      rtnl.neighBatch([{ op: "fdb-del", link: "vx", mac: "02:00:00:00:00:09", destination: "10.9.0.3" }]),
+    ).to.deep.equal([null]);
+    expect(
+      rtnl.neighBatch([{ op: "neigh-del", link: "vx", address: "10.1.0.9", mac: "02:00:00:00:00:09" }]),
+    ).to.deep.equal([null]);
     expect(rtnl.neighDump().map((n) => n.address)).to.not.include("10.1.0.9");
   });
 

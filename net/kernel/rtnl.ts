@@ -8,7 +8,7 @@
 //   addrReplace/addrAdd/addrDel({link, cidr}) addrDump()
 //   routeReplace/routeDel(RouteSpec) routeDump() routeGet(address, from?)
 //   ruleAdd/ruleDel(Rule) ruleDump()
-//   neighReplace/neighDel({link, address, mac}) neighDump()   fdbReplace/fdbAppend/fdbDel({link, mac, destination?}) fdbDump()
+//   neighDump() fdbDump()
 //   neighBatch(ops)                                            many neighbour and fdb changes in one send
 import { TswarmError } from "#base/errors.ts";
 import { closeFd, openFd } from "#base/linux/descriptors.ts";
@@ -227,12 +227,6 @@ export class Rtnl {
     });
   }
 
-  neighReplace(n: NeighbourSpec): void {
-    this.#changeEntry({ op: "neigh-replace", ...n });
-  }
-  neighDel(n: NeighbourSpec): void {
-    this.#changeEntry({ op: "neigh-del", ...n });
-  }
   neighDump(): neigh.ReportedNeighbour[] {
     return (["inet", "inet6"] as const).flatMap((family) =>
       this.#socket
@@ -242,16 +236,6 @@ export class Rtnl {
     );
   }
 
-  fdbReplace(e: FdbSpec): void {
-    this.#changeEntry({ op: "fdb-replace", ...e });
-  }
-  /** Adds a further destination for a MAC. Used to replicate broadcasts (00:00:00:00:00:00) to several peers. */
-  fdbAppend(e: FdbSpec): void {
-    this.#changeEntry({ op: "fdb-append", ...e });
-  }
-  fdbDel(e: FdbSpec): void {
-    this.#changeEntry({ op: "fdb-del", ...e });
-  }
   fdbDump(): neigh.ReportedFdbEntry[] {
     return this.#socket.dump(neigh.encodeFdbDump(), "fdb dump").map((m) => neigh.decodeFdb(m.payload));
   }
@@ -266,10 +250,6 @@ export class Rtnl {
     };
     const messages = ops.map((o) => encodeNeighOp(o, indexOf(o.link)));
     return this.#socket.batch(messages, (i) => neighText(ops[i]!));
-  }
-
-  #changeEntry(op: NeighOp): void {
-    this.#socket.request(encodeNeighOp(op, this.linkIndex(op.link)), neighText(op));
   }
 
   #onLink({ link: name, ...rest }: AddressSpec): addr.InterfaceAddress {
