@@ -4,7 +4,7 @@ import { componentErrors, nodeAvailability, nodeRole, nodeState } from "#proto/m
 import type { Verb } from "#tsctl/cli.ts";
 import { escapeLine } from "#tsctl/output/control-characters.ts";
 import { capitalize } from "#tsctl/output/human.ts";
-import { type ListOptions, listOptions, printList, shortId, toFilters } from "#tsctl/output/list.ts";
+import { isTable, type ListOptions, listOptions, printList, shortId, toFilters } from "#tsctl/output/list.ts";
 import { freeResources, nodeNameOf } from "#tsctl/output/nodes.ts";
 
 const LAYOUT = {
@@ -48,7 +48,7 @@ export const nodeLs: Verb = (noun, cli) =>
         .then((info) => info.nodeId)
         .catch(() => ""),
     ]);
-    const table = options.format === undefined || options.format.startsWith("table");
+    const table = isTable(options.format);
     const rows = nodes
       .sort((a, b) => naturalOrder(nodeNameOf(a), nodeNameOf(b)))
       .map((view) => {

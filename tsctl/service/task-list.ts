@@ -9,7 +9,7 @@ import { statusTime } from "#proto/model/task.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { warn, writeLine } from "#tsctl/output/control-characters.ts";
 import { ago, capitalize } from "#tsctl/output/human.ts";
-import { type ListOptions, listOptions, printList, type Row, shortId, toFilters } from "#tsctl/output/list.ts";
+import { isTable, type ListOptions, listOptions, printList, type Row, shortId, toFilters } from "#tsctl/output/list.ts";
 import { downSince, nodeNamesById } from "#tsctl/output/nodes.ts";
 import { enumName } from "#tsctl/output/plain.ts";
 import { taskPorts } from "#tsctl/service/ports.ts";
@@ -121,7 +121,7 @@ export const printTasks = async (cli: Cli, filters: readonly Filter[], options: 
     control.listTasks({ filters: all }),
     options.resolve ? control.listNodes({ filters: [] }) : { nodes: [] },
   ]);
-  const table = (options.format === undefined || options.format.startsWith("table")) && !options.quiet;
+  const table = isTable(options.format) && !options.quiet;
   printList(cli, LAYOUT, taskRows(tasks, nodes, cli.now(), { ...options, nested: table }), options);
   if (cli.out.isTTY && table && options.trunc) printWaiting(cli, tasks);
   if (table) printWarnings(cli, tasks);
