@@ -102,7 +102,7 @@ describe("tsctl and the Engine API", () => {
   const docker = async (request: string, id = "", filter = "") => {
     const { handle } = ROUTES.find(({ method, path }) => `${method} ${path}` === request)!;
     const [key = "", value] = filter.split("=");
-    const query = new URLSearchParams(filter && { filters: JSON.stringify({ [key]: [value] }) });
+    const query = new URLSearchParams(filter && { filters: JSON.stringify({ [key]: value.split(",") }) });
     const answer = await handle(fakeCall({ params: { id }, query }), fakeApi({ control, local, events: { add() {} } }));
     if ("stream" in answer) return json(answer.stream);
     return (answer as JsonAnswer).body ?? JSON.parse((answer as JsonAnswer).json ?? "null");
@@ -130,6 +130,14 @@ describe("tsctl and the Engine API", () => {
       expect((await docker("GET /containers/{id}/json", "box")).State.Status).to.equal(state);
       expect(await run("container inspect -f {{.State.Status}} box")).to.equal(state);
     });
+
+  it("list only containers that have all labels of the filters", async () => {
+    await create("one", RUNNING, { labels: { a: "1" } });
+    await create("both", RUNNING, { labels: { a: "1", b: "2" } });
+    expect(await run("ps --filter label=a --filter label=b --format {{.Names}}")).to.equal("both");
+    const listed = await docker("GET /containers/json", "", "label=a,b");
+    expect(listed.flatMap(({ Names }) => Names)).to.deep.equal(["/both"]);
+  });
 
   const clients = {
     tsctl: {

@@ -80,3 +80,11 @@ export const selectVolumes = (volumes: readonly Volume[], filters: readonly Filt
       matches: (volume, v) => volume.mountpoint !== "" && isTrue(v) === (volume.tasks.length === 0),
     },
   });
+
+const COMBINED = new Set(["label", "label!", "node.label"]);
+
+/** Docker's filters have alternatives for most keys, but an object must have all labels. So each label is a filter of its own. */
+export const apiFilters = (filters: ReadonlyMap<string, readonly string[]>): Filter[] =>
+  [...filters].flatMap(([key, values]) =>
+    COMBINED.has(key) ? values.map((value) => ({ key, values: [value] })) : { key, values: [...values] },
+  );

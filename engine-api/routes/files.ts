@@ -3,7 +3,7 @@ import { versionOf, withObject } from "#engine-api/http/objects.ts";
 import { filtersOf } from "#engine-api/http/query.ts";
 import type { Route } from "#engine-api/http/route.ts";
 import { fileFromDocker, fileToDocker } from "#engine-api/translate/files.ts";
-import { toFilters } from "#engine-api/translate/filters.ts";
+import { apiFilters } from "#specs/filters.ts";
 
 const routesOf = (kind: "secret" | "config"): readonly Route[] => {
   const secret = kind === "secret";
@@ -13,7 +13,7 @@ const routesOf = (kind: "secret" | "config"): readonly Route[] => {
       path: `/${kind}s`,
       async handle({ query }, { control }) {
         const { names = [], ...others } = Object.fromEntries(filtersOf(query, ["id", "label", "name", "names"]));
-        const { files } = await control.listFiles({ secret, filters: toFilters(new Map(Object.entries(others))) });
+        const { files } = await control.listFiles({ secret, filters: apiFilters(new Map(Object.entries(others))) });
         // Docker's filter `names` compares whole names.
         const isNamed = (name = ""): boolean => names.length === 0 || names.includes(name);
         return { body: files.filter(({ spec }) => isNamed(spec?.annotations?.name)).map(fileToDocker) };

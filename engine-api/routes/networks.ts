@@ -7,7 +7,7 @@ import { findContainer } from "#engine-api/routes/container/find-container.ts";
 import { scopeWarnings } from "#engine-api/translate/container/ignored-settings.ts";
 import { pruneEvent } from "#engine-api/translate/events.ts";
 import { fieldsOf } from "#engine-api/translate/fields.ts";
-import { pruneFilters, toFilters } from "#engine-api/translate/filters.ts";
+import { pruneFilters } from "#engine-api/translate/filters.ts";
 import { pickNamed } from "#engine-api/translate/image/references.ts";
 import { filterByName } from "#engine-api/translate/name-filter.ts";
 import { optionWarnings } from "#engine-api/translate/network-options.ts";
@@ -25,6 +25,7 @@ import { containerId } from "#proto/model/container-id.ts";
 import { dockerNetworkId, scopeOf } from "#proto/model/network.ts";
 import { specName } from "#proto/model/object-names.ts";
 import { isStandalone } from "#proto/model/task.ts";
+import { apiFilters } from "#specs/filters.ts";
 
 const FILTERS = ["dangling", "driver", "id", "label", "name", "scope", "type"];
 
@@ -37,7 +38,7 @@ const nodeIdOf = async ({ local }: Api): Promise<string> => (await local.info({}
 const visibleNetworks = async (
   { control }: Api,
   nodeId: string,
-  filters = toFilters(new Map()),
+  filters = apiFilters(new Map()),
 ): Promise<Network[]> => {
   const { networks } = await control.listNetworks({ filters });
   return networks.filter((network) => isVisible(network, nodeId));
@@ -69,7 +70,7 @@ export const networkRoutes: readonly Route[] = [
     path: "/networks",
     async handle({ query }, api) {
       const { name, ...others } = Object.fromEntries(filtersOf(query, FILTERS));
-      const networks = await visibleNetworks(api, await nodeIdOf(api), toFilters(new Map(Object.entries(others))));
+      const networks = await visibleNetworks(api, await nodeIdOf(api), apiFilters(new Map(Object.entries(others))));
       const named = limitFilter(() => filterByName(networks, name, ({ spec }) => specName(spec)));
       return { body: named.map(networkToDocker) };
     },

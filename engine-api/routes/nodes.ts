@@ -2,8 +2,8 @@ import { versionOf, withObject } from "#engine-api/http/objects.ts";
 import { readCluster } from "#engine-api/http/own-cluster.ts";
 import { filtersOf, flagOf } from "#engine-api/http/query.ts";
 import type { Route } from "#engine-api/http/route.ts";
-import { toFilters } from "#engine-api/translate/filters.ts";
 import { nodeFromDocker, nodeToDocker } from "#engine-api/translate/nodes.ts";
+import { apiFilters } from "#specs/filters.ts";
 
 export const nodeRoutes: readonly Route[] = [
   {
@@ -15,7 +15,7 @@ export const nodeRoutes: readonly Route[] = [
       const filters = new Map(filtersOf(query, ["id", "label", "membership", "name", "node.label", "role"]));
       const isPending = filters.get("membership")?.every((value) => value !== "accepted") ?? false;
       filters.delete("membership");
-      const { nodes } = await control.listNodes({ filters: toFilters(filters) });
+      const { nodes } = await control.listNodes({ filters: apiFilters(filters) });
       const cluster = await readCluster({ control });
       return { body: isPending ? [] : nodes.map((node) => nodeToDocker(node, cluster)) };
     },

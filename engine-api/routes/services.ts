@@ -6,7 +6,6 @@ import type { Api, Call, Route } from "#engine-api/http/route.ts";
 import { jsonList } from "#engine-api/routes/json-list.ts";
 import { serviceWarnings } from "#engine-api/translate/container/ignored-settings.ts";
 import { fieldsOf } from "#engine-api/translate/fields.ts";
-import { toFilters } from "#engine-api/translate/filters.ts";
 import { registryAuth } from "#engine-api/translate/image/registry-auth.ts";
 import { updatedService } from "#engine-api/translate/service-update.ts";
 import {
@@ -19,6 +18,7 @@ import { withTaskDefaults } from "#engine-api/translate/swarm.ts";
 import { taskToDocker } from "#engine-api/translate/tasks.ts";
 import type { Network, RegistryAuthList, Service, ServiceSpec, Task } from "#proto/gen/types.ts";
 import { registryOf } from "#proto/model/image.ts";
+import { apiFilters } from "#specs/filters.ts";
 
 const TASK_FILTERS = ["desired-state", "id", "label", "name", "node", "runtime", "service", "_up-to-date"];
 
@@ -53,7 +53,7 @@ const registryAuthOf = ({ request }: Call, { task }: ServiceSpec): { registryAut
 const taskFilters = (query: URLSearchParams) => {
   const { runtime: _, "_up-to-date": upToDate, ...others } = Object.fromEntries(filtersOf(query, TASK_FILTERS));
   const given = Object.entries({ ...others, ...(upToDate && { "up-to-date": upToDate }) });
-  return [...toFilters(new Map(given)), { key: "is-task", values: ["true"] }];
+  return [...apiFilters(new Map(given)), { key: "is-task", values: ["true"] }];
 };
 
 const isRollback = (query: URLSearchParams): boolean => {
@@ -76,7 +76,7 @@ export const serviceRoutes: readonly Route[] = [
     async handle({ query }, api) {
       const { runtime, ...given } = Object.fromEntries(filtersOf(query, ["id", "label", "mode", "name", "runtime"]));
       if (runtime?.includes("container") === false) return { body: [] };
-      const filters = toFilters(new Map(Object.entries(given)));
+      const filters = apiFilters(new Map(Object.entries(given)));
       const [{ services }, networks] = await Promise.all([api.control.listServices({ filters }), networksById(api)]);
       const hasStatus = flagOf(query, "status");
       return jsonList(services, (view) => ({

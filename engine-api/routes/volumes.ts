@@ -6,11 +6,10 @@ import type { Api, Route } from "#engine-api/http/route.ts";
 import { readVolumeUsers } from "#engine-api/routes/container/volumes.ts";
 import { prefixedWith } from "#engine-api/translate/docker-words.ts";
 import { pruneEvent } from "#engine-api/translate/events.ts";
-import { toFilters } from "#engine-api/translate/filters.ts";
 import { filterByName } from "#engine-api/translate/name-filter.ts";
 import { volumeFromDocker, volumeToDocker } from "#engine-api/translate/volumes.ts";
 import type { Volume } from "#proto/gen/control.ts";
-import { isTrue } from "#specs/filters.ts";
+import { apiFilters, isTrue } from "#specs/filters.ts";
 
 /** Before this version, a prune also removes volumes with a name. */
 const ANONYMOUS_ONLY = 42;
@@ -25,7 +24,7 @@ const findVolume = async ({ local }: Api, name: string): Promise<Volume> => {
 /** Lists volumes. Those of stopped containers are not dangling. */
 const listVolumes = async (api: Api, filters: Filters, size: boolean) => {
   const others = new Map([...filters].filter(([name]) => !["dangling", "driver", "name"].includes(name)));
-  const { volumes: all, warnings } = await api.local.listVolumes({ filters: toFilters(others), size });
+  const { volumes: all, warnings } = await api.local.listVolumes({ filters: apiFilters(others), size });
   const isLocal = filters.get("driver")?.includes("local") ?? true;
   const volumes = limitFilter(() => filterByName(isLocal ? all : [], filters.get("name"), ({ name }) => name));
   const [dangling] = filters.get("dangling") ?? [];

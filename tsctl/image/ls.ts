@@ -2,7 +2,7 @@ import { filterImages } from "#specs/image-filters.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { refusedOptions } from "#tsctl/flags/refused-options.ts";
 import { imageRows } from "#tsctl/output/images.ts";
-import { type ListOptions, listOptions, printList, toFilters } from "#tsctl/output/list.ts";
+import { type ListOptions, listOptions, parseFilters, printList } from "#tsctl/output/list.ts";
 
 const LAYOUT = {
   headers: {
@@ -36,7 +36,7 @@ export const imageLs: Verb = (noun, cli) =>
     .option("--digests", "show digests")
     .action(async (reference: string | undefined, options: Options) => {
       const given = reference === undefined ? options.filter : [...options.filter, `reference=${reference}`];
-      const filters = new Map(toFilters(given).map(({ key, values }) => [key, values]));
+      const filters = parseFilters(given);
       const local = await cli.local();
       const { images } = await local.listImages({});
       const createdAt = new Map<string, number>();

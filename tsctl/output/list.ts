@@ -1,7 +1,9 @@
 // Shared by all commands that print lists: filters, and output as a table, JSON lines, a template or ids only.
+
 import { type Command, Option } from "commander";
 import { fieldError } from "#base/errors.ts";
 import type { Filter } from "#proto/gen/control.ts";
+import { apiFilters } from "#specs/filters.ts";
 import { splitPair } from "#specs/quantities.ts";
 import type { Cli, Output } from "#tsctl/cli.ts";
 import { paintState } from "#tsctl/output/colours.ts";
@@ -69,8 +71,8 @@ export const listOptions = (
   return filters.length > 0 ? filterOption(command, "-f, --filter", filters, hiddenFilters) : command;
 };
 
-/** Converts "key=value" filters to those of the API, which have all values of a key together. */
-export const toFilters = (written: readonly string[]): Filter[] => {
+/** The values of "key=value" filters, by key. */
+export const parseFilters = (written: readonly string[]): Map<string, string[]> => {
   const byKey = new Map<string, string[]>();
   for (const filter of written) {
     const [key, value] = splitPair(filter);
@@ -78,8 +80,10 @@ export const toFilters = (written: readonly string[]): Filter[] => {
       throw fieldError("invalid", "--filter", `"${filter}" is not a filter`, 'Write it like "name=web"');
     byKey.set(key, [...(byKey.get(key) ?? []), value]);
   }
-  return [...byKey].map(([key, values]) => ({ key, values }));
+  return byKey;
 };
+
+export const toFilters = (written: readonly string[]): Filter[] => apiFilters(parseFilters(written));
 
 export const shortId = (id: string, options: { trunc: boolean }): string => (options.trunc ? id.slice(0, 12) : id);
 

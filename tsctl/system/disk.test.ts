@@ -33,6 +33,16 @@ describe("commands about disk space", () => {
     ]);
   });
 
+  it("image prune sends all labels in one filter, as nodes expect", async () => {
+    const sent = [];
+    const disk = async ({ prune }) => {
+      sent.push(...prune.filters);
+      return DiskResponse.fromPartial({});
+    };
+    await run("image prune -f --filter label!=a --filter label!=b", { disk });
+    expect(sent).to.deep.equal([{ key: "label!", values: ["a", "b"] }]);
+  });
+
   it("builder prune removes only the build cache", async () => {
     const disk = async ({ prune }: DiskRequest) => {
       expect(prune).to.include({ images: false, buildCache: true });
