@@ -1,8 +1,10 @@
 // Helpers for namespaces, cgroups and processes of the machine. For tests and demos only: the product itself runs none
 // of these programs.
+
 import { type ExecFileSyncOptions, execFileSync } from "node:child_process";
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { unlessMissing } from "#base/node/files.ts";
 
 export const run = (command: string, args: readonly string[], options: ExecFileSyncOptions = {}): string =>
   execFileSync(command, args, { encoding: "utf8", stdio: ["ignore", "pipe", "pipe"], ...options }) as string;
@@ -73,6 +75,12 @@ export const removeCgroup = async (path: string): Promise<void> => {
         }
 };
 
+/** With cgroup v1, the processes of a paused container only end once they are thawed. Cgroups may vanish meanwhile. */
+const thaw = (path: string): void => {
+  for (const dir of below(join("/sys/fs/cgroup/freezer", path)))
+    unlessMissing(() => writeFileSync(join(dir, "freezer.state"), "THAWED"), ["ENOENT", "ENODEV"]);
+};
+
 /**
  * Kills all processes in the cgroup except `spared`. Repeats until none is left, because processes may fork in the
  * meantime.
@@ -90,6 +98,7 @@ export const killCgroup = async (path: string, spared?: number): Promise<void> =
         if ((error as NodeJS.ErrnoException).code !== "ESRCH") throw error;
       }
     }
+    thaw(path);
     await sleep(20);
   }
 };
