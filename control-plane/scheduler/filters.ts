@@ -93,7 +93,9 @@ const constraint: Filter = {
       .flatMap((text) => {
         const violating = refused.filter(({ node }) => !matchesConstraints(node, [text]));
         const [, label] = /^node\.labels\.(.+==.+)$/.exec(text) ?? [];
-        const remedy = label ? `: label a node with tsctl node update --label-add ${label.replace("==", "=")}` : "";
+        const remedy = label
+          ? `: label a node with tsctl node update --label-add ${label.replace("==", "=")} NODE`
+          : "";
         return violating.length === 0 ? [] : [`${text} not satisfied on ${nodes(violating)}${remedy}`];
       })
       .join("; "),

@@ -148,7 +148,7 @@ describe("scheduler", () => {
     place(other, "db", 1, { placement: { constraints: ["node.labels.rack==a"] }, reservations: busy });
     expect(errorOf(other, "db")).to.equal(
       "no suitable node (n2 can't run Linux containers; " +
-        "node.labels.rack==a not satisfied on n1, n2: label a node with tsctl node update --label-add rack=a)",
+        "node.labels.rack==a not satisfied on n1, n2: label a node with tsctl node update --label-add rack=a NODE)",
     );
     const none = withNodes();
     place(none, "web", 1);
@@ -172,7 +172,7 @@ describe("scheduler", () => {
     place(state, "web", 1, { placement: { constraints: ["node.labels.disk==ssd", "node.id==n2"] }, reservations });
     expect(errorOf(state, "web")).to.equal(
       "no suitable node (insufficient resources on n1, n2: 9 CPUs requested, at most 8 CPUs free (n1); " +
-        "node.labels.disk==ssd not satisfied on n1, n2: label a node with tsctl node update --label-add disk=ssd; " +
+        "node.labels.disk==ssd not satisfied on n1, n2: label a node with tsctl node update --label-add disk=ssd NODE; " +
         "node.id==n2 not satisfied on n1; n3 not available for new tasks)",
     );
   });
