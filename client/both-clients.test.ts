@@ -84,6 +84,10 @@ describe("tsctl and the Engine API", () => {
     await report(task!.id, status ?? { state: TaskState.TASK_READY });
   };
 
+  let images = [];
+  beforeEach(() => {
+    images = [{ labels: {} }];
+  });
   const local = {
     info: async () => InfoResponse.fromPartial({ state: "active", nodeId: "m1" }),
     listContainers: async ({ ref }: { ref: string }) => ({
@@ -91,6 +95,9 @@ describe("tsctl and the Engine API", () => {
       networks: [...manager.replicated.state.all("network")],
     }),
     inspectImage: async () => ({ digest: "sha256:1", config: "{}" }),
+    listImages: async () => ({
+      images: images.map((image) => ({ ...image, digest: tasks()[0].spec.container.imageDigest })),
+    }),
     diskUsage: async () => ({ containers: {} }),
     watchContainers: () => [],
   };
@@ -137,6 +144,19 @@ describe("tsctl and the Engine API", () => {
     expect(await run("ps --filter label=a --filter label=b --format {{.Names}}")).to.equal("both");
     const listed = await docker("GET /containers/json", "", "label=a,b");
     expect(listed.flatMap(({ Names }) => Names)).to.deep.equal(["/both"]);
+  });
+
+  it("accept Docker's name of a task", async () => {
+    await create("box", RUNNING);
+    const [{ id }] = tasks();
+    expect(await run(`container inspect -f {{.ID}} box.${id}`)).to.equal(id);
+    expect(await run(`container inspect other.${id}`).catch(String)).to.contain("there is no");
+  });
+
+  it("tsctl prunes no container whose image has the excluded label, or is unknown", async () => {
+    await create("box", EXITED);
+    for (images of [[{ labels: { keep: "" } }], []]) await run("container prune -f --filter label!=keep");
+    expect(tasks()).to.have.length(1);
   });
 
   const clients = {

@@ -92,7 +92,11 @@ const taskHint = (state: ReadTx, ref: string): string => {
 };
 
 /** By the task's own id, or the one that Docker's clients see. */
-const taskById = (state: ReadTx, id: string): Task | undefined => state.get("task", taskIdOf(id) ?? id);
+/** Also finds "web.3.ID", which is the name of a task's container in Docker. */
+const taskById = (state: ReadTx, ref: string): Task | undefined => {
+  const named = state.get("task", ref.slice(ref.lastIndexOf(".") + 1));
+  return named && ref === `${named.name}.${named.id}` ? named : state.get("task", taskIdOf(ref) ?? ref);
+};
 
 /**
  * The standalone container with this name, also if it has ended. Throws TswarmError `invalid` if several nodes have one, but

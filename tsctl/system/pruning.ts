@@ -1,6 +1,9 @@
 // The steps of `tsctl system prune`. Each is also a command of its own.
+
 import * as unused from "#client/remove-unused.ts";
 import type { Filter } from "#proto/gen/control.ts";
+import type { Task } from "#proto/gen/types.ts";
+import { isAtRest } from "#proto/model/container.ts";
 import { objectName } from "#proto/model/object-names.ts";
 import { isPruned, PRUNE_FILTERS } from "#specs/filters.ts";
 import type { Cli } from "#tsctl/cli.ts";
@@ -20,6 +23,18 @@ export const pruneFilters = async (cli: Cli, written: readonly string[]): Promis
   return [...others, { key: "until", values: times.map((time) => String(time(now))) }];
 };
 
+/** `label!` also spares containers whose image has the label. Only nodes know the labels of images. */
+const unlessSparedByImage = async (cli: Cli, tasks: Task[], filters: readonly Filter[]): Promise<Task[]> => {
+  if (!filters.some(({ key }) => key === "label!")) return tasks;
+  const { images } = await (await cli.local()).listImages({});
+  return tasks.filter((task) => {
+    const image = images.find(({ digest }) => digest === task.spec?.container?.imageDigest);
+    if (image === undefined)
+      warn(cli, `${task.name} is kept: the labels of its image are unknown. Remove it with \`tsctl rm\``);
+    return image !== undefined && isPruned(filters, task, { ...image.labels, ...task.spec?.container?.labels });
+  });
+};
+
 /** Removes the standalone containers that don't run, and prints their ids. The filters of `ps` work too. */
 export const pruneContainers = async (cli: Cli, filters: readonly Filter[]): Promise<void> => {
   const control = await cli.control();
@@ -28,8 +43,9 @@ export const pruneContainers = async (cli: Cli, filters: readonly Filter[]): Pro
   );
   const { tasks } = await control.listTasks({ filters: [{ key: "is-task", values: ["false"] }, ...list] });
   let heading = "Deleted Containers:\n";
-  for (const task of tasks)
-    if (isPruned(prune, task, task.spec?.container?.labels) && (await unused.pruneContainer(control, task))) {
+  const matching = tasks.filter((task) => isAtRest(task) && isPruned(prune, task, task.spec?.container?.labels));
+  for (const task of await unlessSparedByImage(cli, matching, prune))
+    if (await unused.pruneContainer(control, task)) {
       cli.out.write(`${heading}${task.id}\n`);
       heading = "";
     }
