@@ -44,6 +44,13 @@ const common = {
   logLevel: "warning",
 } as const;
 
+// V8 keeps the source in memory, with two bytes for each character unless all are ASCII. esbuild escapes the others, except
+// in regular expressions.
+const escapeToAscii = (path: string): void => {
+  const escaped = (character: string): string => `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`;
+  writeFileSync(path, readFileSync(path, "utf8").replace(/[\u0080-\uffff]/g, escaped));
+};
+
 await build({
   ...common,
   entryPoints: ["tsctl/main.ts"],
@@ -55,6 +62,7 @@ await build({
   // Only loaded to create a certificate.
   external: ["@peculiar/x509", "reflect-metadata"],
 });
+escapeToAscii(join(dist, "tsctl-main.cjs.new"));
 renameSync(join(dist, "tsctl-main.cjs.new"), join(dist, "tsctl-main.cjs"));
 
 writeFileSync(
@@ -84,13 +92,7 @@ await build({
   external: notBundled,
   banner: { js: 'import{createRequire}from"node:module";const require=createRequire(import.meta.url);' },
 });
-// V8 keeps the source in memory, with two bytes for each character unless all are ASCII. esbuild escapes the others, except
-// in regular expressions.
-for (const name of Object.keys(PROCESSES)) {
-  const path = join(dist, `node.new/${name}.mjs`);
-  const escaped = (character: string): string => `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`;
-  writeFileSync(path, readFileSync(path, "utf8").replace(/[\u0080-\uffff]/g, escaped));
-}
+for (const name of Object.keys(PROCESSES)) escapeToAscii(join(dist, `node.new/${name}.mjs`));
 const C_PROGRAMS = { enter: "node-agent/runtime/enter", remount: "node-agent/runtime/remount" };
 rmSync(join(dist, "helpers"), { recursive: true, force: true });
 for (const [name, path] of Object.entries(C_PROGRAMS)) cpSync(join(root, `${path}.c`), join(dist, `helpers/${name}.c`));
