@@ -50,9 +50,6 @@ const body = (type: number, flags: number, a: InterfaceAddress): Uint8Array => {
   });
 };
 
-/** Adds or, when the address exists, updates it. */
-export const encodeAddrReplace = (a: InterfaceAddress): Uint8Array =>
-  body(RTM_ADDR.NEW, NLM_F.CREATE | NLM_F.REPLACE, a);
 export const encodeAddrAdd = (a: InterfaceAddress): Uint8Array => body(RTM_ADDR.NEW, NLM_F.CREATE | NLM_F.EXCL, a);
 export const encodeAddrDel = (a: InterfaceAddress): Uint8Array => body(RTM_ADDR.DEL, 0, a);
 export const encodeAddrDump = (): Uint8Array =>

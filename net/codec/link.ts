@@ -279,10 +279,6 @@ export const encodeLinkSet = (index: number, change: LinkAttributes, port?: Brid
 export const encodeLinkDel = (index: number): Uint8Array =>
   message(RTM_LINK.DEL, NLM_F.REQUEST | NLM_F.ACK, (w) => ifinfo(w, index, undefined));
 
-/** Deletes all links of a group at once, with a single wait for an RCU grace period instead of one per link. */
-export const encodeLinkDelGroup = (group: number): Uint8Array =>
-  message(RTM_LINK.DEL, NLM_F.REQUEST | NLM_F.ACK, (w) => ifinfo(w, 0, undefined).attrU32(IFLA.GROUP, group));
-
 export const encodeLinkGet = (which: { readonly name: string } | { readonly index: number }): Uint8Array =>
   message(RTM_LINK.GET, NLM_F.REQUEST | NLM_F.ACK, (w) => {
     ifinfo(w, "index" in which ? which.index : 0, undefined);

@@ -76,7 +76,7 @@ describe("rtnetlink operations, observed by iproute2", () => {
 
     rtnl.linkSet("v0", { master: null, up: false });
     expect(host.ip("link", "show", "v0")[0]).to.not.have.property("master");
-    rtnl.linkDelGroup(77);
+    rtnl.linkDel("v0");
     expect(rtnl.linkGet("v0")).to.equal(undefined);
     expect(innerRtnl.linkGet("eth0")).to.equal(undefined);
   });
@@ -135,7 +135,6 @@ describe("rtnetlink operations, observed by iproute2", () => {
   it("writes addresses, routes and rules of both families", () => {
     rtnl.linkAdd({ name: "a", up: true, spec: { kind: "veth", peer: { name: "b", up: true } } });
     rtnl.addrAdd({ link: "a", cidr: "10.1.0.2/24" });
-    rtnl.addrReplace({ link: "a", cidr: "10.1.0.2/24" });
     rtnl.addrAdd({ link: "a", cidr: "fd01::2/64" });
     const shown = host
       .ip("addr", "show", "a")[0]

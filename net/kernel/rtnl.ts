@@ -3,9 +3,9 @@
 // to delete is absent, `conflict` when the one to add exists.
 //
 //   Rtnl.open(netnsPath | null): Rtnl        close()
-//   linkAdd(LinkAdd) linkSet(name, LinkChange) linkDel(name) linkDelGroup(n) linkDump() linkGet(name) linkIndex(name)
+//   linkAdd(LinkAdd) linkSet(name, LinkChange) linkDel(name) linkDump() linkGet(name) linkIndex(name)
 //   linkTraffic()
-//   addrReplace/addrAdd/addrDel({link, cidr}) addrDump()
+//   addrAdd/addrDel({link, cidr}) addrDump()
 //   routeReplace/routeDel(RouteSpec) routeDump() routeGet(address, from?)
 //   ruleAdd/ruleDel(Rule) ruleDump()
 //   neighDump() fdbDump()
@@ -141,10 +141,6 @@ export class Rtnl {
     this.#socket.request(link.encodeLinkDel(this.linkIndex(name)), `link del ${name}`);
   }
 
-  linkDelGroup(group: number): void {
-    this.#socket.request(link.encodeLinkDelGroup(group), `link del group ${group}`);
-  }
-
   linkDump(): link.Link[] {
     return this.#socket.dump(link.encodeLinkDump(), "link dump").map((m) => link.decodeLink(m.payload));
   }
@@ -179,9 +175,6 @@ export class Rtnl {
 
   addrAdd(a: AddressSpec): void {
     this.#socket.request(addr.encodeAddrAdd(this.#onLink(a)), `addr add ${a.cidr} dev ${a.link}`);
-  }
-  addrReplace(a: AddressSpec): void {
-    this.#socket.request(addr.encodeAddrReplace(this.#onLink(a)), `addr replace ${a.cidr} dev ${a.link}`);
   }
   addrDel(a: AddressSpec): void {
     this.#socket.request(addr.encodeAddrDel(this.#onLink(a)), `addr del ${a.cidr} dev ${a.link}`);
