@@ -183,6 +183,13 @@ describe("tsctl and the Engine API", () => {
         expect(stateOf("web")).to.equal("running");
       });
 
+      it("starts a container whose link is paused", async () => {
+        await create("db", PAUSED);
+        await create("web", undefined, { links: { sql: "db" } });
+        await act("start", "web");
+        expect(stateOf("web")).to.equal("running");
+      });
+
       it("needs no running link on another network than the default one", async () => {
         const target = await run(`network create -d bridge back${client.length}`);
         await create("db", EXITED);

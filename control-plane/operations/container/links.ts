@@ -5,7 +5,7 @@ import { checkWorkerUpdate } from "#control-plane/operations/worker-limits.ts";
 import { homeOf } from "#control-plane/state/keys.ts";
 import type { ReadTx, Tx } from "#control-plane/state/types.ts";
 import type { NetworkAttachmentConfig, Task } from "#proto/gen/types.ts";
-import { containerState } from "#proto/model/container.ts";
+import { hasProcess } from "#proto/model/container.ts";
 import { defaultLinks, isDefaultNetwork } from "#specs/container/links.ts";
 
 type Links = readonly (readonly [alias: string, name: string])[];
@@ -44,7 +44,7 @@ export const checkLinks = (tx: ReadTx, task: Task, nodeId: string): void => {
   for (const [alias, name] of Object.entries(links)) {
     // The tasks of one slot have the same name.
     const linked = tx.tasksOfNode(nodeId).filter((other) => other.name === name);
-    if (linked.length > 0 && !linked.some((other) => containerState(other) === "running"))
+    if (linked.length > 0 && !linked.some(hasProcess))
       throw new TswarmError("conflict", `Cannot link to a non running container: /${name} AS /${task.name}/${alias}`);
   }
 };
