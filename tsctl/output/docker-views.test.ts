@@ -55,6 +55,17 @@ describe("templates with Docker's paths", () => {
       "{{.NetworkSettings.IPAddress}} {{.NetworkSettings.Networks.back.IPPrefixLen}}": "10.0.0.7 24",
     }));
 
+  it("mix with our own fields in lists, also if Docker hides the ingress network", () => {
+    const task = Task.fromPartial({ ...taskWith({}), ports: [{ target: 80 }] });
+    task.attachments.unshift({ ...task.attachments[0], networkId: "in", ipv4: "10.9.0.2/24" });
+    const ingress = Network.fromPartial({ id: "in", spec: { ingress: true } });
+    expectResults(task, taskView(task, new Map([network, ingress].map((each) => [each.id, each]))), {
+      "{{range .NetworkSettings.Networks}}{{.ipv4}}{{end}}": "10.0.0.7/24",
+      "{{range .attachments}}{{.IPAddress}} {{end}}": "10.9.0.2 10.0.0.7 ",
+      "{{range .ports}}{{.TargetPort}}{{end}}": "80",
+    });
+  });
+
   it("work for services, also with fields that Docker leaves out", async () => {
     const service = Service.fromPartial({
       id: "s1",

@@ -32,7 +32,17 @@ const SYNONYMS: Readonly<Record<string, readonly string[]>> = {
   endpoint: [""],
   endpointspec: [""],
   virtualips: ["vips"],
+  addr: ["ipv4"],
   publishedport: ["published"],
+  targetport: ["target"],
+  publishmode: ["mode"],
+  destination: ["target"],
+  ipaddress: ["ipv4"],
+  globalipv6address: ["ipv6"],
+  ipv4address: ["ipv4"],
+  ipv6address: ["ipv6"],
+  macaddress: ["mac"],
+  architecture: ["arch"],
   platform: [""],
   engine: [""],
   managerstatus: ["manager"],
@@ -57,6 +67,10 @@ const child = (value: unknown, name: string): unknown[] => {
 const at = (value: unknown, path: string): unknown[] =>
   path === "" ? [value] : path.split(".").reduce((found, name) => child(found[0], name), [value]);
 
+/** Docker's view of a container may lack the ingress network, so positions don't match. */
+const onSameNetwork = (item: unknown, attachments: readonly unknown[]): unknown[] =>
+  attachments.filter((own) => isObject(item) && isObject(own) && own.networkId && own.networkId === item.NetworkID);
+
 /** Finds only the fields of the value itself. Throws for others, and for Env, which Docker has as a list. */
 export const ownField = (value: unknown, name: string): unknown => {
   const found = child(value, name);
@@ -74,15 +88,11 @@ export const fieldFinder = (root: unknown, translation: object = {}) => {
     // `range` and `index` reach items without a name. Where Docker has a mapping for our list, it has the same order.
     if (!views.some(Array.isArray)) return;
     const items = Object.values(value);
-    const lists = views
-      .filter(isObject)
-      .map(Object.values)
-      .filter((list) => list.length === items.length);
-    for (const [i, item] of items.entries())
-      remember(
-        item,
-        lists.map((list) => list[i]),
-      );
+    const lists = views.filter(isObject).map(Object.values);
+    for (const [i, item] of items.entries()) {
+      const same = lists.flatMap((list) => (list.length === items.length ? [list[i]] : onSameNetwork(item, list)));
+      remember(item, same);
+    }
   };
 
   return (value: unknown, name: string): unknown => {
@@ -100,6 +110,8 @@ export const fieldFinder = (root: unknown, translation: object = {}) => {
     // Docker has a list of NAME=value.
     if (name === "Env" && isObject(field) && !Array.isArray(field))
       return Object.entries(field).map((pair) => pair.join("="));
+    // These have no prefix length in Docker.
+    if (/^(IP|GlobalIPv6)Address$/i.test(name) && typeof field === "string") return field.split("/")[0];
     remember(field, found);
     return field;
   };
