@@ -196,6 +196,7 @@ describe("tsctl describe", () => {
       expect(await run(cluster, args, { getTask: async () => ({ task }) })).to.match(
         /web\.1 fails\n +non-zero exit \(3\), 7 times in 5 min$/m,
       );
+    expect(await run(cluster, ["service", "web"])).to.match(/FAILED +stable +web\.1 fails$/m);
   });
 
   it("names each error of a service, also beside a paused update", async () => {

@@ -52,6 +52,12 @@ const running = (view: ServiceView, tasks: readonly Task[], now: number): Condit
   };
 };
 
+/** A task that fails again and again runs part of the time. */
+const stable = (service: string, findings: readonly Finding[]): Condition[] =>
+  findings
+    .filter(({ args }) => args.service === service && Number(args.failures) > 0)
+    .map(({ title }) => ({ name: "stable", holds: false, text: title }));
+
 const healthy = (tasks: readonly Task[]): Condition[] => {
   const checked = tasks.filter((task) => isWanted(task) && runs(task) && task.status?.health !== undefined);
   if (checked.length === 0) return [];
@@ -88,7 +94,7 @@ export const describeService = (
       ["Mode", modeText(spec?.serviceMode)],
       ["Ports", servicePorts(ports)],
     ],
-    conditions: [running(view, tasks, now), ...healthy(tasks), ...updated(view, now)],
+    conditions: [running(view, tasks, now), ...stable(name, findings), ...healthy(tasks), ...updated(view, now)],
     findings,
     notes: services.flatMap((each) => otherReasons(each, findings)),
     next: `tsctl service logs --tail 50 ${name}`,
