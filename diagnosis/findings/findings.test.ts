@@ -44,6 +44,7 @@ const FAULTS: Readonly<Record<string, Changes>> = {
   event_bus_failing: { cluster: { cluster: sampleAbout({ busError: "x" }) } },
   node_down: node({ isReady: false, problem: "x" }),
   node_degraded: node({ problem: "x" }),
+  drain_stuck: task({ error: "", node: "node-3", drainError: "x" }),
   disk_filling: node({ diskWarning: { text: "x", since: 1 } }),
   path_lost: drift({ path: { scope: "all", node: "", from: "a", to: "b" } }),
   containers_silent: drift({ path: { scope: "container", node: "", from: "a", to: "service-3.1" } }),

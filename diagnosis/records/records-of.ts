@@ -33,7 +33,7 @@ import { eventInfoOf } from "#proto/model/event-info.ts";
 import { componentErrors, diskWarningText, isReady, nodeAvailability, nodeRole, nodeState } from "#proto/model/node.ts";
 import { nodeName, objectName, specName, stackOf } from "#proto/model/object-names.ts";
 import { isBetweenRuns, isPaused, isRollback, modeName, replicaCounts } from "#proto/model/service.ts";
-import { hasEnded, isAssigned, isStandalone, isUnhealthy, observed, statusTime } from "#proto/model/task.ts";
+import { hasEnded, isAssigned, isRunning, isStandalone, isUnhealthy, observed, statusTime } from "#proto/model/task.ts";
 import { errorInfoOf, PROGRAM_ENDED, restartInfoOf, withoutTaskPrefix } from "#proto/model/task-error.ts";
 import { protocolName } from "#specs/network/ports.ts";
 
@@ -189,6 +189,7 @@ export const taskRecord = (task: Task): TaskRecord => {
     isWanted: task.desiredState <= TaskState.TASK_COMPLETE && (failures > 0 || !isAtRest(task)),
     error: withoutTaskPrefix(task.status?.error) || healthError(task) || error,
     errorCode: (errorInfoOf(task.status) ?? restartInfoOf(task.status))?.code ?? "",
+    ...(task.drainError && isRunning(task) && { drainError: task.drainError }),
     isRejected: observed(task) === TaskState.TASK_REJECTED,
     image: task.spec?.container?.image ?? "",
     version: task.specVersion,

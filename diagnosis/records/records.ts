@@ -138,6 +138,8 @@ export type TaskRecord = {
   readonly error: string;
   /** See proto/model/task-error.ts. May be empty. */
   readonly errorCode: string;
+  /** Why it can't leave its drained node. */
+  readonly drainError?: string;
   /** Its node could not create its container. */
   readonly isRejected: boolean;
   readonly image: string;

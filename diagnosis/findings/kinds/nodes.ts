@@ -81,6 +81,22 @@ const diskFilling = declareKind({
     }),
 });
 
+const drainStuck = declareKind({
+  code: "drain_stuck",
+  severity: "wrong",
+  example: { node: "node3", task: "web.1", error: "node2 can't get the image web:42" },
+  title: ({ node, task }) => `${task} can't leave ${node}`,
+  text: ({ error }) => error,
+  remedy: ({ node }) => commandLine`tsctl node update --availability drain --deadline 0s ${node}`,
+  find: ({ nodes }) =>
+    nodes.flatMap(({ id: nodeId, name, ref, tasks }) =>
+      tasks.flatMap(({ id, service, task }) => {
+        const args = { node: ref, task: task.name, error: task.drainError ?? "" };
+        return task.drainError ? { args, since: 0, about: ["nodes", name], concerns: [nodeId, service, id] } : [];
+      }),
+    ),
+});
+
 /** The problems of the managers have one cause most of the time, and one command that helps. */
 const managersImpaired = declareKind({
   code: "managers_impaired",
@@ -112,4 +128,4 @@ const busFailing = declareKind({
 });
 
 export const MANAGER_KINDS: readonly Kind[] = [managersImpaired, busFailing];
-export const NODE_KINDS: readonly Kind[] = [nodeDown, nodeDegraded, diskFilling];
+export const NODE_KINDS: readonly Kind[] = [nodeDown, nodeDegraded, diskFilling, drainStuck];
