@@ -3,7 +3,6 @@
 import { Option } from "commander";
 import type { Cli, Verb } from "#tsctl/cli.ts";
 import { FORMATS, type Format } from "#tsctl/net/report.ts";
-import { runNetworkTests } from "#tsctl/net/run-tests.ts";
 import { collect } from "#tsctl/output/list.ts";
 import { readLocalFile } from "#tsctl/read-limited.ts";
 import { folderOf, readStackFiles } from "#tsctl/stack/read.ts";
@@ -14,6 +13,7 @@ const run = async (cli: Cli, { file, stack, format = "table" }: Options): Promis
   const { parseNetworkTests } = await import("#specs/stack/network-tests.ts");
   const files = await readStackFiles(cli, file);
   const parsed = parseNetworkTests(files, { env: cli.env, directory: folderOf(file), readFile: readLocalFile });
+  const { runNetworkTests } = await import("#tsctl/net/run-tests.ts");
   const results = await runNetworkTests(await cli.control(), parsed.tests, stack ?? parsed.stack);
   cli.out.write(FORMATS[format](results));
   if (results.some(({ ok }) => !ok)) cli.exit(1);

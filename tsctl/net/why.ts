@@ -4,7 +4,6 @@ import { targetText } from "#diagnosis/paths/checks/check.ts";
 import { readCluster } from "#diagnosis/paths/cluster-view.ts";
 import type { Diagnosis } from "#diagnosis/paths/diagnose.ts";
 import { findClient, findEnd } from "#diagnosis/paths/ends.ts";
-import { clientsOf, explain } from "#diagnosis/paths/explain.ts";
 import { withHostFirewalls } from "#diagnosis/paths/host-firewalls.ts";
 import type { Path } from "#diagnosis/paths/path.ts";
 import { nodeName, stackOf } from "#proto/model/object-names.ts";
@@ -25,6 +24,7 @@ const render = (path: Path, { steps, summary, remedy }: Diagnosis): string => {
 };
 
 const run = async (cli: Cli, from: string, to: string, { format }: { format?: string }): Promise<void> => {
+  const { clientsOf, explain } = await import("#diagnosis/paths/explain.ts");
   const target = parseTarget(to);
   if (target === undefined) throw fieldError("invalid", "to", `"${to}" is no target`, TARGET_EXAMPLES);
   const control = await cli.control();

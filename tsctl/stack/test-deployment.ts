@@ -2,7 +2,6 @@
 import type { NetworkTest } from "#specs/stack/network-tests.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { FORMATS } from "#tsctl/net/report.ts";
-import { runNetworkTests } from "#tsctl/net/run-tests.ts";
 
 /** The nodes may learn of new tasks a moment after the deployment. */
 const ATTEMPTS = 3;
@@ -11,6 +10,7 @@ const BETWEEN_MS = 2_000;
 /** Prints the results of the tests, and sets exit code 1 if one fails. Returns whether all pass. */
 export const passesTests = async (cli: Cli, stack: string, tests: readonly NetworkTest[]): Promise<boolean> => {
   if (tests.length === 0) return true;
+  const { runNetworkTests } = await import("#tsctl/net/run-tests.ts");
   const control = await cli.control();
   for (let attempt = 1; ; attempt++) {
     const results = await runNetworkTests(control, tests, stack);
