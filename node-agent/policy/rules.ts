@@ -2,17 +2,18 @@
 import { familyOf } from "#net/model/cidr.ts";
 import type { Action, Direction, Rule } from "#net/policy/types.ts";
 import { PolicyMode, type PolicyPorts, type PolicyRule, type Workload } from "#proto/gen/policy.ts";
-import { peerOf } from "#specs/policy/peer.ts";
+import { dnsIdentity, isDnsPeer } from "#specs/policy/peer.ts";
 import type { Party } from "#specs/policy/verdict.ts";
 import { matchingRules } from "./consent.ts";
 import type { PeerClass } from "./identities.ts";
+import { hasPort, type PortSet, piecesOf, portSet } from "./port-ranges.ts";
 
 /** The tasks of one workload on one network of this node. `addresses`: theirs, as prefixes. */
 export type Subject = { readonly workload: Workload; readonly addresses: readonly string[] };
 
 type Outcome = Pick<Rule, "action" | "isGrantable">;
 /** One end denies everything except these ports. */
-type Objection = { readonly except: readonly PolicyPorts[]; readonly isAudit: boolean };
+type Objection = { readonly except: PortSet; readonly isAudit: boolean };
 
 const DIRECTIONS = ["in", "out"] as const;
 const OWN_LIST = { in: "allowFrom", out: "allowTo" } as const;
@@ -20,13 +21,11 @@ const PEER_LIST = { in: "allowTo", out: "allowFrom" } as const;
 
 const objectionsOf = ({ policy }: Workload, rules: readonly PolicyRule[] | undefined): Objection[] => {
   if (rules === undefined || rules.some(({ ports }) => ports.length === 0)) return [];
-  return [{ except: rules.flatMap(({ ports }) => ports), isAudit: policy?.mode === PolicyMode.POLICY_AUDIT }];
+  return [{ except: portSet(rules.flatMap(({ ports }) => ports)), isAudit: policy?.mode === PolicyMode.POLICY_AUDIT }];
 };
 
 const objectionsAt = (objections: readonly Objection[], protocol: string, port: number): Objection[] =>
-  objections.filter(
-    ({ except }) => !except.some((one) => one.first <= port && port <= one.last && one.protocol === protocol),
-  );
+  objections.filter(({ except }) => !hasPort(except, protocol, port));
 
 const actionOf = (objections: readonly Objection[], denial: Action): Action => {
   if (objections.length === 0) return "allow";
@@ -34,13 +33,6 @@ const actionOf = (objections: readonly Objection[], denial: Action): Action => {
 };
 
 const isSame = (a: Outcome, b: Outcome): boolean => a.action === b.action && a.isGrantable === b.isGrantable;
-
-/** Cuts ranges at each other's ends, so that none overlap. */
-const piecesOf = (ranges: readonly PolicyPorts[]): PolicyPorts[] =>
-  [...Map.groupBy(ranges, (range) => range.protocol)].flatMap(([protocol, list]) => {
-    const cuts = [...new Set(list.flatMap(({ first, last }) => [first, last + 1]))].sort((a, b) => a - b);
-    return cuts.slice(1).map((end, i) => ({ protocol, first: cuts[i]!, last: end - 1 }));
-  });
 
 const portsOf = ({ protocol, first, last }: PolicyPorts): Pick<Rule, "protocol" | "ports"> =>
   protocol === "icmp" ? { protocol } : { protocol, ports: { first, last } };
@@ -75,16 +67,21 @@ const rulesInDirection = (subject: Subject, direction: Direction, peer: PeerClas
     ...peerObjections(subject, direction, peer),
   ];
   const published = (direction === "out" && own.policy?.allowTo && peer.published) || [];
+  const servers = Map.groupBy(published, ({ protocol, port }) => `${port}/${protocol}`);
+  const workloads = new Set(published.map(({ workload }) => workload));
+  const toServers = new Map(
+    workloads.values().map((workload) => [workload, ownObjections(own, direction, { kind: "workload", workload })]),
+  );
   const outcomeAt = ({ protocol, first }: PolicyPorts): Outcome => {
-    const server = published.find((one) => one.port === first && one.protocol === protocol);
+    const server = servers.get(`${first}/${protocol}`)?.[0];
     if (server === undefined) return outcomeOf(objectionsAt(objections, protocol, first), direction, peer);
-    const toServer = ownObjections(own, direction, { kind: "workload", workload: server.workload });
+    const toServer = toServers.get(server.workload)!;
     return { action: actionOf(objectionsAt(toServer, protocol, server.target), "refuse") };
   };
   const key = { direction, peer: peer.identity };
   const general = { ...key, ...outcomeOf(objections, direction, peer) };
   const exceptions = piecesOf([
-    ...objections.flatMap(({ except }) => except),
+    ...objections.flatMap(({ except }) => [...except.values()].flat()),
     ...published.map(({ protocol, port }) => ({ protocol, first: port, last: port })),
   ])
     .map((piece) => ({ ...key, ...portsOf(piece), ...outcomeAt(piece) }))
@@ -97,8 +94,8 @@ export const rulesForPeer = (subject: Subject, peer: PeerClass): Rule[] =>
   DIRECTIONS.flatMap((direction) => rulesInDirection(subject, direction, peer));
 
 const dnsRules = ({ peer, ports }: PolicyRule): Rule[] => {
-  if (!peer.includes(".") || peerOf(peer).kind !== "name") return [];
-  const rule = { direction: "out", peer: `dns:${peer}`, action: "allow" } as const;
+  if (!isDnsPeer(peer)) return [];
+  const rule = { direction: "out", peer: dnsIdentity(peer), action: "allow" } as const;
   return ports.length === 0 ? [rule] : ports.map((range) => ({ ...rule, ...portsOf(range) }));
 };
 

@@ -21,6 +21,11 @@ export const peerOf = (text: string): Peer => {
   return { kind: "name", name: text };
 };
 
+export const isDnsPeer = (text: string): boolean => text.includes(".") && peerOf(text).kind === "name";
+
+/** What the kernel's rules and grants call the addresses of such a peer. */
+export const dnsIdentity = (text: string): string => `dns:${text}`;
+
 const plain = (name: string): string => name.toLowerCase().replace(/\.$/, "");
 
 /** `*.example.org` matches all names below example.org, at any depth, but not example.org. */

@@ -2,10 +2,11 @@
 import type { Edit } from "#test-cluster/sim-kit/mutation.ts";
 
 const RULES = "node-agent/policy/rules.ts";
+const RANGES = "node-agent/policy/port-ranges.ts";
 
 export const MUTANTS: Readonly<Record<string, Edit>> = {
-  "the protocol is ignored": { file: RULES, from: "one.last && one.protocol === protocol", to: "one.last" },
-  "a range lacks its last port": { file: RULES, from: "last: end - 1", to: "last: end - 2" },
+  "the protocol is ignored": { file: RANGES, from: "set.get(protocol)", to: 'set.get("tcp")' },
+  "a range lacks its last port": { file: RANGES, from: "last: end - 1", to: "last: end - 2" },
   "audit denies": { file: RULES, from: '? "audit" : denial', to: "? denial : denial" },
   "clients outside are refused": { file: RULES, from: '? "drop" : "refuse"', to: '? "refuse" : "refuse"' },
   "a client loses its identity at a published port": {

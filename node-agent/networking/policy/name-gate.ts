@@ -7,6 +7,7 @@ import { answeredAddresses, responseCode } from "#net/dns/wire.ts";
 import type { Grant } from "#net/policy/types.ts";
 import type { Policy } from "#proto/gen/policy.ts";
 import { lookupOutcome, patternsFor } from "#specs/policy/dns-names.ts";
+import { dnsIdentity } from "#specs/policy/peer.ts";
 
 /** Added to each TTL. Java keeps an answer for 30 s whatever its TTL, and a client needs time to connect. */
 export const GRACE_SECONDS = 35;
@@ -45,7 +46,7 @@ export const createNameGate = ({ monotonic, searchDomains, grant, onDenied, onEr
   const allow = (learned: readonly Learned[], patternsOf: (name: string) => readonly string[]): boolean => {
     const grants = learned.flatMap(({ name, address, untilMs }) => {
       const seconds = Math.max(0, Math.ceil((untilMs - monotonic()) / 1000)) + GRACE_SECONDS;
-      return patternsOf(name).map((pattern) => ({ address, peer: `dns:${pattern}`, seconds }));
+      return patternsOf(name).map((pattern) => ({ address, peer: dnsIdentity(pattern), seconds }));
     });
     try {
       if (grants.length > 0) grant(grants);
