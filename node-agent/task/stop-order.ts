@@ -1,26 +1,26 @@
 // The order in which a node that shuts down stops its containers: each one before those that it depends on.
 
 import type { Task } from "#proto/gen/types.ts";
+import { COMPOSE_DEPENDS_ON_LABEL, COMPOSE_PROJECT_LABEL, COMPOSE_SERVICE_LABEL } from "#proto/model/object-names.ts";
 import { namespaceOwners } from "#proto/model/shared-namespaces.ts";
 import { isStandalone } from "#proto/model/task.ts";
 
-const COMPOSE = "com.docker.compose";
+const labelOf = ({ spec }: Task, name: string): string => spec?.container?.labels[name] ?? "";
 
-const labelOf = ({ spec }: Task, name: string): string => spec?.container?.labels[`${COMPOSE}.${name}`] ?? "";
-
-const composeName = (task: Task, service: string): string => `compose ${labelOf(task, "project")} ${service}`;
+const composeName = (task: Task, service: string): string =>
+  `compose ${labelOf(task, COMPOSE_PROJECT_LABEL)} ${service}`;
 
 /** The names by which others can depend on a task. */
 const namesOf = (task: Task): string[] => {
   if (!isStandalone(task)) return [`service ${task.serviceName}`];
-  return [`container ${task.id}`, `container ${task.name}`, composeName(task, labelOf(task, "service"))];
+  return [`container ${task.id}`, `container ${task.name}`, composeName(task, labelOf(task, COMPOSE_SERVICE_LABEL))];
 };
 
 const dependenciesOf = (task: Task): string[] => {
   const links = task.spec?.networks.flatMap((network) => Object.values(network.links)) ?? [];
   const owners = task.spec === undefined ? [] : namespaceOwners(task.spec).map(({ ref }) => ref);
   // Compose writes "db:service_started:false,cache:service_healthy:true".
-  const composed = labelOf(task, "depends_on").match(/(?<=^|,)[^:,]+/g) ?? [];
+  const composed = labelOf(task, COMPOSE_DEPENDS_ON_LABEL).match(/(?<=^|,)[^:,]+/g) ?? [];
   return [
     ...(task.serviceTraits?.dependsOn ?? []).map((name) => `service ${name}`),
     ...[task.networkOwner, ...owners, ...links].filter((ref) => ref !== "").map((ref) => `container ${ref}`),

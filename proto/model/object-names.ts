@@ -1,7 +1,7 @@
 // The names that users give to services, networks and nodes, in one place: they are optional fields of optional messages.
 
 import { isSameName } from "#base/text/same-name.ts";
-import type { Network, Node, Service, SharedFile } from "#proto/gen/types.ts";
+import type { Network, Node, Service, SharedFile, Task } from "#proto/gen/types.ts";
 
 type Spec = { readonly annotations?: { readonly name: string } | undefined };
 
@@ -39,5 +39,11 @@ const SHORT_ID = 12;
 export const isNameOrId = (value: string, name: string, id: string): boolean =>
   value !== "" && (isSameName(name, value) || id === value || (value.length >= SHORT_ID && id.startsWith(value)));
 
-/** The label with which Docker Compose names the service of a container. */
+// The labels that Docker Compose gives a container.
+export const COMPOSE_PROJECT_LABEL = "com.docker.compose.project";
 export const COMPOSE_SERVICE_LABEL = "com.docker.compose.service";
+export const COMPOSE_DEPENDS_ON_LABEL = "com.docker.compose.depends_on";
+
+/** A project of Docker Compose counts as a stack. */
+export const stackOfContainer = ({ stack, spec }: Pick<Task, "stack" | "spec">): string =>
+  stack || (spec?.container?.labels[COMPOSE_PROJECT_LABEL] ?? "");

@@ -1,9 +1,7 @@
 // Services and standalone containers as network policies see them.
 import { type Policy, PolicyMode, type Workload } from "#proto/gen/policy.ts";
 import type { Network, Service, Task, TaskSpec } from "#proto/gen/types.ts";
-import { STACK_LABEL, specName } from "#proto/model/object-names.ts";
-
-const COMPOSE_PROJECT_LABEL = "com.docker.compose.project";
+import { STACK_LABEL, specName, stackOfContainer } from "#proto/model/object-names.ts";
 
 /** Finds the network that a spec or an attachment refers to. */
 export type NetworkOf = (target: string) => Pick<Network, "spec"> | undefined;
@@ -56,7 +54,7 @@ export const workloadOfContainer = ({ id, name, stack, spec, attachments }: Task
   return {
     id,
     name,
-    stack: stack || (labels[COMPOSE_PROJECT_LABEL] ?? ""),
+    stack: stackOfContainer({ stack, spec }),
     labels,
     ...onNetworks(spec, attached, networkOf),
   };
