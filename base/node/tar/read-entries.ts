@@ -1,5 +1,5 @@
 // Reads tar archives. tar-stream changes binary attributes and names that are not UTF-8, and can't read files with holes.
-import { type ByteReader, bytesUpTo, createByteReader } from "./byte-reader.ts";
+import { PieceReader } from "#base/piece-reader.ts";
 import { type PaxRecord, paxRecords, XATTR } from "./pax.ts";
 import { decodeHeader, flagOf, GNU_SPARSE, sizeOf, type TarHeader, textAt } from "./read-header.ts";
 import { fillHoles, gnuHoles, paxHoles } from "./sparse.ts";
@@ -27,10 +27,10 @@ const EXTENSIONS: ReadonlyMap<string, (bytes: Buffer) => PaxRecord[]> = new Map(
 ]);
 
 /** Skips what is left before the position `end`, and the rest of its block. */
-const skipTo = (reader: ByteReader, end: number): Promise<void> =>
+const skipTo = (reader: PieceReader, end: number): Promise<void> =>
   reader.skip(Math.ceil(end / BLOCK) * BLOCK - reader.position());
 
-const readExtension = async (reader: ByteReader, size: number): Promise<Buffer> => {
+const readExtension = async (reader: PieceReader, size: number): Promise<Buffer> => {
   if (size > MAX_EXTENSION_BYTES) throw new Error("a header is too large");
   const bytes = await reader.exactly(size);
   await skipTo(reader, reader.position());
@@ -41,7 +41,7 @@ const readExtension = async (reader: ByteReader, size: number): Promise<Buffer> 
  * Reads what follows the first block of zeros, because callers hash the whole stream. Other programs don't see entries there, so
  * unpacking them would let an image hide files from those who check it.
  */
-const skipRest = async (reader: ByteReader): Promise<void> => {
+const skipRest = async (reader: PieceReader): Promise<void> => {
   const end = reader.position() + BLOCK;
   while (!(await reader.isAtEnd())) {
     const isMark = reader.position() < end;
@@ -50,7 +50,7 @@ const skipRest = async (reader: ByteReader): Promise<void> => {
   }
 };
 
-async function* entriesOf(reader: ByteReader, needsEnd: boolean): AsyncGenerator<TarEntry> {
+async function* entriesOf(reader: PieceReader, needsEnd: boolean): AsyncGenerator<TarEntry> {
   /** By type flag, so that an endless row of them takes no more memory. */
   const extensions = new Map<string, PaxRecord[]>();
   while (!(await reader.isAtEnd())) {
@@ -67,7 +67,7 @@ async function* entriesOf(reader: ByteReader, needsEnd: boolean): AsyncGenerator
     const header = decodeHeader(block, flag, new Map(records));
     const holes = flag === GNU_SPARSE ? await gnuHoles(block, reader) : paxHoles(header, records);
     const end = reader.position() + header.size;
-    const content = bytesUpTo(reader, end);
+    const content = reader.upTo(end);
     if (holes === undefined) yield { header, content };
     else yield { header: { ...header, size: holes.size }, content: fillHoles(content, holes) };
     await reader.skip(end - reader.position());
@@ -85,10 +85,10 @@ async function* entriesOf(reader: ByteReader, needsEnd: boolean): AsyncGenerator
  * @throws the source's errors, or an Error when the stream is damaged or truncated
  */
 export async function* plainTarEntries(source: AsyncIterable<Uint8Array>, needsEnd = false): AsyncGenerator<TarEntry> {
-  const pieces = source[Symbol.asyncIterator]();
+  const reader = new PieceReader(source);
   try {
-    yield* entriesOf(createByteReader(pieces), needsEnd);
+    yield* entriesOf(reader, needsEnd);
   } finally {
-    await pieces.return?.();
+    await reader.close();
   }
 }

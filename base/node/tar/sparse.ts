@@ -1,6 +1,6 @@
 // Reads files with holes ("Storing Sparse Files" in the manual of GNU tar). An archive has only their regions with data, and a map
 // of these. Each format has the map at another place.
-import { type ByteReader, createByteReader } from "./byte-reader.ts";
+import { PieceReader } from "#base/piece-reader.ts";
 import type { PaxRecord } from "./pax.ts";
 import { numberAt, type TarHeader, wholeNumber } from "./read-header.ts";
 import { BLOCK } from "./write-header.ts";
@@ -27,7 +27,7 @@ const gnuRegions = (block: Buffer, start: number, end: number): number[] => {
 };
 
 /** The format GNU has the map in the header. If it is longer, blocks with the rest follow. */
-export const gnuHoles = async (header: Buffer, reader: ByteReader): Promise<Holes> => {
+export const gnuHoles = async (header: Buffer, reader: PieceReader): Promise<Holes> => {
   const map = gnuRegions(header, 386, 482);
   const limit = reader.position() + MAX_MAP_BYTES;
   for (let hasMore = header[482] !== 0; hasMore; ) {
@@ -71,7 +71,7 @@ function* zeros(count: number): Generator<Uint8Array> {
 /** Yields the bytes of a file, with zeros for its holes. Throws if the map does not fit the size or the data. */
 export async function* fillHoles(content: AsyncIterable<Uint8Array>, holes: Holes): AsyncGenerator<Uint8Array> {
   const { size } = holes;
-  const reader = createByteReader(content[Symbol.asyncIterator]());
+  const reader = new PieceReader(content);
   const read = async (limit: number): Promise<Uint8Array> => {
     if (await reader.isAtEnd()) throw damaged();
     return reader.some(limit);

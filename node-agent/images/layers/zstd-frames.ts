@@ -1,6 +1,6 @@
 // Splits zstd data into its frames (RFC 8878 §3.1). Node's decoder stops after the first one, and layers in the format
 // zstd:chunked have one for each file.
-import { type ByteReader, bytesUpTo, createByteReader } from "#base/node/tar/byte-reader.ts";
+import { PieceReader } from "#base/piece-reader.ts";
 
 type Bytes = AsyncIterable<Uint8Array>;
 
@@ -18,7 +18,7 @@ const headerBytes = (descriptor: number): number => {
   return window + [0, 1, 2, 4][descriptor & 3]! + [1 - window, 2, 4, 8][descriptor >> 6]!;
 };
 
-async function* frameAt(reader: ByteReader, magic: Buffer): AsyncGenerator<Uint8Array> {
+async function* frameAt(reader: PieceReader, magic: Buffer): AsyncGenerator<Uint8Array> {
   const descriptor = await reader.exactly(1);
   yield Buffer.concat([magic, descriptor, await reader.exactly(headerBytes(descriptor[0]!))]);
   for (let isLast = false; !isLast; ) {
@@ -27,15 +27,14 @@ async function* frameAt(reader: ByteReader, magic: Buffer): AsyncGenerator<Uint8
     isLast = (bits & 1) === 1;
     const size = ((bits >> 1) & 3) === RLE_BLOCK ? 1 : bits >> 3;
     yield header;
-    yield* bytesUpTo(reader, reader.position() + size);
+    yield* reader.upTo(reader.position() + size);
   }
   if (descriptor[0]! & HAS_CHECKSUM) yield await reader.exactly(4);
 }
 
 /** Yields the frames with content. Read each one to its end. Throws if the data is damaged or truncated. */
 export async function* zstdFrames(source: Bytes): AsyncGenerator<Bytes> {
-  const pieces = source[Symbol.asyncIterator]();
-  const reader = createByteReader(pieces);
+  const reader = new PieceReader(source);
   try {
     while (!(await reader.isAtEnd())) {
       const magic = await reader.exactly(4);
@@ -45,6 +44,6 @@ export async function* zstdFrames(source: Bytes): AsyncGenerator<Bytes> {
       else throw new Error("a zstd frame is followed by other data");
     }
   } finally {
-    await pieces.return?.();
+    await reader.close();
   }
 }
