@@ -186,6 +186,11 @@ describe("tsctl run", () => {
     expect((await setup(statuses, ["x"], 1).run(["run", "-i", "image"])).err).to.match(/no longer the leader/);
   });
 
+  it("prints the node's warning about a detached container", async () => {
+    const { err } = await setup([{ state: TASK_RUNNING, warning: "so so" }]).run(["run", "-d", "image"]);
+    expect(err).to.equal("warning: so so\n");
+  });
+
   it("reports why the container has to wait, and why it failed to start", async () => {
     const waits = { state: TASK_NEW, error: "no suitable node" };
     const rejected = { state: TASK_REJECTED, error: "port 80/tcp is in use by x" };

@@ -9,7 +9,7 @@ import { containerState } from "#proto/model/container.ts";
 import { hasEnded } from "#proto/model/task.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { connectTerminal, type Program } from "#tsctl/connect-terminal.ts";
-import { writeLine } from "#tsctl/output/control-characters.ts";
+import { warn, writeLine } from "#tsctl/output/control-characters.ts";
 
 /** The exit code for a container that never ran, as in Docker. */
 const NOT_STARTED = 125;
@@ -22,6 +22,7 @@ export const waitUntilStarted = async (cli: Cli, started: Task): Promise<number>
   const last = await untilStarted(cli, started, cli.interrupt());
   const why = last === undefined ? "" : pendingReason(last);
   if (why !== "") writeLine(cli.err, `waiting: ${why}`);
+  if (last?.status?.warning) warn(cli, last.status.warning);
   return last !== undefined && hasNotRun(last) ? exitCode(cli, last) : 0;
 };
 
@@ -37,6 +38,7 @@ export type FollowOptions = {
 
 /** The reasons why a container waits are only looked up for one that has not started after this time. */
 const PATIENCE_MS = 1_000;
+const RECONNECT_MS = 200;
 
 /**
  * Connects the terminal with a container until it has ended, or until the end of the input if it has no output.
@@ -74,17 +76,31 @@ export const followContainer = async (cli: Cli, started: Task, options: FollowOp
   };
   // Ctrl-C may have been pressed while the container was created.
   if (cli.interrupt().aborted && sigProxy) onInterrupt();
-  const reconnect = async (): Promise<number | undefined> => {
+  /** Throws if it could not attach. The loss of a working connection is a result, so that each outage has its own time limit. */
+  const reconnect = async (): Promise<number | undefined | "lost"> => {
     const last = await readTask(await cli.control(), id);
     cli.err.write("warning: the connection was lost, so some output may be missing: see `tsctl logs`\n");
-    return last === undefined || hasEnded(last) ? exitCode(cli, last ?? started) : connectTerminal(cli, program);
+    if (last === undefined || hasEnded(last)) return exitCode(cli, last ?? started);
+    let wasAttached = false;
+    const onStarted = (): void => {
+      wasAttached = true;
+      attached.abort();
+    };
+    return connectTerminal(cli, { ...program, onStarted }).catch((error) => {
+      if (wasAttached && TswarmError.from(error).retryable) return "lost" as const;
+      throw error;
+    });
   };
   try {
     return await connectTerminal(cli, program);
   } catch (error) {
     // Input can't be read again.
     if (interactive || !TswarmError.from(error).retryable) throw error;
-    return await retried(cli, reconnect);
+    for (;;) {
+      const result = await retried(cli, reconnect);
+      if (result !== "lost") return result;
+      await cli.sleep(RECONNECT_MS);
+    }
   } finally {
     attached.abort();
   }
