@@ -37,7 +37,7 @@ const ANSWER = {
 };
 
 /** Returns the calls that a request causes, and its warnings. Rejects if it is refused. */
-const effectOf = async (path: string, body: unknown): Promise<string> => {
+const effectOf = async (path: string, body: unknown, answer = ANSWER): Promise<string> => {
   const calls: unknown[] = [];
   const streams: Record<string, unknown> = {
     watch: () => [{ events: [] }],
@@ -49,7 +49,7 @@ const effectOf = async (path: string, body: unknown): Promise<string> => {
   };
   const record = async (request: unknown) => {
     calls.push(request);
-    return ANSWER;
+    return answer;
   };
   const client = new Proxy(streams, {
     get: (_, name: string) => (name === "then" ? undefined : (streams[name] ?? record)),
@@ -154,4 +154,16 @@ describe("every field of the specification is used, refused or reported", () => 
       }
       expect(ignored.filter((field) => !NO_SETTINGS.some((pattern) => pattern.test(field)))).to.deep.equal([]);
     });
+});
+
+describe("policy labels of an image", () => {
+  it("cause a warning, unless the container has its own for that direction", async () => {
+    const label = (name: string) => ({ [`org.tswarm.policy.${name}`]: "none" });
+    const config = JSON.stringify({ config: { Cmd: ["serve"], Labels: label("allow-to") } });
+    const create = (Labels: object) =>
+      effectOf("/containers/create", { Image: "app", Labels }, { ...ANSWER, config, warnings: [] });
+    expect(await create({})).to.contain("the image's labels org.tswarm.policy.* have no effect");
+    expect(await create(label("allow-from"))).to.contain("the image's labels");
+    expect(await create(label("allow_to.more"))).not.to.contain("the image's labels");
+  });
 });

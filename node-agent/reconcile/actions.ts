@@ -17,6 +17,7 @@ import type { Action } from "#node-agent/task/step.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { isDebugContainer } from "#proto/model/container.ts";
 import { volumesRemovedWith } from "#proto/model/container-volumes.ts";
+import { imageLabelWarning } from "#specs/policy/labels.ts";
 
 const DEFAULT_GRACE_MS = 10_000;
 /** How long a container waits for the client that has started it and wants all of its output. */
@@ -105,8 +106,9 @@ export const createActions = (options: ActionsOptions): Actions => {
           return;
         case "start": {
           const sharing = await waitForVolumes(entry, options.entries, runtime);
-          const warning = entry.status.warning ?? sharing;
-          if (warning !== undefined) logger.warn("task shares a volume", { task: entry.task.id, warning });
+          const ofLabels = imageLabelWarning(preparation.imageOf(entry.task)?.config.labels, entry.task.spec!);
+          const warning = [entry.status.warning ?? sharing, ofLabels].filter(Boolean).join("; ") || undefined;
+          if (warning !== undefined) logger.warn("task starts with a warning", { task: entry.task.id, warning });
           if (isDebugContainer(entry.task) && !attachments.isAwaited(entry.task.id))
             throw new TswarmError("cancelled", "the client of the debug container has gone");
           attachments.connect(entry.task.id);

@@ -3,7 +3,7 @@
 import { ownValue } from "#base/own-value.ts";
 import { sameData } from "#base/same-data.ts";
 import { Policy, type PolicyRule } from "#proto/gen/policy.ts";
-import type { NetworkSpec, ServiceSpec } from "#proto/gen/types.ts";
+import type { NetworkSpec, ServiceSpec, TaskSpec } from "#proto/gen/types.ts";
 import type { Issues } from "#specs/issues.ts";
 import { DIRECTION_NAMES, DIRECTIONS, NONE } from "./rule-text.ts";
 import { POLICY_MODES, parseRule } from "./rules.ts";
@@ -78,6 +78,18 @@ export const withLabelPolicy = (issues: Issues, spec: ServiceSpec): ServiceSpec 
     "Write the policy in one way. `tsctl service update --policy-rm all` removes the other one",
   );
   return { ...spec, task: { ...task, policy } };
+};
+
+/** Labels of images set no policy, although `inspect` lists them with the container's. Warns unless the spec takes their place. */
+export const imageLabelWarning = (ofImage: Labels | undefined, { container, policy }: TaskSpec): string | undefined => {
+  const own = policyLabels("", container?.labels);
+  const isReplaced = (label: Label): boolean => {
+    const direction = directionOf(label);
+    if (direction === undefined) return policy !== undefined || own.length > 0;
+    return policy?.[direction] !== undefined || own.some((other) => directionOf(other) === direction);
+  };
+  if (policyLabels("", ofImage).every(isReplaced)) return undefined;
+  return `the image's labels ${LABEL_PREFIX}* have no effect. Set them on the container or service`;
 };
 
 /** The base for a change of a stored spec. Without this, a policy would outlive its labels. */

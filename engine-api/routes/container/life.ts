@@ -43,6 +43,7 @@ import { namespaceOwners } from "#proto/model/shared-namespaces.ts";
 import { hasEnded, isStandalone, observed } from "#proto/model/task.ts";
 import { checkPropagation, withDefaultPropagation } from "#specs/container/bind-mounts.ts";
 import { isPruned } from "#specs/filters.ts";
+import { imageLabelWarning } from "#specs/policy/labels.ts";
 
 const NAME = /^[a-zA-Z0-9][a-zA-Z0-9_.-]+$/;
 
@@ -128,6 +129,8 @@ const createContainer = async (call: Call, api: Api): Promise<Answer> => {
     throw error;
   }
   if (found.warning) warnings.push(found.warning);
+  const ofLabels = imageLabelWarning(found.config.Labels ?? {}, request.spec!);
+  if (ofLabels) warnings.push(ofLabels);
   const ignored = createWarnings(body, info.description?.capabilities.apparmor !== undefined);
   return { status: 201, body: { Id: containerId(task!.id), Warnings: [...ignored, ...warnings] } };
 };

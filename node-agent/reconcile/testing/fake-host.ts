@@ -37,9 +37,11 @@ const image = {
 
 const healthCheck = HealthCheck.fromPartial({ test: ["CMD", "check-image"], intervalMs: 1_000 });
 const checkedImage = { ...image, digest: "sha256:2", names: ["checked:1"], config: { ...image.config, healthCheck } };
+const labels = { "org.tswarm.policy.allow-to": "none" };
+const labelledImage = { ...image, digest: "sha256:3", names: ["labelled:1"], config: { ...image.config, labels } };
 
 export const fakeImages = {
-  resolve: (ref: string) => [image, checkedImage].find(({ names }) => names.includes(ref)),
+  resolve: (ref: string) => [image, checkedImage, labelledImage].find(({ names }) => names.includes(ref)),
   removeOrphanedLayers: async () => {},
 } as unknown as ImageStore;
 
