@@ -1,8 +1,11 @@
 // An address or hostname belongs to one node at a time. Nodes report their own address and hostname, so such a claim
 // must not take either from another node that is still there.
 
-import { fieldError } from "#base/errors.ts";
-import type { Tx, WriteContext } from "#control-plane/state/types.ts";
+import { fieldError, firstOf } from "#base/errors.ts";
+import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
+import { blockOf, formatBlock } from "#net/ipam/prefix.ts";
+import { splitPrefix } from "#net/model/cidr.ts";
+import { driverProperties } from "#net/model/drivers.ts";
 import { type Node, NodeState } from "#proto/gen/types.ts";
 import { nodeName } from "#proto/model/object-names.ts";
 
@@ -101,4 +104,38 @@ export const releaseHostname = (tx: Tx, { description }: Node): void => {
   if (successor === undefined) return;
   const refused = successor.refused.filter((text) => !text.startsWith(HOSTNAME_FIELD));
   tx.put("node", { ...successor, description: { ...successor.description!, hostname }, refused });
+};
+
+/**
+ * The reported addresses that a node may have. They count as `nodes` in policies, so it gains none that another node advertises,
+ * or that lies in an overlay. Hosts do have addresses in the subnets of other drivers. A node keeps what it has, because ports
+ * may be bound to it, and another node could otherwise take it away.
+ */
+export const claimHostAddresses = (
+  tx: ReadTx,
+  node: Node,
+  addr: string,
+  reported: string[],
+): { readonly addresses: string[]; readonly refused: readonly string[] } => {
+  const known = new Set(node.description?.addresses);
+  const added = reported.filter((prefix) => !known.has(prefix));
+  if (added.length === 0) return { addresses: reported, refused: [] };
+  const overlays = [...tx.all("network")].filter(({ spec }) => driverProperties(spec?.driver).spansNodes);
+  const blocks = overlays.flatMap(({ subnets }) => subnets.map(({ subnet }) => blockOf(subnet)));
+  const reasons = new Map<string, string>();
+  for (const prefix of added) {
+    const { address } = splitPrefix(prefix);
+    const { family, first, last } = blockOf(prefix);
+    // Policies ignore ranges.
+    if (address === addr || first !== last) continue;
+    const holder = tx.nodesByAddress(address).find(({ id, status }) => id !== node.id && !status?.left);
+    const subnet = blocks.find((block) => block.family === family && block.first <= first && first <= block.last);
+    if (holder !== undefined) reasons.set(prefix, `${address} is the address of node ${holder.id}`);
+    else if (subnet !== undefined)
+      reasons.set(prefix, `${address} is in the subnet ${formatBlock(subnet)} of an overlay`);
+  }
+  return {
+    addresses: reported.filter((prefix) => !reasons.has(prefix)),
+    refused: reasons.size === 0 ? [] : [`addresses: ${firstOf([...reasons.values()], "more").join(", ")}`],
+  };
 };

@@ -22,7 +22,7 @@ import { nodeName, specName } from "#proto/model/object-names.ts";
 import { coded } from "#proto/model/reasons.ts";
 import { hasEnded } from "#proto/model/task.ts";
 import { checkNodeSpec } from "#specs/node.ts";
-import { claimHostname, releaseHostname } from "./node-claims.ts";
+import { claimHostAddresses, claimHostname, releaseHostname } from "./node-claims.ts";
 import { resolveNode } from "./references.ts";
 
 export type RegisterNode = {
@@ -110,8 +110,9 @@ export const applyNodeSession = (
   let { description, refused } = node;
   if (session.description !== undefined) {
     const claim = claimHostname(tx, nodeId, addr, session.description.hostname);
-    description = { ...session.description, hostname: claim.hostname };
-    refused = [...claim.refused, ...(session.refused ?? [])];
+    const own = claimHostAddresses(tx, node, addr, session.description.addresses);
+    description = { ...session.description, hostname: claim.hostname, addresses: own.addresses };
+    refused = [...claim.refused, ...own.refused, ...(session.refused ?? [])];
   }
   const next = { ...node, description, refused, status, joinKey: "" };
   if (!sameData(next, node)) tx.put("node", next);

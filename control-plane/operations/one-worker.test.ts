@@ -506,3 +506,34 @@ describe("false reports of one worker don't affect other nodes", () => {
     });
   });
 });
+
+describe("the addresses that a node reports", () => {
+  const withNetwork = (state: State, driver: string, subnet: string): void =>
+    commit(state, (tx) => {
+      const spec = { annotations: { name: subnet }, driver };
+      tx.put("network", Network.fromPartial({ id: subnet, spec, subnets: [{ subnet }] }));
+    });
+
+  it("are refused if another node advertises them, or if they are in an overlay", () => {
+    const state = cluster();
+    withNetwork(state, "overlay", "10.50.0.0/24");
+    withNetwork(state, "overlay", "fd50::/64");
+    withNetwork(state, "bridge", "10.51.0.0/24");
+    withNetwork(state, "macvlan", "192.0.2.0/24");
+    const own = ["127.0.0.0/8", "10.51.0.1/32", "192.0.2.4/32", "192.0.2.77/32"];
+    const node = reports(state, "liar", { addresses: [...own, "192.0.2.2/32", "10.50.0.7/32", "fd50::7/128"] });
+    expect(node.description!.addresses).to.eql(own);
+    expect(node.refused.join()).to.contain(
+      "192.0.2.2 is the address of node w1, 10.50.0.7 is in the subnet 10.50.0.0/24",
+    );
+  });
+
+  it("are not taken away by a later overlay, or by a node that advertises them", () => {
+    const state = cluster();
+    const addresses = ["10.50.0.7/32", "192.0.2.77/32"];
+    reports(state, "w1", { addresses });
+    withNetwork(state, "overlay", "10.50.0.0/24");
+    reports(state, "liar", {}, "192.0.2.77");
+    expect(reports(state, "w1", { addresses }).description!.addresses).to.eql(addresses);
+  });
+});

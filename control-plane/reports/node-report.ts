@@ -40,6 +40,7 @@ export const MAX_REPORTED = { images: 2_000, volumes: 1_000 } as const;
  * status without texts takes about 140 bytes.
  */
 export const MOST_STATUSES = 8_192;
+const MOST_NODE_ADDRESSES = 2_000;
 /** Longer than any valid address or prefix. */
 const ADDRESS_LENGTH = 64;
 /** The maximum size of a task's `error` and `message`. */
@@ -321,7 +322,7 @@ export const acceptDescription = (given: NodeDescription): AcceptedDescription =
     engineLabels: read.map("engineLabels", given.engineLabels, 256, (value) => oneLine(value, 1 << 10)),
     images: read.list("images", given.images, MAX_REPORTED.images, readImage),
     routes: read.list("routes", given.routes, 1_000, readRoute).filter((route) => !isDefaultRoute(route)),
-    addresses: read.list("addresses", given.addresses, 2_000, readRoute),
+    addresses: read.list("addresses", given.addresses, MOST_NODE_ADDRESSES, readRoute),
     volumeOwners: read.list("volumeOwners", given.volumeOwners, 2 * MAX_REPORTED.volumes, readVolumeOwner),
     capabilities: read.map("capabilities", given.capabilities, 256, (reason) => oneLine(reason, 512)),
     hostPorts: read.list("hostPorts", given.hostPorts, 1_000, readHostPort),
