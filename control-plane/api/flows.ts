@@ -12,7 +12,7 @@ import type { ReadTx, State } from "#control-plane/state/types.ts";
 import { type Flow, type FlowEnd, type FlowsRequest, FlowsResponse } from "#proto/gen/control.ts";
 import type { Service } from "#proto/gen/types.ts";
 import { failedAttempts, MAX_FLOWS, MAX_RECENT } from "#proto/model/flow-sums.ts";
-import { nodeName, objectName, STACK_LABEL } from "#proto/model/object-names.ts";
+import { nodeName, objectName, STACK_LABEL, stackOf, stackOfContainer } from "#proto/model/object-names.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
 
 /**
@@ -97,17 +97,33 @@ const selects = (
   return (end) => end?.id === found.id;
 };
 
+/** Also selects members that are created later. Throws `not_found` if the stack has none now. */
+const selectsStack = (state: ReadTx, stack: string | undefined): ((end: FlowEnd) => boolean) => {
+  if (stack === undefined) return () => true;
+  const isMember = ({ id }: { readonly id: string }): boolean => {
+    const [service, task] = [state.get("service", id), state.get("task", id)];
+    return (service ? stackOf(service) : task && stackOfContainer(task)) === stack;
+  };
+  if (stack === "" || !([...state.all("service")].some(isMember) || [...state.all("task")].some(isMember)))
+    throw fieldError("not_found", "stack", `there is no stack ${JSON.stringify(stack)}`, "See `tsctl stack ls`");
+  return (end) => end.kind !== "name" && isMember(end);
+};
+
 /** Streams new flows of all nodes until the client ends the call. Throws `not_found` for unknown ends. */
 export async function* streamFlows(
   state: ReadTx & Pick<State, "watch">,
   broker: Pick<Broker, "follow" | "ask">,
   clock: Pick<Clock, "monotonic">,
-  { from, to, failed }: FlowsRequest,
+  { from, to, failed, stack }: FlowsRequest,
   { signal, peer }: RpcContext,
 ): AsyncGenerator<FlowsResponse> {
   const [isFrom, isTo] = [selects(state, from, "from", peer?.nodeId), selects(state, to, "to", peer?.nodeId)];
+  const isInStack = selectsStack(state, stack);
   const isSelected = (flow: Flow): boolean =>
-    isFrom(flow.from) && isTo(flow.to) && (!failed || failedAttempts(flow) > 0 || flow.policy !== undefined);
+    isFrom(flow.from) &&
+    isTo(flow.to) &&
+    (isInStack(flow.from!) || isInStack(flow.to!)) &&
+    (!failed || failedAttempts(flow) > 0 || flow.policy !== undefined);
   const budgets = createBudgets(clock, BURST_MS);
   const question: Question<FlowsResponse> = {
     nodes: [...state.all("node")].map(({ id }) => id),

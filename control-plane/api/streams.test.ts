@@ -318,7 +318,11 @@ describe("streams of several nodes", () => {
       const { state, broker, clock, gather } = setup(sent);
       commit(state, (tx) => {
         tx.put("network", Network.fromPartial({ id: "net", spec: { annotations: { name: "back" } } }));
-        tx.put("task", Task.fromPartial({ id: "box", name: "box", nodeId: "n1" }));
+        const spec = { container: { labels: { "com.docker.compose.project": "tools" } } };
+        tx.put("task", Task.fromPartial({ id: "box", name: "box", nodeId: "n1", spec }));
+        const web = structuredClone(tx.get("service", "web")!);
+        web.spec!.annotations!.labels[STACK_LABEL] = "shop";
+        tx.put("service", web);
         tx.put("node", {
           ...tx.get("node", "n1")!,
           status: Node.fromPartial({ status: { addr: "192.0.2.1" } }).status,
@@ -350,6 +354,17 @@ describe("streams of several nodes", () => {
     it("are dropped if a node sends more of them than it can count", async () => {
       const full = flows(...Array(10_000).fill([end("service", "web"), end("outside")]));
       expect(await ask({}, { n1: [], n2: Array(20).fill(full) })).to.have.length(6);
+    });
+
+    it("are selected by the stack or Compose project of either end", async () => {
+      expect(await ask({ stack: "shop" })).to.have.members(await ask({}));
+      expect(await ask({ stack: "tools" })).to.include("n1: service web > box on back");
+      expect(await ask({ stack: "tools", to: "outside" })).to.have.members(["n1", "n2: no BPF"]);
+      const { state, broker, clock } = setup(frames);
+      for (const stack of ["shpo", ""]) {
+        const unknown = streamFlows(state, broker, clock, FlowsRequest.fromPartial({ stack }), contextOf(""));
+        expect(await unknown.next().catch(String)).to.contain(`there is no stack "${stack}"`);
+      }
     });
 
     it("are selected by their ends, and by failures", async () => {

@@ -1646,6 +1646,8 @@ export interface FlowsRequest {
   to: string;
   /** only flows with failed attempts */
   failed: boolean;
+  /** only flows with an end in this stack or Compose project */
+  stack?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -19416,6 +19418,9 @@ export const FlowsRequest: MessageFns<FlowsRequest> = {
     if (message.failed !== false) {
       writer.uint32(24).bool(message.failed);
     }
+    if (message.stack !== undefined) {
+      writer.uint32(34).string(message.stack);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -19464,6 +19469,14 @@ export const FlowsRequest: MessageFns<FlowsRequest> = {
             message.failed = reader.bool();
             continue;
           }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.stack = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -19496,6 +19509,7 @@ export const FlowsRequest: MessageFns<FlowsRequest> = {
     message.from = object.from ?? "";
     message.to = object.to ?? "";
     message.failed = object.failed ?? false;
+    message.stack = object.stack ?? undefined;
     return message;
   },
 };

@@ -89,7 +89,7 @@ const COMMANDS: Readonly<Record<string, Names>> = {
   ...Object.fromEntries(
     ["secret", "config"].flatMap((kind) => ["create", "rotate"].map((verb) => [`${kind} ${verb}`, FILE])),
   ),
-  "net flows": { from: "--from", to: "--to" },
+  "net flows": { from: "--from", to: "--to", stack: "--stack" },
   "stack deploy": { planId: "--plan-id" },
   "cluster update": {
     allowPrivileged: "--allow-privileged",

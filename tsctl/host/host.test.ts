@@ -8,7 +8,7 @@ import { TswarmError } from "#base/errors.ts";
 import type { Control } from "#client/connection.ts";
 import { fakeControl } from "#client/testing/fake-control.ts";
 import type { InitRequest } from "#proto/gen/node.ts";
-import { Node, NodeRole } from "#proto/gen/types.ts";
+import { Node, NodeRole, Task, TaskState } from "#proto/gen/types.ts";
 import type { NodeLocal, RemoteHost, ScriptOptions } from "#tsctl/cli.ts";
 import type { Configuration } from "#tsctl/context.ts";
 import { unreachable } from "#tsctl/output/errors.ts";
@@ -279,6 +279,19 @@ describe("tsctl host", () => {
     expect(err).to.contain(`${HOST} is in the cluster "lab" (c1)`).and.to.contain("test cluster of make up");
     expect(code).to.equal(1);
     expect(host.installations).to.equal(0);
+  });
+
+  it("remove stops waiting for tasks that don't leave, and keeps the node", async () => {
+    for (const flags of [[], ["--timeout", "1s"]]) {
+      const host = new FakeHost(INSTALLED);
+      host.clusterId = "c1";
+      const tasks = [Task.fromPartial({ id: "t", serviceId: "s", status: { state: TaskState.TASK_RUNNING } })];
+      const control = fakeControl({ ...managerOf("lab", "c1"), listTasks: async () => ({ tasks }) });
+      const options = { local: agentOf("c1"), control, remote: host };
+      const { err, code } = await tsctl(new FakeCluster(), ["host", "remove", ...flags, HOST], options);
+      expect(err).to.contain("Timed out waiting for the tasks").and.to.contain("was not removed");
+      expect([code, host.installations]).to.deep.equal([124, 0]);
+    }
   });
 
   it("add and remove say after Ctrl-C that the host continues", async () => {

@@ -9,8 +9,11 @@ import { sshHost } from "#tsctl/host/ssh-host.ts";
 import { changeNode } from "#tsctl/node/change.ts";
 import { followDrain } from "#tsctl/node/drain.ts";
 import { confirm } from "#tsctl/output/confirm.ts";
+import { type TimeoutOption, timeoutOption } from "#tsctl/waiting.ts";
 
-type Options = { force?: true; purge?: true };
+type Options = { force?: true; purge?: true } & TimeoutOption;
+
+const DRAIN_MINUTES = 10;
 
 /** Returns undefined if tswarm is not installed there. */
 const agentOf = async (remote: RemoteHost): Promise<NodeLocal | undefined> => {
@@ -33,8 +36,14 @@ const endCluster = async (cli: Cli, host: string, local: NodeLocal, options: Opt
 const isLastNode = async (remote: RemoteHost, managerAddrs: readonly string[]): Promise<boolean> =>
   managerAddrs.length === 1 && (await (await remote.control()).listNodes({ filters: [] })).nodes.length === 1;
 
-/** Moves the node's tasks to other nodes, and removes it from the cluster. */
-const leaveCluster = async (cli: Cli, local: NodeLocal, nodeId: string, host: string): Promise<void> => {
+/** Moves the node's tasks to other nodes, and removes it from the cluster. @return false if they did not move in time */
+const leaveCluster = async (
+  cli: Cli,
+  local: NodeLocal,
+  nodeId: string,
+  host: string,
+  { timeout = DRAIN_MINUTES * 60_000 }: Options,
+): Promise<boolean> => {
   if ((await (await cli.local()).info({})).nodeId === nodeId)
     throw fieldError(
       "conflict",
@@ -43,21 +52,28 @@ const leaveCluster = async (cli: Cli, local: NodeLocal, nodeId: string, host: st
       "Choose another node with --host or --context",
     );
   await changeNode(cli, nodeId, (spec) => ({ ...spec, availability: NodeAvailability.DRAIN }));
-  await followDrain(cli, nodeId, { wait: true });
+  if ((await followDrain(cli, nodeId, { wait: true, timeout })) === "timeout") {
+    cli.err.write("The node is drained, but was not removed. Repeat the command, perhaps with a longer --timeout.\n");
+    return false;
+  }
   if (cli.interrupt().aborted) throw new TswarmError("cancelled", "interrupted. The node is still drained");
   // A manager also leaves the quorum.
   await local.leave({ force: true });
   await (await cli.control()).removeNode({ ref: nodeId, force: true });
+  return true;
 };
 
 export const hostRemove: Verb = (noun, cli) =>
-  noun
-    .command("remove")
+  timeoutOption(noun.command("remove"))
     .alias("rm")
     .description("Drain a host, remove it from the cluster, and uninstall tswarm over SSH")
     .argument("<host>", "host as for ssh: [user@]host")
     .option("-f, --force", "don't ask before the last node of a cluster is removed")
     .option("--purge", "also remove the images and all other data")
+    .addHelpText(
+      "after",
+      `\nThe host stays in the cluster if its tasks have not left within --timeout (default: ${DRAIN_MINUTES}m).`,
+    )
     .action(async (given: string, options: Options) => {
       const host = sshHost(given);
       const remote = await cli.remote(host);
@@ -70,7 +86,7 @@ export const hostRemove: Verb = (noun, cli) =>
           } else {
             const context = resolveContext(noun.parent!.opts<ContextChoice>(), cli.env, cli.contexts);
             await requireSameCluster(cli, context, remote, clusterId);
-            await leaveCluster(cli, local, nodeId, host);
+            if (!(await leaveCluster(cli, local, nodeId, host, options))) return;
           }
           cli.out.write(`Node ${nodeId} left the cluster.\n`);
         }

@@ -37,7 +37,7 @@ describe("tsctl net flows", () => {
   };
 
   it("adds up what the nodes count, and begins with what fails", async () => {
-    const { out, err } = await run(["--from", "web", "--failed"]);
+    const { out, err } = await run(["--from", "web", "--failed", "--stack", "shop"]);
     expect(out.split("\n").map((line) => line.trimEnd())).to.deep.equal([
       "FROM      TO        PORT       NETWORK   CONNECTIONS   FAILED                        SENT      RECEIVED   PACKETS   RTT",
       "zed       db        5432/tcp   back      0             2 refused, 1 without answer   0B        0B         0 / 0     -",
@@ -46,7 +46,7 @@ describe("tsctl net flows", () => {
       "",
     ]);
     expect(err).to.equal("warning: node-2: the kernel does not allow it\n");
-    expect(requests).to.deep.equal([{ from: "web", to: "", failed: true }]);
+    expect(requests).to.deep.equal([{ from: "web", to: "", failed: true, stack: "shop" }]);
   });
 
   it("names each server outside, and keeps `outside` in the field To", async () => {

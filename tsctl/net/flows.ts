@@ -12,7 +12,15 @@ import { humanSize } from "#tsctl/output/human.ts";
 import { formatTable, isTable, type ListLayout, printList, type Row } from "#tsctl/output/list.ts";
 import { terminalDisplay } from "#tsctl/output/progress.ts";
 
-type Options = { from?: string; to?: string; failed?: true; follow?: true; format?: string; trunc: boolean };
+type Options = {
+  from?: string;
+  to?: string;
+  stack?: string;
+  failed?: true;
+  follow?: true;
+  format?: string;
+  trunc: boolean;
+};
 
 /** Without --follow. An attempt without an answer is counted after a second. */
 const COUNTING_MS = 5_000;
@@ -111,11 +119,11 @@ type Handlers = {
 /** Reads flows until `signal` is aborted. */
 const read = async (
   cli: Cli,
-  options: Options,
+  { from, to, stack, failed }: Options,
   signal: AbortSignal,
   { onFlows, onProblem }: Handlers,
 ): Promise<void> => {
-  const request = FlowsRequest.fromPartial({ from: options.from, to: options.to, failed: options.failed });
+  const request = FlowsRequest.fromPartial({ from, to, stack, failed });
   const answers = acrossLeaders(cli, signal, (control) => control.flows(request, { signal }));
   for await (const { hostname, nodeId, error, flows, recent, earlier } of answers) {
     if (error !== "") onProblem(`${hostname || nodeId}: ${error}`);
@@ -197,6 +205,7 @@ export const netFlows: Verb = (noun, cli) =>
     .description("Show who talks to whom, and whose connections fail")
     .option("--from <name>", 'only connections of this service, container or node, or from "outside"')
     .option("--to <name>", 'only connections to this service, container or node, or to "outside"')
+    .option("--stack <stack>", "only connections from or to this stack or Compose project")
     .option("--failed", "only flows with failed, denied or audited attempts")
     .option("-f, --follow", "continue to count until Ctrl-C")
     .option("--format <format>", '"json", "table TEMPLATE" or a template such as "{{.From}} {{.To}} {{.Sent}}"')
