@@ -40,7 +40,7 @@ export const MAX_REPORTED = { images: 2_000, volumes: 1_000 } as const;
  * status without texts takes about 140 bytes.
  */
 export const MOST_STATUSES = 8_192;
-const MOST_NODE_ADDRESSES = 2_000;
+export const MOST_NODE_ADDRESSES = 2_000;
 /** Longer than any valid address or prefix. */
 const ADDRESS_LENGTH = 64;
 /** The maximum size of a task's `error` and `message`. */

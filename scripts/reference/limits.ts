@@ -14,7 +14,7 @@ import { MAX_DRAIN_MS } from "#control-plane/operations/nodes.ts";
 import { WORKER_LIMITS } from "#control-plane/operations/worker-limits.ts";
 import { MAX_BACKOFF_MS, ORPHAN_AFTER_MS } from "#control-plane/orchestrator/restart.ts";
 import { MAX_PROPOSAL_BYTES } from "#control-plane/raft-host/loop.ts";
-import { MAX_REPORTED } from "#control-plane/reports/node-report.ts";
+import { MAX_REPORTED, MOST_NODE_ADDRESSES } from "#control-plane/reports/node-report.ts";
 import { DYNAMIC as HOST_PORTS } from "#control-plane/scheduler/host-ports.ts";
 import { ADDRESS_QUARANTINE_MS } from "#control-plane/state/apply.ts";
 import { MAX_OF_CLIENT, MAX_CONNECTIONS as MAX_VIEWER_CONNECTIONS } from "#dashboard/server/team-server.ts";
@@ -45,6 +45,7 @@ import { LIMIT_MS as MOUNT_LIMIT_MS } from "#node-agent/volumes/filesystem.ts";
 import { MAX_OWNERS } from "#node-agent/volumes/owners.ts";
 import { COPY_LIMIT_MS } from "#node-agent/volumes/volume-folder.ts";
 import { LIMITS as CLUSTER_TIMES } from "#proto/model/cluster-times.ts";
+import { DENIAL_EVENTS, EARLIER_DENIALS } from "#proto/model/denials.ts";
 import { MAX_FLOWS } from "#proto/model/flow-sums.ts";
 import { TRACE_LIMITS } from "#proto/model/trace-limits.ts";
 import { MAX_RESPONSE_BYTES } from "#proto/rpc/client.ts";
@@ -203,6 +204,10 @@ ${HEAD}
 | forwarded DNS queries in flight | ${count(MAX_IN_FLIGHT)} per node, ${count(MAX_FORWARDED)} per container | see [names](names.md#other-names) |
 | wait for a [DHCP server](networks.md#addresses-from-the-lan) | ${duration(DHCP_LIMIT_MS)} | then the task fails |
 | [flows](flows.md) that a node reports | ${count(MAX_FLOWS)} per second | further flows are left out |
+| events about [denials](flows.md#denials), for one task | ${count(DENIAL_EVENTS.ofTask.burst)} at once, then one every ${duration(DENIAL_EVENTS.ofTask.everyMs)} | the same flow again after ${duration(DENIAL_EVENTS.repeatMs)} |
+| events about denials, for one node | ${count(DENIAL_EVENTS.ofNode.burst)} at once, then one every ${duration(DENIAL_EVENTS.ofNode.everyMs)} | |
+| denied flows that a node remembers | ${count(EARLIER_DENIALS.flows)} per service or container | for ${duration(EARLIER_DENIALS.ms)} after the last denial |
+| addresses that a node reports | ${count(MOST_NODE_ADDRESSES)} | they count as \`nodes\` in policies |
 | [traces](../design/tracing.md) of \`net why\` at the same time | ${count(TRACE_LIMITS.concurrent)} per node | each for at most ${duration(TRACE_LIMITS.longestMs)} |
 | size of a trace | ${count(TRACE_LIMITS.places)} tasks and nodes, ${count(TRACE_LIMITS.flows)} probes | a node reports ${count(TRACE_LIMITS.observations)} observations, and watches ${count(TRACE_LIMITS.watchedConnections)} connections |
 | servers outside that flows name | ${count(MAX_FLOW_HOSTS)} per service and node | further ones are added up as \`outside\` |
