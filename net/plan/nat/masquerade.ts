@@ -59,6 +59,7 @@ export const hostRuleset = (
   node: NodeDataPath,
   ns: TargetNamespace,
   placement: Placement,
+  hasRelays = false,
 ): Ruleset | undefined => {
   if (gatewayLinks.length === 0) return makeRuleset(more);
   const publish = publishRules(published, gatewayLinks, placement);
@@ -83,6 +84,7 @@ export const hostRuleset = (
     ...["iifname", "oifname"].map((end) => `${IS_SYN} ${end} ${all} tcp option maxseg size set rt mtu`),
     `${fromLinkLocal} jump between`,
     ...publish.forward,
+    ...(hasRelays && published.length === 0 ? ["ct status dnat accept"] : []),
     `iifname ${all} oifname ${all} jump between`,
     ...closedBeyond(all, node),
     `ct state invalid iifname ${all} jump invalid`,
