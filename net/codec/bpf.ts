@@ -21,7 +21,17 @@ export type Line = Instruction | { readonly label: string };
 
 const SIZES = { u32: 0x00, u16: 0x08, u8: 0x10, u64: 0x18 } as const;
 const COMPARISONS = { "==": 0x10, ">": 0x20, ">=": 0x30, "&": 0x40, "!=": 0x50, "<": 0xa0, "<=": 0xb0 } as const;
-const OPERATIONS = { "+": 0x00, "-": 0x10, "|": 0x40, "&": 0x50, "<<": 0x60, ">>": 0x70, "^": 0xa0 } as const;
+const OPERATIONS = {
+  "+": 0x00,
+  "-": 0x10,
+  "*": 0x20,
+  "/": 0x30,
+  "|": 0x40,
+  "&": 0x50,
+  "<<": 0x60,
+  ">>": 0x70,
+  "^": 0xa0,
+} as const;
 const BY_REGISTER = 0x08;
 
 const withOperand = (code: number, operand: Operand): Pick<Instruction, "code" | "src" | "value"> =>

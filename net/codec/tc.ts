@@ -210,6 +210,38 @@ export const decodeGuard = (
   return { linkIndex: u32At(payload, 4), isOurs: isClosed || readString(option(TCA_BPF.NAME)) === GUARD.name };
 };
 
+/** The filter of a policer comes after that of policies, so that denied packets don't count. Its name ends with its rate. */
+const POLICER = { priority: REDIRECT_PRIORITY + 1, prefix: "tswarm-limit-" } as const;
+
+export const encodePolicerSet = (linkIndex: number, programFd: number, rateBits: number): Uint8Array =>
+  message(RTM_FILTER.NEW, CHANGE | NLM_F.CREATE, (w) => {
+    writePlace(w, { linkIndex, ...EGRESS, handle: 1 }, (POLICER.priority << 16) | ALL_PROTOCOLS);
+    w.attrString(TCA.KIND, "bpf").nest(TCA.OPTIONS, () =>
+      w
+        .attrU32(TCA_BPF.FD, programFd)
+        .attrString(TCA_BPF.NAME, POLICER.prefix + rateBits)
+        .attrU32(TCA_BPF.FLAGS, BPF_ACT_DIRECT),
+    );
+  });
+
+export const encodePolicerDel = (linkIndex: number): Uint8Array =>
+  message(RTM_FILTER.DEL, CHANGE, (w) => writePlace(w, { linkIndex, ...EGRESS }, POLICER.priority << 16));
+
+export const encodePolicerDump = (linkIndex: number): Uint8Array =>
+  message(RTM_FILTER.GET, NLM_F.REQUEST | NLM_F.DUMP, (w) =>
+    writePlace(w, { linkIndex, ...EGRESS }, POLICER.priority << 16),
+  );
+
+/** Undefined for filters in other places. `rateBits` is 0 if the filter is not ours. */
+export const decodePolicer = (
+  payload: Uint8Array,
+): { readonly linkIndex: number; readonly rateBits: number } | undefined => {
+  if (u32At(payload, 12) !== EGRESS.parent || u32At(payload, 16) >>> 16 !== POLICER.priority) return undefined;
+  const isBpf = readString(attributeAt(payload, TCA.KIND)) === "bpf";
+  const name = isBpf ? readString(attributeAt(payload, TCA.OPTIONS, TCA_BPF.NAME)) : undefined;
+  return { linkIndex: u32At(payload, 4), rateBits: Number(name?.split(POLICER.prefix)[1]) || 0 };
+};
+
 /** The filter that stamps frames (net/model/stamp.ts) is between that of policies and the redirect. */
 const STAMP = { priority: REDIRECT_PRIORITY - 1, name: "tswarm-stamp" } as const;
 

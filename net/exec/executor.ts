@@ -135,6 +135,10 @@ const EXECUTORS: Executors = {
   },
   "queue-set": ({ ns, link, queue }, kernel) => kernel.rtnl(ns).queueSet(link, queue),
   "queue-del": ({ ns, link }, kernel) => kernel.rtnl(ns).queueDel(link),
+  // Programs belong to the whole kernel, which several agents may share.
+  "policer-set": ({ ns, link, policer }, kernel) =>
+    kernel.rtnl(ns).policerSet(link, { ...policer, key: `${kernel.runDir} ${policer.key}` }),
+  "policer-del": ({ ns, link }, kernel) => kernel.rtnl(ns).policerDel(link),
   "redirect-add": ({ ns, link, to }, kernel) => kernel.rtnl(ns).redirectAdd(link, to),
   "redirect-del": ({ ns, link }, kernel) => kernel.rtnl(ns).redirectDel(link),
   "stamp-set": ({ ns, link }, kernel) => {
@@ -294,6 +298,7 @@ const linksOf = (op: NetOp): string[] => {
     case "redirect-add":
       return [`${op.ns}/${op.link}`, `${op.ns}/${op.to}`];
     case "stamp-set":
+    case "policer-set":
     case "queue-set":
     case "addr-add":
     case "route-set":

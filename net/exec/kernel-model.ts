@@ -79,6 +79,15 @@ export class KernelModel {
         this.#ns(op).links.set(op.link, { ...link, inGroup: true, ...(op.op === "stamp-set" && { stamp: "whole" }) });
         return;
       }
+      case "policer-set":
+      case "policer-del": {
+        const { policedBits: _, ...link } = this.#link(op, op.link);
+        this.#ns(op).links.set(op.link, {
+          ...link,
+          ...(op.op === "policer-set" && { policedBits: op.policer.rateBits }),
+        });
+        return;
+      }
       case "queue-set":
       case "queue-del":
         this.#changeQueue(op);

@@ -166,16 +166,18 @@ export const linkStateOf = (link: Link, names: Names, lowerName: (link: Link) =>
   };
 };
 
-/** Sets `queue`, `redirect` and `stamp` of our links. */
+/** Sets `queue`, `policedBits`, `redirect` and `stamp` of our links. */
 const observeLimits = (rtnl: Rtnl, ns: string, links: NamespaceState["links"], names: Names): void => {
   for (const { linkIndex, queue, holdsFilters } of rtnl.qdiscDump()) {
     const link = links.get(names.get(linkIndex) ?? "");
     if (link === undefined || !isOurs(ns, link)) continue;
     if (queue !== undefined) links.set(link.name, { ...link, queue });
     if (!holdsFilters) continue;
+    const policedBits = rtnl.policedBits(linkIndex);
     const toIndex = rtnl.redirectOf(linkIndex);
     links.set(link.name, {
       ...link,
+      ...(policedBits !== undefined && { policedBits }),
       ...(toIndex !== undefined && { redirect: names.get(toIndex) ?? "" }),
       ...(rtnl.hasStamp(linkIndex) && { stamp: link.stamp ? "whole" : "partial" }),
     });

@@ -182,6 +182,7 @@ export class Watch {
       case "port":
       case "queue":
       case "filters":
+      case "policer":
       case "redirect":
         return `${event.topic} ${event.linkIndex}`;
       case "addr":
@@ -241,6 +242,8 @@ export class Watch {
         return !sameQueue(state.links.get(this.#nameOf(ns, event.linkIndex))?.queue, event.queue);
       case "redirect":
         return (state.links.get(this.#nameOf(ns, event.linkIndex))?.redirect ?? "") !== this.#nameOf(ns, event.toIndex);
+      case "policer":
+        return state.links.get(this.#nameOf(ns, event.linkIndex))?.policedBits !== event.rateBits;
       case "filters": {
         const link = state.links.get(this.#nameOf(ns, event.linkIndex));
         return link !== undefined && isOurs(ns, link);

@@ -20,6 +20,7 @@ import { decodeRoute, type ReportedRoute, RTM_ROUTE } from "#net/codec/route.ts"
 import { decodeRule, RTM_RULE, type Rule } from "#net/codec/rule.ts";
 import {
   decodeGuard,
+  decodePolicer,
   decodeQdisc,
   decodeRedirect,
   decodeStamp,
@@ -47,6 +48,7 @@ export type KernelEvent =
   | { readonly topic: "queue"; readonly linkIndex: number; readonly queue: ReportedQdisc["queue"] }
   /** `toIndex` undefined: the link has lost our filter, if it had one. */
   | { readonly topic: "redirect"; readonly linkIndex: number; readonly toIndex: number | undefined }
+  | { readonly topic: "policer"; readonly linkIndex: number; readonly rateBits: number | undefined }
   /** The link has lost all its filters, or those of network policies were deleted or displaced. */
   | { readonly topic: "filters"; readonly linkIndex: number }
   | { readonly topic: "forwarding"; readonly family: 4 | 6; readonly on: boolean }
@@ -88,6 +90,8 @@ export const eventOf = (m: NetlinkMessage): KernelEvent | undefined => {
         return { topic: "filters", linkIndex: guard.linkIndex };
       const stamp = m.type === RTM_FILTER.DEL && decodeStamp(m.payload);
       if (stamp) return { topic: "filters", ...stamp };
+      const policer = decodePolicer(m.payload);
+      if (policer) return { topic: "policer", ...policer, ...(m.type === RTM_FILTER.DEL && { rateBits: undefined }) };
       const redirect = decodeRedirect(m.payload);
       return redirect && { topic: "redirect", ...redirect, ...(m.type === RTM_FILTER.DEL && { toIndex: undefined }) };
     }

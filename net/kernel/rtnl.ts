@@ -10,6 +10,7 @@
 //   ruleAdd/ruleDel(Rule) ruleDump()
 //   queueSet(name, Bucket) queueDel(name) qdiscDump() redirectAdd(name, to) redirectDel(name) redirectOf(index)
 //   guardClose(name) guardDel(name) stampAdd(name) stampDel(name) hasStamp(index)
+//   policerSet(name, Policer) policerDel(name) policedBits(index)
 //   neighDump() fdbDump()
 //   neighBatch(ops)                                            many neighbour and fdb changes in one send
 import { TswarmError } from "#base/errors.ts";
@@ -21,7 +22,9 @@ import * as neigh from "#net/codec/neigh.ts";
 import * as route from "#net/codec/route.ts";
 import * as rule from "#net/codec/rule.ts";
 import * as tc from "#net/codec/tc.ts";
+import type { Policer } from "#net/model/token-bucket.ts";
 import { NETLINK_ROUTE, NetlinkSocket } from "./netlink-socket.ts";
+import { withPolicerProgram } from "./policer-program.ts";
 import { withStampProgram } from "./stamp-program.ts";
 
 type WithParent<K> = K extends { readonly parentIndex: number }
@@ -256,6 +259,26 @@ export class Rtnl {
   redirectOf(linkIndex: number): number | undefined {
     const last = this.#socket.dump(tc.encodeRedirectDump(linkIndex), "filter dump").at(-1);
     return last && tc.decodeRedirect(last.payload)?.toIndex;
+  }
+
+  policerSet(name: string, policer: Policer): void {
+    const index = this.linkIndex(name);
+    this.#socket.request(tc.encodeClsactAdd(index), `qdisc add dev ${name} clsact`);
+    if (this.policedBits(index) === 0) this.policerDel(name);
+    withPolicerProgram(policer, (fd) =>
+      this.#socket.request(tc.encodePolicerSet(index, fd, policer.rateBits), `filter replace dev ${name} bpf`),
+    );
+  }
+  policerDel(name: string): void {
+    const index = this.linkIndex(name);
+    if (this.policedBits(index) !== undefined)
+      this.#socket.request(tc.encodePolicerDel(index), `filter del dev ${name}`);
+  }
+  /** The rate of the link's policer: 0 if another filter has its place, undefined without one. */
+  policedBits(linkIndex: number): number | undefined {
+    // The first message only frames the filters.
+    const [, first] = this.#socket.dump(tc.encodePolicerDump(linkIndex), "filter dump");
+    return first && tc.decodePolicer(first.payload)?.rateBits;
   }
 
   /** Closes a link until the filters of network policies are attached, unless it has them. */

@@ -124,6 +124,8 @@ export type LinkState = {
   readonly upper?: UpperState;
   /** Limits the rate of what the link sends. */
   readonly queue?: QueueState;
+  /** The rate of its policer (token-bucket.ts); 0 if another filter has that place. */
+  readonly policedBits?: number;
   /** The link to which everything is sent that this one receives; "" if that was deleted. */
   readonly redirect?: string;
   /** See stamp.ts. "partial": it has only the filter or only the group. */

@@ -34,5 +34,17 @@ export const bandwidthQueue = (rateBits: number, mtuBytes: number): TokenBucket 
   return { ...bucket, limitBytes: Math.max(bucket.limitBytes, TCP_BURST_BYTES + bucket.burstBytes) };
 };
 
+/** Drops what several links together send above a rate, before it reaches their queues. These links have the same `key`. */
+export type Policer = { readonly key: string; readonly rateBits: number };
+
+const LONGEST_POLICER_BURST_MS = 250;
+
+/** About what one queue takes, so that a link that is used alone can fill it. Several links send this much above the rate. */
+export const policerBurstBytes = (rateBits: number): number => {
+  const { limitBytes, burstBytes } = bandwidthQueue(rateBits, 1_500);
+  const mostBytes = Math.max(bytesIn(LONGEST_POLICER_BURST_MS, rateBits), tokenBucket(rateBits, 1_500).limitBytes);
+  return Math.min(limitBytes, mostBytes) + burstBytes;
+};
+
 /** An ifb passes packets of any size. With an MTU that is too small for IPv6, it gets no address and no route. */
 export const IFB_MTU_BYTES = 1_000;

@@ -91,6 +91,7 @@ const diffNamespace = (pass: Pass): void => {
   diffRoutes(pass, stays, keeps);
   diffRules(pass);
   diffLimits(pass, stays);
+  diffPolicers(pass, stays);
   diffEsp(pass);
   diffEntries(pass, stays, keeps, moved);
   if (want.ruleset === undefined) {
@@ -316,6 +317,14 @@ const diffLimits = ({ ns, want, have, ops }: Pass, stays: Stays): void => {
     if (redirect === existing?.redirect && (redirect === undefined || stays(redirect))) continue;
     if (existing?.redirect !== undefined) ops.push({ op: "redirect-del", ns, link });
     if (redirect !== undefined) ops.push({ op: "redirect-add", ns, link, to: redirect });
+  }
+};
+
+const diffPolicers = ({ ns, want, have, ops }: Pass, stays: Stays): void => {
+  for (const { name: link, policer } of want.links.values()) {
+    const existing = stays(link) ? have.links.get(link) : undefined;
+    if (policer?.rateBits !== existing?.policedBits)
+      ops.push(policer ? { op: "policer-set", ns, link, policer } : { op: "policer-del", ns, link });
   }
 };
 

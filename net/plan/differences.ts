@@ -150,6 +150,12 @@ const differenceOf = (op: NetOp, target: Target, observed: HostState): Found | u
       return have?.links.has(op.link) ? missing("link", `stamp filter of ${op.link}`) : undefined;
     case "stamp-del":
       return unexpected("link", `stamp filter of ${op.link}`);
+    case "policer-set":
+      return have?.links.has(op.link)
+        ? missing("bandwidth", `policer of ${op.link}`, `${op.policer.rateBits}bit`)
+        : undefined;
+    case "policer-del":
+      return unexpected("bandwidth", `policer of ${op.link}`);
     case "queue-set":
     case "queue-del":
     case "redirect-add":

@@ -15,7 +15,7 @@ import type {
   UpperState,
   VxlanState,
 } from "#net/model/host-state.ts";
-import type { TokenBucket } from "#net/model/token-bucket.ts";
+import type { Policer, TokenBucket } from "#net/model/token-bucket.ts";
 import type { BackendSetChange } from "#net/plan/nat/backend-sets.ts";
 import type { SenderChange } from "#net/plan/nat/senders.ts";
 import type { TargetEspState } from "#net/plan/target.ts";
@@ -65,6 +65,8 @@ export type NetOp =
   /** Adds or changes the queue that limits the rate of a link. A queue that is changed keeps its packets. */
   | { readonly op: "queue-set"; readonly ns: string; readonly link: string; readonly queue: TokenBucket }
   | { readonly op: "queue-del"; readonly ns: string; readonly link: string }
+  | { readonly op: "policer-set"; readonly ns: string; readonly link: string; readonly policer: Policer }
+  | { readonly op: "policer-del"; readonly ns: string; readonly link: string }
   | { readonly op: "redirect-add"; readonly ns: string; readonly link: string; readonly to: string }
   | { readonly op: "redirect-del"; readonly ns: string; readonly link: string }
   /** Both also complete what is half done. */

@@ -32,11 +32,14 @@ export const render = (op: NetOp): string => {
       return `${where}: link set ${op.name} up`;
     case "queue-set":
       return `${where}: queue set dev ${op.link} ${renderQueue(op.queue)}`;
+    case "policer-set":
+      return `${where}: policer set dev ${op.link} ${op.policer.rateBits}bit`;
     case "redirect-add":
       return `${where}: redirect add dev ${op.link} to ${op.to}`;
     case "stamp-set":
     case "stamp-del":
     case "queue-del":
+    case "policer-del":
     case "redirect-del":
       return `${where}: ${commandOf(op.op)} dev ${op.link}`;
     case "addr-add":

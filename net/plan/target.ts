@@ -25,7 +25,7 @@ import {
   type UpperState,
   type VxlanState,
 } from "#net/model/host-state.ts";
-import type { TokenBucket } from "#net/model/token-bucket.ts";
+import type { Policer, TokenBucket } from "#net/model/token-bucket.ts";
 
 /** Everything about a backend set except its backends. */
 export type BackendSetSpec = {
@@ -54,6 +54,7 @@ export type TargetLink = {
   readonly peer?: { readonly ns: string; readonly name: string };
   /** See `LinkState`. */
   readonly queue?: TokenBucket;
+  readonly policer?: Policer;
   readonly redirect?: string;
   readonly isStamped?: true;
   /** See `Attachment`. */

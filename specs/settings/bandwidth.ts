@@ -26,7 +26,7 @@ const limit = (direction: "ingress" | "egress", title: string, verb: string): Se
     flag: `--limit-${direction}`,
     stack: `x-limit-${direction}`,
     title,
-    text: `maximum rate at which a container ${verb} on each network`,
+    text: `maximum rate at which a container ${verb}`,
     hint: '"100mbit"; 0 means unlimited',
     preset: "no limit",
     example: "100mbit",

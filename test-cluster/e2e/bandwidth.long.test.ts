@@ -66,6 +66,27 @@ describe("bandwidth limits", function () {
     await expectRate("bridged", published, 100);
   });
 
+  it("hold for the sum of an overlay and a published port, and of a network that is connected later", async () => {
+    const image = "localhost/tools:1";
+    at(
+      `run -d --name both --node node2 -p 5301:5301 --limit-ingress 50mbit --limit-egress 20mbit ${image} iperf3 -s -p 5301`,
+    );
+    at("network connect back both");
+    exec(cluster, "both", "iperf3", "--server", "--daemon");
+    const targets = ["both", `${cluster.node("node2").ipv4} -p 5301`];
+    for (const protocol of ["", "-u -b 60M"])
+      for (const [direction, limit] of Object.entries({ "": 50, "-R": 20 }))
+        await eventually(`a sum of ${limit} Mbit/s ${protocol}`, 5_000, () => {
+          const runs = targets.map((target, i) => `iperf3 -J -t 4 ${protocol} ${direction} -c ${target} >/tmp/${i} &`);
+          const script = `${runs.join(" ")} wait; echo [; cat /tmp/0; echo ,; cat /tmp/1; echo ]`;
+          const [a, b] = JSON.parse(exec(cluster, "client", "sh", "-c", script)).map(
+            ({ end }) => end.sum_received.bits_per_second / 1e6,
+          );
+          expect(a + b).to.be.closeTo(limit, limit / 10);
+          return true;
+        });
+  });
+
   it("stay through an update by docker, and beside a policy and a fault", async () => {
     const { dir } = cluster.node("node1");
     const docker = join(unpackPackage("docker.io"), "usr/bin/docker");

@@ -57,8 +57,8 @@ export const containerUpdate: Verb = (program, cli) =>
     .option("--cpuset-mems <nodes>", "NUMA nodes whose memory the container may use, for example 0")
     .option("--blkio-weight <n>", "weight of the container when disks are busy, from 10 to 1000")
     .option("--pids-limit <n>", "maximum number of processes; -1 means unlimited")
-    .option("--limit-ingress <rate>", "maximum rate of receiving on each network, such as 100mbit; 0 means unlimited")
-    .option("--limit-egress <rate>", "maximum rate of sending on each network; 0 means unlimited")
+    .option("--limit-ingress <rate>", "maximum rate of receiving, such as 100mbit; 0 means unlimited")
+    .option("--limit-egress <rate>", "maximum rate of sending; 0 means unlimited")
     .option("--restart <policy>", "no, on-failure[:attempts], always or unless-stopped")
     .action(async (refs: string[], options: Options) => {
       const changes = changesOf(options);

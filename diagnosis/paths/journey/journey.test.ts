@@ -153,6 +153,18 @@ describe("the journey of a packet", () => {
     ]);
   });
 
+  it("blames the limit of a link for a drop by tc, unless the link has filters of others", async () => {
+    const flow = flowOf(at(CLIENT, SYN, hook("postrouting"), drop("TC_EGRESS")));
+    const codeWith = async (filters: object[]) => {
+      const links = [
+        { name: "eth0", up: true, carrier: true, mtu: 1_450, qdiscs: [{ kind: "tbf", isLimit: true }], filters },
+      ];
+      return (await problemOf(flow, answering({ "t-client": { route: { link: "eth0" }, links } }))).code;
+    };
+    assert.equal(await codeWith([]), "bandwidth_limit");
+    assert.equal(await codeWith([{ kind: "u32", parent: "egress", priority: 3 }]), "tc_filter");
+  });
+
   it("names the tc filter that has redirected a packet, and not what drops it afterwards", async () => {
     const elsewhere = { $case: "sighting", value: { link: "lo", outgoing: true } };
     const flow = flowOf([...SENT, ...at(NODE2, OUTER, link(false), elsewhere, drop("OTHERHOST"))]);

@@ -27,6 +27,7 @@ import {
   linkAt,
   linkDown,
   noCarrier,
+  policer,
   qdisc,
   readFwdRules,
   separatedPorts,
@@ -106,16 +107,18 @@ const transmitting = (inquiry: Inquiry, end: End, at: LinkAt | undefined): Probl
   if (at === undefined) return undefined;
   const queue = mayBeTc(end, /QDISC|^(FQ|CAKE)_/) ? qdisc(inquiry, at, end.what) : undefined;
   const filter = mayBeTc(end, /^TC_|QDISC/) ? tcFilter(inquiry, at, "egress", end.what) : undefined;
+  const drop = finalDrop(end.trail);
   // The drops that a qdisc has counted may be old. A filter that takes a packet away causes no drop.
   const isTaken =
     inquiry.nodes.get(at.site.nodeId)?.ready?.hasDrops &&
-    finalDrop(end.trail) === undefined &&
+    drop === undefined &&
     at.link.qdiscs.every(({ queued }) => queued === 0) &&
     at.link.filters.some(({ parent }) => parent === "egress");
   return (
     linkDown(inquiry, at) ??
     noCarrier(inquiry, at) ??
     (isTaken ? filter : (queue ?? filter)) ??
+    (drop && hasReason(drop, /^TC_EGRESS/) ? policer(inquiry, at, end.what) : undefined) ??
     tooSmall(inquiry, at, bytesOf(end))
   );
 };

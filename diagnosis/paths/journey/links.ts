@@ -118,6 +118,13 @@ export const qdisc = (inquiry: Inquiry, at: LinkAt, what: string): Problem | und
   return blameLink(inquiry, at, "qdisc", fault, `tc qdisc del ${devOf(at)} ${parent}`);
 };
 
+/** For a packet that one of our own filters has dropped. */
+export const policer = (inquiry: Inquiry, at: LinkAt, what: string): Problem | undefined => {
+  if (!at.link.qdiscs.some(({ isLimit }) => isLimit)) return undefined;
+  const fault = `drops ${what}, because the container's networks together have used up its bandwidth limit`;
+  return { ...blameLink(inquiry, at, BANDWIDTH_LIMIT, fault, ""), remedy: RAISE_LIMIT };
+};
+
 export const xdp = (inquiry: Inquiry, at: LinkAt | undefined, what: string): Problem | undefined => {
   if (!at?.link.xdpProgram) return undefined;
   const fault = `has an XDP program (id ${at.link.xdpProgram}), and ${what} is sent there but not seen behind it`;

@@ -3,13 +3,14 @@
 // with their MACs.
 //
 // Bandwidth limits are queues outside the container. A link can only queue what it sends. So the outer end limits what the
-// container receives, and what the container sends takes a detour through an ifb link.
+// container receives, and what the container sends takes a detour through an ifb link. With several networks, a policer for
+// each direction limits the sum.
 
 import { hostEndName, mark, peerMark, queueLinkName } from "#net/model/ifname.ts";
 import { bandwidthQueue, IFB_MTU_BYTES } from "#net/model/token-bucket.ts";
 import type { LocalAttachment } from "#net/plan/drivers/driver.ts";
 import { senderOf } from "#net/plan/nat/senders.ts";
-import { type Target, targetNamespace, wantAddress, wantFdb, wantLink } from "#net/plan/target.ts";
+import { type Target, type TargetLink, targetNamespace, wantAddress, wantFdb, wantLink } from "#net/plan/target.ts";
 
 export type Port = {
   readonly ns: string;
@@ -30,6 +31,10 @@ export const wantVeth = (target: Target, { container, attachment }: LocalAttachm
   const { mtuBytes } = port;
   const outer = targetNamespace(target, port.ns);
   const name = hostEndName(netns, ifname);
+  const limit = (direction: string, rateBits: number): Pick<TargetLink, "queue" | "policer"> => ({
+    queue: bandwidthQueue(rateBits, mtuBytes),
+    ...(container.attachments.length > 1 && { policer: { key: `${netns} ${direction}`, rateBits } }),
+  });
   wantLink(outer, {
     name,
     kind: "veth",
@@ -44,7 +49,7 @@ export const wantVeth = (target: Target, { container, attachment }: LocalAttachm
     peer: { ns: netns, name: ifname },
     ...(attachment.isGuarded && { isGuarded: true }),
     ...((attachment.isGuarded || egressBits > 0) && { isStamped: true }),
-    ...(ingressBits > 0 && { queue: bandwidthQueue(ingressBits, mtuBytes) }),
+    ...(ingressBits > 0 && limit("ingress", ingressBits)),
     ...(egressBits > 0 && { redirect: queueLinkName(netns, ifname) }),
   });
   if (egressBits > 0)
@@ -55,7 +60,7 @@ export const wantVeth = (target: Target, { container, attachment }: LocalAttachm
       mtuBytes: IFB_MTU_BYTES,
       master: "",
       alias: mark(`queue of ${name}`),
-      queue: bandwidthQueue(egressBits, mtuBytes),
+      ...limit("egress", egressBits),
     });
   wantFdb(outer, { link: name, mac, vtep: "" });
   outer.senders.add(senderOf(name, attachment));
