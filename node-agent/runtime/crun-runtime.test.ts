@@ -632,6 +632,16 @@ function suite() {
       expect([out.length, code]).to.deep.equal([3_000_000, 0]);
     });
 
+    it("gives the terminal to its own user, who is confined like that of the container", async () => {
+      const { id } = await launch(["sleep", "100"], { user: "34" });
+      const args = sh("exec >/dev/stdout; busybox stat -Lc %u /dev/stdin; grep Seccomp: /proc/self/status");
+      for (const user of ["33", "34", "0"]) {
+        const { out } = await collect(await runtime.exec(id, { args, user, tty: true }));
+        expect(out).to.equal(`${user}\r\nSeccomp:\t2\r\n`);
+      }
+      expect(readdirSync(options.execDir)).to.deep.equal([]);
+    });
+
     it("creates a terminal with the given size, and resizes it", async () => {
       const { id } = await launch(["sleep", "100"]);
       const args = sh("stty size; read x; stty size; echo got $x; exit 4");

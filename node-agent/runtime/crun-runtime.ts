@@ -270,10 +270,14 @@ export class CrunRuntime implements Runtime {
     // crun sets oom_score_adj only for a container's first process. Without choom, an exec would inherit the
     // agent's.
     const choom = ["choom", "-n", `${config.process.oomScoreAdj}`, "--"];
-    const crun = (logPath: string) => [...choom, ...this.#crun.command(`--log=${logPath}`, "exec")];
+    const crun = (logPath: string, root = this.#crun.root) => [
+      ...choom,
+      ...this.#crun.commandIn(root, `--log=${logPath}`, "exec"),
+    ];
     return {
       id,
       crun,
+      copyStateAs: (uid, root) => this.#crun.copyStateAs(id, uid, root),
       folder: this.#options.execDir,
       process: config.process,
       hasUserNamespace: config.linux.uidMappings !== undefined,

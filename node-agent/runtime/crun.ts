@@ -1,13 +1,13 @@
 // The program crun, and what this runtime knows about the files in which crun keeps the state of a container.
 
-import { existsSync, mkdirSync, readFileSync } from "node:fs";
+import { copyFileSync, existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { TswarmError } from "#base/errors.ts";
 import { SIGKILL, sendSignal } from "#base/linux/pidfd.ts";
 import { runProgram } from "#base/linux/program.ts";
 import type { Logger } from "#base/log.ts";
 import type { ContainerRecord } from "./container-record.ts";
-import type { OciConfig } from "./oci/bundle.ts";
+import { type OciConfig, parseConfig } from "./oci/bundle.ts";
 import { continueContainer, finishInterruptedStart, START_FIFO } from "./start-fifo.ts";
 
 type Options = { readonly crunPath: string; readonly limitMs: number; readonly logger: Logger };
@@ -26,7 +26,25 @@ export class Crun {
   }
 
   command(...args: string[]): string[] {
-    return [this.#options.crunPath, `--root=${this.root}`, ...args];
+    return this.commandIn(this.root, ...args);
+  }
+
+  commandIn(root: string, ...args: string[]): string[] {
+    return [this.#options.crunPath, `--root=${root}`, ...args];
+  }
+
+  /**
+   * Copies the state of a container to another `root`, with `uid` as its user. crun 1.8 gives the terminal of an exec to that
+   * user. The agent can't change the owner itself, because the program already runs when the terminal arrives.
+   */
+  copyStateAs(id: string, uid: number, root: string): void {
+    const [from, to] = [join(this.root, id), join(root, id)];
+    mkdirSync(to, { recursive: true, mode: 0o700 });
+    for (const file of readdirSync(from, { withFileTypes: true }))
+      if (file.isFile()) copyFileSync(join(from, file.name), join(to, file.name));
+    const path = join(to, "config.json");
+    const { process, ...rest } = parseConfig(readFileSync(path, "utf8"));
+    writeFileSync(path, JSON.stringify({ ...rest, process: { ...process, user: { ...process.user, uid } } }));
   }
 
   /**

@@ -24,7 +24,9 @@ import type { ExecHandle, ExecSpec, TerminalSize } from "./runtime.ts";
 export type ExecTarget = {
   readonly id: string;
   /** Returns argv up to and including crun's "exec". crun writes its messages to `logPath`. */
-  readonly crun: (logPath: string) => string[];
+  readonly crun: (logPath: string, stateRoot?: string) => string[];
+  /** See `Crun.copyStateAs`. */
+  readonly copyStateAs: (uid: number, stateRoot: string) => void;
   /** The directory for files that exist as long as the exec. */
   readonly folder: string;
   /** The container's first process, from its config.json. */
@@ -63,11 +65,20 @@ export const processOf = (target: ExecTarget, spec: ExecSpec): OciProcess => {
 export const startExec = async (target: ExecTarget, spec: ExecSpec): Promise<ExecHandle> => {
   const tty = spec.tty ?? false;
   const file = join(target.folder, `exec${process.pid}-${counter++}`);
-  const paths = { process: `${file}.json`, pid: `${file}.pid`, log: `${file}.log`, socket: `${file}.sock` };
+  const paths = {
+    process: `${file}.json`,
+    pid: `${file}.pid`,
+    log: `${file}.log`,
+    socket: `${file}.sock`,
+    state: `${file}.state`,
+  };
   // Somebody may have emptied the agent's run folder.
   mkdirSync(target.folder, { recursive: true, mode: 0o700 });
-  writeFileSync(paths.process, JSON.stringify(processOf(target, spec)));
-  const argv = [...target.crun(paths.log), `--process=${paths.process}`, `--pid-file=${paths.pid}`];
+  const wanted = processOf(target, spec);
+  writeFileSync(paths.process, JSON.stringify(wanted));
+  const stateRoot = tty && wanted.user.uid !== target.process.user.uid ? paths.state : undefined;
+  if (stateRoot !== undefined) target.copyStateAs(wanted.user.uid, stateRoot);
+  const argv = [...target.crun(paths.log, stateRoot), `--process=${paths.process}`, `--pid-file=${paths.pid}`];
 
   const stdout = new PassThrough();
   const stderr = new PassThrough();
@@ -88,7 +99,7 @@ export const startExec = async (target: ExecTarget, spec: ExecSpec): Promise<Exe
     const message = cleanMessage(readText(paths.log));
     // crun also writes most of its errors to the stderr of the process, so the client has them already.
     const isUnreported = message !== "" && shown === 0;
-    for (const path of Object.values(paths)) rmSync(path, { force: true });
+    for (const path of Object.values(paths)) rmSync(path, { recursive: true, force: true });
     const outcome = message === "" ? code : startFailureCode(crunErrorInfo(message));
     if (isUnreported && !tty) stderr.write(`${message}\n`);
     stdout.end(isUnreported && tty ? `${message}\r\n` : undefined);

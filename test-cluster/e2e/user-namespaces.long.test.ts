@@ -70,7 +70,7 @@ describe("user namespaces on a node", function () {
     const script = "touch /scratch/a /dev/shm/a; stat -c %u /scratch/a /image/etc >/dev/stdout";
     expect(run(`--userns auto -u 33 --network none ${mounts}`, script)).to.equal("33\n0");
     expect(run("--userns auto -t", "tty >/dev/stdout")).to.equal("/dev/pts/0");
-    expect(at("exec -t box sh -c", "tty >/dev/stdout")).to.contain("/dev/pts/");
+    for (const user of [0, 33]) expect(at(`exec -t -u ${user} box sh -c`, "tty >/dev/stdout")).to.contain("/dev/pts/");
     expect(sh("box", "echo again >/dev/stdout")).to.equal("again");
     expect(refusal("exec -u 70000 box true")).to.contain("has no id 70000");
   });
