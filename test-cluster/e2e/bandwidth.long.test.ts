@@ -69,7 +69,7 @@ describe("bandwidth limits", function () {
   it("hold for the sum of an overlay and a published port, and of a network that is connected later", async () => {
     const image = "localhost/tools:1";
     at(
-      `run -d --name both --node node2 -p 5301:5301 --limit-ingress 50mbit --limit-egress 20mbit ${image} iperf3 -s -p 5301`,
+      `run -d --name both --node node2 -p 5301:5301 -p 5301:5301/udp --limit-ingress 50mbit --limit-egress 20mbit ${image} iperf3 -s -p 5301`,
     );
     at("network connect back both");
     exec(cluster, "both", "iperf3", "--server", "--daemon");
