@@ -18,7 +18,7 @@ const makefile = readFileSync(join(projectRoot, "Makefile"), "utf8");
 const PACKAGES = [
   .../^PACKAGES := (.+)$/m.exec(makefile)![1]!.split(" "),
   ...["dash", "coreutils", "perl-base", "findutils", "grep", "sed", "mawk", "mount", "libstdc++6", "kmod"],
-  ...["apparmor", "openssh-server", "linux-image-cloud-amd64"],
+  ...["bash", "libc-bin", "apparmor", "openssh-server", "linux-image-cloud-amd64"],
 ];
 /** The modules needed to mount the root disk. They are loaded in this order, after their dependencies. */
 const EARLY_MODULES = ["virtio_pci", "virtio_blk", "erofs", "overlay"];
