@@ -31,8 +31,8 @@ export const networksOfTask = (task: Task): string[] =>
   isAttached(task) ? task.attachments.map((attachment) => attachment.networkId) : [];
 
 /** The ingress network, or undefined while no service publishes ports on it. */
-export const meshOf = (state: ReadTx): string | undefined =>
-  state.publishedServices().length > 0 ? state.ingressNetwork()?.id : undefined;
+export const meshOf = (state: ReadTx, hasRelays: boolean): string | undefined =>
+  hasRelays || state.publishedServices().length > 0 ? state.ingressNetwork()?.id : undefined;
 
 /** The networks on which the service has a name or virtual IPs. */
 export const networksOfService = (service: Service): Set<string> =>

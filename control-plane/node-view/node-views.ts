@@ -110,13 +110,14 @@ export const createNodeViews = (state: ReadTx, faultRemainingMs: RemainingMs = (
   /** By id. Networks without subscribed nodes are left out. */
   const seenNetworks = new Map<string, SeenNetwork>();
 
-  /** The ingress network while services publish ports on it. Every node that is not lost is on it. */
-  let mesh = meshOf(state);
+  let policies = new PolicyIndex(state);
+
+  /** The ingress network while published ports need it. Every node that is not lost is on it. */
+  let mesh = meshOf(state, policies.hasAddresses);
 
   /** The item that all subscribed nodes have. */
   let encryption = encryptionItem(state);
   const faults = createFaultItems(state, faultRemainingMs);
-  let policies = new PolicyIndex(state);
 
   const enter = (seen: Seen, nodeId: string, networkId: string): void => {
     const network = seenNetworks.get(networkId) ?? {
@@ -218,7 +219,7 @@ export const createNodeViews = (state: ReadTx, faultRemainingMs: RemainingMs = (
       moved.set(nodeId, seen);
     }
     const oldMesh = mesh;
-    mesh = meshOf(state);
+    mesh = meshOf(state, policies.hasAddresses);
     for (const nodeId of mesh === oldMesh ? touched.nodes : subscribed.keys()) {
       const seen = subscribed.get(nodeId);
       if (seen === undefined) continue;
@@ -316,9 +317,9 @@ export const createNodeViews = (state: ReadTx, faultRemainingMs: RemainingMs = (
     const old = [...subscribed];
     subscribed.clear();
     seenNetworks.clear();
-    mesh = meshOf(state);
-    encryption = encryptionItem(state);
     policies = new PolicyIndex(state);
+    mesh = meshOf(state, policies.hasAddresses);
+    encryption = encryptionItem(state);
     const endedFaults = faults.update(undefined).remove;
     return new Map(
       old.map(([nodeId, { tasks, files, networks, unread }]) => {

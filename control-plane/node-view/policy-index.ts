@@ -4,7 +4,7 @@ import { sameData } from "#base/same-data.ts";
 import { meshPorts } from "#control-plane/state/keys.ts";
 import type { ReadTx, StateEvent } from "#control-plane/state/types.ts";
 import type { Workload } from "#proto/gen/policy.ts";
-import type { Task } from "#proto/gen/types.ts";
+import type { Node, Task } from "#proto/gen/types.ts";
 import { COMPOSE_SERVICE_LABEL } from "#proto/model/object-names.ts";
 import { isStandalone } from "#proto/model/task.ts";
 import { peerOf } from "#specs/policy/peer.ts";
@@ -40,6 +40,12 @@ export type PolicyChanges = {
 
 const NO_CHANGES: PolicyChanges = { workloads: [], networks: [] };
 
+/** Nodes of an earlier cluster version would take a workload address for a client outside. */
+const ADDRESSES_VERSION = 9;
+
+const isBehind = ({ description, status }: Node): boolean =>
+  !status?.left && (description?.clusterVersion ?? ADDRESSES_VERSION) < ADDRESSES_VERSION;
+
 const isRestrictedContainer = (task: Task): boolean =>
   isStandalone(task) && restricts(task.spec?.policy) && isAttached(task);
 
@@ -65,18 +71,27 @@ export class PolicyIndex {
   readonly #guarded = new References();
   /** "KEY=VALUE" */
   readonly #namedLabels = new References();
+  readonly #nodesBehind = new Set<string>();
+  /** The number of workloads with `allow_from` and published ports. */
+  #restrictedServers = 0;
 
   constructor(state: ReadTx) {
     this.#state = state;
     for (const { id, spec } of state.all("service")) if (restricts(spec?.task?.policy)) this.#sources.add(id);
     for (const network of state.all("network")) if (deniesByDefault(network)) this.#sources.add(network.id);
     for (const task of state.tasksOfService("")) if (isRestrictedContainer(task)) this.#sources.add(task.id);
+    for (const node of state.all("node")) if (isBehind(node)) this.#nodesBehind.add(node.id);
     if (this.isActive) this.#activate();
   }
 
   /** Whether the cluster has a policy. */
   get isActive(): boolean {
     return this.#sources.size > 0;
+  }
+
+  /** Whether all nodes need all workloads and the ingress network, to recognise containers at published ports. */
+  get hasAddresses(): boolean {
+    return this.#restrictedServers > 0 && this.#nodesBehind.size === 0;
   }
 
   isGuarded(networkId: string): boolean {
@@ -96,14 +111,25 @@ export class PolicyIndex {
     const entry = this.#entries.get(id);
     if (entry === undefined) return undefined;
     const { workload, networks, publishes } = entry;
-    if (!workload.policy && !publishes && !networks.some((network) => this.isGuarded(network))) return undefined;
+    const hasAddress = this.hasAddresses;
+    if (!hasAddress && !workload.policy && !publishes && !networks.some((network) => this.isGuarded(network)))
+      return undefined;
     const labels = Object.entries(workload.labels).filter(
       ([key, value]) => key === COMPOSE_SERVICE_LABEL || this.#namedLabels.has(`${key}=${value}`),
     );
-    return { ...workload, labels: Object.fromEntries(labels) };
+    return { ...workload, labels: Object.fromEntries(labels), ...(hasAddress && { hasAddress }) };
   }
 
   update(events: readonly StateEvent[]): PolicyChanges {
+    const hadAddresses = this.hasAddresses;
+    for (const { table, action, object } of events)
+      if (table === "node") this.#nodesBehind[action !== "remove" && isBehind(object) ? "add" : "delete"](object.id);
+    const changes = this.#follow(events);
+    if (hadAddresses === this.hasAddresses) return changes;
+    return { ...changes, workloads: new Set([...changes.workloads, ...this.#entries.keys()]) };
+  }
+
+  #follow(events: readonly StateEvent[]): PolicyChanges {
     const wasActive = this.isActive;
     for (const event of events) {
       if (isSource(event)) this.#sources.add(event.object.id);
@@ -177,6 +203,7 @@ export class PolicyIndex {
 
   #count(entry: Entry | undefined, change: "add" | "remove"): void {
     if (entry?.workload.policy === undefined) return;
+    if (entry.publishes && entry.workload.policy.allowFrom) this.#restrictedServers += change === "add" ? 1 : -1;
     for (const id of entry.networks) this.#guarded[change](id);
     for (const label of labelsNamedBy(entry.workload)) this.#namedLabels[change](label);
   }

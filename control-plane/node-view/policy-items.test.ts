@@ -2,7 +2,7 @@ import { expect } from "chai";
 import { repetitions } from "#base/testing/repetitions.ts";
 import { createFakeCluster, makeNetwork, makeSpec, setSpec } from "#control-plane/orchestrator/testing/fake-cluster.ts";
 import { Policy } from "#proto/gen/policy.ts";
-import { PortMode, Task, TaskState } from "#proto/gen/types.ts";
+import { PortConfig, PortMode, Task, TaskState } from "#proto/gen/types.ts";
 import { createNodeViews } from "./node-views.ts";
 import { applyChanges, nodeView } from "./testing/node-view.ts";
 
@@ -71,6 +71,22 @@ describe("policies in node views", () => {
     expect(sent).to.eql(["workload/db"]);
     set("db", { policy: from("label:role=front") });
     expect(items("workload").find(({ id }) => id === "web").labels).to.eql({ role: "front" });
+  });
+
+  it("have all workloads while a published port is restricted, unless a node is too old", () => {
+    const { set, change, items, compare } = setup();
+    const addressed = () => items("workload").flatMap(({ id, hasAddress }) => (hasAddress ? id : []));
+    const setVersion = (version) => change("node", "n2", ({ description }) => (description.clusterVersion = version));
+    const port = PortConfig.fromPartial({ mode: PortMode.INGRESS, published: 80, target: 80 });
+    change("service", "db", (service) => (service.ports = [port]));
+    setVersion(8);
+    set("db", { policy: from("web") });
+    expect(addressed()).to.eql([]);
+    setVersion(9);
+    expect(addressed()).to.have.members(["web", "db", "blog"]);
+    compare();
+    set("db", { policy: undefined });
+    expect(items("workload")).to.eql([]);
   });
 
   it("reach the old tasks of an update, as limits of bandwidth do", () => {

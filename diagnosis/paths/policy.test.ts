@@ -53,7 +53,7 @@ describe("a path under a network policy", () => {
     cluster.networks[2]!.spec!.internal = false;
     cluster.services[3]!.spec!.task!.policy = Policy.fromPartial({ allowTo: {} });
     const path = pathBetween(cluster, "inner", "node1:8080");
-    expect(diagnose(path, resultsOf(path, { connect: REFUSED })).remedy).to.match(/to: web.*from: nodes/);
+    expect(diagnose(path, resultsOf(path, { connect: REFUSED })).remedy).to.match(/to: web.*from: inner/);
   });
 
   it("blames the node that denies what the rules allow", () => {

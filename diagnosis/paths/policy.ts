@@ -8,17 +8,16 @@ import {
   partyOfTask,
 } from "#diagnosis/paths/cluster-view.ts";
 import { backendsOf, destination, nodeAt, type Path, publishedFor } from "#diagnosis/paths/path.ts";
-import { contains, isAddress, isLoopback } from "#net/model/cidr.ts";
+import { contains, familyOf, isAddress, isLoopback } from "#net/model/cidr.ts";
 import type { Task } from "#proto/gen/types.ts";
-import { type DenialText, denialText, withoutPolicy } from "#specs/policy/denial.ts";
+import { withWorkloadAddresses } from "#specs/policy/addresses.ts";
+import { type DenialText, denialText } from "#specs/policy/denial.ts";
 import { type Connection, type Party, type Verdict, verdictOf } from "#specs/policy/verdict.ts";
 
 export type Ruling = {
   readonly connection: Connection;
   readonly verdict: Verdict;
   readonly backend?: Task | undefined;
-  /** The client is a container, but the server can't know which. */
-  readonly isMasqueraded?: boolean;
 };
 
 /** What probes have found out: the address of the target's name, and that of a client outside. */
@@ -66,7 +65,7 @@ const toBackend = (path: Path, backend: Task, port: number, { target, source }: 
   const direct = { ...server, ...partiesOf(cluster, client.task, backend, target) };
   if (commonNetworks(cluster, client.task, backend).length > 0) return [rule(direct, backend)];
   if (publishedFor(path) === undefined) return [];
-  return [rule({ ...direct, to: withoutPolicy(direct.to) }, backend), { ...fromNode, isMasqueraded: true }];
+  return [rule(withWorkloadAddresses(direct, familyOf(target ?? "")), backend)];
 };
 
 const toHost = (path: Path, address: string | undefined): Ruling[] => {

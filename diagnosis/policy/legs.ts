@@ -1,4 +1,4 @@
-// Finds the connections that policies judge when a user names a client and a target. Pure.
+// Finds the connection that policies judge when a user names a client and a target. Pure.
 import { renameFields, TswarmError } from "#base/errors.ts";
 import { addressesOfTask, networksOfTask, partyOfTask } from "#diagnosis/paths/cluster-view.ts";
 import { type End, findClient, findEnd } from "#diagnosis/paths/ends.ts";
@@ -8,6 +8,7 @@ import type { Task } from "#proto/gen/types.ts";
 import { stackOf } from "#proto/model/object-names.ts";
 import { hasEnded } from "#proto/model/task.ts";
 import type { Target } from "#specs/network/target.ts";
+import { withWorkloadAddresses } from "#specs/policy/addresses.ts";
 import type { Connection, Party } from "#specs/policy/verdict.ts";
 
 /** A single word must name something in the cluster, so that a typing error is not taken for a host outside. */
@@ -48,19 +49,16 @@ const partyOf = (cluster: PolicyCluster, end: End, other: End, family: number): 
 };
 
 /** Whether both ends are containers, which have no common network. */
-export const areApart = ({ from, to }: Connection): boolean =>
+const areApart = ({ from, to }: Connection): boolean =>
   from.kind === "workload" &&
   to.kind === "workload" &&
   from.workload.id !== to.workload.id &&
   !from.workload.networks.some((name) => to.workload.networks.includes(name));
 
-/** Between containers without a common network, a published port makes two connections: the server sees a node. */
-export const legsOf = (
-  cluster: PolicyCluster,
-  client: string,
-  { host, port, protocol }: Target,
-  stack = "",
-): Connection[] => {
+/** `lacksPath`: it is between containers with no common network, and not by a published port. */
+export type Leg = Connection & { readonly lacksPath?: boolean };
+
+export const legOf = (cluster: PolicyCluster, client: string, { host, port, protocol }: Target, stack = ""): Leg => {
   const source = endOf(cluster, "from", client, stack);
   const target = endOf(
     cluster,
@@ -72,15 +70,6 @@ export const legsOf = (
   const from = partyOf(cluster, source, target, family);
   const direct = { from, to: partyOf(cluster, target, source, family), port, protocol };
   const connection = behindPublishedPort(cluster, direct);
-  const { to } = connection;
-  if (connection === direct || from.kind !== "workload" || to.kind !== "workload") return [connection];
-  if (from.workload.networks.some((name) => to.workload.networks.includes(name))) return [connection];
-  // To its own node, a container does not come from the node's address.
-  const address = cluster.nodes.find(({ id }) => id === taskOf(source)?.nodeId)?.status?.addr;
-  const node: Party = { kind: "node", ...(address && address !== direct.to.address && { address }) };
-  const open = { ...to, workload: { ...to.workload, policy: undefined } };
-  return [
-    { ...connection, to: open },
-    { ...connection, from: node },
-  ];
+  if (!areApart(connection)) return connection;
+  return connection === direct ? { ...direct, lacksPath: true } : withWorkloadAddresses(connection, familyOf(host));
 };

@@ -8,6 +8,7 @@
 // All calls are synchronous, so it runs in a worker thread.
 
 import { TswarmError } from "#base/errors.ts";
+import { sameData } from "#base/same-data.ts";
 import type { Flow } from "#net/codec/conntrack.ts";
 import { execute } from "#net/exec/executor.ts";
 import { Kernel, type KernelPlace } from "#net/exec/kernel.ts";
@@ -33,6 +34,7 @@ import type { HostState } from "#net/model/host-state.ts";
 import { overlayNs } from "#net/model/ifname.ts";
 import { networkMtus } from "#net/model/network-mtus.ts";
 import { countObjects, type Difference, differencesOf, linkOf } from "#net/plan/differences.ts";
+import { olderFlows } from "#net/plan/nat/older-flows.ts";
 import { type FlowTargets, flowTargets, staleFlows } from "#net/plan/nat/stale-flows.ts";
 import type { NetOp } from "#net/plan/op.ts";
 import { linkWithVtep } from "#net/plan/overlay/mtu.ts";
@@ -111,6 +113,8 @@ export class Reconciler {
   #applied: HostNetworks | undefined;
   /** The valid targets of flows after the last cleanup of connections without errors. */
   #flowTargets: FlowTargets | undefined;
+  /** As of the last deletion of older flows. */
+  #restricted: HostNetworks["restricted"];
   readonly #lostEspStates = new LostEspStates();
   readonly #raised: string[] = [];
 
@@ -308,6 +312,22 @@ export class Reconciler {
       }
     }
     this.#flowTargets = errors.length === 0 ? targets : undefined;
+    return [...errors, ...this.#dropOlderFlows(desired)];
+  }
+
+  #dropOlderFlows(desired: HostNetworks): string[] {
+    if (sameData(this.#restricted?.ports, desired.restricted?.ports)) return [];
+    const errors: string[] = [];
+    for (const [namespace, isOlder] of olderFlows(desired)) {
+      try {
+        deleteFlows(this.#kernel.path(namespace), ({ original, reply, isAnswered }) =>
+          isOlder({ ...original, target: reply.source, translatedSource: reply.destination, isAnswered }),
+        );
+      } catch (error) {
+        errors.push(`${namespace || "host"}: ${TswarmError.from(error).message}`);
+      }
+    }
+    this.#restricted = errors.length === 0 ? desired.restricted : undefined;
     return errors;
   }
 

@@ -16,7 +16,28 @@ export type HostNetworks = {
   readonly encrypted?: readonly EncryptedPeer[];
   /** Absent: none. */
   readonly shortcuts?: readonly ShortcutGroup[];
+  readonly restricted?: RestrictedPorts | undefined;
 };
+
+/** The published ports of servers with `allow_from`, on all nodes. */
+export type RestrictedPorts = {
+  readonly ports: readonly RestrictedPort[];
+  readonly relays: readonly Relay[];
+  /** The ids of the workloads of this host's containers, by task id. */
+  readonly workloads: Readonly<Record<string, string>>;
+};
+
+export type RestrictedPort = Pick<PublishedPort, "protocol" | "port" | "hostIp"> & {
+  /** Of nodes, in one family. */
+  readonly addresses: readonly string[];
+  /** Whether this host has one of them. */
+  readonly isLocal: boolean;
+  /** The workloads of this host that may not use it. */
+  readonly deniedTo: readonly string[];
+};
+
+/** An address of another node, and that node's address on the ingress network. */
+export type Relay = { readonly address: string; readonly via: string };
 
 /** Containers with the same shortcuts. */
 export type ShortcutGroup = { readonly taskIds: readonly string[]; readonly ports: readonly Shortcut[] };

@@ -19,7 +19,9 @@ import type {
   ManagerAddress,
   MeshMember,
   PublishedPort,
+  Relay,
   RemoteEndpoint,
+  RestrictedPort,
   Shortcut,
   VirtualService,
 } from "#net/model/host-networks.ts";
@@ -118,10 +120,18 @@ const PUBLISHED: Rules<PublishedPort> = {
 };
 const ONE_FAMILY = {
   expected: "IP addresses of one family",
-  accepts: (texts: readonly string[], { addresses: [first] }: Shortcut) =>
+  accepts: (texts: readonly string[], { addresses: [first] }: Pick<Shortcut, "addresses">) =>
     first !== undefined && texts.every((text) => isAddress(text) && familyOf(text) === familyOf(first)),
 };
 const SHORTCUT: Rules<Shortcut> = { port: PORT, target: PORT, addresses: ONE_FAMILY, backends: ONE_FAMILY };
+const RESTRICTED_PORT: Rules<RestrictedPort> = {
+  port: PORT,
+  addresses: ONE_FAMILY,
+  hostIp: { expected: "the port's address", accepts: (text, { addresses }) => text === "" || text === addresses[0] },
+};
+const RELAY: Rules<Relay> = {
+  via: { ...ONE_FAMILY, accepts: (via, { address }) => ONE_FAMILY.accepts([via, address], { addresses: [address] }) },
+};
 const BANDWIDTH = {
   expected: "a rate in bits per second",
   accepts: (bits = 0) => bits === 0 || (bits >= BANDWIDTH_BITS.least && bits <= BANDWIDTH_BITS.most),
@@ -361,6 +371,14 @@ export const withoutInvalid = (
     taskIds,
     ports: validOf(ports, SHORTCUT, ({ port, protocol }) => ({ kind: "port", object: `${port}/${protocol}` })),
   }));
+  const restricted = desired.restricted && {
+    ...desired.restricted,
+    ports: validOf(desired.restricted.ports, RESTRICTED_PORT, ({ port, protocol }) => ({
+      kind: "port",
+      object: `${port}/${protocol}`,
+    })),
+    relays: validOf(desired.restricted.relays, RELAY, ({ address }) => ({ kind: "node", object: address })),
+  };
   const managers = validOf(node.managers, MANAGER, (manager) => ({ kind: "manager", object: manager.address }));
   return {
     valid: {
@@ -371,6 +389,7 @@ export const withoutInvalid = (
       published,
       ...(encrypted && { encrypted }),
       ...(shortcuts && { shortcuts }),
+      ...(restricted && { restricted }),
     },
     invalid,
   };

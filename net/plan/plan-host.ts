@@ -8,7 +8,7 @@ import { FORWARDING, type HostState, type NamespaceState } from "#net/model/host
 import { planContainer } from "#net/plan/container.ts";
 import { diff } from "#net/plan/diff.ts";
 import { planBridge } from "#net/plan/drivers/bridge.ts";
-import type { LocalAttachment, PlanNetwork } from "#net/plan/drivers/driver.ts";
+import type { LocalAttachment, NetworkOnHost, PlanNetwork } from "#net/plan/drivers/driver.ts";
 import { planHostNetwork } from "#net/plan/drivers/host.ts";
 import { planMacvlan } from "#net/plan/drivers/macvlan.ts";
 import { planNone } from "#net/plan/drivers/none.ts";
@@ -19,6 +19,7 @@ import { encryptedPortChains } from "#net/plan/nat/encrypted-ports.ts";
 import type { GatewayLink } from "#net/plan/nat/gateway-link.ts";
 import { hostRuleset } from "#net/plan/nat/masquerade.ts";
 import { withArrivals } from "#net/plan/nat/publish.ts";
+import { wantRestrictedPorts } from "#net/plan/nat/restricted-ports.ts";
 import type { Chain } from "#net/plan/nat/ruleset.ts";
 import { wantShortcutRouting } from "#net/plan/nat/shortcuts.ts";
 import { vipRuleset } from "#net/plan/nat/vip.ts";
@@ -66,6 +67,7 @@ export const targetOf = (desired: HostNetworks, observed: HostState, limits: Lim
   const espInUdp = desired.encrypted?.some(({ inUdp }) => inUdp) ?? false;
   const transits = transitsOf(desired, observed);
   const gatewayLinks: GatewayLink[] = [];
+  const withGateway: NetworkOnHost[] = [];
   for (const network of desired.networks) {
     const on = {
       network,
@@ -81,9 +83,12 @@ export const targetOf = (desired: HostNetworks, observed: HostState, limits: Lim
       isPublished: (address: string) => publishedAddresses.has(address),
       attachments: attachments.get(network.id) ?? [],
       remotes: remotes.get(network.id) ?? [],
+      restricted: desired.restricted,
     };
     const gatewayLink = DRIVERS[network.driver](on, target);
-    if (gatewayLink !== undefined) gatewayLinks.push(gatewayLink);
+    if (gatewayLink === undefined) continue;
+    gatewayLinks.push(gatewayLink);
+    withGateway.push(on);
   }
   wantEncryption(host, desired);
   planContainers(desired, observed, target);
@@ -91,13 +96,15 @@ export const targetOf = (desired: HostNetworks, observed: HostState, limits: Lim
   const links = gatewayLinks.map(({ link }) => link);
   const routing = wantPublishedRouting(host, desired, gatewayLinks, transits, observed);
   const guard = forwardingGuard(settleForwarding(host, observed), links, observed.namespaces.get("")!);
+  const restricted = wantRestrictedPorts(host, desired, withGateway, gatewayLinks, observed.namespaces.get("")!);
   host.ruleset = hostRuleset(
-    [...encryptedPortChains(desired), ...guard, ...routing],
+    [...encryptedPortChains(desired), ...guard, ...routing, ...restricted],
     gatewayLinks,
     withArrivals(desired.published, observed.namespaces.get("")!),
     desired.node,
     host,
     placementIn(observed.namespaces.get("")),
+    restricted.length > 0,
   );
   keepRouters(host, observed.namespaces.get("")!);
   // New links get the host's default, which can be off while forwarding is on.

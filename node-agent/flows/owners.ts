@@ -6,11 +6,12 @@ import { TRANSIT_V4, TRANSIT_V6 } from "#net/model/own-prefixes.ts";
 import type { View } from "#node-agent/session/view.ts";
 import type { FlowEnd } from "#proto/gen/control.ts";
 import { hasEnded } from "#proto/model/task.ts";
+import { workloadsByAddress } from "#specs/policy/addresses.ts";
 
 export type Owner = {
   /** Without a name. A service may be represented by one of its tasks, and a node by its address or id. */
   readonly end: FlowEnd;
-  /** "" for nodes and everything outside. */
+  /** "" for nodes, workload addresses and everything outside. */
   readonly networkId: string;
   /** The id of the task, if the address belongs to a container of this node. */
   readonly localTask?: string | undefined;
@@ -55,6 +56,7 @@ export const ownersOf = (
     for (const address of addresses) if (address !== "") owners.set(addressKey(address.split("/")[0]!), owner);
   };
   const subnets = [...view.networks.values()].flatMap((network) => network.subnets);
+  for (const [address, { id }] of workloadsByAddress(view.workloads)) set(containerOf(id, ""), address);
   for (const { nodeId, addresses } of view.nodes.values()) set(nodeAt(nodeId), ...addresses);
   set(nodeAt(nodeAddress), nodeAddress, ...subnets.map(({ gateway }) => gateway));
   for (const { vtep, taskId, networkId, serviceId, ipv4, ipv6 } of view.endpoints.values()) {

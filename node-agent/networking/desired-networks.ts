@@ -30,6 +30,8 @@ import { sameHostIp } from "#specs/network/ports.ts";
 export type NetworkView = Pick<View, "tasks" | "networks" | "endpoints" | "services" | "published"> & {
   /** What the LAN determines for an attachment, by task and network. Undefined unless its addresses come from there. */
   readonly lanPlan?: (taskId: string, networkId: string) => LanPlan | undefined;
+  /** Containers reach those of other nodes over the ingress network. */
+  readonly hasRestrictedPorts?: boolean;
 };
 
 type HostPort = Pick<PublishedPort, "protocol" | "port" | "hostIp">;
@@ -60,7 +62,7 @@ export const desiredNetworks = (view: NetworkView, self: Self, taskIds: Readonly
   const mesh = ingress && meshOf(ingress, view.endpoints.values(), self);
   const containers = tasks.map((task) => containerOf(task, view));
   const used = new Set(containers.flatMap((c) => c.attachments.map((a) => a.networkId)));
-  if (mesh !== undefined && view.published.size > 0) used.add(ingress!.id);
+  if (mesh !== undefined && (view.published.size > 0 || view.hasRestrictedPorts)) used.add(ingress!.id);
   const services = Map.groupBy(view.services.values(), (service: ServiceEndpoint) => service.networkId);
   const withServices = (id: string): HostNetwork => {
     const network = networkOf(view.networks.get(id)!, services.get(id) ?? [], self);

@@ -7,6 +7,7 @@ import type { Encryption } from "#node-agent/encryption/encryption.ts";
 import { encryptionPeers } from "#node-agent/encryption/peers.ts";
 import { desiredNetworks, type Self } from "#node-agent/networking/desired-networks.ts";
 import { type LanAddresses, withPresentAddresses } from "#node-agent/networking/lan/lan-addresses.ts";
+import { restrictedPorts } from "#node-agent/networking/policy/restricted-ports.ts";
 import { desiredShortcuts } from "#node-agent/networking/policy/shortcuts.ts";
 import type { PublishedPorts } from "#node-agent/networking/published-ports.ts";
 import { followVanishedNetworks } from "#node-agent/networking/vanished-networks.ts";
@@ -89,8 +90,10 @@ export const createDesiredState = ({
       });
       const newest = new Map(withVanishedNetworks(latest, view.networks).map((task) => [task.id, task]));
       const present = { ...view, services, tasks: newest, lanPlan: lan.planFor };
+      const restricted = restrictedPorts(present, self.nodeId);
       const wanted = {
-        ...desiredNetworks(present, self, new Set(tasks.keys())),
+        ...desiredNetworks({ ...present, hasRestrictedPorts: restricted !== undefined }, self, new Set(tasks.keys())),
+        restricted,
         shortcuts: desiredShortcuts(present, self.nodeId),
         encrypted: encryption.keysFor(encryptionPeers(view, self)),
       };

@@ -1,10 +1,11 @@
 // Divides all addresses, as the containers of one network see them, into classes that no policy tells apart. Pure.
 import { type Family, familyOf } from "#net/model/cidr.ts";
+import { WORKLOAD_RANGES } from "#net/model/workload-address.ts";
 import type { Identity } from "#net/policy/types.ts";
 import type { Workload } from "#proto/gen/policy.ts";
 import type { Party } from "#specs/policy/verdict.ts";
 import { hasPrefixes } from "./consent.ts";
-import { type PrefixFinder, prefixFinder } from "./prefixes.ts";
+import { hostPrefix, type PrefixFinder, prefixFinder } from "./prefixes.ts";
 
 export type PublishedServer = {
   readonly protocol: string;
@@ -19,8 +20,10 @@ export type PeerClass = {
   readonly party?: Party;
   /** The longest CIDR of local policies around the addresses. */
   readonly prefix?: string;
-  /** Only for workloads whose own policy has CIDRs. */
+  /** Only for nodes with published ports, and workloads whose own policy has CIDRs. */
   readonly family?: Family;
+  /** A workload address. Nothing connects to it, and the link of the client has judged its `allow_to`. */
+  readonly isClientOnly?: boolean;
   /** Only for nodes. */
   readonly published?: readonly PublishedServer[];
 };
@@ -33,6 +36,7 @@ export type Surroundings = {
   /** The prefixes in which only containers and `gateways` have addresses. */
   readonly subnets: readonly string[];
   readonly gateways: readonly string[];
+  /** Also the workload addresses, from which nodes send for their containers. */
   readonly nodes: Classes;
   /** Those in the policies of this node's workloads on the network. */
   readonly cidrs: readonly string[];
@@ -68,4 +72,18 @@ export const classOfTask = (workload: Workload, address: string, cidrsAround: Pr
   if (!hasPrefixes(workload)) return within(peer, cidrsAround(address));
   const family = familyOf(address);
   return within({ ...peer, family, identity: `${peer.identity} IPv${family}` }, cidrsAround(address));
+};
+
+export const clientClasses = (byAddress: ReadonlyMap<string, Workload>): Classes => {
+  if (byAddress.size === 0) return [];
+  const unknown = { identity: "unknown client", isClientOnly: true };
+  const classOf = (workload: Workload): PeerClass => ({
+    identity: `client ${workload.id}`,
+    party: { kind: "workload", workload },
+    isClientOnly: true,
+  });
+  return [
+    ...Object.values(WORKLOAD_RANGES).map((range) => [range, unknown] as const),
+    ...byAddress.entries().map(([address, workload]) => [hostPrefix(address), classOf(workload)] as const),
+  ];
 };

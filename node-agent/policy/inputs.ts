@@ -1,4 +1,5 @@
 // Collects from the node view what the compiler needs for each network with guarded links. Pure.
+import { type Family, familyOf } from "#net/model/cidr.ts";
 import { digestBase36 } from "#net/model/digest.ts";
 import { DRIVERS } from "#net/model/drivers.ts";
 import type { HostNetwork } from "#net/model/host-networks.ts";
@@ -8,8 +9,9 @@ import { type Entrance, entrancesOf, nodeAddresses } from "#node-agent/networkin
 import type { View } from "#node-agent/session/view.ts";
 import type { Workload } from "#proto/gen/policy.ts";
 import type { AddressOwner } from "#proto/gen/policy_view.ts";
+import { workloadsByAddress } from "#specs/policy/addresses.ts";
 import type { NetworkInput } from "./compile.ts";
-import { type Classes, NODE, type PeerClass } from "./identities.ts";
+import { type Classes, clientClasses, NODE, type PeerClass } from "./identities.ts";
 import { identityOfLink, type WorkloadLink } from "./links.ts";
 import { hostPrefix } from "./prefixes.ts";
 import type { Subject } from "./rules.ts";
@@ -21,7 +23,7 @@ const LINK_LOCAL = "fe80::/10";
 const prefixesOf = ({ ipv4, ipv6 }: Pick<AddressOwner, "ipv4" | "ipv6">): string[] =>
   [ipv4, ipv6].filter((address) => address !== "").map(hostPrefix);
 
-const nodeWith = (entrances: readonly Entrance[], { workloads }: View): PeerClass => {
+const nodeWith = (entrances: readonly Entrance[], { workloads }: View, family: Family): PeerClass => {
   const published = entrances.flatMap(({ port, workloadId }) => {
     const workload = workloads.get(workloadId);
     const { protocol } = hostPortOf(port);
@@ -29,7 +31,7 @@ const nodeWith = (entrances: readonly Entrance[], { workloads }: View): PeerClas
   });
   if (published.length === 0) return NODE;
   const ports = published.map(({ protocol, port, target, workload }) => `${port}/${protocol} ${workload.id}:${target}`);
-  return { ...NODE, published, identity: `node ${digestBase36(ports.join(), 12)}` };
+  return { ...NODE, published, family, identity: `node IPv${family} ${digestBase36(ports.join(), 12)}` };
 };
 
 /** Addresses of nodes differ by the ports that are published on them. Only `allow_to` depends on those. */
@@ -39,15 +41,16 @@ const nodeClasses = (view: View, { nodeId, transitRange = TRANSIT_V4 }: OwnNode,
   const indexesAt = new Map([...byNode.values()].flat().map((address): [string, number[]] => [address, []]));
   for (const [index, { addresses }] of entrances.entries())
     for (const address of addresses) indexesAt.get(address)?.push(index);
-  const ofAddresses = [...Map.groupBy(indexesAt, ([, indexes]) => indexes.join()).values()].flatMap((alike) => {
+  const ofAddresses = [
+    ...Map.groupBy(indexesAt, ([address, indexes]) => `${familyOf(address)} ${indexes}`).values(),
+  ].flatMap((alike) => {
     const open = alike[0]![1].map((index) => entrances[index]!);
-    const peer = nodeWith(open, view);
+    const peer = nodeWith(open, view, familyOf(alike[0]![0]));
     return alike.map(([address]) => [hostPrefix(address), peer] as const);
   });
   const own = new Set(byNode.get(nodeId));
   const unbound = entrances.filter(({ port, addresses }) => port.hostIp === "" && addresses.some((a) => own.has(a)));
-  const transit = nodeWith(unbound, view);
-  return [[transitRange, transit], [TRANSIT_V6, transit], ...ofAddresses];
+  return [[transitRange, nodeWith(unbound, view, 4)], [TRANSIT_V6, nodeWith(unbound, view, 6)], ...ofAddresses];
 };
 
 /** The subnet of a LAN also has machines outside of the cluster, and its gateway is one of them. */
@@ -70,7 +73,8 @@ export const networkInputs = (view: View, self: OwnNode, links: readonly Workloa
   const inputs = new Map<string, NetworkInput>();
   if (links.length === 0) return inputs;
   const hasAllowTo = links.some(({ workload }) => workload.policy?.allowTo !== undefined);
-  const nodes = nodeClasses(view, self, hasAllowTo);
+  const ofNodes = nodeClasses(view, self, hasAllowTo);
+  const withClients = [...ofNodes, ...clientClasses(workloadsByAddress(view.workloads))];
   const tasks = Map.groupBy(view.owners.values(), (owner) => owner.networkId);
   for (const [network, local] of Map.groupBy(links, (link) => link.network)) {
     const subjects = new Map([...Map.groupBy(local, identityOfLink)].map(([own, list]) => [own, subjectOf(list)]));
@@ -83,6 +87,7 @@ export const networkInputs = (view: View, self: OwnNode, links: readonly Workloa
       if (workload === undefined || (DRIVERS[network.driver].isPerNode && task.nodeId !== self.nodeId)) continue;
       for (const address of prefixesOf(task)) owners.set(address, workload);
     }
+    const nodes = network.mesh !== undefined || DRIVERS[network.driver].takesHostPorts ? withClients : ofNodes;
     inputs.set(network.id, { ...subnetsOf(network), nodes, subjects, owners });
   }
   return inputs;

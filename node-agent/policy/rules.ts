@@ -1,5 +1,6 @@
 // Compiles the verdicts between a workload of this node and one class of addresses to rules of the kernel. Pure.
 import { familyOf } from "#net/model/cidr.ts";
+import { workloadAddress } from "#net/model/workload-address.ts";
 import type { Action, Direction, Rule } from "#net/policy/types.ts";
 import { PolicyMode, type PolicyPorts, type PolicyRule, type Workload } from "#proto/gen/policy.ts";
 import { dnsIdentity, isDnsPeer } from "#specs/policy/peer.ts";
@@ -7,6 +8,7 @@ import type { Party } from "#specs/policy/verdict.ts";
 import { matchingRules } from "./consent.ts";
 import type { PeerClass } from "./identities.ts";
 import { hasPort, type PortSet, piecesOf, portSet } from "./port-ranges.ts";
+import { hostPrefix } from "./prefixes.ts";
 
 /** The tasks of one workload on one network of this node. `addresses`: theirs, as prefixes. */
 export type Subject = { readonly workload: Workload; readonly addresses: readonly string[] };
@@ -42,11 +44,14 @@ const ownObjections = (own: Workload, direction: Direction, party?: Party, prefi
 
 /** Replicas share their rules. If a CIDR of the peer has only some of them, the peer's own link denies the others. */
 const peerObjections = ({ workload, addresses }: Subject, direction: Direction, peer: PeerClass): Objection[] => {
-  if (peer.party?.kind !== "workload") return [];
+  if (peer.party?.kind !== "workload" || peer.isClientOnly) return [];
   const other = peer.party.workload;
   const used = addresses.filter((address) => familyOf(address) === peer.family);
   return objectionsOf(other, matchingRules(other, PEER_LIST[direction], { kind: "workload", workload }, used));
 };
+
+const objectionsToServer = (own: Workload, workload: Workload, { family }: PeerClass): Objection[] =>
+  ownObjections(own, "out", { kind: "workload", workload }, family && hostPrefix(workloadAddress(workload.id, family)));
 
 const outcomeOf = (objections: readonly Objection[], direction: Direction, { party }: PeerClass): Outcome => {
   if (party === undefined) return { action: objections.every(({ isAudit }) => isAudit) ? "allow" : "hold" };
@@ -61,6 +66,7 @@ const defaultRule = (own: Workload, direction: Direction): Rule => ({
 });
 
 const rulesInDirection = (subject: Subject, direction: Direction, peer: PeerClass): Rule[] => {
+  if (peer.isClientOnly && direction === "out") return [];
   const own = subject.workload;
   const objections = [
     ...ownObjections(own, direction, peer.party, peer.prefix),
@@ -69,9 +75,7 @@ const rulesInDirection = (subject: Subject, direction: Direction, peer: PeerClas
   const published = (direction === "out" && own.policy?.allowTo && peer.published) || [];
   const servers = Map.groupBy(published, ({ protocol, port }) => `${port}/${protocol}`);
   const workloads = new Set(published.map(({ workload }) => workload));
-  const toServers = new Map(
-    workloads.values().map((workload) => [workload, ownObjections(own, direction, { kind: "workload", workload })]),
-  );
+  const toServers = new Map(workloads.values().map((workload) => [workload, objectionsToServer(own, workload, peer)]));
   const outcomeAt = ({ protocol, first }: PolicyPorts): Outcome => {
     const server = servers.get(`${first}/${protocol}`)?.[0];
     if (server === undefined) return outcomeOf(objectionsAt(objections, protocol, first), direction, peer);

@@ -71,6 +71,8 @@ export interface Workload {
     | undefined;
   /** the names of those networks */
   denyingNetworks: string[];
+  /** in node views: servers recognise it at published ports by its workload address */
+  hasAddress?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -471,6 +473,9 @@ export const Workload: MessageFns<Workload> = {
     for (const v of message.denyingNetworks) {
       writer.uint32(58).string(v!);
     }
+    if (message.hasAddress !== undefined) {
+      writer.uint32(64).bool(message.hasAddress);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -554,6 +559,14 @@ export const Workload: MessageFns<Workload> = {
             message.denyingNetworks.push(reader.string());
             continue;
           }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.hasAddress = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -600,6 +613,7 @@ export const Workload: MessageFns<Workload> = {
       ? Policy.fromPartial(object.policy)
       : undefined;
     message.denyingNetworks = object.denyingNetworks?.map((e) => e) || [];
+    message.hasAddress = object.hasAddress ?? undefined;
     return message;
   },
 };

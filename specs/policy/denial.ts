@@ -42,10 +42,6 @@ export const denialText = (
   };
 };
 
-/** For a client's own consent, where the server sees it as a node and is asked separately. */
-export const withoutPolicy = (party: Party): Party =>
-  party.kind === "workload" ? { ...party, workload: { ...party.workload, policy: undefined } } : party;
-
 export const joinTexts = (texts: readonly DenialText[]): DenialText => ({
   reason: texts.map(({ reason }) => reason).join("; "),
   remedy: texts.map(({ remedy }) => remedy).join(". "),

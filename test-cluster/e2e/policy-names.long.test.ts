@@ -1,13 +1,15 @@
 // Policies for outside names, with dnsmasq on a third machine, and for published ports that containers connect to.
+import { execFile } from "node:child_process";
 import { createSocket } from "node:dgram";
 import { once } from "node:events";
 import { readFileSync, writeFileSync } from "node:fs";
 import { createServer, isIPv6, Socket } from "node:net";
 import { join } from "node:path";
+import { promisify } from "node:util";
 import { expect } from "chai";
 import { tcpListenerIn, tcpSocketIn, udpSocketIn } from "#net/kernel/sockets.ts";
 import { GRACE_SECONDS } from "#node-agent/networking/policy/name-gate.ts";
-import { eventually, tsctl } from "#test-cluster/e2e/fixture.ts";
+import { allOf, eventually, ROOT, tsctl } from "#test-cluster/e2e/fixture.ts";
 import { usualArchives } from "#test-cluster/images/images.ts";
 import type { TestCluster } from "#test-cluster/netns/cluster.ts";
 import { createCluster, findCluster } from "#test-cluster/netns/cluster.ts";
@@ -223,6 +225,83 @@ describe("policies for names and published ports", function () {
     });
   });
 
+  describe("published ports without a common network", () => {
+    const CLIENTS = ["roamer", "bridged"];
+    const WORKLOAD = /^(24[4-7]\.|fd74:7377:6172:6e:)/;
+    const far = () => cluster.node("node2");
+    const connectAll = (client: string): Socket[] =>
+      [far().ipv4, far().ipv6].map((host) => connect(client, host, 7000));
+    const answers = (sockets: Socket[]): Promise<string[]> => Promise.all(sockets.map(ask));
+    const until = (client: string, wanted: RegExp) =>
+      eventually(`${client} gets ${wanted}`, 10_000, async () =>
+        allOf(await answers(connectAll(client)), (answer) => wanted.test(answer)),
+      );
+    const reports = (text: string) =>
+      eventually(text, 10_000, () => cli("events --filter type=policy --no-trunc").includes(text));
+
+    // No service uses the routing mesh yet.
+    before(() => {
+      cli("network create -d overlay --ipv6 plain");
+      for (const name of ["here", "there"]) cli(`network create -d bridge --ipv6 ${name}`);
+      create("roamer", 1, "--network plain");
+      create("bridged", 1, "--network here");
+      const port = "-p published=7000,target=80,mode=host";
+      create("lone", 2, `--network there ${port} ${port},protocol=udp`);
+      serve(netnsOf("lone"), 80);
+    });
+
+    it("keep older connections in mode audit, and end them under a rule for nodes", async () => {
+      const older = CLIENTS.flatMap(connectAll);
+      const seen = await answers(older);
+      cli("service update --policy-mode audit --allow-from-add nodes lone");
+      for (const client of CLIENTS) await until(client, WORKLOAD);
+      await reports("roamer to lone on port 80/tcp passes in mode audit");
+      expect(await answers(older)).to.deep.equal(seen);
+      cli("service update --policy-mode enforce lone");
+      for (const client of CLIENTS) await until(client, /ECONNREFUSED/);
+      await eventually("they have ended", 10_000, async () => {
+        await answers(older.filter(({ destroyed }) => !destroyed));
+        return allOf(older, ({ destroyed }) => destroyed);
+      });
+    });
+
+    it("name the denied client", async () => {
+      await reports("bridged to lone on port 80/tcp is denied");
+      await reports("--allow-from-add bridged,port=80 lone");
+    });
+
+    it("admit clients by name, and end the idle connections that a change forbids", async () => {
+      cli("service update --allow-from-add roamer --allow-from-add bridged --allow-from-rm nodes lone");
+      for (const client of CLIENTS) await until(client, WORKLOAD);
+      expect(await askUdp("bridged", far().ipv4, 7000)).to.match(WORKLOAD);
+      expect(cli("policy check roamer node2:7000")).to.match(/allow_from.* roamer/);
+      // This process is the server, so it must not block.
+      const why = ["--host", `unix:${cluster.node("node1").dir}/run/tswarm.sock`, "net", "why", "roamer", "node2:7000"];
+      const { stdout } = await promisify(execFile)(join(ROOT, "bin/tsctl"), why);
+      expect(stdout).to.include("allowed by allow_from roamer");
+      const [kept, forbidden] = CLIENTS.map(connectAll);
+      const seen = await answers([...kept, ...forbidden]);
+      cli("service update --allow-from-rm bridged lone");
+      await eventually("they have ended", 5_000, () => allOf(forbidden, ({ destroyed }) => destroyed));
+      expect(await answers(kept)).to.deep.equal(seen.slice(0, 2));
+    });
+
+    it("let a service on the ingress network alone reach its own port", async () => {
+      create("solo", 1, "-p 7001:80 --allow-from outside");
+      serve(netnsOf("solo"), 80);
+      for (const host of [far().ipv4, far().ipv6, cluster.node("node1").ipv4])
+        expect(await openPorts("solo", host, [7001])).to.deep.equal([7001]);
+    });
+
+    it("keep connections when the last restriction is lifted", async () => {
+      const open = connectAll("roamer");
+      const seen = await answers(open);
+      for (const name of ["solo", "lone"]) cli(`service update --policy-rm all ${name}`);
+      await until("roamer", /^(192\.168\.|fd77:)/);
+      expect(await answers(open)).to.deep.equal(seen);
+    });
+  });
+
   describe("published ports", () => {
     const SERVERS = [
       { name: "mesh", node: 2, network: "app", mode: "ingress", port: 8000, prefix: "201" },
@@ -243,7 +322,7 @@ describe("policies for names and published ports", function () {
       for (const { name, node, network, mode, port } of SERVERS) {
         const publish = (offset: number, protocol: string): string =>
           `-p published=${port + offset},target=${80 + offset},protocol=${protocol},mode=${mode}`;
-        const rules = "--allow-from friend,port=80 --allow-from friend,port=80/udp --allow-from nodes";
+        const rules = "--allow-from friend,port=80 --allow-from friend,port=80/udp --allow-from far --allow-from nodes";
         create(
           name,
           node,

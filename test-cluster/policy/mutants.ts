@@ -10,10 +10,11 @@ export const MUTANTS: Readonly<Record<string, Edit>> = {
   "audit denies": { file: RULES, from: '? "audit" : denial', to: "? denial : denial" },
   "clients outside are refused": { file: RULES, from: '? "drop" : "refuse"', to: '? "refuse" : "refuse"' },
   "a client loses its identity at a published port": {
-    file: "node-agent/networking/policy/shortcuts.ts",
-    from: "hasAllowTo ? entrances : restricted",
-    to: "hasAllowTo ? entrances : []",
+    file: "node-agent/networking/policy/restricted-ports.ts",
+    from: "ports.length === 0 ?",
+    to: "ports.length >= 0 ?",
   },
+  "a rule names the published port": { file: RULES, from: "server.target", to: "server.port" },
   "a CIDR hides those around it": {
     file: "node-agent/policy/consent.ts",
     from: "prefixes.flatMap(around)",

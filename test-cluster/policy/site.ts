@@ -1,4 +1,4 @@
-// Nine services in two stacks on a cluster of three nodes, and a machine outside.
+// Twelve services in two stacks on a cluster of three nodes, and a machine outside.
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { allOf, eventually, list, startCluster, tsctl } from "#test-cluster/e2e/fixture.ts";
@@ -29,13 +29,28 @@ export type Site = {
   readonly machines: readonly Place[];
 };
 
-const SERVICES = Array.from({ length: 9 }, (_, index) => ({
+/** Those from index 9 on share no network with any other: they leave by an overlay, a bridge and the ingress network. */
+const APART = [["far"], ["near"], ["closed"]];
+
+const SERVICES = Array.from({ length: 9 + APART.length }, (_, index) => ({
   index,
   stack: index < 5 ? "a" : "b",
   key: `s${index}`,
   role: `r${index % 4}`,
-  networks: index % 5 < 2 ? ["all", "some"] : ["all"],
+  networks: APART[index - 9] ?? (index % 5 < 2 ? ["all", "some"] : ["all"]),
 }));
+
+/** Services on a macvlan publish no ports. */
+const servicesWith = (driver: Driver): typeof SERVICES => (driver === "macvlan" ? SERVICES.slice(0, 9) : SERVICES);
+
+/** The service on `far` is only a client, so it is not on the ingress network. */
+export const portMode = (index: number): "none" | "host" | "ingress" => {
+  if (index === 9) return "none";
+  return index === 8 || index === 10 ? "host" : "ingress";
+};
+
+export const nodeOf = (driver: Driver, index: number): string =>
+  `node${driver === "bridge" && index < 9 ? 1 : 1 + (index % 3)}`;
 
 export const publishedPort = (index: number, port: number): number => 10_000 + 100 * index + (port % 100);
 
@@ -46,16 +61,24 @@ export const deploy = ({ cluster, driver }: Pick<Site, "cluster" | "driver">, po
     command: "sleep infinity",
     labels: { role },
     networks,
-    deploy: { placement: { constraints: [`node.hostname==node${driver === "bridge" ? 1 : 1 + (index % 3)}`] } },
+    deploy: { placement: { constraints: [`node.hostname==${nodeOf(driver, index)}`] } },
     ports: PORTS.flatMap((port) =>
-      ["tcp", "udp"].map((protocol) => `${publishedPort(index, port)}:${port}/${protocol}`),
+      ["tcp", "udp"].map((protocol) => ({
+        published: publishedPort(index, port),
+        target: port,
+        protocol,
+        mode: portMode(index),
+      })),
     ),
-    ...(driver === "macvlan" && { ports: [] }),
+    ...((driver === "macvlan" || portMode(index) === "none") && { ports: [] }),
     ...(Object.keys(policies[index] ?? {}).length > 0 && { "x-policy": policies[index] }),
   });
-  for (const [stack, members] of Map.groupBy(SERVICES, (service) => service.stack)) {
+  for (const [stack, members] of Map.groupBy(servicesWith(driver), (service) => service.stack)) {
     const services = Object.fromEntries(members.map((service) => [service.key, definition(service)]));
-    const text = JSON.stringify({ services, networks: { all: { external: true }, some: { external: true } } });
+    const networks = Object.fromEntries(
+      members.flatMap((one) => one.networks).map((name) => [name, { external: true }]),
+    );
+    const text = JSON.stringify({ services, networks });
     const file = join(cluster.layout.dir, `${stack}.json`);
     // Services of the same stack get their short names.
     writeFileSync(file, text.replaceAll(`"${stack}_s`, '"s'));
@@ -66,9 +89,9 @@ export const deploy = ({ cluster, driver }: Pick<Site, "cluster" | "driver">, po
 const ALL = ["10.201.0.", "fd77:201::"];
 const isOnAll = (address: string): boolean => ALL.some((start) => address.startsWith(start));
 
-const servicesOf = (cluster: TestCluster): ServicePlace[] => {
+const servicesOf = (cluster: TestCluster, driver: Driver): ServicePlace[] => {
   const containers = liveContainers(cluster);
-  return SERVICES.map(({ index, stack, key, role, networks }) => {
+  return servicesWith(driver).map(({ index, stack, key, role, networks }) => {
     const name = `${stack}_${key}`;
     const [task] = list(cluster, "node1", "service", "ps", name);
     const container = containers.find(({ taskId }) => taskId.startsWith(task!.ID!))!;
@@ -113,13 +136,16 @@ export const startSite = async (name: string, number: number, driver: Driver): P
     const options = driver === "macvlan" ? ["--opt", "parent=eth0"] : [];
     create("--driver", driver, ...options, "--subnet", `${ALL[0]}0/24`, "--subnet", `${ALL[1]}/64`, "all");
     create("--driver", "overlay", "some");
+    create("--driver", "overlay", "far");
+    create("--driver", "bridge", "near");
+    create("--driver", "overlay", "--internal", "closed");
     deploy({ cluster, driver }, []);
     await eventually("all services run", 60_000, () =>
       allOf(list(cluster, "node1", "service", "ls"), ({ Replicas }) => Replicas === "1/1"),
     );
     // The subnet of the macvlan has no router.
     const machines = driver === "macvlan" ? [] : machinesOf(cluster, number);
-    return { cluster, driver, services: servicesOf(cluster), machines };
+    return { cluster, driver, services: servicesOf(cluster, driver), machines };
   } catch (error) {
     await cluster.down();
     throw error;

@@ -6,7 +6,15 @@ import { tsctl } from "#test-cluster/e2e/fixture.ts";
 import { run } from "#test-cluster/netns/system.ts";
 import { type End, isAllowed, type Policy } from "#test-cluster/policy/oracle.ts";
 import { PORTS, randomPolicy } from "#test-cluster/policy/random-policy.ts";
-import { deploy, type Place, publishedPort, type ServicePlace, type Site } from "#test-cluster/policy/site.ts";
+import {
+  deploy,
+  nodeOf,
+  type Place,
+  portMode,
+  publishedPort,
+  type ServicePlace,
+  type Site,
+} from "#test-cluster/policy/site.ts";
 
 export type Policies = {
   /** By the index of the service. */
@@ -53,7 +61,7 @@ const waysByName = (client: Place, servers: readonly Place[]): Way[] => {
   );
 };
 
-const waysFrom = (client: Place, turn: number, { services, machines }: Site): Way[] => {
+const waysFrom = (client: Place, turn: number, { services, machines, driver }: Site): Way[] => {
   const others = services.filter((service) => service !== client);
   const nodes = machines.filter(({ peers }) => peers.includes("nodes"));
   const ways = <P extends Place>(
@@ -61,14 +69,17 @@ const waysFrom = (client: Place, turn: number, { services, machines }: Site): Wa
     servers: readonly P[],
     addresses: (server: P) => readonly string[],
   ): Way[] => servers.flatMap((server) => addresses(server).map((address) => ({ client, server, by, address })));
-  const published = ways("published port", nodes.length > 0 ? others : [], ({ index }) =>
-    oneOfEachFamily(nodes[(index + turn + Math.floor(turn / nodes.length)) % nodes.length]!),
-  );
+  const publishers = others.filter(({ index }) => nodes.length > 0 && portMode(index) !== "none");
+  const published = ways("published port", publishers, ({ index }) => {
+    const own = nodes.find(({ name }) => portMode(index) === "host" && name === nodeOf(driver, index));
+    return oneOfEachFamily(own ?? nodes[(index + turn + Math.floor(turn / nodes.length)) % nodes.length]!);
+  });
+  const neighbours = others.filter((other) => [client, other].every(({ peers }) => peers.includes("network:all")));
   if (!isService(client)) return published;
   return [
-    ...ways("address", [...others, ...machines], oneOfEachFamily),
-    ...ways("virtual IP", others, ({ vips }) => vips),
-    ...waysByName(client, others),
+    ...ways("address", [...neighbours, ...machines], oneOfEachFamily),
+    ...ways("virtual IP", neighbours, ({ vips }) => vips),
+    ...(neighbours.length === 0 ? [] : waysByName(client, neighbours)),
     ...published,
   ];
 };

@@ -9,12 +9,12 @@ import {
   partyName,
   withWorkloads,
 } from "#diagnosis/policy/connections.ts";
-import { areApart, legsOf } from "#diagnosis/policy/legs.ts";
+import { type Leg, legOf } from "#diagnosis/policy/legs.ts";
 import { parseTarget, TARGET_EXAMPLES } from "#specs/network/target.ts";
 import { mistakenPort } from "#specs/policy/mistaken-port.ts";
 import { lineToAdd } from "#specs/policy/remedy.ts";
 import { DIRECTION_NAMES, ruleText } from "#specs/policy/rule-text.ts";
-import { type Connection, type Consent, type Verdict, verdictOf } from "#specs/policy/verdict.ts";
+import { type Connection, type Consent, verdictOf } from "#specs/policy/verdict.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { escapeLine } from "#tsctl/output/control-characters.ts";
 import { renderError } from "#tsctl/output/errors.ts";
@@ -34,10 +34,10 @@ const portAdvice = ({ services, tasks }: PolicyCluster, { to, protocol, port }: 
   );
 };
 
-const notesOf = (cluster: PolicyCluster, [first, second]: readonly Connection[]): string[] => {
-  const ends = `${partyName(first!.from)} and ${partyName(first!.to)}`;
+const notesOf = (cluster: PolicyCluster, leg: Leg): string[] => {
+  const ends = `${partyName(leg.from)} and ${partyName(leg.to)}`;
   const apart = `${ends} share no network, and a rule opens no path. Attach both to one network, or use a published port`;
-  return [second === undefined && areApart(first!) ? apart : [], portAdvice(cluster, first!) ?? []].flat();
+  return [leg.lacksPath ? apart : [], portAdvice(cluster, leg) ?? []].flat();
 };
 
 const reasonOf = (cluster: PolicyCluster, consent: Consent, connection: Connection): string => {
@@ -51,8 +51,6 @@ const reasonOf = (cluster: PolicyCluster, consent: Consent, connection: Connecti
   if (portAdvice(cluster, connection) !== undefined) return reason;
   return `${reason}. ${lineToAdd(consent, connection, kindOf(cluster, workload))}`;
 };
-
-const WORST_FIRST: readonly Verdict["outcome"][] = ["denied", "audited", "allowed"];
 
 export const policyCheck: Verb = (noun, cli) =>
   inspectOptions("{{.Verdict}}", noun.command("check").description("Show whether the policies allow a connection"))
@@ -68,15 +66,13 @@ export const policyCheck: Verb = (noun, cli) =>
         const target = parseTarget(server.replace(/:icmp$/, "/icmp"));
         if (target === undefined) throw fieldError("invalid", "to", `"${server}" is not a target`, TARGET_EXAMPLES);
         const cluster = withWorkloads(await readCluster(await cli.control()));
-        const legs = legsOf(cluster, client, target);
-        const verdict = WORST_FIRST.find((outcome) => legs.some((leg) => verdictOf(leg).outcome === outcome));
-        const reasons = legs.flatMap((leg) =>
-          verdictOf(leg).consents.map((consent) => reasonOf(cluster, consent, leg)),
-        );
+        const leg = legOf(cluster, client, target);
+        const { outcome: verdict, consents } = verdictOf(leg);
+        const reasons = consents.map((consent) => reasonOf(cluster, consent, leg));
         if (reasons.length === 0) reasons.push("no policy restricts it");
-        const { from, to, port, protocol } = legs[0]!;
-        const notes = notesOf(cluster, legs);
-        const lines = [`${verdict}: ${connectionText(legs[0]!)}`, ...reasons, ...notes.map((note) => `Note: ${note}`)];
+        const { from, to, port, protocol } = leg;
+        const notes = notesOf(cluster, leg);
+        const lines = [`${verdict}: ${connectionText(leg)}`, ...reasons, ...notes.map((note) => `Note: ${note}`)];
         if (options.format === undefined) cli.out.write(`${lines.map((line) => escapeLine(line)).join("\n  ")}\n`);
         else
           printInspect(

@@ -12,7 +12,7 @@ import {
   type PolicyCluster,
   withWorkloads,
 } from "#diagnosis/policy/connections.ts";
-import { legsOf } from "#diagnosis/policy/legs.ts";
+import { legOf } from "#diagnosis/policy/legs.ts";
 import type { Flow, StackAction } from "#proto/gen/control.ts";
 import { specName } from "#proto/model/object-names.ts";
 import { checkNetworkSpec } from "#specs/network/network.ts";
@@ -74,7 +74,7 @@ const deniedInTests = (cluster: PolicyCluster, { name, merged }: StackSpecs): De
     if (faults.length > 0 && expect !== "reachable") return [];
     try {
       return (servicesOn(cluster, from, name) ?? [from])
-        .flatMap((client) => legsOf(cluster, client, to, name))
+        .map((client) => legOf(cluster, client, to, name))
         .map((leg) => ({ ...deniedFlow(cluster, leg), expected: expect }))
         .filter(({ verdict }) => verdict !== "allowed");
     } catch (error) {

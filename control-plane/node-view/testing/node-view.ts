@@ -39,7 +39,7 @@ export const nodeView = (state: ReadTx, nodeId: string): Map<ViewKey, Assignment
     ];
     for (const item of items) add(item && completeItem(POLICY_TABLE, item));
   }
-  const mesh = isLost(state.get("node", nodeId)) ? undefined : meshOf(state);
+  const mesh = isLost(state.get("node", nodeId)) ? undefined : meshOf(state, policies.hasAddresses);
   for (const networkId of new Set([...tasks.flatMap(networksOfTask), ...(mesh === undefined ? [] : [mesh])])) {
     const addShared = (item: Assignment | undefined): void => add(item && completeItem(networkId, item));
     addShared(networkItem(state, networkId));

@@ -11,8 +11,6 @@ const remedyFor = (kind: string, id: string): string =>
   explainDenial(state, Flow.fromPartial({ from: { kind: "service", id: "cron" }, to: { kind, id }, port: 80 })).remedy;
 
 describe("the remedy for a reported denial", () => {
-  it("allows nodes at a published port without a common network", () =>
-    expect(remedyFor("service", "web")).to.match(
-      /--allow-to-add web,port=80 cron.*--allow-from-add nodes,port=80 web/,
-    ));
+  it("names the client at a published port without a common network", () =>
+    expect(remedyFor("service", "web")).to.match(/--allow-to-add web,port=80 cron.*--allow-from-add cron,port=80 web/));
 });

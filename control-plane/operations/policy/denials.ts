@@ -1,12 +1,13 @@
 // Explains the denials that nodes report. The texts come from the state, so that a node can't invent any.
 import type { ReadTx, Tx } from "#control-plane/state/types.ts";
-import { isAddress } from "#net/model/cidr.ts";
+import { familyOf, isAddress } from "#net/model/cidr.ts";
 import type { Flow, FlowEnd } from "#proto/gen/control.ts";
 import type { FlowPolicy } from "#proto/gen/denial.ts";
 import type { Workload } from "#proto/gen/policy.ts";
 import { flowProtocol } from "#proto/model/flow-sums.ts";
-import { denialText, joinTexts, withoutPolicy } from "#specs/policy/denial.ts";
-import { type Connection, type Party, verdictOf } from "#specs/policy/verdict.ts";
+import { withWorkloadAddresses } from "#specs/policy/addresses.ts";
+import { denialText } from "#specs/policy/denial.ts";
+import { type Party, verdictOf } from "#specs/policy/verdict.ts";
 import { workloadIdOf, workloadOfContainer, workloadOfService } from "#specs/policy/workload.ts";
 
 /** Programs choose the names that they look up, and users paste the remedy into a shell. */
@@ -32,17 +33,6 @@ const partyOf = (state: ReadTx, end: FlowEnd | undefined, address: string): Part
   return workload && { kind: "workload", workload, ...at };
 };
 
-/** Without a common network, the server sees the client as a node. */
-const byPublishedPort = (connection: Connection): Connection[] => {
-  const { from, to } = connection;
-  if (from.kind !== "workload" || to.kind !== "workload") return [connection];
-  if (from.workload.networks.some((name) => to.workload.networks.includes(name))) return [connection];
-  return [
-    { ...connection, to: withoutPolicy(to) },
-    { ...connection, from: { kind: "node" } },
-  ];
-};
-
 /** Whose policy does not allow a flow, and the line to add. */
 export const explainDenial = (state: ReadTx, flow: Flow): FlowPolicy => {
   const valid = (address = ""): string => (isAddress(address) ? address : "");
@@ -57,12 +47,11 @@ export const explainDenial = (state: ReadTx, flow: Flow): FlowPolicy => {
     protocol: isLookup ? "DNS lookup" : flowProtocol(flow),
     port: isLookup ? 0 : flow.port,
   };
-  const texts = (server === "" ? byPublishedPort(connection) : [connection]).flatMap((leg) => {
-    const verdict = verdictOf(leg);
-    if (verdict.outcome === "allowed") return [];
-    return denialText(leg, verdict, ({ id }) => state.get("service", id) !== undefined);
-  });
-  return texts.length === 0 ? outdated : { client, server, ...joinTexts(texts) };
+  const isByPublishedPort = server === "" && from.kind === "workload" && to.kind === "workload";
+  const judged = isByPublishedPort ? withWorkloadAddresses(connection, familyOf(client)) : connection;
+  const verdict = verdictOf(judged);
+  if (verdict.outcome === "allowed") return outdated;
+  return { client, server, ...denialText(judged, verdict, ({ id }) => state.get("service", id) !== undefined) };
 };
 
 /** Ignores what does not concern this task of the node, and what is allowed by now. */

@@ -1,6 +1,6 @@
 // Names the network policies that a path meets.
 
-import { clientPlace, connectClient, type Judge, named, ownNode, targetText } from "#diagnosis/paths/checks/check.ts";
+import { clientPlace, type Judge, named, ownNode, targetText } from "#diagnosis/paths/checks/check.ts";
 import { withBackends } from "#diagnosis/paths/checks/connection.ts";
 import type { Problem } from "#diagnosis/paths/diagnosis.ts";
 import { findEnd } from "#diagnosis/paths/ends.ts";
@@ -41,12 +41,7 @@ const forAnybody = ({ cluster }: Path, ruling: Ruling): Problem => {
 const textOf = (path: Path, ruling: Ruling): Problem => {
   const { cluster, client, isWatched } = path;
   if (client.outside === "" && !isWatched) return forAnybody(path, ruling);
-  const { reason, remedy } = rulingText(cluster, ruling);
-  if (!ruling.isMasqueraded) return { reason, remedy };
-  return {
-    reason: `${client.name} shares no network with the server, so it arrives as its node, and ${reason}`,
-    remedy: `Connect them, so that a rule can name the client: ${connectClient(path, "NETWORK")}. Or allow all nodes and their containers: ${remedy}`,
-  };
+  return rulingText(cluster, ruling);
 };
 
 const denial = (path: Path, results: Results, denied: readonly Ruling[]): Problem => {

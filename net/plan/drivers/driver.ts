@@ -4,6 +4,7 @@ import type {
   LocalContainer,
   NodeDataPath,
   RemoteEndpoint,
+  RestrictedPorts,
 } from "#net/model/host-networks.ts";
 import type { GatewayLink } from "#net/plan/nat/gateway-link.ts";
 import type { Transit } from "#net/plan/overlay/transit.ts";
@@ -31,6 +32,7 @@ export type NetworkOnHost = {
   readonly isPublished: (address: string) => boolean;
   readonly attachments: readonly LocalAttachment[];
   readonly remotes: readonly RemoteEndpoint[];
+  readonly restricted: RestrictedPorts | undefined;
 };
 
 /**

@@ -27,6 +27,7 @@ import { wantVeth } from "#net/plan/drivers/veth.ts";
 import { wantForwarding } from "#net/plan/forwarding.ts";
 import type { GatewayLink, GatewayPrefix } from "#net/plan/nat/gateway-link.ts";
 import { overlayRuleset } from "#net/plan/nat/masquerade.ts";
+import { restrictedOverlayChains } from "#net/plan/nat/restricted-ports.ts";
 import { placePorts } from "#net/plan/overlay/bridges.ts";
 import { meshChains, wantMesh } from "#net/plan/overlay/mesh.ts";
 import { espPayloadMtu, overlayMtu } from "#net/plan/overlay/mtu.ts";
@@ -86,7 +87,7 @@ export const planOverlay: PlanNetwork = (on, target) => {
   const { mesh } = network;
   if (mesh !== undefined) wantMesh(ns, network, mesh, on.remotes);
   ns.ruleset = overlayRuleset(
-    mesh === undefined ? [] : meshChains(network, mesh),
+    [...(mesh === undefined ? [] : meshChains(network, mesh)), ...restrictedOverlayChains(on)],
     !network.internal,
     ns,
     overlayMtu(packetBytes, node.vtep, asked, false),

@@ -25,9 +25,9 @@ export type KnownFlow = {
   readonly isAnswered: boolean;
 };
 
-const NUMBERS = { tcp: 6, udp: 17, sctp: 132 } as const;
+export const NUMBERS = { tcp: 6, udp: 17, sctp: 132 } as const;
 const hasConnections = (protocol: number): boolean => protocol === NUMBERS.tcp || protocol === NUMBERS.sctp;
-const isConnected = ({ protocol, isAnswered }: KnownFlow): boolean => isAnswered && hasConnections(protocol);
+export const isConnected = ({ protocol, isAnswered }: KnownFlow): boolean => isAnswered && hasConnections(protocol);
 
 type IsStale = (flow: KnownFlow) => boolean;
 
@@ -76,7 +76,10 @@ export const flowTargets = (desired: HostNetworks): FlowTargets => {
   }
   const ingress = desired.networks.find(({ mesh }) => mesh !== undefined);
   const subnets = ingress?.subnets.map(({ subnet }) => subnet) ?? [];
-  targets.set("", publishedTargets(desired.published, subnets, alive.get(ingress?.id ?? "") ?? new Set()));
+  const relays = new Set(ingress?.mesh?.others.flatMap(({ ipv4, ipv6 }) => [ipv4, ipv6]));
+  const ofHost = publishedTargets(desired.published, subnets, alive.get(ingress?.id ?? "") ?? new Set());
+  // The other node chooses the backend of a relayed flow.
+  targets.set("", { ...ofHost, isStale: (flow) => !relays.has(flow.target) && ofHost.isStale(flow) });
   for (const { taskIds, ports } of desired.shortcuts ?? []) {
     const shared = shortcutTargets(ports, (address) => alive.values().some((addresses) => addresses.has(address)));
     for (const taskId of taskIds) targets.set(taskId, shared);

@@ -95,7 +95,8 @@ export const meshChains = (network: HostNetwork, mesh: Mesh): readonly Chain[] =
     zones.push(`${fromBridge} ct original zone set ${byMac((member) => numberOf(member, network) & MOST_ZONES)}`);
     rules.push(`${fromBridge} ct direction original ct mark set ${byMac((member) => numberOf(member, network))}`);
   }
-  rules.push(`${fromBridge} ct direction reply ct mark != 0 meta mark set ct mark`);
+  // Answers come from a backend, or from this host if the connection was relayed to it (nat/restricted-ports.ts).
+  rules.push("ct direction reply ct mark != 0 meta mark set ct mark");
   return [
     // Before conntrack (priority -200).
     { name: "zones", hook: "filter hook prerouting priority -300", rules: zones },

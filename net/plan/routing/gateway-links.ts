@@ -19,6 +19,8 @@ export const wantGatewayRoutes = (
   gatewayLinks: readonly GatewayLink[],
   published: readonly PublishedPort[],
   foreign: Readonly<Record<Family, ForeignRules>>,
+  /** Further prefixes of containers, for which our table has routes. */
+  clients: readonly string[],
 ): Chain[] => {
   const hasRules = (family: Family): boolean => foreign[family].firstPriority < NO_FOREIGN_RULES[family].firstPriority;
   const routes = gatewayLinks.flatMap(({ link, prefixes }) =>
@@ -34,7 +36,7 @@ export const wantGatewayRoutes = (
   }
   const links = anyOf(quoted([...new Set(routes.map(({ link }) => link))]));
   const families = byFamily(routes.map(({ destination }) => destination));
-  const toContainers = families.map(({ ip, set }) => `${ip} daddr ${set} jump gateway_mark`);
+  const toContainers = [...families, ...byFamily(clients)].map(({ ip, set }) => `${ip} daddr ${set} jump gateway_mark`);
   const translated = families.map(
     ({ ip, set }) => `ct direction original ct status dnat ct reply ${ip} saddr ${set} ${MARK_PACKET}`,
   );

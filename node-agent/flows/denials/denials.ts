@@ -1,5 +1,6 @@
 // Collects what network policies deny or audit on this node, all the time, for flows, metrics and events.
 import type { Clock } from "#base/clock.ts";
+import { isAddressOfWorkload } from "#net/model/workload-address.ts";
 import type { Denial, PolicyKernel } from "#net/policy/types.ts";
 import { hasProbeUsed } from "#net/probe/used-ports.ts";
 import { flowOfLookup, type ResolvedName } from "#node-agent/flows/attribution.ts";
@@ -111,7 +112,8 @@ export const createDenials = (options: DenialsOptions): Denials => {
     const other = finders.get(view())!(link.network, direction === "out" ? server : client);
     const flow = flowOfDenial(denial, task, other, resolvedName);
     if (!isAudited) refused.set(attemptKey(flow), true);
-    const isReportedByClient = isAudited && direction === "in" && other.kind === "service";
+    const isReportedByClient =
+      isAudited && direction === "in" && other.kind === "service" && !isAddressOfWorkload(client, other.id);
     if (!probes.claim(denial, other) && !isReportedByClient) add(task, behindPublishedPort(view(), flow));
   };
 

@@ -68,8 +68,10 @@ export const entrancesOf = (view: ShortcutView, self: string): Entrance[] => {
 const backendsIn = (view: ShortcutView, self: string): BackendsOn => {
   const owners = new Map(view.owners.values().map((owner) => [`${owner.networkId} ${owner.taskId}`, owner]));
   const services = new Map(view.services.values().map((each) => [`${each.networkId} ${each.serviceId}`, each]));
+  const published = new Map(view.published.values().map((each) => [each.serviceId, each]));
   return (network, { workloadId, taskId }) => {
-    const tasks = taskId === undefined ? services.get(`${network.id} ${workloadId}`)?.backends : [{ taskId }];
+    const service = network.spec?.ingress ? published.get(workloadId) : services.get(`${network.id} ${workloadId}`);
+    const tasks = taskId === undefined ? service?.backends : [{ taskId }];
     const backends = tasks
       ?.flatMap((task) => owners.get(`${network.id} ${task.taskId}`) ?? [])
       .filter(({ nodeId }) => nodeId === self || !isPerNode(network));
@@ -102,15 +104,26 @@ export const desiredShortcuts = (view: ShortcutView, self: string): ShortcutGrou
   const entrances = entrancesOf(view, self);
   const restricted = entrances.filter(({ workloadId }) => view.workloads.get(workloadId)?.policy?.allowFrom);
   const backendsOn = backendsIn(view, self);
+  const servers = new Set(entrances.map(({ workloadId }) => workloadId).filter((id) => view.workloads.get(id)?.policy));
+  const ingress = [...view.networks.values()].filter(({ spec }) => spec?.ingress);
   const clients = view.tasks.values().map((task) => ({
     taskId: task.id,
+    // The tasks of one server also have the ingress network in common.
+    server:
+      servers.has(workloadIdOf(task)) && task.attachments.some(({ networkId }) => networkId === ingress[0]?.id)
+        ? workloadIdOf(task)
+        : "",
     networks: usableNetworks(task, view),
     hasAllowTo: view.workloads.get(workloadIdOf(task))?.policy?.allowTo !== undefined,
   }));
-  const groups = Map.groupBy(clients, ({ networks, hasAllowTo }) => [hasAllowTo, ...networks.map((n) => n.id)].join());
+  const groups = Map.groupBy(clients, ({ networks, hasAllowTo, server }) =>
+    [hasAllowTo, server, ...networks.map((n) => n.id)].join(),
+  );
   return [...groups.values()].flatMap((members) => {
-    const { networks, hasAllowTo } = members[0]!;
-    const ports = (hasAllowTo ? entrances : restricted).flatMap((each) => shortcutsTo(each, networks, backendsOn));
+    const { networks, hasAllowTo, server } = members[0]!;
+    const ports = (hasAllowTo ? entrances : restricted).flatMap((each) =>
+      shortcutsTo(each, each.workloadId === server ? [...networks, ...ingress] : networks, backendsOn),
+    );
     return ports.length === 0 ? [] : { taskIds: members.map(({ taskId }) => taskId), ports };
   });
 };
