@@ -30,11 +30,14 @@ const listChanges = <Item>(
   after: readonly Item[],
 ): SpecChange[] => {
   const onlyIn = (items: readonly Item[], others: readonly Item[]): string[] => {
+    // Most changes of a long list leave both of its ends as they are.
+    const moved = items.filter((item, i) => !sameData(item, others[i]) && !sameData(item, others.at(i - items.length)));
+    if (moved.length <= 1) return moved.filter((item) => !others.some((other) => sameData(item, other))).map(render);
     // Comparing each with each would keep the leader busy for seconds.
     const othersByText = Map.groupBy(others, render);
     const isCommon = (item: Item): boolean =>
       (othersByText.get(render(item)) ?? []).some((other) => sameData(item, other));
-    return items.filter((item) => !isCommon(item)).map(render);
+    return moved.filter((item) => !isCommon(item)).map(render);
   };
   const keyOf = (text: string): string => (key === pairs.key ? text.split("=", 1)[0]! : text);
   const removed = new Map(onlyIn(before, after).map((text) => [keyOf(text), text]));

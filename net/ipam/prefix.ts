@@ -64,7 +64,7 @@ export const canonicalPrefix = (prefix: string): string =>
   `${canonicalAddress(rangeOf(prefix).getFirst().toString())}/${splitPrefix(prefix).length}`;
 
 export const hasHostBits = (prefix: string): boolean =>
-  rangeOf(prefix).getFirst().getValue() !== parseAddress(splitPrefix(prefix).address);
+  blockOf(prefix).first !== parseAddress(splitPrefix(prefix).address);
 
 export const overlap = (a: Block, b: Block): boolean => a.family === b.family && a.first <= b.last && b.first <= a.last;
 

@@ -30,6 +30,7 @@ export type Compiled = {
   readonly subjects: ReadonlyMap<Identity, SubjectRules>;
   readonly peers: ReadonlyMap<Identity, PeerClass>;
   readonly fixed: Fixed;
+  readonly owners: NetworkInput["owners"];
 };
 
 const reuse = <T>(before: T | undefined, now: T): T => (sameData(before, now) ? before! : now);
@@ -42,20 +43,24 @@ const fixedOf = ({ subnets, gateways, nodes, subjects }: NetworkInput, last: Fix
   return { from, cidrsAround, classes: fixedClasses(from, cidrsAround) };
 };
 
-const addressesOf = ({ owners }: NetworkInput, fixed: Fixed, last: Compiled | undefined): Compiled["addresses"] => {
+type Classified = Pick<Compiled, "addresses" | "peers">;
+
+const classify = ({ owners }: NetworkInput, fixed: Fixed, last: Compiled | undefined): Classified => {
+  if (last?.fixed === fixed && last.owners === owners) return last;
   const addresses = new Map(fixed.classes);
   for (const [address, workload] of owners) {
     const known = last?.fixed === fixed ? last.addresses.get(address) : undefined;
     const isCurrent = known?.party?.kind === "workload" && known.party.workload === workload;
     addresses.set(address, isCurrent ? known : classOfTask(workload, address, fixed.cidrsAround));
   }
-  return addresses;
+  const peers = new Map<Identity, PeerClass>();
+  for (const peer of addresses.values()) peers.set(peer.identity, peer);
+  return { addresses, peers };
 };
 
 export const compileNetwork = (input: NetworkInput, last?: Compiled): Compiled => {
   const fixed = fixedOf(input, last?.fixed);
-  const addresses = addressesOf(input, fixed, last);
-  const peers = new Map(addresses.values().map((peer) => [peer.identity, peer]));
+  const { addresses, peers } = classify(input, fixed, last);
   const changed = new Set(peers.values().filter((peer) => !sameData(last?.peers.get(peer.identity), peer)));
 
   const compileSubject = (subject: Subject, before: SubjectRules | undefined): SubjectRules => {
@@ -72,5 +77,5 @@ export const compileNetwork = (input: NetworkInput, last?: Compiled): Compiled =
 
   const subjects = new Map<Identity, SubjectRules>();
   for (const [own, subject] of input.subjects) subjects.set(own, compileSubject(subject, last?.subjects.get(own)));
-  return { addresses, subjects, peers, fixed };
+  return { addresses, subjects, peers, fixed, owners: input.owners };
 };

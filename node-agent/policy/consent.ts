@@ -1,5 +1,5 @@
 // The rules of a policy that match a whole class of addresses. Pure.
-import { canonicalPrefix } from "#net/ipam/prefix.ts";
+import { blockOf, formatBlock } from "#net/ipam/prefix.ts";
 import type { PolicyRule, PolicyRules, Workload } from "#proto/gen/policy.ts";
 import { type Peer, peerOf } from "#specs/policy/peer.ts";
 import { type Direction, isPeer, type Party } from "#specs/policy/verdict.ts";
@@ -21,7 +21,7 @@ const indexOf = (list: PolicyRules): RuleIndex => {
   for (const [text, rules] of Map.groupBy(list.rules, (rule) => rule.peer)) {
     const peer = peerOf(text);
     if (peer.kind === "prefix") {
-      const prefix = canonicalPrefix(peer.prefix);
+      const prefix = formatBlock(blockOf(peer.prefix));
       byPrefix.set(prefix, [...(byPrefix.get(prefix) ?? []), ...rules]);
     } else others.push({ peer, rules });
   }

@@ -7,21 +7,17 @@ import { TRANSIT_V4, TRANSIT_V6 } from "#net/model/own-prefixes.ts";
 import { hostPortOf, type Self } from "#node-agent/networking/desired-networks.ts";
 import { type Entrance, entrancesOf, nodeAddresses } from "#node-agent/networking/policy/shortcuts.ts";
 import type { View } from "#node-agent/session/view.ts";
-import type { Workload } from "#proto/gen/policy.ts";
-import type { AddressOwner } from "#proto/gen/policy_view.ts";
 import { workloadsByAddress } from "#specs/policy/addresses.ts";
 import type { NetworkInput } from "./compile.ts";
 import { type Classes, clientClasses, NODE, type PeerClass } from "./identities.ts";
 import { identityOfLink, type WorkloadLink } from "./links.ts";
+import { ownersOn, prefixesOf } from "./owners.ts";
 import { hostPrefix } from "./prefixes.ts";
 import type { Subject } from "./rules.ts";
 
 type OwnNode = Pick<Self, "nodeId" | "transitRange">;
 
 const LINK_LOCAL = "fe80::/10";
-
-const prefixesOf = ({ ipv4, ipv6 }: Pick<AddressOwner, "ipv4" | "ipv6">): string[] =>
-  [ipv4, ipv6].filter((address) => address !== "").map(hostPrefix);
 
 const nodeWith = (entrances: readonly Entrance[], { workloads }: View, family: Family): PeerClass => {
   const published = entrances.flatMap(({ port, workloadId }) => {
@@ -75,18 +71,9 @@ export const networkInputs = (view: View, self: OwnNode, links: readonly Workloa
   const hasAllowTo = links.some(({ workload }) => workload.policy?.allowTo !== undefined);
   const ofNodes = nodeClasses(view, self, hasAllowTo);
   const withClients = [...ofNodes, ...clientClasses(workloadsByAddress(view.workloads))];
-  const tasks = Map.groupBy(view.owners.values(), (owner) => owner.networkId);
   for (const [network, local] of Map.groupBy(links, (link) => link.network)) {
     const subjects = new Map([...Map.groupBy(local, identityOfLink)].map(([own, list]) => [own, subjectOf(list)]));
-    const owners = new Map<string, Workload>();
-    // The view lacks tasks that are being removed, and addresses that a LAN has just given out.
-    for (const { workload, addresses } of subjects.values())
-      for (const address of addresses) owners.set(address, workload);
-    for (const task of tasks.get(network.id) ?? []) {
-      const workload = view.workloads.get(task.workloadId);
-      if (workload === undefined || (DRIVERS[network.driver].isPerNode && task.nodeId !== self.nodeId)) continue;
-      for (const address of prefixesOf(task)) owners.set(address, workload);
-    }
+    const owners = ownersOn(view, network, self.nodeId, [...subjects.values()]);
     const nodes = network.mesh !== undefined || DRIVERS[network.driver].takesHostPorts ? withClients : ofNodes;
     inputs.set(network.id, { ...subnetsOf(network), nodes, subjects, owners });
   }

@@ -28,6 +28,7 @@ const hasOtherVerdicts = (before: SubjectRules, now: SubjectRules): boolean =>
   now.byPeer.entries().some(([peer, rules]) => (before.byPeer.get(peer) ?? rules) !== rules);
 
 const movedAddresses = (network: string, before: Version, now: Version): AddressOwner[] => {
+  if (before.addresses === now.addresses) return [];
   const moved: AddressOwner[] = [];
   for (const [prefix, { identity }] of now.addresses)
     if (before.addresses.get(prefix)?.identity !== identity) moved.push({ network, prefix, identity });
