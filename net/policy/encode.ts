@@ -103,6 +103,7 @@ export const linkValue = (link: GuardedLink, serial: number): Buffer => {
   const value = Buffer.alloc(LINK.bytes);
   value.writeUInt32LE(serial, LINK.serial);
   value[LINK.hasDhcp] = Number(link.hasDhcp === true);
+  value[LINK.stamps] = Number(link.stamps === true);
   value[LINK.isInner] = Number(link.side === "inner");
   value[LINK.furtherSources] = FURTHER_SOURCES[link.furtherSources ?? "none"];
   value.write(placeDigest(link), LINK.place, "hex");

@@ -1,7 +1,7 @@
 // The keys and values of the maps, as offsets in bytes. An address has 16 bytes, of which IPv4 uses the first four.
 // Ports are in network byte order, names are digests of 8 bytes, and times are nanoseconds of CLOCK_MONOTONIC.
 
-/** Increase it with each change of this file or of the maps. Maps of another version are replaced instead of adopted. */
+/** Increase it when an existing map changes. Maps of another version are replaced instead of adopted. */
 export const LAYOUT_VERSION = 2;
 
 export const PROTOCOL = { icmp: 1, igmp: 2, tcp: 6, udp: 17, icmp6: 58, sctp: 132 } as const;
@@ -18,6 +18,7 @@ export const LINK = {
   hasDhcp: 4,
   isInner: 5,
   furtherSources: 6,
+  stamps: 7,
   place: 8,
   network: 16,
   identity: 24,
@@ -86,6 +87,9 @@ export const STAGES = {
   closed: { seconds: 120, quota: 0 },
 } as const;
 
+export const BUSY = { tick: 0, generation: 8, tuple: 16, bytes: 16 + TUPLE.bytes } as const;
+export const BUSY_ENTRIES = 256;
+
 /** Begins like a tuple, up to its ports. */
 export const DENIAL_KEY = { port: 40, isOut: 42, action: 43, hasProbePort: 44, peer: 48, bytes: 56 } as const;
 
@@ -102,6 +106,8 @@ export type MapName =
   | "lasting"
   /** Connections that are closed or beyond their quota, and fragments. The oldest make room. */
   | "recent"
+  /** See program/busy.ts. */
+  | "busy"
   /** By slot: the lasting entries that the program has added, less those that it has deleted. */
   | "byProgram"
   /** The same for the agent, which can't change a number atomically. */

@@ -15,6 +15,8 @@ import { describeProgram, findProgram, openMapsOf } from "#net/kernel/bpf-search
 import { digestOf, u32 } from "./encode.ts";
 import {
   ADDRESS_KEY,
+  BUSY,
+  BUSY_ENTRIES,
   CONNECTION,
   DENIAL_KEY,
   GRANT,
@@ -45,6 +47,7 @@ const SHAPES: Record<MapName, [type: keyof typeof MAP_TYPES, keyBytes: number, v
   trusted: ["lru", 8, 1, 1 << 14],
   lasting: ["hash", TUPLE.bytes, CONNECTION.bytes, 1 << 19],
   recent: ["lru", TUPLE.bytes, CONNECTION.bytes, 1 << 15],
+  busy: ["arrayPerCpu", 4, BUSY.bytes, BUSY_ENTRIES],
   byProgram: ["array", 4, 8, MOST_LINKS],
   byAgent: ["array", 4, 8, MOST_LINKS],
   denials: ["lru", DENIAL_KEY.bytes, 8, 1 << 14],

@@ -280,6 +280,34 @@ describe("network policy in the kernel", () => {
     expect(await arriving({ syn: withFlags(2), ack: withFlags(16) })).to.deep.equal(["ack"]);
   });
 
+  it("passes no segment of a busy connection after a change, nor one of another connection", async () => {
+    const rules = (action: Action) =>
+      kernel.update({ rules: new Map([["a", [all("in", action), all("out", "drop")]]]) });
+    rules("allow");
+    await guardNew(a.outer);
+    segment.listen(a, 9, 6);
+    const { localPort } = await segment.connect(b, a[6], 9);
+    const ack = (to: string) =>
+      Buffer.from(udpFrame({ ...ends(6), to }, localPort, new Uint8Array(12)))
+        .fill(6, 20, 21)
+        .fill(16, 67, 68);
+    const sender = openPacketSocket(a.netns.path, "eth0", [[6, 0, 0, 0]], () => {});
+    segment.hub.exec(
+      "nft",
+      "table bridge t { chain c { type filter hook prerouting priority 0; tcp sport 9 counter drop; }; }",
+    );
+    for (let i = 0; i < 20; i++) {
+      for (const to of [b[6], b[6], "fd09::7"]) sender.send(ack(to));
+      rules("drop");
+      sender.send(ack(b[6]));
+      rules("allow");
+    }
+    sender.close();
+    expect(segment.hub.exec("sh", "-c", "nft list table bridge t; nft delete table bridge t")).to.contain(
+      "packets 40 ",
+    );
+  });
+
   it("counts an audited connection once, and lets it pass", async () => {
     setRules([], [all("in", "audit")]);
     await guardNew(b.outer);

@@ -66,6 +66,8 @@ export type GuardedLink = LinkPlace & {
   readonly furtherSources?: "none" | "linkLocal" | "all";
   /** Lets the messages of a DHCP client pass. */
   readonly hasDhcp?: boolean;
+  /** The program stamps what the container may send (net/model/stamp.ts), and no later filter sees it. */
+  readonly stamps?: boolean;
   /** The container has not started, which saves the search for its connections. */
   readonly isNew?: boolean;
 };

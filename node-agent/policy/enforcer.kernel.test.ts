@@ -117,6 +117,14 @@ describe("the enforcer of policies", () => {
     expect((await enforcer.repair(desired())).drift).to.eql([]);
   });
 
+  it("stamps frames itself, unless an egress limit needs the later filters", async () => {
+    await apply(allowing("nodes"));
+    scratch.netns.exec("sh", "-c", `tc filter add dev ${LINK} ingress prio 9 protocol ip bpf da bytecode '1,6 0 0 2'`);
+    expectOpen();
+    await enforcer.apply({ ...desired(), containers: [{ ...desired().containers[0], egressBits: 8e6 }] });
+    expectClosed();
+  });
+
   it("fails a task whose policy the kernel can't enforce", async () => {
     restart("no eBPF");
     const [error] = await apply(allowing("nodes"));

@@ -241,6 +241,8 @@ export class Enforcer implements Host {
       addresses,
       furtherSources: furtherSourcesOf(link),
       hasDhcp: attachment.lan !== undefined,
+      // An egress limit needs its later filter.
+      stamps: namespace !== container.netns && !container.egressBits,
       isNew: isRaised && !container.pid,
     };
     const error = (await this.#loaded?.guards.ensure(linkKey(link), guarded, isRaised || isDamaged)) ?? this.#failure;

@@ -11,7 +11,7 @@ import { STRAY_RESETS } from "#net/plan/nat/invalid-packets.ts";
 import { isolateBackends } from "#net/plan/nat/isolated-backends.ts";
 import { type ArrivingPort, publishRules } from "#net/plan/nat/publish.ts";
 import { anyOf, type Chain, makeRuleset, quoted, quotedLink } from "#net/plan/nat/ruleset.ts";
-import { stampChains } from "#net/plan/nat/stamps.ts";
+import { stampChains, stampRules } from "#net/plan/nat/stamps.ts";
 import type { Ruleset, TargetNamespace } from "#net/plan/target.ts";
 
 const IS_SYN = "tcp flags & syn != 0";
@@ -44,8 +44,7 @@ export const overlayRuleset = (
     ],
   };
   const chains = leadsOut ? [...mesh, forward, STRAY_RESETS, postrouting] : mesh;
-  const { inet, bridge } = stampChains(ns);
-  return makeRuleset([...chains, ...inet], [], ns.senders, bridge);
+  return makeRuleset([...chains, ...stampChains(ns, "input")], [], ns.senders, [], stampRules(ns));
 };
 
 /**
@@ -109,8 +108,8 @@ export const hostRuleset = (
       rules: [...publish.postrouting, ...masqueraded.map((match) => `${match} masquerade`)],
     },
   ];
-  const { inet, bridge } = stampChains(ns);
-  return makeRuleset([...chains, ...inet], publish.backendSets, ns.senders, [...isolation.bridgeChains, ...bridge]);
+  chains.push(...stampChains(ns, "prerouting"));
+  return makeRuleset(chains, publish.backendSets, ns.senders, isolation.bridgeChains, stampRules(ns));
 };
 
 /**

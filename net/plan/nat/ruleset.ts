@@ -11,7 +11,7 @@ import { digestHex } from "#net/model/digest.ts";
 import type { Senders } from "#net/model/host-state.ts";
 import { isContainerNs, isNameForRules } from "#net/model/ifname.ts";
 import { backendSetRule, renderMap } from "#net/plan/nat/backend-sets.ts";
-import { renderSenders, SENDER_RULES } from "#net/plan/nat/senders.ts";
+import { renderSenders, senderRules } from "#net/plan/nat/senders.ts";
 import type { BackendSet, Ruleset } from "#net/plan/target.ts";
 
 export const TABLE = "inet tswarm";
@@ -32,7 +32,7 @@ const NOBODY: Senders = new Set();
 
 /**
  * The ruleset with these chains, and a chain and a map for each backend set. Senders add the table `bridge tswarm`,
- * which also gets `bridgeChains`.
+ * which also gets `bridgeChains`, and `portRules` for all frames of containers.
  * Undefined when there are neither chains nor senders: the namespace then needs no tables.
  */
 export const makeRuleset = (
@@ -40,11 +40,15 @@ export const makeRuleset = (
   backendSets: readonly BackendSet[] = [],
   senders: Senders = NOBODY,
   bridgeChains: readonly Chain[] = [],
+  portRules: readonly string[] = [],
 ): Ruleset | undefined => {
   const guard: Chain[] =
     senders.size === 0
       ? []
-      : [{ name: "prerouting", hook: "filter hook prerouting priority -300", rules: SENDER_RULES }, ...bridgeChains];
+      : [
+          { name: "prerouting", hook: "filter hook prerouting priority -300", rules: senderRules(portRules) },
+          ...bridgeChains,
+        ];
   if (chains.length + guard.length === 0) return undefined;
   const digest = digestHex(JSON.stringify([chains, backendSets.map(({ backends: _, ...set }) => set), ...guard]));
   const backends = new Map(backendSets.map(({ name, backends }) => [name, backends]));

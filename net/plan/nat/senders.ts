@@ -23,8 +23,9 @@ export const SENDER_SETS = [
  * would hide their content from these rules, but not from a receiver that ignores it (VLAN 0). Router advertisements
  * and redirects are dropped too, because containers are no routers.
  */
-export const SENDER_RULES: readonly string[] = [
+export const senderRules = (first: readonly string[]): string[] => [
   `iifname != "${HOST_END_PREFIX}*" accept`,
+  ...first,
   `ether type ip ${PORT} . ip saddr @senders4 accept`,
   `ether type arp ${PORT} . arp saddr ip @senders4 accept`,
   "ether type ip6 icmpv6 type { nd-router-advert, nd-redirect } drop",

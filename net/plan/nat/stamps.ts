@@ -6,16 +6,15 @@ import type { TargetNamespace } from "#net/plan/target.ts";
 
 const FROM_PORT = `iifgroup ${STAMPED_GROUP}`;
 
-const chainWith = (...rules: string[]): Chain[] => [
-  { name: "stamps", hook: "filter hook prerouting priority -310", rules },
-];
+const hasStamps = ({ links }: TargetNamespace): boolean => links.values().some(({ isStamped }) => isStamped);
 
-const CHAINS = {
-  bridge: chainWith(`${FROM_PORT} meta mark != ${STAMP_MARK} drop`, `${FROM_PORT} meta mark set 0`),
-  // Frames for the MAC of LLDP pass no hook of the bridge. Only such frames reach IP from the port instead of the bridge.
-  inet: chainWith(`${FROM_PORT} drop`),
-};
+/** For the chain that checks senders: one of their own would slow down every frame of the bridge. */
+export const stampRules = (ns: TargetNamespace): string[] =>
+  hasStamps(ns) ? [`meta mark != ${STAMP_MARK} ${FROM_PORT} drop`, `${FROM_PORT} meta mark set 0`] : [];
 
-/** By the family of their table. Namespaces without such ports get none. */
-export const stampChains = ({ links }: TargetNamespace): typeof CHAINS =>
-  links.values().some(({ isStamped }) => isStamped) ? CHAINS : { bridge: [], inet: [] };
+/**
+ * Frames for the MAC of LLDP pass no hook of the bridge. Only such frames reach IP from the port instead of the bridge.
+ * They are multicasts, which Linux does not forward. So "input", which bridged frames don't pass, is enough where all rules are ours.
+ */
+export const stampChains = (ns: TargetNamespace, hook: "prerouting" | "input"): Chain[] =>
+  hasStamps(ns) ? [{ name: "stamps", hook: `filter hook ${hook} priority -310`, rules: [`${FROM_PORT} drop`] }] : [];

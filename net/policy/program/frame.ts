@@ -29,6 +29,7 @@ export const HELPER = {
   sum: 28,
   changeTail: 38,
   socketCookie: 46,
+  ticks: 118,
   ringOutput: 130,
   coarseTime: 160,
 } as const;

@@ -54,7 +54,7 @@ const read = (family: 4 | 6): Code => {
   ];
 };
 
-/** Jumps to "tuple parsed", or changes nothing. */
+/** Other packets go to "not plain", with nothing changed. */
 export const PLAIN_TCP: Code = [
   [load("u32", "r2", "r6", SKB.data), load("u32", "r3", "r6", SKB.dataEnd)],
   [requireBytes(ETHERNET_BYTES + IPV4.bytes + TCP.bytes), load("u16", "r1", "r2", ETHERNET_BYTES - 2)],
@@ -68,5 +68,5 @@ export const PLAIN_TCP: Code = [
     set("role", ROLE.segment),
     compute("r5", "&", FLAG.syn | FLAG.ack | FLAG.rst),
   ],
-  [jumpIf("r5", "!=", FLAG.syn, "tuple parsed"), set("role", ROLE.syn), jump("tuple parsed"), label("not plain")],
+  [jumpIf("r5", "!=", FLAG.syn, "plain parsed"), set("role", ROLE.syn), label("plain parsed")],
 ];

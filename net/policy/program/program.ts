@@ -1,6 +1,6 @@
 // The program that enforces policy, for all links of a node and both directions. Pure.
 //
-// A packet of a known connection costs one look-up in a hash. The rules are asked for the first packet, for each SYN, and
+// A packet of a known connection costs at most one look-up in a hash. The rules are asked for the first packet, for each SYN, and
 // for the first packet after a change.
 import {
   assemble,
@@ -16,7 +16,9 @@ import {
   move,
   store,
 } from "#net/codec/bpf.ts";
+import { STAMP_MARK } from "#net/model/stamp.ts";
 import { ACTION, CONNECTION, LINK, PROTOCOL, TUPLE } from "../layout.ts";
+import { acceptIfBusy } from "./busy.ts";
 import {
   AT,
   CLEAR_BUFFERS,
@@ -47,7 +49,7 @@ import { ACCEPT_OWN_RESET, RESET } from "./reset.ts";
 import { BEGIN, BOTH_ENDED, findConnection, laterFragment, noteFirstFragment, track } from "./track.ts";
 
 /** After UNSPEC, the link's other filters run. */
-const TC_ACT = { UNSPEC: -1, SHOT: 2 } as const;
+const TC_ACT = { UNSPEC: -1, OK: 0, SHOT: 2 } as const;
 const ICMP_ERRORS = { 4: [3, 11, 12], 6: [1, 2, 3, 4] } as const;
 /** Until the answers to a forbidden flow of UDP have arrived. Afterwards, the other end may open one with the same ports. */
 const FORBIDDEN_UDP_SECONDS = 2;
@@ -60,12 +62,14 @@ const findLink = (maps: Descriptors): Code => [
   [lookUp(maps.links, AT.slot), jumpIf("r0", "==", 0, "drop"), move("r7", "r0")],
   [copy(AT.tuple + TUPLE.serial, LINK.serial, 4, "r7"), jumpIf("r1", "==", 0, "drop")],
   [loadMapValue("r1", maps.generation.fd), load("u32", "r1", "r1", 0), set("generation", "r1")],
-  [call(HELPER.coarseTime), set("now", "r0")],
 ];
 
-const ETHERNET: Code = [
+const READ_CLOCK: Code = [call(HELPER.coarseTime), set("now", "r0")];
+
+const ethernet = (maps: Descriptors): Code => [
   [load("u32", "r1", "r6", SKB.hasVlan), jumpIf("r1", "!=", 0, "drop")],
-  [PLAIN_TCP, CLEAR_BUFFERS],
+  [PLAIN_TCP, acceptIfBusy(maps), READ_CLOCK, jump("tuple parsed")],
+  [label("not plain"), READ_CLOCK, CLEAR_BUFFERS],
   [readPacket(AT.key, ETHERNET_BYTES - 2, 2), load("u16", "r1", "r10", AT.key)],
   jumpIf("r1", "==", network16(ETHERTYPE.arp), "arp"),
   [move("r2", 4), jumpIf("r1", "==", network16(ETHERTYPE.ipv4), "ip")],
@@ -145,19 +149,25 @@ const DENY: Code = [
   RESET,
 ];
 
+const ACCEPT: Code = [
+  [label("accept"), load("u8", "r2", "r7", LINK.stamps), jumpIfVariable("isOut", "&", "r2", "stamp")],
+  [move("r0", TC_ACT.UNSPEC), exit],
+  [label("stamp"), move("r1", STAMP_MARK), store("u32", "r6", SKB.mark, "r1"), move("r0", TC_ACT.OK), exit],
+];
+
 const linesOf = (code: Code): Line[] => ("length" in code ? code.flatMap(linesOf) : [code]);
 
 export const policyProgram = (maps: Descriptors): Uint8Array =>
   assemble(
     linesOf([
-      [findLink(maps), ETHERNET, parse("tuple"), ACCEPT_OWN_RESET],
+      [findLink(maps), ethernet(maps), parse("tuple"), ACCEPT_OWN_RESET],
       [findConnection(maps, "tuple", "untracked"), KNOWN],
       [laterFragment(maps), icmpErrors(maps), LINK_CONTROL],
       [UNKNOWN, judge(maps), SKIP_COUNT, count(maps)],
       [jumpIfVariable("isKnown", "==", 0, "decide new"), DECIDE_KNOWN, DECIDE_NEW],
       [ALLOWED, track(maps), DENY],
       [label("pass"), jumpIfVariable("isFirstFragment", "==", 0, "accept"), noteFirstFragment(maps)],
-      [label("accept"), move("r0", TC_ACT.UNSPEC), exit],
+      ACCEPT,
       [label("drop"), move("r0", TC_ACT.SHOT), exit],
     ]),
   );

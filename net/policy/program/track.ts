@@ -1,6 +1,7 @@
 // Keeps the tables of connections.
 import { atomicAdd, call, compute, jump, jumpIf, label, load, loadMap, move, store } from "#net/codec/bpf.ts";
 import { CONNECTION, KIND, STAGES, TUPLE } from "../layout.ts";
+import { noteBusy } from "./busy.ts";
 import {
   AT,
   type Code,
@@ -28,6 +29,8 @@ export const BOTH_ENDED = 0x101;
 /** Sets r8 and `table`. Jumps if there is no entry, or if it has expired. */
 export const findConnection = (maps: Descriptors, subject: "tuple" | "quoted", otherwise: string): Code => [
   [lookUp(maps.lasting, AT[subject]), move("r2", TABLE.lasting), jumpIf("r0", "!=", 0, `${subject} found`)],
+  // A SYN begins anew, and its entry hides or replaces a recent one.
+  subject === "tuple" ? jumpIfVariable("role", "==", ROLE.syn, otherwise) : [],
   [lookUp(maps.recent, AT[subject]), move("r2", TABLE.recent), jumpIf("r0", "==", 0, otherwise)],
   [label(`${subject} found`), move("r8", "r0"), set("table", "r2")],
   [load("u64", "r2", "r8", CONNECTION.expires), jumpIfVariable("now", ">", "r2", otherwise)],
@@ -78,7 +81,7 @@ export const track = (maps: Descriptors): Code => {
   const counter = (name: "byProgram" | "byAgent"): Code => [lookUp(maps[name], AT.slot), jumpIf("r0", "==", 0, "drop")];
   const account = (change: number): Code => [counter("byProgram"), move("r1", change), atomicAdd("r0", 0, "r1")];
   return [
-    [label("track"), HANDSHAKE, ENDS, PROLONG],
+    [label("track"), HANDSHAKE, ENDS, noteBusy(maps), PROLONG],
     [jumpIfVariable("table", "!=", TABLE.lasting, "promote"), jumpIf("r9", "!=", 0, "pass")],
     [write("recent", UPDATE.any), loadMap("r1", maps.lasting.fd), pointTo("r2", AT.tuple), call(HELPER.delete)],
     [jumpIf("r0", "!=", 0, "pass"), account(-1), jump("pass")],
