@@ -1,6 +1,7 @@
-// Measures what a network policy costs. The same two containers on two nodes of an overlay take turns without a policy, with
-// 10 rules and with 1,000 at each end. Then it measures how soon a change is in force, and counts the entries for the kernel.
-// Usage, as root: node bench/policy.ts [rounds = 9] [number of the cluster = 81]
+// Measures what a network policy costs. Four equal overlays have a client and a server on two nodes: two without a policy, whose
+// difference is the noise, one with 10 rules at each end, and one with 1,000. Then it measures how soon a change is in force, and
+// counts the entries for the kernel.
+// Usage, as root: node bench/policy.ts [rounds = 600] [number of the cluster = 81]
 
 import { type ChildProcess, execFile, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -11,31 +12,19 @@ import { Policy, type PolicyRule } from "#proto/gen/policy.ts";
 import { Placement } from "#proto/gen/types.ts";
 import type { TestCluster } from "#test-cluster/netns/cluster.ts";
 import { type Control, withCluster } from "./measure/cluster.ts";
-import { printFigures } from "./measure/figures.ts";
+import { printFigures, spread } from "./measure/figures.ts";
 import { entriesFor } from "./measure/policy-entries.ts";
 import { createOverlay, idleService, isRunning, watchTasks } from "./measure/tasks.ts";
 
-const ROUNDS = Number(process.argv[2] ?? 9);
+const ROUNDS = Number(process.argv[2] ?? 600);
 const IDENTITY = { name: "tswbenchpol", number: Number(process.argv[3] ?? 81) };
-const SIZES = [0, 10, 1_000];
-const [IPERF, ECHO] = [5201, 5202];
-/** Each measurement has its own port from here on, so that it meets no TIME_WAIT of an earlier one. */
-const FIRST_ACCEPT = 7_000;
+const SIZES = [10, 1_000];
+const CHANGES = 15;
+const [ECHO, FIRST_PORT] = [5202, 7_000];
+const TRAFFIC = `${import.meta.dirname}/measure/interleaved-traffic.py`;
+/** The rounds are summarized in so many parts, which show how steady the result is. */
+const PARTS = 5;
 const run = promisify(execFile);
-
-/** One thread is both ends, so that most of the time is the kernel's. Prints the connections per second. */
-const CONNECTIONS = `
-import ctypes, os, socket, sys, time
-address, count = (sys.argv[1], int(sys.argv[2])), 3000
-server = socket.create_server(address)
-assert ctypes.CDLL(None).setns(os.open(sys.argv[3], os.O_RDONLY), 0) == 0
-began = time.monotonic()
-for _ in range(count):
-    with socket.socket() as client:
-        client.connect(address)
-        with server.accept()[0] as accepted: accepted.send(b"x")
-        client.recv(1)
-print(count / (time.monotonic() - began))`;
 
 /** Sends a datagram every 2 ms. Prints the time (ms) of the first one with an answer, and of the first of 20 without. */
 const PROBE = `
@@ -61,6 +50,7 @@ server.bind(("", ${ECHO}))
 while True: server.sendto(*server.recvfrom(1))`;
 
 type Container = { readonly name: string; readonly netns: string; readonly address: string };
+type Pair = { readonly size: number; readonly client: Container; readonly server: Container };
 
 const children: ChildProcess[] = [];
 const startIn = ({ netns }: Container, ...command: string[]): ChildProcess => {
@@ -69,8 +59,6 @@ const startIn = ({ netns }: Container, ...command: string[]): ChildProcess => {
   );
   return children.at(-1)!;
 };
-const inside = async ({ netns }: Container, ...command: string[]): Promise<string> =>
-  (await run("nsenter", [`--net=${netns}`, ...command], { timeout: 60_000 })).stdout;
 
 const rule = (peer: string, protocol: string, first: number, last = first): PolicyRule => ({
   peer,
@@ -111,43 +99,48 @@ const startProbe = (client: Container, server: Container): Probe => {
   };
 };
 
-const measureTraffic = async (control: Control, client: Container, server: Container): Promise<void> => {
-  const results = SIZES.map((size) => ({ size, rates: [] as number[], connections: [] as number[] }));
-  let port = FIRST_ACCEPT;
-  for (let round = 0; round < ROUNDS; round++)
-    for (const turn of SIZES.keys()) {
-      const { size, rates, connections } = results[(round + turn) % SIZES.length]!;
-      const allowing = ({ name }: Container) => rulesWith(size, rule(name, "tcp", IPERF, 9_999));
-      await setPolicy(control, client, size === 0 ? undefined : { allowTo: allowing(server) });
-      await setPolicy(control, server, size === 0 ? undefined : { allowFrom: allowing(client) });
-      const probe = startProbe(client, server);
-      await probe.until(size === 0 ? "open" : "closed").finally(probe.stop);
-      // The managers and agents finish their work.
-      await sleep(400);
-      const { end } = JSON.parse(await inside(client, "iperf3", "--json", "--time", "1", "--client", server.address));
-      rates.push(end.sum_received.bits_per_second / 1e9);
-      connections.push(
-        Number(await inside(server, "python3", "-c", CONNECTIONS, server.address, String(port++), client.netns)),
-      );
+const restrict = async (control: Control, { size, client, server }: Pair): Promise<void> => {
+  const allowing = ({ name }: Container) => rulesWith(size, rule(name, "tcp", FIRST_PORT, FIRST_PORT + ROUNDS));
+  const probe = startProbe(client, server);
+  await probe.until("open");
+  await setPolicy(control, client, { allowTo: allowing(server) });
+  await setPolicy(control, server, { allowFrom: allowing(client) });
+  await probe.until("closed").finally(probe.stop);
+};
+
+const mediansOfParts = (values: readonly number[]): number[] =>
+  [...Map.groupBy(values, (_, i) => Math.floor((i * PARTS) / values.length)).values()].map(
+    (part) => spread(part).median,
+  );
+
+/** Compares each pair with the first, round by round. */
+const measureTraffic = async (pairs: readonly Pair[]): Promise<void> => {
+  const ends = pairs.map(({ client, server }) => ({
+    client: client.netns,
+    server: server.netns,
+    address: server.address,
+  }));
+  const { stdout } = await run("python3", [TRAFFIC, `${ROUNDS}`, `${FIRST_PORT}`, JSON.stringify(ends)], {
+    timeout: 600_000,
+  });
+  const { bits, connections }: Record<"bits" | "connections", number[][]> = JSON.parse(stdout);
+  const print = (what: string, [base, ...others]: number[][], unit: string, scale: number): void => {
+    printFigures(`${what} without a policy`, mediansOfParts(base!.map((rate) => rate / scale)), unit);
+    for (const [i, rates] of others.entries()) {
+      const ratios = rates.map((rate, round) => rate / base![round]!);
+      printFigures(`  another network with ${pairs[i + 1]!.size || "no"} rules`, mediansOfParts(ratios), "×", 3);
     }
-  for (const result of results) {
-    printFigures(`${result.size || "no"} rules: TCP`, result.rates, "Gbit/s");
-    printFigures("  connections", result.connections, "/s", 0);
-    if (result.size === 0) continue;
-    const ratios = (of: "rates" | "connections"): number[] =>
-      result[of].map((value, round) => value / results[0]![of][round]!);
-    printFigures("  throughput, compared with no rules", ratios("rates"), "×");
-    printFigures("  connections, compared with no rules", ratios("connections"), "×");
-  }
-  await setPolicy(control, client, undefined);
+  };
+  print("throughput", bits, "Gbit/s", 1e9);
+  print("connections", connections, "/ms", 1e3);
 };
 
 /** From the request until the last client notices it. A permission needs the nodes of both ends. */
 const measureChanges = async (control: Control, clients: readonly Container[], server: Container): Promise<void> => {
   const probes = clients.map((client) => startProbe(client, server));
-  for (const size of SIZES.slice(1)) {
+  for (const size of SIZES) {
     const times = { closed: [] as number[], open: [] as number[] };
-    for (let round = 0; round <= ROUNDS; round++)
+    for (let round = 0; round <= CHANGES; round++)
       for (const state of ["closed", "open"] as const) {
         const allowFrom = rulesWith(size, rule("network:bench", state === "open" ? "udp" : "tcp", ECHO));
         const began = await setPolicy(control, server, { allowFrom });
@@ -180,8 +173,7 @@ await withCluster(
   3,
   async (cluster, control) => {
     const watch = await watchTasks(control);
-    const network = await createOverlay(control, "bench");
-    const start = async (name: string, node: string): Promise<Container> => {
+    const start = async (name: string, network: string, node: string): Promise<Container> => {
       const base = idleService(name, network, 1);
       const placement = Placement.fromPartial({ constraints: [`node.hostname==${node}`] });
       const { service } = await control.createService({ spec: { ...base, task: { ...base.task!, placement } } });
@@ -189,14 +181,32 @@ await withCluster(
       const [task] = (await control.listTasks({ filters: [{ key: "service", values: [name] }] })).tasks;
       return { name, netns: `/proc/${task!.status!.pid}/ns/net`, address: task!.attachments[0]!.ipv4.split("/")[0]! };
     };
-    const server = await start("server", "node2");
+    const startPair = async (size: number, i: number): Promise<Pair> => {
+      const network = await createOverlay(control, `pair${i}`, `10.${201 + i}.0.0/24`);
+      return {
+        size,
+        client: await start(`client${i}`, network, "node1"),
+        server: await start(`server${i}`, network, "node2"),
+      };
+    };
+    const pairs: Pair[] = [];
+    for (const [i, size] of [0, 0, ...SIZES].entries()) pairs.push(await startPair(size, i));
+    const network = await createOverlay(control, "bench");
+    const server = await start("server", network, "node2");
     const clients: Container[] = [];
-    for (const { name } of cluster.layout.nodes) clients.push(await start(`client-${name}`, name));
+    for (const { name } of cluster.layout.nodes) clients.push(await start(`client-${name}`, network, name));
     watch.close();
     try {
-      startIn(server, "iperf3", "--server").stdout!.resume();
-      startIn(server, "python3", "-c", ECHO_SERVER);
-      await measureTraffic(control, clients[0]!, server);
+      const restricted = pairs.filter(({ size }) => size > 0);
+      for (const each of [server, ...restricted.map((pair) => pair.server)])
+        startIn(each, "python3", "-c", ECHO_SERVER);
+      for (const pair of restricted) await restrict(control, pair);
+      // The managers and agents finish their work.
+      await sleep(1_000);
+      console.log(`links with a program: ${guardedLinks(cluster)} of the ${2 * pairs.length} that are compared`);
+      await measureTraffic(pairs);
+      for (const pair of restricted)
+        for (const end of [pair.client, pair.server]) await setPolicy(control, end, undefined);
       await measureChanges(control, clients, server);
       const guarded = guardedLinks(cluster);
       await setPolicy(control, server, undefined);

@@ -67,8 +67,8 @@ export const watchTasks = async (control: Control): Promise<TaskWatch> => {
   };
 };
 
-export const createOverlay = async (control: Control, name: string): Promise<string> => {
-  const ipam = [{ subnet: SUBNET }];
+export const createOverlay = async (control: Control, name: string, subnet: string = SUBNET): Promise<string> => {
+  const ipam = [{ subnet }];
   const spec = NetworkSpec.fromPartial({ annotations: { name }, driver: "overlay", ipv4: true, ipam });
   return (await control.createNetwork({ spec })).network!.id;
 };
