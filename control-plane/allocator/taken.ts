@@ -3,7 +3,7 @@
 import { countsForCluster } from "#control-plane/reports/counts-for-cluster.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { type Block, blockOf, formatBlock, overlap, readBlock } from "#net/ipam/prefix.ts";
-import { RESERVED_FOR_TRANSIT } from "#net/model/own-prefixes.ts";
+import { RESERVED_PREFIXES } from "#net/model/reserved-prefixes.ts";
 import type { Node } from "#proto/gen/types.ts";
 import { nodeName, objectName } from "#proto/model/object-names.ts";
 
@@ -16,16 +16,16 @@ export type Taken = {
 /** A prefix that these nodes use for themselves. */
 type OnNodes = Taken & { readonly nodes: readonly Node[] };
 
-const OWN: readonly Taken[] = RESERVED_FOR_TRANSIT.map((prefix) => ({
+const OWN: readonly Taken[] = RESERVED_PREFIXES.map(({ prefix, purpose }) => ({
   block: blockOf(prefix),
   prefix,
-  owner: "tswarm itself, which reserves it for the transit links of overlays",
+  owner: `tswarm itself, which reserves it for ${purpose}`,
   isNetwork: false,
 }));
 
 /**
  * Prefixes that a network can't use: the subnets of the cluster's networks and of those that belong to the same node,
- * and the transit prefixes of tswarm itself.
+ * and the prefixes of tswarm itself.
  * @param node the node to which the network belongs; empty if it belongs to the cluster
  */
 export const takenPrefixes = (tx: ReadTx, node: string): Taken[] => {

@@ -151,6 +151,13 @@ describe("refused for networks", () => {
       make(network("n", { ipam: [{ subnet: "100.64.7.0/24" }] })),
     ],
     [
+      "a subnet of workload addresses",
+      "conflict",
+      "ipam[0].subnet",
+      /244\.0\.0\.0\/6 of tswarm itself/,
+      make(network("n", { ipam: [{ subnet: "245.1.0.0/24" }] })),
+    ],
+    [
       "a subnet of another network",
       "conflict",
       "ipam[0].subnet",

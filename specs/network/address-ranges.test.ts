@@ -36,6 +36,8 @@ describe("address ranges", () => {
     [["nonsense"], "is not a subnet"],
     [["10.1.0.0/16", "10.2.0.0/16"], "several subnets"],
     [["100.100.0.0/16"], "reserved for the transit"],
+    [["251.1.0.0/16"], "reserved for network policies"],
+    [["fd74:7377:6172:6e::/64"], "reserved for network policies"],
   ] as const)
     it(`ingress subnets ${subnets.join(" ")}: ${reason ?? "accepted"}`, () => {
       const issues = ingressSubnetIssues("--ingress-subnet", subnets);

@@ -1,7 +1,7 @@
 // Validates the address ranges that operators choose for tswarm's own use.
 import { type Issue, issueOf } from "#base/errors.ts";
 import { blockOf, overlap, readBlock } from "#net/ipam/prefix.ts";
-import { RESERVED_FOR_TRANSIT } from "#net/model/own-prefixes.ts";
+import { RESERVED_PREFIXES } from "#net/model/reserved-prefixes.ts";
 import { IpamConfig } from "#proto/gen/types.ts";
 import { Issues } from "#specs/issues.ts";
 import { checkIpam } from "./subnet.ts";
@@ -39,7 +39,7 @@ export const ingressSubnetIssues = (
   if (new Set(subnets.map((subnet) => blockOf(subnet).family)).size < subnets.length)
     issues.push(issueOf(field, "it has several subnets of one family", "Give one for IPv4, one for IPv6, or both"));
   const taken = [
-    ...RESERVED_FOR_TRANSIT.map((prefix) => ({ prefix, use: "which is reserved for the transit links of overlays" })),
+    ...RESERVED_PREFIXES.map(({ prefix, purpose }) => ({ prefix, use: `which is reserved for ${purpose}` })),
     ...routes.map((prefix) => ({ prefix, use: "a route of this host" })),
   ];
   for (const subnet of subnets) {
