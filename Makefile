@@ -6,14 +6,14 @@ MANAGERS ?= $(if $(filter 1 2,$(NODES)),1,3)
 NODEJS := node_modules/.bin/node
 MOCHA := $(NODEJS) node_modules/mocha/bin/mocha.js
 TESTS := $(NODEJS) test-cluster/runner/main.ts
-PACKAGES := crun conmon nftables libnftables1 iproute2 iputils-ping tcpdump dnsutils dnsmasq-base curl iperf3 busybox-static conntrack jq protobuf-compiler procps util-linux tini openssh-client dropbear-bin man-db skopeo xz-utils bzip2 buildah python3-docker ca-certificates openssl
+PACKAGES := crun conmon nftables libnftables1 iproute2 iputils-ping tcpdump dnsutils dnsmasq-base curl iperf3 busybox-static conntrack jq protobuf-compiler procps util-linux tini openssh-client dropbear-bin man-db skopeo xz-utils bzip2 buildah python3-docker ca-certificates openssl haproxy
 # To compile the C programs in node-agent/runtime
 BUILD_PACKAGES := gcc libc6-dev
 CROSS_PACKAGES_amd64 := gcc-x86-64-linux-gnu libc6-dev-amd64-cross
 CROSS_PACKAGES_arm64 := gcc-aarch64-linux-gnu libc6-dev-arm64-cross
 OWN_ARCH = $(shell dpkg --print-architecture)
 # ufw, firewalld, dockerd and network managers are only unpacked (test-cluster/hosts/programs.ts). The second line has what they need.
-TEST_PACKAGES := chromium tshark \
+TEST_PACKAGES := chromium tshark pebble nghttp2-client libnss3-tools \
 	iptables dbus-daemon dbus-bin python3-dbus python3-gi gir1.2-glib-2.0 python3-nftables libdevmapper1.02.1 libcurl3-gnutls libreadline8
 VM_PACKAGES := qemu-system-x86 nbdkit socat openssh-client erofs-utils e2fsprogs mmdebstrap
 # From conda-forge, because Debian has no such packages, or old ones
@@ -133,7 +133,7 @@ test-clients: root test-packages docker-clients ## Test with the newest docker, 
 	@$(TESTS) clients
 
 bench: root build ## Run all benchmarks
-	@$(call apt_install,chromium iptables)
+	@$(call apt_install,chromium iptables wrk)
 	@for b in bench/*.ts; do echo "== $$b"; $(NODEJS) $$b || exit 1; done
 
 sim: install ## Simulate raft clusters for SECONDS (60) each, with SEEDS (1000) seeds or for MINUTES, beginning with seed FIRST

@@ -17,8 +17,10 @@ import {
   type ServiceEndpoint,
 } from "#proto/gen/dispatcher.ts";
 import type { AssignedFault } from "#proto/gen/fault.ts";
+import type { FloatingAddresses } from "#proto/gen/floating.ts";
 import type { Workload } from "#proto/gen/policy.ts";
 import type { AddressOwner, GuardedNetwork, NodeAddresses, PortOwner } from "#proto/gen/policy_view.ts";
+import type { RoutedService, ServedCertificate } from "#proto/gen/route_view.ts";
 import type { Network, Task } from "#proto/gen/types.ts";
 import type { ViewKey } from "#proto/node-view/keys.ts";
 import { changesOf } from "#proto/node-view/network-items.ts";
@@ -56,6 +58,12 @@ export type View = {
   readonly portOwners: ReadonlyMap<ViewKey<"ports">, PortOwner>;
   /** While the cluster has policies: all nodes, by id. */
   readonly nodes: ReadonlyMap<string, NodeAddresses>;
+  /** Services with routes. Their `backends` are on the ingress network. */
+  readonly routes: ReadonlyMap<ViewKey<"routes">, RoutedService>;
+  /** By id. A saved view has none. */
+  readonly certificates: ReadonlyMap<string, ServedCertificate>;
+  /** Has one item at most. */
+  readonly floating: ReadonlyMap<ViewKey<"floating">, FloatingAddresses>;
   /** Sequence number of the last message. */
   readonly sequence: number;
   /** The view is from the agent's previous process, and no manager has confirmed it. */
@@ -80,6 +88,9 @@ export const emptyView: View = {
   workloads: new Map(),
   portOwners: new Map(),
   nodes: new Map(),
+  routes: new Map(),
+  certificates: new Map(),
+  floating: new Map(),
   sequence: 0,
 };
 
@@ -139,7 +150,7 @@ export const applyAssignments = (view: View, message: Assignments): View => {
   return changed.size + put.size === 0 ? next : withBackends(next, changed, put);
 };
 
-const backendsKey = (networkId: string, serviceId: string): string => `${networkId}/${serviceId}`;
+export const backendsKey = (networkId: string, serviceId: string): string => `${networkId}/${serviceId}`;
 
 const bySlot = (a: Backend, b: Backend): number => a.slot - b.slot || (a.taskId < b.taskId ? -1 : 1);
 
@@ -179,6 +190,9 @@ const PARTS = {
   workload: "workloads",
   ports: "portOwners",
   node: "nodes",
+  routes: "routes",
+  certificate: "certificates",
+  floating: "floating",
 } as const;
 
 const keyIn = (key: string, item: Item): string => {
@@ -186,6 +200,7 @@ const keyIn = (key: string, item: Item): string => {
     case "task":
     case "network":
     case "workload":
+    case "certificate":
       return item.value.id;
     case "guarded":
       return item.value.networkId;
@@ -202,13 +217,13 @@ const keyIn = (key: string, item: Item): string => {
 
 /**
  * Writes the view to `path` atomically, but not durably: a power loss can destroy the file. Secrets must not be on the
- * disk, so files are left out. Containers that run have theirs already.
+ * disk, so files and certificates are left out. Containers and a proxy that run have theirs already.
  */
 export const saveView = (path: string, view: View): void => {
   const message: Assignments = {
     ...Assignments.fromPartial({ kind: Assignments_Kind.COMPLETE, sequence: view.sequence }),
     // Not by `fromPartial`, which would copy them all.
-    put: [...view.items.values()].filter(({ item }) => item?.$case !== "file"),
+    put: [...view.items.values()].filter(({ item }) => item?.$case !== "file" && item?.$case !== "certificate"),
   };
   replaceFile(path, withChecksum(Assignments.encode(message).finish()));
 };

@@ -35,8 +35,10 @@ import {
   Volume,
 } from "./control.ts";
 import { AssignedFault, ConfirmFaultRequest } from "./fault.ts";
+import { FloatingAddresses } from "./floating.ts";
 import { Workload } from "./policy.ts";
 import { AddressOwner, GuardedNetwork, NodeAddresses, PortOwner } from "./policy_view.ts";
+import { RoutedService, ServedCertificate } from "./route_view.ts";
 import {
   AgentCaptureRequest,
   AgentDebug,
@@ -284,6 +286,15 @@ export interface Assignment {
     { $case: "workload"; value: Workload }
     | { $case: "ports"; value: PortOwner }
     | { $case: "node"; value: NodeAddresses }
+    | //
+    /** "routes/<network id>/<service id>" */
+    { $case: "routes"; value: RoutedService }
+    | //
+    /** "certificate/<network id>/<id>" */
+    { $case: "certificate"; value: ServedCertificate }
+    | //
+    /** "floating" */
+    { $case: "floating"; value: FloatingAddresses }
     | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -327,6 +338,8 @@ export interface PublishedService {
   /** on the ingress network; filled in by the agent, as in ServiceEndpoint */
   backends: Backend[];
   networkId: string;
+  /** as in ServiceSpec */
+  loadBalancing?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -368,6 +381,8 @@ export interface ServiceEndpoint {
   backends: Backend[];
   /** published ports with names, for SRV records */
   ports: PortConfig[];
+  /** as in ServiceSpec */
+  loadBalancing?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -2445,6 +2460,15 @@ export const Assignment: MessageFns<Assignment> = {
       case "node":
         NodeAddresses.encode(message.item.value, writer.uint32(138).fork()).join();
         break;
+      case "routes":
+        RoutedService.encode(message.item.value, writer.uint32(146).fork()).join();
+        break;
+      case "certificate":
+        ServedCertificate.encode(message.item.value, writer.uint32(154).fork()).join();
+        break;
+      case "floating":
+        FloatingAddresses.encode(message.item.value, writer.uint32(162).fork()).join();
+        break;
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -2598,6 +2622,30 @@ export const Assignment: MessageFns<Assignment> = {
             message.item = { $case: "node", value: NodeAddresses.decode(reader, reader.uint32()) };
             continue;
           }
+          case 18: {
+            if (tag !== 146) {
+              break;
+            }
+
+            message.item = { $case: "routes", value: RoutedService.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 19: {
+            if (tag !== 154) {
+              break;
+            }
+
+            message.item = { $case: "certificate", value: ServedCertificate.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 20: {
+            if (tag !== 162) {
+              break;
+            }
+
+            message.item = { $case: "floating", value: FloatingAddresses.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2716,6 +2764,24 @@ export const Assignment: MessageFns<Assignment> = {
       case "node": {
         if (object.item?.value !== undefined && object.item?.value !== null) {
           message.item = { $case: "node", value: NodeAddresses.fromPartial(object.item.value) };
+        }
+        break;
+      }
+      case "routes": {
+        if (object.item?.value !== undefined && object.item?.value !== null) {
+          message.item = { $case: "routes", value: RoutedService.fromPartial(object.item.value) };
+        }
+        break;
+      }
+      case "certificate": {
+        if (object.item?.value !== undefined && object.item?.value !== null) {
+          message.item = { $case: "certificate", value: ServedCertificate.fromPartial(object.item.value) };
+        }
+        break;
+      }
+      case "floating": {
+        if (object.item?.value !== undefined && object.item?.value !== null) {
+          message.item = { $case: "floating", value: FloatingAddresses.fromPartial(object.item.value) };
         }
         break;
       }
@@ -3141,6 +3207,9 @@ export const PublishedService: MessageFns<PublishedService> = {
     if (message.networkId !== "") {
       writer.uint32(42).string(message.networkId);
     }
+    if (message.loadBalancing !== undefined) {
+      writer.uint32(50).string(message.loadBalancing);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -3205,6 +3274,14 @@ export const PublishedService: MessageFns<PublishedService> = {
             message.networkId = reader.string();
             continue;
           }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.loadBalancing = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3239,6 +3316,7 @@ export const PublishedService: MessageFns<PublishedService> = {
     message.ports = object.ports?.map((e) => PortConfig.fromPartial(e)) || [];
     message.backends = object.backends?.map((e) => Backend.fromPartial(e)) || [];
     message.networkId = object.networkId ?? "";
+    message.loadBalancing = object.loadBalancing ?? undefined;
     return message;
   },
 };
@@ -3480,6 +3558,9 @@ export const ServiceEndpoint: MessageFns<ServiceEndpoint> = {
     for (const v of message.ports) {
       PortConfig.encode(v!, writer.uint32(74).fork()).join();
     }
+    if (message.loadBalancing !== undefined) {
+      writer.uint32(82).string(message.loadBalancing);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -3576,6 +3657,14 @@ export const ServiceEndpoint: MessageFns<ServiceEndpoint> = {
             message.ports.push(PortConfig.decode(reader, reader.uint32()));
             continue;
           }
+          case 10: {
+            if (tag !== 82) {
+              break;
+            }
+
+            message.loadBalancing = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3614,6 +3703,7 @@ export const ServiceEndpoint: MessageFns<ServiceEndpoint> = {
     message.vip6 = object.vip6 ?? "";
     message.backends = object.backends?.map((e) => Backend.fromPartial(e)) || [];
     message.ports = object.ports?.map((e) => PortConfig.fromPartial(e)) || [];
+    message.loadBalancing = object.loadBalancing ?? undefined;
     return message;
   },
 };

@@ -6,9 +6,12 @@
 
 /* eslint-disable */
 import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
+import { CertificateFailure, CertificateOrder, IssuedCertificate, Issuers } from "./certificate.ts";
 import { RecordedDenials } from "./denial.ts";
 import { Faults } from "./fault.ts";
+import { FloatingAddresses } from "./floating.ts";
 import { Policy } from "./policy.ts";
+import { AcmeConfig, Route } from "./route.ts";
 
 export const protobufPackage = "tswarm.v1";
 
@@ -340,6 +343,12 @@ export interface NodeDescription {
    */
   addresses: string[];
   volumeOwners: VolumeOwner[];
+  /** absent while the cluster has no routes */
+  proxy?:
+    | ProxyStatus
+    | undefined;
+  /** those that this node holds */
+  floating?: FloatingAddresses | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -358,6 +367,20 @@ export interface NodeDescription_CapabilitiesEntry {
 export interface NodeDescription_VolumeUsesEntry {
   key: string;
   value: number;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface ProxyStatus {
+  /** why it serves no routes; empty: it does */
+  error: string;
+  /** host and path -> why it does not serve that route */
+  routeErrors: { [key: string]: string };
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface ProxyStatus_RouteErrorsEntry {
+  key: string;
+  value: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -477,6 +500,8 @@ export interface Node {
     | undefined;
   /** ms; when the drained node loses the tasks that it still has; 0: never */
   drainDeadline: number;
+  /** of its proxy, while the cluster has routes */
+  proxy?: IngressAddress | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1074,6 +1099,9 @@ export interface ServiceSpec {
     | undefined;
   /** JSON: the form in which a client of the Engine API has written fields, see engine-api/translate/written-forms.ts */
   dockerSettings?: string | undefined;
+  routes: Route[];
+  /** how virtual IPs and published ports choose a task: "client-ip" or "local-first"; absent: at random */
+  loadBalancing?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1415,6 +1443,8 @@ export interface ClusterSpec {
     | undefined;
   /** requested for the ingress network that is created with the cluster */
   ingressSubnets: string[];
+  acme?: AcmeConfig | undefined;
+  floating?: FloatingAddresses | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1465,6 +1495,7 @@ export interface Cluster {
   /** absent while there are no faults */
   injected?: Faults | undefined;
   lastCapture?: CaptureRecord | undefined;
+  issuers?: Issuers | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1573,6 +1604,20 @@ export interface FileReference {
   mode: number;
   /** if set, containers keep running when there is a new version: their file is replaced, and they get this signal */
   signal: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** The certificate that the cluster gets for a host of its routes. id = the host. */
+export interface HostCertificate {
+  id: string;
+  meta: Meta | undefined;
+  issued?: IssuedCertificate | undefined;
+  order?: CertificateOrder | undefined;
+  failure?:
+    | CertificateFailure
+    | undefined;
+  /** ms; it is kept for a route that comes back */
+  unusedSince?: number | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -2291,6 +2336,12 @@ export const NodeDescription: MessageFns<NodeDescription> = {
     for (const v of message.volumeOwners) {
       VolumeOwner.encode(v!, writer.uint32(202).fork()).join();
     }
+    if (message.proxy !== undefined) {
+      ProxyStatus.encode(message.proxy, writer.uint32(210).fork()).join();
+    }
+    if (message.floating !== undefined) {
+      FloatingAddresses.encode(message.floating, writer.uint32(218).fork()).join();
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -2500,6 +2551,22 @@ export const NodeDescription: MessageFns<NodeDescription> = {
             message.volumeOwners.push(VolumeOwner.decode(reader, reader.uint32()));
             continue;
           }
+          case 26: {
+            if (tag !== 210) {
+              break;
+            }
+
+            message.proxy = ProxyStatus.decode(reader, reader.uint32());
+            continue;
+          }
+          case 27: {
+            if (tag !== 218) {
+              break;
+            }
+
+            message.floating = FloatingAddresses.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2581,6 +2648,12 @@ export const NodeDescription: MessageFns<NodeDescription> = {
     message.addressMissing = object.addressMissing ?? undefined;
     message.addresses = object.addresses?.map((e) => e) || [];
     message.volumeOwners = object.volumeOwners?.map((e) => VolumeOwner.fromPartial(e)) || [];
+    message.proxy = (object.proxy !== undefined && object.proxy !== null)
+      ? ProxyStatus.fromPartial(object.proxy)
+      : undefined;
+    message.floating = (object.floating !== undefined && object.floating !== null)
+      ? FloatingAddresses.fromPartial(object.floating)
+      : undefined;
     return message;
   },
 };
@@ -2842,6 +2915,191 @@ export const NodeDescription_VolumeUsesEntry: MessageFns<NodeDescription_VolumeU
     const message = createBaseNodeDescription_VolumeUsesEntry();
     message.key = object.key ?? "";
     message.value = object.value ?? 0;
+    return message;
+  },
+};
+
+function createBaseProxyStatus(): ProxyStatus {
+  return { error: "", routeErrors: {} };
+}
+
+export const ProxyStatus: MessageFns<ProxyStatus> = {
+  encode(message: ProxyStatus, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.error !== "") {
+      writer.uint32(10).string(message.error);
+    }
+    globalThis.Object.entries(message.routeErrors).forEach(([key, value]: [string, string]) => {
+      ProxyStatus_RouteErrorsEntry.encode({ key: key as any, value }, writer.uint32(18).fork()).join();
+    });
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ProxyStatus {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseProxyStatus();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.error = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            const entry2 = ProxyStatus_RouteErrorsEntry.decode(reader, reader.uint32());
+            if (entry2.value !== undefined) {
+              message.routeErrors[entry2.key] = entry2.value;
+            }
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ProxyStatus>): ProxyStatus {
+    return ProxyStatus.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ProxyStatus>): ProxyStatus {
+    const message = createBaseProxyStatus();
+    message.error = object.error ?? "";
+    message.routeErrors = (globalThis.Object.entries(object.routeErrors ?? {}) as [string, string][]).reduce(
+      (acc: { [key: string]: string }, [key, value]: [string, string]) => {
+        if (value !== undefined) {
+          acc[key] = globalThis.String(value);
+        }
+        return acc;
+      },
+      {},
+    );
+    return message;
+  },
+};
+
+function createBaseProxyStatus_RouteErrorsEntry(): ProxyStatus_RouteErrorsEntry {
+  return { key: "", value: "" };
+}
+
+export const ProxyStatus_RouteErrorsEntry: MessageFns<ProxyStatus_RouteErrorsEntry> = {
+  encode(message: ProxyStatus_RouteErrorsEntry, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.key !== "") {
+      writer.uint32(10).string(message.key);
+    }
+    if (message.value !== "") {
+      writer.uint32(18).string(message.value);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ProxyStatus_RouteErrorsEntry {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseProxyStatus_RouteErrorsEntry();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.key = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.value = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ProxyStatus_RouteErrorsEntry>): ProxyStatus_RouteErrorsEntry {
+    return ProxyStatus_RouteErrorsEntry.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ProxyStatus_RouteErrorsEntry>): ProxyStatus_RouteErrorsEntry {
+    const message = createBaseProxyStatus_RouteErrorsEntry();
+    message.key = object.key ?? "";
+    message.value = object.value ?? "";
     return message;
   },
 };
@@ -3797,6 +4055,9 @@ export const Node: MessageFns<Node> = {
     if (message.drainDeadline !== 0) {
       writer.uint32(112).uint64(message.drainDeadline);
     }
+    if (message.proxy !== undefined) {
+      IngressAddress.encode(message.proxy, writer.uint32(122).fork()).join();
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -3933,6 +4194,14 @@ export const Node: MessageFns<Node> = {
             message.drainDeadline = longToNumber(reader.uint64());
             continue;
           }
+          case 15: {
+            if (tag !== 122) {
+              break;
+            }
+
+            message.proxy = IngressAddress.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3984,6 +4253,9 @@ export const Node: MessageFns<Node> = {
       ? IngressAddress.fromPartial(object.ingress)
       : undefined;
     message.drainDeadline = object.drainDeadline ?? 0;
+    message.proxy = (object.proxy !== undefined && object.proxy !== null)
+      ? IngressAddress.fromPartial(object.proxy)
+      : undefined;
     return message;
   },
 };
@@ -9953,6 +10225,7 @@ function createBaseServiceSpec(): ServiceSpec {
     maxConcurrent: 0,
     dependsOn: [],
     schedule: undefined,
+    routes: [],
   };
 }
 
@@ -9993,6 +10266,12 @@ export const ServiceSpec: MessageFns<ServiceSpec> = {
     }
     if (message.dockerSettings !== undefined) {
       writer.uint32(106).string(message.dockerSettings);
+    }
+    for (const v of message.routes) {
+      Route.encode(v!, writer.uint32(114).fork()).join();
+    }
+    if (message.loadBalancing !== undefined) {
+      writer.uint32(122).string(message.loadBalancing);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -10114,6 +10393,22 @@ export const ServiceSpec: MessageFns<ServiceSpec> = {
             message.dockerSettings = reader.string();
             continue;
           }
+          case 14: {
+            if (tag !== 114) {
+              break;
+            }
+
+            message.routes.push(Route.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 15: {
+            if (tag !== 122) {
+              break;
+            }
+
+            message.loadBalancing = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -10163,6 +10458,8 @@ export const ServiceSpec: MessageFns<ServiceSpec> = {
       ? Schedule.fromPartial(object.schedule)
       : undefined;
     message.dockerSettings = object.dockerSettings ?? undefined;
+    message.routes = object.routes?.map((e) => Route.fromPartial(e)) || [];
+    message.loadBalancing = object.loadBalancing ?? undefined;
     return message;
   },
 };
@@ -12697,6 +12994,12 @@ export const ClusterSpec: MessageFns<ClusterSpec> = {
     for (const v of message.ingressSubnets) {
       writer.uint32(114).string(v!);
     }
+    if (message.acme !== undefined) {
+      AcmeConfig.encode(message.acme, writer.uint32(130).fork()).join();
+    }
+    if (message.floating !== undefined) {
+      FloatingAddresses.encode(message.floating, writer.uint32(138).fork()).join();
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -12841,6 +13144,22 @@ export const ClusterSpec: MessageFns<ClusterSpec> = {
             message.ingressSubnets.push(reader.string());
             continue;
           }
+          case 16: {
+            if (tag !== 130) {
+              break;
+            }
+
+            message.acme = AcmeConfig.decode(reader, reader.uint32());
+            continue;
+          }
+          case 17: {
+            if (tag !== 138) {
+              break;
+            }
+
+            message.floating = FloatingAddresses.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -12887,6 +13206,12 @@ export const ClusterSpec: MessageFns<ClusterSpec> = {
       : undefined;
     message.dockerSettings = object.dockerSettings ?? undefined;
     message.ingressSubnets = object.ingressSubnets?.map((e) => e) || [];
+    message.acme = (object.acme !== undefined && object.acme !== null)
+      ? AcmeConfig.fromPartial(object.acme)
+      : undefined;
+    message.floating = (object.floating !== undefined && object.floating !== null)
+      ? FloatingAddresses.fromPartial(object.floating)
+      : undefined;
     return message;
   },
 };
@@ -13066,6 +13391,9 @@ export const Cluster: MessageFns<Cluster> = {
     if (message.lastCapture !== undefined) {
       CaptureRecord.encode(message.lastCapture, writer.uint32(242).fork()).join();
     }
+    if (message.issuers !== undefined) {
+      Issuers.encode(message.issuers, writer.uint32(146).fork()).join();
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -13234,6 +13562,14 @@ export const Cluster: MessageFns<Cluster> = {
             message.lastCapture = CaptureRecord.decode(reader, reader.uint32());
             continue;
           }
+          case 18: {
+            if (tag !== 146) {
+              break;
+            }
+
+            message.issuers = Issuers.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -13290,6 +13626,9 @@ export const Cluster: MessageFns<Cluster> = {
       : undefined;
     message.lastCapture = (object.lastCapture !== undefined && object.lastCapture !== null)
       ? CaptureRecord.fromPartial(object.lastCapture)
+      : undefined;
+    message.issuers = (object.issuers !== undefined && object.issuers !== null)
+      ? Issuers.fromPartial(object.issuers)
       : undefined;
     return message;
   },
@@ -14313,6 +14652,147 @@ export const FileReference: MessageFns<FileReference> = {
     message.gid = object.gid ?? 0;
     message.mode = object.mode ?? 0;
     message.signal = object.signal ?? "";
+    return message;
+  },
+};
+
+function createBaseHostCertificate(): HostCertificate {
+  return { id: "", meta: undefined };
+}
+
+export const HostCertificate: MessageFns<HostCertificate> = {
+  encode(message: HostCertificate, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.id !== "") {
+      writer.uint32(10).string(message.id);
+    }
+    if (message.meta !== undefined) {
+      Meta.encode(message.meta, writer.uint32(18).fork()).join();
+    }
+    if (message.issued !== undefined) {
+      IssuedCertificate.encode(message.issued, writer.uint32(26).fork()).join();
+    }
+    if (message.order !== undefined) {
+      CertificateOrder.encode(message.order, writer.uint32(34).fork()).join();
+    }
+    if (message.failure !== undefined) {
+      CertificateFailure.encode(message.failure, writer.uint32(42).fork()).join();
+    }
+    if (message.unusedSince !== undefined) {
+      writer.uint32(48).uint64(message.unusedSince);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): HostCertificate {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseHostCertificate();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.id = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.meta = Meta.decode(reader, reader.uint32());
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.issued = IssuedCertificate.decode(reader, reader.uint32());
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.order = CertificateOrder.decode(reader, reader.uint32());
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.failure = CertificateFailure.decode(reader, reader.uint32());
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.unusedSince = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<HostCertificate>): HostCertificate {
+    return HostCertificate.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<HostCertificate>): HostCertificate {
+    const message = createBaseHostCertificate();
+    message.id = object.id ?? "";
+    message.meta = (object.meta !== undefined && object.meta !== null) ? Meta.fromPartial(object.meta) : undefined;
+    message.issued = (object.issued !== undefined && object.issued !== null)
+      ? IssuedCertificate.fromPartial(object.issued)
+      : undefined;
+    message.order = (object.order !== undefined && object.order !== null)
+      ? CertificateOrder.fromPartial(object.order)
+      : undefined;
+    message.failure = (object.failure !== undefined && object.failure !== null)
+      ? CertificateFailure.fromPartial(object.failure)
+      : undefined;
+    message.unusedSince = object.unusedSince ?? undefined;
     return message;
   },
 };
