@@ -161,7 +161,7 @@ const FAULTS: Readonly<Record<string, Fault>> = {
   "a port that only the task's node publishes": {
     path: ["client", "node1:8080"],
     cluster: withService("s-web", ({ ports }) => ({ ports: [{ ...ports[0]!, mode: 2 }] })),
-    says: ["port", /in mode host, so only on node2$/, /--publish-rm 80 --publish-add 8080:80 shop_web/],
+    says: ["port", /in mode host, so only on node2$/, /--publish-rm 8080:80 --publish-add 8080:80 shop_web/],
   },
   "a published port that a program of the host has": {
     path: ["client", "node1:8080"],

@@ -1,12 +1,13 @@
 // Translates what the managers and the nodes report to the terms of policies. Pure.
 import { addressOn, type ClusterView } from "#diagnosis/paths/cluster-view.ts";
+import { nodeAt } from "#diagnosis/paths/path.ts";
 import { isAddress } from "#net/model/cidr.ts";
 import type { Flow, FlowEnd } from "#proto/gen/control.ts";
 import type { Workload } from "#proto/gen/policy.ts";
 import type { PortConfig } from "#proto/gen/types.ts";
 import { flowProtocol } from "#proto/model/flow-sums.ts";
 import { hasEnded, isStandalone } from "#proto/model/task.ts";
-import { protocolName } from "#specs/network/ports.ts";
+import { ingressPorts, portDefaults, protocolName, sameHostIp } from "#specs/network/ports.ts";
 import { peerOf } from "#specs/policy/peer.ts";
 import { type Connection, type Consent, hasPort, type Party } from "#specs/policy/verdict.ts";
 import { type NetworkOf, workloadIdOf, workloadOfContainer, workloadOfService } from "#specs/policy/workload.ts";
@@ -34,14 +35,24 @@ export const outsideParty = (host: string | undefined): Party => {
   return isAddress(host) ? { kind: "outside", address: host } : { kind: "outside", dnsNames: [host] };
 };
 
+/** An end that is no container: a node by any of its addresses, or else something outside. */
+export const partyAt = (cluster: ClusterView, host = ""): Party =>
+  isAddress(host) && nodeAt(cluster, host) ? { kind: "node", address: host } : outsideParty(host);
+
 /** A connection to a published port of a node is one to the port of a container. */
 export const behindPublishedPort = (cluster: PolicyCluster, connection: Connection): Connection => {
   const { to, protocol, port } = connection;
   if (to.kind !== "node" || port === 0) return connection;
-  const node = cluster.nodes.find(({ status }) => status?.addr === to.address);
-  const local = cluster.tasks.filter((task) => task.nodeId === node?.id && !hasEnded(task));
-  const isIt = (config: PortConfig): boolean => config.published === port && protocolName(config.protocol) === protocol;
-  const owners = [...local.map((task) => ({ id: workloadIdOf(task), ports: task.ports })), ...cluster.services];
+  const node = to.address === undefined ? undefined : nodeAt(cluster, to.address);
+  const local = cluster.tasks.filter((task) => (node === undefined || task.nodeId === node.id) && !hasEnded(task));
+  const isIt = (config: PortConfig): boolean =>
+    config.published === port &&
+    protocolName(config.protocol) === protocol &&
+    sameHostIp(config.hostIp, to.address ?? "");
+  const owners = [
+    ...local.map((task) => ({ id: workloadIdOf(task), ports: task.ports })),
+    ...cluster.services.map(({ id, ports }) => ({ id, ports: ingressPorts(ports.map(portDefaults)) })),
+  ];
   const owner = owners.find(({ ports }) => ports.some(isIt));
   const workload = owner && cluster.workloads.get(owner.id);
   if (workload === undefined) return connection;
@@ -52,7 +63,7 @@ const partyOf = (cluster: PolicyCluster, { kind, id, host }: FlowEnd, networkId:
   const node = cluster.nodes.find((known) => known.id === id || known.status?.addr === (host ?? id));
   if (kind === "node" || node !== undefined)
     return { kind: "node", ...(node?.status && { address: node.status.addr }) };
-  if (kind === "outside") return outsideParty(host);
+  if (kind === "outside") return partyAt(cluster, host);
   const workload = cluster.workloads.get(id);
   const task = cluster.tasks.find((known) => workloadIdOf(known) === id && !hasEnded(known));
   const address =

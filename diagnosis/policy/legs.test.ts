@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import { Node, Service, Task } from "#proto/gen/types.ts";
+import { Node, PortMode, Service, Task } from "#proto/gen/types.ts";
 import { verdictOf } from "#specs/policy/verdict.ts";
 import { withWorkloads } from "./connections.ts";
 import { legOf } from "./legs.ts";
@@ -22,4 +22,40 @@ describe("a published port, from a container without a common network", () => {
     const peers = ["other", "0.0.0.0/0", "::/0", "nodes", "10.0.0.1", "outside"];
     expect(peers.filter((peer) => outcomeUnder(peer) === "allowed")).to.deep.equal(["other", "0.0.0.0/0"]);
   });
+});
+
+describe("a published port at an address of a node", () => {
+  const node = (n) =>
+    Node.fromPartial({ id: `n${n}`, status: { addr: `10.0.0.${n}` }, description: { addresses: [`fd00::${n}/128`] } });
+  const ports = [
+    { published: 81, target: 80 },
+    { published: 82, target: 80, mode: PortMode.HOST },
+    { published: 83, target: 80, hostIp: "10.0.0.1" },
+  ];
+  const cluster = withWorkloads({
+    nodes: [node(1), node(2)],
+    networks: [],
+    services: [Service.fromPartial({ id: "db", spec: { annotations: { name: "db" } }, ports })],
+    tasks: [Task.fromPartial({ id: "t", serviceId: "db", nodeId: "n1", ports: [ports[1]] })],
+    dataPathPort: 0,
+  });
+
+  for (const [host, port, kind] of [
+    ["fd00::2", 81, "workload"],
+    ["fd00:0::2", 81, "workload"],
+    ["fd00::3", 81, "outside"],
+    ["fd00::1", 82, "workload"],
+    ["10.0.0.2", 82, "node"],
+    ["nodes", 82, "workload"],
+    ["10.0.0.1", 83, "workload"],
+    ["fd00::1", 83, "node"],
+  ])
+    it(`port ${port} of ${host} leads to: ${kind}`, () =>
+      expect(legOf(cluster, "outside", { host, port, protocol: "tcp" }).to.kind).to.equal(kind));
+
+  it("knows a node as the client by each of its addresses", () =>
+    expect(legOf(cluster, "fd00::1", { host: "fd00::2", port: 81, protocol: "tcp" }).from).to.deep.equal({
+      kind: "node",
+      address: "fd00::1",
+    }));
 });

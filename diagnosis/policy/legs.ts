@@ -2,7 +2,7 @@
 import { renameFields, TswarmError } from "#base/errors.ts";
 import { addressesOfTask, networksOfTask, partyOfTask } from "#diagnosis/paths/cluster-view.ts";
 import { type End, findClient, findEnd } from "#diagnosis/paths/ends.ts";
-import { behindPublishedPort, outsideParty, type PolicyCluster } from "#diagnosis/policy/connections.ts";
+import { behindPublishedPort, type PolicyCluster, partyAt } from "#diagnosis/policy/connections.ts";
 import { familyOf, isAddress } from "#net/model/cidr.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { stackOf } from "#proto/model/object-names.ts";
@@ -30,7 +30,7 @@ const taskOf = (end: End): Task | undefined =>
 
 /** A CIDR is compared with the address of one task, on a network of the other end if it has one. */
 const partyOf = (cluster: PolicyCluster, end: End, other: End, family: number): Party => {
-  if (end.kind === "outside") return outsideParty(end.name);
+  if (end.kind === "outside") return partyAt(cluster, end.name);
   if (end.kind === "node" && end.name === "nodes") return { kind: "node" };
   if (end.kind === "node") return { kind: "node", ...(end.node.status?.addr && { address: end.node.status.addr }) };
   const workload = cluster.workloads.get(end.service?.id ?? end.tasks[0]!.id)!;

@@ -169,7 +169,12 @@ export const published: Check = (path, results) => {
         wrongFamily(path, found) ??
         `port ${config.published}/${to.protocol} leads to port ${backendsOf(path).port} of ${name}`
       );
-    const everywhere = `, or publish it on all nodes: \`tsctl service update --publish-rm ${config.target} --publish-add ${config.published}:${config.target} ${name}\``;
+    const suffix = to.protocol === "tcp" ? "" : `/${to.protocol}`;
+    const mapping = `${config.published}:${config.target}${suffix}`;
+    // A number that the cluster has chosen is not in the spec.
+    const isChosen = service?.spec?.ports.some((each) => each.published === 0 && each.target === config.target);
+    const removed = isChosen ? `${config.target}${suffix}` : mapping;
+    const everywhere = `, or publish it on all nodes: \`tsctl service update --publish-rm ${removed} --publish-add ${mapping} ${name}\``;
     return {
       code: "port_on_other_node",
       subject: `${name} ${port}`,
