@@ -30,6 +30,8 @@ export const HOST_PACKAGES = [
   { name: "tcpdump", minimum: "4.99", neededFor: "features" },
   // The tools of `tsctl debug`. The package busybox-static provides it too.
   { name: "busybox", neededFor: "features" },
+  // The proxy of routes. The agent adds servers while it runs.
+  { name: "haproxy", minimum: "2.6", neededFor: "features" },
   // For --skip-unused-stages.
   { name: "buildah", minimum: "1.28", neededFor: "builds" },
 ] as const satisfies readonly HostPackage[];

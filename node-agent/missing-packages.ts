@@ -26,6 +26,7 @@ const IS_PRESENT: Readonly<Record<HostPackageName, () => boolean>> = {
   "ca-certificates": () => isInstalled("update-ca-certificates") || existsSync("/etc/pki/tls"),
   tcpdump: () => isInstalled("tcpdump"),
   busybox: () => isInstalled("busybox"),
+  haproxy: () => isInstalled("haproxy"),
   buildah: () => isInstalled("buildah"),
 };
 
