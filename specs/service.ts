@@ -20,6 +20,7 @@ import { checkProtectedPaths } from "#specs/container/system-paths.ts";
 import { attachmentDefaults } from "#specs/network/attachments.ts";
 import { givenPort, portDefaults } from "#specs/network/ports.ts";
 import { withLabelPolicy } from "#specs/policy/labels.ts";
+import { routeDefaults } from "#specs/route/defaults.ts";
 import { checkAllFields } from "./all-fields.ts";
 import { Issues } from "./issues.ts";
 import { checkName } from "./names.ts";
@@ -66,6 +67,8 @@ export const withDefaults = (spec: ServiceSpec): ServiceSpec => {
     update: updateDefaults(spec.update),
     rollback: updateDefaults(spec.rollback),
     ports: spec.ports.map(givenPort).map(portDefaults),
+    routes: spec.routes.map(routeDefaults),
+    ...((spec.loadBalancing === "random" || spec.loadBalancing === "") && { loadBalancing: undefined }),
     schedule: spec.schedule && isNoSchedule(spec.schedule) ? undefined : spec.schedule,
     task: {
       ...task,

@@ -10,7 +10,14 @@ import { GROUPS, valueAt } from "#specs/settings/spec-path.ts";
 import { SETTINGS } from "#specs/settings/table.ts";
 
 /** The settings that determine how a service can be reached. */
-const REACHABILITY = ["task.networks", "ports", "task.policy.allowFrom", "task.policy.allowTo", "task.policy.mode"];
+const REACHABILITY = [
+  "task.networks",
+  "ports",
+  "routes",
+  "task.policy.allowFrom",
+  "task.policy.allowTo",
+  "task.policy.mode",
+];
 
 /** Several settings write the same list, such as `volumes` and `tmpfs`. The first one describes it. */
 const DESCRIBED = SETTINGS.filter(({ field }, i) => SETTINGS.findIndex((other) => other.field === field) === i);
@@ -98,7 +105,7 @@ const dependency: Describe<Dependency> = {
 
 /**
  * What differs between two specs of a service. Of a created or removed service, whose other spec is undefined, only its
- * networks, ports and policy are described.
+ * networks, ports, routes and policy are described.
  */
 export const serviceChanges = (
   nameOf: NetworkNames,

@@ -174,6 +174,8 @@ const CHANGEABLE = [
   "usernsMode",
   "eventBus",
   "dockerSettings",
+  "acme",
+  "floating",
 ] as const;
 
 /**
@@ -197,7 +199,7 @@ export const updateCluster = (
       "invalid",
       "spec",
       "ingress subnets, address pools and data path port can't be changed after the cluster was initialised",
-      "Change only name, heartbeat, task history, certificate validity, autolock, allow-privileged, userns and the event bus",
+      "Change only name, heartbeat, task history, certificate validity, autolock, allow-privileged, userns, ACME, floating addresses and the event bus",
     );
   for (const field of ["heartbeatMs", "certValidityMs"] as const)
     if (spec[field] === 0) throw fieldError("invalid", field, "it must not be 0", "Give a longer time");

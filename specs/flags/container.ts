@@ -10,6 +10,7 @@ import { flagReader } from "#specs/flags/amounts.ts";
 import { type CpuQuotaFlags, readCpuQuota } from "#specs/flags/cpu-quota.ts";
 import { readRestart } from "#specs/flags/restart.ts";
 import { type Flags, newServiceSpec } from "#specs/flags/service.ts";
+import { isRouteText } from "#specs/route/text.ts";
 
 /** The flags of `run`, including those that are not settings. */
 export type RunFlags = Flags &
@@ -83,6 +84,12 @@ export const runRequest = (
         reason: "standalone containers can't publish ports in mode ingress",
         remedy: "Leave out the mode to publish the port on the container's node, or use a service",
       });
+  for (const route of (flags.publish ?? []).filter(isRouteText))
+    issues.push({
+      field: "--publish",
+      reason: `"${route}" is a route, which standalone containers can't have`,
+      remedy: 'Use `tsctl service create`, or publish a port like "8080:80"',
+    });
   let spec: ServiceSpec | undefined;
   try {
     spec = newServiceSpec(image, args, flags, { env }, "run");

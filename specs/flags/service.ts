@@ -15,10 +15,11 @@ import { valueAt, withValue } from "#specs/settings/spec-path.ts";
 /** The values of flags by the names that commander gives them, such as "envAdd" for `--env-add`. */
 export type Flags = Readonly<Record<string, string | number | boolean | readonly string[] | undefined>>;
 
-const written = (flags: Flags, { key }: SettingFlag): readonly string[] => {
+const written = (flags: Flags, { key, setting: { type } }: SettingFlag): readonly string[] => {
   const value = flags[key];
   if (value === undefined) return [];
-  return typeof value === "object" ? value : [String(value)];
+  const values = typeof value === "object" ? value : [String(value)];
+  return type.shape === "list" && type.accepts ? values.filter(type.accepts) : values;
 };
 
 type AnyList = List<unknown, unknown>;

@@ -1,4 +1,5 @@
 // The types of settings that are lists or mappings.
+
 import { ownValue } from "#base/own-value.ts";
 import {
   type Device,
@@ -26,6 +27,7 @@ import { parseNetwork, renderNetwork } from "#specs/flags/networks.ts";
 import { changePorts, matchesPort, parsePublish, renderPublish } from "#specs/flags/ports.ts";
 import { parseReservation, renderGenericResource } from "#specs/generic-resources.ts";
 import { formatSize, splitPair } from "#specs/quantities.ts";
+import { isRouteText } from "#specs/route/text.ts";
 import { ULIMIT } from "#specs/stack/keys.ts";
 import { extraHosts, preferences } from "#specs/stack/lists.ts";
 import { addIssue, entries, fields, items, pairs, sizeBytes, text, type Value } from "#specs/stack/reader.ts";
@@ -322,6 +324,7 @@ export const networks: List<NetworkAttachmentConfig[], NetworkAttachmentConfig> 
 
 export const published: List<PortConfig[], PortConfig> = {
   ...arrayOf("<port>", "<target>"),
+  accepts: (written) => !isRouteText(written),
   fromFlag: ({ issues }, flag, written) => parsePublish(flag, written, issues),
   add: (current, added) => changePorts(current, added, []),
   removes: ({ issues }, flag, written) => {

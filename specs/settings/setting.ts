@@ -87,6 +87,8 @@ export type List<T, Item> = {
   items(value: T): readonly Item[];
   /** The inverse of `items`. */
   of(items: readonly Item[]): T;
+  /** If several settings share a flag: whether this value is for this one. */
+  accepts?(written: string): boolean;
   /** The items of one flag. A range of ports yields several. */
   fromFlag(read: FlagReader, flag: string, written: string, context: FlagContext): readonly Item[];
   /** Combines the existing items with those that flags add. */

@@ -64,6 +64,7 @@ import {
   ulimits,
 } from "./lists.ts";
 import { networkPolicy } from "./network-policy.ts";
+import { routing } from "./routes.ts";
 import {
   choice,
   command,
@@ -197,6 +198,7 @@ const networking: readonly Setting[] = [
     docker: "an address before the port is supported",
     check: (issues, _, __, spec) => checkPorts(issues, spec),
   }),
+  ...routing,
   setting("endpointMode", choice("<mode>", { vip: EndpointMode.VIP, dnsrr: EndpointMode.DNSRR }), {
     service: "--endpoint-mode",
     stack: "deploy.endpoint_mode",

@@ -62,6 +62,8 @@ export const PORT = keys("ports", ["target", "published", "protocol", "mode", "h
   ignored: ["app_protocol"],
 });
 
+export const ROUTE = keys("x-ports", ["host", "path", "port", "protocol", "allow_from", "sticky", "certificate"]);
+
 export const ATTACHMENT = keys(
   "networks of a service",
   ["aliases", "ipv4_address", "ipv6_address", "mac_address", "interface_name", "gw_priority", "driver_opts"],

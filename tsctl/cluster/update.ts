@@ -4,11 +4,13 @@ import { ClusterSpec, type EventBus } from "#proto/gen/types.ts";
 import { type FlagReader, readFlags } from "#specs/flags/amounts.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { unlockHelp } from "#tsctl/cluster/help-texts.ts";
+import { type RouteFlags, readRouteFlags } from "#tsctl/cluster/route-flags.ts";
+import { collect } from "#tsctl/output/list.ts";
 
 /** `true` when the flag has no value. */
 type Switch = string | true;
 
-type Flags = {
+type Flags = RouteFlags & {
   readonly allowPrivileged?: Switch;
   readonly autolock?: Switch;
   readonly certExpiry?: string;
@@ -49,8 +51,7 @@ const changesOf = (flags: Flags): Partial<ClusterSpec> => {
     usernsMode: read.choice("--userns", flags.userns, { auto: "auto", host: "host" }),
   }));
   const given = Object.entries(changes).filter(([, value]) => value !== undefined);
-  const isBusGiven = flags.eventBus ?? flags.eventBusCa ?? flags.eventBusCredentials;
-  if (given.length === 0 && isBusGiven === undefined)
+  if (Object.keys(flags).length === 0)
     throw fieldError("invalid", "flags", "no setting was specified", "See `tsctl cluster update --help`");
   return Object.fromEntries(given);
 };
@@ -59,6 +60,15 @@ export const clusterUpdate: Verb = (noun, cli) =>
   noun
     .command("update")
     .description("Change settings of the cluster")
+    .option(
+      "--acme-ca <file>",
+      'CA certificates for connections to the ACME directory. "none" trusts those of the system',
+    )
+    .option("--acme-directory <url>", `ACME directory of the certificate authority. "none" selects Let's Encrypt`)
+    .option(
+      "--acme-email <address>",
+      `order certificates for routes with this contact, and accept the authority's terms. "none" ends it`,
+    )
     .option("--allow-privileged [true|false]", "allow privileged containers, and containers with devices of their node")
     .option("--autolock [true|false]", "lock managers after a restart until the unlock key is entered")
     .option("--cert-expiry <duration>", "validity period of node certificates")
@@ -72,16 +82,22 @@ export const clusterUpdate: Verb = (noun, cli) =>
       "--event-bus-credentials <secret>",
       "secret with the credentials for NATS: a .creds file, user:password or a token",
     )
+    .option(
+      "--floating-address <address>",
+      'address on the LAN that one healthy node holds; replaces the former ones. "none" removes all (repeatable)',
+      collect,
+    )
     .option("--task-history-limit <n>", "number of ended tasks to keep for each slot")
     .option("--userns <auto|host>", "default for new containers: their own range of user ids, or those of the node")
     .action(async (flags: Flags) => {
       const changes = changesOf(flags);
+      const withRouteFlags = await readRouteFlags(cli, flags);
       const control = await cli.control();
       const { unlockKey } = await retryConflicts(async () => {
         const { view } = await control.getCluster({});
         const { meta, spec } = view!.cluster!;
         const next = ClusterSpec.fromPartial({ ...spec, ...changes, eventBus: changedBus(spec?.eventBus, flags) });
-        return control.updateCluster({ version: meta?.version ?? 0, spec: next });
+        return control.updateCluster({ version: meta?.version ?? 0, spec: withRouteFlags(next) });
       });
       cli.out.write("Cluster updated.\n");
       if (unlockKey !== "") cli.out.write(`\n${unlockHelp(unlockKey)}`);

@@ -93,6 +93,10 @@ const COMMANDS: Readonly<Record<string, Names>> = {
   "stack deploy": { planId: "--plan-id" },
   "cluster update": {
     allowPrivileged: "--allow-privileged",
+    "acme.email": "--acme-email",
+    "acme.directory": "--acme-directory",
+    "acme.caPem": "--acme-ca",
+    floating: "--floating-address",
     "eventBus.servers": "--event-bus",
     "eventBus.ca": "--event-bus-ca",
   },

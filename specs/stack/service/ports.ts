@@ -44,10 +44,13 @@ const longPort = (value: Value): PortConfig[] | Problem => {
 };
 
 /** Reads the ports. Several ports of a range have the same place in the file. */
-export const ports = (list: Value | undefined): Placed<PortConfig>[] => {
+export const readPorts = (
+  list: Value | undefined,
+  readItem: (at: Value) => PortConfig[] | Problem,
+): Placed<PortConfig>[] => {
   const placed: Placed<PortConfig>[] = [];
   for (const at of items(list)) {
-    const read = at.node.kind === "mapping" ? longPort(at) : parseShortPort(text(at));
+    const read = readItem(at);
     if ("reason" in read) {
       addIssue(at, read.reason, read.remedy);
       continue;
@@ -62,3 +65,6 @@ export const ports = (list: Value | undefined): Placed<PortConfig>[] => {
   // Each entry without a number gets another free port.
   return lastOfEach(placed, (port, i) => (port.published === 0 ? i : JSON.stringify(port)));
 };
+
+export const ports = (list: Value | undefined): Placed<PortConfig>[] =>
+  readPorts(list, (at) => (at.node.kind === "mapping" ? longPort(at) : parseShortPort(text(at))));

@@ -15,6 +15,7 @@ import { envFiles } from "#specs/stack/service/env-files.ts";
 import type { Relations } from "#specs/stack/service/relations.ts";
 import { type LookUp, lookUp } from "#specs/stack/service/service-keys.ts";
 import type { StackService } from "#specs/stack/service/stack-service.ts";
+import { extensionPorts } from "#specs/stack/service/x-ports.ts";
 
 const SHORT_RESTART = /^(?:(always|unless-stopped)|(no)|on-failure(?::(\d{1,9}))?)$/;
 
@@ -60,6 +61,7 @@ const readLists = (at: LookUp, scope: StackScope): StackService["lists"] => {
   for (const { field, type, stack } of SETTINGS)
     if (stack !== undefined && type.shape === "list")
       lists.set(field, [...(lists.get(field) ?? []), ...type.fromStack(at(stack), scope)]);
+  lists.set("ports", [...lists.get("ports")!, ...extensionPorts(at("x-ports"))]);
   return lists;
 };
 

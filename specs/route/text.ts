@@ -1,0 +1,86 @@
+// Routes as text. Flags and stack files share the short form, which is Uncloud's with an optional path.
+import type { Problem } from "#base/errors.ts";
+import { Route } from "#proto/gen/route.ts";
+import { joinFields, splitFields } from "#specs/flags/csv.ts";
+import { splitPair } from "#specs/quantities.ts";
+import { routeDefaults } from "./defaults.ts";
+
+const SCHEME_PORTS: Readonly<Record<string, number>> = { https: 443, http: 80 };
+
+const REMEDY = 'Write it like "shop.example.com:8000/https" or "shop.example.com/api:9000/http"';
+const KEYS = ["host", "path", "port", "protocol", "allow-from", "sticky", "certificate"];
+/** HOST[/PATH][[:PUBLISHED]:PORT[/PROTOCOL]] */
+const SHORT = /^([^:/]*)(\/[^:]*)?(?:(?::(\d{1,5}))?:(\d{1,5})(?:\/(\w+))?)?$/;
+
+const isLong = (text: string): boolean => /^"?[\w-]+=/.test(text);
+
+/** Tells routes from published ports. Without a protocol, a host needs a dot, so that a mistyped port is no route. */
+export const isRouteText = (text: string): boolean => {
+  if (isLong(text)) return splitFields(text).some((field) => /^(host=|protocol=https?$)/.test(field));
+  const [first = ""] = text.split(/[:/]/, 1);
+  return /^https?:\/\/|\/https?$/i.test(text) || (first.includes(".") && /\p{L}/u.test(first));
+};
+
+const problem = (text: string, what: string, remedy: string = REMEDY): Problem => ({
+  reason: `${JSON.stringify(text)} ${what}`,
+  remedy,
+});
+
+const parseShort = (text: string): Route | Problem => {
+  if (text.includes("://")) return problem(text, "is a URL, not a route");
+  if (text.endsWith("@host")) return problem(text, "has a host name, which mode host can't have", "Remove @host");
+  const [, host, path = "", published, port = "0", scheme = ""] = SHORT.exec(text) ?? [];
+  if (host === undefined) return problem(text, "is not a route");
+  if (/^\d*$/.test(host)) return problem(text, "has no host, and the cluster has no domain of its own");
+  const route = routeDefaults(Route.fromPartial({ host, path, port: Number(port), scheme }));
+  if (published === undefined || Number(published) === SCHEME_PORTS[route.scheme]) return route;
+  const why = `asks for port ${published}, but routes use 443 for https and 80 for http`;
+  return problem(text, why, `Remove ":${published}"`);
+};
+
+const parseLong = (text: string): Route | Problem => {
+  const given = Map.groupBy(splitFields(text).map(splitPair), ([key]) => key.replace("_", "-"));
+  for (const [key, fields] of given) {
+    if (!KEYS.includes(key))
+      return problem(key, "is not a key of a route", `Use ${KEYS.join(", ")}. Repeat allow-from for each source`);
+    if (fields.length > 1 && key !== "allow-from")
+      return problem(text, `has ${key} twice`, "Use a flag for each route");
+    if (key !== "path" && fields.some(([, value]) => value === ""))
+      return problem(text, `has no value for ${key}`, `Write ${key}=VALUE`);
+  }
+  const all = (key: string): string[] => (given.get(key) ?? []).map(([, value]) => value);
+  const one = (key: string): string => all(key)[0] ?? "";
+  if (!/^\d{0,5}$/.test(one("port"))) return problem(one("port"), "is not a port", "Write it like port=8000");
+  return routeDefaults({
+    host: one("host"),
+    path: one("path"),
+    port: Number(one("port")),
+    scheme: one("protocol"),
+    allowFrom: all("allow-from"),
+    sticky: one("sticky"),
+    certificate: one("certificate"),
+    certificateId: "",
+  });
+};
+
+/** Like `parseRoute`, but the port may be left out, and is then 0. */
+export const parseRoutePattern = (text: string): Route | Problem => (isLong(text) ? parseLong(text) : parseShort(text));
+
+/** Parses "shop.example.com/api:9000/https" or "host=shop.example.com,port=9000,sticky=cookie". */
+export const parseRoute = (text: string): Route | Problem => {
+  const route = parseRoutePattern(text);
+  if ("reason" in route || route.port !== 0) return route;
+  return problem(text, "has no port of the container", isLong(text) ? "Add it like port=8000" : REMEDY);
+};
+
+/** The short form, which leaves out the options. */
+const shortRoute = ({ host, path, port, scheme }: Route): string => `${host}${path}:${port}/${scheme}`;
+
+/** The inverse of `parseRoute`. */
+export const renderRoute = (route: Route): string => {
+  const { host, path, port, scheme, allowFrom, sticky, certificate } = route;
+  if (allowFrom.length === 0 && sticky === "" && certificate === "") return shortRoute(route);
+  const given = Object.entries({ host, path, port, protocol: scheme, sticky, certificate });
+  const fields = given.filter(([, value]) => value !== "").map((pair) => pair.join("="));
+  return joinFields([...fields, ...allowFrom.map((source) => `allow-from=${source}`)]);
+};

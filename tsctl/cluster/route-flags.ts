@@ -1,0 +1,56 @@
+// The flags of `cluster update` for certificates and floating addresses.
+import { fieldError } from "#base/errors.ts";
+import { AcmeConfig } from "#proto/gen/route.ts";
+import type { ClusterSpec } from "#proto/gen/types.ts";
+import type { Cli } from "#tsctl/cli.ts";
+import { readTextOf } from "#tsctl/flags/read-file.ts";
+
+export type RouteFlags = {
+  readonly acmeCa?: string;
+  readonly acmeDirectory?: string;
+  readonly acmeEmail?: string;
+  readonly floatingAddress?: readonly string[];
+};
+
+const NONE = "none";
+
+/** An empty value is usually a variable that is not set. It must not switch the cluster to another authority. */
+const settingOf = (flag: string, given: string): string => {
+  if (given.trim() === "") throw fieldError("invalid", flag, "it is empty", `To remove the setting, write ${NONE}`);
+  return given === NONE ? "" : given;
+};
+
+const readCa = async (cli: Cli, path: string): Promise<string> =>
+  settingOf("--acme-ca", path) && settingOf("--acme-ca", await readTextOf(cli, "--acme-ca", path));
+
+const readAddresses = (given: readonly string[]): string[] => {
+  const flag = "--floating-address";
+  const addresses = given.flatMap((list) => list.split(",")).map((address) => settingOf(flag, address.trim()));
+  if (!addresses.includes("")) return addresses;
+  if (addresses.length === 1) return [];
+  throw fieldError(
+    "invalid",
+    flag,
+    `"${NONE}" contradicts the other addresses`,
+    "List the addresses that should remain",
+  );
+};
+
+/** Returns a function that applies the flags to a spec. Flags that are not given keep their setting. */
+export const readRouteFlags = async (cli: Cli, flags: RouteFlags): Promise<(spec: ClusterSpec) => ClusterSpec> => {
+  const changes: Partial<AcmeConfig> = {
+    ...(flags.acmeEmail !== undefined && { email: settingOf("--acme-email", flags.acmeEmail) }),
+    ...(flags.acmeDirectory !== undefined && { directory: settingOf("--acme-directory", flags.acmeDirectory) }),
+    ...(flags.acmeCa !== undefined && { caPem: await readCa(cli, flags.acmeCa) }),
+  };
+  const addresses = flags.floatingAddress && readAddresses(flags.floatingAddress);
+  return (spec) => {
+    const acme = AcmeConfig.fromPartial({ ...spec.acme, ...changes });
+    const floating = addresses === undefined ? spec.floating : { addresses };
+    return {
+      ...spec,
+      acme: Object.values(acme).some(Boolean) ? acme : undefined,
+      floating: floating?.addresses.length ? floating : undefined,
+    };
+  };
+};
