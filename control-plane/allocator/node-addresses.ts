@@ -1,9 +1,9 @@
 // Allocates an address of each family on the ingress network for each node. A node uses it as the source address when
-// it forwards connections to published ports to the task's node.
+// it forwards connections to published ports to the task's node. While the cluster has routes, its proxy has addresses too.
 import type { Tx } from "#control-plane/state/types.ts";
 import type { Network } from "#proto/gen/types.ts";
 import { hasAddressList, listedAddress, withoutAddressList } from "#proto/model/listed-addresses.ts";
-import { addressPair, newLookups } from "./addresses.ts";
+import { addressPair, type Lookups, newLookups } from "./addresses.ts";
 
 /** Gives the nodes the addresses that a network of format 1 lists for them. Other ones would break connections. */
 const moveListedAddresses = (tx: Tx, network: Network): void => {
@@ -13,6 +13,17 @@ const moveListedAddresses = (tx: Tx, network: Network): void => {
     if (ingress !== undefined && isFree(ingress.ipv4) && isFree(ingress.ipv6)) tx.put("node", { ...node, ingress });
   }
   tx.put("network", withoutAddressList(network));
+};
+
+/** Gives all nodes addresses on `network` in this field. Without a network, it releases them. */
+const assign = (tx: Tx, field: "ingress" | "proxy", network: Network | undefined, lookups: Lookups): void => {
+  for (const node of [...tx.all("node")]) {
+    if (node.joinKey !== "" || node[field]?.networkId === network?.id) continue;
+    const result = network && addressPair(tx, network, lookups);
+    if (result !== undefined && "full" in result) return;
+    const address = network && result && { networkId: network.id, ...result.pair };
+    tx.put("node", { ...node, [field]: address });
+  }
 };
 
 /**
@@ -26,11 +37,6 @@ export const completeNodes = (tx: Tx, last?: Map<string, string>): void => {
   const network = ingress === undefined || ingress.subnets.length === 0 ? undefined : ingress;
   if (network !== undefined && hasAddressList(network)) moveListedAddresses(tx, network);
   const lookups = newLookups(last);
-  for (const node of [...tx.all("node")]) {
-    if (node.joinKey !== "" || node.ingress?.networkId === network?.id) continue;
-    const result = network && addressPair(tx, network, lookups);
-    if (result !== undefined && "full" in result) return;
-    const address = network && result && { networkId: network.id, ...result.pair };
-    tx.put("node", { ...node, ingress: address });
-  }
+  assign(tx, "ingress", network, lookups);
+  assign(tx, "proxy", tx.hasRoutes() ? network : undefined, lookups);
 };

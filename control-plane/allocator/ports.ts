@@ -10,6 +10,7 @@ import { meshPorts, portKey } from "#control-plane/state/keys.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { driverProperties } from "#net/model/drivers.ts";
 import { overlayPorts } from "#net/model/encryption.ts";
+import type { Route } from "#proto/gen/route.ts";
 import {
   NetworkAttachmentConfig,
   type Node,
@@ -25,6 +26,7 @@ import { isOnlyCreated } from "#proto/model/container.ts";
 import { isManager, isReady } from "#proto/model/node.ts";
 import { nodeName, objectName } from "#proto/model/object-names.ts";
 import { coded } from "#proto/model/reasons.ts";
+import { routesOf } from "#proto/model/route.ts";
 import { isStandalone } from "#proto/model/task.ts";
 import {
   hasAddress,
@@ -299,10 +301,15 @@ export const lacksPorts = ({ ports }: Pick<ServiceSpec, "ports">, allocated: rea
 
 /**
  * Checks whether a task with these ports must be attached to the ingress network. That is the case for ingress ports,
- * and for host ports if the node can't reach the task on any of its other networks.
+ * for routes, and for host ports if the node can't reach the task on any of its other networks.
  */
-export const needsIngress = (tx: ReadTx, task: TaskSpec | undefined, ports: readonly PortConfig[]): boolean => {
-  if (ingressPorts(ports).length > 0) return true;
+export const needsIngress = (
+  tx: ReadTx,
+  task: TaskSpec | undefined,
+  ports: readonly PortConfig[],
+  routes: readonly Route[] = [],
+): boolean => {
+  if (ingressPorts(ports).length > 0 || routes.length > 0) return true;
   if (ports.length === 0) return false;
   const drivers = (task?.networks ?? []).map(({ target }) => tx.get("network", target)?.spec?.driver ?? "");
   // On networks of these drivers the node itself can reach the container.
@@ -317,11 +324,11 @@ const requestedPorts = (task: Task): readonly PortConfig[] => (isOnlyCreated(tas
 /** The host ports of a new task. */
 export const portsOfTask = (tx: ReadTx, task: Task): PortConfig[] => hostPorts(portsFor(tx, task));
 
-/** The networks of a new task: those of its spec, and the ingress network if its ports need it. */
+/** The networks of a new task: those of its spec, and the ingress network if its ports or routes need it. */
 export const networksOfTask = (tx: ReadTx, task: Task): NetworkAttachmentConfig[] => {
   if (isOnlyCreated(task)) return [];
   const networks = task.spec?.networks ?? [];
-  if (!needsIngress(tx, task.spec, portsFor(tx, task))) return networks;
+  if (!needsIngress(tx, task.spec, portsFor(tx, task), routesOf(tx.get("service", task.serviceId)))) return networks;
   const target = tx.ingressNetwork()?.id ?? "ingress";
   return [...networks, NetworkAttachmentConfig.fromPartial({ target, gatewayPriority: INGRESS_PRIORITY })];
 };

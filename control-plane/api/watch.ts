@@ -46,13 +46,18 @@ const matcherOf = (selectors: readonly WatchSelector[]): Matcher => {
   };
 };
 
+/** Certificates have keys, and clients of earlier versions don't know their table. */
+const isForClients: Matcher = ({ table }) => table !== "certificate";
+
 const toResponse = (batch: Pick<StateBatch, "index" | "events">, matches: Matcher): WatchResponse => ({
   version: batch.index,
-  events: batch.events.filter(matches).map((event) => ({
-    action: event.action,
-    object: toObject(event, event.object),
-    previous: toObject(event, event.previous),
-  })),
+  events: batch.events
+    .filter((event) => isForClients(event) && matches(event))
+    .map((event) => ({
+      action: event.action,
+      object: toObject(event, event.object),
+      previous: toObject(event, event.previous),
+    })),
   snapshot: false,
 });
 

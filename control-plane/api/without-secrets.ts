@@ -13,5 +13,6 @@ export const withoutSecrets = (cluster: Cluster): Cluster => ({
   joinTokenManager: "",
   joinTokenWorker: "",
   unlockKey: "",
+  issuers: undefined,
   viewers: cluster.viewers.map((viewer) => ({ ...viewer, credential: "" })),
 });

@@ -57,6 +57,7 @@ export class WorkQueue {
   readonly #waiting = new Map<string, readonly string[]>();
   #everything = true;
   #capacityChanged = false;
+  #hadRoutes = false;
   /** A pass has failed. Services are processed one at a time until the cause is found. */
   #isolating = false;
   /** Services that made passes fail. They are ignored until their timer expires. */
@@ -234,6 +235,9 @@ export class WorkQueue {
       this.#waiting.clear();
       for (const service of state.all("service")) this.#follow(service);
     }
+    // With the first route the proxies take addresses and ports, and with the last one they release them.
+    this.#capacityChanged ||= state.hasRoutes() !== this.#hadRoutes;
+    this.#hadRoutes = state.hasRoutes();
     if (this.#everything || this.#capacityChanged) this.#retryAll();
     if (this.#isolating) return this.#nextIsolated(state);
     const isFailing = (taskId: string): boolean => this.#failing.has(state.get("task", taskId)?.serviceId ?? "");

@@ -2,12 +2,12 @@
 // have them as backends, and informs the tasks' own nodes when they are drained.
 
 import type { NetworkChange, ViewChanges, ViewUpdate } from "#control-plane/node-view/node-views.ts";
+import { isOnMesh } from "#control-plane/state/keys.ts";
 import type { ReadTx, StateEvent } from "#control-plane/state/types.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { isLost } from "#proto/model/node.ts";
 import { hasEnded, isLeaving, isWithdrawn } from "#proto/model/task.ts";
 import { drainedKey, endpointKey, type ViewItem } from "#proto/node-view/keys.ts";
-import { ingressPorts } from "#specs/network/ports.ts";
 import { createDrains, WITHOUT_SESSION } from "./drains.ts";
 
 /** Informs a task's node that the task gets no new connections, so it can be stopped. */
@@ -103,8 +103,10 @@ export const trackLeavingTasks = ({ state, sequenceOf, send }: LeavingTasksOptio
         nodes.forEach(add);
         left.forEach(add);
       }
-      // Every node forwards connections to ports in mode ingress. Only the task's own node does that in mode host.
-      const isPublished = ingressPorts(state.get("service", serviceId)?.ports ?? []).length > 0;
+      // Every node forwards connections to ports in mode ingress, and requests for routes.
+      // Only the task's own node does that in mode host.
+      const service = state.get("service", serviceId);
+      const isPublished = service !== undefined && isOnMesh(service);
       const attached = [...new Set(tasks.flatMap((task) => task.attachments.map(({ networkId }) => networkId)))];
       for (const node of mayBeOld)
         if (isPublished || attached.some((id) => node.networks.has(id))) holders.set(node.nodeId, WITHOUT_SESSION);

@@ -482,4 +482,5 @@ export const EVENT_KINDS: { readonly [T in TableName]: readonly EventKind<T>[] }
   file: [...fileKinds("secret"), ...fileKinds("config")],
   cluster: [...CAPTURES, ...FAULTS],
   lease: [],
+  certificate: [],
 };

@@ -1,7 +1,7 @@
 // Creates the items of a node view from the state. The functions return undefined if the object belongs in no view.
 
 import { encryptionOf } from "#control-plane/operations/encryption.ts";
-import { meshPorts, withoutLength } from "#control-plane/state/keys.ts";
+import { isOnMesh, meshPorts, withoutLength } from "#control-plane/state/keys.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { driverProperties } from "#net/model/drivers.ts";
 import type { Assignment, Endpoint } from "#proto/gen/dispatcher.ts";
@@ -17,7 +17,7 @@ import { listedAddress } from "#proto/model/listed-addresses.ts";
 import { isLost } from "#proto/model/node.ts";
 import { STACK_LABEL, specName } from "#proto/model/object-names.ts";
 import { hasEnded, isRunning, isStandalone, observed } from "#proto/model/task.ts";
-import { ENCRYPTION_KEY, fileKey, taskKey, type ViewItem } from "#proto/node-view/keys.ts";
+import { ENCRYPTION_KEY, FLOATING_KEY, fileKey, taskKey, type ViewItem } from "#proto/node-view/keys.ts";
 import { usualMac } from "#proto/node-view/network-items.ts";
 import { encryptionObstacle, isEncrypted } from "#specs/network/encrypted-network.ts";
 
@@ -30,9 +30,9 @@ export const isAttached = (task: Task): boolean => isForAgent(task) && !hasEnded
 export const networksOfTask = (task: Task): string[] =>
   isAttached(task) ? task.attachments.map((attachment) => attachment.networkId) : [];
 
-/** The ingress network, or undefined while no service publishes ports on it. */
+/** The ingress network, or undefined while no service publishes ports or routes on it. */
 export const meshOf = (state: ReadTx, hasRelays: boolean): string | undefined =>
-  hasRelays || state.publishedServices().length > 0 ? state.ingressNetwork()?.id : undefined;
+  hasRelays || state.usesMesh() ? state.ingressNetwork()?.id : undefined;
 
 /** The networks on which the service has a name or virtual IPs. */
 export const networksOfService = (service: Service): Set<string> =>
@@ -137,13 +137,22 @@ export const memberItem = (state: ReadTx, networkId: string, nodeId: string): As
 };
 
 /** The epochs for which nodes need keys. All nodes have keys, so that each can get tasks of an encrypted network. */
-export const encryptionItem = (state: ReadTx): ViewItem | undefined => {
+const encryptionItem = (state: ReadTx): ViewItem | undefined => {
   const cluster = state.cluster();
   if (cluster === undefined) return undefined;
   const { active, next, former } = encryptionOf(cluster);
   const value = { clusterId: cluster.id, active, next, former };
   return { key: ENCRYPTION_KEY, item: { $case: "encryption", value } };
 };
+
+const floatingItem = (state: ReadTx): ViewItem | undefined => {
+  const value = state.cluster()?.spec?.floating;
+  return value?.addresses.length ? { key: FLOATING_KEY, item: { $case: "floating", value } } : undefined;
+};
+
+/** The items that all nodes get from the cluster object. */
+export const clusterItems = (state: ReadTx): ViewItem[] =>
+  [encryptionItem(state), floatingItem(state)].filter((item) => item !== undefined);
 
 /** The public keys of a node on an encrypted network: one that has tasks there, or forwards to published ports. */
 export const peerItem = (state: ReadTx, networkId: string, nodeId: string): Assignment | undefined => {
@@ -175,6 +184,7 @@ export const serviceItem = (state: ReadTx, networkId: string, serviceId: string)
     vip6: vip?.ipv6 ?? "",
     backends: [],
     ports: service.ports.filter((port) => port.name !== ""),
+    ...balancingOf(service),
   };
   return shared({ $case: "service", value });
 };
@@ -223,16 +233,26 @@ export const publishItem = (state: ReadTx, networkId: string, serviceId: string)
   if (service === undefined || !state.get("network", networkId)?.spec?.ingress) return undefined;
   const ports = meshPorts(service);
   if (ports.length === 0) return undefined;
-  const value = { serviceId, name: specName(service.spec), ports, backends: [], networkId: "" };
+  const value = {
+    serviceId,
+    name: specName(service.spec),
+    ports,
+    backends: [],
+    networkId: "",
+    ...balancingOf(service),
+  };
   return shared({ $case: "publish", value });
 };
 
+const balancingOf = ({ spec }: Service): { readonly loadBalancing?: string } =>
+  spec?.loadBalancing ? { loadBalancing: spec.loadBalancing } : {};
+
 const vipOn = (service: Service, networkId: string) => service.vips.find((vip) => vip.networkId === networkId);
 
-/** Checks whether a service has a name or ingress ports on this network. */
+/** Checks whether a service has a name, ingress ports or routes on this network. */
 const servesNetwork = (state: ReadTx, networkId: string, serviceId: string): boolean => {
   const service = state.get("service", serviceId);
   if (service === undefined || service.pendingDelete) return false;
   if (networksOfService(service).has(networkId)) return true;
-  return meshPorts(service).length > 0 && state.get("network", networkId)?.spec?.ingress === true;
+  return isOnMesh(service) && state.get("network", networkId)?.spec?.ingress === true;
 };

@@ -6,7 +6,9 @@
 import { sameData } from "#base/same-data.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { Assignment, NetworkItems } from "#proto/gen/dispatcher.ts";
+import { proxyIdOf } from "#proto/model/route.ts";
 import {
+  certificateKey,
   endpointKey,
   GUARDED_KEY,
   NETWORK_KEY,
@@ -15,6 +17,7 @@ import {
   peerKey,
   portsKey,
   publishKey,
+  routesKey,
   type ShortKey,
   serviceKey,
   workloadKey,
@@ -22,6 +25,7 @@ import {
 import { endpointItem, memberItem, networkItem, peerItem, publishItem, serviceItem, taskNameItem } from "./items.ts";
 import { PolicyIndex } from "./policy-index.ts";
 import { guardedItem, nodeItem, ownerItem, POLICY_TABLE, portsItem, workloadItem } from "./policy-items.ts";
+import { certificateItem, certificatesOf, proxyItem, routesItem } from "./route-items.ts";
 
 const NONE = Buffer.alloc(0);
 /** The log has at least this many keys more than the table has items. */
@@ -43,6 +47,7 @@ type Objects = {
   readonly tasks: Iterable<string>;
   /** In `POLICY_TABLE`: workloads. */
   readonly services: Iterable<string>;
+  readonly certificates?: Iterable<string>;
 };
 
 export class NetworkTable {
@@ -79,9 +84,10 @@ export class NetworkTable {
     const nodes = isIngress
       ? [...state.all("node")].map((node) => node.id)
       : new Set(attached.map((task) => task.nodeId));
-    const published = isIngress ? state.publishedServices() : [];
+    const published = isIngress ? [...state.publishedServices(), ...state.routedServices()] : [];
     const services = new Set([...state.servicesOfNetwork(id), ...published].map((service) => service.id));
-    this.#compute({ network: true, nodes, tasks: [], services });
+    const certificates = new Set(published.flatMap(certificatesOf));
+    this.#compute({ network: true, nodes, tasks: [], services, certificates });
   }
 
   /** The number of tasks whose items are still missing. */
@@ -199,6 +205,7 @@ export class NetworkTable {
     }
     for (const nodeId of what.nodes) {
       set(endpointKey(nodeId), memberItem(state, this.#id, nodeId));
+      set(endpointKey(proxyIdOf(nodeId)), proxyItem(state, this.#id, nodeId));
       set(peerKey(nodeId), peerItem(state, this.#id, nodeId));
     }
     for (const taskId of what.tasks) {
@@ -208,7 +215,9 @@ export class NetworkTable {
     for (const serviceId of what.services) {
       set(serviceKey(serviceId), serviceItem(state, this.#id, serviceId));
       set(publishKey(serviceId), publishItem(state, this.#id, serviceId));
+      set(routesKey(serviceId), routesItem(state, this.#id, serviceId));
     }
+    for (const id of what.certificates ?? []) set(certificateKey(id), certificateItem(state, this.#id, id));
     return changed;
   }
 

@@ -5,7 +5,7 @@
 // commands change a network, their cost does not depend on the number of its nodes.
 
 import { sameData } from "#base/same-data.ts";
-import { meshPorts } from "#control-plane/state/keys.ts";
+import { isOnMesh } from "#control-plane/state/keys.ts";
 import type { ReadTx, StateBatch, StateEvent } from "#control-plane/state/types.ts";
 import { NetworkItems } from "#proto/gen/dispatcher.ts";
 import type { Node, Service, Task } from "#proto/gen/types.ts";
@@ -14,7 +14,7 @@ import { fileKey, type ShortKey, taskKey, type ViewItem, type ViewKey } from "#p
 import { createFaultItems, type RemainingMs } from "./fault-items.ts";
 import {
   bandwidthOf,
-  encryptionItem,
+  clusterItems,
   fileItem,
   filesOfTask,
   isForAgent,
@@ -27,6 +27,7 @@ import { NetworkTable, NOTHING } from "./network-table.ts";
 import { type PolicyChanges, PolicyIndex } from "./policy-index.ts";
 import { POLICY_TABLE } from "./policy-items.ts";
 import { References } from "./references.ts";
+import { certificatesOf } from "./route-items.ts";
 
 /** Changes of the items that belong to no network. */
 export type ViewChanges = { readonly put: ViewItem[]; readonly remove: ViewKey[] };
@@ -90,6 +91,7 @@ type TouchedNetwork = {
   readonly nodes: Set<string>;
   readonly tasks: Set<string>;
   readonly services: Set<string>;
+  readonly certificates: Set<string>;
 };
 type Touched = {
   readonly nodes: Set<string>;
@@ -112,12 +114,21 @@ export const createNodeViews = (state: ReadTx, faultRemainingMs: RemainingMs = (
 
   let policies = new PolicyIndex(state);
 
-  /** The ingress network while published ports need it. Every node that is not lost is on it. */
+  /** The ingress network while published ports or routes need it. Every node that is not lost is on it. */
   let mesh = meshOf(state, policies.hasAddresses);
 
-  /** The item that all subscribed nodes have. */
-  let encryption = encryptionItem(state);
+  /** The items that all subscribed nodes have. */
+  let common = clusterItems(state);
   const faults = createFaultItems(state, faultRemainingMs);
+
+  const updateCommon = (): ViewChanges => {
+    const before = common;
+    common = clusterItems(state);
+    return {
+      put: common.filter((item) => !before.some((old) => sameData(old, item))),
+      remove: before.map(({ key }) => key).filter((key) => !common.some((item) => item.key === key)),
+    };
+  };
 
   const enter = (seen: Seen, nodeId: string, networkId: string): void => {
     const network = seenNetworks.get(networkId) ?? {
@@ -178,8 +189,7 @@ export const createNodeViews = (state: ReadTx, faultRemainingMs: RemainingMs = (
     const tasks = state.tasksOfNode(nodeId).flatMap(({ id }) => see(seen, nodeId, id) ?? []);
     seeMesh(seen, nodeId);
     if (policies.isActive) seen.networks.add(POLICY_TABLE);
-    const put = [...tasks, ...filesIn(seen.files.changes().added), ...faults.all()];
-    if (encryption !== undefined) put.push(encryption);
+    const put = [...tasks, ...filesIn(seen.files.changes().added), ...faults.all(), ...common];
     for (const networkId of seen.networks.changes().added) enter(seen, nodeId, networkId);
     return { put, remove: [] };
   };
@@ -201,10 +211,9 @@ export const createNodeViews = (state: ReadTx, faultRemainingMs: RemainingMs = (
       return known;
     };
     if (batch.events.some(({ table }) => table === "cluster")) {
-      const before = encryption;
-      encryption = encryptionItem(state);
-      if (encryption !== undefined && !sameData(encryption, before))
-        for (const nodeId of subscribed.keys()) changesFor(nodeId).put.push(encryption);
+      const { put, remove } = updateCommon();
+      for (const item of put) for (const nodeId of subscribed.keys()) changesFor(nodeId).put.push(item);
+      for (const key of remove) for (const nodeId of subscribed.keys()) changesFor(nodeId).remove.push(key);
     }
     const { put, remove } = faults.update(batch.events);
     for (const { item, nodeIds = subscribed.keys() } of put)
@@ -319,14 +328,13 @@ export const createNodeViews = (state: ReadTx, faultRemainingMs: RemainingMs = (
     seenNetworks.clear();
     policies = new PolicyIndex(state);
     mesh = meshOf(state, policies.hasAddresses);
-    encryption = encryptionItem(state);
-    const endedFaults = faults.update(undefined).remove;
+    const ended = [...updateCommon().remove, ...faults.update(undefined).remove];
     return new Map(
       old.map(([nodeId, { tasks, files, networks, unread }]) => {
         const { put } = subscribe(nodeId);
         for (const networkId of [...networks.ids(), ...unread]) subscribed.get(nodeId)!.unread.add(networkId);
         const kept = new Set<ViewKey>(put.map(({ key }) => key));
-        const remove = [...[...tasks.keys()].map(taskKey), ...[...files.ids()].map(fileKey), ...endedFaults];
+        const remove = [...[...tasks.keys()].map(taskKey), ...[...files.ids()].map(fileKey), ...ended];
         return [nodeId, { put, remove: remove.filter((key) => !kept.has(key)) }];
       }),
     );
@@ -341,6 +349,7 @@ const touchNetwork = (touched: Touched, id: string): TouchedNetwork => {
     nodes: new Set<string>(),
     tasks: new Set<string>(),
     services: new Set<string>(),
+    certificates: new Set<string>(),
   };
   touched.networks.set(id, known);
   return known;
@@ -374,6 +383,10 @@ const touchedBy = (state: ReadTx, events: readonly StateEvent[]): Touched => {
       if (task.nodeId !== "") network(networkId).nodes.add(task.nodeId);
     }
   };
+  const meshService = (networkId: string, service: Service): void => {
+    network(networkId).services.add(service.id);
+    for (const id of certificatesOf(service)) network(networkId).certificates.add(id);
+  };
   const ingress = state.ingressNetwork()?.id;
   for (const event of events) {
     if (event.table === "task") {
@@ -384,8 +397,8 @@ const touchedBy = (state: ReadTx, events: readonly StateEvent[]): Touched => {
     } else if (event.table === "service") {
       const before = event.previous === undefined ? [] : networksOfService(event.previous);
       for (const id of [...before, ...networksOfService(event.object)]) network(id).services.add(event.object.id);
-      const isPublished = [event.object, event.previous].some((s) => s !== undefined && meshPorts(s).length > 0);
-      if (ingress !== undefined && isPublished) network(ingress).services.add(event.object.id);
+      for (const service of [event.object, event.previous])
+        if (ingress !== undefined && service !== undefined && isOnMesh(service)) meshService(ingress, service);
       // If the service is added to a network or removed from it, its tasks become backends there, or stop being
       // backends.
       if (changesBackends(event.object, event.previous)) state.tasksOfService(event.object.id).forEach(attachments);
@@ -398,11 +411,14 @@ const touchedBy = (state: ReadTx, events: readonly StateEvent[]): Touched => {
       // Endpoints depend on the driver of the network, and published ports on whether it is the ingress network.
       for (const task of state.tasksOfNetwork(event.object.id)) network(event.object.id).tasks.add(task.id);
       if (!event.object.spec?.ingress) continue;
-      for (const service of state.publishedServices()) network(event.object.id).services.add(service.id);
+      for (const service of [...state.publishedServices(), ...state.routedServices()])
+        meshService(event.object.id, service);
+    } else if (event.table === "certificate" || event.table === "file") {
+      if (ingress !== undefined && state.hasRoutes()) network(ingress).certificates.add(event.object.id);
     } else if (event.table === "node") {
       const node = event.action === "remove" ? undefined : event.object;
-      for (const { networkId } of [event.previous?.ingress, node?.ingress].filter((address) => address !== undefined))
-        network(networkId).nodes.add(event.object.id);
+      for (const address of [event.previous?.ingress, node?.ingress, event.previous?.proxy, node?.proxy])
+        if (address !== undefined) network(address.networkId).nodes.add(event.object.id);
       if (changesKeys(node, event.previous))
         for (const task of state.tasksOfNode(event.object.id))
           for (const { networkId } of task.attachments) network(networkId).nodes.add(event.object.id);
@@ -417,7 +433,7 @@ const touchedBy = (state: ReadTx, events: readonly StateEvent[]): Touched => {
 /** Checks whether the service has been added to a network or removed from one. */
 const changesBackends = (service: Service, previous: Service | undefined): boolean => {
   if (previous === undefined || service.pendingDelete !== previous.pendingDelete) return true;
-  if (meshPorts(service).length > 0 !== meshPorts(previous).length > 0) return true;
+  if (isOnMesh(service) !== isOnMesh(previous)) return true;
   const [now, before] = [networksOfService(service), networksOfService(previous)];
   return now.size !== before.size || [...now].some((id) => !before.has(id));
 };

@@ -222,6 +222,7 @@ const usersOf = (tx: ReadTx, network: Network): string[] => {
   const published = network.spec?.ingress
     ? tx.publishedServices().map((s) => `service ${specName(s.spec)}, which publishes ports`)
     : [];
+  const routed = network.spec?.ingress ? tx.routedServices() : [];
   const tasks = tx
     .tasksOfNetwork(network.id)
     .filter((t) => !hasEnded(t) && !isOnlyCreated(t) && !isBeingRemoved(tx, t))
@@ -230,6 +231,7 @@ const usersOf = (tx: ReadTx, network: Network): string[] => {
     ...new Set([
       ...services,
       ...published,
+      ...routed.map((s) => `service ${specName(s.spec)}, which has routes`),
       ...tasks,
       ...createdFrom(tx, network).map((n) => `network ${objectName(n)}`),
     ]),

@@ -8,7 +8,7 @@ import { type Candidate, candidateOf, failingNodes, reserve } from "#control-pla
 import { countingFilters, type Filter, fixedFilters, type Wanted } from "#control-plane/scheduler/filters.ts";
 import { nodeGroupOf } from "#control-plane/scheduler/same-node.ts";
 import { reasons, requirementsOf } from "#control-plane/scheduler/schedule.ts";
-import { meshPorts } from "#control-plane/state/keys.ts";
+import { isOnMesh } from "#control-plane/state/keys.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { type Node, NodeAvailability, NodeState, RestartCondition, type Service, type Task } from "#proto/gen/types.ts";
 import { isDrained, isLost } from "#proto/model/node.ts";
@@ -170,7 +170,7 @@ const groupOf = (tx: ReadTx, service: Service, now: number): Group | undefined =
   const group: Group = {
     service,
     preferences: spec.placement?.spread ?? [],
-    wanted: requirementsOf(tx, spec, hostPorts(service.spec?.ports ?? []), meshPorts(service).length > 0),
+    wanted: requirementsOf(tx, spec, hostPorts(service.spec?.ports ?? []), isOnMesh(service)),
     counts: new Map(),
     taken: new Map(),
     failing: failingNodes(tasks, service.specVersion, now),

@@ -4,7 +4,6 @@ import { sameData } from "#base/same-data.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import {
   type FileReference,
-  type PortConfig,
   RestartCondition,
   type Service,
   type Task,
@@ -64,7 +63,7 @@ export const isCurrent = ({ tx, service }: ServiceInState, task: Task): boolean 
   if (task.specVersion === service.specVersion) return true;
   return (
     (sameSpec(task.spec, service.spec?.task) || canAdopt({ tx, service }, task)) &&
-    hasWantedPorts(service.spec?.ports ?? [], task, tx.ingressNetwork()?.id)
+    hasWantedPorts(service, task, tx.ingressNetwork()?.id)
   );
 };
 
@@ -137,12 +136,13 @@ const canAdopt = ({ tx, service }: ServiceInState, task: Task): boolean => {
 };
 
 /**
- * Checks whether the task has the wanted host ports and, if the service has ingress ports, an attachment to the ingress
+ * Checks whether the task has the wanted host ports and, if the service has ingress ports or routes, an attachment to the ingress
  * network. That network is not part of the spec. A task with host ports may be attached to it too. Other attachments
  * are ignored, because users can connect running tasks to networks.
  * @param mesh id of the ingress network
  */
-const hasWantedPorts = (wanted: readonly PortConfig[], task: Task, mesh: string | undefined): boolean => {
+const hasWantedPorts = ({ spec }: Service, task: Task, mesh: string | undefined): boolean => {
+  const { ports: wanted = [], routes = [] } = spec ?? {};
   const ports = hostPorts(wanted);
   const same = ports.every((port, i) => {
     const had = task.ports[i];
@@ -150,7 +150,7 @@ const hasWantedPorts = (wanted: readonly PortConfig[], task: Task, mesh: string 
   });
   if (!same || ports.length !== task.ports.length) return false;
   const onMesh = task.attachments.some((attachment) => attachment.networkId === mesh);
-  return ingressPorts(wanted).length > 0 ? onMesh : !onMesh || task.ports.length > 0;
+  return ingressPorts(wanted).length + routes.length > 0 ? onMesh : !onMesh || task.ports.length > 0;
 };
 
 /**

@@ -6,7 +6,7 @@ import { missingCapability } from "#control-plane/scheduler/capabilities.ts";
 import { hasImages, lacksNetwork, missingImages } from "#control-plane/scheduler/filters.ts";
 import { networksFor } from "#control-plane/scheduler/schedule.ts";
 import { getsUserNamespace } from "#control-plane/scheduler/user-namespaces.ts";
-import { meshPorts } from "#control-plane/state/keys.ts";
+import { isOnMesh } from "#control-plane/state/keys.ts";
 import {
   FailureAction,
   type Node,
@@ -108,7 +108,7 @@ const noPlacementReason = ({ tx, service }: Pass): string | undefined => {
     );
   if (suitable().next().done)
     return conditions.length === 0 ? undefined : `no active node satisfies ${conditions.join(", ")}`;
-  const networks = spec === undefined ? [] : networksFor(tx, spec, meshPorts(service).length > 0);
+  const networks = spec === undefined ? [] : networksFor(tx, spec, isOnMesh(service));
   const impossible = networks.filter((network) => suitable().every((node) => lacksNetwork(node, network)));
   if (impossible.length > 0) return `no suitable node supports network ${impossible.map(objectName).join(", ")}`;
   const userNamespace = getsUserNamespace(tx, spec);

@@ -76,6 +76,11 @@ export class Candidates {
           this.nodeChanged(task?.nodeId ?? "");
           this.#uncommitted.add(task?.nodeId ?? "");
         }
+    // The allocator may just have given a node its proxy, which takes ports.
+    for (const { after } of tx.written("node")) {
+      this.nodeChanged(after?.id ?? "");
+      this.#uncommitted.add(after?.id ?? "");
+    }
     if (nodes === undefined && this.#all !== undefined) return this.#all;
     const found: Candidate[] = [];
     for (const node of nodes ?? tx.all("node")) {

@@ -1,7 +1,8 @@
-// The ports that are in use on one node, by tasks with host ports and by other programs. Ports with the same number
-// don't conflict if the protocol or the address differs.
+// The ports that are in use on one node, by tasks with host ports, by its proxy and by other programs. Ports with the same
+// number don't conflict if the protocol or the address differs.
 
-import type { Node, PortConfig, PortProtocol, PortRange, Task } from "#proto/gen/types.ts";
+import { type Node, type PortConfig, PortProtocol, type PortRange, type Task } from "#proto/gen/types.ts";
+import { PROXY_PORTS } from "#proto/model/route.ts";
 import { hostPorts, portText } from "#specs/network/ports.ts";
 
 /** Linux's default ip_local_port_range. Docker allocates published ports from it too. */
@@ -43,6 +44,8 @@ export class HostPorts {
    */
   constructor(node: Node, tasks: readonly Task[], inMesh: InMesh) {
     this.#inMesh = inMesh;
+    if (node.proxy !== undefined)
+      for (const published of PROXY_PORTS) this.#taken.add({ protocol: PortProtocol.TCP, published, hostIp: "" });
     // A listener of a container in host networking may still be reported after the container has ended. Listeners that
     // belong to our own tasks are therefore ignored here.
     const ours = new PortSet(tasks.flatMap((task) => task.ports));

@@ -2,7 +2,7 @@
 // its status. The caller tries it again after changes of nodes and tasks.
 
 import type { CodedText } from "#base/coded-text.ts";
-import { homeOf, meshPorts } from "#control-plane/state/keys.ts";
+import { homeOf, isOnMesh } from "#control-plane/state/keys.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import type { FileReference, Network, Node, PortConfig, Service, Task, TaskSpec } from "#proto/gen/types.ts";
 import { TaskState, TaskStatus } from "#proto/gen/types.ts";
@@ -150,10 +150,7 @@ export const canTake = (tx: ReadTx, service: Service, nodeId: string): boolean =
   const tasks = tx.tasksOfNode(nodeId);
   const candidate = candidateOf(node, tasks, (protocol, port) => tx.serviceByPort(protocol, port) !== undefined);
   candidate.serviceTasks = tasks.filter((task) => task.serviceId === id && isLive(task)).length;
-  return (
-    refusalOf(candidate, requirementsOf(tx, spec.task, hostPorts(spec.ports), meshPorts(service).length > 0)) ===
-    undefined
-  );
+  return refusalOf(candidate, requirementsOf(tx, spec.task, hostPorts(spec.ports), isOnMesh(service))) === undefined;
 };
 
 /**

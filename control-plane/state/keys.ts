@@ -15,12 +15,13 @@ import {
   TaskState,
 } from "#proto/gen/types.ts";
 import { specName } from "#proto/model/object-names.ts";
+import { isRouted, routeKey, routesOf } from "#proto/model/route.ts";
 import { hasEnded, isStandalone, observed } from "#proto/model/task.ts";
 import type { FileKind, TableName, Tables } from "./types.ts";
 
 /**
  * A key that only one object can hold at a time. Spaces are "service", "container", "network", "secret" and "config"
- * (names), "vni", "port", "ingress" and "address/<network id>". Managers of all versions in a cluster must derive the same
+ * (names), "vni", "port", "route", "ingress" and "address/<network id>". Managers of all versions in a cluster must derive the same
  * claims from an object. Otherwise one would refuse a command that the others apply.
  */
 export type Claim = { readonly space: string; readonly key: string; readonly holder: string };
@@ -40,6 +41,11 @@ export const groupKey = {
   servicesByPort: (protocol: PortProtocol, port: number): string => `services//port/${portKey(protocol, port)}`,
   servicesByHostPort: (protocol: PortProtocol, port: number): string =>
     `services//host-port/${portKey(protocol, port)}`,
+  routedServices: "services//routed",
+  servicesByHost: (host: string): string => `services//host/${host}`,
+  servicesByCertificate: (secretId: string): string => `services//certificate/${secretId}`,
+  /** The services that need the cluster's own certificate for a host. */
+  servicesByIssuedHost: (host: string): string => `services//issued/${host}`,
   tasksByPort: (protocol: PortProtocol, port: number): string => `port/${portKey(protocol, port)}`,
   newTasks: "new",
   nodesByAddress: (address: string): string => `nodes/address/${address}`,
@@ -88,6 +94,9 @@ export const nameOnNode = (name: string, node: string): string => (node === "" ?
 export const meshPorts = (service: Service): PortConfig[] =>
   service.pendingDelete ? [] : service.ports.filter((port) => port.mode === PortMode.INGRESS && port.published !== 0);
 
+/** Whether all nodes forward to the tasks of a service over the ingress network, from published ports or for routes. */
+export const isOnMesh = (service: Service): boolean => isRouted(service) || meshPorts(service).length > 0;
+
 /** The ports that a service claims for their address only. Each of its other ports claims the number. */
 const portsOnAddresses = (service: Service): PortConfig[] =>
   service.portsByAddress ? meshPorts(service).filter(({ hostIp }) => hostIp !== "") : [];
@@ -123,6 +132,7 @@ const serviceClaims = (service: Service): Claim[] => {
     for (const address of [vip.ipv4, vip.ipv6])
       if (address !== "")
         claims.push({ space: addressSpace(vip.networkId), key: address, holder: `service/${service.id}` });
+  for (const key of new Set(routesOf(service).map(routeKey))) claims.push({ space: "route", key, holder: service.id });
   const onAddresses = new Set(portsOnAddresses(service));
   for (const port of meshPorts(service)) {
     const key = portKey(port.protocol, port.published);
@@ -147,12 +157,14 @@ const networkClaims = (network: Network): Claim[] => {
   return claims;
 };
 
-const nodeClaims = ({ id, ingress }: Node): Claim[] =>
-  ingress === undefined
-    ? []
-    : [ingress.ipv4, ingress.ipv6]
+const nodeClaims = ({ id, ingress, proxy }: Node): Claim[] =>
+  [ingress, proxy]
+    .filter((pair) => pair !== undefined)
+    .flatMap(({ networkId, ipv4, ipv6 }) =>
+      [ipv4, ipv6]
         .filter((address) => address !== "")
-        .map((key) => ({ space: addressSpace(ingress.networkId), key, holder: `node/${id}` }));
+        .map((key) => ({ space: addressSpace(networkId), key, holder: `node/${id}` })),
+    );
 
 /** The unique keys that an object claims. */
 export const claimsOf = <T extends TableName>(table: T, object: Tables[T]): Claim[] => {
@@ -202,6 +214,12 @@ const serviceGroups = (service: Service): string[] => {
   if (meshPorts(service).length > 0) keys.push(groupKey.publishedServices);
   for (const { protocol, published } of portsOnAddresses(service))
     keys.push(groupKey.servicesByPort(protocol, published));
+  if (isRouted(service)) keys.push(groupKey.routedServices);
+  for (const { host, scheme, certificateId } of routesOf(service)) {
+    keys.push(groupKey.servicesByHost(host));
+    if (scheme !== "https") continue;
+    keys.push(certificateId ? groupKey.servicesByCertificate(certificateId) : groupKey.servicesByIssuedHost(host));
+  }
   for (const { mode, protocol, published } of service.ports)
     if (mode === PortMode.HOST) keys.push(groupKey.servicesByHostPort(protocol, published));
   return keys;

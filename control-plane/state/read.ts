@@ -1,4 +1,6 @@
+import type { Route } from "#proto/gen/route.ts";
 import type { Cluster, Network, Node, PortProtocol, Service, SharedFile, Task } from "#proto/gen/types.ts";
+import { routeKey } from "#proto/model/route.ts";
 import { AddressView } from "./address-view.ts";
 import { addressSpace, groupKey, nameOnNode, portKey } from "./keys.ts";
 import type { TableSet } from "./tables.ts";
@@ -71,6 +73,39 @@ export class TableReader implements ReadTx {
     return this.group<Task>(groupKey.tasksByPort(protocol, port));
   }
 
+  routedServices(): readonly Service[] {
+    return this.group<Service>(groupKey.routedServices);
+  }
+
+  hasRoutes(): boolean {
+    return this.hasMembers(groupKey.routedServices);
+  }
+
+  serviceByRoute(route: Pick<Route, "host" | "path">): Service | undefined {
+    const id = this.holder("route", routeKey(route));
+    return id === undefined ? undefined : this.get("service", id);
+  }
+
+  servicesByHost(host: string): readonly Service[] {
+    return this.group<Service>(groupKey.servicesByHost(host));
+  }
+
+  servicesByCertificate(secretId: string): readonly Service[] {
+    return this.group<Service>(groupKey.servicesByCertificate(secretId));
+  }
+
+  isCertificateSecret(secretId: string): boolean {
+    return this.hasMembers(groupKey.servicesByCertificate(secretId));
+  }
+
+  needsCertificate(host: string): boolean {
+    return this.hasMembers(groupKey.servicesByIssuedHost(host));
+  }
+
+  usesMesh(): boolean {
+    return this.hasMembers(groupKey.publishedServices) || this.hasRoutes();
+  }
+
   ingressNetwork(): Network | undefined {
     const id = this.holder("ingress", "");
     return id === undefined ? undefined : this.get("network", id);
@@ -140,6 +175,11 @@ export class TableReader implements ReadTx {
 
   protected group<O extends Tables[TableName]>(key: string): O[] {
     return [...(this.tables.groups.get(key)?.values() ?? [])] as O[];
+  }
+
+  /** Its time does not depend on the size of the group. */
+  protected hasMembers(key: string): boolean {
+    return this.tables.groups.has(key);
   }
 
   protected holder(space: string, key: string): string | undefined {

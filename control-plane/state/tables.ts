@@ -10,6 +10,7 @@ export const TABLE_NAMES = [
   "task",
   "lease",
   "file",
+  "certificate",
 ] as const satisfies readonly TableName[];
 
 export const isTableName = (name: string): name is TableName => (TABLE_NAMES as readonly string[]).includes(name);

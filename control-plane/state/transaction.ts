@@ -183,6 +183,12 @@ export class Transaction extends TableReader implements Tx {
     return holders === undefined ? super.holder(space, key) : holders.at(-1);
   }
 
+  protected override hasMembers(key: string): boolean {
+    if (this.#groups.get(key)?.size) return true;
+    const committed = this.tables.groups.get(key)?.keys();
+    return committed?.some((id) => !this.isWritten(tableOfGroup(key), id)) ?? false;
+  }
+
   protected override group<O extends Tables[TableName]>(key: string): O[] {
     const here = this.#groups.get(key);
     const base = super.group<O>(key);

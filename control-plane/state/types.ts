@@ -2,13 +2,24 @@
 // committed command. Objects are never changed in place: a writer puts a new object ({ ...old, field }).
 
 import type { Event } from "#proto/gen/control.ts";
+import type { Route } from "#proto/gen/route.ts";
 import type { Change, Command } from "#proto/gen/store.ts";
-import type { Cluster, Lease, Network, Node, PortProtocol, Service, SharedFile, Task } from "#proto/gen/types.ts";
+import type {
+  Cluster,
+  HostCertificate,
+  Lease,
+  Network,
+  Node,
+  PortProtocol,
+  Service,
+  SharedFile,
+  Task,
+} from "#proto/gen/types.ts";
 import type { Checkpoint } from "./digest.ts";
 
 /**
  * Table names with the types of their objects. The table `lease` has the quarantined addresses, `file` the secrets and
- * configs.
+ * configs, `certificate` those that the cluster gets for the hosts of routes.
  */
 export type Tables = {
   node: Node;
@@ -18,6 +29,7 @@ export type Tables = {
   cluster: Cluster;
   lease: Lease;
   file: SharedFile;
+  certificate: HostCertificate;
 };
 export type TableName = keyof Tables;
 export type FileKind = "secret" | "config";
@@ -45,6 +57,19 @@ export interface ReadTx {
   servicesByHostPort(protocol: PortProtocol, port: number): readonly Service[];
   /** The tasks and standalone containers that have this port on their node, without those that have ended. */
   tasksByPort(protocol: PortProtocol, port: number): readonly Task[];
+  /** Services with routes. This and the other lookups of routes leave out services that are being removed. */
+  routedServices(): readonly Service[];
+  hasRoutes(): boolean;
+  /** The service that has the route with exactly this host and path. */
+  serviceByRoute(route: Pick<Route, "host" | "path">): Service | undefined;
+  servicesByHost(host: string): readonly Service[];
+  /** The services with a route whose certificate is in this secret. */
+  servicesByCertificate(secretId: string): readonly Service[];
+  isCertificateSecret(secretId: string): boolean;
+  /** Whether the host has an HTTPS route without a secret, so that the cluster must get a certificate. */
+  needsCertificate(host: string): boolean;
+  /** Whether any service has ports in mode ingress or routes. */
+  usesMesh(): boolean;
   /** The network of published ports; a cluster has at most one. */
   ingressNetwork(): Network | undefined;
   /** Nodes with this address in their status, including nodes that are down or have never joined. */

@@ -1630,6 +1630,9 @@ export interface StoreObject {
     | { $case: "cluster"; value: Cluster }
     | { $case: "lease"; value: Lease }
     | { $case: "file"; value: SharedFile }
+    | //
+    /** never sent to clients */
+    { $case: "certificate"; value: HostCertificate }
     | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -14825,6 +14828,9 @@ export const StoreObject: MessageFns<StoreObject> = {
       case "file":
         SharedFile.encode(message.object.value, writer.uint32(58).fork()).join();
         break;
+      case "certificate":
+        HostCertificate.encode(message.object.value, writer.uint32(66).fork()).join();
+        break;
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -14906,6 +14912,14 @@ export const StoreObject: MessageFns<StoreObject> = {
             message.object = { $case: "file", value: SharedFile.decode(reader, reader.uint32()) };
             continue;
           }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.object = { $case: "certificate", value: HostCertificate.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -14975,6 +14989,12 @@ export const StoreObject: MessageFns<StoreObject> = {
       case "file": {
         if (object.object?.value !== undefined && object.object?.value !== null) {
           message.object = { $case: "file", value: SharedFile.fromPartial(object.object.value) };
+        }
+        break;
+      }
+      case "certificate": {
+        if (object.object?.value !== undefined && object.object?.value !== null) {
+          message.object = { $case: "certificate", value: HostCertificate.fromPartial(object.object.value) };
         }
         break;
       }

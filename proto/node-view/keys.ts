@@ -23,6 +23,7 @@ export const fileKey = idKey("file");
 /** @param id of the task */
 export const drainedKey = idKey("drained");
 export const ENCRYPTION_KEY = "encryption" as ViewKey<"encryption">;
+export const FLOATING_KEY = "floating" as ViewKey<"floating">;
 /** The key under which a leader of format 1 sends the ports of a service. @param id of the service */
 export const format1PublishKey = idKey("publish");
 
@@ -47,6 +48,10 @@ export const workloadKey = shortKey("workload");
 /** @param id of the task */
 export const portsKey = shortKey("ports");
 export const nodeKey = shortKey("node");
+/** @param id of the service */
+export const routesKey = shortKey("routes");
+/** @param id see `certificateIdOf` */
+export const certificateKey = shortKey("certificate");
 
 /** "endpoint/<id>" → "endpoint/<network id>/<id>". Ids are unique, so no other item has the network's id there. */
 export const fullKey = <Kind extends ItemKind>(networkId: string, key: ShortKey<Kind>): ViewKey<Kind> => {

@@ -4,6 +4,7 @@ import { inflateRawSync } from "node:zlib";
 import { addressMac, meshMac } from "#net/model/mac.ts";
 import { type Assignment, type Assignments, type Endpoint, NetworkItems } from "#proto/gen/dispatcher.ts";
 import {
+  certificateKey,
   endpointKey,
   fullKey,
   GUARDED_KEY,
@@ -14,6 +15,7 @@ import {
   peerKey,
   portsKey,
   publishKey,
+  routesKey,
   type ShortKey,
   serviceKey,
   type ViewItem,
@@ -42,6 +44,10 @@ export const keyOf = ({ item }: Assignment): ShortKey => {
       return portsKey(item.value.taskId);
     case "node":
       return nodeKey(item.value.nodeId);
+    case "routes":
+      return routesKey(item.value.serviceId);
+    case "certificate":
+      return certificateKey(item.value.id);
     default:
       return NETWORK_KEY;
   }

@@ -4,7 +4,7 @@ import { isLost } from "#proto/model/node.ts";
 import type { ViewItem, ViewKey } from "#proto/node-view/keys.ts";
 import { changesOf, completeItem } from "#proto/node-view/network-items.ts";
 import {
-  encryptionItem,
+  clusterItems,
   endpointItem,
   fileItem,
   filesOfTask,
@@ -21,12 +21,13 @@ import {
 } from "../items.ts";
 import { PolicyIndex } from "../policy-index.ts";
 import { guardedItem, nodeItem, ownerItem, POLICY_TABLE, portsItem, workloadItem } from "../policy-items.ts";
+import { certificateItem, certificatesOf, proxyItem, routesItem } from "../route-items.ts";
 
 /** The complete view of a node by key, computed from scratch. `NodeViews` must always give the same result. */
 export const nodeView = (state: ReadTx, nodeId: string): Map<ViewKey, Assignment> => {
   const view = new Map<ViewKey, Assignment>();
   const add = (item: ViewItem | undefined): void => void (item !== undefined && view.set(item.key, item));
-  add(encryptionItem(state));
+  clusterItems(state).forEach(add);
   const tasks = state.tasksOfNode(nodeId).filter(isForAgent);
   for (const task of tasks) add(taskItem(state, task));
   for (const id of tasks.flatMap(filesOfTask)) add(fileItem(state, id));
@@ -51,9 +52,14 @@ export const nodeView = (state: ReadTx, nodeId: string): Map<ViewKey, Assignment
     }
     for (const node of state.all("node")) {
       addShared(memberItem(state, networkId, node.id));
+      addShared(proxyItem(state, networkId, node.id));
       addShared(peerItem(state, networkId, node.id));
     }
     for (const service of state.servicesOfNetwork(networkId)) addShared(serviceItem(state, networkId, service.id));
+    for (const service of state.all("service")) {
+      addShared(routesItem(state, networkId, service.id));
+      for (const id of certificatesOf(service)) addShared(certificateItem(state, networkId, id));
+    }
     for (const service of state.publishedServices()) addShared(publishItem(state, networkId, service.id));
   }
   return view;

@@ -1,0 +1,53 @@
+// The items of the ingress network from which the proxies of nodes serve routes.
+
+import type { ReadTx } from "#control-plane/state/types.ts";
+import { deriveMac } from "#net/model/mac.ts";
+import type { Assignment } from "#proto/gen/dispatcher.ts";
+import type { ServedCertificate } from "#proto/gen/route_view.ts";
+import type { Service } from "#proto/gen/types.ts";
+import { specName } from "#proto/model/object-names.ts";
+import { certificateIdOf, isRouted, proxyIdOf, routesOf } from "#proto/model/route.ts";
+import { memberItem, shared } from "./items.ts";
+
+const isIngress = (state: ReadTx, networkId: string): boolean => state.ingressNetwork()?.id === networkId;
+
+export const routesItem = (state: ReadTx, networkId: string, serviceId: string): Assignment | undefined => {
+  const service = state.get("service", serviceId);
+  if (service?.spec === undefined || !isRouted(service) || !isIngress(state, networkId)) return undefined;
+  return shared({ $case: "routes", value: { serviceId, name: specName(service.spec), routes: service.spec.routes } });
+};
+
+/** The ids of the certificates that the routes of a service need. */
+export const certificatesOf = (service: Service | undefined): string[] =>
+  routesOf(service).flatMap((route) => certificateIdOf(route) || []);
+
+const servedCertificate = (state: ReadTx, id: string): ServedCertificate | undefined => {
+  // The index decides, because a host may look like the id of any secret.
+  if (state.isCertificateSecret(id)) {
+    const data = state.get("file", id)?.spec?.data;
+    return data && { id, pem: Buffer.from(data).toString(), challenges: [] };
+  }
+  const stored = state.needsCertificate(id) ? state.get("certificate", id) : undefined;
+  if (stored === undefined) return undefined;
+  const { issued, order } = stored;
+  const pem = issued === undefined ? "" : `${issued.keyPem.trimEnd()}\n${issued.chainPem}`;
+  return { id, pem, challenges: order?.challenges ?? [] };
+};
+
+/** Nodes get a key only while a route needs it, and never the key of an order in progress. */
+export const certificateItem = (state: ReadTx, networkId: string, id: string): Assignment | undefined => {
+  const value = isIngress(state, networkId) ? servedCertificate(state, id) : undefined;
+  return value && shared({ $case: "certificate", value });
+};
+
+/** The endpoint of a node's proxy, which is like that of a task. It exists only while the node has its own endpoint. */
+export const proxyItem = (state: ReadTx, networkId: string, nodeId: string): Assignment | undefined => {
+  const address = state.get("node", nodeId)?.proxy;
+  if (address?.networkId !== networkId) return undefined;
+  const member = memberItem(state, networkId, nodeId)?.item;
+  if (member?.$case !== "endpoint") return undefined;
+  const { ipv4, ipv6 } = address;
+  const taskId = proxyIdOf(nodeId);
+  const mac = ipv4 === "" ? deriveMac(`${taskId} ${networkId}`) : "";
+  return shared({ $case: "endpoint", value: { ...member.value, taskId, nodeId: "", ipv4, ipv6, mac } });
+};

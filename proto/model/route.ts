@@ -1,0 +1,24 @@
+// Routes, their certificates, and the proxies that serve them.
+import type { Route } from "#proto/gen/route.ts";
+import type { Service } from "#proto/gen/types.ts";
+
+/** The TCP ports that the proxy has on every node while the cluster has routes. */
+export const PROXY_PORTS: readonly number[] = [80, 443];
+
+const PROXY_PREFIX = "proxy-";
+
+/** What a node's proxy has in place of a task id. The ids of tasks have no hyphen. */
+export const proxyIdOf = (nodeId: string): string => `${PROXY_PREFIX}${nodeId}`;
+
+/** For example "shop.example.com/api". Only one route in a cluster has it, whatever its scheme. */
+export const routeKey = ({ host, path }: Pick<Route, "host" | "path">): string => `${host}${path}`;
+
+/** The id of the route's certificate in node views: that of its secret, or its host. Empty for plain HTTP. */
+export const certificateIdOf = ({ scheme, certificateId, host }: Route): string =>
+  scheme === "https" ? certificateId || host : "";
+
+/** The routes that nodes serve for a service. They become free when its removal begins. */
+export const routesOf = (service: Service | undefined): readonly Route[] =>
+  service?.pendingDelete ? [] : (service?.spec?.routes ?? []);
+
+export const isRouted = (service: Service | undefined): boolean => routesOf(service).length > 0;
