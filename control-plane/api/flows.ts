@@ -13,6 +13,7 @@ import { type Flow, type FlowEnd, type FlowsRequest, FlowsResponse } from "#prot
 import type { Service } from "#proto/gen/types.ts";
 import { failedAttempts, MAX_FLOWS, MAX_RECENT } from "#proto/model/flow-sums.ts";
 import { nodeName, objectName, STACK_LABEL, stackOf, stackOfContainer } from "#proto/model/object-names.ts";
+import { PROXY_PEER } from "#proto/model/route.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
 
 /**
@@ -37,6 +38,7 @@ const namedEnd = (state: ReadTx, end: FlowEnd | undefined): FlowEnd | undefined 
     return { kind: "name", id: name, name: name || "other names" };
   }
   if (end.kind === "node") {
+    if (end.id === PROXY_PEER) return { kind: "node", id: PROXY_PEER, name: PROXY_PEER };
     const [node = state.get("node", end.id)] = state.nodesByAddress(end.id);
     return node && { kind: "node", id: node.id, name: nodeName(node) };
   }
@@ -81,6 +83,7 @@ const selects = (
 ): ((end: FlowEnd | undefined) => boolean) => {
   if (ref === "") return () => true;
   if (ref === "outside") return (end) => end?.kind === ref;
+  if (ref === PROXY_PEER) return (end) => end?.kind === "node" && end.id === ref;
   const found =
     state.get("service", ref) ??
     state.serviceByName(ref) ??

@@ -1,7 +1,7 @@
 // Knows which networks are guarded, and which workloads the nodes need for that. While a cluster has no policy, it only
 // watches for the first one.
 import { sameData } from "#base/same-data.ts";
-import { isOnMesh } from "#control-plane/state/keys.ts";
+import { meshPorts } from "#control-plane/state/keys.ts";
 import type { ReadTx, StateEvent } from "#control-plane/state/types.ts";
 import type { Workload } from "#proto/gen/policy.ts";
 import type { Node, Task } from "#proto/gen/types.ts";
@@ -197,7 +197,7 @@ export class PolicyIndex {
     return {
       workload: workloadOfService(service, networkOf, attached),
       networks: [...new Set([...wanted, ...attached])],
-      publishes: hasPorts || isOnMesh(service),
+      publishes: hasPorts || meshPorts(service).length > 0,
     };
   }
 

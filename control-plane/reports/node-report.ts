@@ -20,6 +20,7 @@ import {
   type NodeDescription,
   type NodeImage,
   PortProtocol,
+  type ProxyStatus,
   type Resources,
   TaskState,
   type TaskStatus,
@@ -34,7 +35,7 @@ import { isGenericResource } from "#specs/generic-resources.ts";
  */
 const LIST_BYTES = 128 << 10;
 const MOST_REFUSED = 20;
-export const MAX_REPORTED = { images: 2_000, volumes: 1_000 } as const;
+export const MAX_REPORTED = { images: 2_000, volumes: 1_000, routeErrors: 200 } as const;
 /**
  * The maximum number of statuses in a message. Agents send fewer, because they limit a message to 1 MiB of memory and a
  * status without texts takes about 140 bytes.
@@ -296,6 +297,14 @@ const readVolumeOwner = ({ volume, service, slot }: VolumeOwner): VolumeOwner | 
     ? { volume, service, slot }
     : undefined;
 
+/** The keys are hosts with paths, which may be longer than those of other maps, and may contain "=". */
+const readProxy = ({ error, routeErrors }: ProxyStatus, read: Reader): ProxyStatus => {
+  const entries = read.list("proxy.routeErrors", Object.keys(routeErrors), MAX_REPORTED.routeErrors, (key) =>
+    key.length <= 2_048 && WORD.test(key) && key !== "__proto__" ? [key, oneLine(routeErrors[key]!, 512)] : undefined,
+  );
+  return { error: oneLine(error, 1 << 10), routeErrors: Object.fromEntries(entries) };
+};
+
 export type AcceptedDescription = {
   readonly description: NodeDescription;
   /** The dropped values with the reasons, for `Node.refused`. */
@@ -335,6 +344,7 @@ export const acceptDescription = (given: NodeDescription): AcceptedDescription =
     encryptionKeys: read.list("encryptionKeys", given.encryptionKeys, 8, readKey),
     ...(given.cgroupFeatures && { cgroupFeatures: readFeatures(given.cgroupFeatures) }),
     ...(given.diskWarning && { diskWarning: readDiskWarning(given.diskWarning, read) }),
+    ...(given.proxy && { proxy: readProxy(given.proxy, read) }),
     ...(given.addressMissing && { addressMissing: true }),
     ...(given.clusterVersion !== undefined && {
       clusterVersion: read.count("clusterVersion", given.clusterVersion, MOST_VERSIONS),

@@ -22,3 +22,15 @@ export const routesOf = (service: Service | undefined): readonly Route[] =>
   service?.pendingDelete ? [] : (service?.spec?.routes ?? []);
 
 export const isRouted = (service: Service | undefined): boolean => routesOf(service).length > 0;
+
+export const isProxyId = (id: string): boolean => id.startsWith(PROXY_PREFIX);
+
+/** The inverse of `proxyIdOf`. Undefined for the id of a task. */
+export const nodeOfProxy = (id: string): string | undefined =>
+  isProxyId(id) ? id.slice(PROXY_PREFIX.length) : undefined;
+
+export const routeUrl = (route: Pick<Route, "scheme" | "host" | "path">): string =>
+  `${route.scheme}://${routeKey(route)}`;
+
+/** The name of all proxies in network policies. In flows it is the id and the name of an end of the kind "node". */
+export const PROXY_PEER = "system:proxy";

@@ -1,5 +1,6 @@
 // Puts in words why a connection is denied or audited.
 import { PolicyMode, type Workload } from "#proto/gen/policy.ts";
+import { PROXY_PEER } from "#proto/model/route.ts";
 import { lineToAdd } from "./remedy.ts";
 import { DIRECTION_NAMES } from "./rule-text.ts";
 import type { Connection, Consent, Party, Verdict } from "./verdict.ts";
@@ -9,6 +10,7 @@ export type DenialText = { readonly reason: string; readonly remedy: string };
 
 const nameOf = (party: Party): string => {
   if (party.kind === "workload") return party.workload.name;
+  if (party.isProxy) return PROXY_PEER;
   return party.dnsNames?.[0] ?? (party.kind === "node" ? "a node" : (party.address ?? "outside"));
 };
 

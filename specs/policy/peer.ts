@@ -1,8 +1,9 @@
 // The other end in a rule of a network policy.
 import { familyOf, isAddress } from "#net/model/cidr.ts";
+import { PROXY_PEER } from "#proto/model/route.ts";
 
 export type Peer =
-  | { readonly kind: "nodes" | "outside" }
+  | { readonly kind: "nodes" | "outside" | "proxy" }
   | { readonly kind: "stack" | "network"; readonly name: string }
   | { readonly kind: "label"; readonly key: string; readonly value: string }
   | { readonly kind: "prefix"; readonly prefix: string }
@@ -12,6 +13,7 @@ export type Peer =
 /** Reads a peer that has passed validation. */
 export const peerOf = (text: string): Peer => {
   if (text === "nodes" || text === "outside") return { kind: text };
+  if (text === PROXY_PEER) return { kind: "proxy" };
   for (const kind of ["stack", "network"] as const)
     if (text.startsWith(`${kind}:`)) return { kind, name: text.slice(kind.length + 1) };
   const label = /^label:([^=]*)=(.*)$/s.exec(text);

@@ -1,5 +1,6 @@
 // Rules of a policy as text, in the syntax of flags and in that of stack files.
 import type { PolicyPorts, PolicyRule, PolicyRules } from "#proto/gen/policy.ts";
+import { PROXY_PEER } from "#proto/model/route.ts";
 import { joinFields } from "#specs/flags/csv.ts";
 import type { Connection, Direction, Party } from "./verdict.ts";
 
@@ -46,7 +47,7 @@ export const ruleYaml = (direction: Direction, { peer, ports }: PolicyRule, stac
 
 const peerFor = (party: Party, direction: Direction): string => {
   if (party.kind === "workload") return party.workload.name;
-  if (party.kind === "node") return "nodes";
+  if (party.kind === "node") return party.isProxy ? PROXY_PEER : "nodes";
   const name = direction === "allowTo" ? party.dnsNames?.find((known) => known.includes(".")) : undefined;
   return name ?? party.address ?? "outside";
 };

@@ -16,7 +16,8 @@ export const POLICY_MODES = { enforce: PolicyMode.POLICY_ENFORCE, audit: PolicyM
 
 const NAME = /^[a-z\d_][\w.-]*$/i;
 const WILDCARD = /^\*(\.[\w-]{1,63})+\.?$/;
-const PEERS = "Write a service, stack:NAME, network:NAME, label:KEY=VALUE, nodes, outside, a CIDR or a DNS name";
+const PEERS =
+  "Write a service, stack:NAME, network:NAME, label:KEY=VALUE, nodes, system:proxy, outside, a CIDR or a DNS name";
 
 const isNot = (text: string, what: string, remedy: string): Problem => ({
   reason: `${JSON.stringify(text)} is not ${what}`,

@@ -1,5 +1,6 @@
 // Finds peers that match nothing, which are usually typing errors.
 import type { Workload } from "#proto/gen/policy.ts";
+import { PROXY_PEER } from "#proto/model/route.ts";
 import { closestName } from "#specs/stack/closest.ts";
 import { peerOf } from "./peer.ts";
 import { shortName } from "./rule-text.ts";
@@ -8,7 +9,7 @@ import { type Direction, isPeer } from "./verdict.ts";
 /** Addresses and DNS names can't be checked. What is on the network `host` counts as `nodes`. */
 export const isUnmatched = (owner: Workload, direction: Direction, text: string, all: readonly Workload[]): boolean => {
   const peer = peerOf(text);
-  if (peer.kind === "nodes" || peer.kind === "outside" || peer.kind === "prefix") return false;
+  if (["nodes", "proxy", "outside", "prefix"].includes(peer.kind)) return false;
   if (peer.kind === "name" && direction === "allowTo" && text.includes(".")) return false;
   return !all.some(
     (workload) => !workload.networks.includes("host") && isPeer(owner, peer, { kind: "workload", workload }),
@@ -25,7 +26,9 @@ const peersFor = ({ name, stack, networks, labels }: Workload): string[] => [
 /** The peer that the user probably meant: one with a similar spelling, or of another kind or stack. */
 export const similarPeer = ({ stack }: Workload, text: string, all: readonly Workload[]): string | undefined => {
   if (all.some(({ name, networks }) => name === text && networks.includes("host"))) return "nodes";
-  const known = [...new Set(all.flatMap(peersFor))].map((peer) => shortName(peer, stack)).concat("nodes", "outside");
+  const known = [...new Set(all.flatMap(peersFor))]
+    .map((peer) => shortName(peer, stack))
+    .concat("nodes", "outside", PROXY_PEER);
   const wanted = shortName(text, stack);
   const kind = /^\w+:/.exec(wanted)?.[0] ?? "";
   const candidates = known.filter(

@@ -10,9 +10,13 @@ export type Party = (
   | { readonly kind: "node" | "outside" }
 ) & {
   readonly address?: string;
+  /** Only for a node: this end is its proxy. All peers that match the node match it too. */
+  readonly isProxy?: boolean;
   /** The names under which the client has learned the address. They never lead to a workload. */
   readonly dnsNames?: readonly string[];
 };
+
+export const PROXY_PARTY: Party = { kind: "node", isProxy: true };
 
 export type Direction = "allowFrom" | "allowTo";
 
@@ -47,6 +51,8 @@ export const isPeer = (owner: Workload, peer: Peer, party: Party): boolean => {
   switch (peer.kind) {
     case "nodes":
       return party.kind === "node";
+    case "proxy":
+      return party.isProxy === true;
     case "outside":
       return party.kind === "outside";
     case "prefix":

@@ -5,9 +5,10 @@ import type { Flow, FlowEnd } from "#proto/gen/control.ts";
 import type { FlowPolicy } from "#proto/gen/denial.ts";
 import type { Workload } from "#proto/gen/policy.ts";
 import { flowProtocol } from "#proto/model/flow-sums.ts";
+import { PROXY_PEER } from "#proto/model/route.ts";
 import { withWorkloadAddresses } from "#specs/policy/addresses.ts";
 import { denialText } from "#specs/policy/denial.ts";
-import { type Party, verdictOf } from "#specs/policy/verdict.ts";
+import { type Party, PROXY_PARTY, verdictOf } from "#specs/policy/verdict.ts";
 import { workloadIdOf, workloadOfContainer, workloadOfService } from "#specs/policy/workload.ts";
 
 /** Programs choose the names that they look up, and users paste the remedy into a shell. */
@@ -24,6 +25,7 @@ const workloadOf = (state: ReadTx, id: string): Workload | undefined => {
 const partyOf = (state: ReadTx, end: FlowEnd | undefined, address: string): Party | undefined => {
   if (end === undefined) return undefined;
   const at = address === "" ? {} : { address };
+  if (end.kind === "node" && end.id === PROXY_PEER) return { ...PROXY_PARTY, ...at };
   if (end.kind === "node") return { kind: "node", ...at };
   if (end.kind === "name" || end.kind === "outside") {
     const name = end.host ?? end.id;

@@ -35,6 +35,7 @@ export const HONEST: NodeDescription = {
   componentErrors: ["networking: EMFILE: too many open files"],
   diskWarning: { path: "/var/lib/tswarm", spacePercent: 93, inodePercent: 12, since: 1_800_000_000_000 },
   addressMissing: true,
+  proxy: { error: "haproxy is not installed", routeErrors: { "shop.test/a=b": "its key is too short" } },
   cgroupFeatures: { oomKillDisable: true, diskWeight: false, deviceWeights: false },
   encryptionKeys: [
     { epoch: 1, publicKey: Buffer.alloc(32, 7), spiSalt: Buffer.alloc(16, 9), worn: true, behindNat: true },
