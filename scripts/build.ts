@@ -80,6 +80,7 @@ const PROCESSES = {
   recovery: "control-plane/recovery/main.ts",
   networking: "net/exec/worker.ts",
   x509: "base/node/x509-worker.ts",
+  acme: "control-plane/certificates/acme/worker.ts",
   layers: "node-agent/images/layers/layer-worker.ts",
 };
 rmSync(join(dist, "node.new"), { recursive: true, force: true });

@@ -10,3 +10,5 @@ export const crossSign = bind("crossSign");
 export const createKeyAndRequest = bind("createKeyAndRequest");
 export const issueCertificate = bind("issueCertificate");
 export const requestKeyDigest = bind("requestKeyDigest");
+export const createLocalCa = bind("createLocalCa");
+export const issueHostCertificate = bind("issueHostCertificate");

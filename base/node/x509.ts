@@ -1,6 +1,6 @@
 // Creates the keys, requests and certificates that pki.ts describes. Agents and managers use it through x509-thread.ts.
 import "reflect-metadata"; // required by the dependency injection of @peculiar/x509, and must be loaded first
-import { createHash, createPrivateKey, webcrypto } from "node:crypto";
+import { createHash, createPrivateKey, createPublicKey, webcrypto } from "node:crypto";
 import { isIP } from "node:net";
 import * as x509 from "@peculiar/x509";
 import { TswarmError } from "#base/errors.ts";
@@ -28,10 +28,16 @@ const fromPem = (keyPem: string): Promise<webcrypto.CryptoKey> =>
     ["sign"],
   );
 
-/** There is no limit for the path length, because a CA also signs the key of its successor. */
-const caExtensions = (): x509.Extension[] => [
-  new x509.BasicConstraintsExtension(true, undefined, true),
+/** The CA of the nodes has no limit for the path length, because it also signs the key of its successor. */
+const caExtensions = (pathLength?: number): x509.Extension[] => [
+  new x509.BasicConstraintsExtension(true, pathLength, true),
   new x509.KeyUsagesExtension(x509.KeyUsageFlags.keyCertSign | x509.KeyUsageFlags.cRLSign, true),
+];
+
+const serverExtensions = (): x509.Extension[] => [
+  new x509.BasicConstraintsExtension(false, undefined, true),
+  new x509.KeyUsagesExtension(x509.KeyUsageFlags.digitalSignature, true),
+  new x509.ExtendedKeyUsageExtension([x509.ExtendedKeyUsage.serverAuth]),
 ];
 
 /** Creates a self-signed CA. `now` is the wall clock time in ms. */
@@ -102,15 +108,78 @@ export const createServerCertificate = async (
     signingAlgorithm: ALGORITHM,
     keys,
     extensions: [
-      new x509.BasicConstraintsExtension(false, undefined, true),
-      new x509.KeyUsagesExtension(x509.KeyUsageFlags.digitalSignature, true),
-      new x509.ExtendedKeyUsageExtension([x509.ExtendedKeyUsage.serverAuth]),
+      ...serverExtensions(),
       new x509.SubjectAlternativeNameExtension(
         names.map((value) => ({ type: isIP(value) === 0 ? "dns" : "ip", value }) as const),
       ),
     ],
   });
   return { keyPem: await toPem(keys.privateKey), certificatePem: certificate.toString("pem") };
+};
+
+/** Creates the CA for the hosts of routes. Users add it to their browsers, so it can't sign other CAs. */
+export const createLocalCa = async (now: number): Promise<KeyAndCertificate> => {
+  const keys = await newKey();
+  const identifier = await x509.SubjectKeyIdentifierExtension.create(keys.publicKey);
+  const certificate = await x509.X509CertificateGenerator.createSelfSigned({
+    serialNumber: newSerialNumber(now),
+    name: `CN=tswarm local CA ${identifier.keyId.slice(0, 8)}`,
+    notBefore: new Date(now - BACKDATE_MS),
+    notAfter: new Date(now + CA_VALIDITY_MS),
+    signingAlgorithm: ALGORITHM,
+    keys,
+    extensions: [...caExtensions(0), identifier],
+  });
+  return { keyPem: await toPem(keys.privateKey), certificatePem: certificate.toString("pem") };
+};
+
+const hostExtension = (host: string): x509.Extension =>
+  new x509.SubjectAlternativeNameExtension([{ type: "dns", value: host }]);
+
+/** A common name has at most 64 characters (RFC 5280 appendix A). Clients only read the alternative names. */
+const commonNameOf = (host: string): x509.JsonName | undefined => (host.length <= 64 ? [{ CN: [host] }] : undefined);
+
+/** Creates a key and a certificate for a web server. */
+export const issueHostCertificate = async (
+  ca: KeyAndCertificate,
+  host: string,
+  now: number,
+  validityMs: number,
+): Promise<KeyAndCertificate> => {
+  const keys = await newKey();
+  const issuer = new x509.X509Certificate(ca.certificatePem);
+  const certificate = await x509.X509CertificateGenerator.create({
+    serialNumber: newSerialNumber(now),
+    subject: commonNameOf(host) ?? "O=tswarm",
+    issuer: issuer.subject,
+    notBefore: new Date(now - BACKDATE_MS),
+    notAfter: new Date(now + validityMs),
+    signingAlgorithm: ALGORITHM,
+    publicKey: keys.publicKey,
+    signingKey: await fromPem(ca.keyPem),
+    extensions: [
+      ...serverExtensions(),
+      hostExtension(host),
+      await x509.AuthorityKeyIdentifierExtension.create(issuer.publicKey),
+    ],
+  });
+  return { keyPem: await toPem(keys.privateKey), certificatePem: certificate.toString("pem") };
+};
+
+export const createKey = async (): Promise<string> => toPem((await newKey()).privateKey);
+
+/** Creates a certificate signing request for a web server, with a key of `createKey`. */
+export const createHostRequest = async (keyPem: string, host: string): Promise<string> => {
+  const csr = await x509.Pkcs10CertificateRequestGenerator.create({
+    name: commonNameOf(host) ?? [],
+    keys: {
+      privateKey: await fromPem(keyPem),
+      publicKey: createPublicKey(keyPem).toCryptoKey(ALGORITHM, true, ["verify"]),
+    },
+    signingAlgorithm: ALGORITHM,
+    extensions: [hostExtension(host)],
+  });
+  return csr.toString("pem");
 };
 
 /** Signs the public key of `csrPem` for `subject`. Ignores the names in the request. Throws `invalid`. */

@@ -18,6 +18,7 @@ import { sleepWith } from "#base/sleep.ts";
 import { addClusterServices } from "#control-plane/api/cluster-services.ts";
 import { createControlService } from "#control-plane/api/control-service.ts";
 import { callInProcess } from "#control-plane/api/in-process.ts";
+import { followCertificates } from "#control-plane/certificates/follow-certificates.ts";
 import { createLeaderLoop } from "#control-plane/controllers/leader-loop.ts";
 import { followRekey } from "#control-plane/controllers/rekey.ts";
 import { createDispatcher } from "#control-plane/dispatcher/dispatcher.ts";
@@ -191,6 +192,7 @@ const main = async (): Promise<void> => {
       expireRegistrations({ log, replicated, clock: realClock, logger }),
       followCaRotation({ replicated, dispatcher, clock: realClock, logger }),
       followRekey({ replicated, dispatcher, clock: realClock, logger }),
+      followCertificates({ replicated, dispatcher, clock: realClock, logger }),
       eventBus,
     ],
     realClock,

@@ -23,6 +23,7 @@ export interface IssuedCertificate {
   issuer: string;
   notBefore: number;
   notAfter: number;
+  receivedAt?: number | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -39,6 +40,8 @@ export interface CertificateOrder {
   url: string;
   keyPem: string;
   challenges: Challenge[];
+  /** its URL */
+  account?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -49,6 +52,19 @@ export interface CertificateFailure {
   attempts: number;
   since: number;
   retryAt: number;
+  /** digest of the AcmeConfig of that attempt */
+  settings?: string | undefined;
+  rejections?: Rejections | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** Orders that the authority has rejected since the last success. Authorities limit these. */
+export interface Rejections {
+  count: number;
+  /** before this, only a successful self-check leads to another validation */
+  waitUntil: number;
+  /** its failure code before the last rejection; empty: it had succeeded */
+  selfCheck: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -95,6 +111,9 @@ export const IssuedCertificate: MessageFns<IssuedCertificate> = {
     }
     if (message.notAfter !== 0) {
       writer.uint32(48).uint64(message.notAfter);
+    }
+    if (message.receivedAt !== undefined) {
+      writer.uint32(56).uint64(message.receivedAt);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -168,6 +187,14 @@ export const IssuedCertificate: MessageFns<IssuedCertificate> = {
             message.notAfter = longToNumber(reader.uint64());
             continue;
           }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.receivedAt = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -203,6 +230,7 @@ export const IssuedCertificate: MessageFns<IssuedCertificate> = {
     message.issuer = object.issuer ?? "";
     message.notBefore = object.notBefore ?? 0;
     message.notAfter = object.notAfter ?? 0;
+    message.receivedAt = object.receivedAt ?? undefined;
     return message;
   },
 };
@@ -312,6 +340,9 @@ export const CertificateOrder: MessageFns<CertificateOrder> = {
     for (const v of message.challenges) {
       Challenge.encode(v!, writer.uint32(34).fork()).join();
     }
+    if (message.account !== undefined) {
+      writer.uint32(42).string(message.account);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -368,6 +399,14 @@ export const CertificateOrder: MessageFns<CertificateOrder> = {
             message.challenges.push(Challenge.decode(reader, reader.uint32()));
             continue;
           }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.account = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -401,6 +440,7 @@ export const CertificateOrder: MessageFns<CertificateOrder> = {
     message.url = object.url ?? "";
     message.keyPem = object.keyPem ?? "";
     message.challenges = object.challenges?.map((e) => Challenge.fromPartial(e)) || [];
+    message.account = object.account ?? undefined;
     return message;
   },
 };
@@ -425,6 +465,12 @@ export const CertificateFailure: MessageFns<CertificateFailure> = {
     }
     if (message.retryAt !== 0) {
       writer.uint32(40).uint64(message.retryAt);
+    }
+    if (message.settings !== undefined) {
+      writer.uint32(50).string(message.settings);
+    }
+    if (message.rejections !== undefined) {
+      Rejections.encode(message.rejections, writer.uint32(58).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -490,6 +536,22 @@ export const CertificateFailure: MessageFns<CertificateFailure> = {
             message.retryAt = longToNumber(reader.uint64());
             continue;
           }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.settings = reader.string();
+            continue;
+          }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.rejections = Rejections.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -524,6 +586,109 @@ export const CertificateFailure: MessageFns<CertificateFailure> = {
     message.attempts = object.attempts ?? 0;
     message.since = object.since ?? 0;
     message.retryAt = object.retryAt ?? 0;
+    message.settings = object.settings ?? undefined;
+    message.rejections = (object.rejections !== undefined && object.rejections !== null)
+      ? Rejections.fromPartial(object.rejections)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseRejections(): Rejections {
+  return { count: 0, waitUntil: 0, selfCheck: "" };
+}
+
+export const Rejections: MessageFns<Rejections> = {
+  encode(message: Rejections, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.count !== 0) {
+      writer.uint32(8).uint32(message.count);
+    }
+    if (message.waitUntil !== 0) {
+      writer.uint32(16).uint64(message.waitUntil);
+    }
+    if (message.selfCheck !== "") {
+      writer.uint32(26).string(message.selfCheck);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Rejections {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRejections();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.count = reader.uint32();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.waitUntil = longToNumber(reader.uint64());
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.selfCheck = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<Rejections>): Rejections {
+    return Rejections.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<Rejections>): Rejections {
+    const message = createBaseRejections();
+    message.count = object.count ?? 0;
+    message.waitUntil = object.waitUntil ?? 0;
+    message.selfCheck = object.selfCheck ?? "";
     return message;
   },
 };

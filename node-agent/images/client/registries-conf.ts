@@ -1,11 +1,11 @@
 // Mirrors, insecure and blocked registries: containers-registries.conf(5). Short names always mean Docker Hub, as in Docker.
 import { existsSync, readFileSync } from "node:fs";
 import { parse } from "smol-toml";
+import { isLoopback } from "#base/node/http-proxy.ts";
 import { asArray, asObject, asString } from "../image-config.ts";
 import type { RemoteReference } from "../reference.ts";
 import { badConfiguration, REMEDIES, RegistryFailure } from "./failure.ts";
 import { containersPaths, type HostConfig, pathsIn } from "./host-config.ts";
-import { isLoopback } from "./proxy.ts";
 
 type Table = Readonly<Record<string, unknown>>;
 

@@ -3,6 +3,7 @@
 import http, { type IncomingHttpHeaders, type IncomingMessage } from "node:http";
 import https from "node:https";
 import type { SecureContext } from "node:tls";
+import { agentFor } from "#base/node/http-proxy.ts";
 import { trustSystemCas } from "./certificates.ts";
 import { connectionFailure, REMEDIES, type Refusal, RegistryFailure, wrongData } from "./failure.ts";
 import type { HostConfig } from "./host-config.ts";
@@ -11,8 +12,6 @@ import { proxyFor } from "./proxy.ts";
 /** How long a registry may take for a small request. */
 export const ANSWER_LIMIT_MS = 15_000;
 const MAX_REDIRECTS = 10;
-/** For each address of a host but the last. Node's 250 ms are less than the round trip to a distant registry. */
-const ADDRESS_LIMIT_MS = 2_000;
 const MAX_HEADER_BYTES = 256 << 10;
 const MAX_ERROR_BYTES = 64 << 10;
 
@@ -56,16 +55,9 @@ export const readRefusal = async (answer: Answer): Promise<Refusal> => ({
   body: await readBody(answer, MAX_ERROR_BYTES).then(String, () => ""),
 });
 
-const createAgent = async (host: HostConfig, { protocol }: URL, proxy: URL | undefined): Promise<http.Agent> => {
-  const options = { keepAlive: true, timeout: ANSWER_LIMIT_MS, autoSelectFamilyAttemptTimeout: ADDRESS_LIMIT_MS };
-  if (proxy?.protocol.startsWith("socks")) {
-    const { SocksProxyAgent } = await import("socks-proxy-agent");
-    // As in Go, the proxy resolves names.
-    return new SocksProxyAgent(proxy.href.replace(/^socks5:/, "socks5h:"));
-  }
+const createAgent = async (host: HostConfig, url: URL, proxy: URL | undefined): Promise<http.Agent> => {
   if (proxy?.protocol === "https:") trustSystemCas(host);
-  const proxyEnv = { HTTP_PROXY: proxy?.href, HTTPS_PROXY: proxy?.href };
-  return new (protocol === "https:" ? https : http).Agent({ ...options, proxyEnv });
+  return agentFor(url, proxy, { keepAlive: true, timeout: ANSWER_LIMIT_MS });
 };
 
 const timeoutFailure = (host: string, { limitMs = ANSWER_LIMIT_MS, maxSilenceMs }: Request): RegistryFailure => {

@@ -1,0 +1,53 @@
+// Translates the errors of an authority (RFC 8555 section 6.7) to failures. Pure.
+import { ownValue } from "#base/own-value.ts";
+import type { Failure } from "#control-plane/certificates/failure.ts";
+import type { CertificateFailureCode } from "#proto/model/certificate.ts";
+
+type Problem = { readonly type?: unknown; readonly detail?: unknown } | null | undefined;
+
+const CODES: Readonly<Record<string, CertificateFailureCode>> = {
+  caa: "caa",
+  connection: "port_80_closed",
+  dns: "name_not_found",
+  externalAccountRequired: "account_refused",
+  incorrectResponse: "name_points_elsewhere",
+  invalidContact: "account_refused",
+  rateLimited: "rate_limited",
+  rejectedIdentifier: "name_refused",
+  serverInternal: "authority_down",
+  // Nodes never redirect a challenge to HTTPS, so another server has.
+  tls: "name_points_elsewhere",
+  unsupportedContact: "account_refused",
+  unsupportedIdentifier: "name_refused",
+  userActionRequired: "account_refused",
+};
+
+export const typeOf = (problem: unknown): string =>
+  String((problem as Problem)?.type).replace("urn:ietf:params:acme:error:", "");
+
+const detailOf = (problem: unknown, otherwise: string): string => String((problem as Problem)?.detail ?? otherwise);
+
+/** For the error in an invalid order or challenge. */
+export const validationFailure = (problem: unknown): Failure => {
+  const type = typeOf(problem);
+  const code = type === "unauthorized" ? "name_points_elsewhere" : (ownValue(CODES, type) ?? "failed");
+  return { code, detail: detailOf(problem, "the order is invalid or has expired"), isRejection: true };
+};
+
+/** For an answer with an error status. */
+export const requestFailure = (status: number, problem: unknown): Failure => {
+  const type = typeOf(problem);
+  const detail = detailOf(problem, `the authority answers with HTTP status ${status}`);
+  if (status === 429 || type === "rateLimited") return { code: "rate_limited", detail };
+  if (status >= 500 || status === 408) return { code: "authority_down", detail };
+  if (type === "accountDoesNotExist") return { code: "account_refused", detail, isAccountLost: true };
+  // The answer for a deactivated account, see section 7.3.6.
+  if (type === "unauthorized") return { code: "account_refused", detail, isAccountLost: true, isRejection: true };
+  return { code: ownValue(CODES, type) ?? "failed", detail, isRejection: true };
+};
+
+/** Reads the header Retry-After, which has seconds or a date. Returns ms. */
+export const parseRetryAfter = (header: string, now: number): number | undefined => {
+  const ms = /^\d+$/.test(header) ? Number(header) * 1_000 : Date.parse(header) - now;
+  return Number.isNaN(ms) ? undefined : Math.max(0, ms);
+};

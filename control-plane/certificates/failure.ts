@@ -1,0 +1,87 @@
+// Why an attempt to get a certificate has failed, and when the next one begins. Pure.
+import { createHash } from "node:crypto";
+import { TswarmError } from "#base/errors.ts";
+import { printable } from "#base/text/printable.ts";
+import type { CertificateFailure } from "#proto/gen/certificate.ts";
+import type { AcmeConfig } from "#proto/gen/route.ts";
+import { CERTIFICATE_FAILURES, type CertificateFailureCode } from "#proto/model/certificate.ts";
+
+const MINUTE_MS = 60_000;
+const HOUR_MS = 60 * MINUTE_MS;
+/** The longest window of Let's Encrypt's limits. */
+const LONGEST_RETRY_AFTER_MS = 7 * 24 * HOUR_MS;
+
+export type Failure = {
+  readonly code: CertificateFailureCode;
+  readonly detail: string;
+  readonly retryAfterMs?: number | undefined;
+  /** The authority has refused, so the order is over. Otherwise the next attempt continues it. */
+  readonly isRejection?: boolean;
+  /** The authority no longer knows the account. */
+  readonly isAccountLost?: boolean;
+  /** What the self-check has found, if it has failed. */
+  readonly selfCheck?: CertificateFailureCode | undefined;
+};
+
+export class AttemptError extends Error {
+  readonly failure: Failure;
+
+  constructor(failure: Failure) {
+    super(failureMessage(failure));
+    this.failure = failure;
+  }
+}
+
+export const failureMessage = ({ code, detail }: Failure): string =>
+  `${CERTIFICATE_FAILURES[code].summary}: ${printable(detail)}`;
+
+export const failureOf = (thrown: unknown): Failure =>
+  thrown instanceof AttemptError ? thrown.failure : { code: "failed", detail: TswarmError.from(thrown).message };
+
+export const settingsDigest = (authority: AcmeConfig | undefined): string =>
+  createHash("sha256")
+    .update(JSON.stringify([authority?.directory, authority?.email, authority?.caPem]))
+    .digest("base64url");
+
+/** A failure with other settings says nothing about the next attempt. */
+export const failureWith = (
+  authority: AcmeConfig | undefined,
+  failure: CertificateFailure | undefined,
+): CertificateFailure | undefined => (failure && failure.settings === settingsDigest(authority) ? failure : undefined);
+
+const shortDelayMs = (attempts: number): number => Math.min(5_000 * 2 ** (attempts - 1), 5 * MINUTE_MS);
+/** Allows four validations in the first hour. Let's Encrypt allows five that fail. */
+const longDelayMs = (count: number): number => Math.min(MINUTE_MS * 4 ** (count - 1), 6 * HOUR_MS);
+
+/** The record of a failed attempt, which follows `last`. */
+export const recordFailure = (
+  last: CertificateFailure | undefined,
+  failure: Failure,
+  authority: AcmeConfig | undefined,
+  now: number,
+): CertificateFailure => {
+  const { isRejection, selfCheck, retryAfterMs } = failure;
+  const attempts = (last?.attempts ?? 0) + 1;
+  let rejections = last?.rejections;
+  let delayMs = shortDelayMs(attempts);
+  if (isRejection) {
+    const count = (rejections?.count ?? 0) + 1;
+    rejections = { count, waitUntil: now + longDelayMs(count), selfCheck: selfCheck ?? "" };
+    // A self-check that fails can notice the repair, and costs the authority nothing.
+    if (selfCheck === undefined) delayMs = longDelayMs(count);
+  }
+  if (failure.code === "rate_limited" && retryAfterMs === undefined) delayMs = longDelayMs(attempts);
+  const retryAt = now + Math.max(delayMs, Math.min(retryAfterMs ?? 0, LONGEST_RETRY_AFTER_MS));
+  // The authority looks from the outside, so its reason stays while the self-check finds nothing new.
+  const keepsReason = !isRejection && selfCheck !== undefined && selfCheck === rejections?.selfCheck;
+  const { code, message } = keepsReason ? last! : { code: failure.code, message: failureMessage(failure) };
+  return {
+    code,
+    message,
+    attempts,
+    since: last?.since ?? now,
+    retryAt,
+    settings: settingsDigest(authority),
+    rejections,
+  };
+};

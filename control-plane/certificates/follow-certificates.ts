@@ -1,0 +1,112 @@
+// The leader component that keeps a certificate for each host of the routes. A host has either a timer or one running step.
+import { sameData } from "#base/same-data.ts";
+import { sleepWith } from "#base/sleep.ts";
+import type { LeaderComponent } from "#control-plane/replicated/leadership.ts";
+import type { StateBatch, StateEvent } from "#control-plane/state/types.ts";
+import type { Service } from "#proto/gen/types.ts";
+import { authorityFor } from "#proto/model/certificate.ts";
+import { routesOf } from "#proto/model/route.ts";
+import { type CertificateOptions, createActions } from "./actions.ts";
+import { stepForUnused, stepForUsed } from "./plan.ts";
+
+const RETRY_MS = 5_000;
+/** Certificates expire by the wall clock, and timers don't notice when that is set or the machine is suspended. */
+const LONGEST_SLEEP_MS = 3_600_000;
+
+type Following = { update(events: readonly StateEvent[]): void; stop(): void };
+
+/** Works with the present ACME settings. */
+const followHosts = (options: CertificateOptions): Following => {
+  const { clock, logger } = options;
+  const { state } = options.replicated;
+  const ended = new AbortController();
+  const act = createActions(options, ended.signal);
+  const sleep = sleepWith(clock);
+  const used = new Set<string>();
+  /** For each host that is followed: interrupts its wait or its step. */
+  const interrupts = new Map<string, AbortController>();
+  const acting = new Set<string>();
+
+  const follow = async (host: string): Promise<void> => {
+    while (!ended.signal.aborted) {
+      const stored = state.get("certificate", host);
+      const authority = authorityFor(host, state.cluster()?.spec?.acme);
+      const step = used.has(host) ? stepForUsed(host, stored, authority) : stepForUnused(stored);
+      if (step === undefined) break;
+      const interrupt = new AbortController();
+      const { signal } = interrupt;
+      interrupts.set(host, interrupt);
+      try {
+        // Even a step that is due waits for a turn of its own, because this may run while a command is applied.
+        const waitMs = Math.max(0, step.at - clock.now());
+        await sleep(Math.min(waitMs, LONGEST_SLEEP_MS), signal);
+        if (waitMs > 0) continue;
+        acting.add(host);
+        await act(step.action, { host, authority, signal }).finally(() => acting.delete(host));
+      } catch (error) {
+        if (!signal.aborted) logger.warn("failed to update a certificate, retrying", { host, error });
+        await sleep(RETRY_MS, signal);
+      }
+    }
+    interrupts.delete(host);
+  };
+
+  const review = (host: string): void => {
+    if (interrupts.has(host)) interrupts.get(host)!.abort();
+    else void follow(host);
+  };
+
+  const reviewRoutes = (service: Service | undefined): void => {
+    for (const { host } of routesOf(service)) {
+      if (state.needsCertificate(host) === used.has(host)) continue;
+      if (!used.delete(host)) used.add(host);
+      review(host);
+    }
+  };
+
+  for (const service of state.routedServices()) reviewRoutes(service);
+  for (const { id } of state.all("certificate")) if (!used.has(id)) review(id);
+
+  return {
+    update(events) {
+      for (const { table, object, previous } of events) {
+        if (table === "service") for (const service of [previous, object]) reviewRoutes(service);
+        // A write for former settings may be committed late.
+        if (table === "certificate" && !acting.has(object.id)) review(object.id);
+      }
+    },
+    stop() {
+      ended.abort();
+      for (const interrupt of interrupts.values()) interrupt.abort();
+    },
+  };
+};
+
+const changesSettings = ({ table, object, previous }: StateEvent): boolean =>
+  table === "cluster" && !sameData(object.spec?.acme, previous?.spec?.acme);
+
+export const followCertificates = (options: CertificateOptions): LeaderComponent => {
+  let following: Following | undefined;
+  let unwatch = (): void => {};
+
+  const restart = (): void => {
+    following?.stop();
+    following = followHosts(options);
+  };
+
+  const onBatch = ({ events, restored }: StateBatch): void => {
+    if (restored || events.some(changesSettings)) restart();
+    else following!.update(events);
+  };
+
+  return {
+    start() {
+      restart();
+      unwatch = options.replicated.state.watch(onBatch);
+    },
+    stop() {
+      unwatch();
+      following?.stop();
+    },
+  };
+};

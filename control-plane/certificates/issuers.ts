@@ -1,0 +1,58 @@
+// The local CA and the account at the authority. Each is created when the first host needs it.
+import type { Clock } from "#base/clock.ts";
+import { createLocalCa, issueHostCertificate } from "#base/node/x509-thread.ts";
+import type { AcmeAccount, IssuedCertificate, LocalCa } from "#proto/gen/certificate.ts";
+import type { AcmeConfig } from "#proto/gen/route.ts";
+import { registerAccount } from "./acme/thread.ts";
+import { acceptChain, readChain } from "./chain.ts";
+import type { Store } from "./store.ts";
+
+const LOCAL_VALIDITY_MS = 90 * 24 * 3_600_000;
+
+export type Issuers = {
+  issueLocally(host: string): Promise<IssuedCertificate>;
+  /** All calls must have the same settings. */
+  account(authority: AcmeConfig): Promise<AcmeAccount>;
+  forget(account: AcmeAccount): Promise<void>;
+};
+
+/** Calls that overlap share the result of the first. */
+const shared = <Args extends unknown[], T>(work: (...args: Args) => Promise<T>): typeof work => {
+  let running: Promise<T> | undefined;
+  return (...args) => {
+    running ??= work(...args).finally(() => {
+      running = undefined;
+    });
+    return running;
+  };
+};
+
+export const createIssuers = (store: Store, clock: Clock): Issuers => {
+  const localCa = shared(async (): Promise<LocalCa> => {
+    const known = store.issuers().localCa;
+    if (known && readChain(known.certificatePem).notAfter > clock.now() + LOCAL_VALIDITY_MS) return known;
+    const { keyPem, certificatePem } = await createLocalCa(clock.now());
+    const created = { keyPem, certificatePem: `${certificatePem}\n` };
+    await store.updateIssuers({ localCa: created });
+    return created;
+  });
+
+  return {
+    async issueLocally(host) {
+      const ca = await localCa();
+      const { keyPem, certificatePem } = await issueHostCertificate(ca, host, clock.now(), LOCAL_VALIDITY_MS);
+      return acceptChain(host, { keyPem, chainPem: certificatePem, directory: "" }, clock.now());
+    },
+    account: shared(async (authority) => {
+      const stored = store.issuers().account;
+      const known = stored?.directory === authority.directory ? stored : undefined;
+      if (known?.email === authority.email) return known;
+      const account = await registerAccount(authority, known?.keyPem);
+      await store.updateIssuers({ account });
+      return account;
+    }),
+    async forget({ keyPem }) {
+      if (store.issuers().account?.keyPem === keyPem) await store.updateIssuers({ account: undefined });
+    },
+  };
+};

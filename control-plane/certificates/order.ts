@@ -1,0 +1,126 @@
+// One attempt to get a certificate from an authority. The state has the order's URL, key and challenge, and the authority has
+// its progress. So an attempt can end anywhere, and the next one continues, also on another leader.
+import type { Clock } from "#base/clock.ts";
+import { sameData } from "#base/same-data.ts";
+import { sleepWith } from "#base/sleep.ts";
+import type { CertificateOrder, Challenge, IssuedCertificate } from "#proto/gen/certificate.ts";
+import type { AcmeConfig } from "#proto/gen/route.ts";
+import type { Login, OrderState } from "./acme/requests.ts";
+import { createOrder, finalizeOrder, readOrder, requestValidation } from "./acme/thread.ts";
+import { acceptChain } from "./chain.ts";
+import { AttemptError, type Failure, failureOf } from "./failure.ts";
+import type { Issuers } from "./issuers.ts";
+import type { Store } from "./store.ts";
+
+export const ATTEMPT_LIMIT_MS = 180_000;
+const POLL_MS = 1_000;
+/** The proxies of a cluster's first route may still be starting. */
+const SELF_CHECK_PAUSES_MS = [1_000, 1_500, 1_500];
+
+export type Attempt = {
+  readonly host: string;
+  readonly authority: AcmeConfig;
+  readonly store: Store;
+  readonly issuers: Issuers;
+  readonly clock: Clock;
+  readonly signal: AbortSignal;
+  nodesCaughtUp(): Promise<void>;
+  selfCheck(challenge: Challenge): Promise<Failure | undefined>;
+};
+
+const isAfterRejection = ({ host, store, clock }: Attempt): boolean =>
+  clock.now() < (store.get(host)?.failure?.rejections?.waitUntil ?? 0);
+
+/**
+ * Returns the failure of the self-check. Behind NAT or with split DNS it fails although the authority succeeds, so it only
+ * ends the attempt while the authority's last rejection is recent.
+ */
+const checkFirst = async (attempt: Attempt, challenge: Challenge): Promise<Failure | undefined> => {
+  await attempt.nodesCaughtUp();
+  let failure = await attempt.selfCheck(challenge);
+  if (failure && isAfterRejection(attempt)) throw new AttemptError({ ...failure, selfCheck: failure.code });
+  for (const ms of SELF_CHECK_PAUSES_MS) {
+    if (failure === undefined || attempt.signal.aborted) break;
+    await sleepWith(attempt.clock)(ms, attempt.signal);
+    failure = await attempt.selfCheck(challenge);
+  }
+  attempt.signal.throwIfAborted();
+  return failure;
+};
+
+/** An authority that can't connect does not know that the address is not the cluster's. */
+const explainRejection = (rejection: Failure, own: Failure | undefined): Failure => {
+  const knowsMore = rejection.code === "port_80_closed" && own?.code === "name_points_elsewhere";
+  return { ...rejection, ...(knowsMore && own), selfCheck: own?.code };
+};
+
+const accept = (
+  { host, clock }: Attempt,
+  { keyPem, directory }: CertificateOrder,
+  chainPem: string,
+): IssuedCertificate => {
+  try {
+    return acceptChain(host, { chainPem, keyPem, directory }, clock.now());
+  } catch (error) {
+    throw new AttemptError({ ...failureOf(error), isRejection: true });
+  }
+};
+
+const completeOrder = async (attempt: Attempt, login: Login, order: CertificateOrder): Promise<IssuedCertificate> => {
+  const { host, store, clock, signal } = attempt;
+  const end = clock.monotonic() + ATTEMPT_LIMIT_MS;
+  /** Some authorities show no progress until they have finished a step. */
+  const done = new Set<OrderState["needs"]>();
+  let ownFailure: Failure | undefined;
+
+  const advance = async (state: OrderState): Promise<void> => {
+    if (state.needs === "request") await finalizeOrder(login, state.url, host, order.keyPem);
+    if (state.needs !== "validation") return;
+    const challenges = [state.challenge];
+    if (!sameData(challenges, order.challenges)) await store.update(host, { order: { ...order, challenges } });
+    ownFailure = await checkFirst(attempt, state.challenge);
+    await requestValidation(login, state.url);
+  };
+
+  for (;;) {
+    signal.throwIfAborted();
+    const state = await readOrder(login, order.url);
+    if (state.needs === "nothing") return accept(attempt, order, state.chainPem);
+    if (state.needs === "replacement") throw new AttemptError(explainRejection(state.failure, ownFailure));
+    if (state.needs !== "time" && !done.has(state.needs)) {
+      done.add(state.needs);
+      await advance(state).catch(async (error) => {
+        // The authority refuses a step that a former leader has taken just before its end.
+        const isOvertaken = failureOf(error).isRejection && (await readOrder(login, order.url)).needs !== state.needs;
+        if (!isOvertaken) throw error;
+      });
+      continue;
+    }
+    const retryAfterMs = Math.max(POLL_MS, state.needs === "request" ? 0 : state.retryAfterMs);
+    if (clock.monotonic() + retryAfterMs > end)
+      throw new AttemptError({ code: "authority_down", detail: "it has not finished the order yet", retryAfterMs });
+    await sleepWith(clock)(retryAfterMs, signal);
+  }
+};
+
+/** Throws AttemptError, or the error of a write. */
+export const orderCertificate = async (attempt: Attempt): Promise<IssuedCertificate> => {
+  const { host, authority, store, issuers, signal } = attempt;
+  if (host.startsWith("*"))
+    throw new AttemptError({ code: "wildcard", detail: "they need a challenge in DNS", isRejection: true });
+  let order = store.get(host)?.order;
+  if (order?.challenges[0] && isAfterRejection(attempt)) await checkFirst(attempt, order.challenges[0]);
+  let account = store.issuers().account;
+  try {
+    account = await issuers.account(authority);
+    signal.throwIfAborted();
+    if (order?.account !== account.url) {
+      order = await createOrder({ authority, account }, host);
+      await store.update(host, { order });
+    }
+    return await completeOrder(attempt, { authority, account }, order);
+  } catch (error) {
+    if (account && failureOf(error).isAccountLost) await issuers.forget(account);
+    throw error;
+  }
+};

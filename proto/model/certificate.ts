@@ -1,0 +1,74 @@
+// Who issues the certificate of a host, and why that can fail.
+import type { AcmeConfig } from "#proto/gen/route.ts";
+
+const LETS_ENCRYPT = "https://acme-v02.api.letsencrypt.org/directory";
+
+/** Whether no public authority issues certificates for the name. */
+export const isLocalName = (host: string): boolean =>
+  !host.includes(".") || /(^|\.)(test|internal|localhost|local|home\.arpa)$/.test(host);
+
+/**
+ * The authority for a host, with its directory filled in. Undefined for the local CA. An own authority is also asked for the
+ * local names that it could validate, because those are the reason to run one.
+ */
+export const authorityFor = (host: string, acme: AcmeConfig | undefined): AcmeConfig | undefined => {
+  if (!acme?.email) return undefined;
+  const authority = { ...acme, directory: acme.directory || LETS_ENCRYPT };
+  if (!isLocalName(host)) return authority;
+  const isPublic = URL.parse(authority.directory)?.hostname.endsWith(".letsencrypt.org");
+  return isPublic || /^\*|(^|\.)localhost$/.test(host) ? undefined : authority;
+};
+
+/** By `CertificateFailure.code`. Its message is the summary with details. */
+export const CERTIFICATE_FAILURES = {
+  name_not_found: {
+    summary: "the name does not point here, because DNS has no address for it",
+    remedy: "Add an A or AAAA record that leads to the nodes",
+  },
+  name_points_elsewhere: {
+    summary: "the name does not point here",
+    remedy: "Make all its A and AAAA records lead to the nodes. Behind NAT, open port 80 and forward it to them",
+  },
+  port_80_closed: {
+    summary: "port 80 is closed",
+    remedy: "Open port 80 to everybody in all firewalls in front of the nodes",
+  },
+  rate_limited: {
+    summary: "the authority's rate limit is reached",
+    remedy: "Wait: the cluster tries again when the authority allows it",
+  },
+  caa: {
+    summary: "a CAA record forbids this authority",
+    remedy: "Add the authority to the CAA records of the domain",
+  },
+  name_refused: {
+    summary: "the authority refuses the name",
+    remedy: "Use a domain that you own, or give the route a certificate from a secret",
+  },
+  account_refused: {
+    summary: "the authority refuses the account",
+    remedy: "Check --acme-email and --acme-directory of `tsctl cluster update`",
+  },
+  authority_down: {
+    summary: "the authority is down or unreachable",
+    remedy: "Check --acme-directory of `tsctl cluster update`, and that all managers can reach it",
+  },
+  authority_untrusted: {
+    summary: "the authority's own certificate is not trusted",
+    remedy: "Give its CA to `tsctl cluster update --acme-ca FILE`",
+  },
+  wildcard: {
+    summary: "the cluster can't order wildcard certificates",
+    remedy: "Give the route a certificate from a secret",
+  },
+  bad_secret: {
+    summary: "the secret has no usable certificate",
+    remedy: "Put the key and the chain into the secret, in PEM",
+  },
+  failed: {
+    summary: "the certificate could not be issued",
+    remedy: "The cluster tries again. If it keeps failing, check --acme-directory of `tsctl cluster update`",
+  },
+} as const satisfies Record<string, { readonly summary: string; readonly remedy: string }>;
+
+export type CertificateFailureCode = keyof typeof CERTIFICATE_FAILURES;
