@@ -1,14 +1,16 @@
 // Examines paths with probes and explains each of them.
+
 import { setTimeout as sleep } from "node:timers/promises";
 import { TswarmError } from "#base/errors.ts";
 import type { Control } from "#client/connection.ts";
+import { balancingAdvice } from "#diagnosis/paths/balancing.ts";
 import { wasTried } from "#diagnosis/paths/checks/check.ts";
 import { readCluster } from "#diagnosis/paths/cluster-view.ts";
 import { diagnose } from "#diagnosis/paths/diagnose.ts";
 import type { Diagnosis } from "#diagnosis/paths/diagnosis.ts";
 import { type Evidence, together } from "#diagnosis/paths/evidence.ts";
 import { pathBehindName, withNodeBehind } from "#diagnosis/paths/node-names.ts";
-import { backendsOf, type Path, type Results } from "#diagnosis/paths/path.ts";
+import { backendsOf, balancingService, type Path, type Results } from "#diagnosis/paths/path.ts";
 import { pathsBetween } from "#diagnosis/paths/paths-between.ts";
 import { asProgramSees } from "#diagnosis/paths/programs/host-network.ts";
 import { withLog } from "#diagnosis/paths/programs/log.ts";
@@ -70,9 +72,10 @@ const examinePath = async (exam: Examination, path: Path, depth: Depth): Promise
 };
 
 const leftOut = (path: Path): string[] => {
-  const { tasks, all } = backendsOf(path);
+  const { tasks, eligible, all } = backendsOf(path);
   return [
-    ...(tasks.length < all.length
+    ...balancingAdvice(balancingService(path), all.length),
+    ...(tasks.length < eligible.length
       ? [`${path.client.name} has tried ${tasks.length} of the ${all.length} backends. Name a task to examine another`]
       : []),
     ...(path.otherClients

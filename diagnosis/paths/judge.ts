@@ -91,7 +91,7 @@ export const closedProbes = (path: Path, expect: Expected): Partial<Probe>[] => 
       : probes;
   if (client.task === undefined || publishedFor(path) !== undefined) return withPings([byName]);
   // A task always reaches itself, also by its virtual IP.
-  const { tasks } = backendsOf(path);
+  const tasks = backendsOf(path).all;
   const others = tasks.filter(({ id }) => expect !== "denied" || tasks.length === 1 || id !== client.task!.id);
   const direct = others.flatMap((task) => {
     const common = commonNetworks(cluster, client.task!, task);
@@ -104,8 +104,8 @@ export const closedProbes = (path: Path, expect: Expected): Partial<Probe>[] => 
 /** After `closedProbes`, these ask the servers about what the client's own link has let pass. */
 export const denialProbes = (path: Path, expect: Expected, results: readonly ProbeResult[]): Partial<Probe>[] => {
   if (expect !== "denied" || results.some(({ denied }) => denied)) return [];
-  const { tasks, port } = backendsOf(path);
-  return tasks.map(({ id }) => ({ taskId: id, kind: ProbeKind.PROBE_DENIAL, port }));
+  const { all, port } = backendsOf(path);
+  return all.map(({ id }) => ({ taskId: id, kind: ProbeKind.PROBE_DENIAL, port }));
 };
 
 /** The rules must deny the path, and a node must have seen that happen: a closed port refuses too. */

@@ -1,5 +1,6 @@
 // A path that `tsctl net why` explains, and the probes that examine it.
 
+import { behindPort, behindVirtualIps } from "#diagnosis/paths/balancing.ts";
 import {
   addressesOfTask,
   addressOn,
@@ -165,8 +166,28 @@ export const publishedFor = (path: Path): Published | undefined => {
   return numbered.find(isHere) ?? (isOfHost ? undefined : numbered[0]);
 };
 
-/** `all`: the running tasks that should accept the connection. `tasks`: those of them that are tried. */
-type Backends = { readonly all: readonly Task[]; readonly tasks: readonly Task[]; readonly port: number };
+/** The service whose load balancing chooses the backend. */
+export const balancingService = (path: Path): Service | undefined =>
+  path.end.kind === "tasks" ? path.end.service : publishedFor(path)?.service;
+
+const eligibleOf = (path: Path, all: readonly Task[]): readonly Task[] => {
+  const service = balancingService(path);
+  const { task } = path.client;
+  if (service?.spec?.loadBalancing === undefined) return all;
+  if (publishedFor(path) !== undefined) return behindPort(service, all, entryNode(path)?.id ?? "", task);
+  return task === undefined ? all : behindVirtualIps(service, all, task);
+};
+
+/**
+ * `all`: the running tasks that should accept the connection. `eligible`: those of them that this client can get. `tasks`: those
+ * of these that are tried.
+ */
+type Backends = {
+  readonly all: readonly Task[];
+  readonly eligible: readonly Task[];
+  readonly tasks: readonly Task[];
+  readonly port: number;
+};
 
 export const backendsOf = (path: Path): Backends => {
   const { end, to, sample } = path;
@@ -175,11 +196,13 @@ export const backendsOf = (path: Path): Backends => {
   const all = (published?.tasks ?? (end.kind === "tasks" ? end.tasks : []))
     .filter((task) => (isStandalone(task) ? isStarted(task) : isRunning(task)))
     .filter(({ nodeId }) => published?.port.mode !== PortMode.HOST || nodeId === entryNode(path)?.id);
-  if (sample === undefined || all.length <= sample.count) return { all, tasks: all, port };
-  const ordered = spread(all, ({ nodeId }) => nodeId);
+  const eligible = eligibleOf(path, all);
+  if (sample === undefined || eligible.length <= sample.count) return { all, eligible, tasks: eligible, port };
+  const ordered = spread(eligible, ({ nodeId }) => nodeId);
   return {
     all,
-    tasks: Array.from({ length: sample.count }, (_, i) => ordered[(sample.first + i) % all.length]!),
+    eligible,
+    tasks: Array.from({ length: sample.count }, (_, i) => ordered[(sample.first + i) % eligible.length]!),
     port,
   };
 };

@@ -7,7 +7,7 @@ import { canonicalAddress, formatIpv6 } from "#net/model/cidr.ts";
 import { digestHex } from "#net/model/digest.ts";
 import type { BackendsBySet, IndexedBackends, Senders } from "#net/model/host-state.ts";
 import { isContainerNs } from "#net/model/ifname.ts";
-import { modulusOf } from "#net/plan/nat/backend-sets.ts";
+import { isBucketMap, modulusOf } from "#net/plan/nat/backend-sets.ts";
 import { SENDER_SETS, sendersWith } from "#net/plan/nat/senders.ts";
 
 export type Listing = {
@@ -49,9 +49,9 @@ export const listOurTables = (path: string | null, ns: string): Listing | undefi
   const backendSets = new Map<string, IndexedBackends>();
   let sound = true;
   for (const { map } of objects) {
-    if (map === undefined || !chains.has(map.name)) continue;
+    if (map === undefined || !(chains.has(map.name) || isBucketMap(map.name))) continue;
     const backends = backendsByIndex(map.elem ?? []);
-    sound &&= backends !== undefined;
+    sound &&= backends !== undefined && (isBucketMap(map.name) || new Set(backends).size === backends.length);
     backendSets.set(map.name, backends ?? []);
   }
   const elements: string[] = [];
@@ -84,7 +84,7 @@ const elementText = (element: unknown, family: 4 | 6): string => {
 };
 
 /**
- * The backends in the elements of a map; undefined unless the keys are 0 to n - 1 and the values distinct addresses.
+ * The backends in the elements of a map; undefined unless the keys are 0 to n - 1 and the values addresses.
  */
 const backendsByIndex = (elements: readonly unknown[]): IndexedBackends | undefined => {
   const backends: string[] = [];
@@ -93,7 +93,7 @@ const backendsByIndex = (elements: readonly unknown[]): IndexedBackends | undefi
     if (!Number.isInteger(index) || index >= elements.length || isIP(backend) === 0) return undefined;
     backends[index] = canonicalAddress(backend);
   }
-  return new Set(backends).size === elements.length && !backends.includes(undefined as never) ? backends : undefined;
+  return backends.length === elements.length && !backends.includes(undefined as never) ? backends : undefined;
 };
 
 /**

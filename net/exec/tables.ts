@@ -11,7 +11,7 @@ import { encodeChanges, type NftChange } from "#net/codec/nft-transaction.ts";
 import { backendValue, indexKey, translation } from "#net/codec/nft-translation.ts";
 import type { Kernel, SeenTable } from "#net/exec/kernel.ts";
 import type { IndexedBackends } from "#net/model/host-state.ts";
-import { type BackendSetChange, modulusOf } from "#net/plan/nat/backend-sets.ts";
+import { type BackendSetChange, isBucketMap, modulusOf } from "#net/plan/nat/backend-sets.ts";
 import { deleteTables } from "#net/plan/nat/ruleset.ts";
 import { elementsOf, SENDER_SETS } from "#net/plan/nat/senders.ts";
 import type { NetOp } from "#net/plan/op.ts";
@@ -134,7 +134,7 @@ const nftChanges = ({ set, from, to }: BackendSetChange): NftChange[] => {
       elements: coming.map((i) => ({ key: indexKey(i), data: backendValue(to[i]!) })),
     },
   ];
-  if (modulusOf(from) !== modulusOf(to))
+  if (!isBucketMap(set.name) && modulusOf(from) !== modulusOf(to))
     changes.push({ op: "set-rule", chain: set.name, rule: translationOf(set, to) });
   return changes;
 };

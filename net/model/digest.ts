@@ -16,12 +16,16 @@ const halves = (text: string): readonly [number, number] => {
   return [mix(a ^ (b >>> 7)), mix(b ^ (a << 5))];
 };
 
-const mix = (h: number): number => {
+/** Scrambles 32 bits. Different inputs give different results. */
+export const mix = (h: number): number => {
   let x = h;
   x = Math.imul(x ^ (x >>> 16), 0x85ebca6b);
   x = Math.imul(x ^ (x >>> 13), 0xc2b2ae35);
   return (x ^ (x >>> 16)) >>> 0;
 };
+
+/** 32 bits of the digest. */
+export const digestNumber = (text: string): number => halves(text)[0];
 
 /** The digest as 16 hexadecimal digits. */
 export const digestHex = (text: string): string => {

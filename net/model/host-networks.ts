@@ -1,5 +1,6 @@
 // The desired networking of one host: the input of the planner. It says what should exist, but not how.
 
+import type { Balancing } from "#net/model/balancing.ts";
 import type { Options } from "#net/model/driver-options.ts";
 import type { Driver } from "#net/model/drivers.ts";
 import type { Cipher } from "#net/model/encryption.ts";
@@ -43,7 +44,7 @@ export type Relay = { readonly address: string; readonly via: string };
 export type ShortcutGroup = { readonly taskIds: readonly string[]; readonly ports: readonly Shortcut[] };
 
 /** A published port that the connecting container translates itself, like a virtual IP. All addresses have one family. */
-export type Shortcut = Pick<PublishedPort, "protocol" | "port" | "target"> & {
+export type Shortcut = Pick<PublishedPort, "protocol" | "port" | "target" | "balancing"> & {
   /** Of nodes. */
   readonly addresses: readonly string[];
   /** On a network of the container. Without any, connections go to the node. */
@@ -76,6 +77,8 @@ export type PublishedPort = {
   readonly target: number;
   /** Addresses on the ingress network, or on a bridge of this host. */
   readonly backends: readonly { readonly ipv4: string; readonly ipv6: string }[];
+  /** Absent: a random backend. */
+  readonly balancing?: Balancing;
 };
 
 export type NodeDataPath = {
@@ -119,6 +122,8 @@ export type VirtualService = {
   readonly ipv4: string;
   readonly ipv6: string;
   readonly backends: readonly { readonly ipv4: string; readonly ipv6: string }[];
+  /** Absent: a random backend. */
+  readonly balancing?: Balancing;
 };
 
 export type LocalContainer = {

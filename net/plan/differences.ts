@@ -222,6 +222,8 @@ const differenceOf = (op: NetOp, target: Target, observed: HostState): Found | u
         changed.flatMap((each) => (each[key].length === 0 ? [] : `${each[key].join(", ")} in ${each.name}`)).join("; ");
       const [expected, found] = [list("added"), list("removed")];
       const object = "backends in table inet tswarm";
+      if (expected === "" && found === "")
+        return differs("nftables", object, "the clients of each backend", `others in ${changed[0]!.name}`);
       if (found === "") return missing("nftables", object, expected);
       return expected === "" ? unexpected("nftables", object, found) : differs("nftables", object, expected, found);
     }

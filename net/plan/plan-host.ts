@@ -15,6 +15,7 @@ import { planNone } from "#net/plan/drivers/none.ts";
 import { planOverlay } from "#net/plan/drivers/overlay.ts";
 import { forwardingGuard, keepRouters, settleForwarding } from "#net/plan/forwarding.ts";
 import { noPlacement, type Placement } from "#net/plan/nat/backend-sets.ts";
+import { forContainer } from "#net/plan/nat/balanced-sets.ts";
 import { encryptedPortChains } from "#net/plan/nat/encrypted-ports.ts";
 import type { GatewayLink } from "#net/plan/nat/gateway-link.ts";
 import { hostRuleset } from "#net/plan/nat/masquerade.ts";
@@ -123,7 +124,8 @@ const planContainers = (desired: HostNetworks, observed: HostState, target: Targ
   for (const [shortcuts = [], containers] of Map.groupBy(inNamespaces, ({ taskId }) => shortcutsOf.get(taskId))) {
     const rulesetFor = rulesetsByNetworks(containers, shortcuts, observed);
     for (const container of containers) {
-      planContainer(container, networks, rulesetFor, target);
+      const ownRuleset: typeof rulesetFor = (on, guard) => forContainer(rulesetFor(on, guard), container.attachments);
+      planContainer(container, networks, ownRuleset, target);
       wantShortcutRouting(targetNamespace(target, container.netns), shortcuts);
     }
   }

@@ -1,6 +1,7 @@
 // The target: the objects that should exist, by namespace. Drivers write into it. It has the same form as the observed
 // state, so one comparison serves all drivers.
 
+import type { Attachment } from "#net/model/host-networks.ts";
 import {
   type AddressState,
   addressKey,
@@ -36,7 +37,11 @@ export type BackendSetSpec = {
   readonly port?: { readonly protocol: "tcp" | "udp" | "sctp"; readonly target: number };
 };
 
-export type BackendSet = BackendSetSpec & { readonly backends: IndexedBackends };
+export type BackendSet = BackendSetSpec & {
+  readonly backends: IndexedBackends;
+  /** In a ruleset that containers share: chooses the only backend for one of them (nat/balanced-sets.ts). */
+  readonly backendFor?: (attachments: readonly Attachment[]) => string | undefined;
+};
 
 export type TargetLink = {
   readonly name: string;
@@ -93,6 +98,8 @@ export type Ruleset = {
   /** The backends of `backendSets`, by name of the set. */
   readonly backends: BackendsBySet;
   readonly senders: Senders;
+  /** The same ruleset with other backends in its sets. */
+  withBackends(backendSets: readonly BackendSet[]): Ruleset;
 };
 
 export type Target = Map<string, TargetNamespace>;

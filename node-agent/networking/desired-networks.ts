@@ -17,6 +17,7 @@ import type {
 } from "#net/model/host-networks.ts";
 import { containerNs } from "#net/model/ifname.ts";
 import { meshMac } from "#net/model/mac.ts";
+import { balancingOf } from "#node-agent/networking/balancing.ts";
 import type { LanPlan } from "#node-agent/networking/lan/lan-attachment.ts";
 import type { View } from "#node-agent/session/view.ts";
 import type { Endpoint, PublishedService, ServiceEndpoint } from "#proto/gen/dispatcher.ts";
@@ -65,14 +66,15 @@ export const desiredNetworks = (view: NetworkView, self: Self, taskIds: Readonly
   if (mesh !== undefined && (view.published.size > 0 || view.hasRestrictedPorts)) used.add(ingress!.id);
   const services = Map.groupBy(view.services.values(), (service: ServiceEndpoint) => service.networkId);
   const withServices = (id: string): HostNetwork => {
-    const network = networkOf(view.networks.get(id)!, services.get(id) ?? [], self);
+    const network = networkOf(view.networks.get(id)!, services.get(id) ?? [], self, view.tasks);
     return mesh !== undefined && id === ingress!.id ? { ...network, mesh } : network;
   };
   const hostPorts = tasks.flatMap((task) => hostPortsOf(task, view.networks));
   const ownPorts = Map.groupBy(hostPorts, ({ port }) => port);
   // A container of a worker keeps its port when a service of the cluster publishes the same one.
   const isFree = (port: PublishedPort): boolean => !ownPorts.get(port.port)?.some((own) => overlaps(own, port));
-  const ingressPorts = mesh === undefined ? [] : [...view.published.values()].flatMap(publishedPortsOf).filter(isFree);
+  const inMesh = mesh === undefined ? [] : [...view.published.values()];
+  const ingressPorts = inMesh.flatMap((service) => publishedPortsOf(service, view.tasks)).filter(isFree);
   return {
     node: {
       vtep: self.ownVtep,
@@ -122,13 +124,11 @@ const publishedPort = (port: PortConfig, backends: PublishedPort["backends"]): P
   backends,
 });
 
-const publishedPortsOf = ({ ports, backends }: PublishedService): PublishedPort[] =>
-  ports.map((port) =>
-    publishedPort(
-      port,
-      backends.map(({ ipv4, ipv6 }) => ({ ipv4, ipv6 })),
-    ),
-  );
+const publishedPortsOf = (service: PublishedService, tasks: View["tasks"]): PublishedPort[] => {
+  const backends = service.backends.map(({ ipv4, ipv6 }) => ({ ipv4, ipv6 }));
+  const balancing = balancingOf(service, tasks);
+  return service.ports.map((port) => ({ ...publishedPort(port, backends), ...balancing }));
+};
 
 /**
  * Returns the task's ports of mode host. They lead to its address on a local bridge, or else on the ingress network. A
@@ -206,7 +206,12 @@ const nextInterfaceName = (used: Set<string>): string => {
   }
 };
 
-const networkOf = (network: Network, services: readonly ServiceEndpoint[], self: Self): HostNetwork => {
+const networkOf = (
+  network: Network,
+  services: readonly ServiceEndpoint[],
+  self: Self,
+  tasks: View["tasks"],
+): HostNetwork => {
   const spec = network.spec!;
   return {
     id: network.id,
@@ -217,16 +222,16 @@ const networkOf = (network: Network, services: readonly ServiceEndpoint[], self:
     parent: parentFor(spec.options, self) ?? "",
     subnets: network.subnets.map(({ subnet, gateway }) => ({ subnet, gateway })),
     internal: spec.internal || (driverProperties(spec.driver).needsParent && parentFor(spec.options, self) === ""),
-    services: services.filter((s) => s.vip4 !== "" || s.vip6 !== "").map(serviceOf),
+    services: services.filter((s) => s.vip4 !== "" || s.vip6 !== "").map((s) => serviceOf(s, tasks)),
   };
 };
 
-/** Local and remote backends are treated the same. */
-const serviceOf = (service: ServiceEndpoint): VirtualService => ({
+const serviceOf = (service: ServiceEndpoint, tasks: View["tasks"]): VirtualService => ({
   id: service.serviceId,
   ipv4: service.vip4,
   ipv6: service.vip6,
   backends: service.backends.map(({ ipv4, ipv6 }) => ({ ipv4, ipv6 })),
+  ...balancingOf(service, tasks),
 });
 
 const remoteOf = ({ networkId, ipv4, ipv6, mac, vtep }: Endpoint): RemoteEndpoint => ({

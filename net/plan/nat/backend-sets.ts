@@ -7,9 +7,15 @@
 //
 // Which backend has which index does not matter. Indexes are assigned so that few elements change, and two tables are
 // equal when their sets have the same backends.
+//
+// A bucket map is the exception. Its indexes are hashes of clients, so they do matter, and backends occur many times. It has
+// no chain: the rules of published ports refer to it, and these don't change with the backends.
 
 import type { BackendsBySet, IndexedBackends } from "#net/model/host-state.ts";
 import type { BackendSet, BackendSetSpec, Ruleset } from "#net/plan/target.ts";
+
+export const BUCKET_MAP_PREFIX = "buckets_";
+export const isBucketMap = (name: string): boolean => name.startsWith(BUCKET_MAP_PREFIX);
 
 /** Returns the backends that an existing table has in the set of that name; none if it has no such set. */
 export type Placement = (name: string) => IndexedBackends;
@@ -84,7 +90,8 @@ const compare = (have: BackendsBySet, want: Ruleset): BackendSetChanges => {
   const after = new Map<string, IndexedBackends>();
   for (const { backends, ...set } of want.backendSets) {
     const from = have.get(set.name) ?? NONE;
-    const to = assignIndexes(from, backends);
+    let to = from;
+    if (!sameBackends(from, backends)) to = isBucketMap(set.name) ? backends : assignIndexes(from, backends);
     if (to !== from) changes.push({ set, from, to });
     after.set(set.name, to);
   }
@@ -99,7 +106,7 @@ export const backendsOf = ({
   to,
 }: BackendSetChange): { readonly added: readonly string[]; readonly removed: readonly string[] } => {
   const [before, after] = [new Set(from), new Set(to)];
-  return { added: to.filter((b) => !before.has(b)), removed: from.filter((b) => !after.has(b)) };
+  return { added: [...after].filter((b) => !before.has(b)), removed: [...before].filter((b) => !after.has(b)) };
 };
 
 /** Whether both have the same backends at the same indexes. */

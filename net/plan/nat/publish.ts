@@ -10,7 +10,8 @@ import { contains, familyOf, isLoopback, splitPrefix } from "#net/model/cidr.ts"
 import type { PublishedPort } from "#net/model/host-networks.ts";
 import type { NamespaceState } from "#net/model/host-state.ts";
 import { linksOfContainers } from "#net/plan/forwarding.ts";
-import { assignIndexes, type Placement } from "#net/plan/nat/backend-sets.ts";
+import type { Placement } from "#net/plan/nat/backend-sets.ts";
+import { balancedSet, bucketLookup, bucketMap, bucketMapName } from "#net/plan/nat/balanced-sets.ts";
 import type { GatewayLink } from "#net/plan/nat/gateway-link.ts";
 import { AFTER_FIREWALLS, anyOf, type Chain, quoted, quotedLink } from "#net/plan/nat/ruleset.ts";
 import type { BackendSet } from "#net/plan/target.ts";
@@ -55,10 +56,7 @@ export const publishRules = (
   const dispatch = "fib daddr type local jump published";
   return {
     chains: [
-      ...published.map((port) => ({
-        name: chainName(port),
-        rules: familiesOf(port).map(({ family, ip }) => `meta nfproto ipv${family} goto ${backendSetName(port, ip)}`),
-      })),
+      ...published.map((port) => ({ name: chainName(port), rules: portRules(port) })),
       { name: PUBLISHED, rules: dispatchRules(published) },
       // With `route_localnet` containers could otherwise reach programs that listen on the host's loopback address
       // only.
@@ -75,7 +73,7 @@ export const publishRules = (
       { name: "output", hook: "nat hook output priority -100", rules: ["ip6 daddr ::1 accept", dispatch] },
       ...unanswered(published),
     ],
-    backendSets: published.flatMap((port) => backendSetsOf(port, isRouted, placement)),
+    backendSets: backendSetsOf(published, isRouted, placement),
     forward: ["ct status dnat accept", ...published.flatMap((port) => open(port, isRouted))],
     postrouting: [
       `ip saddr 127.0.0.0/8 oifname ${links} masquerade`,
@@ -153,13 +151,30 @@ const open = (port: PublishedPort, isRouted: IsRouted): string[] =>
 const familiesOf = ({ hostIp }: PublishedPort) =>
   FAMILIES.filter(({ family }) => hostIp === "" || family === familyOf(hostIp));
 
-const backendSetsOf = (port: PublishedPort, isRouted: IsRouted, placement: Placement): BackendSet[] =>
-  familiesOf(port).map(({ family, ip }) => {
-    const name = backendSetName(port, ip);
-    const backends = addressesOf(port, family).filter((address) => !isRouted(address));
-    const { protocol, target } = port;
-    return { name, family, port: { protocol, target }, backends: assignIndexes(placement(name), backends) };
-  });
+const portRules = (port: PublishedPort): string[] =>
+  familiesOf(port).map(({ family, ip }) =>
+    port.balancing?.mode === "client-ip"
+      ? `meta l4proto ${port.protocol} dnat ${ip} to ${bucketLookup(port.balancing, family)}:${port.target}`
+      : `meta nfproto ipv${family} goto ${backendSetName(port, ip)}`,
+  );
+
+const backendSetsOf = (published: readonly PublishedPort[], isRouted: IsRouted, placement: Placement): BackendSet[] => {
+  const sets: BackendSet[] = [];
+  const bucketMaps = new Map<string, BackendSet>();
+  for (const port of published)
+    for (const { family, ip } of familiesOf(port)) {
+      const { protocol, target, balancing } = port;
+      const backends = addressesOf(port, family).filter((address) => !isRouted(address));
+      if (balancing?.mode === "client-ip") {
+        const name = bucketMapName(balancing, family);
+        if (!bucketMaps.has(name)) bucketMaps.set(name, bucketMap(balancing, family, backends));
+      } else {
+        const spec = { name: backendSetName(port, ip), family, port: { protocol, target } };
+        sets.push(balancedSet(spec, backends, balancing, placement));
+      }
+    }
+  return [...sets, ...bucketMaps.values()];
+};
 
 const backendSetName = (port: PublishedPort, ip: string): string => `${chainName(port)}_${ip}`;
 

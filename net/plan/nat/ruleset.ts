@@ -10,7 +10,7 @@ import { fieldError } from "#base/errors.ts";
 import { digestHex } from "#net/model/digest.ts";
 import type { Senders } from "#net/model/host-state.ts";
 import { isContainerNs, isNameForRules } from "#net/model/ifname.ts";
-import { backendSetRule, renderMap } from "#net/plan/nat/backend-sets.ts";
+import { backendSetRule, isBucketMap, renderMap } from "#net/plan/nat/backend-sets.ts";
 import { renderSenders, senderRules } from "#net/plan/nat/senders.ts";
 import type { BackendSet, Ruleset } from "#net/plan/target.ts";
 
@@ -51,19 +51,22 @@ export const makeRuleset = (
         ];
   if (chains.length + guard.length === 0) return undefined;
   const digest = digestHex(JSON.stringify([chains, backendSets.map(({ backends: _, ...set }) => set), ...guard]));
-  const backends = new Map(backendSets.map(({ name, backends }) => [name, backends]));
-  let text: string | undefined;
-  return {
-    digest,
-    backendSets,
-    backends,
-    senders,
-    // Rendered on first use: most plans change at most backends or senders, and never need the text.
-    get text() {
-      text ??= renderTables(chains, guard, backendSets, senders, digest);
-      return text;
-    },
+  const withBackends = (sets: readonly BackendSet[]): Ruleset => {
+    let text: string | undefined;
+    return {
+      digest,
+      backendSets: sets,
+      backends: new Map(sets.map(({ name, backends }) => [name, backends])),
+      senders,
+      withBackends,
+      // Rendered on first use: most plans change at most backends or senders, and never need the text.
+      get text() {
+        text ??= renderTables(chains, guard, sets, senders, digest);
+        return text;
+      },
+    };
   };
+  return withBackends(backendSets);
 };
 
 const renderTables = (
@@ -73,7 +76,9 @@ const renderTables = (
   senders: Senders,
   digest: string,
 ): string => {
-  const setChains = backendSets.map((set) => ({ name: set.name, rules: [backendSetRule(set)] }));
+  const setChains = backendSets
+    .filter(({ name }) => !isBucketMap(name))
+    .map((set) => ({ name: set.name, rules: [backendSetRule(set)] }));
   const body = [
     ...backendSets.map(renderMap),
     ...[...setChains, ...chains].map((chain) => renderChain(chain, digest)),

@@ -6,7 +6,8 @@
 import { type Family, familyOf } from "#net/model/cidr.ts";
 import type { Shortcut } from "#net/model/host-networks.ts";
 import { MAIN_TABLE, OWN_NETWORKS, RETURN_ROUTES } from "#net/model/host-state.ts";
-import { assignIndexes, type Placement } from "#net/plan/nat/backend-sets.ts";
+import type { Placement } from "#net/plan/nat/backend-sets.ts";
+import { balancedSet } from "#net/plan/nat/balanced-sets.ts";
 import { anyOf, type Chain } from "#net/plan/nat/ruleset.ts";
 import { type BackendSet, type TargetNamespace, wantRule } from "#net/plan/target.ts";
 
@@ -59,9 +60,8 @@ export const shortcutRules = (all: readonly Shortcut[], placement: Placement): S
   const shortcuts = [...Map.groupBy(all, setName).values()].map(([first]) => first!);
   const backendSets = shortcuts.map((shortcut) => {
     const { protocol, target } = shortcut;
-    const name = setName(shortcut);
-    const backends = assignIndexes(placement(name), shortcut.backends);
-    return { name, family: familyOfShortcut(shortcut), port: { protocol, target }, backends };
+    const spec = { name: setName(shortcut), family: familyOfShortcut(shortcut), port: { protocol, target } };
+    return balancedSet(spec, shortcut.backends, shortcut.balancing, placement);
   });
   return { dispatch: dispatchRules(shortcuts), chains: sourceChains(shortcuts), backendSets };
 };

@@ -4,14 +4,20 @@
 //
 // A virtual IP without backends refuses connections at once, so that clients don't wait for a timeout.
 
+import type { Balancing } from "#net/model/balancing.ts";
 import type { Shortcut, VirtualService } from "#net/model/host-networks.ts";
-import { assignIndexes, noPlacement, type Placement } from "#net/plan/nat/backend-sets.ts";
+import { noPlacement, type Placement } from "#net/plan/nat/backend-sets.ts";
+import { balancedSet } from "#net/plan/nat/balanced-sets.ts";
 import { DROP_STRAY_RESETS } from "#net/plan/nat/invalid-packets.ts";
 import { anyOf, type Chain, makeRuleset } from "#net/plan/nat/ruleset.ts";
 import { shortcutRules } from "#net/plan/nat/shortcuts.ts";
 import type { BackendSet, Ruleset } from "#net/plan/target.ts";
 
-type Vip = { readonly address: string; readonly backends: readonly string[] };
+type Vip = {
+  readonly address: string;
+  readonly backends: readonly string[];
+  readonly balancing: Balancing | undefined;
+};
 const FAMILIES = [
   { family: 4, ip: "ip", unreachable: "icmp type host-unreachable" },
   { family: 6, ip: "ip6", unreachable: "icmpv6 type addr-unreachable" },
@@ -29,8 +35,8 @@ export const vipRuleset = (
   shortcuts: readonly Shortcut[] = [],
 ): Ruleset | undefined => {
   const byFamily = [
-    vipsOf(services.map((s) => ({ address: s.ipv4, backends: s.backends.map((b) => b.ipv4) }))),
-    vipsOf(services.map((s) => ({ address: s.ipv6, backends: s.backends.map((b) => b.ipv6) }))),
+    vipsOf(services.map((s) => ({ address: s.ipv4, backends: s.backends.map((b) => b.ipv4), balancing: s.balancing }))),
+    vipsOf(services.map((s) => ({ address: s.ipv6, backends: s.backends.map((b) => b.ipv6), balancing: s.balancing }))),
   ] as const;
   if (shortcuts.length === 0 && byFamily.every((vips) => vips.length === 0)) return makeRuleset(guard);
   const published = shortcutRules(shortcuts, placement);
@@ -43,7 +49,7 @@ export const vipRuleset = (
     // Services without backends get a set too. Their first backend is then an ordinary change of a set.
     for (const vip of vips) {
       const name = chainName(vip);
-      backendSets.push({ name, family, backends: assignIndexes(placement(name), vip.backends) });
+      backendSets.push(balancedSet({ name, family }, vip.backends, vip.balancing, placement));
     }
     dispatch.push(`${ip} daddr vmap ${anyOf(vips.map((vip) => `${vip.address} : goto ${chainName(vip)}`))}`);
     const all = anyOf(vips.map((vip) => vip.address));
@@ -70,9 +76,9 @@ export const vipRuleset = (
 
 const vipsOf = (all: readonly Vip[]): readonly Vip[] => {
   const seen = new Map<string, Vip>();
-  for (const { address, backends } of all)
+  for (const { address, backends, balancing } of all)
     if (address !== "" && !seen.has(address))
-      seen.set(address, { address, backends: backends.filter((b) => b !== "") });
+      seen.set(address, { address, backends: backends.filter((b) => b !== ""), balancing });
   return [...seen.values()];
 };
 

@@ -18,6 +18,7 @@ const shortcuts = ({
   options = {},
   db = { allowFrom: {} } as object,
   client = {},
+  loadBalancing = "",
 }): string[] => {
   const ports = [{ published: 8080, target: 80, hostIp }];
   const networks = Object.entries(SUBNETS);
@@ -44,7 +45,9 @@ const shortcuts = ({
       "id",
     ),
     services: mapOf(
-      networks.map(([networkId]) => ServiceEndpoint.fromPartial({ networkId, serviceId: "db", backends })),
+      networks.map(([networkId]) =>
+        ServiceEndpoint.fromPartial({ networkId, serviceId: "db", backends, loadBalancing }),
+      ),
     ),
     owners: mapOf(
       networks.flatMap(([networkId, net]) =>
@@ -61,7 +64,7 @@ const shortcuts = ({
     ),
   };
   return desiredShortcuts(view, "n1").flatMap((group) =>
-    group.ports.map((port) => `${port.addresses} > ${port.backends}`),
+    group.ports.map((port) => `${port.addresses} > ${port.backends} ${port.balancing?.mode ?? ""}`.trim()),
   );
 };
 
@@ -74,6 +77,7 @@ describe("shortcuts to published ports", () => {
     ["lead from all addresses of nodes to all tasks", {}, [TO_ALL]],
     ["don't exist between two ends without policy", { db: {} }, []],
     ["exist for a client with allow_to", { db: {}, client: { allowTo: {} } }, [TO_ALL]],
+    ["have the load balancing of their service", { loadBalancing: "client-ip" }, [`${TO_ALL} client-ip`]],
     ["need a common network", { on: [] }, []],
     ["prefer an overlay", { on: ["bridge", "overlay"] }, [TO_ALL]],
     ["lead to local tasks on a bridge", { on: ["bridge"] }, [`${OWN},192.0.2.2 > 10.2.0.1`]],

@@ -1,9 +1,11 @@
 // Chooses the published ports that containers translate themselves, so that policies see both ends of the connection
 // (docs/design/policy-names.md). Pure.
+
 import { familyOf, isLoopback } from "#net/model/cidr.ts";
 import { connectsContainers } from "#net/model/driver-options.ts";
 import { driverProperties } from "#net/model/drivers.ts";
 import type { Shortcut, ShortcutGroup } from "#net/model/host-networks.ts";
+import { balancingOf } from "#node-agent/networking/balancing.ts";
 import { hostPortOf } from "#node-agent/networking/desired-networks.ts";
 import type { View } from "#node-agent/session/view.ts";
 import type { AddressOwner } from "#proto/gen/policy_view.ts";
@@ -23,8 +25,10 @@ export type Entrance = {
   readonly taskId?: string;
 };
 
+type Backends = Pick<Shortcut, "balancing"> & { readonly owners: readonly AddressOwner[] };
+
 /** Undefined if containers of this node don't share that network with the port's owner. */
-type BackendsOn = (network: Network, entrance: Entrance) => readonly AddressOwner[] | undefined;
+type BackendsOn = (network: Network, entrance: Entrance) => Backends | undefined;
 
 const FIELDS = { 4: "ipv4", 6: "ipv6" } as const;
 
@@ -75,7 +79,8 @@ const backendsIn = (view: ShortcutView, self: string): BackendsOn => {
     const backends = tasks
       ?.flatMap((task) => owners.get(`${network.id} ${task.taskId}`) ?? [])
       .filter(({ nodeId }) => nodeId === self || !isPerNode(network));
-    return taskId !== undefined && backends?.length === 0 ? undefined : backends;
+    if (taskId !== undefined) return backends?.length ? { owners: backends } : undefined;
+    return service && backends && { owners: backends, ...balancingOf(service, view.tasks) };
   };
 };
 
@@ -85,9 +90,9 @@ const shortcutsTo = (entrance: Entrance, networks: readonly Network[], backendsO
   if (shared.length === 0) return [];
   const { protocol, port } = hostPortOf(entrance.port);
   return [...Map.groupBy(entrance.addresses, familyOf)].map(([family, addresses]) => {
-    const choices = shared.map((backends) => backends.flatMap((backend) => backend[FIELDS[family]] || []));
-    const backends = choices.find((choice) => choice.length > 0) ?? [];
-    return { addresses, protocol, port, target: entrance.port.target, backends };
+    const { owners = [], balancing } = shared.find((on) => on.owners.some((owner) => owner[FIELDS[family]])) ?? {};
+    const backends = owners.flatMap((owner) => owner[FIELDS[family]] || []);
+    return { addresses, protocol, port, target: entrance.port.target, backends, ...(balancing && { balancing }) };
   });
 };
 
