@@ -1,0 +1,252 @@
+// Runs HAProxy for the routes of a node. Changes go through its runtime API. The process is replaced only when it has no spare
+// pool left, or after an upgrade. See docs/design/https.md.
+import { existsSync, rmSync, statSync } from "node:fs";
+import { availableParallelism } from "node:os";
+import { TswarmError } from "#base/errors.ts";
+import { type ProcessWatch, watchProcess } from "#base/linux/pidfd.ts";
+import { routeKey } from "#proto/model/route.ts";
+import { Certificates } from "./certificates.ts";
+import { backendConfig, backendsOf, commonConfig, MAPS, mapFile } from "./config.ts";
+import { Counters } from "./counters.ts";
+import { Desired } from "./desired.ts";
+import { digest, poolIn } from "./entries.ts";
+import { createFolder, type Folder, findHaproxy, writeShared } from "./folder.ts";
+import { emptyMaps, mapText, readMap, takeMapChanges, updateMaps } from "./maps.ts";
+import { followOutput, type Output } from "./output.ts";
+import { CONFIG_FILE, findProcesses, kill, type ProxyProcess, retire, startProcess } from "./processes.ts";
+import { type Ask, askAt } from "./runtime-api.ts";
+import { Servers } from "./servers.ts";
+import type { ProxyChanges, ProxyOptions, RunningProxy, ServiceCounters } from "./types.ts";
+
+const MIN_POOLS = 64;
+/** Each server needs memory for each thread. */
+const MAX_THREADS = 16;
+/** HAProxy does not report when a disabled server has become unused. */
+const DELETE_DELAY_MS = 30_000;
+
+class Haproxy implements RunningProxy {
+  readonly #end = Promise.withResolvers<Error>();
+  readonly ended = this.#end.promise;
+  readonly #ask: Ask = async (command) => {
+    this.#checkOpen();
+    return askAt(this.#folder.path, this.#process!.socket, command);
+  };
+  readonly #config = commonConfig({
+    threads: Math.min(availableParallelism(), MAX_THREADS),
+    ipv6: existsSync("/proc/net/if_inet6"),
+  });
+  readonly #version = digest(
+    `${statSync(findHaproxy()).mtimeMs} ${this.#config} ${backendsOf(0).map((name) => backendConfig(name, new Map()))}`,
+  );
+  readonly #options: ProxyOptions;
+  readonly #folder: Folder;
+  readonly #output: Output;
+  readonly #certificates: Certificates;
+  readonly #servers = new Servers(this.#ask);
+  readonly #maps = emptyMaps();
+  #counters = new Counters(this.#ask);
+  #desired = new Desired();
+  #process: ProxyProcess | undefined;
+  #watch: ProcessWatch | undefined;
+  #deletion: NodeJS.Timeout | undefined;
+  #queue: Promise<unknown> = Promise.resolve();
+  #isClosed = false;
+
+  constructor(options: ProxyOptions) {
+    this.#options = options;
+    this.#folder = createFolder(options.folder);
+    this.#certificates = new Certificates(this.#ask, this.#folder);
+    this.#output = followOutput(options.folder, options.logger);
+  }
+
+  async adopt(): Promise<void> {
+    const namespace = statSync(this.#options.namespace).ino;
+    for (const process of findProcesses(this.#folder.path)) {
+      if (process.namespace !== namespace) await kill(process);
+      else if (this.#process === undefined && (await this.#isServing(process))) this.#follow(process);
+      else retire(process);
+    }
+    if (this.#process === undefined) return;
+    const isCurrent = this.#process.version === this.#version;
+    for (const map of MAPS) if (isCurrent || map === "challenges") this.#maps[map] = await readMap(this.#ask, map);
+    this.#desired = new Desired(new Map(this.#maps.routes.values().map(poolIn)));
+    for (const map of MAPS) for (const key of this.#maps[map].keys()) this.#desired.changed.keys[map].add(key);
+    if (!isCurrent) return;
+    await this.#read();
+    // Another service may get a pool that an interrupted change has left with servers.
+    const used = new Set(this.#maps.routes.values().map((value) => poolIn(value)[1]));
+    for (const pool of this.#desired.changed.pools)
+      if (!used.has(pool)) await this.#servers.disableOthers(pool, undefined);
+    await this.#counters.reset();
+    this.#options.logger.info("proxy adopted", { pid: this.pid() });
+  }
+
+  update(changes: ProxyChanges): Promise<void> {
+    return this.#enqueue(async () => {
+      this.#desired.change(changes);
+      if (this.#process?.version !== this.#version || this.#desired.poolCount > this.#process.capacity)
+        await this.#replace();
+      await this.#apply();
+      this.#deleteServersLater();
+    });
+  }
+
+  routeErrors(): Record<string, string> {
+    const ofCertificates = [...this.#certificates.errors].flatMap(([host, error]) =>
+      this.#desired.httpsRoutes(host).map((route) => [routeKey(route), error]),
+    );
+    return Object.fromEntries([...ofCertificates, ...this.#desired.problems()]);
+  }
+
+  counters(): Promise<ServiceCounters[]> {
+    return this.#enqueue(() => this.#counters.byService(this.#desired.pools));
+  }
+
+  pid(): number {
+    return this.#process!.pid;
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    clearTimeout(this.#deletion);
+    this.#watch?.close();
+    this.#output.close();
+  }
+
+  #checkOpen(): void {
+    if (this.#isClosed) throw new TswarmError("unavailable", "the proxy is closed");
+  }
+
+  #enqueue<T>(work: () => Promise<T>): Promise<T> {
+    const result = this.#queue.then(work);
+    // The caller gets the error.
+    this.#queue = result.catch(() => {});
+    return result;
+  }
+
+  /** A process that hangs is killed, because it would keep the ports. */
+  async #isServing(process: ProxyProcess): Promise<boolean> {
+    try {
+      return /^Stopping: 0$/m.test(await askAt(this.#folder.path, process.socket, "show info"));
+    } catch (error) {
+      const { code = "" } = error as NodeJS.ErrnoException;
+      if (["ENOENT", "ECONNREFUSED", "ECONNRESET", "EPIPE"].includes(code)) return false;
+      if (!(error instanceof TswarmError)) throw error;
+      this.#options.logger.error("proxy does not answer, killing it", { pid: process.pid, error });
+      await kill(process);
+      return false;
+    }
+  }
+
+  /** @param exit only known for a child of this process */
+  #follow(process: ProxyProcess, exit?: Promise<number>): void {
+    this.#checkOpen();
+    this.#process = process;
+    this.#watch?.close();
+    this.#watch = watchProcess(process.pid, async () => this.#end.resolve(this.#failure("has ended", await exit)));
+  }
+
+  #failure(what: string, code: number | undefined): Error {
+    const summary = `HAProxy ${what}${code === undefined ? "" : ` with exit code ${code}`}`;
+    const messages = this.#output.takeRecent();
+    return new TswarmError("unavailable", messages === "" ? summary : `${summary}: ${messages}`);
+  }
+
+  async #read(): Promise<void> {
+    for (const pool of await this.#servers.read()) this.#desired.changed.pools.add(pool);
+    for (const host of await this.#certificates.read()) this.#desired.changed.hosts.add(host);
+  }
+
+  /** Starts a process that has all routes. Its predecessor serves until then, and also if that fails. */
+  async #replace(): Promise<void> {
+    this.#checkOpen();
+    const capacity = Math.max(MIN_POOLS, Math.ceil(this.#desired.poolCount * 1.5));
+    const backends = [...Array(capacity).keys()].flatMap((pool) =>
+      backendsOf(pool).map((name) => backendConfig(name, this.#desired.pools.get(pool)?.servers ?? new Map())),
+    );
+    writeShared(this.#folder, CONFIG_FILE, this.#config + backends.join(""));
+    takeMapChanges(this.#maps, this.#desired);
+    for (const map of MAPS) writeShared(this.#folder, mapFile(map), mapText(this.#maps[map]));
+    const saved = this.#certificates.saved();
+    try {
+      await this.#start(capacity, saved);
+    } catch (error) {
+      if (saved.size === 0) throw error;
+      // A newer OpenSSL may refuse one of them.
+      this.#options.logger.warn("failed to start proxy, retrying with one certificate at a time", { error });
+      await this.#start(capacity, new Map());
+    }
+    this.#counters = new Counters(this.#ask);
+    await this.#read();
+  }
+
+  async #start(capacity: number, certificates: ReadonlyMap<string, string>): Promise<void> {
+    this.#checkOpen();
+    this.#certificates.writeList(certificates);
+    const { namespace, logger } = this.#options;
+    const predecessor = this.#process;
+    const { process, exit } = startProcess(this.#folder, {
+      namespace,
+      capacity,
+      predecessor,
+      version: this.#version,
+      stderr: this.#output.fd,
+    });
+    if (!(await this.#isServing(process))) {
+      await kill(process);
+      throw this.#failure("has failed to start", await exit);
+    }
+    if (predecessor) retire(predecessor);
+    this.#follow(process, exit);
+    logger.info("proxy started", { pid: process.pid, replaces: predecessor?.pid });
+  }
+
+  /** Routes lead to a pool only while it has its servers. */
+  async #apply(): Promise<void> {
+    const { changed, pools } = this.#desired;
+    for (const pool of changed.pools) await this.#servers.add(pool, pools.get(pool));
+    await updateMaps(this.#ask, this.#maps, this.#desired);
+    for (const pool of changed.pools) {
+      await this.#servers.disableOthers(pool, pools.get(pool));
+      if (!pools.has(pool)) await this.#counters.reset(pool);
+    }
+    changed.pools.clear();
+    for (const host of changed.hosts) {
+      const certificate = this.#desired.certificateOf(host);
+      // A host keeps its certificate until it gets another one.
+      if (certificate) await this.#certificates.set(host, certificate.pem);
+      else if (this.#desired.httpsRoutes(host).length === 0) await this.#certificates.remove(host);
+      else this.#certificates.errors.delete(host);
+    }
+    changed.hosts.clear();
+  }
+
+  #deleteServersLater(): void {
+    if (this.#isClosed || !this.#servers.hasDisabled) return;
+    this.#deletion ??= setTimeout(async () => {
+      // After a failure, it is unknown which servers the process has.
+      await this.#enqueue(() => this.#servers.deleteUnused()).catch(this.#end.resolve);
+      this.#deletion = undefined;
+      this.#deleteServersLater();
+    }, this.#options.deleteDelayMs ?? DELETE_DELAY_MS);
+  }
+}
+
+/** Adopts the proxy that runs in the folder, or starts one. `all` has all services. */
+export const openProxy = async (options: ProxyOptions, all: ProxyChanges): Promise<RunningProxy> => {
+  const proxy = new Haproxy(options);
+  try {
+    await proxy.adopt();
+    await proxy.update(all);
+    return proxy;
+  } catch (error) {
+    proxy.close();
+    throw error;
+  }
+};
+
+/** Ends the processes of a closed proxy with their connections, and removes the folder. Both may be missing. */
+export const stopProxy = async (folder: string): Promise<void> => {
+  await Promise.all(findProcesses(folder).map(kill));
+  rmSync(folder, { recursive: true, force: true });
+};

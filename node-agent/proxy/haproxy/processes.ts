@@ -1,0 +1,92 @@
+// Starts, finds and ends HAProxy's processes. There is no master process: the agent does its work. Like conmon, they have their
+// own sessions and stay in the agent's control group, of which systemd stops only the agent.
+import { readdirSync, rmSync, statSync } from "node:fs";
+import { constants } from "node:os";
+import { join } from "node:path";
+import { closeFd, openFd } from "#base/linux/descriptors.ts";
+import { isAlive, type ProcessId, processId, SIGKILL, sendSignal, watchProcess } from "#base/linux/pidfd.ts";
+import { PROGRAM_ENV, spawn } from "#base/linux/spawn.ts";
+import { unixListener } from "#base/linux/unix-sockets.ts";
+import { readTextIfExists } from "#base/node/files.ts";
+import { writeSysctl } from "#net/kernel/sysctl.ts";
+import { inFolder } from "./config.ts";
+import { type Folder, findHaproxy, share, writeShared } from "./folder.ts";
+import { withShortPath } from "./runtime-api.ts";
+
+export const CONFIG_FILE = "haproxy.cfg";
+const RECORDS = "processes.json";
+
+export type ProxyProcess = ProcessId & {
+  /** The name of the socket of its runtime API. */
+  readonly socket: string;
+  /** The inode of its network namespace. */
+  readonly namespace: number;
+  /** Differs if the program or the common configuration does. */
+  readonly version: string;
+  /** How many pools it has. */
+  readonly capacity: number;
+};
+
+/** Those that are alive, with the newest first. */
+export const findProcesses = (folder: string): ProxyProcess[] =>
+  (JSON.parse(readTextIfExists(join(folder, RECORDS)) ?? "[]") as ProxyProcess[]).filter(isAlive);
+
+export type StartOptions = Pick<ProxyProcess, "version" | "capacity"> & {
+  readonly namespace: string;
+  readonly stderr: number;
+  /** The new process shares its listening sockets, so no waiting connection is lost. */
+  readonly predecessor: ProxyProcess | undefined;
+};
+
+/** The runtime API accepts connections at once, and answers when the process is ready. */
+export const startProcess = (
+  folder: Folder,
+  options: StartOptions,
+): { process: ProxyProcess; exit: Promise<number> } => {
+  const { namespace, version, capacity, predecessor } = options;
+  const others = findProcesses(folder.path);
+  for (const name of readdirSync(folder.path))
+    if (name.endsWith(".sock") && name !== predecessor?.socket) rmSync(join(folder.path, name));
+  writeSysctl(namespace, "net/ipv4/ip_unprivileged_port_start", 0);
+  // Both tools replace themselves with the next program.
+  const argv = [
+    ...["nsenter", `--net=${namespace}`],
+    ...[
+      "setpriv",
+      `--reuid=${folder.uid}`,
+      `--regid=${folder.gid}`,
+      "--clear-groups",
+      "--no-new-privs",
+      "--bounding-set=-all",
+    ],
+    ...[findHaproxy(), "-db", "-f", inFolder(CONFIG_FILE)],
+    ...(predecessor ? ["-x", inFolder(predecessor.socket)] : []),
+  ];
+  const socket = `${crypto.randomUUID()}.sock`;
+  const listener = withShortPath(folder.path, socket, unixListener);
+  let directory: number | undefined;
+  try {
+    directory = openFd(folder.path);
+    share(folder, socket, 0o660);
+    const inode = statSync(namespace).ino;
+    const { pid, exit } = spawn(argv, ["null", "null", options.stderr, listener, directory], PROGRAM_ENV);
+    const process = { ...processId(pid), socket, namespace: inode, version, capacity };
+    try {
+      writeShared(folder, RECORDS, JSON.stringify([process, ...others]));
+    } catch (error) {
+      sendSignal(process, SIGKILL);
+      throw error;
+    }
+    return { process, exit };
+  } finally {
+    closeFd(listener);
+    if (directory !== undefined) closeFd(directory);
+  }
+};
+
+/** The process stops accepting, and ends with its last connection. */
+export const retire = (process: ProcessId): void => void sendSignal(process, constants.signals.SIGUSR1);
+
+export const kill = async (process: ProcessId): Promise<void> => {
+  if (sendSignal(process, SIGKILL)) await new Promise<void>((resolve) => watchProcess(process.pid, resolve));
+};

@@ -1,0 +1,50 @@
+// What the agent asks of the proxy.
+import type { Logger } from "#base/log.ts";
+import type { Route } from "#proto/gen/route.ts";
+import type { ServedCertificate } from "#proto/gen/route_view.ts";
+
+export type ProxiedService = {
+  readonly name: string;
+  readonly routes: readonly Route[];
+  /** The tasks that get requests, each with one address of either family. */
+  readonly backends: readonly { readonly taskId: string; readonly address: string }[];
+};
+
+/** Items by their ids. Undefined removes one. An item that has not changed costs only a comparison. */
+export type ProxyChanges = {
+  readonly services?: ReadonlyMap<string, ProxiedService | undefined>;
+  /** An adopted proxy keeps its certificates and challenges until this is present for the first time, with all of them. */
+  readonly certificates?: ReadonlyMap<string, ServedCertificate | undefined>;
+};
+
+export type ProxyOptions = {
+  /** The path of the network namespace, in which it listens on the ports 80 and 443 of all addresses. */
+  readonly namespace: string;
+  /** On a tmpfs, for the proxy alone. It is created if it is missing. */
+  readonly folder: string;
+  readonly logger: Logger;
+  /** The time between attempts to free the memory of removed tasks. */
+  readonly deleteDelayMs?: number;
+};
+
+export type ServiceCounters = {
+  readonly serviceId: string;
+  readonly requests: number;
+  /** By class of status: "1xx" to "5xx". */
+  readonly responses: Readonly<Record<string, number>>;
+};
+
+export type RunningProxy = {
+  /** Resolves when new requests follow the changes. Calls are queued. After a rejection, close and open the proxy. */
+  update(changes: ProxyChanges): Promise<void>;
+  /** Why routes are not served, by host and path. */
+  routeErrors(): Record<string, string>;
+  /** Since the proxy was opened, or its process was replaced. */
+  counters(): Promise<ServiceCounters[]>;
+  /** Resolves with the reason if the process ends. Then close and open the proxy. */
+  readonly ended: Promise<Error>;
+  /** Of the process that accepts connections. */
+  pid(): number;
+  /** Stops watching. The process keeps serving. */
+  close(): void;
+};
