@@ -1,6 +1,8 @@
 // Prepares requests that publish ports in mode ingress. Programs of a host open ports without a notification, so a node's
 // description may lack them for a minute. Nodes are therefore asked for a new one before a port is checked against it.
+
 import type { Clock } from "#base/clock.ts";
+import { sameData } from "#base/same-data.ts";
 import type { Broker } from "#control-plane/dispatcher/broker.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { NodeState, type PortConfig, type ServiceSpec } from "#proto/gen/types.ts";
@@ -19,6 +21,10 @@ const fixedPortsOf = (spec: ServiceSpec | undefined): PortConfig[] =>
 export const hasPortOnAddress = (spec: ServiceSpec | undefined): boolean =>
   fixedPortsOf(spec).some(({ hostIp }) => hostIp !== "");
 
+/** The same for routes, which conflict with published ports and with the certificates of other routes. */
+export const hasNewRoutes = (spec: ServiceSpec | undefined, before?: ServiceSpec): boolean =>
+  spec !== undefined && spec.routes.length > 0 && !sameData(spec.routes, before?.routes);
+
 /** Agents hold the ports that are published already, so no program can have opened them. */
 const isNew = (state: ReadTx, port: PortConfig): boolean =>
   !state
@@ -32,7 +38,8 @@ export const refreshListeners = async (
   clock: Pick<Clock, "after">,
   specs: readonly (ServiceSpec | undefined)[],
 ): Promise<void> => {
-  if (!specs.some((spec) => fixedPortsOf(spec).some((port) => isNew(state, port)))) return;
+  const startsProxies = !state.hasRoutes() && specs.some((spec) => hasNewRoutes(spec));
+  if (!startsProxies && !specs.some((spec) => fixedPortsOf(spec).some((port) => isNew(state, port)))) return;
   const { promise: timeout, resolve: giveUp } = Promise.withResolvers<void>();
   const cancel = clock.after(TIMEOUT_MS, giveUp);
   const ask = async (nodeId: string): Promise<void> => {

@@ -1,5 +1,6 @@
 // The items of the ingress network from which the proxies of nodes serve routes.
 
+import { servedPem } from "#base/node/key-and-chain.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { deriveMac } from "#net/model/mac.ts";
 import type { Assignment } from "#proto/gen/dispatcher.ts";
@@ -25,7 +26,7 @@ const servedCertificate = (state: ReadTx, id: string): ServedCertificate | undef
   // The index decides, because a host may look like the id of any secret.
   if (state.isCertificateSecret(id)) {
     const data = state.get("file", id)?.spec?.data;
-    return data && { id, pem: Buffer.from(data).toString(), challenges: [] };
+    return data && { id, pem: servedPem(data), challenges: [] };
   }
   const stored = state.needsCertificate(id) ? state.get("certificate", id) : undefined;
   if (stored === undefined) return undefined;

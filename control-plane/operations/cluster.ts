@@ -9,8 +9,11 @@ import { Cluster, ClusterSpec, Network, NetworkSpec, NodeAvailability } from "#p
 import { clusterTimeIssues } from "#proto/model/cluster-times.ts";
 import { USERNS_MODES } from "#specs/container/user-namespace.ts";
 import { eventBusIssues } from "#specs/event-bus.ts";
+import { Issues } from "#specs/issues.ts";
 import { ingressSubnetIssues } from "#specs/network/address-ranges.ts";
 import { retireFile } from "./files.ts";
+import { checkFloating } from "./floating-addresses.ts";
+import { checkAcme } from "./routes/acme.ts";
 import { removeService } from "./services.ts";
 
 export type InitCluster = {
@@ -57,6 +60,14 @@ const checkUsernsMode = ({ usernsMode }: ClusterSpec): void => {
     throw fieldError("invalid", "usernsMode", `${JSON.stringify(usernsMode)} is not a mode`, "Use auto or host");
 };
 
+/** The spec with its ACME settings and floating addresses as they are stored. Throws TswarmError `invalid`. */
+const withRouteSettings = (tx: Tx, spec: ClusterSpec): ClusterSpec => {
+  const issues = new Issues();
+  const checked = { ...spec, acme: checkAcme(issues, spec.acme), floating: checkFloating(issues, tx, spec.floating) };
+  throwIfInvalid("The cluster", issues.list);
+  return checked;
+};
+
 /** The ingress network is not predefined: users can remove it and create another one. */
 const createIngress = (tx: Tx, ctx: WriteContext, { ingressSubnets }: ClusterSpec): void => {
   throwIfInvalid("The cluster", ingressSubnetIssues("ingressSubnets", ingressSubnets));
@@ -87,7 +98,7 @@ export const initCluster = (tx: Tx, ctx: WriteContext, input: InitCluster): Clus
     ...input,
     lockVersion: input.unlockKey ? 1 : 0,
     requiredVersion: FIRST_REQUIRED_VERSION,
-    spec: withDefaults(input.spec, input.id),
+    spec: withRouteSettings(tx, withDefaults(input.spec, input.id)),
   });
   tx.put("cluster", cluster);
   // The allocator chooses their subnets once a node is ready, because it must avoid the routes which that node reports.
@@ -110,7 +121,7 @@ export const openCluster = (
   const cluster = existingCluster(tx);
   if (!cluster.private)
     throw fieldError("conflict", "cluster", "it is open already", "Add nodes with `tsctl cluster join-token`");
-  const spec = withDefaults(input.spec ?? ClusterSpec.fromPartial({}), cluster.id);
+  const spec = withRouteSettings(tx, withDefaults(input.spec ?? ClusterSpec.fromPartial({}), cluster.id));
   spec.usernsMode ??= cluster.spec?.usernsMode;
   checkUsernsMode(spec);
   throwIfInvalid("The cluster", [...clusterTimeIssues(spec), ...eventBusIssues(spec.eventBus)]);
@@ -157,7 +168,7 @@ export const closeCluster = (
   tx.put("cluster", {
     ...cluster,
     private: true,
-    spec: { ...cluster.spec!, autolock: false },
+    spec: { ...cluster.spec!, autolock: false, acme: undefined, floating: undefined },
     joinTokenWorker: tokens.worker,
     joinTokenManager: tokens.manager,
     ...lockFor(cluster, ""),
@@ -190,7 +201,7 @@ export const updateCluster = (
   const cluster = existingCluster(tx);
   checkVersion("cluster", cluster.meta?.version ?? 0, input.version);
   const before = cluster.spec!;
-  const spec = input.spec ?? before;
+  const spec = withRouteSettings(tx, input.spec ?? before);
   const kept = { ...spec };
   for (const field of CHANGEABLE) Object.assign(kept, { [field]: before[field] });
   const wanted = ClusterSpec.encode(kept).finish();

@@ -1,5 +1,6 @@
 // Secrets and configs. Their data never changes: a new version is a new object with the same name, and services refer to
 // a version by its id. So a changed file is rolled out like any other change of a service.
+
 import { fieldError, throwIfInvalid } from "#base/errors.ts";
 import { sameData } from "#base/same-data.ts";
 import { isSameName } from "#base/text/same-name.ts";
@@ -12,6 +13,7 @@ import { coded, noSuch } from "#proto/model/reasons.ts";
 import { Issues } from "#specs/issues.ts";
 import { checkName } from "#specs/names.ts";
 import { byIdPrefix, pick } from "./references.ts";
+import { moveCertificates } from "./routes/certificates.ts";
 
 /** Docker's limits. */
 export const MOST_BYTES: Readonly<Record<FileKind, number>> = { secret: 500 << 10, config: 1000 << 10 };
@@ -38,11 +40,14 @@ export const referencesOf = (spec: ServiceSpec | undefined): readonly FileRefere
   ...(spec?.task?.container?.registryAuth ? [spec.task.container.registryAuth] : []),
 ];
 
+const usedIds = (spec: ServiceSpec | undefined): string[] => [
+  ...referencesOf(spec).map(({ id }) => id),
+  ...(spec?.routes ?? []).flatMap(({ certificateId }) => certificateId || []),
+];
+
 /** The services that use this version of a secret or config. */
 export const usersOf = (tx: ReadTx, id: string): Service[] =>
-  [...tx.all("service")].filter(
-    ({ spec, pendingDelete }) => !pendingDelete && referencesOf(spec).some((reference) => reference.id === id),
-  );
+  [...tx.all("service")].filter(({ spec, pendingDelete }) => !pendingDelete && usedIds(spec).includes(id));
 
 /** Finds a secret or config by id, name or unique id prefix. Throws TswarmError: not_found, invalid (ambiguous). */
 export const resolveFile = (tx: ReadTx, kind: FileKind, ref: string): SharedFile => {
@@ -96,7 +101,12 @@ export const updateFile = (
     throw fieldError("invalid", "data", ONLY_LABELS, `Publish new data with \`tsctl ${kind} rotate\``);
   if (specName(spec) !== specName(before))
     throw fieldError("invalid", "annotations.name", coded("no_rename", { kind }), `Keep the name ${specName(before)}`);
-  if (isChanged) return replaceFile(tx, ctx, file, spec);
+  if (isChanged) {
+    const version = replaceFile(tx, ctx, file, spec);
+    // Docker's clients don't know routes.
+    moveCertificates(tx, file.id, version, ctx.now);
+    return version;
+  }
   const next = { ...file, spec };
   tx.put("file", next);
   return next;
@@ -140,7 +150,7 @@ export const deleteRetiredFiles = (tx: Tx): void => {
   if (retired.length === 0) return;
   const used = new Set<string>();
   for (const { spec, previousSpec } of tx.all("service"))
-    for (const { id } of [...referencesOf(spec), ...referencesOf(previousSpec)]) used.add(id);
+    for (const id of [...usedIds(spec), ...usedIds(previousSpec)]) used.add(id);
   for (const { id } of retired) if (!used.has(id)) tx.delete("file", id);
 };
 

@@ -21,6 +21,7 @@ import { isPruned, PRUNE_FILTERS } from "#specs/filters.ts";
 import { Issues } from "#specs/issues.ts";
 import { applyConfigFrom, checkNetworkSpec } from "#specs/network/network.ts";
 import { deniesByDefault } from "#specs/policy/workload.ts";
+import { refuseFloatingIn } from "./floating-addresses.ts";
 import { resolveNetwork, resolveNode } from "./references.ts";
 import { isBridge } from "./worker-limits.ts";
 
@@ -115,6 +116,7 @@ export const createNetwork = (
   checkBridgeName(tx, spec);
   const subnets = allocateSubnets(tx, spec);
   const network = Network.fromPartial({ id: ctx.newId(), spec, subnets, vni: allocateVni(tx, spec) });
+  refuseFloatingIn(tx, network);
   tx.put("network", network);
   return network;
 };
@@ -181,6 +183,7 @@ export const updateNetwork = (
   const known = network.spec!.ipam.length;
   const added = spec.configOnly ? [] : addSubnets(tx, spec, known);
   const next = { ...network, spec, subnets: [...network.subnets, ...added] };
+  refuseFloatingIn(tx, next);
   tx.put("network", next);
   if (deniesByDefault(next) && !deniesByDefault(network)) checkNetworkEnforceable(tx, next.id);
   return next;

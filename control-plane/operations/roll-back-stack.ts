@@ -1,12 +1,15 @@
 // Undoes the deployment of a stack: its services and networks return to what they were before.
+
 import { TswarmError } from "#base/errors.ts";
 import { forEachInSteps, type Steps } from "#base/steps.ts";
+import { routeConflicts, withSharedCertificates } from "#control-plane/orchestrator/route-conflicts.ts";
 import type { Tx, WriteContext } from "#control-plane/state/types.ts";
 import { type RollBackStackRequest, type RollBackStackResponse, StackAction } from "#proto/gen/control.ts";
 import type { Network, Service, ServiceSpec } from "#proto/gen/types.ts";
 import { objectName } from "#proto/model/object-names.ts";
 import { usedImages } from "#proto/model/used-images.ts";
 import { refuseLeftBehind, restoreNetwork } from "./networks.ts";
+import { refuseRouteConflicts } from "./routes/checks.ts";
 import { updateService } from "./services.ts";
 
 /** A network that the deployment has created, and the former one that has its name again. */
@@ -36,6 +39,20 @@ const moveService = (tx: Tx, ctx: WriteContext, service: Service, restored: Rest
   tx.put("service", { ...moved, previousSpec });
 };
 
+/** The ids of the services whose previous routes and ports are free if all of these are rolled back. */
+const returningTogether = function* (tx: Tx, services: readonly Service[]): Steps<ReadonlySet<string>> {
+  const ids = new Set(services.filter(({ previousSpec }) => previousSpec !== undefined).map(({ id }) => id));
+  // A service that stays keeps its routes, which may hold back another one.
+  for (let before = 0; before !== ids.size; ) {
+    before = ids.size;
+    yield* forEachInSteps(services, ({ id, previousSpec }) => {
+      if (ids.has(id) && routeConflicts(tx, withSharedCertificates(tx, previousSpec!, ids), ids).length > 0)
+        ids.delete(id);
+    });
+  }
+  return ids;
+};
+
 /**
  * Returns updated services to their previous specs and recreated networks to their former ones. Other services on these
  * networks move with them. Services and networks for which that is not possible stay as they are, with a warning. Services
@@ -61,12 +78,17 @@ export const rollBackStack = function* (
   for (const network of networks.map((id) => tx.get("network", id)))
     if (network?.former !== undefined && !network.pendingDelete)
       attempt("network", network, () => restored.push({ network, former: restoreNetwork(tx, network) }));
-  yield* forEachInSteps(Object.entries(services), ([id, specVersion]) => {
+  const deployed = Object.entries(services).flatMap(([id, specVersion]) => {
     const service = tx.get("service", id);
-    if (service === undefined || service.pendingDelete || service.specVersion !== specVersion) return;
-    const input = { id, version: service.meta?.version ?? 0, spec: undefined, rollback: true };
-    attempt("service", service, () => updateService(tx, ctx, input));
+    return service === undefined || service.pendingDelete || service.specVersion !== specVersion ? [] : [service];
   });
+  const together = yield* returningTogether(tx, deployed);
+  yield* forEachInSteps(deployed, (service) => {
+    const { id } = service;
+    const input = { id, version: service.meta?.version ?? 0, spec: undefined, rollback: true };
+    attempt("service", service, () => updateService(tx, ctx, together.has(id) ? { ...input, together } : input));
+  });
+  yield* forEachInSteps([...together], (id) => refuseRouteConflicts(tx, tx.get("service", id)!));
   for (const one of restored) {
     const others = tx.servicesOfNetwork(one.network.id).filter(({ pendingDelete }) => !pendingDelete);
     yield* forEachInSteps([...others], (service) => {

@@ -3,6 +3,7 @@ import type { FileKind, Tx, WriteContext } from "#control-plane/state/types.ts";
 import type { FileReference, ServiceSpec, SharedFile } from "#proto/gen/types.ts";
 import { objectName } from "#proto/model/object-names.ts";
 import { replaceFile, resolveFile, usersOf } from "./files.ts";
+import { moveCertificates } from "./routes/certificates.ts";
 import { updateService } from "./services.ts";
 
 const withVersion = (spec: ServiceSpec, old: string, next: string): ServiceSpec => {
@@ -15,7 +16,7 @@ const withVersion = (spec: ServiceSpec, old: string, next: string): ServiceSpec 
 
 /**
  * Publishes a new version of a secret or config, and updates the services that use it. Each replaces its tasks as its
- * update settings say. The same data changes nothing. Throws TswarmError: not_found, invalid.
+ * update settings say, unless only its routes use it. The same data changes nothing. Throws TswarmError: not_found, invalid.
  * @return the new version and the names of the services
  */
 export const rotateFile = function* (
@@ -26,10 +27,11 @@ export const rotateFile = function* (
   const old = resolveFile(tx, input.kind, input.ref);
   if (old.spec!.data.equals(input.data)) return { file: old, services: [] };
   const file = replaceFile(tx, ctx, old, { ...old.spec!, data: input.data });
+  const routed = moveCertificates(tx, old.id, file, ctx.now);
   const users = usersOf(tx, old.id);
   yield* forEachInSteps(users, ({ id, meta, spec }) => {
     const next = withVersion(spec!, old.id, file.id);
     updateService(tx, ctx, { id, version: meta?.version ?? 0, spec: next, rollback: false });
   });
-  return { file, services: users.map(objectName) };
+  return { file, services: [...new Set([...users, ...routed].map(objectName))] };
 };

@@ -9,6 +9,7 @@ import { withFullPeers } from "#control-plane/operations/policy/peers.ts";
 import { policyWarnings } from "#control-plane/operations/policy/warnings.ts";
 import { checkVersion } from "#control-plane/operations/references.ts";
 import { rescheduled } from "#control-plane/orchestrator/job-runs.ts";
+import { withSharedCertificates } from "#control-plane/orchestrator/route-conflicts.ts";
 import { slotsOf } from "#control-plane/orchestrator/slot.ts";
 import { checkServiceUsers } from "#control-plane/scheduler/user-namespaces.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
@@ -46,6 +47,8 @@ import { imageWarnings, type RegistryAnswers } from "./images.ts";
 import { refusePrivileged } from "./privileged.ts";
 import { resolveNetwork, resolveService } from "./references.ts";
 import { begin, formerSpec, specToRestore, statusAfter } from "./rollback.ts";
+import { resolveCertificates } from "./routes/certificates.ts";
+import { checkRoutable, refuseRouteConflicts, routeWarnings } from "./routes/checks.ts";
 import { type PinnedSpec, pinImages } from "./service-images.ts";
 import { volumeWarnings } from "./volume-warnings.ts";
 
@@ -222,7 +225,7 @@ const isPrepared = (tx: ReadTx, service: Service): boolean => {
 };
 
 /**
- * Whether the change requires new tasks. Ports in mode ingress can change without: they are configured on the nodes,
+ * Whether the change requires new tasks. Routes and ports in mode ingress can change without: they are configured on the nodes,
  * and tasks only need an attachment to the ingress network.
  */
 const needsNewTasks = (tx: ReadTx, service: Service, spec: ServiceSpec): boolean => {
@@ -231,7 +234,8 @@ const needsNewTasks = (tx: ReadTx, service: Service, spec: ServiceSpec): boolean
   return (
     !sameData(concerningRunning(task), concerningRunning(taskBefore)) ||
     !samePorts(hostPorts(spec.ports), hostPorts(before?.ports ?? [])) ||
-    needsIngress(tx, spec.task, spec.ports) !== needsIngress(tx, before?.task, before?.ports ?? []) ||
+    needsIngress(tx, spec.task, spec.ports, spec.routes) !==
+      needsIngress(tx, before?.task, before?.ports ?? [], before?.routes) ||
     (!sameData(task?.container, taskBefore?.container) && !isPrepared(tx, service))
   );
 };
@@ -242,20 +246,24 @@ const storedSpec = (
   given: ServiceSpec | undefined,
   before: Service | undefined,
   answers: RegistryAnswers | undefined,
+  now: number,
 ): PinnedSpec => {
   const checked = withFullPeers(tx, checkServiceSpec(given));
   refusePrivileged(tx, checked.task!);
   const { spec, imagePlatforms } = pinImages(tx, checked, before, answers);
   const task = spec.task!;
   const container = task.container!;
-  const networks = resolveNetworks(tx, task.networks, spec.ports);
+  const hasOnlyIngress = task.networks.length === 0 && spec.routes.length > 0;
+  const networks = hasOnlyIngress ? [] : resolveNetworks(tx, task.networks, spec.ports);
+  const routes = resolveCertificates(tx, spec.routes, before?.spec?.routes ?? [], now);
   const files = {
     secrets: resolveReferences(tx, "secret", container.secrets),
     configs: resolveReferences(tx, "config", container.configs),
   };
-  const resolved = { ...spec, task: { ...task, networks, container: { ...container, ...files } } };
+  const resolved = { ...spec, routes, task: { ...task, networks, container: { ...container, ...files } } };
   const stored = withHostBinding(tx, resolved, before?.spec);
   checkOnNetworks(tx, stored);
+  checkRoutable(tx, stored);
   checkServiceUsers(tx, stored.task!, before?.spec?.task);
   return { spec: stored, imagePlatforms };
 };
@@ -293,6 +301,7 @@ export const serviceWarnings = (tx: ReadTx, { id, spec, ports }: Service, answer
     ...policyWarnings(tx, [{ id, spec, ports }]),
     ...openPortWarnings(tx, spec!),
     ...addressWarnings(tx, ports),
+    ...routeWarnings(tx, [spec]),
     ...listening.map(({ text }) => `${text}, so that node accepts no connections for the service`),
   ];
 };
@@ -302,6 +311,11 @@ type ServiceInput = {
   readonly answers?: RegistryAnswers;
   /** See `allocateVips`. */
   readonly lastAddresses?: Map<string, string>;
+  /**
+   * The ids of existing services that change in this transaction, and may exchange routes. The caller must then call
+   * `refuseRouteConflicts` when it has written all.
+   */
+  readonly together?: ReadonlySet<string>;
 };
 
 /**
@@ -321,7 +335,8 @@ export const createService = (tx: Tx, ctx: WriteContext, input: ServiceInput): S
       nameTaken("service", specName(existing.spec), existing.id),
       "Choose another name, or update that service",
     );
-  const { spec, imagePlatforms } = storedSpec(tx, checked, undefined, input.answers);
+  const { spec, imagePlatforms } = storedSpec(tx, checked, undefined, input.answers, ctx.now);
+  if (input.together === undefined) refuseRouteConflicts(tx, { id, spec });
   checkPins(tx, spec, "");
   const vips = allocateVips(tx, spec, [], input.lastAddresses);
   const allocated = allocateServicePorts(tx, spec, [], id);
@@ -365,13 +380,17 @@ export const updateService = (
   const service = refuseRemoved(resolveService(tx, input.id));
   checkVersion("service", service.meta?.version ?? 0, input.version);
   const { spec, imagePlatforms } = input.rollback
-    ? { ...service, spec: specToRestore(tx, service) }
-    : storedSpec(tx, input.spec, service, input.answers);
+    ? {
+        ...service,
+        spec: withSharedCertificates(tx, specToRestore(tx, service), input.together ?? new Set([service.id])),
+      }
+    : storedSpec(tx, input.spec, service, input.answers, ctx.now);
   const name = specName(service.spec);
   if (specName(spec) !== name)
     throw fieldError("invalid", "annotations.name", coded("no_rename", { kind: "service" }), `Keep the name ${name}`);
   if (spec.serviceMode !== service.spec?.serviceMode)
     throw fieldError("invalid", "serviceMode", coded("immutable", {}), "Remove the service and create it again");
+  if (input.together === undefined) refuseRouteConflicts(tx, { id: service.id, spec });
   checkPins(tx, spec, service.id);
   const changed = needsNewTasks(tx, service, spec);
   const status = (): UpdateStatus | undefined => {

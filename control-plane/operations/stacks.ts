@@ -38,6 +38,8 @@ import {
   updateNetwork,
 } from "./networks.ts";
 import { isPaused } from "./rollback.ts";
+import { moveCertificates } from "./routes/certificates.ts";
+import { refuseRouteConflicts } from "./routes/checks.ts";
 import { createService, removeService, updateService } from "./services.ts";
 import { foreignVolumesCheck } from "./stack-volumes.ts";
 
@@ -108,6 +110,13 @@ const deployFile = (tx: Tx, ctx: WriteContext, stack: string, given: SharedFileS
   return actionOf(kind, replaceFile(tx, ctx, existing, spec), "update");
 };
 
+/** Routes of services that are not in the file get the new version of a certificate too. */
+const renewOtherRoutes = (tx: Tx, ctx: WriteContext, former: SharedFile | undefined): void => {
+  if (!former?.spec?.secret) return;
+  const present = tx.fileByName("secret", specName(former.spec))!;
+  if (present.id !== former.id) moveCertificates(tx, former.id, present, ctx.now);
+};
+
 /** The live tasks that don't match the service's spec. */
 const replacedBy = (tx: ReadTx, service: Service): ReplacedTask[] =>
   tx
@@ -123,7 +132,11 @@ type StackContext = {
   readonly stack: string;
   readonly nameOf: NetworkNames;
   /** What `createService` and `updateService` need besides the spec. */
-  readonly given: { readonly answers?: RegistryAnswers; readonly lastAddresses: Map<string, string> };
+  readonly given: {
+    readonly answers?: RegistryAnswers;
+    readonly lastAddresses: Map<string, string>;
+    readonly together: ReadonlySet<string>;
+  };
 };
 
 const deployService = (
@@ -205,12 +218,8 @@ const withoutWrites = (tx: Tx): Tx =>
  * Deploys each spec of a list. Collects the issues of all specs into one error and prefixes their fields with the list
  * and index: "services[1].ports[0].published".
  */
-const deployEach = function* <T>(
-  list: string,
-  specs: readonly T[],
-  deploy: (spec: T) => StackAction,
-): Steps<StackAction[]> {
-  const actions: StackAction[] = [];
+const deployEach = function* <T, R>(list: string, specs: readonly T[], deploy: (spec: T) => R): Steps<R[]> {
+  const actions: R[] = [];
   const issues: Issue[] = [];
   let code: ErrorCode | undefined;
   yield* forEachInSteps(specs, (spec, i) => {
@@ -254,17 +263,21 @@ export const deployStack = function* (
   const networks = new Map([...tx.all("network")].map((network) => [network.id, network]));
   const nameOf = (id: string): string => objectName(networks.get(id) ?? tx.get("network", id) ?? { id });
   const actions = yield* deployEach("networks", input.networks, (spec) => deployNetwork(tx, ctx, stack, spec));
+  const formerFiles = (input.files ?? []).map((spec) => tx.fileByName(kindOfFile(spec), specName(spec)));
   actions.push(...(yield* deployEach("files", input.files ?? [], (spec) => deployFile(tx, ctx, stack, spec))));
   // Remove services first, so that new ones can use their published ports.
   const keep = new Set(input.services.map((s) => specName(s)));
   const pruned = prune ? pruneServices(tx, ctx, { stack, nameOf }, keep) : [];
   releasePorts(tx, stack, input.services);
-  const given = { ...(input.answers && { answers: input.answers }), lastAddresses: new Map() };
+  const together = new Set(input.services.flatMap((spec) => tx.serviceByName(specName(spec))?.id ?? []));
+  const given = { ...(input.answers && { answers: input.answers }), lastAddresses: new Map(), together };
   const refuseForeignVolumes = foreignVolumesCheck(tx, stack);
   const deployed = yield* deployEach("services", input.services, (spec) => {
     refuseForeignVolumes(spec);
     return deployService(tx, ctx, { stack, nameOf, given }, spec);
   });
+  yield* deployEach("files", formerFiles, (former) => renewOtherRoutes(tx, ctx, former));
+  yield* deployEach("services", deployed, ({ id }) => refuseRouteConflicts(tx, tx.get("service", id)!));
   // The services have moved to the networks that were recreated. Nothing else may be left on the old ones.
   for (const network of networks.values())
     if (specName(network.spec) !== specName(tx.get("network", network.id)?.spec)) refuseLeftBehind(tx, network);

@@ -28,6 +28,7 @@ import { withoutLiveSettings } from "#specs/policy/live-settings.ts";
 import type { ImageWait, Pass } from "./pass.ts";
 import { previousOnPresentNetworks } from "./present-networks.ts";
 import { endedByItself } from "./restart.ts";
+import { routeConflicts, withSharedCertificates } from "./route-conflicts.ts";
 import { isCurrent, isFinal, isOccupied, isOutdated, type Slot, sameSpec, settledSince } from "./slot.ts";
 import { leavesNode } from "./takeover.ts";
 import { createTask, endTask } from "./write-task.ts";
@@ -227,14 +228,19 @@ const isStable = ({ ctx, wake }: Pass, slot: Slot, forMs: number): boolean => {
   return false;
 };
 
-/** Rolls back to the previous spec if the failure action says so and all its networks still exist. Otherwise pauses. */
+/** Rolls back to the previous spec if the failure action says so, its networks exist and its routes are free. Otherwise pauses. */
 const haltOrRollBack = (pass: Pass, service: Service, config: UpdateConfig, reason: string): void => {
   if (isRollback(service.updateStatus?.state ?? UpdateState.UPDATE_STATE_UNSPECIFIED))
     return void setStatus(pass, service, UpdateState.UPDATE_ROLLBACK_PAUSED, reason);
   const previous = previousOnPresentNetworks(pass.tx, service);
   if (config.failureAction !== FailureAction.FAILURE_ROLLBACK || previous === undefined)
     return void setStatus(pass, service, UpdateState.UPDATE_PAUSED, reason);
-  const back: Service = { ...service, spec: previous, previousSpec: undefined, specVersion: service.specVersion + 1 };
+  const own = new Set([service.id]);
+  const spec = withSharedCertificates(pass.tx, previous, own);
+  const [conflict] = routeConflicts(pass.tx, spec, own);
+  if (conflict !== undefined)
+    return void setStatus(pass, service, UpdateState.UPDATE_PAUSED, `${reason}; no rollback: ${conflict.reason}`);
+  const back: Service = { ...service, spec, previousSpec: undefined, specVersion: service.specVersion + 1 };
   setStatus(pass, back, UpdateState.UPDATE_ROLLBACK_STARTED, reason);
 };
 

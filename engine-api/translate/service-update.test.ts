@@ -56,6 +56,15 @@ describe("updates of services by Docker's clients", () => {
     expect(ServiceSpec.fromPartial(scaled)).to.deep.equal(ServiceSpec.fromPartial({ ...stored, replicas: 5 }));
   });
 
+  it("keep routes and load balancing, also when ports change", () => {
+    const routes = [{ host: "a.example.com", port: 80, certificate: "tls", certificateId: "s1" }];
+    const spec = checkServiceSpec(ServiceSpec.fromPartial({ ...stored, routes, loadBalancing: "client-ip" }));
+    const EndpointSpec = { Ports: [{ PublishedPort: 81, TargetPort: 80 }] };
+    const updated = updatedService(spec, { ...serviceSpecToDocker(spec), EndpointSpec });
+    expect(updated).to.deep.include({ routes: spec.routes, loadBalancing: "client-ip" });
+    expect(updated.ports).to.have.length(1);
+  });
+
   it("keep the addresses of published ports, unless the client sends one", () => {
     const ports = ["192.0.2.1", "192.0.2.2"].map((hostIp) => ({ published: 80, target: 80, hostIp }));
     const spec = checkServiceSpec(ServiceSpec.fromPartial({ ...stored, ports }));

@@ -2,6 +2,7 @@
 
 import { MAX_SHOWN_ISSUES } from "#base/errors.ts";
 import { MANAGER_PORT } from "#base/manager-port.ts";
+import { MAX_CHAIN_LENGTH } from "#base/node/key-and-chain.ts";
 import { HELPER_LIMIT_MS } from "#base/node/stored-credentials.ts";
 import { MAX_TEXT_FILE_BYTES } from "#base/text/decode-text.ts";
 import { FIRST_DYNAMIC, LAST_DYNAMIC } from "#control-plane/allocator/ports.ts";
@@ -10,7 +11,9 @@ import { MISSED_PERIODS, PERIOD_MS_PER_NODE } from "#control-plane/controllers/h
 import { KEPT_EVENTS } from "#control-plane/events/event-log.ts";
 import { CLUSTER_DEFAULTS } from "#control-plane/operations/cluster.ts";
 import { MOST_BYTES as MAX_FILE_SIZES } from "#control-plane/operations/files.ts";
+import { MAX_FLOATING_ADDRESSES } from "#control-plane/operations/floating-addresses.ts";
 import { MAX_DRAIN_MS } from "#control-plane/operations/nodes.ts";
+import { ACME_LIMITS } from "#control-plane/operations/routes/acme.ts";
 import { WORKER_LIMITS } from "#control-plane/operations/worker-limits.ts";
 import { MAX_BACKOFF_MS, ORPHAN_AFTER_MS } from "#control-plane/orchestrator/restart.ts";
 import { MAX_PROPOSAL_BYTES } from "#control-plane/raft-host/loop.ts";
@@ -62,6 +65,8 @@ import { MAX_ADDRESSES } from "#specs/network/attachment-text.ts";
 import { MOST_LINK_LOCAL } from "#specs/network/attachments.ts";
 import { PREFIX_LENGTHS } from "#specs/network/subnet.ts";
 import { MAX_PEER_LENGTH, MAX_POLICY_PORTS } from "#specs/policy/rules.ts";
+import { MAX_PATH_LENGTH, MAX_ROUTE_SOURCES } from "#specs/route/check.ts";
+import { MAX_HOST_LENGTH } from "#specs/route/defaults.ts";
 import { MAX_LENGTH as MAX_SCHEDULE } from "#specs/schedule.ts";
 import { MAX_TASKS_BYTES } from "#specs/service.ts";
 import { DAY_MS, MAX_REPLICAS, MIN_MEMORY } from "#specs/settings/table.ts";
@@ -142,6 +147,10 @@ ${HEAD}
 | settings of all replicas of a service together | ${size(MAX_TASKS_BYTES)} | each task has a copy. Move large values into a config |
 | one value, such as an environment variable or a seccomp profile | ${count(MAX_TEXT)} characters | |
 | one direction of a [network policy](policy.md) | ${count(MAX_ENTRIES)} rules, ${count(MAX_POLICY_PORTS)} ports or ranges | a peer has at most ${MAX_PEER_LENGTH} characters |
+| [routes](routes.md) of a service | ${count(MAX_ENTRIES)} | each has a host of at most ${MAX_HOST_LENGTH} characters, a path of ${MAX_PATH_LENGTH}, and ${MAX_ROUTE_SOURCES} allowed sources |
+| certificates in the secret of a route | ${MAX_CHAIN_LENGTH} | |
+| CA certificates for the ACME directory | ${count(ACME_LIMITS.caPem)} characters | its URL has at most ${count(ACME_LIMITS.directory)}, the email address ${ACME_LIMITS.email} |
+| floating addresses | ${MAX_FLOATING_ADDRESSES} | |
 | interfaces under a network policy, on one node | ${count(MOST_LINKS)} | [connections and other limits](../design/policy-program.md#limits) |
 | addresses that DNS names open for one container | ${count(MOST_ADDRESSES_PER_CONTAINER)} | the oldest make room |
 | entries of a list, such as variables, labels, mounts or ports | ${count(MAX_ENTRIES)} | each port of a range is an entry |

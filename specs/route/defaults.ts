@@ -3,7 +3,7 @@ import { canonicalPrefix, hasHostBits, readBlock } from "#net/ipam/prefix.ts";
 import { familyOf, isAddress } from "#net/model/cidr.ts";
 import type { Route } from "#proto/gen/route.ts";
 
-const MAX_HOST_LENGTH = 253;
+export const MAX_HOST_LENGTH = 253;
 
 /** Has other characters than ASCII, and none that mean something in a URL. */
 const isInternational = (host: string): boolean =>

@@ -5,7 +5,7 @@ import { joinFields, splitFields } from "#specs/flags/csv.ts";
 import { splitPair } from "#specs/quantities.ts";
 import { routeDefaults } from "./defaults.ts";
 
-const SCHEME_PORTS: Readonly<Record<string, number>> = { https: 443, http: 80 };
+export const SCHEME_PORTS: Readonly<Record<string, number>> = { https: 443, http: 80 };
 
 const REMEDY = 'Write it like "shop.example.com:8000/https" or "shop.example.com/api:9000/http"';
 const KEYS = ["host", "path", "port", "protocol", "allow-from", "sticky", "certificate"];

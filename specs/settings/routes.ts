@@ -1,9 +1,11 @@
 // The rows of the table of settings for routes and load balancing.
+
 import type { Problem } from "#base/errors.ts";
 import type { Route } from "#proto/gen/route.ts";
 import { EndpointMode } from "#proto/gen/types.ts";
 import { isNot } from "#proto/model/reasons.ts";
 import type { FlagReader } from "#specs/flags/amounts.ts";
+import { checkRoutes } from "#specs/route/check.ts";
 import { isRouteText, parseRoute, parseRoutePattern, renderRoute } from "#specs/route/text.ts";
 import { stackRoutes } from "#specs/stack/service/x-ports.ts";
 import { arrayOf } from "./lists.ts";
@@ -42,6 +44,7 @@ export const routing: readonly Setting[] = [
     hint: '"example.com/api:8000/https" or "host=example.com,port=8000,allow-from=CIDR,sticky=cookie,certificate=SECRET"',
     example: "shop.example.com/api:8000/https",
     docker: "not available in Docker",
+    check: (issues, _, __, spec) => checkRoutes(issues, spec),
   }),
   setting("loadBalancing", choice<string>("<method>", METHODS), {
     service: "--load-balancing",

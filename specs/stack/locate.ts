@@ -36,6 +36,7 @@ const NETWORK_KEYS: Readonly<Record<string, string>> = {
 const toKey = (field: string): string =>
   field
     .replace(/\b(ipv[46]|mac)\b/, "$1_address")
+    .replace(/^scheme$/, "protocol")
     .replace(/Ms\b/, "")
     .replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`);
 

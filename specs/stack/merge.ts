@@ -1,7 +1,11 @@
 // Merges stack files, and services with the ones that they extend. Mappings are merged, lists are appended, and other
 // values are replaced, with exceptions for some keys. Reference: Compose Specification, 13-merge.
+import { Route } from "#proto/gen/route.ts";
+import { routeKey } from "#proto/model/route.ts";
 import { parseDevice } from "#specs/container/devices.ts";
 import { parseShortRanges } from "#specs/network/port-text.ts";
+import { routeDefaults } from "#specs/route/defaults.ts";
+import { isRouteText, parseRoute } from "#specs/route/text.ts";
 import type { Child, ListNode, MapNode, Node, TextNode } from "#specs/stack/node.ts";
 
 const isNull = (node: Node): boolean => node.kind === "text" && node.isNull;
@@ -95,6 +99,14 @@ const portKey = (item: Node): string => {
   return JSON.stringify(parseShortRanges(text));
 };
 
+/** The host and path of a route in either form, or the text of a port. */
+const routeOrPortKey = (item: Node): string => {
+  if (item.kind !== "text")
+    return routeKey(routeDefaults(Route.fromPartial({ host: textAt(item, "host"), path: textAt(item, "path") })));
+  const route = parseRoute(item.text);
+  return isRouteText(item.text) && "host" in route ? routeKey(route) : item.text;
+};
+
 /** The path in the container. */
 const mountKey = (item: Node): string => {
   if (item.kind !== "text") return textAt(item, "target");
@@ -155,6 +167,7 @@ const RULES: ReadonlyMap<string, Rule> = new Map([
   ["services.*.sysctls", pairs],
   ["services.*.tmpfs", texts],
   ["services.*.volumes", append(mountKey)],
+  ["services.*.x-ports", append(routeOrPortKey)],
 ]);
 
 const SECTIONS: readonly string[] = ["services", "networks", "volumes", "secrets", "configs"];

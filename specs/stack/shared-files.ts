@@ -103,10 +103,11 @@ export const usedFiles =
       return { item, at };
     });
 
-/** The keys of the secrets that builds use, but no container. The cluster must not store them. */
+/** The keys of the secrets that builds use, but no container or route. The cluster must not store them. */
 export const secretsOnlyOfBuilds = (services: readonly Value[]): ReadonlySet<string> => {
   const keysIn = (user: Value | undefined): string[] =>
     items(valueAt(user, "secrets")).map((at) => text(at.node.kind === "mapping" ? valueAt(at, "source") : at));
-  const mounted = new Set(services.flatMap(keysIn));
-  return new Set(services.flatMap((service) => keysIn(valueAt(service, "build"))).filter((key) => !mounted.has(key)));
+  const routes = services.flatMap((service) => items(valueAt(service, "x-ports")));
+  const used = new Set([...services.flatMap(keysIn), ...routes.map((at) => text(valueAt(at, "certificate")))]);
+  return new Set(services.flatMap((service) => keysIn(valueAt(service, "build"))).filter((key) => !used.has(key)));
 };

@@ -6,7 +6,7 @@ import { Service, type ServiceMode } from "#proto/gen/types.ts";
 import { specName } from "#proto/model/object-names.ts";
 import { isJob, modeName, replicaCounts } from "#proto/model/service.ts";
 import { type Row, shortId, shortText } from "#tsctl/output/list.ts";
-import { servicePorts } from "#tsctl/service/ports.ts";
+import { routeList, servicePorts } from "#tsctl/service/ports.ts";
 import { lastRunText, nextRunText } from "#tsctl/service/runs.ts";
 import { pausedText } from "#tsctl/service/update-status.ts";
 
@@ -62,7 +62,7 @@ export const serviceRows = (services: readonly ServiceView[], now: number, optio
         Mode: modeText(service.spec?.serviceMode),
         Replicas: replicasText(view, options, nextRun),
         Image: service.spec?.task?.container?.image ?? "",
-        Ports: servicePorts(service.ports),
+        Ports: [servicePorts(service.ports), routeList(service.spec?.routes ?? [], options)].filter(Boolean).join(", "),
         Schedule: service.spec?.schedule?.cron ?? "",
         LastRun: lastRunText(service, now),
         NextRun: nextRun,

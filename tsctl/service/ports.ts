@@ -1,5 +1,7 @@
 // Formats published ports for lists and details.
+import type { Route } from "#proto/gen/route.ts";
 import { type PortConfig, PortMode, PortProtocol } from "#proto/gen/types.ts";
+import { routeKey } from "#proto/model/route.ts";
 import { hostPorts, ingressPorts, protocolName } from "#specs/network/ports.ts";
 import { enumName } from "#tsctl/output/plain.ts";
 
@@ -36,6 +38,15 @@ const portList = (ports: readonly PortConfig[]): string => {
 
 /** The ports of a service in mode ingress, which every node accepts. */
 export const servicePorts = (ports: readonly PortConfig[]): string => portList(ingressPorts(ports));
+
+const SHOWN_ROUTES = 3;
+
+/** Such as "shop.example.com/api->9000/https". */
+export const routeList = (routes: readonly Route[], { trunc }: { readonly trunc: boolean }): string => {
+  const shown = trunc ? routes.slice(0, SHOWN_ROUTES) : routes;
+  const more = shown.length < routes.length ? ` and ${routes.length - shown.length} more` : "";
+  return shown.map((route) => `${routeKey(route)}->${route.port}/${route.scheme}`).join(", ") + more;
+};
 
 /** The ports of a task in mode host, which only its own node accepts. */
 export const taskPorts = (ports: readonly PortConfig[]): string =>

@@ -1,11 +1,13 @@
 // The calls of the Control API for services.
+
 import type { Clock } from "#base/clock.ts";
 import { keepSettings } from "#control-plane/api/lost-settings.ts";
-import { hasPortOnAddress, refreshListeners } from "#control-plane/api/new-ports.ts";
+import { hasNewRoutes, hasPortOnAddress, refreshListeners } from "#control-plane/api/new-ports.ts";
 import type { ImageResolver } from "#control-plane/api/resolve-images.ts";
 import type { Broker } from "#control-plane/dispatcher/broker.ts";
 import { allowMissingImages } from "#control-plane/operations/images.ts";
 import * as ops from "#control-plane/operations/index.ts";
+import { openedRouteWarnings } from "#control-plane/operations/routes/checks.ts";
 import { rolloutOf } from "#control-plane/orchestrator/rollout.ts";
 import { isSuspended } from "#control-plane/orchestrator/slot.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
@@ -60,7 +62,7 @@ export const serviceHandlers = (
       const written = await write(
         call,
         (tx, ctx) => ops.createService(tx, ctx, { spec: ops.withRegistryAuth(tx, ctx, spec, auths), answers }),
-        { alone: hasPortOnAddress(spec) },
+        { alone: hasPortOnAddress(spec) || hasNewRoutes(spec) },
       );
       warnings.push(...ops.serviceWarnings(state, written, answers));
       return { service: current("service", written), warnings };
@@ -80,7 +82,10 @@ export const serviceHandlers = (
         if (!request.rollback) keepSettings(call, "ServiceSpec", `service ${objectName(service)}`, service.spec, spec);
         return ops.updateService(tx, ctx, { ...request, spec, answers });
       };
-      const written = await write(call, update, { alone: request.rollback || hasPortOnAddress(request.spec) });
+      const stored = state.get("service", request.id)?.spec;
+      const alone = request.rollback || hasPortOnAddress(request.spec) || hasNewRoutes(request.spec, stored);
+      const written = await write(call, update, { alone });
+      warnings.push(...openedRouteWarnings(stored, written.spec));
       warnings.push(...ops.serviceWarnings(state, written, answers));
       return { service: current("service", written), warnings };
     },

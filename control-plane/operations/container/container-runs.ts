@@ -10,6 +10,7 @@ import { withoutUnsupported } from "#control-plane/operations/cgroup-features.ts
 import { checkTaskEnforceable } from "#control-plane/operations/policy/enforceable.ts";
 import { refusePrivileged } from "#control-plane/operations/privileged.ts";
 import { resolveTask } from "#control-plane/operations/references.ts";
+import { refuseProxyPorts } from "#control-plane/operations/routes/checks.ts";
 import { checkAddressShare, checkWorkerUpdate } from "#control-plane/operations/worker-limits.ts";
 import { isDispensable } from "#control-plane/orchestrator/reap.ts";
 import { endTask } from "#control-plane/orchestrator/write-task.ts";
@@ -103,6 +104,7 @@ const startOnNode = (tx: Tx, ctx: WriteContext, stopped: Task): Task => {
   // The cluster may have stopped allowing its settings while it did not run.
   refusePrivileged(tx, spec);
   if (task.byWorker) checkAddressShare(tx, task);
+  refuseProxyPorts(tx, task.name, requestedPorts);
   if (nodeId === "") {
     tx.put("task", task);
     return task;

@@ -10,6 +10,7 @@ import { pinImage, type RegistryAnswers } from "#control-plane/operations/images
 import { checkTaskEnforceable } from "#control-plane/operations/policy/enforceable.ts";
 import { refusePrivileged } from "#control-plane/operations/privileged.ts";
 import { resolveNode } from "#control-plane/operations/references.ts";
+import { refuseProxyPorts } from "#control-plane/operations/routes/checks.ts";
 import { checkOnNetworks, resolveNetworks } from "#control-plane/operations/services.ts";
 import { checkAddressShare, checkWorkerContainer } from "#control-plane/operations/worker-limits.ts";
 import { decideContainerUsers } from "#control-plane/scheduler/user-namespaces.ts";
@@ -117,6 +118,7 @@ export const runContainer = (
   checkOnNetworks(tx, stored);
   if (!input.noStart) {
     checkPins(tx, stored, "");
+    refuseProxyPorts(tx, name, stored.ports);
     allocatePorts(tx, stored, [], id);
     if (node !== undefined) checkFree(tx, node, stored.ports);
   }

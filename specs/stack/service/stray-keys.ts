@@ -10,6 +10,12 @@ const REMEDIES: ReadonlyMap<string, string> = new Map([
   ["allow-to", "allow_to in x-policy of a service"],
   ["limit-ingress", "x-limit-ingress, directly in a service"],
   ["limit-egress", "x-limit-egress, directly in a service"],
+  ["ports", "x-ports, directly in a service"],
+  ["load-balancing", "x-load-balancing, directly in a service"],
+  // The extensions of Uncloud.
+  ["caddy", "routes in x-ports: the proxy reads no Caddyfile"],
+  ["machines", "deploy.placement.constraints, such as node.hostname==NAME"],
+  ["pre_deploy", "a job, and name it in depends_on with condition service_completed_successfully"],
   ["userns", "userns_mode, directly in a service"],
   ["userns-mode", "userns_mode, directly in a service"],
 ]);

@@ -1,0 +1,216 @@
+// Commands with routes against a real manager in this process.
+import { setTimeout as delay } from "node:timers/promises";
+import { expect } from "chai";
+import { selfSigned } from "#base/testing/openssl-certificate.ts";
+import type { Control } from "#client/connection.ts";
+import { startTestManager, type TestManager } from "#control-plane/manager/testing/manager.ts";
+import { deleteRetiredFiles } from "#control-plane/operations/files.ts";
+import { resolveCertificates } from "#control-plane/operations/routes/certificates.ts";
+import { clusterFromDocker } from "#engine-api/translate/swarm.ts";
+import { ControlDefinition } from "#proto/gen/control.ts";
+import { PortProtocol } from "#proto/gen/types.ts";
+import { createClient } from "#proto/rpc/client.ts";
+import { FakeCluster, tsctl } from "#tsctl/testing/fake-cluster.ts";
+
+const image = "localhost/web:1";
+
+describe("routes with a manager", () => {
+  let manager: TestManager;
+  let control: Control;
+  const [one, two, foreign] = [["*.a.org"], ["*.a.org"], ["b.org"]].map((names) => selfSigned(names));
+  const files: Record<string, string> = { one, two, foreign, ca: one.slice(one.indexOf("-----BEGIN CERT")) };
+  const run = (line: string) => tsctl(new FakeCluster(), line.split(" "), { files, control, env: { one, two } });
+  const ok = async (line: string): Promise<string> => {
+    const { code, out, err } = await run(line);
+    expect(code, `${line}: ${err}`).to.equal(0);
+    return out + err;
+  };
+  const refused = async (line: string, message: RegExp): Promise<void> => {
+    const { code, err } = await run(line);
+    expect(err).to.match(message);
+    expect(code).not.to.equal(0);
+  };
+  const create = (name: string, flags: string): string => `service create -d --name ${name} ${flags} ${image}`;
+  const update = (name: string, flags: string): string => `service update -d ${flags} ${name}`;
+  /** Writes a stack file with these `x-ports`, and returns the arguments for it. */
+  const stack = (ports: Record<string, unknown[]>, rest = {}, path = "s.yaml"): string => {
+    const services = Object.entries(ports).map(([name, list]) => [name, { image, "x-ports": list }]);
+    files[path] = JSON.stringify({ name: "s", services: Object.fromEntries(services), ...rest });
+    return `-c ${path}`;
+  };
+  const deploy = (...given: Parameters<typeof stack>): string => `stack deploy -d --prune ${stack(...given)}`;
+  const state = () => manager.replicated.state;
+  const service = (name: string) => state().serviceByName(name);
+  const hosts = (name: string): string[] => service(name).spec.routes.map(({ host }) => host);
+  const pemOf = (name: string) => String(state().get("file", service(name).spec.routes[0].certificateId).spec.data);
+  const rollBack = (...names: string[]) => {
+    const services = Object.fromEntries(names.map(service).map(({ id, specVersion }) => [id, specVersion]));
+    return control.rollBackStack({ networks: [], services });
+  };
+
+  beforeEach(async () => {
+    manager = await startTestManager();
+    control = createClient(ControlDefinition, manager.dial(await manager.identity("m1", "manager")));
+  });
+  afterEach(() => manager.close());
+
+  it("shows them, and replaces tasks only for the first one", async () => {
+    await ok(create("web", "--network bridge"));
+    await ok(update("web", "--publish-add host=a.org,port=80,allow-from=10.0.0.1"));
+    expect(service("web").specVersion).to.equal(2);
+    const flags = "--publish-add a.org:81 --publish-add 81:80 --load-balancing client-ip";
+    expect(await ok(update("web", flags))).to.contain("a.org loses its allowed sources");
+    expect(await ok("service ls")).to.contain("*:81->80/tcp, a.org->81/https");
+    expect(await ok("service inspect --pretty web")).to.match(
+      /Routes:\s+a.org:81\/https\s+Load balancing:\s+client-ip/,
+    );
+    await ok(update("web", "--load-balancing random"));
+    expect([service("web").specVersion, service("web").spec.loadBalancing]).to.deep.equal([2, undefined]);
+  });
+
+  it("refuses services that proxies can't reach", async () => {
+    for (const network of ["host", "none"])
+      await refused(create("web", `-p a.org:80 --network ${network}`), /--publish: the proxy can't reach/);
+    await refused(create("web", "-p a.org:80 --mode replicated-job"), /a job can't have routes/);
+    await ok("network rm -f ingress");
+    await refused(create("web", "-p a.org:80"), /no ingress network/);
+  });
+
+  it("gives a route to one service, also in a rollback", async () => {
+    await ok(create("web", "-p a.org:80"));
+    await refused(create("api", "-p A.org/:81/http"), /services web and api both claim the route a.org/);
+    await ok(update("web", "--publish-rm a.org"));
+    await ok(create("api", "-p a.org:80"));
+    await refused("service rollback -d web", /services api and web both claim/);
+  });
+
+  for (const rival of ["x.a.org:80", "443:443", "host=x.a.org,path=/b,port=80,certificate=tls"])
+    it(`accepts either a route or ${rival} at the same time`, async () => {
+      await ok("secret create tls one");
+      // Both requests arrive before the first one is committed.
+      const { propose } = manager.log;
+      manager.log.propose = (...entry) => delay(100).then(() => propose(...entry));
+      const results = await Promise.all([create("web", "-p x.a.org:80"), create("api", `-p ${rival}`)].map(run));
+      const errors = results.filter(({ code }) => code !== 0).map(({ err }) => err);
+      expect(errors).to.have.length(1);
+      expect(errors[0]).to.contain("web").and.contain("api");
+    });
+
+  it("keeps routes and the TCP ports 80 and 443 apart", async () => {
+    await ok(create("edge", "-p published=80,target=80,mode=host -p 443:443/udp"));
+    await refused(create("web", "-p a.org:80"), /service edge publishes tcp port 80, .* service web/);
+    await ok(update("edge", "--publish-rm 80"));
+    await ok(create("web", "-p a.org:80"));
+    await refused("service rollback -d edge", /service web need tcp port 80 .* service edge/);
+    await refused(
+      `run -d --node alpha --name box -p 443:443 ${image}`,
+      /service web need tcp port 443 .* container box/,
+    );
+  });
+
+  it("names the program that has a port on a manager", async () => {
+    const hostPorts = [{ protocol: PortProtocol.TCP, port: 80, hostIp: "", owner: "nginx" }];
+    const node = state().get("node", "m1");
+    await manager.replicated.write((tx) =>
+      tx.put("node", { ...node, description: { ...node.description, hostPorts } }),
+    );
+    await refused(create("web", "-p a.org:80"), /nginx on node alpha listens on 80\/tcp/);
+  });
+
+  it("lets a stack exchange routes, and rolls that back", async () => {
+    await ok(deploy({ a: ["a.org:80"], b: ["b.org:80"] }));
+    await refused(deploy({ a: ["b.org:80"], b: ["b.org:80"] }), /services.a.x-ports\[0\], line 1, .* s_b and s_a both/);
+    const exchanged = { a: ["b.org:80"], b: ["a.org:80"] };
+    expect((await run(`stack plan ${stack(exchanged)}`)).out).to.match(/x-ports.*b.org:80\/https/);
+    await ok(deploy(exchanged));
+    expect((await rollBack("s_a", "s_b")).warnings).to.deep.equal([]);
+    expect([hosts("s_a"), hosts("s_b")]).to.deep.equal([["a.org"], ["b.org"]]);
+  });
+
+  it("rolls back the rest of a stack if a new service has taken a route", async () => {
+    await ok(deploy({ a: ["a.org:80"], b: ["b.org:80"], c: ["c.org:80"] }));
+    await ok(deploy({ a: [], b: ["a.org:80"], c: [], d: ["b.org:80"] }));
+    expect((await rollBack("s_a", "s_b", "s_c")).warnings.join()).to.match(/s_b and s_a both.*s_d and s_b both/);
+    expect(hosts("s_c")).to.deep.equal(["c.org"]);
+  });
+
+  it("lets a stack replace ports by routes and back, in any order", async () => {
+    await ok(deploy({ a: [], b: ["80:80", "443:443@host"] }));
+    await ok(deploy({ a: ["a.org:80"], b: [] }));
+    await ok(deploy({ b: ["80:80"], a: [] }));
+  });
+
+  it("merges stack files by host and path", async () => {
+    const over = stack({ a: [{ host: "A.org", port: 81 }] }, {}, "over.yaml");
+    files["merged.yaml"] = await ok(`stack config ${stack({ a: ["a.org:80", "b.org:80"] })} ${over}`);
+    await ok("stack deploy -d -c merged.yaml");
+    expect(await ok("service ls")).to.contain("b.org->80/https, a.org->81/https");
+  });
+
+  it("checks, keeps and rotates the secret of a certificate", async () => {
+    const route = (host: string, path = "/"): string => `-p host=${host},path=${path},port=80,certificate=tls`;
+    await refused(create("web", route("x.a.org")), /--publish: .*secret.*tls/);
+    await ok("secret create tls one");
+    for (const host of ["a.org", "y.x.a.org", "*.x.a.org"])
+      await refused(create("web", route(host)), /certificate for \*.a.org, but not for/);
+    await ok(create("web", `${route("x.a.org")} ${route("*.a.org")}`));
+    await ok(create("api", route("x.a.org", "/api")));
+    await ok(update("web", "--replicas 2"));
+    await refused("secret rm tls", /web, api|api, web/);
+    await refused("secret rotate tls foreign", /new version has a certificate for b.org/);
+    await ok("secret rotate tls two");
+    await ok("service rollback -d web");
+    expect([pemOf("web"), pemOf("api")]).to.deep.equal([two, two]);
+    expect([service("web").specVersion, service("web").spec.replicas]).to.deep.equal([1, 1]);
+
+    const [{ routes }, later] = [service("web").spec, Date.now() + 2 * 86_400_000];
+    expect(resolveCertificates(state(), routes, routes, later)).to.deep.equal(routes);
+    expect(() => resolveCertificates(state(), routes, [], later)).to.throw("expired");
+  });
+
+  it("gives a host one version of a stack's secret", async () => {
+    const ports = { a: [{ host: "x.a.org", port: 80, certificate: "tls" }] };
+    const withPem = (environment: string): string => deploy(ports, { secrets: { tls: { environment } } });
+    await ok(withPem("one"));
+    const { version } = service("s_a").meta;
+    await ok(withPem("one"));
+    expect(service("s_a").meta.version).to.equal(version);
+    await ok(withPem("two"));
+    await manager.replicated.write(deleteRetiredFiles);
+    await rollBack("s_a");
+    expect(pemOf("s_a")).to.equal(one);
+    await ok(withPem("one"));
+    await ok(create("api", "-p host=x.a.org,path=/api,port=80,certificate=s_tls"));
+    await ok(withPem("two"));
+    expect((await rollBack("s_a")).warnings).to.deep.equal([]);
+    expect([pemOf("s_a"), pemOf("api")]).to.deep.equal([two, two]);
+  });
+
+  it("sets, keeps and removes the settings of the cluster", async () => {
+    const directory = "https://127.0.0.1:1/dir";
+    await ok(`cluster update --acme-directory ${directory} --acme-ca ca`);
+    await ok("cluster update --acme-email a@a.test --floating-address 192.0.2.50 --floating-address 2001:DB8:0::50");
+    const { meta, spec } = state().cluster();
+    await control.updateCluster({ version: meta.version, spec: clusterFromDocker({ Name: "other" }, spec) });
+    expect(state().cluster().spec).to.deep.include({
+      acme: { email: "a@a.test", directory, caPem: files.ca },
+      floating: { addresses: ["192.0.2.50", "2001:db8::50"] },
+    });
+    const lan = "network create -d macvlan -o parent=eth0 --subnet 192.0.2.0/24";
+    await refused(`${lan} lan`, /contains the floating address 192.0.2.50/);
+    await ok(`${lan} --ip-range 192.0.2.128/25 lan`);
+    for (const [flags, message] of Object.entries({
+      "--acme-email ops": /--acme-email: .* not an email address/,
+      "--acme-directory=": /--acme-directory: it is empty/,
+      "--acme-directory http://127.0.0.1:1": /not an HTTPS URL/,
+      "--acme-ca one": /--acme-ca: it has a private key/,
+      "--floating-address 192.0.2.2": /--floating-address: .* of node beta/,
+      "--floating-address 192.0.2.200": /in network lan/,
+      "--floating-address 192.0.2.51/24": /without a prefix length/,
+      "--floating-address ff02::1": /multicast/,
+    }))
+      await refused(`cluster update ${flags}`, message);
+    await ok("cluster update --acme-email none --acme-directory none --acme-ca none --floating-address none");
+    expect([state().cluster().spec.acme, state().cluster().spec.floating]).to.deep.equal([undefined, undefined]);
+  });
+});
