@@ -112,6 +112,11 @@ const endQuarantines = (tx: Tx, now: number): number | undefined => {
   return next;
 };
 
+const freesIngressAddress = (tx: Tx): boolean =>
+  [...tx.written("lease")].some(
+    ({ before, after }) => before && !after && before.networkId === tx.ingressNetwork()?.id,
+  );
+
 /**
  * Allocates subnets and VNIs for networks without them. The default networks are created with the cluster, but get
  * their subnets only when a node has reported its routes, so that they don't overlap.
@@ -185,11 +190,14 @@ export const allocate = (
     completeNetworks(tx);
     completeNodes(tx, last);
     for (const service of [...tx.all("service")]) completeService(tx, service);
-  } else
+  } else {
+    // Nodes and proxies that wait for an address come before tasks.
+    if (freesIngressAddress(tx)) completeNodes(tx, last);
     for (const id of scope.services) {
       const service = tx.get("service", id);
       if (service !== undefined) completeService(tx, service);
     }
+  }
   const lookups = newLookups(last);
   for (const id of scope?.tasks ?? tx.newTasks().map((t) => t.id)) {
     const task = tx.get("task", id);

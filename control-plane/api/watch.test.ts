@@ -4,7 +4,7 @@ import { KEPT_EVENTS } from "#control-plane/state/history.ts";
 import { createState } from "#control-plane/state/state.ts";
 import type { State, StateBatch } from "#control-plane/state/types.ts";
 import { type WatchRequest, WatchResponse } from "#proto/gen/control.ts";
-import { Cluster, Task } from "#proto/gen/types.ts";
+import { Cluster, HostCertificate, Task } from "#proto/gen/types.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
 
 describe("watch", () => {
@@ -45,6 +45,27 @@ describe("watch", () => {
     return { state, events, put, controller, listeners: () => listeners.size };
   };
   const selector = (more: object) => ({ table: "", id: "", serviceId: "", nodeId: "", ...more });
+
+  it("sends no keys of certificates or of their issuers", async () => {
+    const state = createState();
+    const write = (id: string): void => {
+      const tx = state.begin();
+      const key = { keyPem: "PRIVATE" };
+      tx.put("certificate", HostCertificate.fromPartial({ id, issued: key, order: key }));
+      tx.put("cluster", Cluster.fromPartial({ ...tx.cluster(), id: "c", issuers: { account: key, localCa: key } }));
+      state.apply(state.index + 1, { id, time: 1, changes: tx.changes() });
+    };
+    write("a.test");
+    state.restore(state.index, [...state.snapshot()]);
+    const { events, controller } = setup([], { state, since: 0 });
+    const received = [await events.next(), await events.next()];
+    write("b.test");
+    received.push(await events.next());
+    controller.abort();
+    expect(received.map(({ value }) => value.events.length)).to.deep.equal([1, 0, 1]);
+    expect(JSON.stringify(received)).not.to.include("PRIVATE");
+    expect(state.get("certificate", "a.test")?.issued?.keyPem).to.equal("PRIVATE");
+  });
 
   it("splits a large change, and gives its version only to the last message", async () => {
     const { state, events } = setup();

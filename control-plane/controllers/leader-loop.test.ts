@@ -14,6 +14,8 @@ import {
   Lease,
   Network,
   NodeAvailability,
+  PortMode,
+  PortProtocol,
   RestartCondition,
   ServiceMode,
   type ServiceSpec,
@@ -70,6 +72,72 @@ const setup = (delayMs = 5, clock = createManualClock(), prefetch?: LeaderLoopOp
     });
   return { state, clock, proposed, log, loop, write, deploy, advance };
 };
+
+describe("routes in the leader loop", () => {
+  const start = async (subnet = "10.0.0.0/24") => {
+    const { state, clock, loop, write } = setup();
+    const spec = { annotations: { name: "ingress" }, driver: "overlay", ingress: true };
+    write((tx) =>
+      tx.put("network", Network.fromPartial({ id: "in", spec, vni: 4096, subnets: [{ subnet, gateway: "10.0.0.1" }] })),
+    );
+    loop.start();
+    await clock.pass(100);
+    const route = async (replicas: number, ...hosts: string[]): Promise<void> => {
+      write((tx) => setSpec(tx, "web", makeSpec("web", replicas, {}, { routes: hosts.map((host) => ({ host })) })));
+      await clock.pass(100);
+    };
+    const proxies = (): string[] => [...state.all("node")].flatMap(({ proxy }) => proxy?.ipv4 ?? []);
+    return { state, clock, write, route, proxies };
+  };
+
+  it("give each node an address for its proxy, which is quarantined after the last route", async () => {
+    const { state, clock, write, route, proxies } = await start();
+    expect(proxies()).to.deep.equal([]);
+    await route(0, "a.test");
+    expect(proxies()).to.have.length(3);
+    write((tx) => tx.put("node", makeNode("n4")));
+    await clock.pass(100);
+    const addresses = proxies();
+    await route(0);
+    expect([...state.all("lease")].map(({ address }) => address))
+      .to.have.members(addresses)
+      .and.length(4);
+  });
+
+  it("get the addresses of proxies on a full network when a quarantine ends", async () => {
+    const { clock, route, proxies } = await start("10.0.0.0/29");
+    await route(0, "a.test");
+    await route(0);
+    await route(0, "a.test");
+    expect(proxies()).to.deep.equal([]);
+    await clock.pass(ADDRESS_QUARANTINE_MS + 100);
+    expect(proxies()).to.have.length(2);
+  });
+
+  it("attach tasks to the ingress network, and change without replacing them", async () => {
+    const { state, route } = await start();
+    await route(1, "a.test");
+    const [first] = state.tasksOfService("web");
+    expect(first!.attachments.map(({ networkId }) => networkId)).to.deep.equal(["in"]);
+    await route(1, "b.test", "c.test");
+    expect(
+      state
+        .tasksOfService("web")
+        .filter(isLive)
+        .map(({ id }) => id),
+    ).to.deep.equal([first!.id]);
+  });
+
+  it("keep a task with the host port 443 waiting until the last one is gone", async () => {
+    const { state, write, route } = await start();
+    const ports = [{ mode: PortMode.HOST, protocol: PortProtocol.TCP, published: 443, target: 443 }];
+    write((tx) => setSpec(tx, "edge", makeSpec("edge", 1, {}, { ports })));
+    await route(0, "a.test");
+    expect(state.tasksOfService("edge")[0]!.status!.error).to.include("443/tcp");
+    await route(0);
+    expect(state.tasksOfService("edge").map(observed)).to.deep.equal([TaskState.TASK_ASSIGNED]);
+  });
+});
 
 describe("a running task", () => {
   const start = async (replicas: number, { task, ...rest }: DeepPartial<ServiceSpec> = {}) => {

@@ -2,6 +2,7 @@ import { expect } from "chai";
 import { type LeavingTasks, trackLeavingTasks } from "#control-plane/dispatcher/leaving-tasks.ts";
 import { createNodeViews } from "#control-plane/node-view/node-views.ts";
 import { createFakeCluster, makeNetwork, makeSpec, setSpec } from "#control-plane/orchestrator/testing/fake-cluster.ts";
+import { Route } from "#proto/gen/route.ts";
 import { NodeAvailability, NodeSpec, NodeState, PortConfig, PortMode, type Task, TaskState } from "#proto/gen/types.ts";
 
 const NODES = ["n1", "n2", "n3", "n4"];
@@ -115,6 +116,23 @@ describe("leaving tasks", () => {
     applied("n3", 1);
     expect(drained.size).to.equal(1);
   });
+
+  for (const hasSession of [true, false])
+    it(`with a route wait for a node that has no tasks, ${hasSession ? "with" : "without"} a session`, () => {
+      const { cluster, drained, lose, open, on, end, applied } = setup();
+      cluster.commit((tx) => {
+        const [network, service] = [tx.get("network", "net1")!, tx.get("service", "web")!];
+        tx.put("network", { ...network, spec: { ...network.spec!, ingress: true } });
+        tx.put("service", { ...service, spec: { ...service.spec!, routes: [Route.fromPartial({ host: "a.test" })] } });
+      });
+      if (!hasSession) lose("n4");
+      end(on("n1"));
+      for (const nodeId of ["n1", "n2", "n3"]) applied(nodeId);
+      expect(drained.size).to.equal(0);
+      if (!hasSession) open("n4");
+      applied("n4");
+      expect(drained.size).to.equal(1);
+    });
 
   it("wait for a node whose session has ended, until the node is lost", () => {
     const { drained, lose, on, end, applied, nodeLost } = setup();

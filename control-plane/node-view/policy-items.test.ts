@@ -2,7 +2,7 @@ import { expect } from "chai";
 import { repetitions } from "#base/testing/repetitions.ts";
 import { createFakeCluster, makeNetwork, makeSpec, setSpec } from "#control-plane/orchestrator/testing/fake-cluster.ts";
 import { Policy } from "#proto/gen/policy.ts";
-import { PortConfig, PortMode, Task, TaskState } from "#proto/gen/types.ts";
+import { NodeState, PortConfig, PortMode, Task, TaskState } from "#proto/gen/types.ts";
 import { createNodeViews } from "./node-views.ts";
 import { applyChanges, nodeView } from "./testing/node-view.ts";
 
@@ -51,6 +51,20 @@ const setup = (seed = 1) => {
 };
 
 describe("policies in node views", () => {
+  it("list a floating address for its holder, until that is lost", () => {
+    const { change, set, items } = setup();
+    const holders = () =>
+      items("node").flatMap(({ nodeId, addresses }) => (addresses.includes("192.0.2.50") ? nodeId : []));
+    set("db", { policy: from("nodes") });
+    change("node", "n2", ({ description }) => Object.assign(description, { floating: { addresses: ["192.0.2.50"] } }));
+    expect(holders()).to.eql(["n2"]);
+    change("node", "n2", ({ status, description }) => {
+      description.addresses = ["192.0.2.50/32"];
+      status.state = NodeState.NODE_DOWN;
+    });
+    expect(holders()).to.eql([]);
+  });
+
   it("concern only their networks, and leave nothing behind", () => {
     const { set, items } = setup();
     set("db", { policy: from("web") });

@@ -3,6 +3,7 @@ import { withoutLength } from "#control-plane/state/keys.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { contains, familyOf, isAddress } from "#net/model/cidr.ts";
 import type { Assignment } from "#proto/gen/dispatcher.ts";
+import { isLost } from "#proto/model/node.ts";
 import { workloadIdOf } from "#specs/policy/workload.ts";
 import { attachmentTo, isAttached, shared } from "./items.ts";
 import type { PolicyIndex } from "./policy-index.ts";
@@ -44,7 +45,10 @@ export const nodeItem = (state: ReadTx, nodeId: string): Assignment | undefined 
   const node = state.get("node", nodeId);
   if (node === undefined || node.status?.left) return undefined;
   const reported = (node.description?.addresses ?? []).filter(isSingle).map(withoutLength);
-  const addresses = [...new Set([node.status?.addr ?? "", ...reported])]
+  const floating = node.description?.floating?.addresses ?? [];
+  // The last report of a lost node still has the floating addresses that another one has taken over.
+  const held = isLost(node) ? reported.filter((address) => !floating.includes(address)) : [...reported, ...floating];
+  const addresses = [...new Set([node.status?.addr ?? "", ...held])]
     .filter((address) => isAddress(address) && !LOCAL.some((prefix) => contains(prefix, address)))
     .sort();
   return shared({ $case: "node", value: { nodeId, addresses } });

@@ -1,15 +1,16 @@
 // Translates what the managers and the nodes report to the terms of policies. Pure.
 import { addressOn, type ClusterView } from "#diagnosis/paths/cluster-view.ts";
 import { nodeAt } from "#diagnosis/paths/path.ts";
-import { isAddress } from "#net/model/cidr.ts";
+import { canonicalAddress, isAddress } from "#net/model/cidr.ts";
 import type { Flow, FlowEnd } from "#proto/gen/control.ts";
 import type { Workload } from "#proto/gen/policy.ts";
 import type { PortConfig } from "#proto/gen/types.ts";
 import { flowProtocol } from "#proto/model/flow-sums.ts";
+import { isProxyPort, isRouted, PROXY_PEER } from "#proto/model/route.ts";
 import { hasEnded, isStandalone } from "#proto/model/task.ts";
 import { ingressPorts, portDefaults, protocolName, sameHostIp } from "#specs/network/ports.ts";
 import { peerOf } from "#specs/policy/peer.ts";
-import { type Connection, type Consent, hasPort, type Party } from "#specs/policy/verdict.ts";
+import { type Connection, type Consent, hasPort, type Party, PROXY_PARTY } from "#specs/policy/verdict.ts";
 import { type NetworkOf, workloadIdOf, workloadOfContainer, workloadOfService } from "#specs/policy/workload.ts";
 
 export type PolicyCluster = ClusterView & { readonly workloads: ReadonlyMap<string, Workload> };
@@ -35,14 +36,28 @@ export const outsideParty = (host: string | undefined): Party => {
   return isAddress(host) ? { kind: "outside", address: host } : { kind: "outside", dnsNames: [host] };
 };
 
-/** An end that is no container: a node by any of its addresses, or else something outside. */
-export const partyAt = (cluster: ClusterView, host = ""): Party =>
-  isAddress(host) && nodeAt(cluster, host) ? { kind: "node", address: host } : outsideParty(host);
+/** CIDRs are compared with the address of one proxy. */
+export const proxyParty = ({ nodes }: ClusterView): Party => {
+  const proxy = nodes.find((node) => node.proxy !== undefined)?.proxy;
+  return { ...PROXY_PARTY, ...(proxy && { address: proxy.ipv4 || proxy.ipv6 }) };
+};
 
-/** A connection to a published port of a node is one to the port of a container. */
+/** An end that is no container: a proxy, a node by any of its addresses, or else something outside. */
+export const partyAt = (cluster: ClusterView, host = ""): Party => {
+  if (!isAddress(host)) return outsideParty(host);
+  const address = canonicalAddress(host);
+  if (cluster.nodes.some(({ proxy }) => proxy?.ipv4 === address || proxy?.ipv6 === address))
+    return { ...PROXY_PARTY, address };
+  const isFloating = cluster.nodes.some(({ description }) => description?.floating?.addresses.includes(address));
+  return isFloating || nodeAt(cluster, host) ? { kind: "node", address: host } : outsideParty(host);
+};
+
+/** A connection to a published port of a node is one to the port of a container, or to the proxy. */
 export const behindPublishedPort = (cluster: PolicyCluster, connection: Connection): Connection => {
   const { to, protocol, port } = connection;
-  if (to.kind !== "node" || port === 0) return connection;
+  if (to.kind !== "node" || to.isProxy || port === 0) return connection;
+  if (isProxyPort(protocol, port) && cluster.services.some(isRouted))
+    return { ...connection, to: { ...to, isProxy: true } };
   const node = to.address === undefined ? undefined : nodeAt(cluster, to.address);
   const local = cluster.tasks.filter((task) => (node === undefined || task.nodeId === node.id) && !hasEnded(task));
   const isIt = (config: PortConfig): boolean =>
@@ -60,6 +75,7 @@ export const behindPublishedPort = (cluster: PolicyCluster, connection: Connecti
 };
 
 const partyOf = (cluster: PolicyCluster, { kind, id, host }: FlowEnd, networkId: string): Party | undefined => {
+  if (kind === "node" && id === PROXY_PEER) return proxyParty(cluster);
   const node = cluster.nodes.find((known) => known.id === id || known.status?.addr === (host ?? id));
   if (kind === "node" || node !== undefined)
     return { kind: "node", ...(node?.status && { address: node.status.addr }) };
@@ -92,6 +108,7 @@ export const dependsOnAddress = ({ workload, direction, rule }: Consent, connect
 
 export const partyName = (party: Party): string => {
   if (party.kind === "workload") return party.workload.name;
+  if (party.isProxy) return PROXY_PEER;
   return party.kind === "node" ? "nodes" : (party.dnsNames?.[0] ?? party.address ?? "outside");
 };
 

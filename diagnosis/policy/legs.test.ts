@@ -1,7 +1,7 @@
 import { expect } from "chai";
 import { Node, PortMode, Service, Task } from "#proto/gen/types.ts";
 import { verdictOf } from "#specs/policy/verdict.ts";
-import { withWorkloads } from "./connections.ts";
+import { connectionText, withWorkloads } from "./connections.ts";
 import { legOf } from "./legs.ts";
 
 describe("a published port, from a container without a common network", () => {
@@ -58,4 +58,31 @@ describe("a published port at an address of a node", () => {
       kind: "node",
       address: "fd00::1",
     }));
+});
+
+describe("the proxy as an end", () => {
+  const nameOf = (from, host, port, routes = [{ host: "shop.test" }]) => {
+    const description = { floating: { addresses: ["192.0.2.50"] } };
+    const cluster = withWorkloads({
+      nodes: [Node.fromPartial({ id: "n1", status: { addr: "192.0.2.1" }, proxy: { ipv4: "10.0.0.3" }, description })],
+      networks: [],
+      services: [Service.fromPartial({ id: "web", spec: { annotations: { name: "web" }, routes } })],
+      tasks: [],
+      dataPathPort: 0,
+    });
+    return connectionText(legOf(cluster, from, { host, port, protocol: "tcp" }));
+  };
+
+  it("is a client by its name and by its address", () => {
+    for (const from of ["system:proxy", "10.0.0.3"])
+      expect(nameOf(from, "web", 80)).to.equal("system:proxy -> web 80/tcp");
+  });
+
+  it("is behind two ports of all nodes while routes exist", () => {
+    for (const host of ["nodes", "192.0.2.1", "192.0.2.50"]) {
+      expect(nameOf("web", host, 443)).to.equal("web -> system:proxy 443/tcp");
+      expect(nameOf("web", host, 22)).to.equal("web -> nodes 22/tcp");
+      expect(nameOf("web", host, 443, [])).to.equal("web -> nodes 443/tcp");
+    }
+  });
 });

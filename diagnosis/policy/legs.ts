@@ -2,10 +2,11 @@
 import { renameFields, TswarmError } from "#base/errors.ts";
 import { addressesOfTask, networksOfTask, partyOfTask } from "#diagnosis/paths/cluster-view.ts";
 import { type End, findClient, findEnd } from "#diagnosis/paths/ends.ts";
-import { behindPublishedPort, type PolicyCluster, partyAt } from "#diagnosis/policy/connections.ts";
+import { behindPublishedPort, type PolicyCluster, partyAt, proxyParty } from "#diagnosis/policy/connections.ts";
 import { familyOf, isAddress } from "#net/model/cidr.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { stackOf } from "#proto/model/object-names.ts";
+import { PROXY_PEER } from "#proto/model/route.ts";
 import { hasEnded } from "#proto/model/task.ts";
 import type { Target } from "#specs/network/target.ts";
 import { withWorkloadAddresses } from "#specs/policy/addresses.ts";
@@ -14,7 +15,8 @@ import type { Connection, Party } from "#specs/policy/verdict.ts";
 /** A single word must name something in the cluster, so that a typing error is not taken for a host outside. */
 const endOf = (cluster: PolicyCluster, field: string, name: string, stack: string): End => {
   if (name === "outside") return { kind: "outside", name: "" };
-  if (name === "nodes" && cluster.nodes[0] !== undefined) return { kind: "node", name, node: cluster.nodes[0] };
+  if (["nodes", PROXY_PEER].includes(name) && cluster.nodes[0] !== undefined)
+    return { kind: "node", name, node: cluster.nodes[0] };
   const [, address = ""] = /^outside:\[?(.*?)\]?$/.exec(name) ?? [];
   if (isAddress(address)) return { kind: "outside", name: address };
   if (isAddress(name) || (field === "to" && name.includes("."))) return findEnd(cluster, name, stack);
@@ -31,6 +33,7 @@ const taskOf = (end: End): Task | undefined =>
 /** A CIDR is compared with the address of one task, on a network of the other end if it has one. */
 const partyOf = (cluster: PolicyCluster, end: End, other: End, family: number): Party => {
   if (end.kind === "outside") return partyAt(cluster, end.name);
+  if (end.kind === "node" && end.name === PROXY_PEER) return proxyParty(cluster);
   if (end.kind === "node" && end.name === "nodes") return { kind: "node" };
   if (end.kind === "node") return { kind: "node", ...(end.node.status?.addr && { address: end.node.status.addr }) };
   const workload = cluster.workloads.get(end.service?.id ?? end.tasks[0]!.id)!;

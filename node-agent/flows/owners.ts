@@ -5,6 +5,7 @@ import { familyOf, splitPrefix } from "#net/model/cidr.ts";
 import { TRANSIT_V4, TRANSIT_V6 } from "#net/model/own-prefixes.ts";
 import type { View } from "#node-agent/session/view.ts";
 import type { FlowEnd } from "#proto/gen/control.ts";
+import { isProxyId, PROXY_PEER } from "#proto/model/route.ts";
 import { hasEnded } from "#proto/model/task.ts";
 import { workloadsByAddress } from "#specs/policy/addresses.ts";
 
@@ -23,6 +24,7 @@ const nodeAt = (address: string): Owner => ({
   end: { kind: "node", id: address, name: "" },
   networkId: "",
 });
+export const PROXY: Owner = nodeAt(PROXY_PEER);
 const containerOf = (id: string, networkId: string, localTask?: string): Owner => ({
   end: { kind: "service", id, name: "" },
   networkId,
@@ -57,11 +59,14 @@ export const ownersOf = (
   };
   const subnets = [...view.networks.values()].flatMap((network) => network.subnets);
   for (const [address, { id }] of workloadsByAddress(view.workloads)) set(containerOf(id, ""), address);
+  // This node stands for the holder of a floating address, unless that is known.
+  for (const { addresses } of view.floating.values()) set(nodeAt(nodeAddress), ...addresses);
   for (const { nodeId, addresses } of view.nodes.values()) set(nodeAt(nodeId), ...addresses);
   set(nodeAt(nodeAddress), nodeAddress, ...subnets.map(({ gateway }) => gateway));
   for (const { vtep, taskId, networkId, serviceId, ipv4, ipv6 } of view.endpoints.values()) {
     set(nodeAt(vtep), vtep);
-    set(taskId === "" ? nodeAt(vtep) : containerOf(serviceId || taskId, networkId), ipv4, ipv6);
+    if (isProxyId(taskId)) set(PROXY, ipv4, ipv6);
+    else set(taskId === "" ? nodeAt(vtep) : containerOf(serviceId || taskId, networkId), ipv4, ipv6);
   }
   for (const { networkId, serviceId, vip4, vip6 } of view.services.values())
     set(containerOf(serviceId, networkId), vip4, vip6);

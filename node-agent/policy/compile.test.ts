@@ -10,10 +10,11 @@ import { completeChange, transition } from "./transition.ts";
 
 const OWN = { 4: "10.0.0.2", 6: "fd00::2" };
 const TASKS = ["10.0.0.3", "10.0.0.200", "fd00::3"];
-const NODES = ["10.0.0.1", "192.0.2.1"];
+const PROXY = "10.0.0.9";
+const NODES = ["10.0.0.1", "192.0.2.1", PROXY];
 const OUTSIDE = ["192.0.2.9", "192.0.2.200", "198.51.100.1", "2001:db8::1"];
 const CIDRS = ["0.0.0.0/0", "10.0.0.0/25", "10.0.0.3", "192.0.2.0/24", "192.0.2.0/28", "fd00::/16", "::/0"];
-const PEERS = ["own", "a", "b", "nodes", "outside", ...CIDRS];
+const PEERS = ["own", "a", "b", "nodes", "system:proxy", "outside", ...CIDRS];
 const tcp = (first, last = first) => ({ protocol: "tcp", first, last });
 const RANGES = [tcp(80), tcp(1, 81), tcp(81, 65_535), { ...tcp(80), protocol: "udp" }, { protocol: "icmp" }];
 const PORTS = [tcp(79), tcp(80), tcp(81), tcp(82), { protocol: "udp", first: 80 }, { protocol: "icmp", first: 0 }];
@@ -28,6 +29,7 @@ const workload = (name, policy?) => Workload.fromPartial({ id: name, name, polic
 const inputOf = (own, owners = [], node = NODE) => ({
   subnets: ["10.0.0.0/24", "fd00::/64"],
   gateways: ["10.0.0.1/32"],
+  proxies: [hostPrefix(PROXY)],
   nodes: [["192.0.2.1/32", node]],
   subjects: new Map([["link", { workload: own, addresses: Object.values(OWN).map(hostPrefix) }]]),
   owners: new Map(owners.map(([address, owner]) => [hostPrefix(address), owner])),
@@ -50,15 +52,18 @@ const randomInputs = (seed, count) => {
     return inputOf(
       workloads[0],
       TASKS.map((address) => [address, pick(workloads)]),
+      pick([NODE, { ...NODE, identity: "with proxy", hasProxy: true }]),
     );
   });
 };
 
-const wantedOf = ({ subjects, owners }, { address, direction, protocol, port }) => {
+const wantedOf = ({ subjects, owners, nodes }, { address, direction, protocol, port }) => {
   const own = { kind: "workload", workload: subjects.get("link").workload, address: OWN[familyOf(address)] };
   const owner = owners.get(hostPrefix(address));
   const machine = NODES.includes(address) ? "node" : "outside";
-  const other = { kind: owner ? "workload" : machine, workload: owner, address };
+  const isToRoutes = address === NODES[1] && `${direction} ${port}/${protocol}` === "out 80/tcp";
+  const isProxy = address === PROXY || (isToRoutes && nodes[0][1].hasProxy);
+  const other = { kind: owner ? "workload" : machine, workload: owner, address, isProxy };
   const [from, to] = direction === "out" ? [own, other] : [other, own];
   const actions = { allowed: "allow", audited: "audit", denied: from.kind === "outside" ? "drop" : "refuse" };
   return actions[verdictOf({ from, to, protocol, port }).outcome];

@@ -3,7 +3,7 @@ import { type Family, familyOf } from "#net/model/cidr.ts";
 import { WORKLOAD_RANGES } from "#net/model/workload-address.ts";
 import type { Identity } from "#net/policy/types.ts";
 import type { Workload } from "#proto/gen/policy.ts";
-import type { Party } from "#specs/policy/verdict.ts";
+import { type Party, PROXY_PARTY } from "#specs/policy/verdict.ts";
 import { hasPrefixes } from "./consent.ts";
 import { hostPrefix, type PrefixFinder, prefixFinder } from "./prefixes.ts";
 
@@ -26,6 +26,8 @@ export type PeerClass = {
   readonly isClientOnly?: boolean;
   /** Only for nodes. */
   readonly published?: readonly PublishedServer[];
+  /** Only for nodes: their ports 80 and 443 lead to the proxy. */
+  readonly hasProxy?: boolean;
 };
 
 /** Pairs of a prefix and its class. */
@@ -33,9 +35,11 @@ export type Classes = readonly (readonly [string, PeerClass])[];
 
 /** What does not change with the tasks of a network. */
 export type Surroundings = {
-  /** The prefixes in which only containers and `gateways` have addresses. */
+  /** The prefixes in which only containers, proxies and `gateways` have addresses. */
   readonly subnets: readonly string[];
   readonly gateways: readonly string[];
+  /** The addresses of proxies, which only the ingress network has. */
+  readonly proxies?: readonly string[];
   /** Also the workload addresses, from which nodes send for their containers. */
   readonly nodes: Classes;
   /** Those in the policies of this node's workloads on the network. */
@@ -43,6 +47,7 @@ export type Surroundings = {
 };
 
 export const NODE: PeerClass = { identity: "node", party: { kind: "node" } };
+const PROXY: PeerClass = { identity: "proxy", party: PROXY_PARTY };
 const OUTSIDE: PeerClass = { identity: "outside", party: { kind: "outside" } };
 const UNKNOWN: PeerClass = { identity: "unknown" };
 
@@ -50,7 +55,10 @@ const within = (peer: PeerClass, [prefix]: readonly string[]): PeerClass =>
   prefix === undefined ? peer : { ...peer, prefix, identity: `${peer.identity} in ${prefix}` };
 
 /** The classes of everything but tasks. */
-export const fixedClasses = ({ subnets, gateways, nodes, cidrs }: Surroundings, cidrsAround: PrefixFinder): Classes => {
+export const fixedClasses = (
+  { subnets, gateways, proxies = [], nodes, cidrs }: Surroundings,
+  cidrsAround: PrefixFinder,
+): Classes => {
   const subnetsAround = prefixFinder(subnets);
   const ofNodes = new Map(nodes);
   const owners = new Map<string, PeerClass>([
@@ -59,6 +67,7 @@ export const fixedClasses = ({ subnets, gateways, nodes, cidrs }: Surroundings, 
     ...nodes.filter(([prefix]) => subnetsAround(prefix).length === 0),
     ...subnets.map((subnet) => [subnet, UNKNOWN] as const),
     ...gateways.map((gateway) => [gateway, ofNodes.get(gateway) ?? NODE] as const),
+    ...proxies.map((proxy) => [proxy, PROXY] as const),
   ]);
   const ownersAround = prefixFinder(owners.keys());
   return [...owners.keys(), ...cidrs].map((prefix) => [

@@ -7,6 +7,8 @@ import { TRANSIT_V4, TRANSIT_V6 } from "#net/model/own-prefixes.ts";
 import { hostPortOf, type Self } from "#node-agent/networking/desired-networks.ts";
 import { type Entrance, entrancesOf, nodeAddresses } from "#node-agent/networking/policy/shortcuts.ts";
 import type { View } from "#node-agent/session/view.ts";
+import { proxyIdOf } from "#proto/model/route.ts";
+import { endpointKey, fullKey } from "#proto/node-view/keys.ts";
 import { workloadsByAddress } from "#specs/policy/addresses.ts";
 import type { NetworkInput } from "./compile.ts";
 import { type Classes, clientClasses, NODE, type PeerClass } from "./identities.ts";
@@ -19,15 +21,18 @@ type OwnNode = Pick<Self, "nodeId" | "transitRange">;
 
 const LINK_LOCAL = "fe80::/10";
 
-const nodeWith = (entrances: readonly Entrance[], { workloads }: View, family: Family): PeerClass => {
+const NODE_WITH_PROXY: PeerClass = { ...NODE, identity: "node with proxy", hasProxy: true };
+
+const nodeWith = (entrances: readonly Entrance[], { workloads, routes }: View, family: Family): PeerClass => {
+  const node = routes.size > 0 ? NODE_WITH_PROXY : NODE;
   const published = entrances.flatMap(({ port, workloadId }) => {
     const workload = workloads.get(workloadId);
     const { protocol } = hostPortOf(port);
     return workload === undefined ? [] : { protocol, port: port.published, target: port.target, workload };
   });
-  if (published.length === 0) return NODE;
+  if (published.length === 0) return node;
   const ports = published.map(({ protocol, port, target, workload }) => `${port}/${protocol} ${workload.id}:${target}`);
-  return { ...NODE, published, family, identity: `node IPv${family} ${digestBase36(ports.join(), 12)}` };
+  return { ...node, published, family, identity: `${node.identity} IPv${family} ${digestBase36(ports.join(), 12)}` };
 };
 
 /** Addresses of nodes differ by the ports that are published on them. Only `allow_to` depends on those. */
@@ -59,6 +64,12 @@ const subnetsOf = ({ driver, subnets, mesh }: HostNetwork): Pick<NetworkInput, "
   };
 };
 
+const proxiesOn = ({ nodes, endpoints }: View, { id, mesh }: HostNetwork): string[] => {
+  if (mesh === undefined) return [];
+  const proxies = nodes.keys().map((nodeId) => endpoints.get(fullKey(id, endpointKey(proxyIdOf(nodeId)))));
+  return [...proxies.filter((proxy) => proxy !== undefined).flatMap(prefixesOf)];
+};
+
 const subjectOf = (replicas: readonly WorkloadLink[]): Subject => ({
   workload: replicas[0]!.workload,
   addresses: replicas.flatMap(({ addresses }) => addresses.map(hostPrefix)),
@@ -75,7 +86,7 @@ export const networkInputs = (view: View, self: OwnNode, links: readonly Workloa
     const subjects = new Map([...Map.groupBy(local, identityOfLink)].map(([own, list]) => [own, subjectOf(list)]));
     const owners = ownersOn(view, network, self.nodeId, [...subjects.values()]);
     const nodes = network.mesh !== undefined || DRIVERS[network.driver].takesHostPorts ? withClients : ofNodes;
-    inputs.set(network.id, { ...subnetsOf(network), nodes, subjects, owners });
+    inputs.set(network.id, { ...subnetsOf(network), proxies: proxiesOn(view, network), nodes, subjects, owners });
   }
   return inputs;
 };

@@ -3,8 +3,9 @@ import { familyOf } from "#net/model/cidr.ts";
 import { workloadAddress } from "#net/model/workload-address.ts";
 import type { Action, Direction, Rule } from "#net/policy/types.ts";
 import { PolicyMode, type PolicyPorts, type PolicyRule, type Workload } from "#proto/gen/policy.ts";
+import { isProxyPort, PROXY_PORTS } from "#proto/model/route.ts";
 import { dnsIdentity, isDnsPeer } from "#specs/policy/peer.ts";
-import type { Party } from "#specs/policy/verdict.ts";
+import { type Party, PROXY_PARTY } from "#specs/policy/verdict.ts";
 import { matchingRules } from "./consent.ts";
 import type { PeerClass } from "./identities.ts";
 import { hasPort, type PortSet, piecesOf, portSet } from "./port-ranges.ts";
@@ -76,9 +77,12 @@ const rulesInDirection = (subject: Subject, direction: Direction, peer: PeerClas
   const servers = Map.groupBy(published, ({ protocol, port }) => `${port}/${protocol}`);
   const workloads = new Set(published.map(({ workload }) => workload));
   const toServers = new Map(workloads.values().map((workload) => [workload, objectionsToServer(own, workload, peer)]));
+  const toProxy =
+    direction === "out" && peer.hasProxy ? ownObjections(own, "out", PROXY_PARTY, peer.prefix) : undefined;
   const outcomeAt = ({ protocol, first }: PolicyPorts): Outcome => {
     const server = servers.get(`${first}/${protocol}`)?.[0];
-    if (server === undefined) return outcomeOf(objectionsAt(objections, protocol, first), direction, peer);
+    const toPeer = toProxy && isProxyPort(protocol, first) ? toProxy : objections;
+    if (server === undefined) return outcomeOf(objectionsAt(toPeer, protocol, first), direction, peer);
     const toServer = toServers.get(server.workload)!;
     return { action: actionOf(objectionsAt(toServer, protocol, server.target), "refuse") };
   };
@@ -87,6 +91,7 @@ const rulesInDirection = (subject: Subject, direction: Direction, peer: PeerClas
   const exceptions = piecesOf([
     ...objections.flatMap(({ except }) => [...except.values()].flat()),
     ...published.map(({ protocol, port }) => ({ protocol, first: port, last: port })),
+    ...(toProxy ? PROXY_PORTS : []).map((port) => ({ protocol: "tcp", first: port, last: port })),
   ])
     .map((piece) => ({ ...key, ...portsOf(piece), ...outcomeAt(piece) }))
     .filter((rule) => !isSame(rule, general));

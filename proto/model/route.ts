@@ -5,6 +5,9 @@ import type { Service } from "#proto/gen/types.ts";
 /** The TCP ports that the proxy has on every node while the cluster has routes. */
 export const PROXY_PORTS: readonly number[] = [80, 443];
 
+export const isProxyPort = (protocol: string, port: number): boolean =>
+  protocol === "tcp" && PROXY_PORTS.includes(port);
+
 const PROXY_PREFIX = "proxy-";
 
 /** What a node's proxy has in place of a task id. The ids of tasks have no hyphen. */

@@ -10,7 +10,8 @@ import {
   withWorkloads,
 } from "#diagnosis/policy/connections.ts";
 import { type Leg, legOf } from "#diagnosis/policy/legs.ts";
-import { parseTarget, TARGET_EXAMPLES } from "#specs/network/target.ts";
+import { PROXY_PEER } from "#proto/model/route.ts";
+import { parseTarget, TARGET_EXAMPLES, type Target } from "#specs/network/target.ts";
 import { mistakenPort } from "#specs/policy/mistaken-port.ts";
 import { lineToAdd } from "#specs/policy/remedy.ts";
 import { DIRECTION_NAMES, ruleText } from "#specs/policy/rule-text.ts";
@@ -52,9 +53,17 @@ const reasonOf = (cluster: PolicyCluster, consent: Consent, connection: Connecti
   return `${reason}. ${lineToAdd(consent, connection, kindOf(cluster, workload))}`;
 };
 
+/** Also accepts what rules have: icmp in place of a port, and the proxy, whose name has a colon. */
+const targetOf = (text: string): Target | undefined => {
+  const written = text.replace(/:icmp$/, "/icmp");
+  if (!written.startsWith(PROXY_PEER)) return parseTarget(written);
+  const target = parseTarget(written.replace(PROXY_PEER, "proxy"));
+  return target?.host === "proxy" ? { ...target, host: PROXY_PEER } : undefined;
+};
+
 export const policyCheck: Verb = (noun, cli) =>
   inspectOptions("{{.Verdict}}", noun.command("check").description("Show whether the policies allow a connection"))
-    .argument("<from>", 'service, container, node, address or "outside"')
+    .argument("<from>", 'service, container, node, address, "system:proxy" or "outside"')
     .argument("<to>", 'the same or a DNS name, with a port: "db:5432" or "dns:53/udp"; without one, ICMP')
     .addHelpText(
       "after",
@@ -62,8 +71,7 @@ export const policyCheck: Verb = (noun, cli) =>
     )
     .action(async (client: string, server: string, options: InspectOptions) => {
       try {
-        // In rules, icmp is written like a port.
-        const target = parseTarget(server.replace(/:icmp$/, "/icmp"));
+        const target = targetOf(server);
         if (target === undefined) throw fieldError("invalid", "to", `"${server}" is not a target`, TARGET_EXAMPLES);
         const cluster = withWorkloads(await readCluster(await cli.control()));
         const leg = legOf(cluster, client, target);

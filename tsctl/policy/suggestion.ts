@@ -5,11 +5,12 @@ import { connectionOfFlow, connectionText, type PolicyCluster } from "#diagnosis
 import type { PolicyPorts, PolicyRule, Workload } from "#proto/gen/policy.ts";
 import type { Service } from "#proto/gen/types.ts";
 import { stackOf } from "#proto/model/object-names.ts";
+import { routesOf } from "#proto/model/route.ts";
 import { protocolName } from "#specs/network/ports.ts";
 import { peerOf } from "#specs/policy/peer.ts";
 import { DIRECTION_NAMES, DIRECTIONS, PORT_PROTOCOLS, ruleFor, ruleYaml } from "#specs/policy/rule-text.ts";
 import { peerProblem } from "#specs/policy/rules.ts";
-import { type Connection, type Direction, hasPort } from "#specs/policy/verdict.ts";
+import { type Connection, type Direction, hasPort, PROXY_PARTY } from "#specs/policy/verdict.ts";
 import { escapeLine } from "#tsctl/output/control-characters.ts";
 import type { Observation } from "#tsctl/policy/observe.ts";
 
@@ -63,6 +64,15 @@ const unusedPorts = ({ ports }: Service, workload: Workload, seen: readonly Conn
     .filter(({ protocol, port }) => !fromOutside.some((used) => used.protocol === protocol && used.port === port));
 };
 
+/** A route needs its rule, also if no request came in this time. */
+const routeConnections = (service: Service, workload: Workload): Connection[] =>
+  routesOf(service).map(({ port }) => ({
+    from: PROXY_PARTY,
+    to: { kind: "workload", workload },
+    protocol: "tcp",
+    port,
+  }));
+
 const listLines = (
   service: Service,
   workload: Workload,
@@ -76,7 +86,8 @@ const listLines = (
   // A container chooses the names that it looks up, so one of them could read as a wider peer.
   const isPlain = ({ peer }: PolicyRule): boolean =>
     !/^\*|^(label|stack|network):/.test(peer) && !peerProblem(peer, direction);
-  const needed = onePerPeer([...rulesFor(seen).filter(isPlain), ...(keep ? present : [])]);
+  const used = [...seen, ...routeConnections(service, workload)];
+  const needed = onePerPeer([...rulesFor(used).filter(isPlain), ...(keep ? present : [])]);
   const published = present.length > 0 ? [] : onePerPeer(rulesFor(unusedPorts(service, workload, seen)));
   const items = [
     ...needed.map((rule) => `  - ${ruleYaml(direction, rule, stack)}`),

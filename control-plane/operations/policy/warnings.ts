@@ -10,6 +10,7 @@ import { DIRECTION_NAMES, DIRECTIONS } from "#specs/policy/rule-text.ts";
 import { deniesByDefault, type NetworkOf, workloadOfContainer, workloadOfService } from "#specs/policy/workload.ts";
 import { closestName } from "#specs/stack/closest.ts";
 import { peerWarnings } from "./peers.ts";
+import { closedRouteWarnings } from "./routes.ts";
 
 const portWarnings = (tx: ReadTx, { name, stack, policy }: Workload, own: readonly PortConfig[]): string[] => {
   const portsOf = ({ peer }: PolicyRule): readonly PortConfig[] =>
@@ -42,7 +43,8 @@ export const policyWarnings = (
     ...services.map((service) => ({ owner: workloadOfService(service, networkOf), ports: service.ports })),
     ...containers.map((task) => ({ owner: workloadOfContainer(task, networkOf), ports: task.requestedPorts })),
   ].flatMap(({ owner, ports }) => [...portWarnings(tx, owner, ports), ...labelWarnings(owner)]);
-  return [...peerWarnings(tx, services, containers), ...firstOf([...new Set(warnings)], "more warnings")];
+  const ofRoutes = services.flatMap((service) => closedRouteWarnings(tx, service));
+  return [...peerWarnings(tx, services, containers), ...firstOf([...ofRoutes, ...new Set(warnings)], "more warnings")];
 };
 
 /** Names the restrictions that are stored for the members of a stack. */

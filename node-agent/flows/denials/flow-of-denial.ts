@@ -2,10 +2,12 @@
 import { addressKey } from "#net/flows/counts.ts";
 import type { Denial } from "#net/policy/types.ts";
 import type { ResolvedName } from "#node-agent/flows/attribution.ts";
-import { OUTSIDE, ownersOf } from "#node-agent/flows/owners.ts";
+import { OUTSIDE, ownersOf, PROXY } from "#node-agent/flows/owners.ts";
 import type { View } from "#node-agent/session/view.ts";
 import { Flow, type FlowEnd } from "#proto/gen/control.ts";
 import { type PortConfig, PortProtocol, type Task } from "#proto/gen/types.ts";
+import { flowProtocol } from "#proto/model/flow-sums.ts";
+import { isProxyPort } from "#proto/model/route.ts";
 import { workloadIdOf } from "#specs/policy/workload.ts";
 
 export type EndFinder = (networkId: string, address: string) => FlowEnd;
@@ -41,9 +43,10 @@ export const flowOfDenial = (denial: Denial, task: Task, other: FlowEnd, resolve
   });
 };
 
-/** Rules name the workload behind a published port, and the port of its container. */
-export const behindPublishedPort = ({ published, portOwners, nodes }: View, flow: Flow): Flow => {
-  if (flow.to?.kind !== "node") return flow;
+/** Rules name the proxy or the workload behind a published port, and the port of its container. */
+export const behindPublishedPort = ({ published, portOwners, nodes, routes }: View, flow: Flow): Flow => {
+  if (flow.to?.kind !== "node" || flow.to.id === PROXY.end.id) return flow;
+  if (routes.size > 0 && isProxyPort(flowProtocol(flow), flow.port)) return { ...flow, to: PROXY.end };
   const { client = "", server = flow.to.id } = flow.policy ?? {};
   const isAddressed = (port: PortConfig): boolean =>
     port.published === flow.port && (port.protocol || PortProtocol.TCP) === flow.protocol;

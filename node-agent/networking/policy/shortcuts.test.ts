@@ -18,6 +18,7 @@ const shortcuts = ({
   options = {},
   db = { allowFrom: {} } as object,
   client = {},
+  floating = [] as string[],
   loadBalancing = "",
 }): string[] => {
   const ports = [{ published: 8080, target: 80, hostIp }];
@@ -25,6 +26,7 @@ const shortcuts = ({
   const backends = [{ taskId: "db1" }, { taskId: "db2" }];
   const view = {
     ...emptyView,
+    floating: mapOf([{ addresses: floating }]),
     tasks: mapOf([Task.fromPartial({ id: "client", attachments: on.map((networkId) => ({ networkId })) })], "id"),
     networks: mapOf(
       networks.map(([id, net]) =>
@@ -78,6 +80,7 @@ describe("shortcuts to published ports", () => {
     ["don't exist between two ends without policy", { db: {} }, []],
     ["exist for a client with allow_to", { db: {}, client: { allowTo: {} } }, [TO_ALL]],
     ["have the load balancing of their service", { loadBalancing: "client-ip" }, [`${TO_ALL} client-ip`]],
+    ["lead from a floating address", { floating: ["192.0.2.50"] }, [TO_ALL.replace(" >", ",192.0.2.50 >")]],
     ["need a common network", { on: [] }, []],
     ["prefer an overlay", { on: ["bridge", "overlay"] }, [TO_ALL]],
     ["lead to local tasks on a bridge", { on: ["bridge"] }, [`${OWN},192.0.2.2 > 10.2.0.1`]],

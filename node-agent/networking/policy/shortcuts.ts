@@ -14,7 +14,16 @@ import { workloadIdOf } from "#specs/policy/workload.ts";
 
 export type ShortcutView = Pick<
   View,
-  "tasks" | "networks" | "services" | "published" | "guarded" | "owners" | "workloads" | "portOwners" | "nodes"
+  | "tasks"
+  | "networks"
+  | "services"
+  | "published"
+  | "guarded"
+  | "owners"
+  | "workloads"
+  | "portOwners"
+  | "nodes"
+  | "floating"
 >;
 
 /** A published port. `taskId`: its only backend, in mode host. */
@@ -36,11 +45,16 @@ const isPerNode = ({ spec }: Network): boolean => driverProperties(spec?.driver)
 const spansNodes = ({ spec }: Network): boolean => driverProperties(spec?.driver).spansNodes;
 
 /** By node id. An address that this node has too, such as that of Docker's bridge, leads to no other node. */
-export const nodeAddresses = ({ nodes, networks }: ShortcutView, self: string): Map<string, readonly string[]> => {
+export const nodeAddresses = (
+  { nodes, networks, floating }: ShortcutView,
+  self: string,
+): Map<string, readonly string[]> => {
   const gateways = [...networks.values()].filter(isPerNode).flatMap(({ subnets }) => subnets.map((s) => s.gateway));
   const own = new Set([...(nodes.get(self)?.addresses ?? []), ...gateways.filter((gateway) => gateway !== "")]);
   const others = nodes.values().map((node) => [node.nodeId, node.addresses.filter((a) => !own.has(a))] as const);
-  return new Map([...others, [self, [...own]]]);
+  // Floating addresses are also under the id "", because their holder may be unknown.
+  const elsewhere = floating.values().flatMap(({ addresses }) => addresses.filter((a) => !own.has(a)));
+  return new Map([...others, ["", [...elsewhere]], [self, [...own]]]);
 };
 
 /** Each address and port has one owner: a task before the routing mesh, and a backend before a task that it replaces. */
