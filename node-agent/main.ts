@@ -17,8 +17,13 @@ import { type ContainerFeed, createContainerFeed } from "#node-agent/api/contain
 import { serveClients } from "#node-agent/api/serve-clients.ts";
 import { createBuilder } from "#node-agent/build/build-image.ts";
 import { type AgentConfig, parseAgentConfig } from "#node-agent/config.ts";
-import { describeNode } from "#node-agent/description/describe-node.ts";
+import {
+  type DescribeNodeOptions,
+  describeNode,
+  type SystemDescription,
+} from "#node-agent/description/describe-node.ts";
 import { watchDescription } from "#node-agent/description/description-changes.ts";
+import { createFloating, type Floating } from "#node-agent/floating/floating.ts";
 import { createDenials, type Denials } from "#node-agent/flows/denials/denials.ts";
 import { createFlowMeter, type FlowMeter } from "#node-agent/flows/flow-meter.ts";
 import { createNodeHealth } from "#node-agent/health/node-health.ts";
@@ -232,13 +237,14 @@ const distributeViews = (
   networking: Networking,
   tasks: TaskRunner,
   containers: ContainerFeed,
+  floating: Floating,
 ): ReturnType<typeof followViews> =>
   followViews(
     kept,
     (view, applied) => {
       // Networking would disconnect a container that was not adopted yet.
       tasks.recover(view);
-      networking.update(view, applied);
+      networking.update(view, floating.update(view, applied));
       tasks.assign(view);
       containers.viewChanged();
     },
@@ -296,6 +302,22 @@ const removeTasks = async (kept: ViewStore, tasks: TaskRunner, networking: Netwo
   await networking.removeAll();
 };
 
+/** Creates the supervisor, and the parts that need nothing else. `onChange`: the node's description has changed. */
+const createSupervision = (config: AgentConfig, logger: Logger, onChange: () => void) => {
+  const supervisor = createSupervisor({ clock: realClock, logger, onChange });
+  const options = { config, supervisor, clock: realClock, logger, onChange };
+  return { supervisor, health: createNodeHealth(options), floating: createFloating(options) };
+};
+
+const describeWith = (
+  tasks: TaskRunner,
+  floating: Floating,
+  parts: Omit<DescribeNodeOptions, "containers">,
+): SystemDescription => ({
+  ...describeNode({ ...parts, containers: containerPids(tasks) }),
+  floating: floating.status(),
+});
+
 const finishStart = ({ socket }: AgentConfig, logger: Logger): void => {
   flushCompileCache();
   collectStartGarbage(realClock);
@@ -310,8 +332,7 @@ const main = async (): Promise<void> => {
 
   const { images, registry, builder, supplyImage } = await openImages(config, logger, () => node.session()?.channel());
   let describeAgain = (): void => {}; // replaced below, once the node exists
-  const supervisor = createSupervisor({ clock: realClock, logger, onChange: () => describeAgain() });
-  const health = createNodeHealth({ config, supervisor, clock: realClock, logger, onChange: () => describeAgain() });
+  const { supervisor, health, floating } = createSupervision(config, logger, () => describeAgain());
   const networking = startNetworking({
     runDir: config.runDir,
     logger,
@@ -356,15 +377,14 @@ const main = async (): Promise<void> => {
   const stopFollowing = followHostResolvers(config, tasksDir, logger);
   const kept = openViewStore(join(config.dataDir, "view.bin"), realClock);
   const containers = containerFeedFor(kept, tasks, tasksDir);
-  const views = distributeViews(kept, networking, tasks, containers);
+  const views = distributeViews(kept, networking, tasks, containers, floating);
 
   const shutdown: HostShutdown = shutdownFor({ logger, tasks, kept, describe: () => described.changed() }, () => node);
   const described = watchDescription({
     clock: realClock,
     logger,
     supervisor: { errors: () => [...supervisor.errors(), ...shutdown.errors()] },
-    describe: () =>
-      describeNode({ images, volumes, config, containers: containerPids(tasks), networking, health, userNamespaces }),
+    describe: () => describeWith(tasks, floating, { images, volumes, config, networking, health, userNamespaces }),
     onChange: () => node.session()?.describe(),
   });
   const disk = { images, builder, volumes, containers, tasksDir };
@@ -386,6 +406,7 @@ const main = async (): Promise<void> => {
       onStream: serveStreams(() => ({ ...served, nodeId: node.info().nodeId }), logger),
     },
     onMember: (member) => networking.setSelf(selfOf(config, member)),
+    onAccess: floating.setAccess,
     removeTasks: () => removeTasks(kept, tasks, networking),
   });
   if (config.removeContainers)
@@ -399,13 +420,14 @@ const main = async (): Promise<void> => {
   views.resume(node.info().state !== "inactive");
   health.start({ node, images, registry, builder, containers, networking });
 
-  const clientParts = { ...served, node, builder, containers, networking, supervisor, described, health };
+  const clientParts = { ...served, node, builder, containers, networking, supervisor, described, health, floating };
   const stopServing = await serveClients(config, { ...clientParts, imagesReported: () => imagesReported }, logger);
   void runtime.remountSockets(config.runDir);
   finishStart(config, logger);
 
   stopOnSignals(realClock, logger, shutdown.run, async () => {
     for (const stop of [stopServing, described.stop, health.stop, stopFollowing]) stop();
+    await floating.stop();
     await node.stop();
     tasks.close();
     await networking.stop();

@@ -78,6 +78,7 @@ const PROCESSES = {
   agent: "node-agent/main.ts",
   manager: "control-plane/manager/main.ts",
   recovery: "control-plane/recovery/main.ts",
+  floating: "node-agent/floating/worker.ts",
   networking: "net/exec/worker.ts",
   x509: "base/node/x509-worker.ts",
   acme: "control-plane/certificates/acme/worker.ts",

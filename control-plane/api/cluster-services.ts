@@ -1,5 +1,6 @@
 // The gRPC services that a manager offers to other hosts. All of them are registered here, so that none is reachable
 // without authentication and authorisation.
+
 import type { Server } from "@grpc/grpc-js";
 import type { Clock } from "#base/clock.ts";
 import type { Dispatcher } from "#control-plane/dispatcher/dispatcher.ts";
@@ -13,6 +14,7 @@ import type { ReplicatedState } from "#control-plane/replicated/replicated-state
 import { CaDefinition } from "#proto/gen/ca.ts";
 import { ControlDefinition } from "#proto/gen/control.ts";
 import { DispatcherDefinition, type ManagerMessage } from "#proto/gen/dispatcher.ts";
+import { FloatingDefinition } from "#proto/gen/floating.ts";
 import { QuorumDefinition } from "#proto/gen/quorum.ts";
 import { addService, type FindServer, type Handlers, type ServiceOptions } from "#proto/rpc/server.ts";
 import { managersOnly, nodesOnly } from "./guards.ts";
@@ -34,6 +36,7 @@ export type ClusterServices = {
   readonly ca: Handlers<CaDefinition>;
   readonly control: Handlers<ControlDefinition>;
   readonly quorum: Handlers<QuorumDefinition>;
+  readonly floating?: Handlers<FloatingDefinition>;
   readonly dispatcher: Pick<Dispatcher, "handlers" | "ready">;
   /** Finds the leader, to which calls of the CA and Control services are forwarded. */
   readonly toLeader?: FindServer;
@@ -81,6 +84,7 @@ export const addClusterServices = (server: Server, services: ClusterServices): v
     viewers: { admit, handlers: quorumForViewers(quorum) },
     isForUsers: true,
   });
+  if (services.floating) addService(server, FloatingDefinition, services.floating, { ...common, guard: nodesOnly });
   addService(server, SESSIONS, dispatcher.handlers, {
     ...common,
     refresh: dispatcher.ready,

@@ -25,6 +25,7 @@ import { createDispatcher } from "#control-plane/dispatcher/dispatcher.ts";
 import { followEventBus } from "#control-plane/event-bus/follow-event-bus.ts";
 import { sampleSources } from "#control-plane/event-bus/sample-sources.ts";
 import { createFindings } from "#control-plane/findings/findings.ts";
+import { createFloatingService } from "#control-plane/floating/floating-service.ts";
 import { createCaService } from "#control-plane/identity/ca-service.ts";
 import { followCaRotation } from "#control-plane/identity/follow-ca-rotation.ts";
 import { createRefusals } from "#control-plane/identity/refusals.ts";
@@ -235,6 +236,7 @@ const main = async (): Promise<void> => {
     dispatcher,
     toLeader,
     refusals,
+    floating: createFloatingService(log, replicated.state, realClock),
     ca: createCaService(replicated, realClock, () => log.status().members.map((m) => m.addr)),
   };
   const expired = new Map<string, Peer>();

@@ -16,6 +16,7 @@ import { lockWarnings, quorumView, rotationWarnings, versionWarnings } from "#co
 import { SALT_BYTES } from "#control-plane/raft-host/keys.ts";
 import type { State } from "#control-plane/state/types.ts";
 import { type EventBusStatus, QuorumDefinition, type QuorumMember } from "#proto/gen/quorum.ts";
+import { floatingHolder } from "#proto/model/floating.ts";
 import { nodeName } from "#proto/model/object-names.ts";
 import { createClient } from "#proto/rpc/client.ts";
 import type { Handlers } from "#proto/rpc/server.ts";
@@ -108,6 +109,7 @@ export const createQuorumService = (options: QuorumOptions): Handlers<QuorumDefi
         answeredBy: own.peers.find((p) => p.raftId === own.raftId)?.nodeId ?? "",
         nodes: state.count("node"),
         clusterVersion: clusterVersion(state),
+        floating: cluster?.spec?.floating?.addresses.map((each) => floatingHolder(each, [...state.all("node")])) ?? [],
         heartbeatMs: heartbeatPeriodMs(state),
       };
     },

@@ -59,7 +59,8 @@ describe("reports of a node about itself", () => {
       return { ...Object.fromEntries(Object.entries(value).map(([key, inner]) => [key, marked(inner)])), ...unknown };
     };
     const { engineLabels, capabilities, volumeUses } = HONEST;
-    const given = { ...(marked(HONEST) as NodeDescription), engineLabels, capabilities, volumeUses };
+    const withMaps = { proxy: { ...HONEST.proxy!, ...unknown }, floating: { ...HONEST.floating!, ...unknown } };
+    const given = { ...(marked(HONEST) as NodeDescription), engineLabels, capabilities, volumeUses, ...withMaps };
     expect(acceptDescription(given).description).to.deep.equal(HONEST);
   });
 

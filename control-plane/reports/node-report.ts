@@ -8,6 +8,7 @@ import { blockOf, formatBlock, readBlock } from "#net/ipam/prefix.ts";
 import { specialUse } from "#net/ipam/special-use.ts";
 import { canonicalAddress, familyOf, formatIpv4, parseAddress } from "#net/model/cidr.ts";
 import type { LanAddress, TaskStatusUpdate } from "#proto/gen/dispatcher.ts";
+import type { FloatingStatus } from "#proto/gen/floating.ts";
 import type { CgroupFeatures } from "#proto/gen/types.ts";
 import {
   type CommandResult,
@@ -276,6 +277,16 @@ const readFeatures = ({ oomKillDisable, diskWeight, deviceWeights }: CgroupFeatu
   deviceWeights,
 });
 
+const MOST_FLOATING = 64;
+
+const readFloating = ({ addresses, since, problems }: FloatingStatus, read: Reader): FloatingStatus => ({
+  addresses: read.list("floating.addresses", addresses, MOST_FLOATING, tryAddress),
+  since: read.map("floating.since", since, MOST_FLOATING, (ms) =>
+    read.count("floating.since", ms, Number.MAX_SAFE_INTEGER),
+  ),
+  problems: read.map("floating.problems", problems, MOST_FLOATING, (text) => oneLine(text, 512)),
+});
+
 const readDiskWarning = ({ path, spacePercent, inodePercent, since }: DiskWarning, read: Reader): DiskWarning => ({
   path: oneLine(path, 512),
   spacePercent: read.count("diskWarning.spacePercent", spacePercent, 100),
@@ -343,6 +354,7 @@ export const acceptDescription = (given: NodeDescription): AcceptedDescription =
     componentErrors: read.list("componentErrors", given.componentErrors, 50, (error) => oneLine(error, 512)),
     encryptionKeys: read.list("encryptionKeys", given.encryptionKeys, 8, readKey),
     ...(given.cgroupFeatures && { cgroupFeatures: readFeatures(given.cgroupFeatures) }),
+    ...(given.floating && { floating: readFloating(given.floating, read) }),
     ...(given.diskWarning && { diskWarning: readDiskWarning(given.diskWarning, read) }),
     ...(given.proxy && { proxy: readProxy(given.proxy, read) }),
     ...(given.addressMissing && { addressMissing: true }),

@@ -251,7 +251,7 @@ export class Watch {
       case "addr": {
         const link = this.#nameOf(ns, event.address.linkIndex);
         const address = event.address.cidr;
-        if (link === "" || isLinkLocal6(splitPrefix(address).address)) return false;
+        if (link === "" || event.address.isFloating || isLinkLocal6(splitPrefix(address).address)) return false;
         return state.addresses.has(addressKey({ link, address })) === event.gone;
       }
       case "route": {

@@ -20,6 +20,8 @@ export type PacketSocket = {
   readonly mac: string;
   /** Throws TswarmError, for example if the interface is down. */
   send(frame: Uint8Array): void;
+  /** Delivers the waiting frames now. */
+  drain(): void;
   close(): void;
 };
 
@@ -35,12 +37,14 @@ export const linkAddress = (linkIndex: number, protocol: number = ETH_P_ALL): Ui
 /**
  * Opens a socket on the interface `ifname` of the namespace at `netnsPath`. `onFrame` gets the frames that `filter`
  * accepts. Throws TswarmError `not_found` if there is no such interface.
+ * @param etherType only incoming frames of this type reach the filter. By default all do, in both directions
  */
 export const openPacketSocket = (
   netnsPath: string | null,
   ifname: string,
   filter: readonly Instruction[],
   onFrame: (frame: Uint8Array) => void,
+  etherType: number = ETH_P_ALL,
 ): PacketSocket => {
   const what = `open a packet socket on ${ifname}`;
   const rtnl = Rtnl.open(netnsPath);
@@ -51,7 +55,7 @@ export const openPacketSocket = (
   const fd = withNetns(netnsPath, () => call(what, c.socket(AF_PACKET, c.SOCK_RAW)));
   setUpFd(fd, () => {
     attachFilter(fd, filter, what);
-    const address = linkAddress(link.index);
+    const address = linkAddress(link.index, etherType);
     call(what, libc.bind(fd, address, address.length));
   });
 
@@ -69,6 +73,7 @@ export const openPacketSocket = (
 
   return {
     mac: link.address ?? "",
+    drain: receive,
     send(frame) {
       const fails = (): boolean => Number(libc.send(fd, frame, frame.length, c.MSG_DONTWAIT)) < 0;
       // The first call may only report that the interface has been down before.

@@ -5,7 +5,7 @@
 //   Rtnl.open(netnsPath | null): Rtnl        close()
 //   linkAdd(LinkAdd) linkSet(name, LinkChange) linkDel(name) linkDump() linkGet(name) linkIndex(name)
 //   linkTraffic()
-//   addrAdd/addrDel({link, cidr}) addrDump()
+//   addrAdd/addrDel({link, cidr}) addrDump() floatingSet/floatingDel(linkIndex, address)
 //   routeReplace/routeAppend/routeDel(RouteSpec) routeDump() routeGet(address, from?)
 //   ruleAdd/ruleDel(Rule) ruleDump()
 //   queueSet(name, Bucket) queueDel(name) qdiscDump() redirectAdd(name, to) redirectDel(name) redirectOf(index)
@@ -186,8 +186,23 @@ export class Rtnl {
   addrDel(a: AddressSpec): void {
     this.#socket.request(addr.encodeAddrDel(this.#onLink(a)), `addr del ${a.cidr} dev ${a.link}`);
   }
-  addrDump(): addr.ReportedAddress[] {
-    return this.#socket.dump(addr.encodeAddrDump(), "addr dump").map((m) => addr.decodeAddr(m.payload));
+  /** Leaves out floating addresses by default, so that nothing mistakes them for the host's own. */
+  addrDump({ withFloating = false } = {}): addr.ReportedAddress[] {
+    const all = this.#socket.dump(addr.encodeAddrDump(), "addr dump").map((m) => addr.decodeAddr(m.payload));
+    return withFloating ? all : all.filter(({ isFloating }) => !isFloating);
+  }
+
+  /** Adds or refreshes a floating address. The kernel removes it after about a second. */
+  floatingSet(linkIndex: number, address: string): void {
+    this.#socket.request(addr.encodeFloatingSet(linkIndex, address), `addr replace ${address}`);
+  }
+  /** Does nothing if the address has expired, or its link is gone. */
+  floatingDel(linkIndex: number, address: string): void {
+    try {
+      this.#socket.request(addr.encodeFloatingDel(linkIndex, address), `addr del ${address}`);
+    } catch (error) {
+      if (errnoOf(error) !== "EADDRNOTAVAIL" && errnoOf(error) !== "ENODEV") throw error;
+    }
   }
 
   routeReplace(r: RouteSpec): void {

@@ -30,7 +30,7 @@ import { enterOther, initCluster } from "#node-agent/membership/private-cluster.
 import { recoverCluster } from "#node-agent/membership/recover.ts";
 import { restoreCluster } from "#node-agent/membership/restore.ts";
 import { nodeInfo } from "#node-agent/membership/state/commands.ts";
-import { knownManagers } from "#node-agent/membership/state/known-managers.ts";
+import { knownManagers, type ManagerAccess, managerAccess } from "#node-agent/membership/state/known-managers.ts";
 import { type NodeState, subjectOf } from "#node-agent/membership/state/node-state.ts";
 import type { SessionOptions } from "#node-agent/session/options.ts";
 import { type Session, startSession } from "#node-agent/session/session.ts";
@@ -69,6 +69,8 @@ export type NodeOptions = {
    * Called when the node has joined a cluster, and when any field of `member` changes. Its address is used as the VTEP.
    */
   readonly onMember: (member: Member) => void;
+  /** Called whenever `access` may have changed. */
+  readonly onAccess?: (access: ManagerAccess | undefined) => void;
   /** Stops all tasks and removes their resources. */
   readonly removeTasks: () => Promise<void>;
   /** Replaces these functions in tests, so that they start no processes and don't depend on the host's addresses. */
@@ -202,6 +204,7 @@ export const createClusterNode = (options: NodeOptions): ClusterNode => {
   const channel = createControlChannel(store, parts.paths);
   let announced: Member | undefined;
   store.onChange(() => {
+    options.onAccess?.(managerAccess(store.state()));
     const member = memberOf(store.state());
     if (isDeepStrictEqual(member, announced)) return;
     announced = member;

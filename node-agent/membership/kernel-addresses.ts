@@ -29,6 +29,6 @@ export const kernelAddresses = (netnsPath: string | null): AddressSource => ({
   watch: (onChange) =>
     watchNetns(netnsPath, ["addr"], (event) => {
       // The link of each new container gets a link-local address.
-      if (event.topic !== "addr" || event.address.scope !== "link") onChange();
+      if (event.topic !== "addr" || (event.address.scope !== "link" && !event.address.isFloating)) onChange();
     }),
 });

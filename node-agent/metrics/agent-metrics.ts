@@ -4,6 +4,7 @@ import type { Client } from "@grpc/grpc-js";
 import { formatMetrics, type MetricValues } from "#base/metrics.ts";
 import type { Supervisor } from "#base/supervisor.ts";
 import { VERSION } from "#base/version.ts";
+import type { Floating } from "#node-agent/floating/floating.ts";
 import type { Denials } from "#node-agent/flows/denials/denials.ts";
 import type { NodeHealth } from "#node-agent/health/node-health.ts";
 import type { ClusterNode } from "#node-agent/membership/cluster-node.ts";
@@ -29,6 +30,7 @@ export type AgentMetricsOptions = {
   readonly denials: Pick<Denials, "totals">;
   readonly supervisor: Pick<Supervisor, "errors">;
   readonly health: Pick<NodeHealth, "describe" | "fullestDisk" | "removedImages">;
+  readonly floating: Pick<Floating, "status">;
   readonly longestTurnMs: () => number;
   readonly hostname: string;
 };
@@ -54,6 +56,7 @@ export const createAgentMetrics = (options: AgentMetricsOptions): CollectMetrics
       Object.fromEntries([...usage].map(([service, sums]) => [service, value(sums)]));
     const counts = networking.counts();
     const disk = health.fullestDisk();
+    const held = options.floating.status()?.addresses ?? [];
     const { user, system } = process.cpuUsage();
     const states = tasks.statuses().map(observed);
     const values: MetricValues<typeof AGENT_METRICS> = {
@@ -72,6 +75,7 @@ export const createAgentMetrics = (options: AgentMetricsOptions): CollectMetrics
       tswarm_node_failing_components: supervisor.errors().length,
       tswarm_node_disk_used_ratio: disk && { space: disk.spacePercent / 100, inodes: disk.inodePercent / 100 },
       tswarm_node_disk_filling: Number(health.describe().diskWarning !== undefined),
+      tswarm_floating_address_held: Object.fromEntries(held.map((address) => [address, 1])),
       tswarm_images_collected_total: health.removedImages(),
       tswarm_network_apply_duration_seconds: counts.applyTimes,
       tswarm_network_drift_found_total: counts.driftFound,

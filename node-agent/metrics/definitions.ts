@@ -62,6 +62,11 @@ export const AGENT_METRICS = {
     type: "gauge",
     help: "1 if that disk has reached the agent's `--disk-warning`, otherwise 0.",
   },
+  tswarm_floating_address_held: {
+    type: "gauge",
+    label: "address",
+    help: "1 for each floating address that this node holds.",
+  },
   tswarm_images_collected_total: { type: "counter", help: "Unused images that were removed to free disk space." },
   tswarm_network_apply_duration_seconds: {
     type: "histogram",

@@ -25,7 +25,7 @@ export const readHostAddresses = (netnsPath: string | null): string[] => {
     const ours = rtnl.linkDump().filter(({ name, kind }) => kind === "veth" && isOurHostName(name));
     const ignored = new Set(ours.map(({ index }) => index));
     const found = new Set<string>();
-    for (const { cidr, linkIndex, tentative } of rtnl.addrDump()) {
+    for (const { cidr, linkIndex, tentative } of rtnl.addrDump({ withFloating: true })) {
       const { address } = splitPrefix(cidr);
       if (!ignored.has(linkIndex) && !tentative && !isLinkLocal6(address))
         found.add(`${address}/${hostLength(address)}`);
@@ -54,8 +54,12 @@ export type HostAddresses = {
   stop(): void;
 };
 
-/** Each veth of a container gets a link-local address. */
-const isRelevant = (event: KernelEvent): boolean => event.topic !== "addr" || !isLinkLocal6(event.address.cidr);
+/** Each veth of a container gets a link-local address, and the cluster's floating addresses are refreshed all the time. */
+const isRelevant = (event: KernelEvent, known: readonly string[]): boolean => {
+  if (event.topic !== "addr") return true;
+  const { cidr, isFloating } = event.address;
+  return isFloating ? event.gone || !known.includes(cidr) : !isLinkLocal6(cidr);
+};
 
 export const watchHostAddresses = ({ netnsPath, clock, logger, onChange }: HostAddressesOptions): HostAddresses => {
   let cancel: (() => void) | undefined;
@@ -71,7 +75,7 @@ export const watchHostAddresses = ({ netnsPath, clock, logger, onChange }: HostA
     if (!isDeepStrictEqual(addresses, before)) onChange();
   };
   const events = watchNetns(netnsPath, ["addr"], (event) => {
-    if (isRelevant(event)) cancel ??= clock.after(COLLECT_MS, read);
+    if (isRelevant(event, addresses)) cancel ??= clock.after(COLLECT_MS, read);
   });
   let addresses = readHostAddresses(netnsPath);
   return {

@@ -6,6 +6,7 @@
 
 /* eslint-disable */
 import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
+import { FloatingHolder } from "./floating.ts";
 import { Cluster } from "./types.ts";
 
 export const protobufPackage = "tswarm.v1";
@@ -157,6 +158,7 @@ export interface QuorumStatusResponse {
     | undefined;
   /** those of the warnings that name a risk, while nothing has failed */
   advice: string[];
+  floating: FloatingHolder[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1381,6 +1383,7 @@ function createBaseQuorumStatusResponse(): QuorumStatusResponse {
     warnings: [],
     heartbeatMs: 0,
     advice: [],
+    floating: [],
   };
 }
 
@@ -1433,6 +1436,9 @@ export const QuorumStatusResponse: MessageFns<QuorumStatusResponse> = {
     }
     for (const v of message.advice) {
       writer.uint32(130).string(v!);
+    }
+    for (const v of message.floating) {
+      FloatingHolder.encode(v!, writer.uint32(138).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -1586,6 +1592,14 @@ export const QuorumStatusResponse: MessageFns<QuorumStatusResponse> = {
             message.advice.push(reader.string());
             continue;
           }
+          case 17: {
+            if (tag !== 138) {
+              break;
+            }
+
+            message.floating.push(FloatingHolder.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1633,6 +1647,7 @@ export const QuorumStatusResponse: MessageFns<QuorumStatusResponse> = {
     message.heartbeatMs = object.heartbeatMs ?? 0;
     message.clusterVersion = object.clusterVersion ?? undefined;
     message.advice = object.advice?.map((e) => e) || [];
+    message.floating = object.floating?.map((e) => FloatingHolder.fromPartial(e)) || [];
     return message;
   },
 };

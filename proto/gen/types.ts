@@ -9,7 +9,7 @@ import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
 import { CertificateFailure, CertificateOrder, IssuedCertificate, Issuers } from "./certificate.ts";
 import { RecordedDenials } from "./denial.ts";
 import { Faults } from "./fault.ts";
-import { FloatingAddresses } from "./floating.ts";
+import { FloatingAddresses, FloatingStatus } from "./floating.ts";
 import { Policy } from "./policy.ts";
 import { AcmeConfig, Route } from "./route.ts";
 
@@ -344,11 +344,8 @@ export interface NodeDescription {
   addresses: string[];
   volumeOwners: VolumeOwner[];
   /** absent while the cluster has no routes */
-  proxy?:
-    | ProxyStatus
-    | undefined;
-  /** those that this node holds */
-  floating?: FloatingAddresses | undefined;
+  proxy?: ProxyStatus | undefined;
+  floating?: FloatingStatus | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -2343,7 +2340,7 @@ export const NodeDescription: MessageFns<NodeDescription> = {
       ProxyStatus.encode(message.proxy, writer.uint32(210).fork()).join();
     }
     if (message.floating !== undefined) {
-      FloatingAddresses.encode(message.floating, writer.uint32(218).fork()).join();
+      FloatingStatus.encode(message.floating, writer.uint32(218).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -2567,7 +2564,7 @@ export const NodeDescription: MessageFns<NodeDescription> = {
               break;
             }
 
-            message.floating = FloatingAddresses.decode(reader, reader.uint32());
+            message.floating = FloatingStatus.decode(reader, reader.uint32());
             continue;
           }
         }
@@ -2655,7 +2652,7 @@ export const NodeDescription: MessageFns<NodeDescription> = {
       ? ProxyStatus.fromPartial(object.proxy)
       : undefined;
     message.floating = (object.floating !== undefined && object.floating !== null)
-      ? FloatingAddresses.fromPartial(object.floating)
+      ? FloatingStatus.fromPartial(object.floating)
       : undefined;
     return message;
   },

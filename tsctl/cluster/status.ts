@@ -1,3 +1,4 @@
+import type { FloatingHolder } from "#proto/gen/floating.ts";
 import type { QuorumManager, QuorumStatusResponse } from "#proto/gen/quorum.ts";
 import type { EventBus } from "#proto/gen/types.ts";
 import { formatDuration } from "#specs/quantities.ts";
@@ -88,6 +89,9 @@ const busText = (bus: EventBus | undefined, leader: QuorumManager | undefined): 
   return `${servers} (${status.connected ? "connected" : `not connected: ${status.error || "connecting"}`}${waiting})`;
 };
 
+const floatingText = ({ address, node, problem }: FloatingHolder): string =>
+  `${address} on ${node || "no node"}${problem && ` (${problem})`}`;
+
 export const clusterStatus: Verb = (noun, cli) =>
   inspectOptions(
     "{{.LeaderNodeID}}",
@@ -112,6 +116,10 @@ export const clusterStatus: Verb = (noun, cli) =>
         ["Privileged containers", spec && (spec.allowPrivileged ? "allowed" : "refused")],
         ["User namespaces", spec?.usernsMode],
         ["Event bus", busText(spec?.eventBus, leader)],
+        ...status.floating.map((holder): [string, string] => ["Floating address", floatingText(holder)]),
+        ["ACME email", spec?.acme?.email],
+        ["ACME directory", spec?.acme && (spec.acme.directory || "Let's Encrypt")],
+        ["ACME CA", spec?.acme?.caPem && "from --acme-ca"],
         ["Address pools", [...(spec?.poolsV4 ?? []), ...(spec?.poolsV6 ?? [])].join(", ")],
         ["Data path port", spec?.dataPathPort],
       ]),

@@ -33,6 +33,11 @@ export const HONEST: NodeDescription = {
   volumeOwners: [{ volume: "shop_db", service: "shop_db", slot: 1 }],
   volumeUses: { shop_db: 1_800_000_000_000 },
   componentErrors: ["networking: EMFILE: too many open files"],
+  floating: {
+    addresses: ["192.0.2.50"],
+    since: { "192.0.2.50": 1_800_000_000_000 },
+    problems: { "2001:db8::50": "eth1 has no carrier" },
+  },
   diskWarning: { path: "/var/lib/tswarm", spacePercent: 93, inodePercent: 12, since: 1_800_000_000_000 },
   addressMissing: true,
   proxy: { error: "haproxy is not installed", routeErrors: { "shop.test/a=b": "its key is too short" } },

@@ -1,6 +1,11 @@
 // Selects the managers that the agent connects to, in the order of preference. All addresses are "host:port" or
 // "unix:PATH".
-import { type Addresses, listenAddressOf, type NodeState } from "#node-agent/membership/state/node-state.ts";
+import {
+  type Addresses,
+  type Identity,
+  listenAddressOf,
+  type NodeState,
+} from "#node-agent/membership/state/node-state.ts";
 
 /** Where this host reaches its own manager. Many NAT gateways don't return packets to the host that sends them. */
 const ownManager = (addresses: Addresses, isOnLoopback = false): string =>
@@ -45,4 +50,14 @@ export const renewingManagers = (state: NodeState, now: number, ownSocket: strin
   const { identity } = state;
   const needsOwn = identity?.role === "manager" && identity.notAfter <= now;
   return needsOwn ? [`unix:${ownSocket}`, ...othersFirst(state)] : othersFirst(state);
+};
+
+/** What a part of the agent needs to call all managers. */
+export type ManagerAccess = { readonly identity: Identity; readonly managers: readonly string[] };
+
+/** Undefined unless the node is a member of a cluster, and stays one. */
+export const managerAccess = (state: NodeState): ManagerAccess | undefined => {
+  const { identity, activity, removalReason } = state;
+  if (!identity || activity === "leaving" || removalReason) return undefined;
+  return { identity, managers: sessionManagers(state, "").toSorted() };
 };

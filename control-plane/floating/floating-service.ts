@@ -1,0 +1,74 @@
+// Serves the streams on which nodes ask this manager for floating addresses.
+import type { Clock } from "#base/clock.ts";
+import { fieldError } from "#base/errors.ts";
+import { createQueue, type Queue } from "#base/queue.ts";
+import type { ReplicatedLog } from "#control-plane/log/log.ts";
+import type { ReadTx } from "#control-plane/state/types.ts";
+import type { FloatingDefinition, LeaseAnswer, LeaseRequest } from "#proto/gen/floating.ts";
+import type { Node } from "#proto/gen/types.ts";
+import { nodeAvailability, nodeState } from "#proto/model/node.ts";
+import type { Handlers } from "#proto/rpc/server.ts";
+import { type CandidateStream, createGrantor, type Grantor } from "./grantor.ts";
+import { createVoting } from "./voting.ts";
+
+/** The stream of a node that does not read its answers is ended. */
+const MOST_UNSENT = 1_000;
+
+/** An impaired node is better than none: without its proxy, for example, it still serves published ports. */
+const rankOf = (node: Node | undefined): number => {
+  if (node?.description === undefined || nodeState(node) === "down") return 3;
+  if (node.description.proxy?.error) return 2;
+  return node.description.componentErrors.length > 0 || nodeAvailability(node) === "drain" ? 1 : 0;
+};
+
+/** Call it before the manager listens: the log of one that has just joined is still empty then. */
+export const createFloatingService = (
+  log: Pick<ReplicatedLog, "status" | "onStatus" | "health">,
+  state: ReadTx,
+  clock: Clock,
+): Handlers<FloatingDefinition> => {
+  const voting = createVoting(clock, log.status().raftId, log.health().lastIndex > 0);
+  const grantors = new Map<string, Grantor>();
+  log.onStatus(({ members }) => {
+    if (voting.setVoters(members.filter(({ voter }) => voter).map(({ raftId }) => raftId)))
+      for (const grantor of grantors.values()) grantor.offerAgain();
+  });
+
+  const grantorOf = (address: string): Grantor => {
+    if (!state.cluster()?.spec?.floating?.addresses.includes(address))
+      throw fieldError(
+        "not_found",
+        "address",
+        "it is not a floating address of this cluster",
+        "Set it with `tsctl cluster update --floating-address`",
+      );
+    if (!grantors.has(address))
+      grantors.set(address, createGrantor({ clock, voting, rankOf: (id) => rankOf(state.get("node", id)) }));
+    return grantors.get(address)!;
+  };
+
+  const serve = async (nodeId: string, requests: AsyncIterable<LeaseRequest>, answers: Queue<LeaseAnswer>) => {
+    const send = (answer: LeaseAnswer): void => (answers.size < MOST_UNSENT ? answers.push(answer) : answers.end());
+    let address: string | undefined;
+    let stream: CandidateStream | undefined;
+    try {
+      for await (const request of requests) {
+        address ??= request.address;
+        // Checked for each request, because a node without a session does not learn that the address was removed.
+        const grantor = grantorOf(address);
+        stream ??= grantor.connect(nodeId, send);
+        stream.receive(request);
+      }
+    } finally {
+      stream?.close();
+    }
+  };
+
+  return {
+    lease(requests, { peer }) {
+      const answers = createQueue<LeaseAnswer>();
+      serve(peer!.nodeId, requests, answers).then(answers.end, answers.fail);
+      return answers;
+    },
+  };
+};
