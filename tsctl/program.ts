@@ -98,6 +98,8 @@ import { policyCheck } from "#tsctl/policy/check.ts";
 import { policyLs } from "#tsctl/policy/ls.ts";
 import { policySuggest } from "#tsctl/policy/suggest.ts";
 import { portForward } from "#tsctl/port-forward.ts";
+import { routeCa } from "#tsctl/route/ca.ts";
+import { routeLs } from "#tsctl/route/ls.ts";
 import { serviceCreate } from "#tsctl/service/create.ts";
 import { serviceInspect } from "#tsctl/service/inspect.ts";
 import { serviceLogs } from "#tsctl/service/logs.ts";
@@ -231,6 +233,12 @@ export const NOUNS: readonly Noun[] = [
     text: "Diagnose and test networks",
     group: "Networks and images:",
     verbs: [netWhy, netTest, netMatrix, netFault, netFlows, netCapture, netDoctor],
+  },
+  {
+    name: "route",
+    text: "Show the HTTP routes of services, and their certificates",
+    group: "Networks and images:",
+    verbs: [routeLs, routeCa],
   },
   {
     name: "policy",

@@ -29,6 +29,7 @@ import { containerHandlers } from "./handlers/containers.ts";
 import { faultHandlers } from "./handlers/faults.ts";
 import { networkHandlers } from "./handlers/networks.ts";
 import { nodeHandlers } from "./handlers/nodes.ts";
+import { routeHandlers } from "./handlers/routes.ts";
 import { serviceHandlers } from "./handlers/services.ts";
 import { sharedFileHandlers } from "./handlers/shared-files.ts";
 import { stackHandlers } from "./handlers/stacks.ts";
@@ -61,6 +62,7 @@ export const createControlService = (options: ControlOptions): Handlers<ControlD
     ...faultHandlers(access, dispatcher, clock),
     ...containerHandlers(access, dispatcher, resolve),
     ...serviceHandlers(access, broker, clock, resolve),
+    ...routeHandlers(access),
     ...stackHandlers(access, broker, clock, resolve),
     ...sharedFileHandlers(access),
     ...toolHandlers({ access, dispatcher, log, clock, resolve }),

@@ -43,6 +43,7 @@ export const controlForViewers = (control: Handlers<ControlDefinition>): Partial
     ...{ listNodes, listNetworks, getNetwork, listServices, listTasks, watch, events, logs, stats, flows },
     listFiles: control.listFiles,
     listFaults: control.listFaults,
+    listRoutes: control.listRoutes,
     async listVolumes(request, context) {
       onlyReads(!request.size && request.filters.length === 0, "measure or filter volumes");
       const { volumes, warnings } = await control.listVolumes(request, context);

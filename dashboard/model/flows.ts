@@ -5,14 +5,17 @@ import { commandLine } from "#diagnosis/findings/command-line.ts";
 import type { Cluster } from "#diagnosis/records/cluster.ts";
 import { showsDenial } from "#diagnosis/records/denied-flows.ts";
 import type { Cause, ExplanationRecord, FaultRecord, FlowRecord } from "#diagnosis/records/records.ts";
+import { exampleUrl } from "#diagnosis/records/routes.ts";
 import { confirmsFailure } from "#diagnosis/records/suspected-flows.ts";
 import { taskName } from "#diagnosis/records/text.ts";
 
 export type FlowEnd = {
   /** host: one server outside of the cluster. outside: all others. */
-  readonly kind: "service" | "container" | "node" | "host" | "outside";
+  readonly kind: "service" | "container" | "node" | "host" | "outside" | "proxy";
   readonly name: string;
 };
+
+export const PROXY: FlowEnd = { kind: "proxy", name: "system:proxy" };
 
 /** Where the cause of a failure is. */
 export type Place = {
@@ -117,7 +120,8 @@ const readFlows = (cluster: Cluster): Flow[] =>
       );
       const explanation = record.failed > 0 ? cluster.records.explanation.get(id) : undefined;
       const place = explanation?.cause && placeOf(cluster, record, explanation.cause);
-      const [client, server] = [endOf(cluster, record.from), endOf(cluster, record.to, record.host)];
+      const client = record.proxyEnd === "from" ? PROXY : endOf(cluster, record.from);
+      const server = record.proxyEnd === "to" ? PROXY : endOf(cluster, record.to, record.host);
       const injected = [...cluster.records.fault.values()].flatMap((fault) =>
         meets(cluster, record, fault) ? fault.effects : [],
       );
@@ -142,6 +146,10 @@ export const flowsOf = (cluster: Cluster): readonly Flow[] =>
 /** The command that examines a flow. Containers choose the names of hosts, so these must not be taken for flags. */
 export const whyCommand = (cluster: Cluster, flow: Flow): string => {
   const { client, server, to, port, protocol } = flow;
+  if (flow.proxyEnd) {
+    const route = [...cluster.records.route.values()].find((each) => each.serviceId === to && each.port === port);
+    return route ? commandLine`tsctl net why outside ${exampleUrl(route.url)}` : "tsctl route ls";
+  }
   if (server.kind === "outside" || server.name.startsWith("-"))
     return commandLine`tsctl net flows --from ${client.name}`;
   if (client.kind === "service" || client.kind === "container")

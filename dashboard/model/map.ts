@@ -6,13 +6,15 @@ import { type BrokenPath, brokenPaths } from "#diagnosis/findings/node-paths.ts"
 import type { Cluster, Node, Service, Status, Task } from "#diagnosis/records/cluster.ts";
 import { isWithoutNode, type Look } from "#diagnosis/records/slots.ts";
 import { count, percent, short, shortImage, size } from "#diagnosis/records/text.ts";
-import { type Flow, type FlowEnd, flowsOf, type Place, portText } from "./flows.ts";
+import { type Flow, type FlowEnd, flowsOf, type Place, PROXY, portText } from "./flows.ts";
 import { rowOrder } from "./row-order.ts";
 
 /** The row for hosts outside of the cluster. No service can have this name. Other rows that are no services begin with it. */
 export const OUTSIDE = "*";
 /** The name of a row by its key. */
 export const rowName = (key: string): string => (key === OUTSIDE ? "outside" : key.replace(OUTSIDE, ""));
+
+export const PROXY_ROW = OUTSIDE + PROXY.name;
 
 /** The band of published ports, which is no network. */
 export const PORTS = "*";
@@ -189,7 +191,7 @@ const otherRows = (cluster: Cluster): { rows: MapRow[]; keys: Map<FlowEnd, strin
     { end: server, id: to },
   ]);
   ends.unshift(...endsOfLookups(cluster));
-  const keys = new Map<FlowEnd, string>();
+  const keys = new Map<FlowEnd, string>(cluster.records.route.size > 0 ? [[PROXY, PROXY_ROW]] : []);
   const rows = new Map<string, MapRow>();
   for (const [kind, text, rest] of OTHER_ROWS) {
     const own = ends.filter(({ end }) => end.kind === kind);
@@ -238,6 +240,16 @@ const faultyTasksOf = (cluster: Cluster): Set<string> =>
 /** Whether a user has injected a fault into it. */
 export const isInjected = ({ parts }: MapFlow): boolean => parts.some(({ injected }) => injected.length > 0);
 
+/** The proxies of all nodes are one row, while there are routes. */
+const proxyRows = ({ records, nodes }: Cluster): MapRow[] => {
+  if (records.route.size === 0) return [];
+  const proxies = nodes.flatMap(({ proxy }) => proxy ?? []);
+  const serving = proxies.filter(({ error }) => error === "").length;
+  const text = `${serving}/${proxies.length} · ${count(records.route.size, "route")}`;
+  const status = serving < proxies.length ? "wrong" : "ok";
+  return [{ key: PROXY_ROW, name: PROXY.name, text, more: [], status, networks: new Set([PORTS]), cells: new Map() }];
+};
+
 export const mapByService = (cluster: Cluster): MapModel => {
   const nodes = nameOf(cluster.nodes);
   const others = otherRows(cluster);
@@ -250,6 +262,7 @@ export const mapByService = (cluster: Cluster): MapModel => {
     networks: new Set([PORTS, ...cluster.networks.filter(({ parent }) => parent !== "").map(({ id }) => id)]),
     cells: new Map(),
   };
+  const routed = new Set([...cluster.records.route.values()].map(({ serviceId }) => serviceId));
   const rows = rowOrder(cluster.services).map(
     (service): MapRow => ({
       key: service.name,
@@ -257,13 +270,13 @@ export const mapByService = (cluster: Cluster): MapModel => {
       text: serviceText(service),
       more: [],
       status: service.status,
-      networks: new Set([...service.networks, ...(service.ports.length > 0 ? [PORTS] : [])]),
+      networks: new Set([...service.networks, ...(service.ports.length > 0 || routed.has(service.id) ? [PORTS] : [])]),
       cells: cellsOf(service.tasks, ({ node }) => nodes.get(node)),
     }),
   );
   return {
     by: "service",
-    rows: [outside, ...rows, ...others.rows],
+    rows: [outside, ...proxyRows(cluster), ...rows, ...others.rows],
     columns: cluster.nodes.map((node) => ({
       key: node.name,
       name: node.name,

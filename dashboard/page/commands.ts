@@ -86,6 +86,7 @@ const OF_VIEWS: Readonly<Record<Route["view"], Commands>> = {
   },
   stacks: { current: "tsctl stack ls", others: [["Deploy", "tsctl stack deploy -c stack.yaml NAME"]] },
   volumes: { current: "tsctl volume ls", others: [["Sizes", "tsctl volume ls --size"]] },
+  routes: { current: "tsctl route ls", others: [["Local CA", "tsctl route ca"]] },
   logs: { current: "tsctl service ls", others: [] },
 };
 

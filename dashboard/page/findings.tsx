@@ -1,5 +1,6 @@
 // Findings, and the sentences of which they consist.
 import { ageText, type Finding, findingsAbout, NETWORKING_KINDS } from "#diagnosis/findings/findings.ts";
+import { ROUTE_KINDS } from "#diagnosis/findings/kinds/routes.ts";
 import type { Cluster, Service } from "#diagnosis/records/cluster.ts";
 import { flowsOf } from "../model/flows.ts";
 import { capitalized, withFullStop } from "../model/sentence.ts";
@@ -68,7 +69,9 @@ export const FindingLines = ({ list }: { list: readonly Finding[] }) =>
 
 /** The findings about the networking of a service. Its row shows its tasks and updates. */
 export const findingsAround = (shown: Cluster, { id }: Service): Finding[] =>
-  findingsAbout(shown, [id]).filter(({ code }) => NETWORKING_KINDS.some((kind) => kind.code === code));
+  findingsAbout(shown, [id]).filter(({ code }) =>
+    [...NETWORKING_KINDS, ...ROUTE_KINDS].some((kind) => kind.code === code),
+  );
 
 /** The findings that concern both of two objects, by their ids. */
 export const findingsOfBoth = (shown: Cluster, a: string, b: string): Finding[] => {

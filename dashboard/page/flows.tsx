@@ -10,6 +10,7 @@ import { linkTo, route } from "./route.ts";
 import { type Column, Table } from "./table.tsx";
 
 const KINDS: Readonly<Record<FlowEnd["kind"], string>> = {
+  proxy: "",
   service: "",
   container: "container",
   node: "node",

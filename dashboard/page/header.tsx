@@ -72,7 +72,7 @@ export const Header = () => (
             key={view}
             href={linkTo(view)}
             aria-current={view === route.value.view ? "page" : undefined}
-            title={`Key ${i + 1}`}
+            title={`Key ${(i + 1) % 10}`}
           >
             {TITLES[view]}
           </a>

@@ -71,7 +71,7 @@ export const listenToKeys = (): void =>
       event.preventDefault();
       return moveCell(target, key);
     }
-    const view = VIEWS[Number(key) - 1];
+    const view = VIEWS[key === "0" ? 9 : Number(key) - 1];
     const action = view === undefined ? ACTIONS[key.length === 1 ? key.toLowerCase() : key] : () => go(linkTo(view));
     if (action === undefined) return;
     event.preventDefault();

@@ -14,6 +14,7 @@ import {
   type MapModel,
   type MapRow,
   PORTS,
+  PROXY_ROW,
   rowName,
 } from "../model/map.ts";
 import { Findings, findingsAround, findingsOfBoth, Sentence } from "./findings.tsx";
@@ -166,7 +167,8 @@ const RowDetails = ({ row, model, cluster }: { row: MapRow; model: MapModel; clu
   const node = model.by === "node" ? cluster.nodes.find(({ name }) => name === row.key) : undefined;
   const flows = model.flows.toSorted(flowOrder);
   const own = service ? findingsAround(cluster, service) : findingsAbout(cluster, node ? [node.id] : []);
-  const link = service ? linkTo("services", row.name) : node && linkTo("nodes", row.name);
+  const page = service ? linkTo("services", row.name) : node && linkTo("nodes", row.name);
+  const link = row.key === PROXY_ROW ? linkTo("routes") : page;
   return (
     <>
       <section>

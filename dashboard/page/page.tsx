@@ -17,6 +17,7 @@ import { Nodes } from "./nodes.tsx";
 import { Palette } from "./palette.tsx";
 import { Missing } from "./parts.tsx";
 import { route, TITLES } from "./route.ts";
+import { Routes } from "./routes.tsx";
 import { Service } from "./service.tsx";
 import { Services } from "./services.tsx";
 import { SignIn } from "./sign-in.tsx";
@@ -32,6 +33,7 @@ const View = ({ cluster: shown }: { cluster: Cluster }) => {
   if (view === "flows") return <Flows cluster={shown} />;
   if (view === "volumes") return <Inventory cluster={shown} />;
   if (view === "logs") return <Logs cluster={shown} />;
+  if (view === "routes") return <Routes cluster={shown} />;
   if (view === "stacks")
     return item === undefined ? <Stacks cluster={shown} /> : <Services cluster={shown} stack={item} />;
   if (item === undefined) return <Services cluster={shown} />;

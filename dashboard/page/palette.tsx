@@ -11,7 +11,7 @@ export const isPaletteOpen = signal(false);
 const VIEW_ITEMS = VIEWS.map((view): Found => ({ kind: "view", name: TITLES[view], text: "", id: "", path: view }));
 
 const KEYS = [
-  ["1 – 9", "views"],
+  ["1 – 9, 0", "views"],
   ["J K", "rows"],
   ["Enter", "open"],
   ["Esc", "back"],

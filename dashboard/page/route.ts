@@ -2,7 +2,18 @@
 //   #/map?by=node&pick=node-2   #/services/web   #/networks/backend
 import { signal } from "@preact/signals";
 
-export const VIEWS = ["map", "services", "networks", "nodes", "events", "flows", "stacks", "volumes", "logs"] as const;
+export const VIEWS = [
+  "map",
+  "services",
+  "networks",
+  "nodes",
+  "events",
+  "flows",
+  "stacks",
+  "volumes",
+  "logs",
+  "routes",
+] as const;
 export type View = (typeof VIEWS)[number];
 export const TITLES: Readonly<Record<View, string>> = {
   map: "Map",
@@ -14,6 +25,7 @@ export const TITLES: Readonly<Record<View, string>> = {
   stacks: "Stacks",
   volumes: "Volumes",
   logs: "Logs",
+  routes: "Routes",
 };
 
 export type Query = Readonly<Record<string, string | undefined>>;

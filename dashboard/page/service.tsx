@@ -9,6 +9,7 @@ import { FlowsOfService } from "./flows.tsx";
 import { LastLines } from "./logs.tsx";
 import { Head, NetworkLink, networksOf, runningText, Spark } from "./parts.tsx";
 import { linkTo } from "./route.ts";
+import { RoutesOfService } from "./routes.tsx";
 import { ErrorText, UpdateText, versionNames } from "./services.tsx";
 import { now } from "./store.ts";
 import { Versions } from "./versions.tsx";
@@ -229,6 +230,7 @@ export const Service = ({ cluster, service }: Props) => {
           <section>
             <SlotTable cluster={cluster} service={service} />
           </section>
+          <RoutesOfService cluster={cluster} id={service.id} />
           <section class="flows">
             <h2>Flows</h2>
             <FlowsOfService cluster={cluster} id={service.id} />

@@ -9,6 +9,7 @@ import type {
   ServiceRecord,
   TaskRecord,
 } from "#diagnosis/records/records.ts";
+import type { RouteRecord } from "#diagnosis/records/routes.ts";
 
 export const NOW = Date.UTC(2026, 4, 26, 15, 20);
 const DAY_MS = 86_400_000;
@@ -84,6 +85,38 @@ export const sampleTask = (more: Partial<TaskRecord> = {}): TaskRecord => ({
   failingSince: 0,
   ...more,
 });
+
+export const sampleRoute = (
+  more: Partial<RouteRecord> = {},
+  certificate: Partial<RouteRecord["certificate"]> = {},
+): RouteRecord => {
+  const { scheme = "https", host = "shop.example.com", path = "" } = more;
+  const issued = {
+    source: "acme",
+    issuer: "R11",
+    notBefore: NOW - DAY_MS,
+    notAfter: NOW + 89 * DAY_MS,
+    ordering: false,
+  };
+  return {
+    url: `${scheme}://${host}${path}`,
+    scheme,
+    host,
+    path,
+    port: 8000,
+    allowFrom: [],
+    sticky: "",
+    secret: "",
+    isLocal: false,
+    serviceId: "service-2",
+    serviceName: "service-2",
+    stack: "",
+    backends: 1,
+    rejections: [],
+    certificate: scheme === "https" ? { ...issued, ...certificate } : undefined,
+    ...more,
+  };
+};
 
 export const sampleAbout = (more: Partial<ClusterRecord> = {}): ClusterRecord => ({
   ...{ name: "harbor", term: 41, index: 1_204_377, canLose: 1, managers: 3, hasQuorum: true, keysSince: 0 },

@@ -6,6 +6,7 @@ import {
   sampleFlow,
   sampleNode,
   sampleProbe,
+  sampleRoute,
   sampleService,
   sampleTask,
 } from "#dashboard/testing/sample-cluster.ts";
@@ -25,6 +26,11 @@ const service = (more: Partial<ServiceRecord>): Changes => ({
 const task = (more: Partial<TaskRecord>): Changes => ({
   task: { "service-2.1": sampleTask({ name: "service-2.1", service: "service-2", error: "x", ...more }) },
 });
+const route: (...more: Parameters<typeof sampleRoute>) => Changes = (...more) => {
+  const record = sampleRoute(...more);
+  return { route: { [record.url]: record } };
+};
+const failure = { code: "authority_down", message: "x", remedy: "y", since: 1, retryAt: 0 };
 const underPolicy = (isAudited: boolean): Changes => ({
   flow: { a: sampleFlow({ from: "service-1", policy: { isAudited, rate: 1, reason: "x", remedy: "y" } }) },
 });
@@ -104,6 +110,19 @@ const FAULTS: Readonly<Record<string, Changes>> = {
   container_failing: { task: { box: sampleTask({ service: "", state: "unhealthy" }) } },
   service_updating: service({ update }),
   service_starting: service({ desired: 2 }),
+  proxy_failing: node({ proxy: { error: "x" } }),
+  route_rejected: route({ rejections: [{ nodeId: "node-1", node: "node-1", error: "x" }] }),
+  route_without_backends: route({ backends: 0 }),
+  route_denied: route({ denial: { reason: "x", remedy: "y" } }),
+  route_backends_failing: {
+    ...route(),
+    flow: { a: sampleFlow({ from: "", to: "service-2", proxyEnd: "from", port: 8000, rate: 0, failed: 1 }) },
+  },
+  certificate_failing: route({}, { failure, notAfter: NOW }),
+  certificate_expired: route({}, { notAfter: NOW }),
+  certificate_expiring: route({}, { notAfter: NOW + 1_000 }),
+  certificate_ordering: route({}, { notAfter: 0 }),
+  acme_unset: route({}, { source: "local" }),
 };
 
 const clusterWith = (...faults: readonly Changes[]): Cluster => {
@@ -194,6 +213,23 @@ describe("a finding ends, although its record is still there,", () => {
     it(`${code} when ${when}`, () => expect(codesWith(FAULTS[code]!, change)).to.eql([]));
 });
 
+describe("findings of routes", () => {
+  it("are none for a local name, plain HTTP, or a new certificate with a short life", () =>
+    expect(
+      codesWith(
+        route({ host: "a.test", isLocal: true }, { source: "local" }),
+        route({ scheme: "http" }),
+        route({}, { notAfter: NOW + 86_400_000 }),
+      ),
+    ).to.eql([]));
+
+  it("are one for all hosts and paths with the same failure", () => {
+    const routes = [{ host: "a.example" }, { host: "a.example", path: "/api" }, { host: "b.example" }];
+    const findings = findingsOf(clusterWith(...routes.map((each) => route(each, { failure }))));
+    expect(findings.map(({ args }) => args.hosts)).to.eql([["a.example", "b.example"]]);
+  });
+});
+
 describe("a task without a node", () => {
   for (const [filter, subject, command] of [
     ["available", "", "node update --availability active node-3"],
@@ -236,6 +272,7 @@ describe("the kinds of findings", () => {
     ["fault_injected", "packets_lost"],
     ["service_starting", "connections_failing"],
     ["update_paused", "task_failing"],
+    ["service_starting", "route_without_backends"],
   ] as const)
     it(`${cause} explains ${consequence}`, () =>
       expect(codesWith(FAULTS[cause]!, FAULTS[consequence]!)).to.eql([cause]));

@@ -13,6 +13,7 @@ import { NAME_KINDS } from "./kinds/names.ts";
 import { containersSilent, PATH_KINDS } from "./kinds/networking.ts";
 import { MANAGER_KINDS, NODE_KINDS } from "./kinds/nodes.ts";
 import { POLICY_KINDS } from "./kinds/policy.ts";
+import { ROUTE_KINDS } from "./kinds/routes.ts";
 import { SERVICE_KINDS } from "./kinds/services.ts";
 
 /** The kinds that are about networks, and what passes over them. */
@@ -33,6 +34,7 @@ export const KINDS: readonly Kind[] = [
   NODE_KINDS,
   NETWORKING_KINDS,
   SERVICE_KINDS,
+  ROUTE_KINDS,
   POLICY_KINDS,
   ADVICE_KINDS,
 ]

@@ -30,7 +30,7 @@ export type Fault<A = Args> = {
   /** `since` is when it was first seen. It may have begun earlier. */
   readonly mayBeOlder?: boolean;
   /** The path of its page. */
-  readonly about: readonly [view: "services" | "networks" | "nodes" | "map" | "events", name?: string];
+  readonly about: readonly [view: "services" | "networks" | "nodes" | "map" | "events" | "routes", name?: string];
   /** The ids of the objects whose description shows it. */
   readonly concerns?: readonly string[];
   /** What does not work because of it: the id of a node or service, or another key, such as that of two nodes. */

@@ -1,5 +1,6 @@
 // Converts objects of the cluster to records for the page.
 
+import { ownValue } from "#base/own-value.ts";
 import type {
   ClusterRecord,
   DriftRecord,
@@ -14,11 +15,13 @@ import type {
   TaskRecord,
   UpdateRecord,
 } from "#diagnosis/records/records.ts";
+import type { RouteRecord } from "#diagnosis/records/routes.ts";
 import { connectsContainers, overlayOptions, protectsContainers } from "#net/model/driver-options.ts";
 import { driverProperties } from "#net/model/drivers.ts";
 import { type DoctorResponse, type Event, RolloutPhase, type ServiceView } from "#proto/gen/control.ts";
 import type { FaultEnd, FaultSpec } from "#proto/gen/fault.ts";
 import type { QuorumManager, QuorumStatusResponse } from "#proto/gen/quorum.ts";
+import type { RouteStatus } from "#proto/gen/route_status.ts";
 import {
   FailureAction,
   type Network,
@@ -31,12 +34,14 @@ import {
   type UpdateConfig,
   UpdateOrder,
 } from "#proto/gen/types.ts";
+import { CERTIFICATE_FAILURES, isLocalName } from "#proto/model/certificate.ts";
 import { isAtRest } from "#proto/model/container.ts";
 import { withFields } from "#proto/model/earlier-drift.ts";
 import { eventInfoOf } from "#proto/model/event-info.ts";
 import { faultEffects, faultTarget, isAtEnd } from "#proto/model/fault.ts";
 import { componentErrors, diskWarningText, isReady, nodeAvailability, nodeRole, nodeState } from "#proto/model/node.ts";
 import { nodeName, objectName, specName, stackOf } from "#proto/model/object-names.ts";
+import { routeUrl } from "#proto/model/route.ts";
 import { isBetweenRuns, isPaused, isRollback, modeName, replicaCounts } from "#proto/model/service.ts";
 import { hasEnded, isAssigned, isRunning, isStandalone, isUnhealthy, observed, statusTime } from "#proto/model/task.ts";
 import { errorInfoOf, PROGRAM_ENDED, restartInfoOf, withoutTaskPrefix } from "#proto/model/task-error.ts";
@@ -63,6 +68,7 @@ export const nodeRecord = (node: Node): NodeRecord => {
     address: status?.addr ?? "",
     agent: description?.engineVersion ?? "",
     kernel: description?.kernel ?? "",
+    ...(isReady(node) && description?.proxy && { proxy: { error: description.proxy.error } }),
     ...(warning && { diskWarning: { text: diskWarningText(warning), since: warning.since } }),
   };
 };
@@ -150,6 +156,20 @@ export const serviceRecord = (service: Service, view: ServiceView): ServiceRecor
   reasons: view.rollout?.reasons.map(({ error }) => withoutTaskPrefix(error)) ?? [],
   update: updateRecord(service),
 });
+
+export const routeRecord = ({ route, certificate, ...status }: RouteStatus): RouteRecord => {
+  const { certificate: secret, certificateId: _, ...settings } = route!;
+  // Later managers may have further codes.
+  const { remedy } = ownValue(CERTIFICATE_FAILURES, certificate?.failure?.code ?? "") ?? CERTIFICATE_FAILURES.failed;
+  return {
+    ...settings,
+    ...status,
+    url: routeUrl(route!),
+    secret,
+    isLocal: isLocalName(settings.host),
+    certificate: certificate && { ...certificate, failure: certificate.failure && { ...certificate.failure, remedy } },
+  };
+};
 
 const shownState = (task: Task): ShownState => {
   const state = observed(task);

@@ -2,6 +2,7 @@
 // Texts that users or programs have written are unchanged, so the page must only ever insert them as text.
 
 import type { Diagnosis, Station } from "#diagnosis/paths/diagnosis.ts";
+import type { RouteRecord } from "./routes.ts";
 
 export type Role = "manager" | "worker";
 
@@ -42,6 +43,8 @@ export type NodeRecord = {
   readonly kernel: string;
   /** Set while a disk of a ready node is filling up. `since` is in ms. */
   readonly diskWarning?: { readonly text: string; readonly since: number };
+  /** Set while a ready node should have a proxy. `error` is empty if it serves. */
+  readonly proxy?: { readonly error: string };
 };
 
 /** How a manager takes part in the quorum, by node id. */
@@ -252,6 +255,8 @@ export type DriftRecord = {
 export type FlowRecord = {
   readonly from: string;
   readonly to: string;
+  /** The end that is the proxies of routes. Its id is empty. */
+  readonly proxyEnd?: "from" | "to";
   /** The DNS name or address of a server outside of the cluster. */
   readonly host?: string;
   /** Network id; empty for a published port. */
@@ -408,6 +413,8 @@ export type Tables = {
   readonly hung: HungRecord;
   readonly fault: FaultRecord;
   readonly conflict: ConflictRecord;
+  /** By URL. */
+  readonly route: RouteRecord;
   readonly explanation: ExplanationRecord;
   /** By SourceName. */
   readonly source: SourceRecord;
@@ -433,6 +440,7 @@ export const TABLES: readonly TableName[] = [
   "hung",
   "fault",
   "conflict",
+  "route",
   "explanation",
   "source",
 ];

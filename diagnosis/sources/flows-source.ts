@@ -6,6 +6,7 @@ import { createFailingNames } from "#diagnosis/sources/failing-names.ts";
 import type { Source, SourceContext } from "#diagnosis/sources/sources.ts";
 import { Flow, FlowsRequest } from "#proto/gen/control.ts";
 import { flowProtocol } from "#proto/model/flow-sums.ts";
+import { PROXY_PEER } from "#proto/model/route.ts";
 import { CLOSED_PORT } from "#proto/model/silent-path.ts";
 
 const WINDOW_MS = 5_000;
@@ -32,15 +33,19 @@ export type FlowRates = {
 /** Connections to published ports arrive with the address of a node, so such a client counts as outside. */
 const endsOf = ({ from, to }: Flow): [from: string, to: string] => [
   from?.kind === "node" ? "" : (from?.id ?? ""),
-  to?.id ?? "",
+  to?.id === PROXY_PEER ? "" : (to?.id ?? ""),
 ];
+
+const proxyEndOf = (flow: Flow): FlowRecord["proxyEnd"] =>
+  (["from", "to"] as const).find((end) => flow[end]?.id === PROXY_PEER);
 
 /** The network, or "" for a published port. */
 const networkOf = (flow: Flow): string => (endsOf(flow)[0] === "" ? "" : flow.networkId);
 
 const keyOf = (flow: Flow): string => {
   const [from, to] = endsOf(flow);
-  return [from, to || flow.to?.host, networkOf(flow), flow.otherProtocol ?? flow.protocol, flow.port].join("/");
+  const way = proxyEndOf(flow) ?? networkOf(flow);
+  return [from, to || flow.to?.host, way, flow.otherProtocol ?? flow.protocol, flow.port].join("/");
 };
 
 const reasonOf = ({ refused, unanswered }: Flow): FlowRecord["reason"] => {
@@ -134,6 +139,7 @@ export const createFlowRates = (): FlowRates => {
     const failing = worksAgain(recent, now) ? [] : recent.filter(({ flow }) => failures(flow) > 0);
     const { flow } = known.at(-1)!;
     const [from, to] = endsOf(flow);
+    const proxyEnd = proxyEndOf(flow);
     if (failing.length === 0) failingSince.delete(key);
     for (const { at, flow: failed } of failing)
       failingSince.set(key, Math.min(failingSince.get(key) ?? at, at - failed.failingMs));
@@ -141,6 +147,7 @@ export const createFlowRates = (): FlowRates => {
       from,
       to,
       ...(flow.to?.host && { host: flow.to.host }),
+      ...(proxyEnd && { proxyEnd }),
       network: networkOf(flow),
       port: flow.port,
       protocol: flowProtocol(flow),
@@ -166,7 +173,7 @@ export const createFlowRates = (): FlowRates => {
         if (flow.to?.kind === "name" || (to !== "" && flow.port === CLOSED_PORT)) continue;
         const key = keyOf(flow);
         // Connections among the tasks of one service only matter once they fail.
-        if (from === to && failures(flow) === 0 && !flow.policy && !counts.has(key)) continue;
+        if (from === to && !proxyEndOf(flow) && failures(flow) === 0 && !flow.policy && !counts.has(key)) continue;
         const known = counts.get(key) ?? [];
         known.push({ at: now, second, node, flow });
         counts.set(key, known);

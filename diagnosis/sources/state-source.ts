@@ -1,5 +1,6 @@
 // The state of the cluster: nodes, networks and tasks as they change, services with their rollout, and the managers.
 import { connectionTo } from "#client/connection.ts";
+import { readRoutes } from "#client/routes.ts";
 import { type Change, followChanges } from "#client/watch.ts";
 import {
   clusterRecord,
@@ -7,6 +8,7 @@ import {
   managerRecord,
   networkRecord,
   nodeRecord,
+  routeRecord,
   serviceRecord,
   taskRecord,
 } from "#diagnosis/records/records-of.ts";
@@ -80,8 +82,17 @@ const followServices = async ({ cluster, feed, signal }: SourceContext, progress
     if (progress.isChanged || idleMs >= SERVICES_IDLE_MS) {
       idleMs = 0;
       progress.isChanged = false;
-      const { services } = await (await cluster.control()).listServices({ filters: [] });
+      const control = await cluster.control();
+      const { services } = await control.listServices({ filters: [] });
       const views = services.flatMap((view) => (view.service ? [{ service: view.service, view }] : []));
+      const { routes } = await readRoutes(
+        control,
+        views.map(({ service }) => service),
+      );
+      feed.replace(
+        "route",
+        routes.map(routeRecord).map((route) => [route.url, route]),
+      );
       feed.replace(
         "service",
         views.map(({ service, view }) => [service.id, serviceRecord(service, view)]),

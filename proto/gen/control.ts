@@ -11,6 +11,7 @@ import { FlowPolicy } from "./denial.ts";
 import { ClientReport, Dialogue, HttpPage, ServerReport } from "./ends.ts";
 import { AddFaultRequest, Fault, Faults, ListFaultsRequest, RemoveFaultRequest, RemoveFaultResponse } from "./fault.ts";
 import { Policy } from "./policy.ts";
+import { ListRoutesRequest, ListRoutesResponse } from "./route_status.ts";
 import { Arrival, Series, SeriesResult } from "./series.ts";
 import { StationQuery, StationState } from "./station.ts";
 import { CaptureInput, CaptureOutput, DebugRequest, DebugResponse, TunnelInput, TunnelOutput } from "./tools.ts";
@@ -22519,6 +22520,14 @@ export const ControlDefinition = {
       requestType: RemoveFaultRequest as typeof RemoveFaultRequest,
       requestStream: false,
       responseType: RemoveFaultResponse as typeof RemoveFaultResponse,
+      responseStream: false,
+      options: {},
+    },
+    listRoutes: {
+      name: "ListRoutes",
+      requestType: ListRoutesRequest as typeof ListRoutesRequest,
+      requestStream: false,
+      responseType: ListRoutesResponse as typeof ListRoutesResponse,
       responseStream: false,
       options: {},
     },

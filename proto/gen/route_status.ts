@@ -23,6 +23,22 @@ export interface RouteCertificate {
   notAfter: number;
   ordering: boolean;
   failure?: CertificateFailure | undefined;
+  notBefore?: number | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** Why the proxy of a ready node does not serve. */
+export interface ProxyFailure {
+  nodeId: string;
+  node: string;
+  error: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** Why a network policy keeps the proxies from a route's tasks. */
+export interface RouteDenial {
+  reason: string;
+  remedy: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -34,17 +50,27 @@ export interface RouteStatus {
   /** tasks that get requests */
   backends: number;
   /** absent for http */
-  certificate?: RouteCertificate | undefined;
+  certificate?:
+    | RouteCertificate
+    | undefined;
+  /** of this route only */
+  rejections: ProxyFailure[];
+  denial?: RouteDenial | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
 export interface ListRoutesRequest {
+  serviceIds: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
 export interface ListRoutesResponse {
+  /** sorted by host and path */
   routes: RouteStatus[];
+  /** empty until a route has needed it */
   localCaPem: string;
+  /** they serve no route */
+  failedProxies: ProxyFailure[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -68,6 +94,9 @@ export const RouteCertificate: MessageFns<RouteCertificate> = {
     }
     if (message.failure !== undefined) {
       CertificateFailure.encode(message.failure, writer.uint32(42).fork()).join();
+    }
+    if (message.notBefore !== undefined) {
+      writer.uint32(48).uint64(message.notBefore);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -133,6 +162,14 @@ export const RouteCertificate: MessageFns<RouteCertificate> = {
             message.failure = CertificateFailure.decode(reader, reader.uint32());
             continue;
           }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.notBefore = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -169,12 +206,199 @@ export const RouteCertificate: MessageFns<RouteCertificate> = {
     message.failure = (object.failure !== undefined && object.failure !== null)
       ? CertificateFailure.fromPartial(object.failure)
       : undefined;
+    message.notBefore = object.notBefore ?? undefined;
+    return message;
+  },
+};
+
+function createBaseProxyFailure(): ProxyFailure {
+  return { nodeId: "", node: "", error: "" };
+}
+
+export const ProxyFailure: MessageFns<ProxyFailure> = {
+  encode(message: ProxyFailure, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.nodeId !== "") {
+      writer.uint32(10).string(message.nodeId);
+    }
+    if (message.node !== "") {
+      writer.uint32(18).string(message.node);
+    }
+    if (message.error !== "") {
+      writer.uint32(26).string(message.error);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ProxyFailure {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseProxyFailure();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.nodeId = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.node = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.error = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ProxyFailure>): ProxyFailure {
+    return ProxyFailure.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ProxyFailure>): ProxyFailure {
+    const message = createBaseProxyFailure();
+    message.nodeId = object.nodeId ?? "";
+    message.node = object.node ?? "";
+    message.error = object.error ?? "";
+    return message;
+  },
+};
+
+function createBaseRouteDenial(): RouteDenial {
+  return { reason: "", remedy: "" };
+}
+
+export const RouteDenial: MessageFns<RouteDenial> = {
+  encode(message: RouteDenial, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.reason !== "") {
+      writer.uint32(10).string(message.reason);
+    }
+    if (message.remedy !== "") {
+      writer.uint32(18).string(message.remedy);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RouteDenial {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRouteDenial();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.reason = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.remedy = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RouteDenial>): RouteDenial {
+    return RouteDenial.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RouteDenial>): RouteDenial {
+    const message = createBaseRouteDenial();
+    message.reason = object.reason ?? "";
+    message.remedy = object.remedy ?? "";
     return message;
   },
 };
 
 function createBaseRouteStatus(): RouteStatus {
-  return { route: undefined, serviceId: "", serviceName: "", stack: "", backends: 0 };
+  return { route: undefined, serviceId: "", serviceName: "", stack: "", backends: 0, rejections: [] };
 }
 
 export const RouteStatus: MessageFns<RouteStatus> = {
@@ -196,6 +420,12 @@ export const RouteStatus: MessageFns<RouteStatus> = {
     }
     if (message.certificate !== undefined) {
       RouteCertificate.encode(message.certificate, writer.uint32(50).fork()).join();
+    }
+    for (const v of message.rejections) {
+      ProxyFailure.encode(v!, writer.uint32(58).fork()).join();
+    }
+    if (message.denial !== undefined) {
+      RouteDenial.encode(message.denial, writer.uint32(66).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -269,6 +499,22 @@ export const RouteStatus: MessageFns<RouteStatus> = {
             message.certificate = RouteCertificate.decode(reader, reader.uint32());
             continue;
           }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.rejections.push(ProxyFailure.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.denial = RouteDenial.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -306,16 +552,23 @@ export const RouteStatus: MessageFns<RouteStatus> = {
     message.certificate = (object.certificate !== undefined && object.certificate !== null)
       ? RouteCertificate.fromPartial(object.certificate)
       : undefined;
+    message.rejections = object.rejections?.map((e) => ProxyFailure.fromPartial(e)) || [];
+    message.denial = (object.denial !== undefined && object.denial !== null)
+      ? RouteDenial.fromPartial(object.denial)
+      : undefined;
     return message;
   },
 };
 
 function createBaseListRoutesRequest(): ListRoutesRequest {
-  return {};
+  return { serviceIds: [] };
 }
 
 export const ListRoutesRequest: MessageFns<ListRoutesRequest> = {
   encode(message: ListRoutesRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.serviceIds) {
+      writer.uint32(10).string(v!);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -340,6 +593,14 @@ export const ListRoutesRequest: MessageFns<ListRoutesRequest> = {
       while (reader.pos < end) {
         const tag = reader.uint32();
         switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.serviceIds.push(reader.string());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -367,14 +628,15 @@ export const ListRoutesRequest: MessageFns<ListRoutesRequest> = {
   create(base?: DeepPartial<ListRoutesRequest>): ListRoutesRequest {
     return ListRoutesRequest.fromPartial(base ?? {});
   },
-  fromPartial(_: DeepPartial<ListRoutesRequest>): ListRoutesRequest {
+  fromPartial(object: DeepPartial<ListRoutesRequest>): ListRoutesRequest {
     const message = createBaseListRoutesRequest();
+    message.serviceIds = object.serviceIds?.map((e) => e) || [];
     return message;
   },
 };
 
 function createBaseListRoutesResponse(): ListRoutesResponse {
-  return { routes: [], localCaPem: "" };
+  return { routes: [], localCaPem: "", failedProxies: [] };
 }
 
 export const ListRoutesResponse: MessageFns<ListRoutesResponse> = {
@@ -384,6 +646,9 @@ export const ListRoutesResponse: MessageFns<ListRoutesResponse> = {
     }
     if (message.localCaPem !== "") {
       writer.uint32(18).string(message.localCaPem);
+    }
+    for (const v of message.failedProxies) {
+      ProxyFailure.encode(v!, writer.uint32(26).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -425,6 +690,14 @@ export const ListRoutesResponse: MessageFns<ListRoutesResponse> = {
             message.localCaPem = reader.string();
             continue;
           }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.failedProxies.push(ProxyFailure.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -456,6 +729,7 @@ export const ListRoutesResponse: MessageFns<ListRoutesResponse> = {
     const message = createBaseListRoutesResponse();
     message.routes = object.routes?.map((e) => RouteStatus.fromPartial(e)) || [];
     message.localCaPem = object.localCaPem ?? "";
+    message.failedProxies = object.failedProxies?.map((e) => ProxyFailure.fromPartial(e)) || [];
     return message;
   },
 };

@@ -5,8 +5,16 @@ import type { Control } from "#client/connection.ts";
 import { type Finding, findingsAbout, NETWORKING_KINDS } from "#diagnosis/findings/findings.ts";
 import { emptyRecords } from "#diagnosis/records/changes.ts";
 import { clusterOf } from "#diagnosis/records/cluster.ts";
-import { driftRecord, networkRecord, nodeRecord, serviceRecord, taskRecord } from "#diagnosis/records/records-of.ts";
+import {
+  driftRecord,
+  networkRecord,
+  nodeRecord,
+  routeRecord,
+  serviceRecord,
+  taskRecord,
+} from "#diagnosis/records/records-of.ts";
 import type { DoctorResponse, NodeView, ServiceView } from "#proto/gen/control.ts";
+import type { RouteStatus } from "#proto/gen/route_status.ts";
 import type { Network, Node, Task } from "#proto/gen/types.ts";
 import { isReady } from "#proto/model/node.ts";
 import { isStarted } from "#proto/model/task.ts";
@@ -19,17 +27,19 @@ type Known = {
   readonly tasks: readonly Task[];
   readonly services?: readonly ServiceView[];
   readonly network?: Network;
+  readonly routes?: readonly RouteStatus[];
   readonly examined?: readonly DoctorResponse[];
 };
 
 export const findingsIn = (known: Known, ids: readonly string[], now: number): Finding[] => {
-  const { nodes, tasks, services = [], network, examined = [] } = known;
+  const { nodes, tasks, services = [], network, routes = [], examined = [] } = known;
   const records = emptyRecords();
   records.source.set("state", { at: now, error: "" });
   for (const { node } of nodes) records.node.set(node!.id, nodeRecord(node!));
   for (const task of tasks) records.task.set(task.id, taskRecord(task));
   for (const view of services) records.service.set(view.service!.id, serviceRecord(view.service!, view));
   for (const answer of examined) records.drift.set(answer.nodeId, driftRecord(answer));
+  for (const route of routes.map(routeRecord)) records.route.set(route.url, route);
   if (network) records.network.set(network.id, networkRecord(network));
   return findingsAbout(clusterOf(records, now), ids);
 };

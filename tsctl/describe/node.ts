@@ -1,4 +1,5 @@
 import type { Finding } from "#diagnosis/findings/findings.ts";
+import { someOf } from "#diagnosis/records/text.ts";
 import type { DoctorResponse, NodeView } from "#proto/gen/control.ts";
 import { diskWarningText, isReady, nodeAvailability, nodeRole } from "#proto/model/node.ts";
 import type { Condition, Description } from "#tsctl/describe/description.ts";
@@ -18,6 +19,14 @@ const acceptsTasks = ({ node }: NodeView, name: string): Condition => {
     text: [...problems, ...choice].join("; "),
     next: isActive ? undefined : `tsctl node update --availability active ${name}`,
   };
+};
+
+const proxy = ({ node }: NodeView): Condition[] => {
+  const status = node?.description?.proxy;
+  if (status === undefined || !isReady(node)) return [];
+  const rejected = Object.keys(status.routeErrors);
+  const text = status.error || (rejected.length > 0 ? `rejects ${someOf(rejected, 3)}` : "");
+  return [{ name: "proxy", holds: text === "", text, next: "tsctl route ls" }];
 };
 
 export const describeNode = (
@@ -50,6 +59,7 @@ export const describeNode = (
       },
       ...(reachability === "" ? [] : [managing]),
       { name: "published ports", holds: portErrors.length === 0, text: portErrors.join("; ") },
+      ...proxy(view),
       ...networking(examined, findings),
     ],
     findings,

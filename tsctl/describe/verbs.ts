@@ -1,6 +1,7 @@
 // `tsctl describe` shows on one screen what an operator needs to know about an object.
 
 import type { Control } from "#client/connection.ts";
+import { readRoutes } from "#client/routes.ts";
 import { readEvents } from "#client/streams.ts";
 import type { Event, Filter, NodeView } from "#proto/gen/control.ts";
 import type { Task } from "#proto/gen/types.ts";
@@ -10,6 +11,7 @@ import { type Description, latestEvents, nextCommand, stateText } from "#tsctl/d
 import { examine, findingsIn, withTraffic } from "#tsctl/describe/findings.ts";
 import { describeNetwork } from "#tsctl/describe/network.ts";
 import { describeNode } from "#tsctl/describe/node.ts";
+import { withRoutes } from "#tsctl/describe/routes.ts";
 import { describeService, withAwaited } from "#tsctl/describe/service.ts";
 import { describeTask } from "#tsctl/describe/task.ts";
 import { resolveSelf } from "#tsctl/node/self.ts";
@@ -79,9 +81,11 @@ const service: Verb = (noun, cli) =>
       const ids = chain.map((each) => each.service!.id);
       const all = await control.listTasks({ filters: [{ key: "service", values: ids }] });
       const tasks = all.tasks.filter(({ serviceId }) => serviceId === id);
-      const findings = findingsIn({ nodes, services, tasks: all.tasks }, ids, cli.now());
+      const { routes } = await readRoutes(control, [service!]);
+      const findings = findingsIn({ nodes, services, tasks: all.tasks, routes }, ids, cli.now());
+      const description = withRoutes(describeService(found, tasks, chain, findings, cli.now()), routes, cli.now());
       await print(cli, {
-        description: await withTraffic(cli, describeService(found, tasks, chain, findings, cli.now()), [id], tasks),
+        description: await withTraffic(cli, description, [id], tasks),
         events: { key: "service", values: [id] },
         tasks,
         nodes,

@@ -4,6 +4,7 @@ import type { Cli, Verb } from "#tsctl/cli.ts";
 import { readEnvFiles } from "#tsctl/flags/env-file.ts";
 import { type RegistryAuthFlag, registryAuth } from "#tsctl/flags/registry-auth.ts";
 import { warn } from "#tsctl/output/control-characters.ts";
+import { printUrls } from "#tsctl/route/urls.ts";
 import { type FollowOptions, followServices } from "#tsctl/service/follow.ts";
 import { createOptions } from "#tsctl/service/options.ts";
 
@@ -39,5 +40,6 @@ Examples:
       });
       warn(cli, ...warnings);
       cli.out.write(`${service!.id}\n`);
-      if (!flags.detach) await followServices(cli, [service!], flags);
+      if (flags.detach) return;
+      if ((await followServices(cli, [service!], flags)) === "stable") await printUrls(cli, [service!], flags);
     });

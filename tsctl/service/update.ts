@@ -10,6 +10,7 @@ import { type RegistryAuthFlag, registryAuth } from "#tsctl/flags/registry-auth.
 import { warnAboutMissing } from "#tsctl/flags/removals.ts";
 import { warn } from "#tsctl/output/control-characters.ts";
 import { collect } from "#tsctl/output/list.ts";
+import { printUrls } from "#tsctl/route/urls.ts";
 import { changeService, type ServiceChange } from "#tsctl/service/change.ts";
 import { type FollowOptions, followServices } from "#tsctl/service/follow.ts";
 import { updateOptions } from "#tsctl/service/options.ts";
@@ -71,5 +72,7 @@ Examples:
       warnAboutMissing(cli, ref, missing);
       warn(cli, ...closedDirections(service, flags));
       cli.out.write(`${ref}\n`);
-      if (!flags.detach) await followServices(cli, [service], { ...flags, includesRuns: flags.force === true });
+      if (flags.detach) return;
+      const outcome = await followServices(cli, [service], { ...flags, includesRuns: flags.force === true });
+      if (outcome === "stable") await printUrls(cli, [service], flags);
     });

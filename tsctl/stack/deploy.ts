@@ -1,6 +1,7 @@
 import { type Command, Option } from "commander";
 import type { Service } from "#proto/gen/types.ts";
 import type { Verb } from "#tsctl/cli.ts";
+import { printUrls } from "#tsctl/route/urls.ts";
 import { followServices } from "#tsctl/service/follow.ts";
 import { describeAction } from "#tsctl/stack/describe-action.ts";
 import { stackFileOptions } from "#tsctl/stack/read.ts";
@@ -65,5 +66,6 @@ export const stackDeploy: Verb = (noun, cli) =>
         if (kind === "service" && action !== "remove") followed.push((await control.getService({ ref: id })).service!);
       const outcome = await followServices(cli, followed, options);
       const hasFailed = outcome === "failed" || (outcome === "stable" && !(await passesTests(cli, stack, tests)));
+      if (outcome === "stable" && !hasFailed) await printUrls(cli, followed, options);
       if (hasFailed && (options.rollbackOnFailure || options.test)) await restoreStack(cli, actions, followed, options);
     });

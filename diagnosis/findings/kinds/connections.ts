@@ -54,7 +54,8 @@ const FEW_HOSTS = 5;
 /** Of many hosts outside of the cluster, some never answer. So it is only a problem if none does. */
 const failingFlows = ({ records }: Cluster): [string, FlowRecord][] =>
   [...Map.groupBy(records.flow, ([, { from, to, port }]) => `${from} ${to} ${port}`).values()].flatMap((alike) => {
-    const failing = alike.filter(([, { failed, suspected }]) => failed > 0 || suspected);
+    // The findings of routes cover the proxies.
+    const failing = alike.filter(([, { failed, suspected, proxyEnd }]) => !proxyEnd && (failed > 0 || suspected));
     const [, { from, to }] = alike[0]!;
     if (from !== "" && to !== "") return failing;
     if (alike.length > FEW_HOSTS && alike.some(([, { rate }]) => rate > 0)) return [];

@@ -1,0 +1,72 @@
+// A route with its state, and the words that lists have for it.
+import { duration, someOf } from "./text.ts";
+
+type CertificateRecord = {
+  readonly source: string;
+  readonly issuer: string;
+  readonly notBefore?: number | undefined;
+  readonly notAfter: number;
+  readonly ordering: boolean;
+  readonly failure?:
+    | Readonly<Record<"code" | "message" | "remedy", string> & Record<"since" | "retryAt", number>>
+    | undefined;
+};
+
+/** See `RouteStatus` in proto/v1/route_status.proto. `secret` is the name of the one with its certificate, or empty. */
+export type RouteRecord = Readonly<
+  Record<"url" | "scheme" | "host" | "path" | "sticky" | "secret" | "serviceId" | "serviceName" | "stack", string>
+> & {
+  readonly port: number;
+  readonly allowFrom: readonly string[];
+  /** No public authority signs its host. */
+  readonly isLocal: boolean;
+  readonly backends: number;
+  readonly certificate?: CertificateRecord | undefined;
+  readonly rejections: readonly Readonly<Record<"nodeId" | "node" | "error", string>>[];
+  readonly denial?: Readonly<Record<"reason" | "remedy", string>> | undefined;
+};
+
+/** A URL that the route serves, also if its host is a wildcard. */
+export const exampleUrl = (url: string): string => url.replace("//*.", "//any.");
+
+export const hasExpired = ({ certificate }: RouteRecord, now: number): boolean =>
+  certificate !== undefined && certificate.notAfter > 0 && certificate.notAfter <= now;
+
+const EXPIRING_MS = 14 * 86_400_000;
+
+/** In the last two weeks, or the last sixth of a short lifetime. The cluster renews its own certificates before that. */
+export const isExpiring = ({ certificate }: RouteRecord, now: number): boolean => {
+  const { notBefore = 0, notAfter = 0 } = certificate ?? {};
+  return notAfter > now && notAfter - now < Math.min(EXPIRING_MS, (notAfter - notBefore) / 6);
+};
+
+/** A public name has the local CA, and no authority is being asked for a better certificate. */
+export const isPublicOnLocalCa = ({ isLocal, certificate }: RouteRecord): boolean =>
+  certificate?.source === "local" && !certificate.ordering && !certificate.failure && !isLocal;
+
+/** Empty for plain HTTP. */
+export const issuerText = ({ certificate }: RouteRecord): string => {
+  if (certificate === undefined || certificate.notAfter > 0) return certificate?.issuer ?? "";
+  return certificate.failure && !certificate.ordering ? "(none)" : "(ordering)";
+};
+
+/** "in 89 days", "3 h ago", or nothing without a certificate. */
+export const expiryText = ({ certificate }: RouteRecord, now: number): string => {
+  if (!certificate?.notAfter) return "";
+  const leftMs = certificate.notAfter - now;
+  return leftMs > 0 ? `in ${duration(leftMs)}` : `${duration(-leftMs)} ago`;
+};
+
+/** The first thing that is wrong with a route. */
+export const routeError = (
+  route: RouteRecord,
+  now: number,
+): { readonly code: string; readonly text: string } | undefined => {
+  const { certificate, rejections, denial, backends } = route;
+  if (certificate?.failure) return { code: certificate.failure.code, text: certificate.failure.message };
+  if (hasExpired(route, now)) return { code: "certificate_expired", text: "the certificate has expired" };
+  const nodes = rejections.map(({ node }) => node);
+  if (rejections[0]) return { code: "route_rejected", text: `rejected on ${someOf(nodes, 2)}: ${rejections[0].error}` };
+  if (denial) return { code: "route_denied", text: denial.reason };
+  return backends === 0 ? { code: "route_without_backends", text: "no task gets requests" } : undefined;
+};

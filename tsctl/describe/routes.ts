@@ -1,0 +1,21 @@
+import { routeRecord } from "#diagnosis/records/records-of.ts";
+import { expiryText, issuerText, routeError } from "#diagnosis/records/routes.ts";
+import { count } from "#diagnosis/records/text.ts";
+import type { RouteStatus } from "#proto/gen/route_status.ts";
+import type { Condition, Description } from "#tsctl/describe/description.ts";
+
+/** Adds a condition for each route of a service. */
+export const withRoutes = (description: Description, routes: readonly RouteStatus[], now: number): Description => {
+  const conditions = routes.map(routeRecord).map((route): Condition => {
+    const { url, port, backends, certificate } = route;
+    const error =
+      routeError(route, now)?.text ?? (certificate?.notAfter === 0 ? "it has no certificate yet" : undefined);
+    const secured = certificate ? `, certificate of ${issuerText(route)} expires ${expiryText(route, now)}` : "";
+    return {
+      name: "route",
+      holds: error === undefined,
+      text: `${url}: ${error ?? `port ${port} of ${count(backends, "task")}${secured}`}`,
+    };
+  });
+  return { ...description, conditions: [...description.conditions, ...conditions] };
+};
