@@ -38,7 +38,7 @@ import { managerAddress } from "#node-agent/networking/desired-networks.ts";
 import { keepDnsSockets } from "#node-agent/networking/keep-dns-sockets.ts";
 import { type Networking, type NetworkingOptions, startNetworking } from "#node-agent/networking/networking.ts";
 import { followResolvConf } from "#node-agent/reconcile/follow-resolv-conf.ts";
-import { openSharedFiles } from "#node-agent/reconcile/shared-files.ts";
+import { openSharedFiles, sharedFilesDir } from "#node-agent/reconcile/shared-files.ts";
 import { taskPaths } from "#node-agent/reconcile/task-files.ts";
 import { startTaskRunner, type TaskRunner } from "#node-agent/reconcile/task-runner.ts";
 import { containerGroup } from "#node-agent/runtime/cgroup.ts";
@@ -356,7 +356,7 @@ const main = async (): Promise<void> => {
     networking,
     volumes,
     userNamespaces,
-    sharedFiles: openSharedFiles(join(config.runDir, "files")),
+    sharedFiles: openSharedFiles(sharedFilesDir(config.runDir)),
     logForwarder: createLogForwarder(config.hostname, logger),
     clock: realClock,
     logger,

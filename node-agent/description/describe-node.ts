@@ -40,7 +40,10 @@ export type DescribeNodeOptions = {
   readonly config: Pick<AgentConfig, "hostname" | "labels" | "genericResources" | "transitRange">;
   /** The pid of the first process of each container. */
   readonly containers: readonly number[];
-  readonly networking: Pick<Networking, "addresses" | "capabilities" | "isOwn" | "portErrors" | "encryptionKeys">;
+  readonly networking: Pick<
+    Networking,
+    "addresses" | "capabilities" | "isOwn" | "portErrors" | "encryptionKeys" | "proxy"
+  >;
   readonly health: Pick<NodeHealth, "describe">;
   readonly userNamespaces: { readonly problem: string };
 };
@@ -88,6 +91,7 @@ export const describeNode = ({
     },
     hostPorts: hostPorts(containers),
     portErrors: [...networking.portErrors()],
+    proxy: networking.proxy.status(),
     encryptionKeys: networking.encryptionKeys(),
     cgroupFeatures: cgroupFeatures(detectCgroups()),
     ...health.describe(),

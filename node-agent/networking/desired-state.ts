@@ -11,6 +11,7 @@ import { restrictedPorts } from "#node-agent/networking/policy/restricted-ports.
 import { desiredShortcuts } from "#node-agent/networking/policy/shortcuts.ts";
 import type { PublishedPorts } from "#node-agent/networking/published-ports.ts";
 import { followVanishedNetworks } from "#node-agent/networking/vanished-networks.ts";
+import { type ProxyProcess, proxyTaskOf, withProxyPorts } from "#node-agent/proxy/attachment.ts";
 import type { View } from "#node-agent/session/view.ts";
 import type { Task } from "#proto/gen/types.ts";
 
@@ -23,6 +24,7 @@ export type NetworkingInputs = {
   readonly tasks: Map<string, Task>;
   /** Those of `tasks` that keep only their namespace, without interfaces and ports. */
   readonly disconnected: Set<string>;
+  proxy?: ProxyProcess;
 };
 
 export type DesiredState = {
@@ -91,15 +93,21 @@ export const createDesiredState = ({
       const newest = new Map(withVanishedNetworks(latest, view.networks).map((task) => [task.id, task]));
       const present = { ...view, services, tasks: newest, lanPlan: lan.planFor };
       const restricted = restrictedPorts(present, self.nodeId);
+      const proxy = proxyTaskOf(view, self.nodeId);
+      const attached = proxy ? new Map(newest).set(proxy.id, proxy) : newest;
+      const withProxy = { ...present, tasks: attached, hasRestrictedPorts: restricted !== undefined };
+      const networks = desiredNetworks(withProxy, self, new Set(attached.keys()));
       const wanted = {
-        ...desiredNetworks({ ...present, hasRestrictedPorts: restricted !== undefined }, self, new Set(tasks.keys())),
+        ...networks,
+        published: withProxyPorts(networks.published, view, self.nodeId, inputs.proxy),
         restricted,
         shortcuts: desiredShortcuts(present, self.nodeId),
         encrypted: encryption.keysFor(encryptionPeers(view, self)),
       };
       const { valid, invalid: items } = withoutInvalid(wanted);
       setInvalid(items);
-      const containers = valid.containers.map((container) => ({ ...container, pid: pidOf(container.taskId) }));
+      const processOf = (id: string): number => (id === proxy?.id ? (inputs.proxy?.pid ?? 0) : pidOf(id));
+      const containers = valid.containers.map((container) => ({ ...container, pid: processOf(container.taskId) }));
       last = { ...valid, containers, published: publish(valid.published) };
       return last;
     },

@@ -36,8 +36,10 @@ import { type PathProbes, startPathProbes } from "#node-agent/networking/path-pr
 import { portInUseError } from "#node-agent/networking/published-ports.ts";
 import { withResolverNotices } from "#node-agent/networking/resolver-notices.ts";
 import { createUsableBackends, isServing } from "#node-agent/networking/usable-backends.ts";
-import { isSameBesidesServices } from "#node-agent/networking/view-changes.ts";
+import { hasClusterPorts, isSameBesidesServices } from "#node-agent/networking/view-changes.ts";
 import type { PolicyOptions } from "#node-agent/policy/enforcer.ts";
+import type { NodeProxy } from "#node-agent/proxy/node-proxy.ts";
+import { type ProxyReports, proxyOn, proxyReports } from "#node-agent/proxy/on-host.ts";
 import type { ContainerSpec } from "#node-agent/runtime/runtime.ts";
 import { emptyView, type View } from "#node-agent/session/view.ts";
 import type { LanAddress } from "#proto/gen/dispatcher.ts";
@@ -74,7 +76,7 @@ export type Networking = {
   detach(taskId: string, isJoined: boolean): Promise<void>;
   /**
    * Applies a new node view. `applied` is called when everything that is no longer in the view was removed from the
-   * kernel and from DNS. New backends may follow later. If several views are applied together, only the last callback
+   * kernel, DNS and the proxy. New backends may follow later. If several views are applied together, only the last callback
    * is called.
    */
   update(view: View, applied: () => void): void;
@@ -99,6 +101,7 @@ export type Networking = {
   /** The parts that answer requests of the managers. */
   readonly served: { readonly doctor: Pick<Doctor, "examine" | "follow">; readonly faults: HostReconciler["faults"] };
   readonly tables: HostReconciler["tables"];
+  readonly proxy: ProxyReports;
   /** What happened since the start, for metrics. */
   counts(): NetworkingCounts;
   /** Returns the lookups of names that have failed since the last call. */
@@ -130,7 +133,7 @@ export type NetworkingOptions = {
   readonly denials: () => Pick<Denials, "follow" | "read" | "addLookup">;
   /** Whether the node has a session with the leader. */
   readonly hasManager: () => boolean;
-  /** Called when the result of `portErrors`, `addresses` or `encryptionKeys` has changed. */
+  /** Called when the result of `portErrors`, `addresses`, `encryptionKeys` or `proxy.status` has changed. */
   readonly onChange: () => void;
   /** Called when the result of `lanAddresses` or `lanProblem` may have changed. */
   readonly onLanAddresses: (taskId: string) => void;
@@ -232,10 +235,11 @@ const needsApply = ({ inputs: { view, tasks }, applyRunner }: HostReconciler, be
   !isSameBesidesServices(view, before, tasks.keys()) ||
   (view.services !== before.services && !applyRunner.delayBackends());
 
-/** Passes the node view on to DNS and the kernel, without the backends that this node knows to be dead. */
+/** Passes the node view on to DNS, the proxy and the kernel, without the backends that this node knows to be dead. */
 const followBackends = (
   host: HostReconciler,
   dnsServers: DnsServers,
+  proxy: NodeProxy,
   silent: PathProbes["silent"],
   { statusOf, pidOf, hasManager }: NetworkingOptions,
 ) => {
@@ -252,7 +256,8 @@ const followBackends = (
     const before = inputs.view;
     inputs.view = view;
     dnsServers.update(view);
-    const isForHost = host.needsNetworking() || before.published.size > 0;
+    if (host.isMember() || view.routes.size === 0) proxy.update(view, inputs.self.nodeId);
+    const isForHost = host.needsNetworking() || hasClusterPorts(before);
     if (host.isMember() && isForHost && needsApply(host, before)) host.applyView();
     else acknowledgements.nothingToDo();
   };
@@ -260,7 +265,7 @@ const followBackends = (
     cancelRefresh?.();
     cancelRefresh = undefined;
     const view = backends.filter(assigned);
-    if (view.services !== inputs.view.services || view.published !== inputs.view.published) use(view);
+    if ((["services", "published", "backends"] as const).some((part) => view[part] !== inputs.view[part])) use(view);
   };
   return {
     refresh,
@@ -324,7 +329,13 @@ const policyOptionsOf = ({ denials }: NetworkingOptions, obstacle: string): Poli
   beforeUnguard: () => denials().read(),
 });
 
-const exposedOf = ({ tables, ports, addresses }: HostReconciler) => ({ tables, portErrors: ports.errors, addresses });
+const exposedOf = ({ tables, ports, addresses, check, encryption }: HostReconciler) => ({
+  check,
+  encryptionKeys: encryption.published,
+  tables,
+  portErrors: ports.errors,
+  addresses,
+});
 
 /** Starts the component. It changes nothing in the kernel until the node is in a cluster. */
 export const startNetworking = (options: NetworkingOptions): Networking => {
@@ -359,7 +370,8 @@ export const startNetworking = (options: NetworkingOptions): Networking => {
   const { inputs, applyRunner, acknowledgements } = host;
   const paths = pathProbesFor(inputs, options, () => views.refresh());
   const dnsServers = resumeDnsServers(runDir, { netnsPath, ...dnsOptionsOf(host, options) });
-  const views = followBackends(host, dnsServers, paths.silent, options);
+  const proxy = proxyOn(host, netnsPath, options);
+  const views = followBackends(host, dnsServers, proxy, paths.silent, options);
   /** Adopted tasks whose DNS server starts after the first apply, which restores missing namespaces. */
   const adopted = new Map<string, Task>();
 
@@ -374,7 +386,6 @@ export const startNetworking = (options: NetworkingOptions): Networking => {
 
   return {
     capabilities,
-    encryptionKeys: host.encryption.published,
     isOwn: (ifname) => isOurHostName(ifname) || namedBridges(inputs.view).has(ifname),
     async attach(task) {
       if (!hasOwnNamespace(task)) {
@@ -413,13 +424,13 @@ export const startNetworking = (options: NetworkingOptions): Networking => {
     update(view, whenApplied) {
       lan.update(view);
       for (const epochs of view.encryption.values()) host.encryption.follow(epochs);
-      acknowledgements.add(whenApplied);
+      acknowledgements.add(() => proxy.whenApplied(whenApplied));
       views.update(view);
     },
     taskChanged: views.taskChanged,
     served: { doctor: withResolverNotices(withPaths(host.doctor, paths), dnsServers.forwarders), faults: host.faults },
     ...exposedOf(host),
-    check: host.check,
+    proxy: proxyReports(proxy, host, logger),
     counts: () => countsOf(host, dnsServers, paths),
     ...{ failedLookups: dnsServers.failedLookups, resolvedName: dnsServers.resolvedName },
     lanAddresses: lan.of,
@@ -429,7 +440,7 @@ export const startNetworking = (options: NetworkingOptions): Networking => {
     async removeAll() {
       views.forget();
       applyRunner.cancelDelayedBackends();
-      await dnsServers.stopAll();
+      await Promise.all([dnsServers.stopAll(), proxy.remove()]);
       adopted.clear();
       await host.removeAll();
     },
@@ -437,7 +448,7 @@ export const startNetworking = (options: NetworkingOptions): Networking => {
       views.forget();
       for (const part of [paths, lan, host.doctor]) part.stop();
       applyRunner.cancelDelayedBackends();
-      await dnsServers.suspend();
+      await Promise.all([dnsServers.suspend(), proxy.stop()]);
       await host.stop();
     },
   };

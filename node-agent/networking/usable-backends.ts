@@ -2,7 +2,7 @@
 // round trip, and not at all while none of them answers.
 import { isDeepStrictEqual } from "node:util";
 import type { PathTarget } from "#node-agent/networking/path-states.ts";
-import type { View } from "#node-agent/session/view.ts";
+import { backendsKey, type View } from "#node-agent/session/view.ts";
 import type { Backend, PublishedService, ServiceEndpoint } from "#proto/gen/dispatcher.ts";
 import { HealthState, type Task, TaskState, type TaskStatus } from "#proto/gen/types.ts";
 import { endpointKey, fullKey } from "#proto/node-view/keys.ts";
@@ -27,7 +27,10 @@ type Excluded = {
 type Service = ServiceEndpoint | PublishedService;
 
 /** Silent backends are kept if there are no others, because they may only refuse pings. */
-const usableOf = ({ networkId, backends }: Service, { dead, silent }: Excluded): Backend[] => {
+const usableOf = (
+  { networkId, backends }: Pick<Service, "networkId" | "backends">,
+  { dead, silent }: Excluded,
+): Backend[] => {
   const alive = backends.filter(({ taskId }) => !dead.has(taskId));
   const answering = alive.filter(({ ipv4, ipv6 }) => !silent.has(addressOn(networkId, ipv4 || ipv6)));
   return answering.length > 0 ? answering : alive;
@@ -59,7 +62,28 @@ const filterWithout = (excluded: Excluded): ((view: View) => View) => {
       }
       return next ?? services;
     });
-  return (view) => ({ ...view, services: filterAll(view.services), published: filterAll(view.published) });
+  const filterBackends = (networkId: string, all: ReadonlyMap<string, Backend>): ReadonlyMap<string, Backend> =>
+    cached(all, () => {
+      const usable = usableOf({ networkId, backends: [...all.values()] }, excluded);
+      return usable.length === all.size ? all : new Map(usable.map((backend) => [backend.taskId, backend]));
+    });
+  /** Only the proxy reads these. */
+  const filterRouted = ({ routes, networks, backends }: View): View["backends"] => {
+    const ingress = routes.size > 0 && networks.values().find(({ spec }) => spec?.ingress);
+    if (!ingress) return backends;
+    const prefix = backendsKey(ingress.id, "");
+    return cached(backends, () => {
+      const next = new Map(backends);
+      for (const [key, all] of backends) if (key.startsWith(prefix)) next.set(key, filterBackends(ingress.id, all));
+      return next;
+    });
+  };
+  return (view) => ({
+    ...view,
+    services: filterAll(view.services),
+    published: filterAll(view.published),
+    backends: filterRouted(view),
+  });
 };
 
 export type UsableBackendsOptions = {

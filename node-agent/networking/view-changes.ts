@@ -39,10 +39,15 @@ const PARTS = [
   "workloads",
   "portOwners",
   "nodes",
+  "floating",
 ] as const;
+
+/** Whether a node accepts connections even if it has no tasks. */
+export const hasClusterPorts = ({ published, routes }: View): boolean => published.size + routes.size > 0;
 
 /** Whether two views need the same networking on a host with these tasks, if they have the same services. */
 export const isSameBesidesServices = (a: View, b: View, taskIds: Iterable<string>): boolean =>
   PARTS.every((part) => a[part] === b[part]) &&
+  a.routes.size > 0 === b.routes.size > 0 &&
   hasSameEndpoints(a, b) &&
   [...taskIds].every((id) => hasSameNetworking(a.tasks.get(id), b.tasks.get(id)));

@@ -26,7 +26,7 @@ export const createClients = ({ clock, sockets, statuses, imageOf, view }: Clien
       const { task, netns, status } = entry;
       // With host networking, another process may be listening on the port.
       if (netns === "host") return Promise.resolve();
-      const ports = servedPorts(task, imageOf(task)?.config.exposedPorts ?? [], view().published);
+      const ports = servedPorts(task, imageOf(task)?.config.exposedPorts ?? [], view().published, view().routes);
       return waitForListener(sockets, status.pid, ports, async (ms) => {
         entry.changes.clear();
         await entry.changes.wait(ms);

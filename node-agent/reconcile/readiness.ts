@@ -3,7 +3,7 @@
 
 import type { ContainerSockets } from "#node-agent/reconcile/container-sockets.ts";
 import type { View } from "#node-agent/session/view.ts";
-import { publishedOf } from "#node-agent/task/drain.ts";
+import { publishedOf, routedOf } from "#node-agent/task/drain.ts";
 import { PortProtocol, type Task } from "#proto/gen/types.ts";
 import { isStandalone } from "#proto/model/task.ts";
 
@@ -13,18 +13,20 @@ const MIN_PAUSE_MS = 10;
 const MAX_PAUSE_MS = 100;
 
 /**
- * Returns the TCP ports on which clients will connect to the task: published ports, and those that its image exposes.
+ * Returns the TCP ports on which clients will connect to the task: published and routed ports, and those that its image exposes.
  * The exposed ports don't count when the task runs another command than the image's.
  */
 export const servedPorts = (
   task: Task,
   exposed: readonly string[],
   published: Pick<View, "published">["published"],
+  routes: View["routes"] = new Map(),
 ): ReadonlySet<number> => {
   if (isStandalone(task)) return new Set();
   const targets = [...(publishedOf(task, published)?.ports ?? []), ...task.ports]
     .filter((port) => port.protocol === PortProtocol.TCP)
-    .map((port) => port.target);
+    .map((port) => port.target)
+    .concat(routedOf(task, routes)?.routes.map(({ port }) => port) ?? []);
   const { command = [], args = [] } = task.spec?.container ?? {};
   if (command.length > 0 || args.length > 0) return new Set(targets);
   const tcp = exposed.filter((port) => !/\/(udp|sctp)$/.test(port)).map((port) => Number.parseInt(port, 10));

@@ -49,6 +49,8 @@ export const replacedFiles = (before: Task, after: Task): FileReference[] =>
     return (after.spec?.container?.[kind] ?? []).filter(({ id }, i) => id !== old[i]?.id);
   });
 
+export const sharedFilesDir = (runDir: string): string => join(runDir, "files");
+
 /** @param dir a folder that is not needed after a reboot. If it is not in memory, a tmpfs is mounted there. */
 export const openSharedFiles = (dir: string): SharedFiles => {
   mkdirSync(dir, { recursive: true, mode: 0o700 });

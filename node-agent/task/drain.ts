@@ -2,9 +2,10 @@
 // any more and its connections have ended, or when its drain time is over.
 
 import type { Drained, PublishedService, ServiceEndpoint } from "#proto/gen/dispatcher.ts";
+import type { RoutedService } from "#proto/gen/route_view.ts";
 import { type Task, TaskState } from "#proto/gen/types.ts";
 import { isStandalone } from "#proto/model/task.ts";
-import { format1PublishKey, fullKey, publishKey, serviceKey, type ViewKey } from "#proto/node-view/keys.ts";
+import { format1PublishKey, fullKey, publishKey, routesKey, serviceKey, type ViewKey } from "#proto/node-view/keys.ts";
 
 export const DEFAULT_DRAIN_MS = 10_000;
 
@@ -14,6 +15,7 @@ export const drainMsOf = (task: Task): number => task.spec?.drainMs ?? DEFAULT_D
 type Services = {
   readonly services: ReadonlyMap<ViewKey<"service">, ServiceEndpoint>;
   readonly published: ReadonlyMap<ViewKey<"publish">, PublishedService>;
+  readonly routes: ReadonlyMap<ViewKey<"routes">, RoutedService>;
   /** By task id. */
   readonly drained: ReadonlyMap<string, Drained>;
 };
@@ -27,11 +29,15 @@ export const publishedOf = (
   return published.get(keys.find((key) => published.has(key)) ?? format1PublishKey(serviceId));
 };
 
+/** The routes that lead to the task's service. */
+export const routedOf = ({ serviceId, attachments }: Task, routes: Services["routes"]): RoutedService | undefined =>
+  attachments.map(({ networkId }) => routes.get(fullKey(networkId, routesKey(serviceId)))).find(Boolean);
+
 /**
  * Whether clients may connect to this task through its service. This is not the case when the service was removed, or
- * when it has neither a network nor a published port.
+ * when it has no network, published port or route.
  */
-export const hasClients = (task: Task, { services, published, drained }: Services): boolean => {
+export const hasClients = (task: Task, { services, published, routes, drained }: Services): boolean => {
   if (isStandalone(task)) return false;
   // The view has no item for a service with only ports in mode host. If that service still exists, the leader reports
   // the task as drained in the message that stops it.
@@ -39,7 +45,7 @@ export const hasClients = (task: Task, { services, published, drained }: Service
   const hasName = task.attachments.some(({ networkId }) =>
     services.has(fullKey(networkId, serviceKey(task.serviceId))),
   );
-  return hasName || publishedOf(task, published) !== undefined;
+  return hasName || publishedOf(task, published) !== undefined || routedOf(task, routes) !== undefined;
 };
 
 /** Whether to drain a task that should stop, `sinceMs` after it was asked to. */

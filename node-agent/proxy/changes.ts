@@ -1,0 +1,47 @@
+// Finds what the proxy must be told after the node view has changed. Pure.
+import type { ProxiedService, ProxyChanges } from "#node-agent/proxy/haproxy/types.ts";
+import { backendsKey, type View } from "#node-agent/session/view.ts";
+import type { RoutedService } from "#proto/gen/route_view.ts";
+import { fullKey, routesKey } from "#proto/node-view/keys.ts";
+
+/** Views share what has not changed, so references are compared. */
+const changedKeys = <K>(before: ReadonlyMap<K, unknown>, after: ReadonlyMap<K, unknown>): K[] => {
+  const keys: K[] = [];
+  if (before === after) return keys;
+  for (const [key, value] of after) if (before.get(key) !== value) keys.push(key);
+  for (const key of before.keys()) if (!after.has(key)) keys.push(key);
+  return keys;
+};
+
+const NONE: ReadonlyMap<never, never> = new Map<never, never>();
+
+const proxied = (view: View, networkId: string, { serviceId, name, routes }: RoutedService): ProxiedService => {
+  const backends = [...(view.backends.get(backendsKey(networkId, serviceId)) ?? NONE).values()];
+  return { name, routes, backends: backends.map(({ taskId, ipv4, ipv6 }) => ({ taskId, address: ipv4 || ipv6 })) };
+};
+
+/**
+ * Returns undefined if nothing concerns the proxy.
+ * @param before undefined: the result has everything
+ * @param networkId of the ingress network
+ */
+export const proxyChanges = (before: View | undefined, after: View, networkId: string): ProxyChanges | undefined => {
+  const services = new Map<string, ProxiedService | undefined>();
+  const routedOf = (id: string): RoutedService | undefined => after.routes.get(fullKey(networkId, routesKey(id)));
+  for (const key of changedKeys(before?.routes ?? NONE, after.routes)) {
+    const { serviceId } = (after.routes.get(key) ?? before?.routes.get(key))!;
+    const routed = routedOf(serviceId);
+    services.set(serviceId, routed && proxied(after, networkId, routed));
+  }
+  const prefix = backendsKey(networkId, "");
+  for (const key of changedKeys((before ?? after).backends, after.backends)) {
+    const routed = key.startsWith(prefix) && routedOf(key.slice(prefix.length));
+    if (routed) services.set(routed.serviceId, proxied(after, networkId, routed));
+  }
+  const ids = changedKeys(before?.certificates ?? NONE, after.certificates);
+  // A saved view lacks the certificates, and the proxy must keep those that it has.
+  const isFirstConfirmed = !after.isSaved && (before === undefined || before.isSaved);
+  if (ids.length > 0 || isFirstConfirmed)
+    return { services, certificates: new Map(ids.map((id) => [id, after.certificates.get(id)])) };
+  return services.size > 0 ? { services } : undefined;
+};

@@ -1,0 +1,80 @@
+// Connects the proxy to the networking of this host.
+import { join } from "node:path";
+import type { Logger } from "#base/log.ts";
+import { realClock } from "#base/node/system.ts";
+import type { HostReconciler } from "#node-agent/networking/host-reconciler.ts";
+import { proxyTaskOf } from "#node-agent/proxy/attachment.ts";
+import { NodeProxy } from "#node-agent/proxy/node-proxy.ts";
+import { sharedFilesDir } from "#node-agent/reconcile/shared-files.ts";
+import { type PortConfig, PortProtocol, type ProxyStatus } from "#proto/gen/types.ts";
+import { PROXY_PORTS } from "#proto/model/route.ts";
+import { isWanted } from "#proto/model/task.ts";
+
+/** More would make the node's description too large. */
+const MOST_ROUTE_ERRORS = 100;
+
+export type ProxyReports = {
+  /** As in `NodeDescription`. */
+  status(): ProxyStatus | undefined;
+  /** By the names of services. Empty if the proxy does not answer. */
+  counts(): Promise<Readonly<Record<"requests" | "serverErrors", Record<string, number>>>>;
+};
+
+type Options = { readonly runDir: string; readonly logger: Logger; readonly onChange: () => void };
+
+export const proxyOn = (
+  { inputs, applyFor, applyView }: HostReconciler,
+  netnsPath: (taskId: string) => string,
+  { runDir, logger, onChange }: Options,
+): NodeProxy => {
+  const proxy = new NodeProxy({
+    folder: join(sharedFilesDir(runDir), "proxy"),
+    clock: realClock,
+    logger,
+    loadDriver: () => import("#node-agent/proxy/haproxy/haproxy.ts"),
+    async attach() {
+      const task = proxyTaskOf(inputs.view, inputs.self.nodeId)!;
+      await applyFor(task);
+      return netnsPath(task.id);
+    },
+    onProcess() {
+      inputs.proxy = proxy.process();
+      if (proxy.isWanted()) applyView();
+    },
+    onStatus: onChange,
+  });
+  inputs.proxy = proxy.process();
+  return proxy;
+};
+
+/** Says what else has a port of the proxy. */
+const portError = ({ inputs: { view }, ports }: HostReconciler, port: number): string[] => {
+  const isSame = ({ published, protocol }: PortConfig): boolean =>
+    published === port && (protocol || PortProtocol.TCP) === PortProtocol.TCP;
+  const task = view.tasks.values().find((task) => isWanted(task) && task.ports.some(isSame));
+  const reason = task
+    ? `port ${port}/tcp of this host is in use by container ${task.name}`
+    : ports.errorFor({ protocol: "tcp", port, hostIp: "" })?.message;
+  return reason === undefined ? [] : [reason];
+};
+
+export const proxyReports = (proxy: NodeProxy, host: HostReconciler, logger: Logger): ProxyReports => ({
+  status() {
+    const status = proxy.status();
+    if (status === undefined) return undefined;
+    const taken = PROXY_PORTS.flatMap((port) => portError(host, port)).join(", and ");
+    return {
+      error: status.error || (taken && `${taken}. Stop it, or give it another port`),
+      routeErrors: Object.fromEntries(Object.entries(status.routeErrors).slice(0, MOST_ROUTE_ERRORS)),
+    };
+  },
+  async counts() {
+    const all = await proxy.counters().catch((error) => logger.warn("failed to read the proxy's counters", { error }));
+    const names = new Map(host.inputs.view.routes.values().map(({ serviceId, name }) => [serviceId, name]));
+    const routed = (all ?? []).filter(({ serviceId }) => names.has(serviceId));
+    return {
+      requests: Object.fromEntries(routed.map((each) => [names.get(each.serviceId), each.requests])),
+      serverErrors: Object.fromEntries(routed.map((each) => [names.get(each.serviceId), each.responses["5xx"] ?? 0])),
+    };
+  },
+});

@@ -1,0 +1,99 @@
+// The life of a route, from the start of the proxies to their end. routes.long.test.ts has protocols and failures.
+import { expect } from "chai";
+import { eventually, tsctl } from "#test-cluster/e2e/fixture.ts";
+import { sharedCluster } from "#test-cluster/e2e/shared-cluster.ts";
+import type { TestCluster } from "#test-cluster/netns/cluster.ts";
+import { inNetworkOf, liveContainers } from "#test-cluster/netns/containers.ts";
+import { APP } from "#test-cluster/routes/app/container.ts";
+import { type Load, withoutLoss } from "#test-cluster/routes/load/without-loss.ts";
+import {
+  curlArgs,
+  endAgent,
+  hasProxyRemains,
+  proxyError,
+  proxyPids,
+  type Visitor,
+  visit,
+} from "#test-cluster/routes/visitor.ts";
+
+const URL = "https://shop.test/";
+const NODES = ["node1", "node2"];
+
+describe("a route", () => {
+  let cluster: TestCluster;
+  let visitor: Visitor;
+  let load: Load;
+  const at = (...args: string[]): string => tsctl(cluster.node("node1"), ...args);
+  const proxiesWork = (): Promise<boolean> =>
+    eventually("both proxies work", 10_000, () => NODES.every((node) => proxyError(cluster, node) === ""));
+
+  before(async () => {
+    cluster = await sharedCluster(2);
+    // An update that waits for the clients' connections would exceed the time of the test.
+    const flags = ["--constraint=node.hostname==node2", "--update-order=start-first", "--drain-timeout=1h"];
+    at("service", "create", "--name=shop", "-p", "shop.test:8000/https", ...flags, ...APP);
+    visitor = await visit(cluster);
+    await proxiesWork();
+    await visitor.untilServed(URL);
+    load = {
+      host: "shop.test",
+      kinds: ["fresh", "kept", "http2"],
+      addresses: cluster.layout.nodes.map(({ ipv4 }) => ipv4),
+    };
+  });
+
+  it("is served by each node in both families, with the client's address", () => {
+    for (const node of cluster.layout.nodes)
+      for (const family of ["ipv4", "ipv6"] as const) {
+        const { headers } = JSON.parse(visitor.curl(node[family], URL, "-H", "X-Forwarded-For: 192.0.2.1"));
+        expect(headers).to.include({ "x-forwarded-for": visitor[family], "x-forwarded-proto": "https" });
+        expect(visitor.curl(node[family], "http://shop.test/a?b", "-w", "%{redirect_url}")).to.equal(`${URL}a?b`);
+      }
+  });
+
+  it("is reached from nodes, and from its own task", () => {
+    const args = (address: string): string[] => ["--cacert", visitor.ca, ...curlArgs(address, URL)];
+    const addresses = cluster.layout.nodes.flatMap(({ ipv4, ipv6 }) => [ipv4, ipv6]);
+    for (const address of ["127.0.0.1", ...addresses])
+      expect(cluster.onHost("node1", "curl", ...args(address))).to.contain("shop.test");
+    for (const address of addresses)
+      expect(inNetworkOf(liveContainers(cluster)[0]!, "curl", ...args(address))).to.contain("shop.test");
+  });
+
+  it("loses no request and no connection in an update, nor when an agent is killed", async () => {
+    const pids = proxyPids(cluster, "node2");
+    const { keptConnections } = await withoutLoss(visitor, load, async () => {
+      await endAgent(cluster, "node2", "KILL");
+      await cluster.startAgent("node2");
+      at("service", "update", "--force", "shop");
+      await eventually("the old task has ended", 10_000, () => liveContainers(cluster).length === 1);
+    });
+    expect(keptConnections).to.equal(4);
+    expect(pids).to.include.members(proxyPids(cluster, "node2"));
+  });
+
+  it("is served again after the proxies were killed", async () => {
+    const pids = NODES.flatMap((node) => proxyPids(cluster, node));
+    cluster.onHost("node1", "kill", "-KILL", ...pids.map(String));
+    await visitor.untilServed(URL);
+    await proxiesWork();
+  });
+
+  it("takes the proxies, their keys and their ports with it", async () => {
+    expect(hasProxyRemains(cluster, "node1")).to.equal(true);
+    at("service", "rm", "shop");
+    for (const node of NODES) {
+      await eventually(
+        "the proxy is gone",
+        10_000,
+        () => !hasProxyRemains(cluster, node) && proxyError(cluster, node) === undefined,
+      );
+      cluster.onHost(
+        node,
+        process.execPath,
+        "-e",
+        "for (const port of [80, 443]) net.createServer().listen(port).unref()",
+      );
+    }
+  });
+});
