@@ -14,6 +14,7 @@ import { hasEnded, isUnhealthy, isWanted, observed } from "#proto/model/task.ts"
 import { errorInfoOf, restartInfoOf, withoutTaskPrefix } from "#proto/model/task-error.ts";
 import type { Change } from "./command.ts";
 import { faultsOnlyIn } from "./fault-changes.ts";
+import { heldOnlyIn } from "./floating-changes.ts";
 import { evictionReason, networkUpdateText, nodeUpdateText, serviceUpdateText, stopReason } from "./reasons.ts";
 
 /** An event about another object than the changed one. */
@@ -311,6 +312,18 @@ const NODE: readonly EventKind<"node">[] = [
       nodeState(after) === NodeState.NODE_DOWN && nodeState(before) !== NodeState.NODE_DOWN
         ? (after?.status?.message ?? "")
         : undefined,
+  },
+  {
+    type: "node",
+    action: "acquire_address",
+    text: "A node has taken the floating addresses that the reason names.",
+    find: ({ before, after }) => heldOnlyIn(after, before),
+  },
+  {
+    type: "node",
+    action: "release_address",
+    text: "A node has given up floating addresses, or their holder was declared down.",
+    find: ({ before, after }) => heldOnlyIn(before, after),
   },
   {
     type: "node",

@@ -2,7 +2,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { expect } from "chai";
 import { createManualClock, type ManualClock } from "#base/testing/manual-clock.ts";
 import { type ScratchNetns, scratchNetns } from "#net/kernel/testing/scratch-netns.ts";
-import { kernelAddresses } from "#node-agent/membership/kernel-addresses.ts";
+import { kernelAddresses, ownInterfaces } from "#node-agent/membership/kernel-addresses.ts";
 import { type HoldStatus, holdAddress } from "./hold.ts";
 import { readPlacements } from "./placement.ts";
 
@@ -58,7 +58,8 @@ for (const [prefix, length] of [
       await clock.pass(100);
       expect(isOnLink()).to.equal(true);
       expect(ip(host, `route get ${prefix}2`)[0].prefsrc).to.equal(`${prefix}1`);
-      expect(JSON.stringify(kernelAddresses(host.path).read())).not.to.include(address);
+      for (const own of [kernelAddresses(host.path).read(), ownInterfaces(host.path)])
+        expect(JSON.stringify(own)).to.include(`${prefix}1`).and.not.include(address);
       await until(() => ip(peer, `neigh show ${address}`)[0].lladdr === HOST_MAC);
       await until(() => !isOnLink());
     });

@@ -21,7 +21,7 @@ import { type AddressFollower, followAddress } from "#node-agent/membership/foll
 import { followCluster, followInstructions, renewCertificate } from "#node-agent/membership/follow-cluster.ts";
 import { identityOf } from "#node-agent/membership/identity.ts";
 import { deleteJoinAttempt } from "#node-agent/membership/join-attempt.ts";
-import type { AddressSource } from "#node-agent/membership/kernel-addresses.ts";
+import { type AddressSource, ownInterfaces } from "#node-agent/membership/kernel-addresses.ts";
 import { leaveCluster } from "#node-agent/membership/leave.ts";
 import { type NodeParts, startMember } from "#node-agent/membership/node-parts.ts";
 import { createNodeStore, nodePaths, runExclusively } from "#node-agent/membership/node-store.ts";
@@ -124,7 +124,13 @@ const memberOf = (state: NodeState): Member | undefined => {
 
 const createParts = (options: NodeOptions): NodeParts => {
   const { config, clock, random, logger, supervisor, removeTasks } = options;
-  const system = { startManagerProcess, startSession, runRecovery, hostAddresses, ...options.overrides };
+  const system = {
+    startManagerProcess,
+    startSession,
+    runRecovery,
+    hostAddresses: () => hostAddresses(ownInterfaces(null)),
+    ...options.overrides,
+  };
   const paths = nodePaths(config);
   const store = createNodeStore(paths);
   const manager = createOwnManager({

@@ -1,5 +1,7 @@
 // The addresses of the host's links as the kernel has them. `os.networkInterfaces` would leave out links without a carrier.
+import { networkInterfaces } from "node:os";
 import { watchNetns } from "#net/kernel/events.ts";
+import { withNetns } from "#net/kernel/netns.ts";
 import { Rtnl } from "#net/kernel/rtnl.ts";
 import type { LinkAddress } from "#node-agent/membership/address-successor.ts";
 
@@ -32,3 +34,19 @@ export const kernelAddresses = (netnsPath: string | null): AddressSource => ({
       if (event.topic !== "addr" || (event.address.scope !== "link" && !event.address.isFloating)) onChange();
     }),
 });
+
+/** Like `os.networkInterfaces`, without floating addresses. Those of a killed agent may still exist when the next one starts. */
+export const ownInterfaces = (netnsPath: string | null): ReturnType<typeof networkInterfaces> => {
+  const rtnl = Rtnl.open(netnsPath);
+  try {
+    const floating = rtnl.addrDump({ withFloating: true }).filter(({ isFloating }) => isFloating);
+    return Object.fromEntries(
+      Object.entries(withNetns(netnsPath, networkInterfaces)).map(([name, infos]) => [
+        name,
+        infos?.filter((info) => !floating.some(({ cidr }) => cidr === info.cidr)),
+      ]),
+    );
+  } finally {
+    rtnl.close();
+  }
+};

@@ -39,6 +39,7 @@ describe("the metrics of the agent", () => {
           pings: { answered: 7, unanswered: 1 },
         }),
       },
+      floating: { status: () => ({ addresses: ["192.0.2.50"], since: {}, problems: {} }) },
       supervisor: { errors: () => [] },
       health: {
         describe: () => ({ diskWarning: { path: "/data", spacePercent: 93, inodePercent: 5, since: 1 } }),
@@ -59,6 +60,7 @@ describe("the metrics of the agent", () => {
       'tswarm_node_disk_used_ratio{resource="space"} 0.93',
       'tswarm_node_disk_used_ratio{resource="inodes"} 0.05',
       "tswarm_node_disk_filling 1",
+      'tswarm_floating_address_held{address="192.0.2.50"} 1',
       "tswarm_images_collected_total 2",
       "tswarm_network_backends 6",
       "tswarm_network_drift_found_total 5",

@@ -117,7 +117,7 @@ describe("unauthorized calls", () => {
       "Dispatcher/MoveTasks",
       "Dispatcher/ReportDenial",
     ];
-    expect(paths).to.have.members(["Ca/GetRootCa", "Ca/IssueCertificate", ...ofDispatcher]);
+    expect(paths).to.have.members(["Ca/GetRootCa", "Ca/IssueCertificate", "Floating/Lease", ...ofDispatcher]);
     const missing = ["StartContainer", "StopContainer", "RestartContainer", "UpdateContainer", "RemoveContainer"];
     missing.push("GetTask", "GetNetwork", "RemoveNetwork", "ConnectNetwork", "DisconnectNetwork");
     expect(ofControl).to.have.members([
