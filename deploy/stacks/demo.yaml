@@ -13,6 +13,7 @@ services:
   web:
     image: localhost/web:${WEB_VERSION:-1}
     networks: [backend]
+    x-ports: [demo.localhost:80/https]
     deploy:
       replicas: 3
       update_config: *rolling

@@ -28,7 +28,14 @@ describe("the tutorial", () => {
     expect(all.at(-1)?.script, "the last step").to.include("sudo make down");
     const steps = all.slice(1, -1);
     const scripts = steps.map(({ script }) => script).join("");
-    for (const command of ["tsctl build", "tsctl stack deploy", "curl", "tsctl service rollback", "tsctl stack rm"])
+    for (const command of [
+      "tsctl build",
+      "tsctl stack deploy",
+      "curl",
+      "tsctl service rollback",
+      "https://",
+      "tsctl stack rm",
+    ])
       expect(scripts, "the commands of the page").to.include(command);
 
     for (const step of steps) {

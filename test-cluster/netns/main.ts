@@ -35,6 +35,7 @@ const up = async (nodes: number, managers: number): Promise<void> => {
       ["node", "ls"],
       ["service", "ls"],
       ["stack", "ps", "demo"],
+      ["route", "ls"],
     ])
       print(`\n$ tsctl ${list.join(" ")}\n${tsctl(first!, ...list).trimEnd()}`);
     dashboard = (await startDashboard(cluster, first!.name)).url;
@@ -53,6 +54,11 @@ The cluster is up. Look at it in a browser on this machine: ${dashboard}
   ./bin/tsctl service ps web
   ./bin/tsctl exec client.1 curl -s http://web/
   ./bin/tsctl service logs -f web
+
+Each node serves the example over HTTPS, with a certificate of the cluster's local CA:
+
+  ./bin/tsctl route ca > build/cluster/ca.pem
+  make node-run NODE=${nodes} CMD="curl -sS --cacert $PWD/build/cluster/ca.pem https://demo.localhost/"
 
 Docker's clients work too (see docs/reference/docker.md):
 
