@@ -13,8 +13,10 @@ export const randomPolicy = (random: Random, peers: readonly string[]): Policy =
   const some = <T>(items: readonly T[], count: number): T[] => [
     ...new Set(Array.from({ length: count }, () => items[random.int(items.length)]!)),
   ];
+  // Among all peers, prefixes that contain each other would rarely meet.
+  const prefixes = peers.filter((peer) => peer.includes("/"));
   const rules = (key: "from" | "to"): Rule[] =>
-    some(peers, random.int(9)).map((peer) => ({
+    [...new Set([...some(peers, random.int(8)), ...some(prefixes, random.int(4))])].map((peer) => ({
       [key]: peer,
       ...(random.int(3) > 0 && { ports: some(WRITTEN_PORTS, 1 + random.int(3)) }),
     }));
