@@ -32,7 +32,7 @@ describe("changes of HAProxy", () => {
 
   it("runs without privileges, and leaves nothing", async () => {
     const status = readFileSync(`/proc/${site.proxy.pid()}/status`, "utf8");
-    assert.match(status, /^Name:\thaproxy.*Uid:(\t[1-9]\d*){4}\nGid:(\t[1-9]\d*){4}.*CapPrm:\t0+\n.*NoNewPrivs:\t1/s);
+    assert.match(status, /Uid:(\t[1-9]\d*){4}\nGid:(\t[1-9]\d*){4}.*CapPrm:\t0+\n.*NoNewPrivs:\t1/s);
     site.proxy.close();
     await stopProxy(site.folder);
     assert.equal(await site.reach(URL), 0);

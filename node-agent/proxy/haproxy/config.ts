@@ -33,6 +33,8 @@ const found = (sample: string): string => `{ ${sample} -m found }`;
 /** Fields of `routeEntries`. */
 const route = (field: number): string => `var(txn.route),field(${field},|)`;
 const [BACKEND, SCHEME, SOURCES, DEPTH, COOKIE_PATH] = [route(1), route(2), route(3), route(4), route(5)];
+/** The backend again, if requests with this scheme need no further rule. */
+const OPEN_BACKEND_FIELD = { http: 6, https: 7 };
 
 const CHALLENGE = `path,map_str(${mapPath("challenges")})`;
 const ANSWER_CHALLENGE = `http-request return status 200 content-type text/plain lf-string %[${CHALLENGE}] if ${found(CHALLENGE)}`;
@@ -46,7 +48,7 @@ const SINGLE_SLASHES = String.raw`regsub("'[/\\x5c]+'",/,g)`;
 /** Refuses a path that leads to a restricted route below the chosen one, if a program reads it as `reading` does. */
 const refuseDisguised = (reading: string): string => `
   http-request set-var(txn.reading) ${reading},${SINGLE_SLASHES},lower if guarded
-  http-request return ${answer(403, "403: this is another spelling of a path that has allow_from.")} if guarded { var(txn.site),concat(,txn.reading,/),bytes(0,4096),hex,map_beg_int(${mapPath("restricted")},0),sub(txn.depth) gt 0 }`;
+  http-request return ${answer(403, "403: this is another spelling of a path that has allow_from.")} if guarded { var(txn.site),concat(,txn.reading,/),map_beg_int(${mapPath("restricted")},0),sub(txn.depth) gt 0 }`;
 
 /** Paths reach tasks unchanged, and programs differ in how they read them. Only for hosts that have a path with allow_from. */
 const GUARD_PATHS = String.raw`
@@ -80,6 +82,7 @@ frontend ${scheme} from common
   http-request add-header x-forwarded-proto ${scheme}
   http-request add-header x-forwarded-host %[req.fhdr(host)]
   http-request allow if ${found(`req.fhdr(host),map_str(${mapPath(`simple-${scheme}`)}),set-var(txn.backend)`)}
+  http-request allow if { req.fhdr(host),map_str(${mapPath("hosts")}) -m str plain } { base,concat(/),map_beg(${mapPath("routes")}),field(${OPEN_BACKEND_FIELD[scheme]},|),set-var(txn.backend) -m beg pool }
 
   http-request set-var(txn.host) req.fhdr(host),field(1,:),rtrim(.),lower if { req.fhdr(host) -m reg '^[A-Za-z0-9._-]+(:[0-9]*)?$' }
   http-request set-var(txn.kind) var(txn.host),regsub("'^[^.]+'",*),set-var(txn.site),map_str(${mapPath("hosts")}) unless ${found(`var(txn.host),set-var(txn.site),map_str(${mapPath("hosts")}),set-var(txn.kind)`)}

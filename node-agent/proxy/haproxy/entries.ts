@@ -18,7 +18,7 @@ export const poolKey = (serviceId: string, port: number): string => digest(`${se
 /** Why HAProxy can't be given a route. Managers refuse more than this, which only keeps text from becoming syntax. */
 export const routeProblem = ({ host, path, port }: Route): string | undefined => {
   if (!/^(\*\.)?[a-z0-9_][a-z0-9._-]{0,252}$/.test(host)) return "host: it is not a DNS name in lower case";
-  if (path.length > 2048 || !/^(\/[\w.~!$&'()*+,=:@%-]+)*$/.test(path)) return "path: it is not the path of a URL";
+  if (path.length > 2048 || !/^(\/[\w.~@+=-]+)*$/.test(path)) return "path: it is too long or has a special character";
   return port >= 1 && port <= 65535 ? undefined : "port: it is not between 1 and 65535";
 };
 
@@ -41,13 +41,6 @@ const isRestricted = (route: Route): boolean => route.allowFrom.length > 0;
 const isGuarded = (route: Route): boolean => isRestricted(route) && route.path !== "";
 const isOpen = (route: Route): boolean => !isRestricted(route) && route.sticky === "";
 
-/** What HAProxy's `url_dec,lower,hex` returns. */
-const decodedHex = (text: string): string => {
-  const decoded = text.replace(/%([0-9a-f]{2})/gi, (_, hex) => String.fromCharCode(Number.parseInt(hex, 16)));
-  const lower = decoded.replace(/[A-Z]/g, (letter) => letter.toLowerCase());
-  return Buffer.from(lower, "latin1").toString("hex").toUpperCase();
-};
-
 /** Keys end with a slash, as the paths that are looked up do, so only whole segments match. */
 export const routeEntries = ({ route, serviceId, pool }: PlacedRoute): Entry[] => {
   const key = `${routeKey(route)}/`;
@@ -55,10 +48,12 @@ export const routeEntries = ({ route, serviceId, pool }: PlacedRoute): Entry[] =
   const depth = String(route.path.split("/").length - 1);
   const cookiePath = route.sticky === "" ? "-" : route.path || "/";
   const scheme = route.scheme === "http" ? "http" : "https";
-  const fields = [backendsOf(pool)[0], scheme, sources, depth, cookiePath, poolKey(serviceId, route.port)];
+  const [backend] = backendsOf(pool);
+  const open = ["http", "https"].map((other) => (other === scheme && isOpen(route) ? backend : "-"));
+  const fields = [backend, scheme, sources, depth, cookiePath, ...open, poolKey(serviceId, route.port)];
   const entries = route.allowFrom.flatMap(hexPrefixes).map((hex): Entry => ["sources", `${sources}:${hex}`, "1"]);
   entries.push(["routes", key, fields.join("|")]);
-  if (isGuarded(route)) entries.push(["restricted", decodedHex(key), depth]);
+  if (isGuarded(route)) entries.push(["restricted", key.toLowerCase(), depth]);
   return entries;
 };
 

@@ -48,6 +48,8 @@ export const startProcess = (
   for (const name of readdirSync(folder.path))
     if (name.endsWith(".sock") && name !== predecessor?.socket) rmSync(join(folder.path, name));
   writeSysctl(namespace, "net/ipv4/ip_unprivileged_port_start", 0);
+  // A request on a kept connection to a lost node fails after 25 s instead of 15 minutes. Added servers can't have `tcp-ut`.
+  writeSysctl(namespace, "net/ipv4/tcp_retries2", 6);
   // Both tools replace themselves with the next program.
   const argv = [
     ...["nsenter", `--net=${namespace}`],
