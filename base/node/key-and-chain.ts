@@ -7,6 +7,8 @@ import type { Problem } from "#base/errors.ts";
 import { decodeText } from "#base/text/decode-text.ts";
 
 export const MAX_CHAIN_LENGTH = 10;
+/** Key and chain reach HAProxy in one command, which must fit into one of its buffers. */
+export const MAX_PEM_BYTES = 15_000;
 
 /** `pem` has the key in PKCS#8, its certificate, and the other certificates. */
 export type KeyAndChain = { readonly pem: string; readonly leaf: X509Certificate };
@@ -61,6 +63,10 @@ const parse = (data: Buffer): KeyAndChain | Problem => {
     return { reason: "has a key that matches none of its certificates", remedy: "Use the key of the certificate" };
   const chain = certificates.filter((certificate) => certificate !== leaf);
   const pem = [key.export({ type: "pkcs8", format: "pem" }), leaf, ...chain].join("");
+  if (pem.length > MAX_PEM_BYTES) {
+    const remedy = "Leave out the root certificate, or use one with fewer names";
+    return { reason: `has a key and a chain of more than ${MAX_PEM_BYTES} bytes`, remedy };
+  }
   if (isStrongEnough(pem)) return { pem, leaf };
   return { reason: "has a weak key or signature", remedy: "Use ECDSA or RSA with at least 2048 bits, and SHA-256" };
 };

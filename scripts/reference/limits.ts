@@ -2,7 +2,7 @@
 
 import { MAX_SHOWN_ISSUES } from "#base/errors.ts";
 import { MANAGER_PORT } from "#base/manager-port.ts";
-import { MAX_CHAIN_LENGTH } from "#base/node/key-and-chain.ts";
+import { MAX_CHAIN_LENGTH, MAX_PEM_BYTES } from "#base/node/key-and-chain.ts";
 import { HELPER_LIMIT_MS } from "#base/node/stored-credentials.ts";
 import { MAX_TEXT_FILE_BYTES } from "#base/text/decode-text.ts";
 import { FIRST_DYNAMIC, LAST_DYNAMIC } from "#control-plane/allocator/ports.ts";
@@ -148,7 +148,7 @@ ${HEAD}
 | one value, such as an environment variable or a seccomp profile | ${count(MAX_TEXT)} characters | |
 | one direction of a [network policy](policy.md) | ${count(MAX_ENTRIES)} rules, ${count(MAX_POLICY_PORTS)} ports or ranges | a peer has at most ${MAX_PEER_LENGTH} characters |
 | [routes](routes.md) of a service | ${count(MAX_ENTRIES)} | each has a host of at most ${MAX_HOST_LENGTH} characters, a path of ${MAX_PATH_LENGTH}, and ${MAX_ROUTE_SOURCES} allowed sources |
-| certificates in the secret of a route | ${MAX_CHAIN_LENGTH} | |
+| certificates in the secret of a route | ${MAX_CHAIN_LENGTH} | with the key at most ${count(MAX_PEM_BYTES)} bytes |
 | CA certificates for the ACME directory | ${count(ACME_LIMITS.caPem)} characters | its URL has at most ${count(ACME_LIMITS.directory)}, the email address ${ACME_LIMITS.email} |
 | floating addresses | ${MAX_FLOATING_ADDRESSES} | |
 | interfaces under a network policy, on one node | ${count(MOST_LINKS)} | [connections and other limits](../design/policy-program.md#limits) |
