@@ -1,10 +1,10 @@
 // What the page shows, without a browser.
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { gzipSync } from "node:zlib";
+import { brotliCompressSync } from "node:zlib";
 import { expect } from "chai";
 import { bundlePage, renderPage } from "#dashboard/testing/render-page.ts";
-import { sampleAbout, sampleCluster, sampleFlow, sampleTask } from "#dashboard/testing/sample-cluster.ts";
+import { sampleAbout, sampleCluster, sampleFlow, sampleRoute, sampleTask } from "#dashboard/testing/sample-cluster.ts";
 import type { Changes } from "#diagnosis/records/changes.ts";
 
 const current = () => ({ at: Date.now(), error: "" });
@@ -25,6 +25,7 @@ describe("the page of the dashboard", () => {
     ["/events", "Events"],
     ["/flows?pick=service-1>service-2", "service-1 → service-2:5432"],
     ["/stacks", "Stacks"],
+    ["/routes", "Routes"],
     ["/volumes?list=images", "Images"],
     ["/logs/service-2", "Logs of service-2"],
   ] as const;
@@ -41,8 +42,18 @@ describe("the page of the dashboard", () => {
 
   it("takes less than 60 kB to load, without fonts", async () => {
     const styles = readFileSync(join(import.meta.dirname, "page/page.css"));
-    const [script, style] = [await bundlePage(true), styles].map((data) => gzipSync(data).length);
+    const [script, style] = [await bundlePage(true), styles].map((data) => brotliCompressSync(data).length);
     expect(script! + style!).to.be.within(20_000, 60_000);
+  });
+
+  it("shows routes with their certificates, and the proxy on the map", async () => {
+    const route = { a: sampleRoute({}, { notAfter: Date.now() + 30.5 * 86_400_000 }) };
+    const flow = { a: sampleFlow({ from: "", to: "service-2", network: "", port: 8000, proxyEnd: "from" }) };
+    const textOf = async (link: string): Promise<string> =>
+      (await renderPage(sample({ nodes: 3, services: 2 }, { route, flow }), link)).textContent;
+    for (const link of ["/routes", "/services/service-2"])
+      expect(await textOf(link), link).to.match(/https:\/\/shop.example.com.*R11.*in 30 days/);
+    expect(await textOf("/map")).to.include("system:proxy → service-2:8000");
   });
 
   it("shows the whole error of a task, as text", async () => {

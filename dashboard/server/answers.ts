@@ -2,12 +2,17 @@
 import { readFile } from "node:fs/promises";
 import type { IncomingMessage, ServerResponse } from "node:http";
 import { join } from "node:path";
-import { gzipSync } from "node:zlib";
+import { brotliCompressSync, gzipSync } from "node:zlib";
 import { TswarmError } from "#base/errors.ts";
 import type { Session } from "#dashboard/server/session.ts";
 import type { IdentifiedMessage } from "#diagnosis/sources/feed.ts";
 
-export type DashboardFile = { readonly type: string; readonly data: Uint8Array; readonly gzipped: Uint8Array };
+export type DashboardFile = {
+  readonly type: string;
+  readonly data: Uint8Array;
+  readonly gzipped: Uint8Array;
+  brotli(): Uint8Array;
+};
 /** The files of the page by name. The page itself has the name "". */
 export type DashboardFiles = ReadonlyMap<string, DashboardFile>;
 
@@ -19,7 +24,11 @@ const FILES: readonly (readonly [name: string, file: string, type: string])[] = 
   ...FONTS.map((name) => [name, name, "font/woff2"] as const),
 ];
 
-export const toFile = (type: string, data: Uint8Array): DashboardFile => ({ type, data, gzipped: gzipSync(data) });
+export const toFile = (type: string, data: Uint8Array): DashboardFile => {
+  // Brotli is slow, so it waits for the first request.
+  let brotli: Uint8Array | undefined;
+  return { type, data, gzipped: gzipSync(data), brotli: () => (brotli ??= brotliCompressSync(data)) };
+};
 
 /** Reads the bundled page, see scripts/build.ts. */
 export const readPage = async (folder: string): Promise<DashboardFiles> =>
@@ -60,6 +69,10 @@ export const answerFile = (
 ): boolean => {
   const file = files.get(name);
   if (file === undefined) return false;
+  if (file.type.startsWith("text/") && /\bbr\b/.test(String(headers["accept-encoding"]))) {
+    answer(response.setHeader("content-encoding", "br"), 200, file.type, file.brotli());
+    return true;
+  }
   const isCompressed = /\bgzip\b/.test(String(headers["accept-encoding"]));
   if (isCompressed) response.setHeader("content-encoding", "gzip");
   answer(response, 200, file.type, isCompressed ? file.gzipped : file.data);

@@ -63,6 +63,8 @@ describe("dashboard server", () => {
     const page = await fetch(server.url);
     expect(await page.text()).to.equal("page");
     expect(page.headers.get("content-encoding")).to.equal("gzip");
+    const small = await fetch(server.url, { headers: { "accept-encoding": "gzip, br" } });
+    expect([await small.text(), small.headers.get("content-encoding")]).to.deep.equal(["page", "br"]);
     const plain = await fetch(server.url, { headers: { "accept-encoding": "identity" } });
     expect([await plain.text(), plain.headers.get("content-encoding")]).to.deep.equal(["page", null]);
     expect(page.headers.get("content-security-policy")).to.match(/^default-src 'none'; script-src 'self';/);
