@@ -7,6 +7,7 @@ import { createQueue } from "#base/queue.ts";
 import type { Broker } from "#control-plane/dispatcher/broker.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { type Probe, type ProbeRequest, ProbeResult } from "#proto/gen/control.ts";
+import { nodeOfProxy } from "#proto/model/route.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
 
 const MAX_PROBES = 20_000;
@@ -79,7 +80,9 @@ export async function* streamProbes(
   };
 
   const nodeOf = ({ taskId, nodeId }: Probe): string =>
-    (taskId === "" ? state.get("node", nodeId)?.id : state.get("task", taskId)?.nodeId) ?? "";
+    state.get("task", taskId)?.nodeId ??
+    state.get("node", taskId === "" ? nodeId : (nodeOfProxy(taskId) ?? ""))?.id ??
+    "";
   const byNode = Map.groupBy(
     request.probes.map((probe, index) => ({ probe, index })),
     ({ probe }) => nodeOf(probe),

@@ -7,6 +7,7 @@ import { createQueue } from "#base/queue.ts";
 import type { AgentStream, Broker } from "#control-plane/dispatcher/broker.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { type AgentTraceRequest, type TraceInput, TraceOutput, type TraceStart } from "#proto/gen/trace.ts";
+import { nodeOfProxy } from "#proto/model/route.ts";
 import { TRACE_LIMITS } from "#proto/model/trace-limits.ts";
 import { firstInput } from "#proto/rpc/inputs.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
@@ -55,7 +56,7 @@ const createPortPool = (): ((count: number) => Reservation) => {
 
 /** Each node's part of a request. Tasks and nodes that no longer exist are left out. */
 const splitByNode = (state: ReadTx, start: TraceStart): Map<string, TraceStart> => {
-  const tasks = Map.groupBy(new Set(start.taskIds), (id) => state.get("task", id)?.nodeId ?? "");
+  const tasks = Map.groupBy(new Set(start.taskIds), (id) => state.get("task", id)?.nodeId ?? nodeOfProxy(id) ?? "");
   const nodeIds = [...tasks.keys(), ...start.nodeIds].filter((id) => state.get("node", id) !== undefined);
   return new Map(
     nodeIds.map((id) => [

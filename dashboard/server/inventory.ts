@@ -3,7 +3,7 @@ import { fieldError } from "#base/errors.ts";
 import { naturalOrder } from "#base/text/natural-order.ts";
 import type { Control } from "#client/connection.ts";
 import type { Inventory, Item } from "#dashboard/model/answers.ts";
-import type { ContainerSpec } from "#proto/gen/types.ts";
+import type { ContainerSpec, ServiceSpec } from "#proto/gen/types.ts";
 import { objectName } from "#proto/model/object-names.ts";
 
 const ALL = { filters: [] };
@@ -14,12 +14,12 @@ type Read = (control: Control, signal: AbortSignal) => Promise<Inventory>;
 const readUsers = async (
   control: Control,
   signal: AbortSignal,
-  idsIn: (container: ContainerSpec) => string[],
+  idsIn: (container: ContainerSpec, spec: ServiceSpec) => string[],
 ): Promise<(...ids: string[]) => string[]> => {
   const { services } = await control.listServices(ALL, { signal });
   const uses = services.flatMap(({ service }) => {
     const container = service?.spec?.task?.container;
-    return container ? idsIn(container).map((id) => ({ id, name: objectName(service) })) : [];
+    return container ? idsIn(container, service.spec!).map((id) => ({ id, name: objectName(service) })) : [];
   });
   const byId = Map.groupBy(uses, ({ id }) => id);
   return (...ids) => [...new Set(ids.flatMap((id) => byId.get(id) ?? []).map(({ name }) => name))].sort(naturalOrder);
@@ -39,8 +39,10 @@ const readVolumes: Read = async (control, signal) => {
   return { items, warnings };
 };
 
-const fileIds = ({ secrets, configs, registryAuth }: ContainerSpec): string[] =>
-  [...secrets, ...configs, registryAuth].flatMap((file) => file?.id ?? []);
+const fileIds = ({ secrets, configs, registryAuth }: ContainerSpec, { routes }: ServiceSpec): string[] =>
+  [...secrets, ...configs, registryAuth]
+    .flatMap((file) => file?.id ?? [])
+    .concat(routes.map(({ certificateId }) => certificateId));
 
 const readFiles =
   (secret: boolean): Read =>

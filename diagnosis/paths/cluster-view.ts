@@ -5,7 +5,8 @@ import type { Control } from "#client/connection.ts";
 import { driverProperties } from "#net/model/drivers.ts";
 import type { Network, Node, Service, Task } from "#proto/gen/types.ts";
 import { objectName, specName, stackOf } from "#proto/model/object-names.ts";
-import type { Party } from "#specs/policy/verdict.ts";
+import { isProxyId } from "#proto/model/route.ts";
+import { type Party, PROXY_PARTY } from "#specs/policy/verdict.ts";
 import { workloadOfContainer, workloadOfService } from "#specs/policy/workload.ts";
 
 export type ClusterView = {
@@ -88,6 +89,7 @@ export const addressesOfTask = ({ attachments }: Task): string[] =>
 /** A task as network policies see it. */
 export const partyOfTask = (cluster: ClusterView, task: Task, address?: string): Party => {
   const at = address === undefined ? {} : { address };
+  if (isProxyId(task.id)) return { ...PROXY_PARTY, ...at };
   if (isOnHostNetwork(cluster, task)) return { kind: "node", ...at };
   const owner = (task.networkOwner !== "" && cluster.tasks.find(({ id }) => id === task.networkOwner)) || task;
   const service = cluster.services.find(({ id }) => id === owner.serviceId);

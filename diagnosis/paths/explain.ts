@@ -19,6 +19,7 @@ import { askDoctors } from "#diagnosis/paths/rounds/drift.ts";
 import { type Examination, RECONNECTIONS, retrying, startExamination } from "#diagnosis/paths/rounds/examination.ts";
 import { type Depth, type Examined, examine, examineBehind, examineServers } from "#diagnosis/paths/rounds/examine.ts";
 import { examineFromOutside, examineInFront } from "#diagnosis/paths/rounds/outside.ts";
+import { withProxies } from "#diagnosis/paths/routes/legs.ts";
 import { askWitnesses, type Testimony, withTestimony } from "#diagnosis/paths/witnesses.ts";
 import type { Fault } from "#proto/gen/fault.ts";
 import { isReady } from "#proto/model/node.ts";
@@ -164,4 +165,4 @@ export const explainBetween = async (
   to: string,
   options: ExplainOptions = {},
 ): Promise<Explained[]> =>
-  explain(control, pathsBetween(await readCluster(control), from, to).map(asProgramSees), options);
+  explain(control, pathsBetween(withProxies(await readCluster(control)), from, to).map(asProgramSees), options);

@@ -48,6 +48,19 @@ const targetOf = (cluster: ClusterView, host: string, stack: string, client?: Cl
   return node === undefined ? end : { kind: "node", name: nodeName(node), node };
 };
 
+const noClient = (source: string): Error =>
+  fieldError("invalid", "from", `"${source}" is no address of a client outside`, "Write it like outside:203.0.113.7");
+
+/** The address in "outside:ADDRESS", "" for "outside", and undefined for other clients. Throws `invalid`. */
+export const outsideSource = (cluster: ClusterView, from: string): string | undefined => {
+  const [written, source = ""] = /^outside(?::\[?(.*?)\]?)?$/.exec(from) ?? [];
+  // A service may have this name.
+  if (written === undefined || findEnd(cluster, from).kind !== "outside") return undefined;
+  if (source === "") return "";
+  if (!isAddress(source) || NO_CLIENTS.some((prefix) => contains(prefix, source))) throw noClient(source);
+  return canonicalAddress(source);
+};
+
 const fromOutside = (
   cluster: ClusterView,
   name: string,
@@ -65,13 +78,7 @@ const fromOutside = (
     );
   const path = { cluster, client: { name, node: end.node, outside: "" }, ...request, end };
   if (source === "") return path;
-  if (!isAddress(source) || NO_CLIENTS.some((prefix) => contains(prefix, source)) || hasAddress(end.node, source))
-    throw fieldError(
-      "invalid",
-      "from",
-      `"${source}" is no address of a client outside`,
-      "Write it like outside:203.0.113.7",
-    );
+  if (hasAddress(end.node, source)) throw noClient(source);
   if (familyOf(source) !== familyOf(isAddress(to.host) ? to.host : (end.node.status?.addr ?? "")))
     throw fieldError(
       "invalid",
@@ -79,16 +86,14 @@ const fromOutside = (
       `the client has an IPv${familyOf(source)} address`,
       `Write such an address of ${end.name}`,
     );
-  return { ...path, client: { ...path.client, outside: canonicalAddress(source) } };
+  return { ...path, client: { ...path.client, outside: source } };
 };
 
 /** Of a large service, takes some tasks on as many nodes as possible. Throws `invalid` or `not_found`. */
 export const pathsBetween = (cluster: ClusterView, from: string, to: string): Path[] => {
   const request = parseRequest(to);
-  const outside = /^outside(?::\[?(.*?)\]?)?$/.exec(from);
-  // A service may have this name.
-  if (outside !== null && findEnd(cluster, from).kind === "outside")
-    return [fromOutside(cluster, from, outside[1] ?? "", request)];
+  const outside = outsideSource(cluster, from);
+  if (outside !== undefined) return [fromOutside(cluster, from, outside, request)];
   const source = findClient(cluster, from);
   const stack = source.kind === "tasks" && source.service !== undefined ? stackOf(source.service) : "";
   const all = spread(clientsOf(cluster, source), ({ node }) => node?.id);

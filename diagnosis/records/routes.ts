@@ -21,6 +21,8 @@ export type RouteRecord = Readonly<
   /** No public authority signs its host. */
   readonly isLocal: boolean;
   readonly backends: number;
+  /** Probes have found a task, by its id, that does not listen on the port. */
+  readonly closedPort?: Readonly<Record<"task" | "reason", string>> | undefined;
   readonly certificate?: CertificateRecord | undefined;
   readonly rejections: readonly Readonly<Record<"nodeId" | "node" | "error", string>>[];
   readonly denial?: Readonly<Record<"reason" | "remedy", string>> | undefined;
@@ -68,5 +70,6 @@ export const routeError = (
   const nodes = rejections.map(({ node }) => node);
   if (rejections[0]) return { code: "route_rejected", text: `rejected on ${someOf(nodes, 2)}: ${rejections[0].error}` };
   if (denial) return { code: "route_denied", text: denial.reason };
+  if (route.closedPort) return { code: "route_backends_failing", text: route.closedPort.reason };
   return backends === 0 ? { code: "route_without_backends", text: "no task gets requests" } : undefined;
 };

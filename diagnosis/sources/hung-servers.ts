@@ -4,6 +4,7 @@ import { causeOf } from "#diagnosis/paths/diagnosis.ts";
 import { hungServer } from "#diagnosis/paths/programs/server.ts";
 import { sendProbes } from "#diagnosis/paths/send-probes.ts";
 import { inTurn, runningTasks } from "#diagnosis/sources/probe-pairs.ts";
+import { noteClosedPorts } from "#diagnosis/sources/route-ports.ts";
 import { isInFocus, type Meter, type ProbeContext, unlessForbidden } from "#diagnosis/sources/sources.ts";
 import { ProbeKind } from "#proto/gen/control.ts";
 
@@ -14,13 +15,15 @@ const WATCH_MS = 1_500;
 export const createServerMeter = (context: ProbeContext): Meter => {
   const { cluster, feed } = context;
   const put = async (more: readonly string[]): Promise<void> => {
-    const ids = [...new Set([...feed.all("hung").keys(), ...more])];
+    const closed = [...feed.all("route").values()].flatMap(({ closedPort }) => closedPort?.task ?? []);
+    const ids = [...new Set([...closed, ...feed.all("hung").keys(), ...more])];
     if (ids.length === 0) return;
     const control = await cluster.control();
     const results = await sendProbes(
       control,
       ids.map((taskId) => ({ taskId, kind: ProbeKind.PROBE_SOCKETS, timeoutMs: WATCH_MS })),
     );
+    noteClosedPorts(feed, new Map(ids.map((id, i) => [id, results[i]!])));
     const view = results.some(({ server }) => server?.sockets.length) ? await readCluster(control) : undefined;
     const tasks = new Map(view?.tasks.map((task) => [task.id, task]));
     for (const [i, id] of ids.entries()) {

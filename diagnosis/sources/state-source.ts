@@ -12,6 +12,7 @@ import {
   serviceRecord,
   taskRecord,
 } from "#diagnosis/records/records-of.ts";
+import { withClosedPort } from "#diagnosis/sources/route-ports.ts";
 import type { Source, SourceContext } from "#diagnosis/sources/sources.ts";
 
 const SELECTORS = ["node", "network", "service", "task"].map((table) => ({ table }));
@@ -91,7 +92,7 @@ const followServices = async ({ cluster, feed, signal }: SourceContext, progress
       );
       feed.replace(
         "route",
-        routes.map(routeRecord).map((route) => [route.url, route]),
+        routes.map(routeRecord).map((route) => [route.url, withClosedPort(feed, route)]),
       );
       feed.replace(
         "service",

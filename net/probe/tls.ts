@@ -57,9 +57,9 @@ const failedWithKeys = (error: NodeJS.ErrnoException): Handshake =>
     : failed(error);
 
 /** With TLS 1.3, a server rejects a client only after the client has completed its handshake. */
-const answerTo = async (secure: TLSSocket, request: string): Promise<Partial<Handshake>> => {
+const answerTo = async (secure: TLSSocket, request: string, timeoutMs: number): Promise<Partial<Handshake>> => {
   const { promise, resolve } = Promise.withResolvers<Partial<Handshake>>();
-  const cancel = afterAnswers(ANSWER_MS, () => resolve({}));
+  const cancel = afterAnswers(timeoutMs, () => resolve({}));
   secure.once("data", (bytes: Buffer) => resolve({ httpStatus: statusOf(bytes) }));
   secure.on("error", (error) => resolve(failed(error).outcome === "alert" ? failed(error) : {}));
   secure.on("end", () => resolve({}));
@@ -75,7 +75,7 @@ const answerTo = async (secure: TLSSocket, request: string): Promise<Partial<Han
  * Destroys the socket.
  * @param name the host name or address that the certificate must have
  * @param trusted certificates as PEM
- * @param request is sent if the certificate is accepted
+ * @param request is sent if the certificate is accepted. With `needsAnswer` it is always sent, and its answer may take `timeoutMs`
  */
 export const shakeHands = async (
   socket: Socket,
@@ -83,6 +83,7 @@ export const shakeHands = async (
   trusted: string,
   timeoutMs: number,
   request = "",
+  { needsAnswer = false } = {},
 ): Promise<Handshake> => {
   const host = name.replace(/\.$/, "");
   const { promise, resolve } = Promise.withResolvers<Handshake | undefined>();
@@ -103,8 +104,9 @@ export const shakeHands = async (
     });
     secure.on("error", (error) => resolve(hasKeys ? failedWithKeys(error) : failed(error)));
     const seen = (await promise) ?? completed(secure, host);
-    const isAccepted = seen.outcome === "completed" && seen.code === "" && !seen.wrongName;
-    return isAccepted && request !== "" ? { ...seen, ...(await answerTo(secure, request)) } : seen;
+    const isAccepted = seen.outcome === "completed" && (needsAnswer || (seen.code === "" && !seen.wrongName));
+    const answerMs = needsAnswer ? timeoutMs : ANSWER_MS;
+    return isAccepted && request !== "" ? { ...seen, ...(await answerTo(secure, request, answerMs)) } : seen;
   } finally {
     cancel();
     (secure ?? socket).destroy();

@@ -24,12 +24,14 @@ import type { TaskRunner } from "#node-agent/reconcile/task-runner.ts";
 import { probeArrival, probeSeries } from "#node-agent/streams/packet-probes.ts";
 import { addressesFor, examineClient } from "#node-agent/streams/probes/client.ts";
 import { MOST_BYTES } from "#node-agent/streams/probes/files.ts";
-import { type Place, placeOf, type Result } from "#node-agent/streams/probes/place.ts";
+import { probeHttps } from "#node-agent/streams/probes/https.ts";
+import { type Place, placeOf, placeOfProxy, type Result } from "#node-agent/streams/probes/place.ts";
 import { examineSockets } from "#node-agent/streams/probes/server.ts";
 import type { PolicyProbing } from "#node-agent/streams/probes/under-policy.ts";
 import { MAX_WAITING_BYTES, type Prober } from "#node-agent/streams/stream-context.ts";
 import { type Probe, ProbeKind, ProbeResult } from "#proto/gen/control.ts";
 import { StationQuery, StationState } from "#proto/gen/station.ts";
+import { isProxyId } from "#proto/model/route.ts";
 
 /** Each probe needs a few descriptors. */
 const MAX_CONCURRENT = 256;
@@ -69,7 +71,9 @@ const READERS: Partial<Record<ProbeKind, Reader>> = {
 
 /** The kinds of probes that send to the first address of their target. */
 const sendersWith = ({ tables, logger }: ProberOptions): Partial<Record<ProbeKind, Sender>> => ({
-  [ProbeKind.PROBE_TCP]: async ({ netnsPath, owner }, probe, address, hold) => {
+  [ProbeKind.PROBE_TCP]: async (place, probe, address, hold) => {
+    if (probe.dialogue?.httpsCaPem !== undefined) return probeHttps(place, probe, address);
+    const { netnsPath, owner } = place;
     const result = await probeTcp(netnsPath, { ...probe, address, httpHost: probe.target, hold, owner });
     return { ...result, uid: owner?.uid };
   },
@@ -109,7 +113,7 @@ export const createProber = (options: ProberOptions): Prober => {
     if (Math.max(probe.port, probe.sourcePort ?? 0) > 65_535)
       throw new TswarmError("invalid", "the last port is 65535");
     if (probe.sourcePort === 0 && !probe.series && !probe.arrival) probe.sourcePort = untracedFlow();
-    const place = placeOf(tasks, probe.taskId);
+    const place = isProxyId(probe.taskId) ? placeOfProxy(runDir, probe.taskId) : placeOf(tasks, probe.taskId);
     if (policy && probe.kind === ProbeKind.PROBE_DENIAL) return policy.received(probe);
     const lookUp = (how: Reader): Promise<Result> =>
       policy?.lookUp(probe, () => how(place, probe)) ?? how(place, probe);

@@ -21,6 +21,7 @@ import type { View } from "#node-agent/session/view.ts";
 import type { AgentFrame, ClientFrame } from "#proto/gen/dispatcher.ts";
 import { type AgentTraceRequest, TraceOutput, TraceStart } from "#proto/gen/trace.ts";
 import type { Network, Task } from "#proto/gen/types.ts";
+import { isProxyId } from "#proto/model/route.ts";
 import { namespaceOwner } from "#proto/model/shared-namespaces.ts";
 import { TRACE_LIMITS } from "#proto/model/trace-limits.ts";
 
@@ -75,7 +76,7 @@ const planTrace = (
     ...overlays.map(({ id, vni }) => ({ place: { kind: "overlay", id }, path: pathOf(overlayNs(vni)) })),
     ...start.taskIds.map((id) => ({
       place: { kind: "task", id },
-      path: pathOf(containerNs(ownerOf(view, id)?.id ?? "")),
+      path: pathOf(containerNs(isProxyId(id) ? id : (ownerOf(view, id)?.id ?? ""))),
     })),
   ];
   const espPort = overlays.map((network) => espPortOf(network, pathOf(overlayNs(network.vni)))).find(Boolean);

@@ -281,7 +281,11 @@ export interface Dialogue {
     | boolean
     | undefined;
   /** begin the request with a header of the PROXY protocol */
-  proxyHeader?: boolean | undefined;
+  proxyHeader?:
+    | boolean
+    | undefined;
+  /** PROBE_TCP: send the request over TLS, also if the certificate is rejected. This CA and the public ones are trusted */
+  httpsCaPem?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -2659,6 +2663,9 @@ export const Dialogue: MessageFns<Dialogue> = {
     if (message.proxyHeader !== undefined) {
       writer.uint32(80).bool(message.proxyHeader);
     }
+    if (message.httpsCaPem !== undefined) {
+      writer.uint32(90).string(message.httpsCaPem);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -2723,6 +2730,14 @@ export const Dialogue: MessageFns<Dialogue> = {
             message.proxyHeader = reader.bool();
             continue;
           }
+          case 11: {
+            if (tag !== 90) {
+              break;
+            }
+
+            message.httpsCaPem = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2757,6 +2772,7 @@ export const Dialogue: MessageFns<Dialogue> = {
     message.tunnel = object.tunnel ?? false;
     message.tls = object.tls ?? undefined;
     message.proxyHeader = object.proxyHeader ?? undefined;
+    message.httpsCaPem = object.httpsCaPem ?? undefined;
     return message;
   },
 };

@@ -21,6 +21,17 @@ describe("x-tests of a stack file", () => {
     expect(() => faultsOf("{ dealy: 5ms }")).to.throw(/^(?!.*no effect).*dealy/s);
   });
 
+  it("can have the URL of a route", () => {
+    const read = (rest: string) => parse(`x-tests: [{ from: outside, to: ${rest} }]`).tests[0];
+    expect(read('"https://eva:pw@Shop.test/a b", http_status: 200')).to.include({
+      url: "https://shop.test/a%20b",
+      httpStatus: 200,
+    });
+    expect(() => read('"https://shop.test:8443"')).to.throw("without a port");
+    for (const key of ["max_rtt: 5ms", "expect: refused"])
+      expect(() => read(`"https://shop.test", ${key}`)).to.throw("no meaning for a route");
+  });
+
   it("are read with variables and defaults", () => {
     const { stack, tests } = parse(`
 name: shop

@@ -2,6 +2,7 @@
 
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { type NamedFault, parseFault } from "#specs/network/fault.ts";
+import { parseRouteUrl } from "#specs/network/route-url.ts";
 import { parseTarget, TARGET_EXAMPLES, type Target } from "#specs/network/target.ts";
 import { keys } from "#specs/stack/key-set.ts";
 import { loadStack, type StackText, withDotenv } from "#specs/stack/load.ts";
@@ -32,6 +33,8 @@ export type NetworkTest = {
   /** A service (each of its tasks), a task, a node, or a network (all tasks on it). */
   readonly from: string;
   readonly to: Target;
+  /** Set if `to` is the URL of a route. `from` may then be outside[:ADDRESS], but no network. */
+  readonly url?: string;
   readonly expect: Expected;
   /** The server sees the address of the client. */
   readonly clientAddressKept: boolean;
@@ -41,7 +44,7 @@ export type NetworkTest = {
   readonly maxRttMs: number | undefined;
   /** How many percent of the packets may be lost. */
   readonly maxLoss: number | undefined;
-  /** The status of the answer to `GET /`. */
+  /** The status of the answer to `GET /`, or to `url`. */
   readonly httpStatus: number | undefined;
   /** Packets of the full size arrive. */
   readonly fullSize: boolean;
@@ -74,6 +77,8 @@ const EXPECTED = { reachable: "reachable", refused: "refused", unreachable: "unr
 /** The keys that say something about an established TCP connection. */
 const ONLY_TCP = ["client_address", "http_status"] as const;
 const ONLY_REACHABLE = [...ONLY_TCP, "encrypted", "max_rtt", "max_loss", "full_size"] as const;
+const NOT_FOR_ROUTES = ["client_address", "encrypted", "resolves_to", "max_rtt", "max_loss", "full_size"] as const;
+const URL_EXAMPLE = 'Write the URL of a route without a port, like "https://shop.example.com/api"';
 
 const percentage = (value: Value | undefined): number | undefined => {
   if (isNothing(value)) return undefined;
@@ -124,9 +129,15 @@ const readTest = (at: Value): NetworkTest => {
   const given = fields(at, TEST);
   const from = required(at, given.from, "from");
   const written = required(at, given.to, "to");
-  const to = parseTarget(written);
-  if (to === undefined && written !== "") addIssue(given.to!, `"${written}" is no target`, TARGET_EXAMPLES);
+  const url = parseRouteUrl(written);
+  const to = parseTarget(url ? `${url.hostname}:${url.protocol === "https:" ? 443 : 80}` : written);
+  if (to === undefined && written !== "")
+    addIssue(given.to!, `"${written}" is no target`, written.includes("://") ? URL_EXAMPLE : TARGET_EXAMPLES);
   const expect = oneOf<Expected>(given.expect, EXPECTED, "reachable", { dropped: "unreachable" });
+  if (url && (expect === "refused" || expect === "unreachable"))
+    addIssue(given.expect!, "has no meaning for a route", "Use `denied`, or `http_status`");
+  for (const key of url ? NOT_FOR_ROUTES : [])
+    if (!isNothing(given[key])) addIssue(given[key], "has no meaning for a route", "Remove it, or test SERVICE:PORT");
   for (const key of ONLY_REACHABLE)
     if (!isNothing(given[key]) && expect !== "reachable")
       addIssue(given[key], `has no meaning with \`expect: ${expect}\``, "Remove one of them");
@@ -136,6 +147,7 @@ const readTest = (at: Value): NetworkTest => {
   return {
     from,
     to: to ?? { host: written, port: 0, protocol: "icmp" },
+    ...(url && { url: url.href }),
     expect,
     clientAddressKept: oneOf(given.client_address, { kept: true }, false),
     encrypted: flag(given.encrypted),

@@ -8,8 +8,11 @@ import type { Condition, Description } from "#tsctl/describe/description.ts";
 export const withRoutes = (description: Description, routes: readonly RouteStatus[], now: number): Description => {
   const conditions = routes.map(routeRecord).map((route): Condition => {
     const { url, port, backends, certificate } = route;
+    const finding = description.findings.find(({ args }) => Array.isArray(args.urls) && args.urls.includes(url));
     const error =
-      routeError(route, now)?.text ?? (certificate?.notAfter === 0 ? "it has no certificate yet" : undefined);
+      routeError(route, now)?.text ??
+      finding?.text ??
+      (certificate?.notAfter === 0 ? "it has no certificate yet" : undefined);
     const secured = certificate ? `, certificate of ${issuerText(route)} expires ${expiryText(route, now)}` : "";
     return {
       name: "route",

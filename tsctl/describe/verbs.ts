@@ -83,9 +83,9 @@ const service: Verb = (noun, cli) =>
       const tasks = all.tasks.filter(({ serviceId }) => serviceId === id);
       const { routes } = await readRoutes(control, [service!]);
       const findings = findingsIn({ nodes, services, tasks: all.tasks, routes }, ids, cli.now());
-      const description = withRoutes(describeService(found, tasks, chain, findings, cli.now()), routes, cli.now());
+      const description = describeService(found, tasks, chain, findings, cli.now());
       await print(cli, {
-        description: await withTraffic(cli, description, [id], tasks),
+        description: withRoutes(await withTraffic(cli, description, [id], tasks), routes, cli.now()),
         events: { key: "service", values: [id] },
         tasks,
         nodes,

@@ -4,7 +4,7 @@ import { TswarmError } from "#base/errors.ts";
 import { createLatch } from "#base/latch.ts";
 import type { Control } from "#client/connection.ts";
 import { targetText } from "#diagnosis/paths/checks/check.ts";
-import { readCluster } from "#diagnosis/paths/cluster-view.ts";
+import { type ClusterView, readCluster } from "#diagnosis/paths/cluster-view.ts";
 import { findClient, findEnd, servicesOn } from "#diagnosis/paths/ends.ts";
 import { clientsOf, explain } from "#diagnosis/paths/explain.ts";
 import {
@@ -17,6 +17,9 @@ import {
   judgeReachable,
 } from "#diagnosis/paths/judge.ts";
 import { backendsOf, type Path } from "#diagnosis/paths/path.ts";
+import { readRouting, visitorsOf, visitRoute } from "#diagnosis/paths/routes/explain.ts";
+import { judgeVisit } from "#diagnosis/paths/routes/judge.ts";
+import { withProxies } from "#diagnosis/paths/routes/legs.ts";
 import { HELD_BATCH, holdConnections, sendProbes } from "#diagnosis/paths/send-probes.ts";
 import { type Probe, ProbeKind, type ProbeResult } from "#proto/gen/control.ts";
 import { Fault } from "#proto/gen/fault.ts";
@@ -84,15 +87,32 @@ const reasonOf = (thrown: unknown): string => {
   return issues.map(({ reason }) => reason).join(", ") || message;
 };
 
-const headOf = ({ from, to, expect, place, faults }: NetworkTest): Omit<TestResult, "ok" | "found"> => {
+const headOf = ({ from, to, url, expect, place, faults }: NetworkTest): Omit<TestResult, "ok" | "found"> => {
   const specs = faults.map((fault) => ({ ...fault, from: { name: fault.from }, to: { name: fault.to } }));
   const fault = specs.map((spec) => faultText(Fault.fromPartial({ spec }))).join(" and ");
-  return { from, to: targetText({ to }), expect, place, ...(fault !== "" && { fault }) };
+  return { from, to: url ?? targetText({ to }), expect, place, ...(fault !== "" && { fault }) };
 };
 
-/** Runs all tests at the same time. A test fails if it fails for one of its clients. */
-const runTogether = async (control: Control, tests: readonly NetworkTest[], stack: string): Promise<TestResult[]> => {
-  const cluster = await readCluster(control);
+type Run = (
+  control: Control,
+  cluster: ClusterView,
+  tests: readonly NetworkTest[],
+  stack: string,
+) => Promise<TestResult[]>;
+
+const testRoutes: Run = async (control, cluster, tests, stack) => {
+  if (tests.length === 0) return [];
+  const routing = await readRouting(control, cluster);
+  const run = async (test: NetworkTest): Promise<Judgement> => {
+    const visited = await visitRoute(control, routing, visitorsOf(cluster, test.from, stack), new URL(test.url!));
+    const judgements = visited.map((each) => judgeVisit(test, each));
+    return judgements.find(({ ok }) => !ok) ?? judgements[0] ?? { ok: false, found: `${test.from} has no tasks` };
+  };
+  const failed = (error: unknown): Judgement => ({ ok: false, found: reasonOf(error) });
+  return Promise.all(tests.map(async (test) => ({ ...headOf(test), ...(await run(test).catch(failed)) })));
+};
+
+const testConnections: Run = async (control, cluster, tests, stack) => {
   const trialsOf = (test: NetworkTest): Trial[] | string => {
     try {
       // A network stands for all its services. Those that send don't send to themselves.
@@ -130,6 +150,17 @@ const runTogether = async (control: Control, tests: readonly NetworkTest[], stac
     const isOne = failing === undefined || failing.path.to.host === test.to.host;
     return { ...result, ok, found: isOne ? found : `${failing.path.client.name} to ${failing.path.to.host}: ${found}` };
   });
+};
+
+/** Runs all tests at the same time. A test fails if it fails for one of its clients. */
+const runTogether = async (control: Control, tests: readonly NetworkTest[], stack: string): Promise<TestResult[]> => {
+  const cluster = await readCluster(control);
+  const { routes = [], others = [] } = Object.groupBy(tests, ({ url }) => (url ? "routes" : "others"));
+  const [ofRoutes, ofOthers] = await Promise.all([
+    testRoutes(control, cluster, routes, stack),
+    testConnections(control, withProxies(cluster), others, stack),
+  ]);
+  return tests.map(({ url }) => (url ? ofRoutes : ofOthers).shift()!);
 };
 
 /** The test fails if its faults can't be injected, or don't last. Throws if they can't be removed, and after Ctrl-C. */

@@ -28,12 +28,13 @@ const examine = async (cli: Cli, from: string, to: string, options: Options): Pr
   parseRequest(to);
   const control = await cli.control();
   if (!options.watch) {
-    const { explainBetween } = await import("#diagnosis/paths/explain.ts");
-    return explainBetween(control, from, to, { thorough: true, ...(timeoutMs && { deadlineMs: timeoutMs }) });
+    const { explainTarget } = await import("#diagnosis/paths/routes/explain.ts");
+    return explainTarget(control, from, to, { thorough: true, ...(timeoutMs && { deadlineMs: timeoutMs }) });
   }
   const { readCluster } = await import("#diagnosis/paths/cluster-view.ts");
   const { watchPaths } = await import("#diagnosis/paths/watch.ts");
-  const [first, ...others] = pathsBetween(await readCluster(control), from, to);
+  const { withProxies } = await import("#diagnosis/paths/routes/legs.ts");
+  const [first, ...others] = pathsBetween(withProxies(await readCluster(control)), from, to);
   const onReady = (): void => cli.err.write(`Waiting for a new connection from ${from} to ${to}\n`);
   return first ? [await watchPaths(control, [first, ...others], timeoutMs ?? WATCH_MS, onReady)] : [];
 };
@@ -63,6 +64,7 @@ export const netWhy: Verb = (noun, cli) =>
       "after",
       "\nWithout a port, the target is pinged. The exit code is 1 if the connection does not work.\n\n" +
         "Examples:\n  tsctl net why web.1 db:5432\n  tsctl net why proxy http://web/health\n  tsctl net why web example.com:443\n" +
+        "  tsctl net why outside https://shop.example.com/api\n" +
         "  tsctl net why outside node2:8080\n  tsctl net why --watch outside:203.0.113.7 node2:8080",
     )
     .action((from: string, to: string, options: Options) => run(cli, from, to, options));

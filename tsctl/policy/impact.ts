@@ -69,7 +69,9 @@ const deniedFlow = (cluster: PolicyCluster, connection: Connection): DeniedFlow 
 
 /** The connections of the stack's tests to which a policy objects. */
 const deniedInTests = (cluster: PolicyCluster, { name, merged }: StackSpecs): DeniedFlow[] =>
-  usableNetworkTests(merged).flatMap(({ from, to, expect, faults }) => {
+  usableNetworkTests(merged).flatMap(({ from, to, url, expect, faults }) => {
+    // A request for a route goes to the proxies, and not to a host of that name.
+    if (url !== undefined) return [];
     // Such a test expects the effect of its fault.
     if (faults.length > 0 && expect !== "reachable") return [];
     try {

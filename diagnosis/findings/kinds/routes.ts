@@ -247,15 +247,18 @@ const backendsFailing = declareKind({
   title: ({ urls }) => `Requests for ${someOf(urls, 2)} don't reach all tasks`,
   text: ({ service, port, reason }) => `Connections from the proxies to port ${port} of ${service} fail: ${reason}`,
   remedy: ({ urls }) => commandLine`tsctl net why outside ${exampleUrl(urls[0]!)}`,
-  find: (cluster) =>
-    [...cluster.records.flow.values()]
-      .filter(({ proxyEnd, failed }) => proxyEnd === "from" && failed > 0)
-      .flatMap(({ to, port, reason, since }) =>
-        routesWhere(
-          cluster,
-          (route) => route.serviceId === to && route.port === port && route.backends > 0 && !route.denial,
-        ).map((route) => ({ ...ofRoute(route, { port, reason }), since, mayBeOlder: true, needs: [to] })),
-      ),
+  find(cluster) {
+    const flows = [...cluster.records.flow.values()].filter(
+      ({ proxyEnd, failed }) => proxyEnd === "from" && failed > 0,
+    );
+    return routesWhere(cluster, ({ backends, denial }) => backends > 0 && !denial).flatMap((route) => {
+      const { serviceId, port, closedPort } = route;
+      const flow = flows.find((each) => each.to === serviceId && each.port === port);
+      const reason = (closedPort ?? flow)?.reason;
+      if (reason === undefined) return [];
+      return { ...ofRoute(route, { port, reason }), since: flow?.since ?? 0, mayBeOlder: true, needs: [serviceId] };
+    });
+  },
   join: (faults) => joined(faults, "urls", ({ service, port }) => `${service} ${port}`),
 });
 

@@ -15,12 +15,15 @@ import { REQUEST_MS, type Verdict } from "#diagnosis/paths/programs/replies.ts";
 import { problemOf } from "#diagnosis/paths/programs/server.ts";
 import { type Probe, ProbeKind } from "#proto/gen/control.ts";
 import type { TlsHandshake } from "#proto/gen/ends.ts";
+import { isProxyId } from "#proto/model/route.ts";
 
-const UNKNOWN_ISSUER = /SELF_SIGNED|UNABLE_TO_GET_ISSUER|UNABLE_TO_VERIFY_LEAF/;
+export const UNKNOWN_ISSUER = /SELF_SIGNED|UNABLE_TO_GET_ISSUER|UNABLE_TO_VERIFY_LEAF/;
 
 /** The target as it is named, if its servers can't be addressed one by one. */
 export const tlsServersOf = (path: Path): Server[] => {
   if (path.tls === undefined) return [];
+  // A proxy has no certificate for the name of its node.
+  if (path.tls === "likely" && serversOf(path).some(({ task }) => task && isProxyId(task.id))) return [];
   const servers = serversOf(path).filter(({ address }) => address !== undefined);
   if (servers.length > 0) return servers;
   return [{ name: `the server at ${path.to.host}`, node: undefined, port: destination(path).port }];

@@ -1,5 +1,8 @@
 import { TswarmError } from "#base/errors.ts";
+import { netnsPathOf } from "#net/exec/kernel.ts";
+import { netnsExists } from "#net/kernel/netns.ts";
 import { runningThread } from "#net/kernel/running-thread.ts";
+import { containerNs } from "#net/model/ifname.ts";
 import type { TaskRunner } from "#node-agent/reconcile/task-runner.ts";
 import { mainProcess, type User, userOf } from "#node-agent/streams/probes/processes.ts";
 import type { ProbeResult } from "#proto/gen/control.ts";
@@ -16,6 +19,13 @@ export type Place = {
 };
 
 export type Result = Partial<Omit<ProbeResult, "index">>;
+
+/** The proxy has only a network namespace of its own. Throws `conflict` if there is none. */
+export const placeOfProxy = (runDir: string, id: string): Place => {
+  const netnsPath = netnsPathOf(runDir, containerNs(id));
+  if (!netnsExists(netnsPath!)) throw new TswarmError("conflict", "the proxy is not running");
+  return { netnsPath, pid: "self" };
+};
 
 /** The host for an empty id. Throws `conflict` if the task has no process. */
 export const placeOf = (tasks: Pick<TaskRunner, "get">, taskId: string): Place => {
