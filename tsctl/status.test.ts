@@ -8,7 +8,7 @@ import { FakeCluster, NOW, tsctl } from "#tsctl/testing/fake-cluster.ts";
 describe("tsctl status", () => {
   const run = (cluster: FakeCluster, ...args: string[]) =>
     tsctl(cluster, ["status", ...args], {
-      quorum: { status: async () => ({ leaderNodeId: "n1", members: [], warnings: [] }) as never },
+      quorum: { status: async () => QuorumStatusResponse.fromPartial({ leaderNodeId: "n1" }) },
       control: { doctor: async function* () {} as never },
     });
 
@@ -95,7 +95,7 @@ describe("tsctl status", () => {
         await new Promise(() => {});
       },
     };
-    const quorum = { status: async () => ({ leaderNodeId: "n1", members: [], warnings: [] }) as never };
+    const quorum = { status: async () => QuorumStatusResponse.fromPartial({ leaderNodeId: "n1" }) };
     const { out, code } = await tsctl(cluster, ["status"], { quorum, control: control as never });
     expect(out).to.match(
       /web can't connect to db \(for at least 1 min \d\d s\)\n +Connections to port 5432 fail on node-1: refused\n/,

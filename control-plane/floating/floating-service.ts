@@ -5,7 +5,6 @@ import { createQueue, type Queue } from "#base/queue.ts";
 import type { ReplicatedLog } from "#control-plane/log/log.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { FloatingDefinition, LeaseAnswer, LeaseRequest } from "#proto/gen/floating.ts";
-import type { Node } from "#proto/gen/types.ts";
 import { nodeAvailability, nodeState } from "#proto/model/node.ts";
 import type { Handlers } from "#proto/rpc/server.ts";
 import { type CandidateStream, createGrantor, type Grantor } from "./grantor.ts";
@@ -15,9 +14,11 @@ import { createVoting } from "./voting.ts";
 const MOST_UNSENT = 1_000;
 
 /** An impaired node is better than none: without its proxy, for example, it still serves published ports. */
-const rankOf = (node: Node | undefined): number => {
+const rankOf = (state: ReadTx, nodeId: string): number => {
+  const node = state.get("node", nodeId);
   if (node?.description === undefined || nodeState(node) === "down") return 3;
-  if (node.description.proxy?.error) return 2;
+  // A proxy that is starting has no status yet.
+  if (state.hasRoutes() && node.description.proxy?.error !== "") return 2;
   return node.description.componentErrors.length > 0 || nodeAvailability(node) === "drain" ? 1 : 0;
 };
 
@@ -43,7 +44,7 @@ export const createFloatingService = (
         "Set it with `tsctl cluster update --floating-address`",
       );
     if (!grantors.has(address))
-      grantors.set(address, createGrantor({ clock, voting, rankOf: (id) => rankOf(state.get("node", id)) }));
+      grantors.set(address, createGrantor({ clock, voting, rankOf: (id) => rankOf(state, id) }));
     return grantors.get(address)!;
   };
 

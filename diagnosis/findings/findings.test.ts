@@ -82,6 +82,12 @@ const FAULTS: Readonly<Record<string, Changes>> = {
   node_degraded: node({ problem: "x" }),
   drain_stuck: task({ error: "", node: "node-3", drainError: "x" }),
   disk_filling: node({ diskWarning: { text: "x", since: 1 } }),
+  floating_address_not_held: {
+    cluster: { cluster: sampleAbout({ floating: [{ address: "192.0.2.50", node: "", problem: "x" }] }) },
+  },
+  floating_address_conflict: {
+    cluster: { cluster: sampleAbout({ floating: [{ address: "192.0.2.50", node: "a", problem: "x" }] }) },
+  },
   path_lost: drift({ path: { scope: "all", node: "", from: "a", to: "b" } }),
   containers_silent: drift({ path: { scope: "container", node: "", from: "a", to: "service-3.1" } }),
   node_drifted: drift({}),

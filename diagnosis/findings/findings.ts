@@ -8,6 +8,7 @@ import { type Args, byCause, type Fault, type Kind, merged, type Suspect } from 
 import { ADVICE_KINDS } from "./kinds/advice.ts";
 import { CONNECTION_KINDS } from "./kinds/connections.ts";
 import { DRIFT_KINDS } from "./kinds/drift.ts";
+import { FLOATING_KINDS } from "./kinds/floating.ts";
 import { faultInjected } from "./kinds/injected.ts";
 import { NAME_KINDS } from "./kinds/names.ts";
 import { containersSilent, PATH_KINDS } from "./kinds/networking.ts";
@@ -32,6 +33,7 @@ const SEVERITIES: readonly Kind["severity"][] = ["wrong", "change", "advice"];
 export const KINDS: readonly Kind[] = [
   MANAGER_KINDS,
   NODE_KINDS,
+  FLOATING_KINDS,
   NETWORKING_KINDS,
   SERVICE_KINDS,
   ROUTE_KINDS,

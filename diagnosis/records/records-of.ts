@@ -272,6 +272,7 @@ export const clusterRecord = (status: QuorumStatusResponse): ClusterRecord => ({
   warnings: status.warnings.filter((text) => !status.advice.includes(text)),
   advice: status.advice,
   missingSince: missingSince(status),
+  ...(status.floating.length > 0 && { floating: status.floating }),
   busError: busStatus(status)?.error ?? "",
   busFailingSince: busStatus(status)?.failingSince ?? 0,
 });

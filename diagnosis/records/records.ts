@@ -22,6 +22,8 @@ export type ClusterRecord = {
   readonly advice?: readonly string[];
   /** ms; when the quorum was lost, or else the first manager that is missing. 0: none is missing, or it is unknown */
   readonly missingSince: number;
+  /** `node`: the name of the holder, or "". */
+  readonly floating?: readonly { readonly address: string; readonly node: string; readonly problem: string }[];
   /** Why the leader can't publish events on the event bus. Empty if it can, or if there is none. */
   readonly busError: string;
   /** ms; 0 without an error */

@@ -16,8 +16,18 @@ describe("floating addresses", function () {
   const at = (...args: string[]): string => tsctl(cluster.node("node1"), ...args);
   const setAddresses = (...addresses: string[]): string =>
     at("cluster", "update", ...addresses.flatMap((address) => ["--floating-address", address]));
-  const get = (target: string): string =>
-    run("ip", ["netns", "exec", cluster.layout.switchNetns, "curl", "-fsSm1", "--noproxy", "*", `http://${target}/`]);
+  const get = (target: string, ...flags: string[]): string =>
+    run("ip", [
+      "netns",
+      "exec",
+      cluster.layout.switchNetns,
+      "curl",
+      "-fsSm1",
+      "--noproxy",
+      "*",
+      ...flags,
+      `http://${target}/`,
+    ]);
   const findings = (): string => {
     try {
       return at("status");
@@ -118,6 +128,13 @@ describe("floating addresses", function () {
     setAddresses(V4, V6);
     await served();
     for (const { name } of cluster.layout.nodes) expect(cluster.agentPid(name), name).to.be.above(0);
+  });
+
+  it("serve routes", async () => {
+    at("service", "create", "--name", "shop", "-p", "shop.test:80/http", "localhost/web:1");
+    for (const target of [V4, `[${V6}]`])
+      await eventually(`the route answers at ${target}`, 10_000, () => get(target, "-H", "Host: shop.test"));
+    await served();
   });
 
   it("move away from a node that leaves", async () => {
