@@ -12,7 +12,7 @@ import { Policy, type PolicyRule } from "#proto/gen/policy.ts";
 import { Placement } from "#proto/gen/types.ts";
 import type { TestCluster } from "#test-cluster/netns/cluster.ts";
 import { type Control, withCluster } from "./measure/cluster.ts";
-import { printFigures, spread } from "./measure/figures.ts";
+import { mediansOfParts, printFigures } from "./measure/figures.ts";
 import { entriesFor } from "./measure/policy-entries.ts";
 import { createOverlay, idleService, isRunning, watchTasks } from "./measure/tasks.ts";
 
@@ -22,8 +22,6 @@ const SIZES = [10, 1_000];
 const CHANGES = 15;
 const [ECHO, FIRST_PORT] = [5202, 7_000];
 const TRAFFIC = `${import.meta.dirname}/measure/interleaved-traffic.py`;
-/** The rounds are summarized in so many parts, which show how steady the result is. */
-const PARTS = 5;
 const run = promisify(execFile);
 
 /** Sends a datagram every 2 ms. Prints the time (ms) of the first one with an answer, and of the first of 20 without. */
@@ -107,11 +105,6 @@ const restrict = async (control: Control, { size, client, server }: Pair): Promi
   await setPolicy(control, server, { allowFrom: allowing(client) });
   await probe.until("closed").finally(probe.stop);
 };
-
-const mediansOfParts = (values: readonly number[]): number[] =>
-  [...Map.groupBy(values, (_, i) => Math.floor((i * PARTS) / values.length)).values()].map(
-    (part) => spread(part).median,
-  );
 
 /** Compares each pair with the first, round by round. */
 const measureTraffic = async (pairs: readonly Pair[]): Promise<void> => {

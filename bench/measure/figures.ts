@@ -11,6 +11,14 @@ export const spread = (values: readonly number[]): Spread => {
   return { min: sorted[0]!, median, max: sorted.at(-1)! };
 };
 
+/** The rounds are summarized in so many parts, which show how steady the result is. */
+const PARTS = 5;
+
+export const mediansOfParts = (values: readonly number[]): number[] =>
+  [...Map.groupBy(values, (_, i) => Math.floor((i * PARTS) / values.length)).values()].map(
+    (part) => spread(part).median,
+  );
+
 /** Prints min / median / max of `values`. */
 export const printFigures = (what: string, values: readonly number[], unit: string, digits = 2): void => {
   const { min, median, max } = spread(values);
