@@ -20,7 +20,7 @@ const COLLECT_MS = 1_000;
 const MAX_SLEEP_MS = 2 ** 31 - 1;
 
 const FILTERS = [
-  "type (service, task, container, node, network, volume, secret, config)",
+  "type (service, task, container, node, network, volume, secret, config, certificate)",
   "event (start, die, update, …)",
   "service",
   "node",

@@ -62,11 +62,12 @@ export const recordFailure = (
 ): CertificateFailure => {
   const { isRejection, selfCheck, retryAfterMs } = failure;
   const attempts = (last?.attempts ?? 0) + 1;
+  const reason = { code: failure.code, message: failureMessage(failure) };
   let rejections = last?.rejections;
   let delayMs = shortDelayMs(attempts);
   if (isRejection) {
     const count = (rejections?.count ?? 0) + 1;
-    rejections = { count, waitUntil: now + longDelayMs(count), selfCheck: selfCheck ?? "" };
+    rejections = { ...reason, count, waitUntil: now + longDelayMs(count), selfCheck: selfCheck ?? "" };
     // A self-check that fails can notice the repair, and costs the authority nothing.
     if (selfCheck === undefined) delayMs = longDelayMs(count);
   }
@@ -74,7 +75,7 @@ export const recordFailure = (
   const retryAt = now + Math.max(delayMs, Math.min(retryAfterMs ?? 0, LONGEST_RETRY_AFTER_MS));
   // The authority looks from the outside, so its reason stays while the self-check finds nothing new.
   const keepsReason = !isRejection && selfCheck !== undefined && selfCheck === rejections?.selfCheck;
-  const { code, message } = keepsReason ? last! : { code: failure.code, message: failureMessage(failure) };
+  const { code, message } = keepsReason ? rejections! : reason;
   return {
     code,
     message,

@@ -1,10 +1,11 @@
 // The local CA and the account at the authority. Each is created when the first host needs it.
+import { X509Certificate } from "node:crypto";
 import type { Clock } from "#base/clock.ts";
 import { createLocalCa, issueHostCertificate } from "#base/node/x509-thread.ts";
 import type { AcmeAccount, IssuedCertificate, LocalCa } from "#proto/gen/certificate.ts";
 import type { AcmeConfig } from "#proto/gen/route.ts";
 import { registerAccount } from "./acme/thread.ts";
-import { acceptChain, readChain } from "./chain.ts";
+import { acceptChain, detailsOf } from "./chain.ts";
 import type { Store } from "./store.ts";
 
 const LOCAL_VALIDITY_MS = 90 * 24 * 3_600_000;
@@ -30,7 +31,8 @@ const shared = <Args extends unknown[], T>(work: (...args: Args) => Promise<T>):
 export const createIssuers = (store: Store, clock: Clock): Issuers => {
   const localCa = shared(async (): Promise<LocalCa> => {
     const known = store.issuers().localCa;
-    if (known && readChain(known.certificatePem).notAfter > clock.now() + LOCAL_VALIDITY_MS) return known;
+    if (known && detailsOf(new X509Certificate(known.certificatePem)).notAfter > clock.now() + LOCAL_VALIDITY_MS)
+      return known;
     const { keyPem, certificatePem } = await createLocalCa(clock.now());
     const created = { keyPem, certificatePem: `${certificatePem}\n` };
     await store.updateIssuers({ localCa: created });

@@ -71,6 +71,7 @@ describe("the local CA", function () {
     const { keyPem, chainPem, issuer, notAfter } = await leader.issued("shop.test");
     const route = httpsRoute("shop.test");
     expect(routeCertificate(leader.state, route)).to.include({ source: "local", issuer, notAfter, ordering: false });
+    expect(JSON.stringify(routeCertificate(leader.state, route))).not.to.contain("PRIVATE KEY");
     const own = { ...route, certificate: "tls", certificateId: "f" };
     expect(routeCertificate(leader.state, own)?.failure?.code).to.equal("bad_secret");
     const spec = { secret: true, data: Buffer.from(keyPem + chainPem) };

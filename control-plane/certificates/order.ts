@@ -120,7 +120,10 @@ export const orderCertificate = async (attempt: Attempt): Promise<IssuedCertific
     }
     return await completeOrder(attempt, { authority, account }, order);
   } catch (error) {
-    if (account && failureOf(error).isAccountLost) await issuers.forget(account);
+    const { isAccountLost, isRejection } = failureOf(error);
+    // `unauthorized` may concern only this order. If not, the next new order gets it too.
+    const isAboutOrder = isRejection && order?.account === account?.url;
+    if (account && isAccountLost && !isAboutOrder) await issuers.forget(account);
     throw error;
   }
 };

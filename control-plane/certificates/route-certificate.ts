@@ -1,28 +1,19 @@
-import { attempt } from "#base/attempt.ts";
+import { readKeyAndChain } from "#base/node/key-and-chain.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { Route } from "#proto/gen/route.ts";
 import { RouteCertificate } from "#proto/gen/route_status.ts";
 import type { SharedFile } from "#proto/gen/types.ts";
 import { authorityFor } from "#proto/model/certificate.ts";
-import { type ChainDetails, readChain } from "./chain.ts";
+import { detailsOf } from "./chain.ts";
 import { failureMessage } from "./failure.ts";
 
-/** One secret may serve thousands of routes. */
-const parsed = new WeakMap<SharedFile, ChainDetails | undefined>();
-
-const detailsOf = (secret: SharedFile): ChainDetails | undefined => {
-  if (!parsed.has(secret))
-    parsed.set(
-      secret,
-      attempt(() => readChain(secret.spec!.data)),
-    );
-  return parsed.get(secret);
-};
-
 const ofSecret = (name: string, secret: SharedFile | undefined): RouteCertificate => {
-  const details = secret && detailsOf(secret);
-  if (details) return RouteCertificate.fromPartial({ source: "secret", ...details });
-  const failure = { code: "bad_secret", message: failureMessage({ code: "bad_secret", detail: name }) };
+  const read = secret?.spec ? readKeyAndChain(secret.spec.data) : { reason: "does not exist" };
+  if ("leaf" in read) return RouteCertificate.fromPartial({ source: "secret", ...detailsOf(read.leaf) });
+  const failure = {
+    code: "bad_secret",
+    message: failureMessage({ code: "bad_secret", detail: `${name} ${read.reason}` }),
+  };
   return RouteCertificate.fromPartial({ source: "secret", failure });
 };
 

@@ -37,7 +37,7 @@ const about = ({ table, object, previous }: StateEvent, command: AppliedCommand)
   }
   if (table === "file")
     return { id, name: specName(object.spec) || specName(previous?.spec), stack: stackOf(object.spec) };
-  return { id };
+  return table === "certificate" ? { id, name: id } : { id };
 };
 
 const eventsOfKind = (

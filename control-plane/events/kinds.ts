@@ -486,6 +486,25 @@ const DENIALS: readonly EventKind<"task">[] = [
   },
 ];
 
+const CERTIFICATE: readonly EventKind<"certificate">[] = [
+  {
+    type: "certificate",
+    action: "issue",
+    text: "The host of a route has got a certificate, or a renewed one.",
+    isRoutine: true,
+    find: ({ before, after }) => {
+      if (after?.issued === undefined || after.issued.chainPem === before?.issued?.chainPem) return undefined;
+      return `by ${after.issued.issuer}, valid until ${new Date(after.issued.notAfter).toISOString()}`;
+    },
+  },
+  {
+    type: "certificate",
+    action: "fail",
+    text: "The cluster could not get a certificate. Further failures with the same cause have no event.",
+    find: ({ before, after }) => (after?.failure?.code === before?.failure?.code ? undefined : after?.failure?.message),
+  },
+];
+
 /** By the table whose changes cause the events. */
 export const EVENT_KINDS: { readonly [T in TableName]: readonly EventKind<T>[] } = {
   service: SERVICE,
@@ -495,5 +514,5 @@ export const EVENT_KINDS: { readonly [T in TableName]: readonly EventKind<T>[] }
   file: [...fileKinds("secret"), ...fileKinds("config")],
   cluster: [...CAPTURES, ...FAULTS],
   lease: [],
-  certificate: [],
+  certificate: CERTIFICATE,
 };

@@ -71,6 +71,21 @@ const LEADER_METRICS = {
     label: "state",
     help: "Tasks of the cluster by state, including ended ones that are kept. Only on the leader.",
   },
+  tswarm_cluster_certificate_expiry_timestamp_seconds: {
+    type: "gauge",
+    label: "host",
+    help: "When the certificate of each host of the routes expires, including those from secrets. Only on the leader.",
+  },
+  tswarm_cluster_certificate_lifetime_seconds: {
+    type: "gauge",
+    label: "host",
+    help: "For how long that certificate was issued. Only on the leader.",
+  },
+  tswarm_cluster_certificates_failing: {
+    type: "gauge",
+    label: "code",
+    help: "Hosts whose certificate could not be issued or renewed, by the code of the failure. Only on the leader.",
+  },
 } as const satisfies MetricDefinitions;
 
 export const MANAGER_METRICS = { ...OWN_METRICS, ...LEADER_METRICS };

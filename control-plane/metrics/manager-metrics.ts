@@ -1,6 +1,7 @@
 // Collects the metrics of this manager from the components that count them.
 import type { HistogramCounts } from "#base/histogram.ts";
 import { formatMetrics, type MetricValues } from "#base/metrics.ts";
+import { certificateMetrics } from "#control-plane/certificates/metrics.ts";
 import type { ReplicatedLog } from "#control-plane/log/log.ts";
 import { MANAGER_METRICS } from "#control-plane/metrics/definitions.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
@@ -13,7 +14,7 @@ import { countNodeStates, countTaskStates } from "#proto/model/state-counts.ts";
 
 export type ManagerMetricsOptions = {
   readonly log: Pick<ReplicatedLog, "status" | "health" | "onStatus">;
-  readonly state: Pick<ReadTx, "all" | "get">;
+  readonly state: Pick<ReadTx, "all" | "get" | "cluster" | "routedServices">;
   /** Whether this manager leads and its leader components are running. */
   readonly leading: () => boolean;
   /** The number of connected agents. */
@@ -49,6 +50,7 @@ export const createManagerMetrics = (options: ManagerMetricsOptions): (() => Pro
     const count = (wanted: Finding["kind"]): number => found!.filter(({ kind }) => kind === wanted).length;
     const ofCode = ({ code }: Kind) => [code, found!.filter((finding) => finding.code === code).length] as const;
     const tasks = [...state.all("task")].map(({ status }) => status?.state ?? TaskState.TASK_NEW);
+    const certificates = certificateMetrics(state);
     const lags = new Map<string, number>();
     for (const { nodeId, match } of members) {
       const node = state.get("node", nodeId);
@@ -64,6 +66,9 @@ export const createManagerMetrics = (options: ManagerMetricsOptions): (() => Pro
       tswarm_cluster_nodes: countNodeStates(state.all("node")),
       tswarm_cluster_failing_components: failingComponents(state.all("node")),
       tswarm_cluster_tasks: countTaskStates(tasks),
+      tswarm_cluster_certificate_expiry_timestamp_seconds: certificates.expiries,
+      tswarm_cluster_certificate_lifetime_seconds: certificates.lifetimes,
+      tswarm_cluster_certificates_failing: certificates.failing,
     };
   };
   const notLeading = {
@@ -74,6 +79,9 @@ export const createManagerMetrics = (options: ManagerMetricsOptions): (() => Pro
     tswarm_cluster_nodes: undefined,
     tswarm_cluster_failing_components: undefined,
     tswarm_cluster_tasks: undefined,
+    tswarm_cluster_certificate_expiry_timestamp_seconds: undefined,
+    tswarm_cluster_certificate_lifetime_seconds: undefined,
+    tswarm_cluster_certificates_failing: undefined,
   };
 
   return async () => {

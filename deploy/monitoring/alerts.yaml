@@ -78,3 +78,21 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The resolvers of {{ $labels.node }} don't answer {{ $value | humanizePercentage }} of the containers' queries"
+
+  - name: certificates
+    rules:
+      - alert: TswarmCertificateFailing
+        expr: max without (instance) (tswarm_cluster_certificates_failing) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} hosts get no new certificate: {{ $labels.code }}. See `tsctl route ls`"
+      # The cluster renews when a third of the lifetime is left. It does not renew certificates from secrets.
+      - alert: TswarmCertificateExpiring
+        expr: >
+          min without (instance) (tswarm_cluster_certificate_expiry_timestamp_seconds - time()
+          < clamp_max(tswarm_cluster_certificate_lifetime_seconds / 6, 21 * 86400))
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "The certificate of {{ $labels.host }} expires soon, or has expired. See `tsctl route ls`"

@@ -65,6 +65,9 @@ export interface Rejections {
   waitUntil: number;
   /** its failure code before the last rejection; empty: it had succeeded */
   selfCheck: string;
+  /** of the last rejection */
+  code: string;
+  message: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -595,7 +598,7 @@ export const CertificateFailure: MessageFns<CertificateFailure> = {
 };
 
 function createBaseRejections(): Rejections {
-  return { count: 0, waitUntil: 0, selfCheck: "" };
+  return { count: 0, waitUntil: 0, selfCheck: "", code: "", message: "" };
 }
 
 export const Rejections: MessageFns<Rejections> = {
@@ -608,6 +611,12 @@ export const Rejections: MessageFns<Rejections> = {
     }
     if (message.selfCheck !== "") {
       writer.uint32(26).string(message.selfCheck);
+    }
+    if (message.code !== "") {
+      writer.uint32(34).string(message.code);
+    }
+    if (message.message !== "") {
+      writer.uint32(42).string(message.message);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -657,6 +666,22 @@ export const Rejections: MessageFns<Rejections> = {
             message.selfCheck = reader.string();
             continue;
           }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.code = reader.string();
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.message = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -689,6 +714,8 @@ export const Rejections: MessageFns<Rejections> = {
     message.count = object.count ?? 0;
     message.waitUntil = object.waitUntil ?? 0;
     message.selfCheck = object.selfCheck ?? "";
+    message.code = object.code ?? "";
+    message.message = object.message ?? "";
     return message;
   },
 };

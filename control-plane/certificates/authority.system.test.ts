@@ -1,0 +1,167 @@
+// What pebble never does, with a mock of an authority.
+import { once } from "node:events";
+import { createServer as createHttpServer, type ServerResponse } from "node:http";
+import { createServer } from "node:https";
+import { type AddressInfo, connect, type Server } from "node:net";
+import { pipeline } from "node:stream";
+import { expect } from "chai";
+import type { KeyAndCertificate } from "#base/node/pki.ts";
+import { createThread } from "#base/node/thread.ts";
+import { createServerCertificate } from "#base/node/x509.ts";
+import type { AcmeConfig } from "#proto/gen/route.ts";
+import type * as Requests from "./acme/requests.ts";
+import { startLeader, type TestLeader } from "./testing/leader.ts";
+
+const HOST = "shop.example.com";
+type Reply = (answer: ServerResponse, base: string) => unknown;
+
+const json =
+  (body: unknown): Reply =>
+  (answer) =>
+    answer.end(JSON.stringify(body));
+const created =
+  (path: string): Reply =>
+  (answer, base) =>
+    answer.writeHead(201, { location: base + path }).end("{}");
+const problem =
+  (status: number, type: string, headers = {}): Reply =>
+  (answer) =>
+    answer
+      .writeHead(status, headers)
+      .end(JSON.stringify({ type: `urn:ietf:params:acme:error:${type}`, detail: "no\x1b[2J" }));
+const order =
+  (status: string): Reply =>
+  (answer, base) =>
+    answer.end(
+      JSON.stringify({
+        status,
+        authorizations: [`${base}/authz`],
+        certificate: `${base}/chain`,
+        finalize: `${base}/finalize`,
+      }),
+    );
+const challenge = (fields: object): Reply =>
+  json({ challenges: [{ type: "http-01", token: "t", status: "pending", ...fields }] });
+
+const USUAL: Readonly<Record<string, Reply>> = {
+  "/dir": (answer, base) =>
+    answer.end(JSON.stringify({ newNonce: `${base}/nonce`, newAccount: `${base}/sign-up`, newOrder: `${base}/new` })),
+  "/sign-up": created("/account"),
+  "/new": created("/order"),
+  "/order": order("pending"),
+};
+
+const listen = async (server: Server): Promise<number> => {
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  return (server.address() as AddressInfo).port;
+};
+
+describe("an authority", function () {
+  this.timeout(60_000);
+  let own: KeyAndCertificate;
+  let server: Server;
+  let port: number;
+  let acme: AcmeConfig;
+  let leader: TestLeader;
+  let replies: Record<string, Reply>;
+  let orders: number;
+
+  beforeEach(async () => {
+    [replies, orders] = [{}, 0];
+    own ??= await createServerCertificate(["127.0.0.1", "ca.invalid", HOST], Date.now(), 3_600_000);
+    server = createServer({ key: own.keyPem, cert: own.certificatePem }, ({ url = "", headers }, answer) => {
+      if (url === "/new") orders++;
+      (replies[url] ?? USUAL[url] ?? json({}))(answer.setHeader("replay-nonce", "n"), `https://${headers.host}`);
+    });
+    port = await listen(server);
+    acme = { email: "ops@example.com", directory: `https://127.0.0.1:${port}/dir`, caPem: own.certificatePem };
+    leader = await startLeader();
+    await leader.configure(acme);
+  });
+  afterEach(() => {
+    leader.stop();
+    server.close();
+  });
+
+  it("with a rate limit is left alone until Retry-After, also by the next leader, or until a setting changes", async () => {
+    replies["/new"] = problem(429, "rateLimited", { "retry-after": "7200" });
+    await leader.route(HOST);
+    const { code, since, retryAt, message } = await leader.failed(HOST);
+    expect([code, retryAt - since]).to.deep.equal(["rate_limited", 7_200_000]);
+    expect(message).not.to.contain("\x1b");
+    leader.replace();
+    leader.skipTo(retryAt - 600_000);
+    await leader.route(HOST, "other.example.com");
+    await leader.failed("other.example.com");
+    await leader.route(HOST);
+    expect(orders).to.equal(2);
+    leader.skipTo(retryAt);
+    await leader.failed(HOST, 2);
+    await leader.configure({ ...acme, email: "new@example.com" });
+    await leader.until(HOST, (stored) => stored?.failure?.attempts === 1);
+    expect(orders).to.equal(4);
+  });
+
+  const caa = challenge({ status: "invalid", error: { type: "urn:ietf:params:acme:error:caa" } });
+  const slow: Reply = (answer, base) => order("processing")(answer.setHeader("retry-after", "900"), base);
+  const CASES: readonly (readonly [
+    what: string,
+    replies: Record<string, Reply>,
+    message: RegExp,
+    keepsOrder: boolean,
+  ])[] = [
+    ["has an outage", { "/order": (answer) => answer.writeHead(503).end("<html>") }, /is down.*503/, true],
+    ["closes the connection", { "/order": (answer) => answer.destroy() }, /is down/, true],
+    ["sends too much", { "/order": json("x".repeat(100_000)) }, /exceeded/, true],
+    ["needs long", { "/order": slow }, /not finished/, true],
+    ["rejects all nonces", { "/order": problem(400, "badNonce") }, /could not be issued/, true],
+    ["has lost the order", { "/order": problem(404, "malformed") }, /could not be issued/, false],
+    ["finds a CAA record", { "/order": order("invalid"), "/authz": caa }, /CAA/, false],
+    ["finds a CAA record at the end", { "/order": order("ready"), "/finalize": problem(403, "caa") }, /CAA/, false],
+    ["refuses the address", { "/sign-up": problem(400, "invalidContact") }, /refuses the account/, false],
+    ["sends a token with a line break", { "/authz": challenge({ token: "a\nb" }) }, /no usable HTTP-01/, false],
+    ["sends no certificate", { "/order": order("valid") }, /has no certificate/, false],
+    [
+      "certifies another key",
+      { "/order": order("valid"), "/chain": (answer) => answer.end(own.certificatePem) },
+      /another key/,
+      false,
+    ],
+    ["is a web page", { "/dir": (answer) => answer.end("<html>") }, /ACME directory/, false],
+  ];
+  for (const [what, given, message, keepsOrder] of CASES)
+    it(`that ${what} is reported`, async () => {
+      replies = given;
+      await leader.route(HOST);
+      expect((await leader.failed(HOST)).message).to.match(message);
+      expect(leader.state.get("certificate", HOST)!.order !== undefined).to.equal(keepsOrder);
+    });
+
+  it("needs a trusted certificate. A local name gets one of the local CA meanwhile", async () => {
+    await leader.configure({ ...acme, caPem: "" });
+    await leader.route("wiki.internal");
+    expect((await leader.issued("wiki.internal")).issuer).to.contain("tswarm local CA");
+    expect((await leader.failed("wiki.internal")).code).to.equal("authority_untrusted");
+  });
+
+  it("is reached through HTTPS_PROXY", async () => {
+    const proxy = createHttpServer().on("connect", (_, socket) => {
+      socket.write("HTTP/1.1 200 OK\r\n\r\n");
+      pipeline(socket, connect(port, "127.0.0.1"), socket, () => {});
+    });
+    const { env } = process;
+    const before = { ...env };
+    Object.assign(env, { HTTPS_PROXY: `127.0.0.1:${await listen(proxy)}`, NO_PROXY: "other.invalid" });
+    // A thread copies the variables when it starts.
+    const thread = createThread<typeof Requests>(import.meta.resolve("./acme/worker.ts"), "ACME");
+    try {
+      const outcome = await thread.bind("registerAccount")({ ...acme, directory: "https://ca.invalid/dir" }, undefined);
+      expect(outcome).to.have.nested.property("value.url", "https://ca.invalid/account");
+    } finally {
+      for (const name of ["HTTPS_PROXY", "NO_PROXY"]) delete env[name];
+      Object.assign(env, before);
+      await thread.end();
+      proxy.close();
+    }
+  });
+});
