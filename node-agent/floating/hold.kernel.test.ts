@@ -1,8 +1,10 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect } from "chai";
+import { silentLogger as logger } from "#base/log.ts";
 import { createManualClock, type ManualClock } from "#base/testing/manual-clock.ts";
 import { type ScratchNetns, scratchNetns } from "#net/kernel/testing/scratch-netns.ts";
 import { kernelAddresses, ownInterfaces } from "#node-agent/membership/kernel-addresses.ts";
+import { watchHostAddresses } from "#node-agent/networking/host-addresses.ts";
 import { type HoldStatus, holdAddress } from "./hold.ts";
 import { readPlacements } from "./placement.ts";
 
@@ -79,6 +81,20 @@ for (const [prefix, length] of [
       end!();
       end = undefined;
       expect(isOnLink()).to.equal(false);
+    });
+
+    it("leaves the host's list of addresses without a delay", async () => {
+      hold();
+      await clock.pass(100);
+      const watched = watchHostAddresses({ netnsPath: host.path, clock, logger, onChange: () => {} });
+      try {
+        expect(watched.current().join()).to.include(address);
+        end!();
+        end = undefined;
+        await until(() => !watched.current().join().includes(address));
+      } finally {
+        watched.stop();
+      }
     });
 
     it("needs a link on its LAN with a carrier, and leaves the host's own address alone", async () => {

@@ -58,7 +58,7 @@ export type HostAddresses = {
 const isRelevant = (event: KernelEvent, known: readonly string[]): boolean => {
   if (event.topic !== "addr") return true;
   const { cidr, isFloating } = event.address;
-  return isFloating ? event.gone || !known.includes(cidr) : !isLinkLocal6(cidr);
+  return isFloating ? !known.includes(cidr) : !isLinkLocal6(cidr);
 };
 
 export const watchHostAddresses = ({ netnsPath, clock, logger, onChange }: HostAddressesOptions): HostAddresses => {
@@ -75,7 +75,11 @@ export const watchHostAddresses = ({ netnsPath, clock, logger, onChange }: HostA
     if (!isDeepStrictEqual(addresses, before)) onChange();
   };
   const events = watchNetns(netnsPath, ["addr"], (event) => {
-    if (isRelevant(event, addresses)) cancel ??= clock.after(COLLECT_MS, read);
+    if (event.topic === "addr" && event.address.isFloating && event.gone) {
+      // The node is about to report that it has released the address. That description must not list it as the host's own.
+      cancel?.();
+      read();
+    } else if (isRelevant(event, addresses)) cancel ??= clock.after(COLLECT_MS, read);
   });
   let addresses = readHostAddresses(netnsPath);
   return {
