@@ -107,7 +107,7 @@ export const Routes = ({ cluster }: { cluster: Cluster }) => {
       <Table rows={rows} columns={COLUMNS} note={noteOf} />
       {all.length === 0 && <Missing>No service has a route.</Missing>}
       {found.length > 0 && (
-        <section>
+        <section class="missing">
           <Findings list={found} />
         </section>
       )}

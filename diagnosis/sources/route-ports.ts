@@ -12,7 +12,7 @@ const whyClosed = (port: number, { outcome, sockets }: ProbeResult): string | un
   const open = new Set(all.filter(({ address }) => address === "" || !isLoopback(address)).map((each) => each.port));
   if (outcome !== "answered" || open.has(port)) return undefined;
   const local = all.find((socket) => socket.port === port);
-  if (local) return `listens there only at ${local.address}`;
+  if (local) return `listens on ${port} only at ${local.address}`;
   return open.size === 0 ? "does not listen" : `listens only on ${someOf([...open].map(String), 3)}`;
 };
 

@@ -17,7 +17,7 @@ import {
   judgeReachable,
 } from "#diagnosis/paths/judge.ts";
 import { backendsOf, type Path } from "#diagnosis/paths/path.ts";
-import { readRouting, visitorsOf, visitRoute } from "#diagnosis/paths/routes/explain.ts";
+import { routingAfterOrders, visitorsOf, visitRoute } from "#diagnosis/paths/routes/explain.ts";
 import { judgeVisit } from "#diagnosis/paths/routes/judge.ts";
 import { withProxies } from "#diagnosis/paths/routes/legs.ts";
 import { HELD_BATCH, holdConnections, sendProbes } from "#diagnosis/paths/send-probes.ts";
@@ -102,7 +102,11 @@ type Run = (
 
 const testRoutes: Run = async (control, cluster, tests, stack) => {
   if (tests.length === 0) return [];
-  const routing = await readRouting(control, cluster);
+  const routing = await routingAfterOrders(
+    control,
+    cluster,
+    tests.map(({ url }) => new URL(url!)),
+  );
   const run = async (test: NetworkTest): Promise<Judgement> => {
     const visited = await visitRoute(control, routing, visitorsOf(cluster, test.from, stack), new URL(test.url!));
     const judgements = visited.map((each) => judgeVisit(test, each));

@@ -1,4 +1,6 @@
 // Explains requests for the URLs of routes.
+
+import { setTimeout as sleep } from "node:timers/promises";
 import type { Control } from "#client/connection.ts";
 import { readRoutes } from "#client/routes.ts";
 import { type ClusterView, readCluster } from "#diagnosis/paths/cluster-view.ts";
@@ -14,7 +16,7 @@ import { isAddress } from "#net/model/cidr.ts";
 import { parseRouteUrl } from "#specs/network/route-url.ts";
 import { diagnoseVisit, failedAt } from "./diagnose.ts";
 import { withProxies } from "./legs.ts";
-import { hostOf, matchRoute, nearestRoute, routesOfHost } from "./match.ts";
+import { hostOf, isSecure, matchRoute, nearestRoute, routesOfHost } from "./match.ts";
 import { observe } from "./observe.ts";
 import type { Observed, Visit } from "./visit.ts";
 
@@ -26,9 +28,26 @@ export type Routing = {
   readonly localCaPem: string;
 };
 
-export const readRouting = async (control: Control, cluster: ClusterView): Promise<Routing> => {
+const readRouting = async (control: Control, cluster: ClusterView): Promise<Routing> => {
   const { routes, localCaPem } = await readRoutes(control, cluster.services);
   return { cluster: withProxies(cluster), routes: routes.map(routeRecord), localCaPem };
+};
+
+const ORDER_WAIT = { attempts: 120, pauseMs: 500 } as const;
+
+/** Waits while the first certificate for one of the URLs is being ordered. Clients can't watch certificates. */
+export const routingAfterOrders = async (
+  control: Control,
+  cluster: ClusterView,
+  urls: readonly URL[],
+): Promise<Routing> => {
+  for (let attempt = 1; ; attempt++) {
+    const routing = await readRouting(control, cluster);
+    const routes = urls.filter(isSecure).flatMap((url) => routesOfHost(routing.routes, hostOf(url)));
+    const isOrdering = routes.some(({ certificate }) => certificate?.ordering && certificate.notAfter === 0);
+    if (!isOrdering || attempt === ORDER_WAIT.attempts) return routing;
+    await sleep(ORDER_WAIT.pauseMs);
+  }
 };
 
 /** Of a service, some tasks on as many nodes as possible. Throws `invalid` or `not_found`. */

@@ -1,8 +1,12 @@
 import { expect } from "chai";
+import { fakeControl } from "#client/testing/fake-control.ts";
 import { NOW, sampleRoute } from "#dashboard/testing/sample-cluster.ts";
 import { smallCluster } from "#diagnosis/paths/testing/small-cluster.ts";
 import { ProbeResult } from "#proto/gen/control.ts";
+import { ListRoutesResponse } from "#proto/gen/route_status.ts";
+import { Service } from "#proto/gen/types.ts";
 import { diagnoseVisit } from "./diagnose.ts";
+import { routingAfterOrders } from "./explain.ts";
 import { judgeVisit } from "./judge.ts";
 import { matchRoute } from "./match.ts";
 import type { Observed, Visit } from "./visit.ts";
@@ -30,6 +34,17 @@ describe("the route of a URL", () => {
       const found = matchRoute(routes, new URL(url));
       expect("reason" in found ? `${found.reason} ${found.remedy}` : found.url).to.match(expected);
     });
+});
+
+describe("tests of routes", () => {
+  it("wait for the first certificate", async () => {
+    const route = { scheme: "https", host: "a.example" };
+    const states = [{ ordering: true }, { notAfter: NOW }];
+    const listRoutes = async () => ListRoutesResponse.fromPartial({ routes: [{ route, certificate: states.shift() }] });
+    const cluster = { ...smallCluster, services: [Service.fromPartial({ spec: { routes: [route] } })] };
+    const { routes } = await routingAfterOrders(fakeControl({ listRoutes }), cluster, [new URL("https://a.example")]);
+    expect(routes[0]!.certificate!.notAfter).to.equal(NOW);
+  });
 });
 
 describe("a request for a route", () => {
