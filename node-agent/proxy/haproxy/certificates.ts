@@ -3,13 +3,12 @@
 import { readdirSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { cleanMessage } from "#base/linux/program.ts";
+import { MAX_PEM_BYTES } from "#base/node/key-and-chain.ts";
 import { CERTIFICATE_LIST, inFolder } from "./config.ts";
 import { digest } from "./entries.ts";
 import { type Folder, writeShared } from "./folder.ts";
 import { type Ask, run } from "./runtime-api.ts";
 
-/** A command must fit into one of HAProxy's buffers. */
-const MAX_PEM_BYTES = 15_000;
 const LIST = inFolder(CERTIFICATE_LIST);
 const FIRST = "first.crt";
 

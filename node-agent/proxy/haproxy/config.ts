@@ -18,9 +18,12 @@ const GRPC = "-grpc";
 export const backendsOf = (pool: number): [string, string] => [`pool${pool}`, `pool${pool}${GRPC}`];
 export const poolOf = (backend: string): number => Number(/^pool(\d+)/.exec(backend)?.[1]);
 
-/** Servers that are added at run time ignore `default-server`. Idle connections close before most programs close them. */
+/**
+ * Servers that are added at run time ignore `default-server`. An idle connection lasts three to about ten purge delays. With
+ * HTTP/1.1, a request is lost if the task closes it at the same moment, which gunicorn does after 2 s.
+ */
 export const serverOptions = (backend: string): string =>
-  `pool-max-conn -1 pool-purge-delay 1s${backend.endsWith(GRPC) ? " proto h2" : ""}`;
+  `pool-max-conn -1 pool-purge-delay ${backend.endsWith(GRPC) ? "1s proto h2" : "150ms"}`;
 
 export type HostSettings = { readonly threads: number; readonly ipv6: boolean };
 type Scheme = "http" | "https";
@@ -66,24 +69,29 @@ const listeners = (scheme: Scheme, { ipv6 }: HostSettings): string => {
   return `bind 0.0.0.0:${port}${ipv6 ? `,:::${port} v6only` : ""}${tls}`;
 };
 
-/** `allow` skips the remaining rules. `txn.site` is the host of the routes, which may be a wildcard. */
+/**
+ * `allow` skips the remaining rules. `txn.site` is the host of the routes, which may be a wildcard. After CONNECT or an upgrade
+ * to HTTP/2, further requests would pass no rule. CGI reads "X_" as "X-". A CDN may redirect challenges to HTTPS.
+ */
 const frontend = (scheme: Scheme, settings: HostSettings): string => `
 frontend ${scheme} from common
   ${listeners(scheme, settings)}
   bind abns@${scheme} accept-proxy
   http-request allow if { stopping }
-  http-request deny deny_status 400 if { req.fhdr_cnt(host) gt 1 }
+  http-request deny deny_status 400 if METH_CONNECT
+  http-request del-header upgrade if { req.fhdr(upgrade) -i -m reg '\\bh2c?\\b' }
   ${scheme === "http" ? ANSWER_CHALLENGE : ""}
   http-request del-header x-forwarded -m beg
-  http-request del-header x_forwarded -m beg
+  http-request del-header x_ -m beg
   http-request del-header forwarded
   http-request del-header x-real-ip
   option forwardfor
   http-request add-header x-forwarded-proto ${scheme}
-  http-request add-header x-forwarded-host %[req.fhdr(host)]
+  http-request add-header x-forwarded-host %[req.fhdr(host,1)]
   http-request allow if ${found(`req.fhdr(host),map_str(${mapPath(`simple-${scheme}`)}),set-var(txn.backend)`)}
   http-request allow if { req.fhdr(host),map_str(${mapPath("hosts")}) -m str plain } { base,concat(/),map_beg(${mapPath("routes")}),field(${OPEN_BACKEND_FIELD[scheme]},|),set-var(txn.backend) -m beg pool }
 
+  ${scheme === "https" ? ANSWER_CHALLENGE : ""}
   http-request set-var(txn.host) req.fhdr(host),field(1,:),rtrim(.),lower if { req.fhdr(host) -m reg '^[A-Za-z0-9._-]+(:[0-9]*)?$' }
   http-request set-var(txn.kind) var(txn.host),regsub("'^[^.]+'",*),set-var(txn.site),map_str(${mapPath("hosts")}) unless ${found(`var(txn.host),set-var(txn.site),map_str(${mapPath("hosts")}),set-var(txn.kind)`)}
   http-request return ${answer(404, "404: no route has this host and path. See tsctl route ls.")} unless ${found("var(txn.kind)")} { path,set-var(txn.path) -m beg / } ${found(`var(txn.site),concat(,txn.path,/),map_beg(${mapPath("routes")}),set-var(txn.route)`)}
@@ -122,6 +130,8 @@ global
   ssl-default-bind-options ssl-min-ver TLSv1.2
   ssl-default-bind-ciphers ECDHE+AESGCM:ECDHE+CHACHA20
   ssl-load-extra-files none
+  tune.bufsize 32768
+  tune.http.maxhdr 256
   tune.pattern.cache-size 0
   tune.h2.initial-window-size 262144
 
@@ -144,8 +154,8 @@ defaults common
   srvtcpka-idle 10s
   srvtcpka-intvl 5s
   srvtcpka-cnt 3
-  http-error ${answer(502, "502: the task has closed the connection, or does not speak HTTP on this port. See tsctl service logs.")}
-  http-error ${answer(503, "503: no task of this route accepts connections. See tsctl route ls.")}
+  http-error ${answer(502, "502: the task has closed the connection, has sent too large headers, or does not speak HTTP on this port. See tsctl service logs.")}
+  http-error ${answer(503, "503: no task of this route accepts connections. See tsctl status.")}
 ${frontend("http", settings)}
 ${frontend("https", settings)}
 `;

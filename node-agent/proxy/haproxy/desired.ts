@@ -85,7 +85,7 @@ export class Desired {
     const hosts = new Set<string>();
     for (const [id, service] of services ?? []) this.#setService(id, service, hosts);
     for (const host of hosts) {
-      this.#setEntries(`host ${host}`, hostEntries(host, this.#routesOf(host)));
+      this.#setHost(host);
       this.changed.hosts.add(host);
     }
     for (const [id, certificate] of certificates ?? []) this.#setCertificate(id, certificate);
@@ -125,6 +125,12 @@ export class Desired {
 
   #routesOf(host: string): PlacedRoute[] {
     return [...(this.#served.get(host)?.values() ?? [])];
+  }
+
+  /** A certificate with challenges has its host as its id. */
+  #setHost(host: string): void {
+    const isChallenged = Boolean(this.#certificates.get(host)?.challenges.length);
+    this.#setEntries(`host ${host}`, hostEntries(host, this.#routesOf(host), isChallenged));
   }
 
   #setService(id: string, service: ProxiedService | undefined, hosts: Set<string>): void {
@@ -179,6 +185,7 @@ export class Desired {
     const owner = `certificate ${id}`;
     const challenges = certificate?.challenges ?? [];
     this.#setEntries(owner, challenges.filter(isValidChallenge).map(challengeEntry));
+    this.#setHost(id);
     const problem = "certificate: the authority has sent an invalid token. Check --acme-directory.";
     put(this.#problems, owner, id, challenges.every(isValidChallenge) ? undefined : problem);
     for (const host of this.#users.get(id)?.values() ?? []) this.changed.hosts.add(host);

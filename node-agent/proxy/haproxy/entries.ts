@@ -61,9 +61,10 @@ export const routeEntries = ({ route, serviceId, pool }: PlacedRoute): Entry[] =
 export const poolIn = (value: string): [string, number] => [value.split("|").at(-1)!, poolOf(value)];
 
 /** Says which rules the requests for a host need. With a single open route for all paths, one lookup is enough. */
-export const hostEntries = (host: string, routes: readonly PlacedRoute[]): Entry[] => {
+export const hostEntries = (host: string, routes: readonly PlacedRoute[], isChallenged: boolean): Entry[] => {
   if (routes.length === 0) return [];
   if (routes.some(({ route }) => isGuarded(route))) return [["hosts", host, "guarded"]];
+  if (isChallenged) return [["hosts", host, "challenged"]];
   const entries: Entry[] = [["hosts", host, "plain"]];
   const { route, pool } = routes[0]!;
   if (routes.length === 1 && route.path === "" && isOpen(route))

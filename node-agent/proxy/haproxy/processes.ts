@@ -1,6 +1,6 @@
 // Starts, finds and ends HAProxy's processes. There is no master process: the agent does its work. Like conmon, they have their
 // own sessions and stay in the agent's control group, of which systemd stops only the agent.
-import { readdirSync, rmSync, statSync } from "node:fs";
+import { readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { constants } from "node:os";
 import { join } from "node:path";
 import { closeFd, openFd } from "#base/linux/descriptors.ts";
@@ -74,6 +74,8 @@ export const startProcess = (
     const { pid, exit } = spawn(argv, ["null", "null", options.stderr, listener, directory], PROGRAM_ENV);
     const process = { ...processId(pid), socket, namespace: inode, version, capacity };
     try {
+      // Keeps the keys out of core dumps. Unlike `forbidCoreDumps`, this outlasts the start of a program.
+      writeFileSync(`/proc/${pid}/coredump_filter`, "0");
       writeShared(folder, RECORDS, JSON.stringify([process, ...others]));
     } catch (error) {
       sendSignal(process, SIGKILL);

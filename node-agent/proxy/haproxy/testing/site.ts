@@ -60,7 +60,7 @@ export class Site {
   proxy!: RunningProxy;
   connections = 0;
 
-  readonly #http = createServer({ keepAliveTimeout: 0 }, (request, response) => {
+  readonly #http = createServer({ keepAliveTimeout: 0, maxHeaderSize: 64 << 10 }, (request, response) => {
     const echo: Echo = { url: request.url!, headers: request.headers, bytes: 0 };
     response.setHeader("task", request.socket.localAddress!.split(/[.:]/).at(-1)!);
     request.on("data", (chunk) => (echo.bytes += chunk.length));
