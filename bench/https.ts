@@ -1,7 +1,7 @@
 // Compares routes with the same HAProxy configured by hand and with Traefik, in short interleaved rounds. A second HAProxy by hand shows
 // the noise. Then it measures how soon a new route is served, alternating between a cluster with 10 routes and one with 1,000.
 // It needs h2load (nghttp2-client) and `make docker-clients`.
-// Usage, as root: node bench/https.ts [seconds for each protocol = 45] [number of the first of two clusters = 81]
+// Usage, as root: node bench/https.ts [seconds for each protocol = 30] [number of the first of two clusters = 81]
 
 import { setTimeout as sleep } from "node:timers/promises";
 import { seededRandom } from "#base/random.ts";
@@ -13,7 +13,7 @@ import { PROTOCOLS, sendRequests } from "./measure/https/requests.ts";
 import { fillRoutes, routeTo, timeNewRoute, warmUp } from "./measure/https/route-changes.ts";
 import { createSite, HOST, HOST_WITH_PATH, type HttpsProxy, type Site, untilAnswering } from "./measure/https/site.ts";
 
-const REQUEST_SECONDS = Number(process.argv[2] ?? 45);
+const REQUEST_SECONDS = Number(process.argv[2] ?? 30);
 const NUMBER = Number(process.argv[3] ?? 81);
 const CHANGE_SECONDS = 10;
 const random = seededRandom(1);
