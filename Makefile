@@ -132,8 +132,8 @@ test: root build ## Run all checks, and the tests that every change must pass
 test-clients: root test-packages docker-clients ## Test with the newest docker, Compose, buildx and Traefik (needs micromamba)
 	@$(TESTS) clients
 
-bench: root build ## Run all benchmarks
-	@$(call apt_install,chromium iptables wrk)
+bench: root build docker-clients ## Run all benchmarks (needs micromamba)
+	@$(call apt_install,chromium iptables wrk nghttp2-client)
 	@for b in bench/*.ts; do echo "== $$b"; $(NODEJS) $$b || exit 1; done
 
 sim: install ## Simulate raft clusters for SECONDS (60) each, with SEEDS (1000) seeds or for MINUTES, beginning with seed FIRST
