@@ -62,7 +62,7 @@ export const createControlService = (options: ControlOptions): Handlers<ControlD
     ...faultHandlers(access, dispatcher, clock),
     ...containerHandlers(access, dispatcher, resolve),
     ...serviceHandlers(access, broker, clock, resolve),
-    ...routeHandlers(access),
+    ...routeHandlers(access, dispatcher, clock),
     ...stackHandlers(access, broker, clock, resolve),
     ...sharedFileHandlers(access),
     ...toolHandlers({ access, dispatcher, log, clock, resolve }),

@@ -76,6 +76,7 @@ export const createActions = (options: CertificateOptions, ended: AbortSignal): 
             clock,
             signal,
             nodesCaughtUp: () => untilNodesCaughtUp(state, dispatcher, clock, signal),
+            isOwn: (address) => isClusterAddress(state, address),
             selfCheck: (challenge) =>
               checkChallenge(host, challenge, reach, (address) => isClusterAddress(state, address)),
           }),

@@ -103,6 +103,11 @@ describe("an authority", function () {
   });
 
   const caa = challenge({ status: "invalid", error: { type: "urn:ietf:params:acme:error:caa" } });
+  const unreachable = challenge({
+    status: "invalid",
+    error: { type: "urn:ietf:params:acme:error:connection" },
+    validationRecord: [{ addressUsed: "2001:db8::7" }, { addressUsed: "203.0.113.7" }],
+  });
   const slow: Reply = (answer, base) => order("processing")(answer.setHeader("retry-after", "900"), base);
   const CASES: readonly (readonly [
     what: string,
@@ -118,6 +123,7 @@ describe("an authority", function () {
     ["has lost the order", { "/order": problem(404, "malformed") }, /could not be issued/, false],
     ["finds a CAA record", { "/order": order("invalid"), "/authz": caa }, /CAA/, false],
     ["finds a CAA record at the end", { "/order": order("ready"), "/finalize": problem(403, "caa") }, /CAA/, false],
+    ["connects to another address", { "/authz": unreachable }, /203.0.113.7, which is not an address.*NAT/, false],
     ["refuses the address", { "/sign-up": problem(400, "invalidContact") }, /refuses the account/, false],
     ["sends a token with a line break", { "/authz": challenge({ token: "a\nb" }) }, /no usable HTTP-01/, false],
     ["sends no certificate", { "/order": order("valid") }, /has no certificate/, false],
@@ -141,7 +147,9 @@ describe("an authority", function () {
     await leader.configure({ ...acme, caPem: "" });
     await leader.route("wiki.internal");
     expect((await leader.issued("wiki.internal")).issuer).to.contain("tswarm local CA");
-    expect((await leader.failed("wiki.internal")).code).to.equal("authority_untrusted");
+    const { code, message } = await leader.failed("wiki.internal");
+    expect(code).to.equal("authority_untrusted");
+    expect(message).to.contain("--acme-ca").and.not.contain("Node.js");
   });
 
   it("is reached through HTTPS_PROXY", async () => {

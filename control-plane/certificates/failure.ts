@@ -19,6 +19,8 @@ export type Failure = {
   readonly isRejection?: boolean;
   /** The authority no longer knows the account. */
   readonly isAccountLost?: boolean;
+  /** The address at which the authority has looked for the challenge. */
+  readonly addressUsed?: string | undefined;
   /** What the self-check has found, if it has failed. */
   readonly selfCheck?: CertificateFailureCode | undefined;
 };

@@ -24,7 +24,8 @@ export type Attempt = {
   readonly issuers: Issuers;
   readonly clock: Clock;
   readonly signal: AbortSignal;
-  nodesCaughtUp(): Promise<void>;
+  nodesCaughtUp(): Promise<unknown>;
+  isOwn(address: string): boolean;
   selfCheck(challenge: Challenge): Promise<Failure | undefined>;
 };
 
@@ -49,8 +50,13 @@ const checkFirst = async (attempt: Attempt, challenge: Challenge): Promise<Failu
 };
 
 /** An authority that can't connect does not know that the address is not the cluster's. */
-const explainRejection = (rejection: Failure, own: Failure | undefined): Failure => {
-  const knowsMore = rejection.code === "port_80_closed" && own?.code === "name_points_elsewhere";
+const explainRejection = ({ isOwn }: Attempt, rejection: Failure, own: Failure | undefined): Failure => {
+  const { code, addressUsed } = rejection;
+  if (code === "port_80_closed" && addressUsed !== undefined && !isOwn(addressUsed)) {
+    const detail = `the authority can't connect to ${addressUsed}, which is not an address of the cluster (it may be NAT)`;
+    return { ...rejection, code: "name_points_elsewhere", detail, selfCheck: own?.code };
+  }
+  const knowsMore = code === "port_80_closed" && addressUsed === undefined && own?.code === "name_points_elsewhere";
   return { ...rejection, ...(knowsMore && own), selfCheck: own?.code };
 };
 
@@ -86,7 +92,7 @@ const completeOrder = async (attempt: Attempt, login: Login, order: CertificateO
     signal.throwIfAborted();
     const state = await readOrder(login, order.url);
     if (state.needs === "nothing") return accept(attempt, order, state.chainPem);
-    if (state.needs === "replacement") throw new AttemptError(explainRejection(state.failure, ownFailure));
+    if (state.needs === "replacement") throw new AttemptError(explainRejection(attempt, state.failure, ownFailure));
     if (state.needs !== "time" && !done.has(state.needs)) {
       done.add(state.needs);
       await advance(state).catch(async (error) => {

@@ -33,10 +33,12 @@ describe("orders at pebble", function () {
       "closed.example.com": "port_80_closed",
       "stranger.example.com": "name_points_elsewhere",
       "unused.example.com": "name_points_elsewhere",
+      "nat.example.com": "name_points_elsewhere",
       "blocked.example.com": "name_refused",
     };
     for (const name of ["closed", "stranger", "unused"] as const)
       await site.point(`${name}.example.com`, ADDRESSES[name]);
+    await site.point("nat.example.com", ADDRESSES.unused, [ADDRESSES.node]);
     await site.leader.route(...Object.keys(expected));
     for (const [host, code] of Object.entries(expected)) {
       const failure = await site.leader.failed(host);

@@ -83,6 +83,6 @@ describe("the wait for a challenge on all nodes", () => {
       expect(await Promise.race([waiting, "waits"])).to.equal("waits");
       if (comesBack) absent.clear();
       await clock.pass(comesBack ? 1_000 : 30_000);
-      expect(await Promise.race([waiting, "waits"])).to.equal(undefined);
+      expect(await Promise.race([waiting, "waits"])).to.have.length(comesBack ? 0 : 1);
     });
 });

@@ -69,12 +69,15 @@ const fromOutside = (
 ): Path => {
   const { to } = request;
   const end = targetOf(cluster, to.host, "");
+  const isName =
+    end.kind === "outside" && !isAddress(to.host) && request.httpPath === undefined && request.tls !== "required";
+  const forRoute = isName ? `. For a route, write its URL: ${to.port === 80 ? "http" : "https"}://${to.host}` : "";
   if (end.kind !== "node" || to.protocol === "icmp")
     throw fieldError(
       "invalid",
       "to",
       "a client outside connects to a port of a node",
-      "Write NODE:PORT, such as node1:8080",
+      `Write NODE:PORT, such as node1:8080${forRoute}`,
     );
   const path = { cluster, client: { name, node: end.node, outside: "" }, ...request, end };
   if (source === "") return path;

@@ -60,7 +60,10 @@ export interface RouteStatus {
 }
 
 export interface ListRoutesRequest {
+  /** empty: all */
   serviceIds: string[];
+  /** Answer when the proxies have the routes of `service_ids` and their certificates of the local CA, or after 20 s. */
+  wait?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -71,6 +74,8 @@ export interface ListRoutesResponse {
   localCaPem: string;
   /** they serve no route */
   failedProxies: ProxyFailure[];
+  /** with `wait`: the names of ready nodes that have not confirmed in time */
+  lateNodes: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -569,6 +574,9 @@ export const ListRoutesRequest: MessageFns<ListRoutesRequest> = {
     for (const v of message.serviceIds) {
       writer.uint32(10).string(v!);
     }
+    if (message.wait !== undefined) {
+      writer.uint32(16).bool(message.wait);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -601,6 +609,14 @@ export const ListRoutesRequest: MessageFns<ListRoutesRequest> = {
             message.serviceIds.push(reader.string());
             continue;
           }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.wait = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -631,12 +647,13 @@ export const ListRoutesRequest: MessageFns<ListRoutesRequest> = {
   fromPartial(object: DeepPartial<ListRoutesRequest>): ListRoutesRequest {
     const message = createBaseListRoutesRequest();
     message.serviceIds = object.serviceIds?.map((e) => e) || [];
+    message.wait = object.wait ?? undefined;
     return message;
   },
 };
 
 function createBaseListRoutesResponse(): ListRoutesResponse {
-  return { routes: [], localCaPem: "", failedProxies: [] };
+  return { routes: [], localCaPem: "", failedProxies: [], lateNodes: [] };
 }
 
 export const ListRoutesResponse: MessageFns<ListRoutesResponse> = {
@@ -649,6 +666,9 @@ export const ListRoutesResponse: MessageFns<ListRoutesResponse> = {
     }
     for (const v of message.failedProxies) {
       ProxyFailure.encode(v!, writer.uint32(26).fork()).join();
+    }
+    for (const v of message.lateNodes) {
+      writer.uint32(34).string(v!);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -698,6 +718,14 @@ export const ListRoutesResponse: MessageFns<ListRoutesResponse> = {
             message.failedProxies.push(ProxyFailure.decode(reader, reader.uint32()));
             continue;
           }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.lateNodes.push(reader.string());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -730,6 +758,7 @@ export const ListRoutesResponse: MessageFns<ListRoutesResponse> = {
     message.routes = object.routes?.map((e) => RouteStatus.fromPartial(e)) || [];
     message.localCaPem = object.localCaPem ?? "";
     message.failedProxies = object.failedProxies?.map((e) => ProxyFailure.fromPartial(e)) || [];
+    message.lateNodes = object.lateNodes?.map((e) => e) || [];
     return message;
   },
 };

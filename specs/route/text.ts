@@ -26,9 +26,20 @@ const problem = (text: string, what: string, remedy: string = REMEDY): Problem =
   remedy,
 });
 
+/** Corrects "a.org:80/api", which has the order of a URL. Undefined if no path follows the port. */
+const withPathFirst = (text: string): string | undefined => {
+  const [, host, port, rest] = /^([^:/]+)(:\d+)(\/[^:]+)$/.exec(text) ?? [];
+  if (rest === undefined || /^\/(https?|tcp|udp|sctp)$/i.test(rest)) return undefined;
+  const scheme = /^\/https?(?=\/)|\/https?$/;
+  return `${host}${rest.replace(scheme, "")}${port}${scheme.exec(rest)?.[0] ?? ""}`;
+};
+
 const parseShort = (text: string): Route | Problem => {
   if (text.includes("://")) return problem(text, "is a URL, not a route");
   if (text.endsWith("@host")) return problem(text, "has a host name, which mode host can't have", "Remove @host");
+  const meant = withPathFirst(text);
+  if (meant !== undefined)
+    return problem(text, "can only have /https or /http after the port", `For a path, write ${JSON.stringify(meant)}`);
   const [, host, path = "", published, port = "0", scheme = ""] = SHORT.exec(text) ?? [];
   if (host === undefined) return problem(text, "is not a route");
   if (/^\d*$/.test(host)) return problem(text, "has no host, and the cluster has no domain of its own");

@@ -33,6 +33,9 @@ describe("a stack with routes", () => {
     writeFileSync(file("tls.pem"), `\uFEFF${pem.replaceAll("\n", "\r\n")}`, "utf16le");
   };
   const untilServed = () => visitor.untilServed("https://xn--bcher-kva.test/", "--cacert", file("trusted.pem"));
+  const expectServed = (url: string): void => {
+    for (const { ipv4 } of cluster.layout.nodes) visitor.curl(ipv4, url);
+  };
   const routes = ["local.test:80", { host: "Bücher.test", port: 80, certificate: "tls" }];
 
   before(async () => {
@@ -56,6 +59,13 @@ describe("a stack with routes", () => {
     expect(at("service", "ps", "-q", "s_web")).to.equal(tasks);
   });
 
+  it("serves a new host when the command returns", () => {
+    for (let i = 0; i < 8; i++) {
+      at("service", "update", ...(i % 2 ? ["--quiet"] : []), `--publish-add=r${i}.test:80`, "s_web");
+      expectServed(`https://r${i}.test/`);
+    }
+  });
+
   it("keeps its settings and its ports when docker is used", async () => {
     at("cluster", "update", "--floating-address=192.168.20.50");
     docker("service", "update", "--detach", "--no-resolve-image", "--env-add=A=1", "s_web");
@@ -71,5 +81,10 @@ describe("a stack with routes", () => {
   it("returns to published ports", async () => {
     deploy("edge", { ports: ["80:80"] });
     await visitor.untilServed("http://any.test/");
+  });
+
+  it("serves the first route when the deployment returns", () => {
+    deploy("edge", { "x-ports": ["first.test:80"] });
+    expectServed("https://first.test/");
   });
 });

@@ -2,8 +2,10 @@
 import { fieldError } from "#base/errors.ts";
 import { AcmeConfig } from "#proto/gen/route.ts";
 import type { ClusterSpec } from "#proto/gen/types.ts";
+import { mayBeOnLan } from "#specs/network/node-lan.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { readTextOf } from "#tsctl/flags/read-file.ts";
+import { warn } from "#tsctl/output/control-characters.ts";
 
 export type RouteFlags = {
   readonly acmeCa?: string;
@@ -34,6 +36,19 @@ const readAddresses = (given: readonly string[]): string[] => {
     `"${NONE}" contradicts the other addresses`,
     "List the addresses that should remain",
   );
+};
+
+/** That is no error, because a node on that LAN may join later. */
+export const warnOfAddressesOffLan = async (cli: Cli, flags: RouteFlags): Promise<void> => {
+  const addresses = readAddresses(flags.floatingAddress ?? []);
+  if (addresses.length === 0) return;
+  const { nodes } = await (await cli.control()).listNodes({ filters: [] });
+  for (const address of addresses)
+    if (!nodes.some(({ node }) => mayBeOnLan(node, address)))
+      warn(
+        cli,
+        `${address} is on no node's LAN, so no node can hold it. Use a free address in the subnet of the nodes`,
+      );
 };
 
 /** Returns a function that applies the flags to a spec. Flags that are not given keep their setting. */

@@ -4,7 +4,7 @@ import { ClusterSpec, type EventBus } from "#proto/gen/types.ts";
 import { type FlagReader, readFlags } from "#specs/flags/amounts.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { unlockHelp } from "#tsctl/cluster/help-texts.ts";
-import { type RouteFlags, readRouteFlags } from "#tsctl/cluster/route-flags.ts";
+import { type RouteFlags, readRouteFlags, warnOfAddressesOffLan } from "#tsctl/cluster/route-flags.ts";
 import { collect } from "#tsctl/output/list.ts";
 
 /** `true` when the flag has no value. */
@@ -101,4 +101,5 @@ export const clusterUpdate: Verb = (noun, cli) =>
       });
       cli.out.write("Cluster updated.\n");
       if (unlockKey !== "") cli.out.write(`\n${unlockHelp(unlockKey)}`);
+      await warnOfAddressesOffLan(cli, flags);
     });

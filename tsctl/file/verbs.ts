@@ -1,5 +1,6 @@
 // The commands `tsctl secret …` and `tsctl config …`. Both kinds are files that the managers give to containers.
 
+import { renameFields, TswarmError } from "#base/errors.ts";
 import { naturalOrder } from "#base/text/natural-order.ts";
 import { type SharedFile, SharedFileSpec } from "#proto/gen/types.ts";
 import { specName } from "#proto/model/object-names.ts";
@@ -23,6 +24,14 @@ const LAYOUT = {
 
 const SOURCE = 'path of the file, "-" for standard input';
 
+/** Makes errors about the content begin with its file. */
+const namingFile =
+  (path: string) =>
+  (error: unknown): never => {
+    const name = path === "-" ? "standard input" : path;
+    throw renameFields(TswarmError.from(error), (field) => (field === "data" ? `content of ${name}` : field));
+  };
+
 const create =
   (kind: FileKind): Verb =>
   (noun, cli) =>
@@ -42,7 +51,7 @@ const create =
           data,
           templateDriver: options.templateDriver ?? "",
         });
-        const { file } = await (await cli.control()).createFile({ spec });
+        const { file } = await (await cli.control()).createFile({ spec }).catch(namingFile(path));
         cli.out.write(`${file!.id}\n`);
       });
 
@@ -130,7 +139,9 @@ const rotate =
       .argument("<file>", SOURCE)
       .action(async (ref: string, path: string) => {
         const data = Buffer.from(await readFileOf(cli, "FILE", path));
-        const { services } = await (await cli.control()).rotateFile({ secret: kind === "secret", ref, data });
+        const { services } = await (await cli.control())
+          .rotateFile({ secret: kind === "secret", ref, data })
+          .catch(namingFile(path));
         cli.out.write(`${ref}\n`);
         for (const service of services) cli.out.write(`Updating service ${service}\n`);
       });

@@ -5,6 +5,7 @@ import { BOOLEANS, isTrue, select } from "#specs/filters.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { warn } from "#tsctl/output/control-characters.ts";
 import { type ListLayout, type ListOptions, listOptions, printList, type Row, toFilters } from "#tsctl/output/list.ts";
+import { proxyFailureText } from "#tsctl/route/urls.ts";
 
 const LAYOUT: ListLayout = {
   headers: {
@@ -29,6 +30,8 @@ const LAYOUT: ListLayout = {
   key: "URL",
   flexible: "Error",
 };
+
+const WITH_ALLOW_FROM: ListLayout = { ...LAYOUT, columns: LAYOUT.columns.toSpliced(-1, 0, "AllowFrom") };
 
 const SOURCES = ["acme", "local", "secret"];
 const FILTERS = ["host", "service", "stack", `source (${SOURCES.join(", ")})`, "failing"];
@@ -77,10 +80,10 @@ export const routeLs: Verb = (noun, cli) =>
           matches: (route, value) => isTrue(value) === (routeError(route, now) !== undefined),
         },
       });
-      warn(cli, ...failedProxies.map(({ node, error }) => `the proxy of ${node} fails: ${error}`));
+      warn(cli, ...failedProxies.map(proxyFailureText));
       printList(
         cli,
-        LAYOUT,
+        selected.some(({ allowFrom }) => allowFrom.length > 0) ? WITH_ALLOW_FROM : LAYOUT,
         selected.map((route) => toRow(route, now)),
         options,
       );

@@ -3,17 +3,32 @@ import { TswarmError } from "#base/errors.ts";
 import { readRoutes } from "#client/routes.ts";
 import { routeRecord } from "#diagnosis/records/records-of.ts";
 import { isPublicOnLocalCa, type RouteRecord, routeError } from "#diagnosis/records/routes.ts";
+import { someOf } from "#diagnosis/records/text.ts";
+import type { ProxyFailure } from "#proto/gen/route_status.ts";
 import type { Service } from "#proto/gen/types.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { escapeLine, warn } from "#tsctl/output/control-characters.ts";
 
+export const proxyFailureText = ({ node, error }: ProxyFailure): string => `the proxy of ${node} fails: ${error}`;
+
 const noteOn = (route: RouteRecord, now: number): string => {
   const error = routeError(route, now);
   if (error !== undefined) return `${error.text}; see \`tsctl status\``;
+  if (route.certificate?.ordering) return "its certificate is still being ordered; see `tsctl route ls`";
   if (isPublicOnLocalCa(route))
     return "local CA; for a trusted certificate, run `tsctl cluster update --acme-email EMAIL`";
-  if (route.certificate?.source === "local") return "local CA; see `tsctl route ca`";
-  return route.certificate?.notAfter === 0 ? "its certificate is being ordered; see `tsctl route ls`" : "";
+  return route.certificate?.source === "local" ? "local CA; see `tsctl route ca`" : "";
+};
+
+/** Waits until the proxies serve the routes, except for certificates of an authority. Warns of nodes that don't. */
+export const waitForRoutes = async (cli: Cli, services: readonly Service[]): Promise<void> => {
+  try {
+    const { lateNodes, failedProxies } = await readRoutes(await cli.control(), services, { wait: true });
+    warn(cli, ...failedProxies.map(proxyFailureText));
+    if (lateNodes.length > 0) warn(cli, `${someOf(lateNodes, 3)} may not serve the routes yet. See \`tsctl status\``);
+  } catch (error) {
+    warn(cli, `failed to wait for the routes: ${TswarmError.from(error).message}`);
+  }
 };
 
 /** Prints a line for each route. The services are deployed already, so a failure is only a warning. */

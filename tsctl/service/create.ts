@@ -4,7 +4,7 @@ import type { Cli, Verb } from "#tsctl/cli.ts";
 import { readEnvFiles } from "#tsctl/flags/env-file.ts";
 import { type RegistryAuthFlag, registryAuth } from "#tsctl/flags/registry-auth.ts";
 import { warn } from "#tsctl/output/control-characters.ts";
-import { printUrls } from "#tsctl/route/urls.ts";
+import { printUrls, waitForRoutes } from "#tsctl/route/urls.ts";
 import { type FollowOptions, followServices } from "#tsctl/service/follow.ts";
 import { createOptions } from "#tsctl/service/options.ts";
 
@@ -41,5 +41,7 @@ Examples:
       warn(cli, ...warnings);
       cli.out.write(`${service!.id}\n`);
       if (flags.detach) return;
-      if ((await followServices(cli, [service!], flags)) === "stable") await printUrls(cli, [service!], flags);
+      if ((await followServices(cli, [service!], flags)) !== "stable") return;
+      await waitForRoutes(cli, [service!]);
+      await printUrls(cli, [service!], flags);
     });

@@ -1,4 +1,5 @@
 import type { Verb } from "#tsctl/cli.ts";
+import { waitForRoutes } from "#tsctl/route/urls.ts";
 import { changeService } from "#tsctl/service/change.ts";
 import { type FollowOptions, followServices } from "#tsctl/service/follow.ts";
 import { followOptions } from "#tsctl/service/options.ts";
@@ -11,5 +12,6 @@ export const serviceRollback: Verb = (noun, cli) =>
     .action(async (ref: string, options: FollowOptions & { detach?: true }) => {
       const service = await changeService(cli, ref, () => "rollback");
       cli.out.write(`${ref}\n`);
-      if (!options.detach) await followServices(cli, [service], options);
+      if (options.detach) return;
+      if ((await followServices(cli, [service], options)) === "stable") await waitForRoutes(cli, [service]);
     });

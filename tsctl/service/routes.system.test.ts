@@ -68,6 +68,47 @@ describe("routes with a manager", () => {
     expect([service("web").specVersion, service("web").spec.loadBalancing]).to.deep.equal([2, undefined]);
   });
 
+  it("warns of each option that a replaced route loses", async () => {
+    await ok("secret create tls one");
+    const full = "host=x.a.org,port=80,allow-from=10.0.0.1,sticky=cookie,certificate=tls";
+    await ok(create("web", `-p ${full}`));
+    expect(await ok("route ls")).to.match(/ALLOW FROM.*\n.*10\.0\.0\.1/);
+    expect(await ok(update("web", `--publish-add ${full.replace("80", "81")}`))).not.to.contain("loses");
+    expect(await ok(update("web", "--publish-add x.a.org:80"))).to.match(
+      /loses its allowed sources.*\n.*loses its certificate tls.*\n.*loses its sticky cookie/,
+    );
+    expect(await ok("route ls")).not.to.contain("ALLOW FROM");
+  });
+
+  it("corrects a path after the port", async () => {
+    for (const [given, meant] of Object.entries({
+      "x.test:80/api": "x.test/api:80",
+      "x.test:80/api/v-1/http": "x.test/api/v-1:80/http",
+      "x.test:80/https/api": "x.test/api:80/https",
+    }))
+      await refused(create("web", `-p ${given}`), new RegExp(`"${meant}"`));
+    expect((await run(create("web", "-p x.test:80/tcp"))).err).not.to.contain("x.test/tcp");
+  });
+
+  it("refers routes in `ports` to `x-ports`", async () => {
+    for (const port of ["q.test:80/https", "q.test:80", { host: "q.test", port: 80 }])
+      await refused(deploy({}, { services: { a: { image, ports: [port] } } }), /Move it to x-ports/);
+  });
+
+  it("refers `net why` from a host with a port to its URL", async () => {
+    await refused("net why outside shop.test:443", /https:\/\/shop.test/);
+    await refused("net why outside shop.test:80", /http:\/\/shop.test/);
+  });
+
+  it("warns of a floating address on no node's LAN", async () => {
+    const node = state().get("node", "m1");
+    const description = { ...node.description, routes: ["192.0.2.0/24"] };
+    await manager.replicated.write((tx) => tx.put("node", { ...node, description }));
+    expect(await ok("cluster update --floating-address 192.0.2.50,198.51.100.50"))
+      .to.contain("198.51.100.50 is on no node's LAN")
+      .and.not.contain("192.0.2.50");
+  });
+
   it("refuses services that proxies can't reach", async () => {
     for (const network of ["host", "none"])
       await refused(create("web", `-p a.org:80 --network ${network}`), /--publish: the proxy can't reach/);
@@ -157,7 +198,7 @@ describe("routes with a manager", () => {
     await ok(create("api", route("x.a.org", "/api")));
     await ok(update("web", "--replicas 2"));
     await refused("secret rm tls", /web, api|api, web/);
-    await refused("secret rotate tls foreign", /new version has a certificate for b.org/);
+    await refused("secret rotate tls foreign", /^tsctl: content of foreign: .*new version has a certificate for b.org/);
     await ok("secret rotate tls two");
     await ok("service rollback -d web");
     expect([pemOf("web"), pemOf("api")]).to.deep.equal([two, two]);

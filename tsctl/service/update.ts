@@ -10,7 +10,7 @@ import { type RegistryAuthFlag, registryAuth } from "#tsctl/flags/registry-auth.
 import { warnAboutMissing } from "#tsctl/flags/removals.ts";
 import { warn } from "#tsctl/output/control-characters.ts";
 import { collect } from "#tsctl/output/list.ts";
-import { printUrls } from "#tsctl/route/urls.ts";
+import { printUrls, waitForRoutes } from "#tsctl/route/urls.ts";
 import { changeService, type ServiceChange } from "#tsctl/service/change.ts";
 import { type FollowOptions, followServices } from "#tsctl/service/follow.ts";
 import { updateOptions } from "#tsctl/service/options.ts";
@@ -74,5 +74,7 @@ Examples:
       cli.out.write(`${ref}\n`);
       if (flags.detach) return;
       const outcome = await followServices(cli, [service], { ...flags, includesRuns: flags.force === true });
-      if (outcome === "stable") await printUrls(cli, [service], flags);
+      if (outcome !== "stable") return;
+      await waitForRoutes(cli, [service]);
+      await printUrls(cli, [service], flags);
     });

@@ -1,7 +1,7 @@
 import { type Command, Option } from "commander";
 import type { Service } from "#proto/gen/types.ts";
 import type { Verb } from "#tsctl/cli.ts";
-import { printUrls } from "#tsctl/route/urls.ts";
+import { printUrls, waitForRoutes } from "#tsctl/route/urls.ts";
 import { followServices } from "#tsctl/service/follow.ts";
 import { describeAction } from "#tsctl/stack/describe-action.ts";
 import { stackFileOptions } from "#tsctl/stack/read.ts";
@@ -65,6 +65,7 @@ export const stackDeploy: Verb = (noun, cli) =>
       for (const { kind, action, id } of actions)
         if (kind === "service" && action !== "remove") followed.push((await control.getService({ ref: id })).service!);
       const outcome = await followServices(cli, followed, options);
+      if (outcome === "stable") await waitForRoutes(cli, followed);
       const hasFailed = outcome === "failed" || (outcome === "stable" && !(await passesTests(cli, stack, tests)));
       if (outcome === "stable" && !hasFailed) await printUrls(cli, followed, options);
       if (hasFailed && (options.rollbackOnFailure || options.test)) await restoreStack(cli, actions, followed, options);

@@ -1,6 +1,9 @@
 // The call of the Control API that lists routes with their state. Viewers may call it, so it returns no keys.
+import type { Clock } from "#base/clock.ts";
 import { naturalOrder } from "#base/text/natural-order.ts";
 import { routeCertificate } from "#control-plane/certificates/route-certificate.ts";
+import { untilServed } from "#control-plane/certificates/until-served.ts";
+import type { Dispatcher } from "#control-plane/dispatcher/dispatcher.ts";
 import { endpointItem } from "#control-plane/node-view/items.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { Route } from "#proto/gen/route.ts";
@@ -71,11 +74,22 @@ export const listRoutes = (tx: ReadTx, { serviceIds }: ListRoutesRequest): ListR
   return {
     routes: services.flatMap(statusesOf).sort((a, b) => naturalOrder(routeKey(a.route!), routeKey(b.route!))),
     localCaPem: tx.cluster()?.issuers?.localCa?.certificatePem ?? "",
+    lateNodes: [],
     failedProxies: nodes.flatMap((node) =>
       node.description?.proxy?.error ? failureOf(node, node.description.proxy.error) : [],
     ),
   };
 };
 
-export const routeHandlers = ({ read }: StateAccess) =>
-  ({ listRoutes: (request) => read((tx) => listRoutes(tx, request)) }) satisfies ControlHandlers;
+export const routeHandlers = ({ read, state }: StateAccess, dispatcher: Pick<Dispatcher, "caughtUp">, clock: Clock) =>
+  ({
+    async listRoutes(request, { signal }) {
+      const list = (): Promise<ListRoutesResponse> => read((tx) => listRoutes(tx, request));
+      if (!request.wait) return list();
+      const routes = await read((tx) =>
+        [...new Set(request.serviceIds)].flatMap((id) => routesOf(tx.get("service", id))),
+      );
+      const lateNodes = await untilServed(state, routes, dispatcher, clock, signal);
+      return { ...(await list()), lateNodes };
+    },
+  }) satisfies ControlHandlers;

@@ -7,7 +7,7 @@ import type { ImageResolver } from "#control-plane/api/resolve-images.ts";
 import type { Broker } from "#control-plane/dispatcher/broker.ts";
 import { allowMissingImages } from "#control-plane/operations/images.ts";
 import * as ops from "#control-plane/operations/index.ts";
-import { openedRouteWarnings } from "#control-plane/operations/routes/checks.ts";
+import { lostOptionWarnings } from "#control-plane/operations/routes/checks.ts";
 import { rolloutOf } from "#control-plane/orchestrator/rollout.ts";
 import { isSuspended } from "#control-plane/orchestrator/slot.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
@@ -85,7 +85,7 @@ export const serviceHandlers = (
       const stored = state.get("service", request.id)?.spec;
       const alone = request.rollback || hasPortOnAddress(request.spec) || hasNewRoutes(request.spec, stored);
       const written = await write(call, update, { alone });
-      warnings.push(...openedRouteWarnings(stored, written.spec));
+      warnings.push(...lostOptionWarnings(stored, written.spec));
       warnings.push(...ops.serviceWarnings(state, written, answers));
       return { service: current("service", written), warnings };
     },

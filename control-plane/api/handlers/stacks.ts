@@ -13,7 +13,7 @@ import { imageWarnings } from "#control-plane/operations/images.ts";
 import * as ops from "#control-plane/operations/index.ts";
 import { enforcementWarnings } from "#control-plane/operations/policy/enforceable.ts";
 import { policyWarnings, removalWarnings, restrictionsOf } from "#control-plane/operations/policy/warnings.ts";
-import { openedRouteWarnings, routeWarnings } from "#control-plane/operations/routes/checks.ts";
+import { lostOptionWarnings, routeWarnings } from "#control-plane/operations/routes/checks.ts";
 import { volumeWarnings } from "#control-plane/operations/volume-warnings.ts";
 import type { Tx, WriteContext } from "#control-plane/state/types.ts";
 import { type DeployStackRequest, type DeployStackResponse, ResolveImage } from "#proto/gen/control.ts";
@@ -49,7 +49,7 @@ export const stackHandlers = (
         for (const warning of openPortWarnings(tx, stored)) warnings.add(warning);
         for (const warning of enforcementWarnings(tx, stored.task)) warnings.add(`${specName(spec)}: ${warning}`);
         const before = state.serviceByName(specName(spec))?.spec;
-        for (const warning of openedRouteWarnings(before, stored)) warnings.add(warning);
+        for (const warning of lostOptionWarnings(before, stored)) warnings.add(warning);
         for (const warning of volumeWarnings(tx, stored)) warnings.add(warning);
       });
       const written = services.map((spec) => tx.serviceByName(specName(spec))!);

@@ -29,10 +29,10 @@ const connectionFailure = (error: NodeJS.ErrnoException): Failure => {
   const { host } = new URL(calls.getStore()!.authority.directory);
   const { code = "", message } = error;
   const reason = code === "ERR_CANCELED" ? `no answer within ${ANSWER_LIMIT_MS / 1_000} s` : message || code;
-  return {
-    code: /CERT|UNABLE_TO_VERIFY/.test(code) ? "authority_untrusted" : "authority_down",
-    detail: `${host}: ${reason}`,
-  };
+  if (!/CERT|UNABLE_TO_VERIFY/.test(code)) return { code: "authority_down", detail: `${host}: ${reason}` };
+  // After a semicolon, Node.js recommends a flag of its own.
+  const advice = /SELF_SIGNED|UNABLE_TO/.test(code) ? " (see --acme-ca)" : "";
+  return { code: "authority_untrusted", detail: `${host}: ${reason.split(";")[0]}${advice}` };
 };
 
 // This only affects the thread.

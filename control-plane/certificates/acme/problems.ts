@@ -1,6 +1,7 @@
 // Translates the errors of an authority (RFC 8555 section 6.7) to failures. Pure.
 import { ownValue } from "#base/own-value.ts";
 import type { Failure } from "#control-plane/certificates/failure.ts";
+import { canonicalAddress, isAddress } from "#net/model/cidr.ts";
 import type { CertificateFailureCode } from "#proto/model/certificate.ts";
 
 type Problem = { readonly type?: unknown; readonly detail?: unknown } | null | undefined;
@@ -27,11 +28,20 @@ export const typeOf = (problem: unknown): string =>
 
 const detailOf = (problem: unknown, otherwise: string): string => String((problem as Problem)?.detail ?? otherwise);
 
+/** Let's Encrypt lists its connections in the challenge. Pebble only passes on the error of Go's dialer. */
+const addressUsedFor = (challenge: unknown, detail: string): string | undefined => {
+  const records = (challenge as { readonly validationRecord?: unknown } | undefined)?.validationRecord;
+  const recorded: unknown = Array.isArray(records) ? records.at(-1)?.addressUsed : undefined;
+  const address = recorded ?? /dial tcp \[?([\da-f.:]{2,45})\]?:\d+: /.exec(detail)?.[1];
+  return typeof address === "string" && isAddress(address) ? canonicalAddress(address) : undefined;
+};
+
 /** For the error in an invalid order or challenge. */
-export const validationFailure = (problem: unknown): Failure => {
+export const validationFailure = (problem: unknown, challenge?: unknown): Failure => {
   const type = typeOf(problem);
   const code = type === "unauthorized" ? "name_points_elsewhere" : (ownValue(CODES, type) ?? "failed");
-  return { code, detail: detailOf(problem, "the order is invalid or has expired"), isRejection: true };
+  const detail = detailOf(problem, "the order is invalid or has expired");
+  return { code, detail, isRejection: true, addressUsed: addressUsedFor(challenge, detail) };
 };
 
 /** For an answer with an error status. */

@@ -51,7 +51,10 @@ export const createOrder = (login: Login, host: string): Promise<Outcome<Certifi
     return { directory: login.authority.directory, account: login.account.url, url, keyPem, challenges: [] };
   });
 
-const rejected = (problem: unknown): OrderState => ({ needs: "replacement", failure: validationFailure(problem) });
+const rejected = (problem: unknown, challenge?: unknown): OrderState => ({
+  needs: "replacement",
+  failure: validationFailure(problem, challenge),
+});
 
 export const readOrder = (login: Login, url: string): Promise<Outcome<OrderState>> =>
   withClient(login, async (client): Promise<OrderState> => {
@@ -65,12 +68,13 @@ export const readOrder = (login: Login, url: string): Promise<Outcome<OrderState
     });
     const retryAfterMs = lastRetryAfterMs();
     const challenge = authorization?.challenges.find(({ type }) => type === "http-01");
-    if (order.status !== "pending" || challenge?.status === "invalid") return rejected(challenge?.error ?? order.error);
+    if (order.status !== "pending" || challenge?.status === "invalid")
+      return rejected(challenge?.error ?? order.error, challenge);
     if (authorization?.status === "valid") return { needs: "time", retryAfterMs };
     if (typeof challenge?.token !== "string" || !TOKEN.test(challenge.token))
       return rejected({ detail: "the authority offers no usable HTTP-01 challenge" });
     // An authority that repeats a failed validation reports the error in the meantime (section 8.2).
-    if (challenge.error !== undefined) return rejected(challenge.error);
+    if (challenge.error !== undefined) return rejected(challenge.error, challenge);
     if (challenge.status !== "pending") return { needs: "time", retryAfterMs };
     const keyAuthorization = await client.getChallengeKeyAuthorization(challenge);
     return {

@@ -5,6 +5,7 @@ import { proxyPortIssues, routeConflicts } from "#control-plane/orchestrator/rou
 import { countsForCluster } from "#control-plane/reports/counts-for-cluster.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { driverProperties } from "#net/model/drivers.ts";
+import type { Route } from "#proto/gen/route.ts";
 import { PortConfig, PortProtocol, type Service, type ServiceSpec } from "#proto/gen/types.ts";
 import { specName } from "#proto/model/object-names.ts";
 import { PROXY_PORTS, routeKey } from "#proto/model/route.ts";
@@ -41,12 +42,21 @@ export const routeWarnings = (tx: ReadTx, specs: readonly (ServiceSpec | undefin
   return proxyListeners(tx).map(({ text }) => `${text}, so that node serves no routes on this port`);
 };
 
-/** A route is replaced as a whole, so it is easy to lose its allowed sources by accident. */
-export const openedRouteWarnings = (before: ServiceSpec | undefined, after: ServiceSpec | undefined): string[] => {
-  const restricted = new Set(before?.routes.filter(({ allowFrom }) => allowFrom.length > 0).map(routeKey));
-  return (after?.routes ?? [])
-    .filter((route) => route.allowFrom.length === 0 && restricted.has(routeKey(route)))
-    .map((route) => `the route ${routeKey(route)} loses its allowed sources, so all clients can use it`);
+const lostOptions = (old: Route, next: Route): string[] => [
+  ...(old.allowFrom.length > 0 && next.allowFrom.length === 0 ? ["allowed sources, so all clients can use it"] : []),
+  ...(old.certificate && !next.certificate ? [`certificate ${old.certificate}`] : []),
+  ...(old.sticky && !next.sticky ? [`sticky ${old.sticky}`] : []),
+];
+
+/** A route is replaced as a whole, so it is easy to lose its options by accident. */
+export const lostOptionWarnings = (before: ServiceSpec | undefined, after: ServiceSpec | undefined): string[] => {
+  const former = new Map(before?.routes.map((route) => [routeKey(route), route]));
+  return (after?.routes ?? []).flatMap((route) => {
+    const key = routeKey(route);
+    return lostOptions(former.get(key) ?? route, route).map(
+      (lost) => `the route ${key} loses its ${lost}. To keep an option, repeat it in the new route`,
+    );
+  });
 };
 
 /** Throws TswarmError `conflict`, which names both services. */

@@ -6,10 +6,11 @@ import type { PortConfig } from "#proto/gen/types.ts";
 import { MAX_ENTRIES } from "#specs/all-fields.ts";
 import { pairRanges, parsePortRange, parseShortPort, TOO_MANY_PORTS } from "#specs/network/port-text.ts";
 import { MODES, PROTOCOLS } from "#specs/network/ports.ts";
+import { isRouteText } from "#specs/route/text.ts";
 import type { Placed } from "#specs/settings/setting.ts";
 import { PORT } from "#specs/stack/keys.ts";
 import { lastOfEach } from "#specs/stack/lists.ts";
-import { addIssue, fields, items, missing, text, type Value } from "#specs/stack/reader.ts";
+import { addIssue, fields, items, missing, text, type Value, valueAt } from "#specs/stack/reader.ts";
 
 const range = (value: Value | undefined) => {
   const written = text(value);
@@ -66,5 +67,13 @@ export const readPorts = (
   return lastOfEach(placed, (port, i) => (port.published === 0 ? i : JSON.stringify(port)));
 };
 
-export const ports = (list: Value | undefined): Placed<PortConfig>[] =>
-  readPorts(list, (at) => (at.node.kind === "mapping" ? longPort(at) : parseShortPort(text(at))));
+const IS_ROUTE: Problem = { reason: "it has a host name or a protocol of a route", remedy: "Move it to x-ports" };
+
+const readPort = (at: Value): PortConfig[] | Problem => {
+  if (at.node.kind === "mapping") return valueAt(at, "host") && !valueAt(at, "target") ? IS_ROUTE : longPort(at);
+  const written = text(at);
+  const read = parseShortPort(written);
+  return "reason" in read && isRouteText(written) ? IS_ROUTE : read;
+};
+
+export const ports = (list: Value | undefined): Placed<PortConfig>[] => readPorts(list, readPort);

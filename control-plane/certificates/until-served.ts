@@ -1,0 +1,37 @@
+// Lets a command end when its routes can be used.
+import type { Clock } from "#base/clock.ts";
+import type { Dispatcher } from "#control-plane/dispatcher/dispatcher.ts";
+import type { ReplicatedState } from "#control-plane/replicated/replicated-state.ts";
+import type { ReadTx } from "#control-plane/state/types.ts";
+import type { Route } from "#proto/gen/route.ts";
+import { untilNodesCaughtUp } from "./nodes.ts";
+import { routeCertificate } from "./route-certificate.ts";
+
+/** For the local CA, and again for the nodes. */
+const LIMIT_MS = 10_000;
+
+const awaitsLocalCa = (tx: ReadTx, route: Route): boolean => {
+  const certificate = routeCertificate(tx, route);
+  return certificate?.source === "local" && certificate.ordering;
+};
+
+/** Waits for certificates of the local CA, but for no authority, and then for the proxies. Returns the names of late nodes. */
+export const untilServed = async (
+  state: ReplicatedState["state"],
+  routes: readonly Route[],
+  dispatcher: Pick<Dispatcher, "caughtUp">,
+  clock: Clock,
+  signal: AbortSignal,
+): Promise<string[]> => {
+  const pending = [...routes];
+  const { promise, resolve } = Promise.withResolvers<void>();
+  const check = (): void => {
+    while (pending.length > 0 && !awaitsLocalCa(state, pending.at(-1)!)) pending.pop();
+    if (pending.length === 0 || signal.aborted) resolve();
+  };
+  check();
+  const stops = [state.watch(check), clock.after(LIMIT_MS, resolve)];
+  await promise;
+  for (const stop of stops) stop();
+  return untilNodesCaughtUp(state, dispatcher, clock, signal, LIMIT_MS);
+};
