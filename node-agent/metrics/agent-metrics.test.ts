@@ -28,6 +28,7 @@ describe("the metrics of the agent", () => {
       },
       meter: { containers: async () => new Map([["t", { memoryBytes: 512 } as never]]) },
       networking: {
+        proxy: { status: () => undefined },
         counts: () => ({
           driftFound: 5,
           driftRepaired: 4,

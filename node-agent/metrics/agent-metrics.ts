@@ -26,7 +26,7 @@ export type AgentMetricsOptions = {
   readonly node: Pick<ClusterNode, "info" | "session" | "control">;
   readonly tasks: Pick<TaskRunner, "statuses" | "get" | "interruptedConnections">;
   readonly meter: Pick<Meter, "containers">;
-  readonly networking: Pick<Networking, "counts">;
+  readonly networking: Pick<Networking, "counts" | "proxy">;
   readonly denials: Pick<Denials, "totals">;
   readonly supervisor: Pick<Supervisor, "errors">;
   readonly health: Pick<NodeHealth, "describe" | "fullestDisk" | "removedImages">;
@@ -55,6 +55,8 @@ export const createAgentMetrics = (options: AgentMetricsOptions): CollectMetrics
     const ofServices = (value: (usage: ValueOf<ServiceUsage>) => number): Record<string, number> =>
       Object.fromEntries([...usage].map(([service, sums]) => [service, value(sums)]));
     const counts = networking.counts();
+    const proxy = networking.proxy.status();
+    const routed = proxy && (await networking.proxy.counts());
     const disk = health.fullestDisk();
     const held = options.floating.status()?.addresses ?? [];
     const { user, system } = process.cpuUsage();
@@ -83,6 +85,9 @@ export const createAgentMetrics = (options: AgentMetricsOptions): CollectMetrics
       tswarm_network_backends: counts.backends,
       tswarm_published_ports: counts.publishedPorts,
       tswarm_published_ports_unavailable: counts.unavailablePorts,
+      tswarm_proxy_up: proxy && Number(proxy.error === ""),
+      tswarm_proxy_requests_total: routed?.requests,
+      tswarm_proxy_server_errors_total: routed?.serverErrors,
       tswarm_dns_queries_total: counts.dnsQueries,
       tswarm_policy_denied_total: denials.totals("denied"),
       tswarm_policy_audited_total: denials.totals("audited"),

@@ -89,6 +89,20 @@ export const AGENT_METRICS = {
     type: "gauge",
     help: "Published ports that are missing on this node, because other programs use them.",
   },
+  tswarm_proxy_up: {
+    type: "gauge",
+    help: "1 if the proxy of this node runs and has its ports, otherwise 0. Absent without routes.",
+  },
+  tswarm_proxy_requests_total: {
+    type: "counter",
+    label: "service",
+    help: "Requests for a service at the proxy of this node.",
+  },
+  tswarm_proxy_server_errors_total: {
+    type: "counter",
+    label: "service",
+    help: "Requests for a service that got a status from 500 to 599 at the proxy of this node.",
+  },
   tswarm_dns_queries_total: {
     type: "counter",
     label: "outcome",

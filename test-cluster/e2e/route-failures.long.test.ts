@@ -11,7 +11,6 @@ import { endAgent, hasProxyRemains, proxyError, proxyPids, type Visitor, visit }
 const URL = "https://shop.test/";
 const ADDRESSES = ["192.168.33.1", "192.168.33.2", "192.168.33.3"] as const;
 const LOAD: Load = { host: "shop.test", kinds: ["fresh", "kept", "http2", "websocket"], addresses: ADDRESSES };
-const PROGRAM = "/usr/sbin/haproxy";
 
 describe("routes during failures", () => {
   let cluster: TestCluster;
@@ -43,6 +42,8 @@ describe("routes during failures", () => {
     await reports("node2", /port 80\/tcp of this host is in use by busybox/);
     await visitor.untilServed(URL);
     process.kill(listener);
+    // The node itself tries once a minute.
+    await eventually("the port is repaired", 5_000, () => at("net", "doctor", "--repair"));
     await isHealthy();
     await visitor.untilServed("http://shop.test/");
     at("net", "doctor");
@@ -58,15 +59,16 @@ describe("routes during failures", () => {
   });
 
   it("uses the other proxies on a node without HAProxy, which still runs and drains tasks", async () => {
-    // The node has a mount namespace of its own.
-    cluster.onHost("node3", "mount", "--bind", "/dev/null", PROGRAM);
+    // A whiteout hides the program in the node's own mount namespace.
+    const hide = 'mkdir "$0"; mknod "$0/haproxy" c 0 0; mount -t overlay -o "lowerdir=$0:/usr/sbin" overlay /usr/sbin';
+    cluster.onHost("node3", "sh", "-ec", hide, `${cluster.node("node3").dir}/hidden`);
     cluster.onHost("node3", "kill", "-KILL", ...proxyPids(cluster, "node3").map(String));
-    await reports("node3", /install/i);
+    await reports("node3", /apt-get install haproxy/);
     await visitor.untilServed(URL);
     expect(echoAt("node3").headers["x-forwarded-for"]).to.equal(visitor.ipv4);
     await withoutLoss(visitor, { ...LOAD, kinds: ["fresh", "kept"] }, async () => {
       at("service", "update", "--force", "shop");
-      cluster.onHost("node3", "umount", PROGRAM);
+      cluster.onHost("node3", "umount", "--lazy", "/usr/sbin");
       await isHealthy();
     });
   });
@@ -101,7 +103,14 @@ describe("routes during failures", () => {
     await isHealthy();
   });
 
-  it("answers all new requests after the loss of a node", async () => {
+  it("connects to another task after the loss of a node", async () => {
+    // A request on a connection that a proxy already has to the lost task fails, since the task may have received it.
+    for (const node of ["node1", "node2"]) {
+      const sockets = [`--net=/proc/${proxyPids(cluster, node)[0]}/ns/net`, "ss", "-Htn", "state", "established"];
+      await eventually("the proxy is idle", 10_000, () => cluster.onHost(node, "nsenter", ...sockets) === "");
+    }
+    // Otherwise its kernel would still refuse connections.
+    cluster.setLink("node3", false);
     await cluster.kill("node3");
     for (let i = 0; i < 6; i++) for (const node of ["node1", "node2"]) expect(echoAt(node).url).to.equal("/");
   });

@@ -22,9 +22,9 @@ describe("routes", () => {
   let visitor: Visitor;
   const at = (...args: string[]): string => tsctl(cluster.node("node1"), ...args);
   const file = (name: string): string => join(cluster.layout.dir, name);
-  const deploy = (stack: string, ...routes: unknown[]): void => {
-    const web = { image: "localhost/web:1", "x-ports": routes, deploy: { replicas: 3 } };
-    writeFileSync(file("stack.yml"), JSON.stringify({ services: { web } }));
+  const deploy = (stack: string, route: object, secrets = {}): void => {
+    const web = { image: "localhost/web:1", "x-ports": [route], deploy: { replicas: 3 } };
+    writeFileSync(file("stack.yml"), JSON.stringify({ services: { web }, secrets }));
     at("stack", "deploy", "-c", file("stack.yml"), stack);
   };
 
@@ -118,7 +118,7 @@ describe("routes", () => {
     };
     await withoutLoss(visitor, LOAD, async () => {
       at("secret", "create", "own_tls", certificate("first"));
-      deploy("own", { host: "*.own.test", port: 80, certificate: "own_tls" });
+      deploy("own", { host: "*.own.test", port: 80, certificate: "own_tls" }, { own_tls: { external: true } });
       await visitor.untilServed("https://a.own.test/", "--cacert", file("first.crt"));
       at("secret", "rotate", "own_tls", certificate("second"));
       await visitor.untilServed("https://b.own.test/", "--cacert", file("second.crt"));

@@ -17,6 +17,7 @@ import {
 } from "#test-cluster/routes/visitor.ts";
 
 const URL = "https://shop.test/";
+const METRICS = "127.0.0.1:9323";
 const NODES = ["node1", "node2"];
 
 describe("a route", () => {
@@ -60,16 +61,27 @@ describe("a route", () => {
       expect(inNetworkOf(liveContainers(cluster)[0]!, "curl", ...args(address))).to.contain("shop.test");
   });
 
+  it("is explained by net why", () => {
+    expect(at("net", "why", "--timeout=30s", "node1", URL)).to.match(/proxies reach port 8000.*HTTP status 200/s);
+  });
+
   it("loses no request and no connection in an update, nor when an agent is killed", async () => {
     const pids = proxyPids(cluster, "node2");
     const { keptConnections } = await withoutLoss(visitor, load, async () => {
       await endAgent(cluster, "node2", "KILL");
-      await cluster.startAgent("node2");
+      await cluster.startAgent("node2", `--metrics-addr=${METRICS}`);
       at("service", "update", "--force", "shop");
       await eventually("the old task has ended", 10_000, () => liveContainers(cluster).length === 1);
     });
     expect(keptConnections).to.equal(4);
     expect(pids).to.include.members(proxyPids(cluster, "node2"));
+  });
+
+  it("has metrics", () => {
+    expect(cluster.onHost("node2", "curl", "-s", "--noproxy", "*", `http://${METRICS}/metrics`))
+      .to.match(/^tswarm_proxy_requests_total{service="shop"} [1-9]/m)
+      .and.contain('tswarm_proxy_server_errors_total{service="shop"} 0')
+      .and.contain("tswarm_proxy_up 1");
   });
 
   it("is served again after the proxies were killed", async () => {
