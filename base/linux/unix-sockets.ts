@@ -6,7 +6,7 @@ import { cFunction, check, lastErrno, libc } from "./glibc.ts";
 import { receiveMessage, SOCK_CLOEXEC, SOCK_DGRAM, SOCK_STREAM, SOL_SOCKET, socket } from "./sockets.ts";
 
 const cSocketpair = cFunction("int socketpair(int domain, int type, int protocol, void *fds)");
-const cSendto = cFunction("long sendto(int fd, void *data, ulong size, int flags, void *address, uint length)");
+export const cSendto = cFunction("long sendto(int fd, void *data, ulong size, int flags, void *address, uint length)");
 const cShutdown = cFunction("int shutdown(int fd, int how)");
 const cAccept4 = cFunction("int accept4(int fd, void *address, void *length, int flags)");
 

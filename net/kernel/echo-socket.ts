@@ -17,7 +17,7 @@ export const FAMILIES = {
 } as const;
 /** IP_PMTUDISC_DO: never send fragments. */
 export const FORBID_FRAGMENTS = 2;
-const ICMP_HEADER = 8;
+export const ICMP_HEADER = 8;
 /** Room for the headers of an answer. The rest is not needed. */
 const RECEIVE_BYTES = 128;
 /** The event loop continues after this many packets, so that a flood does not block the process. */
@@ -26,7 +26,7 @@ const MOST_AT_ONCE = 64;
 const MOST_BUFFERED = 10_000;
 
 /** The Internet checksum (RFC 1071). The kernel adds it to ICMPv6 packets itself. */
-const checksum = (bytes: Uint8Array): number => {
+export const checksum = (bytes: Uint8Array): number => {
   let sum = 0;
   for (let i = 0; i < bytes.length; i += 2) sum += (bytes[i]! << 8) | (bytes[i + 1] ?? 0);
   while (sum > 0xffff) sum = (sum & 0xffff) + (sum >>> 16);
@@ -38,7 +38,7 @@ const checksum = (bytes: Uint8Array): number => {
  * of sockets would fill its buffer.
  * @param headerLength loads the position of the ICMP header into X
  */
-const answersTo = (id: number, reply: number, headerLength: Instruction): Instruction[] => [
+export const answersTo = (id: number, reply: number, headerLength: Instruction): Instruction[] => [
   headerLength,
   [0x50, 0, 0, 0], // type
   [0x15, 0, 3, reply],

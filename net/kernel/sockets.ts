@@ -9,7 +9,7 @@ import { withNetns } from "./netns.ts";
 import { attachFilter, type Instruction } from "./socket-filter.ts";
 
 export const SO_REUSEADDR = 2;
-const SO_RCVBUFFORCE = 33;
+export const SO_RCVBUFFORCE = 33;
 const IPPROTO_IPV6 = 41;
 const IPV6_V6ONLY = 26;
 const PROTOCOLS = { tcp: 0, udp: 0, sctp: 132 } as const;

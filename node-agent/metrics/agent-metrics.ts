@@ -92,6 +92,8 @@ export const createAgentMetrics = (options: AgentMetricsOptions): CollectMetrics
       tswarm_policy_denied_total: denials.totals("denied"),
       tswarm_policy_audited_total: denials.totals("audited"),
       tswarm_network_pings_total: counts.pings,
+      tswarm_network_peers: counts.peers,
+      tswarm_network_peer_suspicions_total: counts.suspicions,
       tswarm_agent_event_loop_longest_turn_seconds: longestTurnMs() / 1_000,
       tswarm_agent_cpu_seconds_total: (user + system) / 1e6,
       tswarm_agent_resident_memory_bytes: process.memoryUsage.rss(),

@@ -126,6 +126,15 @@ export const AGENT_METRICS = {
     label: "outcome",
     help: "Pings from containers of this node to those of other nodes, which test the network between them.",
   },
+  tswarm_network_peers: {
+    type: "gauge",
+    label: "state",
+    help: "Hosts that this node watches: answering, suspected (their backends are avoided), or unknown (they have never answered).",
+  },
+  tswarm_network_peer_suspicions_total: {
+    type: "counter",
+    help: "Times that a watched host has stopped answering.",
+  },
   tswarm_agent_event_loop_longest_turn_seconds: {
     type: "gauge",
     help: "The longest time in the last one to two minutes in which the agent was busy without a break.",

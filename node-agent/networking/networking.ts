@@ -33,6 +33,14 @@ import { type HostReconciler, startHostReconciler } from "#node-agent/networking
 import { createLanAddresses } from "#node-agent/networking/lan/lan-addresses.ts";
 import { pingSources } from "#node-agent/networking/node-pings.ts";
 import { type PathProbes, startPathProbes } from "#node-agent/networking/path-probes.ts";
+import { createHostPings } from "#node-agent/networking/peers/host-pings.ts";
+import {
+  createPeerWatch,
+  type PeerCounts,
+  type PeerWatch,
+  type RunningPeerWatch,
+} from "#node-agent/networking/peers/peer-watch.ts";
+import { containersOn } from "#node-agent/networking/peers/targets.ts";
 import { portInUseError } from "#node-agent/networking/published-ports.ts";
 import { withResolverNotices } from "#node-agent/networking/resolver-notices.ts";
 import { createUsableBackends, isServing } from "#node-agent/networking/usable-backends.ts";
@@ -46,7 +54,7 @@ import type { LanAddress } from "#proto/gen/dispatcher.ts";
 import type { EncryptionKey, Network, Task, TaskStatus } from "#proto/gen/types.ts";
 import { specName } from "#proto/model/object-names.ts";
 
-export type NetworkingCounts = {
+export type NetworkingCounts = PeerCounts & {
   /** Objects that other programs have changed. */
   readonly driftFound: number;
   readonly driftRepaired: number;
@@ -102,6 +110,7 @@ export type Networking = {
   readonly served: { readonly doctor: Pick<Doctor, "examine" | "follow">; readonly faults: HostReconciler["faults"] };
   readonly tables: HostReconciler["tables"];
   readonly proxy: ProxyReports;
+  readonly peerWatch: PeerWatch;
   /** What happened since the start, for metrics. */
   counts(): NetworkingCounts;
   /** Returns the lookups of names that have failed since the last call. */
@@ -181,6 +190,7 @@ const countsOf = (
   { doctor, ports, applyRunner, inputs: { view } }: HostReconciler,
   { queries }: DnsServers,
   paths: PathProbes,
+  peerWatch: RunningPeerWatch,
 ): NetworkingCounts => {
   const { found, repaired } = doctor.drift();
   const { available, unavailable } = ports.counts();
@@ -193,12 +203,14 @@ const countsOf = (
     unavailablePorts: unavailable,
     dnsQueries: queries(),
     pings: paths.counts(),
+    ...peerWatch.counts(),
   };
 };
 
 const pathProbesFor = (
   inputs: HostReconciler["inputs"],
   { runDir, hasManager, logger }: NetworkingOptions,
+  peerWatch: RunningPeerWatch,
   onRound: () => void,
 ): PathProbes =>
   startPathProbes({
@@ -206,6 +218,7 @@ const pathProbesFor = (
     view: () => inputs.view,
     nodeAddress: () => inputs.self.vtep,
     onRound,
+    onAnswer: peerWatch.containerAnswered,
     clock: realClock,
     logger,
   });
@@ -241,13 +254,17 @@ const followBackends = (
   dnsServers: DnsServers,
   proxy: NodeProxy,
   silent: PathProbes["silent"],
+  peerWatch: RunningPeerWatch,
   { statusOf, pidOf, hasManager }: NetworkingOptions,
 ) => {
   const { inputs, acknowledgements } = host;
   const backends = createUsableBackends({
     isServing: (task) => pidOf(task.id) > 0 && isServing(task, statusOf(task.id)),
-    // The managers know better which nodes are lost.
-    silent: () => (assigned === emptyView || hasManager() ? [] : silent()),
+    silent: () => [
+      ...containersOn(assigned, peerWatch.silent()),
+      // The managers know better which containers are dead.
+      ...(assigned === emptyView || hasManager() ? [] : silent()),
+    ],
   });
   /** The view as the managers have sent it. */
   let assigned = emptyView;
@@ -267,11 +284,13 @@ const followBackends = (
     const view = backends.filter(assigned);
     if ((["services", "published", "backends"] as const).some((part) => view[part] !== inputs.view[part])) use(view);
   };
+  peerWatch.onChange(refresh);
   return {
     refresh,
     update(view: View): void {
       assigned = view;
       host.faults.update(view);
+      peerWatch.update(view, inputs.self.vtep);
       use(backends.filter(view));
     },
     taskChanged(taskId: string): void {
@@ -282,6 +301,7 @@ const followBackends = (
       cancelRefresh?.();
       cancelRefresh = undefined;
       assigned = emptyView;
+      peerWatch.stop();
     },
   };
 };
@@ -329,12 +349,14 @@ const policyOptionsOf = ({ denials }: NetworkingOptions, obstacle: string): Poli
   beforeUnguard: () => denials().read(),
 });
 
-const exposedOf = ({ tables, ports, addresses, check, encryption }: HostReconciler) => ({
+const exposedOf = ({ tables, ports, addresses, check, encryption, inputs }: HostReconciler) => ({
   check,
   encryptionKeys: encryption.published,
   tables,
   portErrors: ports.errors,
   addresses,
+  isOwn: (ifname: string) => isOurHostName(ifname) || namedBridges(inputs.view).has(ifname),
+  hostGateway: (task?: Task) => hostGatewayOf(task, inputs.view.networks, inputs.self.ownVtep),
 });
 
 /** Starts the component. It changes nothing in the kernel until the node is in a cluster. */
@@ -368,10 +390,11 @@ export const startNetworking = (options: NetworkingOptions): Networking => {
     onViewApplied: () => serveAdopted(),
   });
   const { inputs, applyRunner, acknowledgements } = host;
-  const paths = pathProbesFor(inputs, options, () => views.refresh());
+  const peerWatch = createPeerWatch(createHostPings(runDir, realClock, logger), realClock, logger);
+  const paths = pathProbesFor(inputs, options, peerWatch, () => views.refresh());
   const dnsServers = resumeDnsServers(runDir, { netnsPath, ...dnsOptionsOf(host, options) });
   const proxy = proxyOn(host, netnsPath, options);
-  const views = followBackends(host, dnsServers, proxy, paths.silent, options);
+  const views = followBackends(host, dnsServers, proxy, paths.silent, peerWatch, options);
   /** Adopted tasks whose DNS server starts after the first apply, which restores missing namespaces. */
   const adopted = new Map<string, Task>();
 
@@ -386,7 +409,6 @@ export const startNetworking = (options: NetworkingOptions): Networking => {
 
   return {
     capabilities,
-    isOwn: (ifname) => isOurHostName(ifname) || namedBridges(inputs.view).has(ifname),
     async attach(task) {
       if (!hasOwnNamespace(task)) {
         requireFreePorts(task);
@@ -431,11 +453,11 @@ export const startNetworking = (options: NetworkingOptions): Networking => {
     served: { doctor: withResolverNotices(withPaths(host.doctor, paths), dnsServers.forwarders), faults: host.faults },
     ...exposedOf(host),
     proxy: proxyReports(proxy, host, logger),
-    counts: () => countsOf(host, dnsServers, paths),
+    peerWatch,
+    counts: () => countsOf(host, dnsServers, paths, peerWatch),
     ...{ failedLookups: dnsServers.failedLookups, resolvedName: dnsServers.resolvedName },
     lanAddresses: lan.of,
     lanProblem: lan.problemOf,
-    hostGateway: (task) => hostGatewayOf(task, inputs.view.networks, inputs.self.ownVtep),
     ...selfSetters(host),
     async removeAll() {
       views.forget();

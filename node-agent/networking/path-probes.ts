@@ -53,6 +53,8 @@ export type PathProbesOptions = {
   readonly ping: (taskId: string, address: string, timeoutMs: number) => Promise<Measured>;
   /** Called after each round of pings. */
   readonly onRound?: () => void;
+  /** Called with the address of a node when one of its containers has answered. */
+  readonly onAnswer?: (node: string) => void;
   readonly clock: Clock;
   readonly logger: Logger;
 };
@@ -146,6 +148,7 @@ export const startPathProbes = (options: PathProbesOptions): PathProbes => {
       const isAnswered = outcome === "answered";
       const key = keyOf(target);
       counts[isAnswered ? "answered" : "unanswered"]++;
+      if (isAnswered) options.onAnswer?.(target.node);
       // The container may have ended meanwhile.
       if (!read().pathOf.has(key)) return;
       states.set(key, afterPing(states.get(key), isAnswered, clock.now()));
