@@ -14,6 +14,10 @@ export const PERIOD_MS_PER_NODE = 10;
 export const heartbeatPeriodMs = (state: Pick<State, "cluster" | "count">): number =>
   Math.max(state.cluster()?.spec?.heartbeatMs || DEFAULT_PERIOD_MS, state.count("node") * PERIOD_MS_PER_NODE);
 
+/** Whether the operator has asked for more patience with silent nodes than the default. */
+export const isPeriodRaised = (state: Pick<State, "cluster">): boolean =>
+  (state.cluster()?.spec?.heartbeatMs ?? 0) > DEFAULT_PERIOD_MS;
+
 /** A node is down after this many heartbeat periods without a message. */
 export const MISSED_PERIODS = 3;
 /**

@@ -9,6 +9,7 @@ import type { Session } from "#control-plane/dispatcher/session.ts";
 import type { SilentNodes } from "#control-plane/dispatcher/silent-nodes.ts";
 import { createSilentNodes } from "#control-plane/dispatcher/silent-nodes.ts";
 import type { ViewSender } from "#control-plane/dispatcher/view-sender.ts";
+import { Witnesses } from "#control-plane/dispatcher/witnesses.ts";
 import { trustedRoots } from "#control-plane/identity/issuing-ca.ts";
 import type { Refusals } from "#control-plane/identity/refusals.ts";
 import { applyNodeSession, leaveNode } from "#control-plane/operations/nodes.ts";
@@ -70,6 +71,7 @@ export class Connections {
   #awaited = new Set<string>();
   /** Undefined unless this manager leads. */
   #heartbeats: Heartbeats | undefined;
+  #witnesses: Witnesses | undefined;
   #ack: { readonly periodMs: number; readonly message: ManagerMessage } | undefined;
 
   constructor(options: ConnectionOptions, views: Views, streams: Streams) {
@@ -84,6 +86,11 @@ export class Connections {
     return this.#sessions;
   }
 
+  /** Undefined unless this manager leads. */
+  get witnesses(): Pick<Witnesses, "report" | "clusterChanged"> | undefined {
+    return this.#witnesses;
+  }
+
   start(formerLeader: string | undefined): void {
     this.#heartbeats = createHeartbeats({
       clock: this.#options.clock,
@@ -96,11 +103,19 @@ export class Connections {
       .map((node) => node.id);
     this.#awaited = new Set(expected);
     this.#heartbeats.expect(expected, formerLeader);
+    this.#witnesses = new Witnesses({
+      ...this.#options,
+      state: this.#state,
+      sessions: this.#sessions,
+      onLost: (nodeId, witnesses) => this.#onHostLost(nodeId, witnesses),
+    });
   }
 
   stop(error: TswarmError): void {
     this.#heartbeats?.stop();
     this.#heartbeats = undefined;
+    this.#witnesses?.stop();
+    this.#witnesses = undefined;
     this.#silentNodes.clear();
     this.#awaited.clear();
     for (const session of [...this.#sessions.values()]) session.end(error);
@@ -174,6 +189,8 @@ export class Connections {
     session.out.put("accepted", () => ({ message: { $case: "accepted", value: accepted } }));
     this.#streams.connected(nodeId);
     this.#sendManagers(session);
+    this.#witnesses!.heard(nodeId);
+    this.#witnesses!.nodeChanged(nodeId);
     sendView();
     return session;
   }
@@ -184,6 +201,7 @@ export class Connections {
     const periodMs = heartbeatPeriodMs(this.#state);
     // The agent learns of a new period with the next answer.
     this.#heartbeats?.beat(nodeId, Math.max(periodMs, session.heartbeatMs));
+    this.#witnesses?.heard(nodeId);
     if (!isHeartbeat) return;
     session.heartbeatMs = periodMs;
     session.out.put("heartbeatAck", this.#heartbeatAck);
@@ -203,6 +221,7 @@ export class Connections {
   }
 
   nodeChanged(nodeId: string): void {
+    this.#witnesses?.nodeChanged(nodeId);
     const session = this.#sessions.get(nodeId);
     if (!session) return;
     this.#ensureReady(session);
@@ -210,6 +229,7 @@ export class Connections {
   }
 
   nodeRemoved(nodeId: string): void {
+    this.#witnesses?.nodeChanged(nodeId);
     this.#heartbeats?.forget(nodeId);
     this.#views.nodeLost(nodeId);
     this.#sessions.get(nodeId)?.end(nodeRemoved());
@@ -220,6 +240,7 @@ export class Connections {
     session.ended = true;
     this.#options.clock.after(RESET_MS, reset);
     this.#sessions.delete(session.nodeId);
+    this.#witnesses?.sessionEnded(session.nodeId);
     this.#views.unsubscribe(session.nodeId);
     session.out.fail(error);
     this.#streams.abandon(session.nodeId);
@@ -234,11 +255,20 @@ export class Connections {
 
   #onSilent(nodeId: string, silentMs: number): void {
     this.#options.logger.warn("node missed its heartbeats, marking it as down", { nodeId, silentMs });
+    this.#markDown(nodeId, `no heartbeat for ${Math.round(silentMs / 100) / 10} s`);
+  }
+
+  #onHostLost(nodeId: string, witnesses: readonly string[]): void {
+    this.#options.logger.warn("other nodes can't reach a node, marking it as down", { nodeId, witnesses });
+    this.#heartbeats?.forget(nodeId);
+    this.#markDown(nodeId, `no heartbeat, and its host does not answer ${witnesses.join(" or ")}`);
+  }
+
+  #markDown(nodeId: string, reason: string): void {
     this.#awaited.delete(nodeId);
-    const reason = "no heartbeat for three periods: open a new session";
-    this.#sessions.get(nodeId)?.end(new TswarmError("unavailable", reason));
+    this.#sessions.get(nodeId)?.end(new TswarmError("unavailable", `${reason}: open a new session`));
     this.#views.nodeLost(nodeId);
-    this.#silentNodes.add(nodeId, `no heartbeat for ${Math.round(silentMs / 100) / 10} s`);
+    this.#silentNodes.add(nodeId, reason);
   }
 
   /** Corrects the state of a node that opened a session while it was being marked as down. */

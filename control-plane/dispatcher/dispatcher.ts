@@ -83,6 +83,8 @@ const createSessionHandler = (
         return descriptions.receive(session, admission.description(session, message.value));
       case "applied":
         return void views.applied(session, message.value.sequence);
+      case "silentHosts":
+        return void connections.witnesses?.report(session.nodeId, message.value);
       case "leave":
         return connections.leave(session.nodeId);
       default:
@@ -172,6 +174,7 @@ export const createDispatcher = (options: ConnectionOptions): Dispatcher => {
   const onBatch = (batch: StateBatch): void => {
     views.update(batch);
     for (const { table, action, object } of batch.events) {
+      if (table === "cluster") connections.witnesses?.clusterChanged();
       if (table !== "node") continue;
       if (action === "remove") {
         descriptions.forget(object.id);

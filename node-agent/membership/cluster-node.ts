@@ -64,7 +64,10 @@ export type NodeOptions = {
   readonly logger: Logger;
   readonly supervisor: Pick<Supervisor, "keep">;
   /** The callbacks of a session into other parts of the agent. */
-  readonly session: Pick<SessionOptions, "description" | "statuses" | "onAccepted" | "onAssignments" | "onStream">;
+  readonly session: Pick<
+    SessionOptions,
+    "description" | "statuses" | "onAccepted" | "onAssignments" | "onStream" | "witness"
+  >;
   /**
    * Called when the node has joined a cluster, and when any field of `member` changes. Its address is used as the VTEP.
    */

@@ -7,6 +7,7 @@ import { createHeartbeat } from "#node-agent/session/heartbeat.ts";
 import type { ManagerChoice } from "#node-agent/session/manager-choice.ts";
 import type { SessionOptions } from "#node-agent/session/options.ts";
 import { createStatusQueue } from "#node-agent/session/status-queue.ts";
+import type { WitnessStream } from "#node-agent/session/witness.ts";
 import {
   type AgentMessage,
   DispatcherDefinition,
@@ -38,14 +39,34 @@ export type LeaderLink = {
   stop(): void;
 };
 
-const heartbeatFor = (
-  { clock, random }: SessionOptions,
+/** Watches the manager of one stream, by heartbeats and by probes of its host. `onSilence` is called if it is lost. */
+const watchManager = (
+  { clock, random, witness }: SessionOptions,
   outbox: Outbox<AgentMessage>,
   formerPeriodMs: number,
-  onSilence: () => void,
-): ReturnType<typeof createHeartbeat> => {
+  onSilence: (isStillSilent?: () => boolean) => void,
+) => {
   const send = (): void => outbox.put("heartbeat", () => ({ message: { $case: "heartbeat", value: {} } }));
-  return createHeartbeat({ clock, random, formerPeriodMs, send, onSilence });
+  const heartbeat = createHeartbeat({ clock, random, formerPeriodMs, send, onSilence });
+  const stream: WitnessStream = {
+    report: (value) => outbox.put("silentHosts", () => ({ message: { $case: "silentHosts", value } })),
+    sendHeartbeat: send,
+    onLeaderLost: onSilence,
+  };
+  return {
+    period: heartbeat.period,
+    received({ message }: ManagerMessage): void {
+      heartbeat.received();
+      witness?.leaderHeard();
+      if (message?.$case === "accepted") heartbeat.start(message.value.heartbeatMs);
+      else if (message?.$case === "heartbeatAck") heartbeat.setPeriod(message.value.heartbeatMs);
+      else if (message?.$case === "watchHosts") witness?.watch(message.value, stream);
+    },
+    stop(): void {
+      heartbeat.stop();
+      witness?.streamEnded(stream);
+    },
+  };
 };
 
 export const createLeaderLink = (options: SessionOptions, choice: ManagerChoice): LeaderLink => {
@@ -105,9 +126,9 @@ export const createLeaderLink = (options: SessionOptions, choice: ManagerChoice)
     const description = await options.description();
     const channel = options.dial(address);
     const outbox = createOutbox<AgentMessage>();
-    const heartbeat = heartbeatFor(options, outbox, formerPeriodMs, () => {
+    const watch = watchManager(options, outbox, formerPeriodMs, (isStillSilent) => {
       logger.warn("manager does not respond", { manager: address });
-      choice.silent(address);
+      choice.silent(address, isStillSilent);
       stopping.abort();
     });
     try {
@@ -117,16 +138,13 @@ export const createLeaderLink = (options: SessionOptions, choice: ManagerChoice)
       for await (const message of createClient(DispatcherDefinition, channel).session(outbox, stopping)) {
         // Ignore messages that arrive after the session was stopped.
         if (stopping.signal.aborted) break;
-        heartbeat.received();
-        if (message.message?.$case === "accepted") {
-          accept(message.message.value, address, channel, outbox);
-          heartbeat.start(message.message.value.heartbeatMs);
-        } else if (message.message?.$case === "heartbeatAck") heartbeat.setPeriod(message.message.value.heartbeatMs);
+        watch.received(message);
+        if (message.message?.$case === "accepted") accept(message.message.value, address, channel, outbox);
         else receive(message, channel);
       }
     } finally {
-      heartbeat.stop();
-      formerPeriodMs = heartbeat.period();
+      watch.stop();
+      formerPeriodMs = watch.period();
       outbox.end();
       out = undefined;
       descriptions?.confirm(Number.POSITIVE_INFINITY);

@@ -10,8 +10,8 @@ export type ManagerChoice = {
   next(): string | undefined;
   /** The manager has accepted the session, so it is the leader. It is the first choice for the next session. */
   accepted(address: string): void;
-  /** The manager did not respond in time. */
-  silent(address: string): void;
+  /** The manager did not respond in time. It is avoided for a while, unless `isStillSilent` returns false. */
+  silent(address: string, isStillSilent?: () => boolean): void;
   /**
    * The session has ended. Returns true if `error` names a leader at another address, which can be tried immediately.
    */
@@ -22,9 +22,10 @@ export const createManagerChoice = (clock: Clock, managers: () => readonly strin
   /** Empty if there is none. */
   let preferred = "";
   /** The last manager that did not respond. Until this time, ignore other managers that name it as the leader. */
-  let silent = { address: "", until: 0 };
+  let silent = { address: "", until: 0, isStillSilent: (): boolean => true };
   let turn = 0;
-  const isSilent = (address: string): boolean => address === silent.address && clock.monotonic() < silent.until;
+  const isSilent = (address: string): boolean =>
+    address === silent.address && clock.monotonic() < silent.until && silent.isStillSilent();
   return {
     next() {
       if (preferred !== "") return preferred;
@@ -36,8 +37,8 @@ export const createManagerChoice = (clock: Clock, managers: () => readonly strin
     accepted(address) {
       preferred = address;
     },
-    silent(address) {
-      silent = { address, until: clock.monotonic() + AVOID_MS };
+    silent(address, isStillSilent = () => true) {
+      silent = { address, until: clock.monotonic() + AVOID_MS, isStillSilent };
     },
     ended(address, error) {
       const leader = error?.leaderAddr ?? "";

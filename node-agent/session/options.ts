@@ -2,6 +2,7 @@ import type { Client } from "@grpc/grpc-js";
 import type { Clock } from "#base/clock.ts";
 import type { Logger } from "#base/log.ts";
 import type { Random } from "#base/random.ts";
+import type { Witness } from "#node-agent/session/witness.ts";
 import type {
   Assignments,
   ManagerList,
@@ -25,6 +26,8 @@ export type SessionOptions = {
   readonly description: () => Promise<NodeDescription>;
   /** Returns the statuses of all tasks, with which a new session begins. */
   readonly statuses: () => TaskStatusUpdate[];
+  /** Without it, the node watches no hosts for the leader. */
+  readonly witness?: Witness | undefined;
   readonly onAccepted: (accepted: SessionAccepted) => void;
   /** Call `applied` when the assignments are in effect on this node. This also acknowledges all earlier assignments. */
   readonly onAssignments: (assignments: Assignments, applied: () => void) => void;

@@ -44,14 +44,18 @@ export const startSession = (options: SessionOptions): Session => {
   const link = createLeaderLink(options, choice);
   let stopped = false;
   let leaving = false;
+  /** When the last attempt began. */
+  let began = 0;
+  const wasSteady = (): boolean => clock.monotonic() - began > STEADY_MS;
 
   /** Returns the delay before the next attempt in ms, or "over" if there must not be another one. */
   const attempt = async (address: string, backoff: number): Promise<number | "over"> => {
-    const wait = backoff * (0.5 + random.float());
+    const jitter = 0.5 + random.float();
+    const wait = (): number => (wasSteady() ? BACKOFF_MIN_MS : backoff) * jitter;
     try {
       await link.run(address);
       choice.ended(address);
-      return leaving ? "over" : wait;
+      return leaving ? "over" : wait();
     } catch (thrown) {
       const error = TswarmError.from(thrown);
       const isLeaderKnown = choice.ended(address, error);
@@ -61,7 +65,7 @@ export const startSession = (options: SessionOptions): Session => {
         return "over";
       }
       logger.warn("session ended", { manager: address, code: error.code, error: error.message });
-      return isLeaderKnown ? 0 : wait;
+      return isLeaderKnown ? 0 : wait();
     }
   };
 
@@ -69,19 +73,20 @@ export const startSession = (options: SessionOptions): Session => {
     let backoff = BACKOFF_MIN_MS;
     while (!stopped) {
       const address = choice.next();
-      const began = clock.monotonic();
+      began = clock.monotonic();
       const wait = address === undefined ? backoff : await attempt(address, backoff);
-      if (wait === "over") return;
-      const wasSteady = clock.monotonic() - began > STEADY_MS;
-      if (address !== undefined) backoff = wasSteady ? BACKOFF_MIN_MS : Math.min(backoff * 2, BACKOFF_MAX_MS);
+      if (wait === "over") break;
+      if (address !== undefined) backoff = wasSteady() ? BACKOFF_MIN_MS : Math.min(backoff * 2, BACKOFF_MAX_MS);
       if (!stopped && wait > 0) await new Promise<void>((resolve) => clock.after(wait, resolve));
     }
+    if (!stopped) options.witness?.stop();
   };
   const running = run();
 
   const stop = (): void => {
     stopped = true;
     link.stop();
+    options.witness?.stop();
   };
 
   return {

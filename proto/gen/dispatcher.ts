@@ -83,6 +83,7 @@ export interface AgentMessage {
     | { $case: "description"; value: NodeDescription }
     | { $case: "applied"; value: Applied }
     | { $case: "leave"; value: Leave }
+    | { $case: "silentHosts"; value: SilentHosts }
     | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -111,6 +112,13 @@ export interface SessionStart {
 }
 
 export interface Heartbeat {
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** Those `addrs` of the last WatchHosts that have recently stopped answering probes, with its `sequence`. */
+export interface SilentHosts {
+  sequence: number;
+  addrs: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -147,7 +155,18 @@ export interface ManagerMessage {
     | { $case: "stream"; value: StreamRequest }
     | { $case: "heartbeatAck"; value: HeartbeatAck }
     | { $case: "descriptionAck"; value: DescriptionAck }
+    | { $case: "watchHosts"; value: WatchHosts }
     | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** The hosts that the agent probes from now on. It answers with SilentHosts at once, and whenever they change. */
+export interface WatchHosts {
+  sequence: number;
+  /** advertised addresses */
+  addrs: string[];
+  /** if this host is lost, the agent looks for a new leader. May be empty */
+  leaderAddr: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -646,6 +665,9 @@ export const AgentMessage: MessageFns<AgentMessage> = {
       case "leave":
         Leave.encode(message.message.value, writer.uint32(50).fork()).join();
         break;
+      case "silentHosts":
+        SilentHosts.encode(message.message.value, writer.uint32(58).fork()).join();
+        break;
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -719,6 +741,14 @@ export const AgentMessage: MessageFns<AgentMessage> = {
             message.message = { $case: "leave", value: Leave.decode(reader, reader.uint32()) };
             continue;
           }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.message = { $case: "silentHosts", value: SilentHosts.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -782,6 +812,12 @@ export const AgentMessage: MessageFns<AgentMessage> = {
       case "leave": {
         if (object.message?.value !== undefined && object.message?.value !== null) {
           message.message = { $case: "leave", value: Leave.fromPartial(object.message.value) };
+        }
+        break;
+      }
+      case "silentHosts": {
+        if (object.message?.value !== undefined && object.message?.value !== null) {
+          message.message = { $case: "silentHosts", value: SilentHosts.fromPartial(object.message.value) };
         }
         break;
       }
@@ -1104,6 +1140,93 @@ export const Heartbeat: MessageFns<Heartbeat> = {
   },
 };
 
+function createBaseSilentHosts(): SilentHosts {
+  return { sequence: 0, addrs: [] };
+}
+
+export const SilentHosts: MessageFns<SilentHosts> = {
+  encode(message: SilentHosts, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.sequence !== 0) {
+      writer.uint32(8).uint64(message.sequence);
+    }
+    for (const v of message.addrs) {
+      writer.uint32(18).string(v!);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): SilentHosts {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseSilentHosts();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.sequence = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.addrs.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<SilentHosts>): SilentHosts {
+    return SilentHosts.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<SilentHosts>): SilentHosts {
+    const message = createBaseSilentHosts();
+    message.sequence = object.sequence ?? 0;
+    message.addrs = object.addrs?.map((e) => e) || [];
+    return message;
+  },
+};
+
 function createBaseTaskStatusUpdate(): TaskStatusUpdate {
   return { taskId: "", status: undefined, addresses: [] };
 }
@@ -1419,6 +1542,9 @@ export const ManagerMessage: MessageFns<ManagerMessage> = {
       case "descriptionAck":
         DescriptionAck.encode(message.message.value, writer.uint32(58).fork()).join();
         break;
+      case "watchHosts":
+        WatchHosts.encode(message.message.value, writer.uint32(66).fork()).join();
+        break;
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -1500,6 +1626,14 @@ export const ManagerMessage: MessageFns<ManagerMessage> = {
             message.message = { $case: "descriptionAck", value: DescriptionAck.decode(reader, reader.uint32()) };
             continue;
           }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.message = { $case: "watchHosts", value: WatchHosts.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1572,7 +1706,112 @@ export const ManagerMessage: MessageFns<ManagerMessage> = {
         }
         break;
       }
+      case "watchHosts": {
+        if (object.message?.value !== undefined && object.message?.value !== null) {
+          message.message = { $case: "watchHosts", value: WatchHosts.fromPartial(object.message.value) };
+        }
+        break;
+      }
     }
+    return message;
+  },
+};
+
+function createBaseWatchHosts(): WatchHosts {
+  return { sequence: 0, addrs: [], leaderAddr: "" };
+}
+
+export const WatchHosts: MessageFns<WatchHosts> = {
+  encode(message: WatchHosts, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.sequence !== 0) {
+      writer.uint32(8).uint64(message.sequence);
+    }
+    for (const v of message.addrs) {
+      writer.uint32(18).string(v!);
+    }
+    if (message.leaderAddr !== "") {
+      writer.uint32(26).string(message.leaderAddr);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): WatchHosts {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseWatchHosts();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.sequence = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.addrs.push(reader.string());
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.leaderAddr = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<WatchHosts>): WatchHosts {
+    return WatchHosts.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<WatchHosts>): WatchHosts {
+    const message = createBaseWatchHosts();
+    message.sequence = object.sequence ?? 0;
+    message.addrs = object.addrs?.map((e) => e) || [];
+    message.leaderAddr = object.leaderAddr ?? "";
     return message;
   },
 };

@@ -253,7 +253,7 @@ ${HEAD}
 ${HEAD}
 | heartbeat period | ${timeRange("heartbeatMs")} | \`tsctl cluster update --dispatcher-heartbeat\` sets it |
 | heartbeat period in a large cluster | at least ${duration(PERIOD_MS_PER_NODE)} for each node | |
-| silence after which a node is [down](node-states.md) | ${count(MISSED_PERIODS)} heartbeat periods, ${duration(MISSED_PERIODS * CLUSTER_DEFAULTS.heartbeatMs)} by default | |
+| silence after which a node is [down](node-states.md) | ${count(MISSED_PERIODS)} heartbeat periods, ${duration(MISSED_PERIODS * CLUSTER_DEFAULTS.heartbeatMs)} by default | less if other nodes confirm that its host is lost |
 | time after which the tasks of a down node are orphaned | ${duration(ORPHAN_AFTER_MS)} | their addresses are released then |
 | validity of a node's certificate | ${timeRange("certValidityMs")} | \`tsctl cluster update --cert-expiry\` sets it |
 | deadline of a drain | ${duration(MAX_DRAIN_MS)} | \`tsctl node update --deadline\` sets it |

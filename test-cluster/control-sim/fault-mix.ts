@@ -11,6 +11,8 @@ export type FaultMix = {
   /** The number of hosts without a manager. */
   readonly workers: number;
   readonly heartbeatMs: number;
+  /** Agents probe each other's hosts. Otherwise they act like those of earlier versions. */
+  readonly hasWitnesses: boolean;
   readonly taskHistory: number;
   readonly snapshotEvery: number;
   readonly keepEntries: number;
@@ -109,4 +111,5 @@ export const drawFaultMix = (random: Random): FaultMix => ({
   changeMs: sometimes(random, 0.3, 0.2, 5),
   replicas: pick(random, [6, 6, 6, 40]),
   outageEvery: sometimes(random, 0.25, 10_000, 40_000),
+  hasWitnesses: chance(random, 0.5),
 });

@@ -15,8 +15,11 @@ import { createManagerContact } from "#node-agent/session/manager-contact.ts";
 import { type Session, startSession } from "#node-agent/session/session.ts";
 import type { View } from "#node-agent/session/view.ts";
 import { openViewStore, type ViewStore } from "#node-agent/session/view-store.ts";
+import { Witness } from "#node-agent/session/witness.ts";
 import { NodeDescription, type NodeRole, type Task, type TaskStatus } from "#proto/gen/types.ts";
+import { CLUSTER_VERSION } from "#proto/versions.ts";
 import type { SimNet } from "#test-cluster/control-sim/grpc.ts";
+import { simulatedProbes } from "#test-cluster/control-sim/host-probes.ts";
 import { CLUSTER, managerAddress } from "#test-cluster/control-sim/manager.ts";
 import { clockOf, EPOCH, loggerOf, newActor, type World } from "#test-cluster/control-sim/world.ts";
 import { between, chance, exponential, fork, pick } from "#test-cluster/sim-kit/draw.ts";
@@ -82,6 +85,8 @@ export class SimHost {
   readonly containers = new Map<string, Container>();
   /** The tasks whose networks are attached on this host. */
   readonly attachedTasks = new Map<string, Task>();
+  /** Addresses to which a firewall drops the probes of this host. */
+  readonly blockedProbes = new Set<string>();
   instance: AgentInstance | undefined;
   poweredOff = false;
   /** The agent knows that its node was removed, and is cleaning up. */
@@ -95,6 +100,7 @@ export class SimHost {
   readonly #random: Random;
   readonly #dir: string;
   readonly #onLeft: (host: SimHost) => void;
+  readonly #hosts: () => readonly SimHost[];
   #instances = 0;
   #pids = 1000;
 
@@ -107,6 +113,7 @@ export class SimHost {
       readonly nodeId: string;
       readonly managers: string[];
       readonly dir: string;
+      readonly hosts: () => readonly SimHost[];
       readonly onLeft: (host: SimHost) => void;
     },
   ) {
@@ -117,6 +124,7 @@ export class SimHost {
     this.nodeId = options.nodeId;
     this.managers = options.managers;
     this.#random = fork(world.random);
+    this.#hosts = options.hosts;
     this.#onLeft = options.onLeft;
     this.#dir = join(options.dir, options.name);
     mkdirSync(this.#dir, { recursive: true });
@@ -235,6 +243,7 @@ export class SimHost {
       images,
       resources: { nanoCpus: 8e9, memoryBytes: 16e9 },
       routes: ["192.0.2.0/24"],
+      ...(world.mix.hasWitnesses && { clusterVersion: CLUSTER_VERSION }),
     });
     instance.session = startSession({
       clock,
@@ -245,6 +254,7 @@ export class SimHost {
       dial: (address) => this.#net.dial(caller, address),
       description: async () => description,
       statuses: () => runner.statuses(),
+      witness: world.mix.hasWitnesses ? new Witness(clock, simulatedProbes(clock, this.#reaches)) : undefined,
       onAccepted: managers.accepted,
       onAssignments: (message, applied) => {
         const view = instance.kept.apply(message);
@@ -277,6 +287,12 @@ export class SimHost {
     this.hasLeft = true;
     this.#onLeft(this);
   }
+
+  readonly #reaches = (addr: string): boolean => {
+    const { links } = this.#world;
+    const { name } = this.#hosts().find(({ address }) => address === addr)!;
+    return !this.blockedProbes.has(addr) && links.passes(this.name, name) && links.passes(name, this.name);
+  };
 
   #workMs(random: Random): number {
     const { mix, healed } = this.#world;

@@ -71,7 +71,7 @@ const REJOIN_MS = 500;
 const VIEWS_EVERY_MS = 300;
 const SESSION = "/tswarm.v1.Dispatcher/Session";
 
-class Simulation {
+export class Simulation {
   readonly time = new VirtualTime((property, detail) => this.violate(property, detail));
   readonly trace: Trace;
   readonly world: World;
@@ -150,6 +150,7 @@ class Simulation {
             name,
             nodeId: `node-${name}`,
             dir: this.#dir,
+            hosts: () => this.hosts,
             managers: peers.map(({ addr }) => addr),
             onLeft: (host) => {
               this.roles.drop(host);

@@ -85,7 +85,7 @@ const FAULTS: Readonly<Record<string, (cluster: TestCluster, node: string) => Pr
   },
   "node-cut": (cluster, node) => {
     cluster.setLink(node, false);
-    return `${node} was disconnected. The cluster notices within 15 s. To connect it again: make node-heal NODE=${node.slice(4)}`;
+    return `${node} was disconnected. The cluster usually notices within 5 s. To connect it again: make node-heal NODE=${node.slice(4)}`;
   },
   "node-heal": (cluster, node) => {
     cluster.setLink(node, true);

@@ -1,0 +1,151 @@
+// Single faults in a quiet cluster of real managers and sessions. All times are simulated.
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { expect } from "chai";
+import { seededRandom } from "#base/random.ts";
+import { isLost } from "#proto/model/node.ts";
+import { drawFaultMix, type FaultMix } from "#test-cluster/control-sim/fault-mix.ts";
+import { Simulation } from "#test-cluster/control-sim/simulate.ts";
+
+const NO_FAULTS = Object.fromEntries(
+  Object.keys(drawFaultMix(seededRandom(1)))
+    .filter((key) => /Every$|Rate$|^changeMs|^watchers/.test(key) && key !== "snapshotEvery")
+    .map((key) => [key, 0]),
+);
+/** Leaves a second to start replicas. */
+const EARLY_MS = 4_000;
+/** No node can miss three heartbeats in this time. */
+const PATIENT_MS = 8_000;
+
+describe("lost hosts in a simulated cluster", function () {
+  this.timeout(60_000);
+  let dir: string;
+  let sim: Simulation;
+  /** Each node that has been down, with the reason. */
+  let reasons: Map<string, string>;
+
+  const pass = (ms: number) => sim.faultPhase(sim.time.now + ms);
+  const host = (name: string) => sim.hosts.find((host) => host.name === name)!;
+  const leader = () => sim.managers.find((manager) => manager.leading)!;
+  const downAfter = (ms: number) => pass(ms).then(() => [...reasons.keys()].sort());
+  const start = async (faults: Partial<FaultMix> = {}) => {
+    const quiet = { ...NO_FAULTS, managers: 3, workers: 3, heartbeatMs: 5_000, delayMs: 2, hasWitnesses: true };
+    sim = new Simulation({ seed: 1, seconds: 0, faults: { ...quiet, ...faults } }, dir);
+    reasons = new Map();
+    sim.reference.state.watch(() => {
+      for (const node of sim.reference.state.all("node"))
+        if (isLost(node)) reasons.set(node.description!.hostname, node.status!.message);
+    });
+    await pass(9_000);
+  };
+  /** Returns the repair. */
+  const cut = (name: string, others = sim.hosts.map((host) => host.name)) => {
+    const repairs = others.flatMap((other) => [sim.world.links.cut(name, other), sim.world.links.cut(other, name)]);
+    return () => repairs.map((repair) => repair());
+  };
+  const blockProbes = (name: string, from = sim.hosts) => {
+    for (const witness of from) witness.blockedProbes.add(host(name).address);
+  };
+
+  beforeEach(() => {
+    dir = mkdtempSync(join(tmpdir(), "lost-hosts-"));
+  });
+  afterEach(() => {
+    rmSync(dir, { recursive: true });
+    expect(sim.violation).to.equal(null);
+  });
+
+  it("declares a worker down early, says why, and does so again after its return", async () => {
+    await start();
+    for (let loss = 0; loss < 2; loss++) {
+      const repair = cut("w2");
+      expect(await downAfter(EARLY_MS)).to.deep.equal(["w2"]);
+      expect(reasons.get("w2")).to.equal("no heartbeat, and its host does not answer m2 or m3 or w1");
+      repair();
+      await pass(3_000);
+      expect(isLost(sim.reference.state.get("node", "node-w2"))).to.equal(false);
+      reasons.clear();
+    }
+  });
+
+  for (const workers of [0, 3])
+    it(`declares the leader's node down early, with ${workers} workers`, async () => {
+      await start({ workers });
+      const name = leader().host;
+      cut(name);
+      expect(await downAfter(EARLY_MS)).to.deep.equal([name]);
+    });
+
+  const DOUBTS: Record<string, () => unknown> = {
+    "an agent ends": () => host("w2").crash("ends"),
+    "a link is cut for 2 s": () => sim.time.after(2_000, sim.time.world, cut("w2")),
+    "probes are blocked": () => blockProbes("w2"),
+    "probes are blocked, and then the agent ends": async () => {
+      blockProbes("w2");
+      await pass(1_500);
+      host("w2").crash("ends");
+    },
+    "probes have long been blocked, and then the agent and the leader end": async () => {
+      blockProbes("w2");
+      await pass(12_000);
+      host("w2").crash("ends");
+      leader().crash("ends");
+    },
+    "one witness misses a host whose agent has ended": () => {
+      host("w2").crash("ends");
+      blockProbes("w2", [host("w1")]);
+    },
+    "two hosts are lost at once": () => [cut("w1"), cut("w2")],
+    "two hosts are lost at once, and one returns": () => {
+      cut("w2");
+      sim.time.after(2_000, sim.time.world, cut("w1"));
+    },
+  };
+  for (const [what, fault] of Object.entries(DOUBTS))
+    it(`waits if ${what}`, async () => {
+      await start();
+      await fault();
+      expect(await downAfter(PATIENT_MS)).to.deep.equal([]);
+    });
+
+  it("does not count the time in which the leader is stalled", async () => {
+    await start({ managers: 1 });
+    const repair = cut("w2");
+    await pass(1_000);
+    leader().pause(4_000);
+    await pass(4_500);
+    repair();
+    expect(await downAfter(PATIENT_MS)).to.deep.equal([]);
+  });
+
+  it("does not count a witness that hangs after its report", async () => {
+    await start({ managers: 1, workers: 2 });
+    cut("w2");
+    await pass(1_000);
+    host("w1").pause(PATIENT_MS);
+    expect(await downAfter(PATIENT_MS)).to.deep.equal([]);
+  });
+
+  it("lets an agent return at once to a leader that it has wrongly given up", async () => {
+    await start();
+    const repair = cut("w1", [leader().host]);
+    await pass(1_500);
+    expect(host("w1").instance!.session!.leader()).to.equal(undefined);
+    repair();
+    await pass(1_500);
+    expect(host("w1").instance!.session!.leader()).to.be.a("string");
+  });
+
+  it("waits for three periods after the operator has raised the period", async () => {
+    await start();
+    void leader().instance!.replicated.write((tx) => {
+      const cluster = tx.cluster()!;
+      tx.put("cluster", { ...cluster, spec: { ...cluster.spec!, heartbeatMs: 6_000 } });
+    });
+    await pass(500);
+    cut("w2");
+    expect(await downAfter(PATIENT_MS)).to.deep.equal([]);
+    expect(await downAfter(11_000)).to.deep.equal(["w2"]);
+  });
+});
