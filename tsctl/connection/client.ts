@@ -96,8 +96,8 @@ export const dial = async (endpoint: Endpoint): Promise<Duplex> => {
  */
 export const connect = async (endpoint: Endpoint, onTime?: (time: number) => void): Promise<Connection> => {
   if (!isSshHost(endpoint.host)) return connectOver(await dial(endpoint), onTime);
-  const { dialSsh } = await import("#tsctl/connection/ssh.ts");
-  return connectOver(await dialSsh(endpoint.host), onTime);
+  const { dialKeptSsh } = await import("#tsctl/connection/kept-ssh.ts");
+  return connectOver(await dialKeptSsh(endpoint.host), onTime);
 };
 
 /**

@@ -1,11 +1,11 @@
 // Reaches hosts through the system's `ssh`, so that the user's keys, agent and ~/.ssh/config apply. A host is written as
 // ssh://[user@]host[:port], which `ssh` reads itself.
 import type { ChildProcess } from "node:child_process";
-import { Duplex } from "node:stream";
+import { Duplex, type Readable } from "node:stream";
 import { shellWord } from "#base/text/shell-word.ts";
 
 /** The bundle replaces imports of this module by a stub, see scripts/build.ts. */
-const { spawn } = process.getBuiltinModule("node:child_process");
+const { execFile, spawn } = process.getBuiltinModule("node:child_process");
 
 /** The last arguments of `ssh` before the command. OpenSSH refuses IPv6 addresses in URIs. */
 const destinationOf = (host: string): string[] => {
@@ -25,6 +25,12 @@ export const startSsh = (host: string, flags: readonly string[], command: string
   return spawn("sh", ["-c", `trap "" ${ignored}; exec ssh "$@"`, "sh", ...args], { stdio: "pipe" });
 };
 
+/** Runs `ssh` with flags for which it does not log in. Returns its output, which is empty if it fails. */
+export const askSsh = (host: string, flags: readonly string[]): Promise<string> =>
+  new Promise((resolve) => {
+    execFile("ssh", [...flags, ...destinationOf(host)], (error, output) => resolve(error ? "" : output)).stdin?.end();
+  });
+
 /** A command line that runs a script as root, in any login shell. Other users need `sudo` without a password. */
 export const asRoot = (script: string): string => {
   const root = `if [ "$(id -u)" = 0 ]; then exec sh -c "$1"; else exec sudo -n env "SSH_CONNECTION=$SSH_CONNECTION" sh -c "$1"; fi`;
@@ -34,26 +40,43 @@ export const asRoot = (script: string): string => {
 /** What `ssh` has printed, as a part of a sentence. It ends lines with CR LF. */
 export const sshReason = (printed: string): string => printed.replaceAll("\r", "").trim().replace(/\.$/, "");
 
-const DIAL = "exec tsctl --host unix:/run/tswarm/tswarm.sock dial-stdio";
+export const AGENT_SOCKET = "/run/tswarm/tswarm.sock";
+const DIAL = `exec tsctl --host unix:${AGENT_SOCKET} dial-stdio`;
 const MAX_ERROR_CHARACTERS = 4_096;
+/** How long to wait for a message after `ssh` has ended. A control master or a proxy may keep its pipes open. */
+const LAST_OUTPUT_MS = 500;
+
+/** Resolves when the stream has something to read, and never if it ends before. */
+export const firstBytes = (stream: Readable): Promise<void> =>
+  new Promise((resolve) => {
+    // This event also announces the end.
+    stream.once("readable", () => {
+      if (stream.readableLength > 0) resolve();
+    });
+  });
 
 /**
  * Connects to the agent's socket on a host. Resolves when the agent has sent its first bytes (the settings of HTTP/2),
  * and rejects with what `ssh` or the remote tsctl has printed.
  * @param flags additional flags of `ssh`
+ * @param signal ends the attempt, but not the connection
  */
-export const dialSsh = async (host: string, flags: readonly string[] = []): Promise<Duplex> => {
+export const dialSsh = async (host: string, flags: readonly string[] = [], signal?: AbortSignal): Promise<Duplex> => {
   // tsctl may clean up after its terminal has closed. This ssh ends with its input.
   const child = startSsh(host, flags, asRoot(DIAL), "INT HUP");
   let printed = "";
   child.stderr!.setEncoding("utf8").on("data", (text: string) => {
     printed = (printed + text).slice(-MAX_ERROR_CHARACTERS);
   });
+  const giveUp = (): void => {
+    child.kill("SIGKILL");
+    for (const pipe of child.stdio) pipe?.destroy();
+  };
+  const giveUpLater = (): void => void setTimeout(giveUp, LAST_OUTPUT_MS).unref();
+  signal?.addEventListener("abort", giveUp);
+  child.once("exit", giveUpLater);
   await new Promise<void>((resolve, reject) => {
-    // This event also announces the end.
-    child.stdout!.once("readable", () => {
-      if (child.stdout!.readableLength > 0) resolve();
-    });
+    void firstBytes(child.stdout!).then(resolve);
     child.once("error", reject);
     child.once("close", () => {
       // The advice of the remote tsctl is for users of that host.
@@ -61,5 +84,7 @@ export const dialSsh = async (host: string, flags: readonly string[] = []): Prom
       reject(new Error(reason || "ssh ended without a message"));
     });
   });
+  signal?.removeEventListener("abort", giveUp);
+  child.off("exit", giveUpLater);
   return Duplex.from({ readable: child.stdout!, writable: child.stdin! });
 };
