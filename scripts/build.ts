@@ -1,22 +1,18 @@
 // Bundles tsctl and the processes of a node into dist/.
 //
-// tsctl becomes one CommonJS file, whose modules only run when they are needed, and a small entry file that enables
-// V8's compile cache first. This makes it start fast. The bundles of a node's processes start faster than the sources
+// tsctl becomes one CommonJS file, whose modules only run when they are needed, and a small entry file that runs it
+// with V8's code cache. This makes it start fast. The bundles of a node's processes start faster than the sources
 // and need less memory: they load neither the type stripper nor a module record for each source file.
 //
 // With --for-npm, it needs neither Linux nor a C compiler.
-import { execFile } from "node:child_process";
+import { hash } from "node:crypto";
 import { cpSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
-import { promisify } from "node:util";
-import { Server, ServerCredentials } from "@grpc/grpc-js";
 import { build } from "esbuild";
 import { versionOf } from "#base/version.ts";
-import { ControlDefinition } from "#proto/gen/control.ts";
-import { InfoResponse, NodeLocalDefinition } from "#proto/gen/node.ts";
-import { Node } from "#proto/gen/types.ts";
-import { addService, type Handlers } from "#proto/rpc/server.ts";
 import { ALL_ARCHITECTURES, OWN_ARCHITECTURE } from "#tsctl/deb/architectures.ts";
+import { FREQUENT_COMMANDS } from "#tsctl/frequent-commands.ts";
+import { cacheableScript } from "#tsctl/start/code-cache.ts";
 import { stageDebian } from "./deb/stage.ts";
 import { compileHelpers, hasCompiler } from "./helpers.ts";
 import { commitOf } from "./version.ts";
@@ -57,21 +53,26 @@ await build({
   // Written to a temporary name and then renamed, because the old file may be in use.
   outfile: "dist/tsctl-main.cjs.new",
   format: "cjs",
+  // A script of node:vm can only use `require`.
+  supported: { "dynamic-import": false },
   // commander imports node:child_process for subcommands that are programs. Loading it takes 4 ms at every start.
   alias: { "node:child_process": "./scripts/no-child-process.cjs" },
   // Only loaded to create a certificate.
   external: ["@peculiar/x509", "reflect-metadata"],
 });
 escapeToAscii(join(dist, "tsctl-main.cjs.new"));
-renameSync(join(dist, "tsctl-main.cjs.new"), join(dist, "tsctl-main.cjs"));
-
-writeFileSync(
-  join(dist, "tsctl.cjs"),
-  `const path = require("node:path");
-require("node:module").enableCompileCache(path.join(__dirname, ".cache"));
-require("./tsctl-main.cjs");
-`,
-);
+await build({
+  ...common,
+  define: { FREQUENT_COMMANDS: JSON.stringify(FREQUENT_COMMANDS) },
+  entryPoints: ["tsctl/start/main.ts"],
+  outfile: "dist/tsctl.cjs.new",
+  format: "cjs",
+});
+const code = readFileSync(join(dist, "tsctl-main.cjs.new"), "utf8");
+writeFileSync(join(dist, "tsctl-main.cjs.new"), cacheableScript(code, hash("sha256", code)));
+for (const name of ["tsctl-main.cjs", "tsctl.cjs"]) renameSync(join(dist, `${name}.new`), join(dist, name));
+// `stageDebian` runs tsctl, which begins a new cache.
+rmSync(join(dist, ".cache"), { recursive: true, force: true });
 
 // The processes start each other by the paths of their source files. A package.json maps these to the bundles.
 const PROCESSES = {
@@ -138,30 +139,5 @@ for (const name of ["index.html", "fonts"])
   cpSync(join(root, "dashboard/page", name), join(dist, "dashboard", name), { recursive: true });
 
 await stageDebian(root, { version, time: commit?.time ?? 0, notBundled });
-
-// Fill the compile cache. It keeps the functions that the first run has compiled, so run a typical command: a list,
-// with a fake server that has one node. Run it with bin/tsctl, because a cache is only valid for the same V8 flags.
-const primeCache = async (): Promise<void> => {
-  rmSync(join(dist, ".cache"), { recursive: true, force: true });
-  const socket = join(dist, "prime.sock");
-  const server = new Server();
-  const node = Node.fromPartial({ id: "0".repeat(25), spec: { role: 2, availability: 1 }, status: { state: 2 } });
-  addService(server, ControlDefinition, {
-    listNodes: async () => ({ nodes: [{ node, reachability: "reachable", leader: true }] }),
-  } as unknown as Handlers<ControlDefinition>);
-  addService(server, NodeLocalDefinition, {
-    info: async () => InfoResponse.fromPartial({ nodeId: node.id }),
-  } as unknown as Handlers<NodeLocalDefinition>);
-  rmSync(socket, { force: true });
-  await promisify(server.bindAsync.bind(server))(`unix:${socket}`, ServerCredentials.createInsecure());
-  try {
-    await promisify(execFile)(join(root, "bin/tsctl"), ["--host", `unix:${socket}`, "node", "ls"]);
-  } finally {
-    server.forceShutdown();
-    rmSync(socket, { force: true });
-  }
-};
-// npm packs no cache.
-if (!isForNpm) await primeCache();
 
 writeFileSync(join(dist, "version"), `${version}\n`);

@@ -5,9 +5,6 @@ import { statSync } from "node:fs";
 import { pipeline } from "node:stream/promises";
 import { TswarmError } from "#base/errors.ts";
 
-/** The bundle replaces imports of this module by a stub, see scripts/build.ts. */
-const { spawn } = process.getBuiltinModule("node:child_process");
-
 export type LocalArchives = {
   /** Undefined if there is nothing at `path`. Follows links. */
   kindOf(path: string): "folder" | "file" | undefined;
@@ -41,7 +38,8 @@ const tarEnv = (): NodeJS.ProcessEnv => ({ ...process.env, COPYFILE_DISABLE: "1"
 
 /** Starts `tar`. Errors of `done` wait until the caller has transferred the data. */
 const startTar = (args: readonly string[]) => {
-  const program = spawn("tar", args, { env: tarEnv() });
+  // The bundle replaces imports of this module by a stub, see scripts/build.ts.
+  const program = process.getBuiltinModule("node:child_process").spawn("tar", args, { env: tarEnv() });
   const done = finished(program);
   done.catch(() => {});
   return { stdin: program.stdin, stdout: program.stdout, done };

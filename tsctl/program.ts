@@ -1,6 +1,6 @@
 // Defines all commands of tsctl and their groups in the help.
 
-import { Command, CommanderError, Help } from "commander";
+import type { Command } from "commander";
 import { build } from "#tsctl/build/build.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
 import { clusterBackup } from "#tsctl/cluster/backup.ts";
@@ -98,6 +98,7 @@ import { policyCheck } from "#tsctl/policy/check.ts";
 import { policyLs } from "#tsctl/policy/ls.ts";
 import { policySuggest } from "#tsctl/policy/suggest.ts";
 import { portForward } from "#tsctl/port-forward.ts";
+import { rootCommand } from "#tsctl/root-command.ts";
 import { routeCa } from "#tsctl/route/ca.ts";
 import { routeLs } from "#tsctl/route/ls.ts";
 import { serviceCreate } from "#tsctl/service/create.ts";
@@ -358,41 +359,11 @@ const DOCKER_COMMANDS: Readonly<Record<string, string>> = {
 };
 
 /**
- * Suggests `--label-add` to users of an update who wrote `--label`. Commander would suggest `--label-rm`, which is
- * shorter.
- */
-const suggestAddition = (text: string): string =>
-  text.replace(/(option '(--\S+)')\n\(.*\2-rm\b.*\)/, "$1\n(Did you mean $2-add?)");
-
-/**
  * Builds the command parser. Subcommands are added only for parents that occur in `args`, because setting up the flags
  * of all of them takes longer than most commands run.
  */
 export const makeProgram = (cli: Cli, args: readonly string[]): Command => {
-  const program = new Command("tsctl")
-    .description("Manage a tswarm cluster: services on several hosts and the networks between them.")
-    .option("-H, --host <address>", "connect to this agent or manager: unix:/path, ssh://user@host or host:port")
-    .option("-c, --context <name>", "use this saved context")
-    .option("-v, --version", "show the version")
-    .on("option:version", () => {
-      cli.out.write(`${cli.version()}\n`);
-      throw new CommanderError(0, "commander.version", "");
-    })
-    .helpOption("-h, --help", "show help")
-    .helpCommand(false)
-    .enablePositionalOptions()
-    .exitOverride()
-    .configureOutput({
-      writeOut: (text) => cli.out.write(text),
-      writeErr: (text) => cli.err.write(text),
-      outputError: (text, write) => write(`tsctl: ${suggestAddition(text.replace(/^error: /, ""))}`),
-    })
-    .configureHelp({
-      // Don't mention that a list is empty by default.
-      optionDescription: (option) => new Help().optionDescription(option).replace(" (default: [])", ""),
-    })
-    .showHelpAfterError("See --help.")
-    .addHelpText("after", EXAMPLES);
+  const program = rootCommand(cli).addHelpText("after", EXAMPLES);
 
   program.commandsGroup("Workloads:");
   for (const { name, text, group, verbs } of NOUNS) {

@@ -1,10 +1,9 @@
 import { type Command, CommanderError } from "commander";
 import { TswarmError } from "#base/errors.ts";
 import type { Cli } from "#tsctl/cli.ts";
-import { withFlagNames } from "#tsctl/flags/field-names.ts";
+import { frequentProgram } from "#tsctl/frequent-commands.ts";
 import { escapingOutput } from "#tsctl/output/control-characters.ts";
 import { renderError } from "#tsctl/output/errors.ts";
-import { makeProgram } from "#tsctl/program.ts";
 
 /** The exit code for wrong usage. Commands that were refused or failed exit with 1. */
 const USAGE = 2;
@@ -22,11 +21,12 @@ const commandName = (verb: Command): string =>
  * @param makeCli is called once. Its argument returns the global options, once they are parsed.
  */
 export const run = async (args: readonly string[], makeCli: (choice: () => object) => Cli): Promise<void> => {
-  const program: { current?: ReturnType<typeof makeProgram> } = {};
+  const program: { current?: Command } = {};
   const made = makeCli(() => program.current?.opts() ?? {});
   const cli = { ...made, out: escapingOutput(made.out), err: escapingOutput(made.err) };
   let command = "";
-  program.current = makeProgram(cli, args).hook("preAction", (_, verb) => {
+  program.current = (await frequentProgram(cli, args)) ?? (await import("#tsctl/program.ts")).makeProgram(cli, args);
+  program.current.hook("preAction", (_, verb) => {
     command = commandName(verb);
   });
   try {
@@ -34,6 +34,7 @@ export const run = async (args: readonly string[], makeCli: (choice: () => objec
   } catch (error) {
     if (error instanceof CommanderError) return cli.exit(error.exitCode === 0 ? 0 : USAGE);
     if (!(error instanceof TswarmError)) throw error;
+    const { withFlagNames } = await import("#tsctl/flags/field-names.ts");
     cli.err.write(renderError(withFlagNames(error, command)));
     cli.exit(/^(container )?run$/.test(command) ? NOT_RUN : 1);
   }

@@ -32,7 +32,7 @@ export const stageDebian = async (root: string, build: Omit<Manifest, "native">)
     writeFileSync(file, text);
   };
   const completion = async (shell: string): Promise<string> =>
-    (await promisify(execFile)(process.execPath, [join(root, "dist/tsctl-main.cjs"), "completion", shell])).stdout;
+    (await promisify(execFile)(process.execPath, [join(root, "dist/tsctl.cjs"), "completion", shell])).stdout;
 
   rmSync(join(root, "dist/debian"), { recursive: true, force: true });
   write("bash-completion/completions/tsctl", await completion("bash"));

@@ -94,8 +94,8 @@ export const ONLY_IMPORTERS: Readonly<Record<string, readonly string[]>> = {
   dashboard: ["tsctl/dashboard.ts", "tsctl/cluster/viewer.ts", "scripts/reference/limits.ts", "bench"],
 };
 
-/** The only file of tsctl that imports commands. */
-export const COMMAND_LIST = "tsctl/program.ts";
+/** The only files of tsctl that import commands. */
+export const COMMAND_LISTS: readonly string[] = ["tsctl/program.ts", "tsctl/frequent-commands.ts"];
 
 /** Folders whose code must not have side effects. */
 export const PURE: readonly string[] = [

@@ -2,7 +2,7 @@
 import {
   ALLOWED,
   BANS,
-  COMMAND_LIST,
+  COMMAND_LISTS,
   FOUNDATION,
   IMPURE_BELOW_PURE,
   ONLY_IMPORTERS,
@@ -40,7 +40,7 @@ const sideEffects = ({ path, text, files }: Source): string[] => {
 };
 
 const importedCommands = (sources: readonly Source[]): string[] => {
-  const tsctl = sources.filter(({ path }) => within(path, ["tsctl"]) && path !== COMMAND_LIST);
+  const tsctl = sources.filter(({ path }) => within(path, ["tsctl"]) && !COMMAND_LISTS.includes(path));
   const commands = new Set(tsctl.filter(({ text }) => /: Verb\b|\.command\(/.test(text)).map(({ path }) => path));
   return tsctl.flatMap(({ path, files }) =>
     files
