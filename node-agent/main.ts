@@ -50,6 +50,7 @@ import { followViews } from "#node-agent/session/follow-views.ts";
 import { createManagerContact, type ManagerContact } from "#node-agent/session/manager-contact.ts";
 import type { SessionOptions } from "#node-agent/session/options.ts";
 import { openViewStore, type ViewStore } from "#node-agent/session/view-store.ts";
+import { Witness } from "#node-agent/session/witness.ts";
 import {
   createHostShutdown,
   type HostShutdown,
@@ -329,7 +330,6 @@ const main = async (): Promise<void> => {
   const config = readConfig();
   const logger = jsonLogger(writeTo(process.stderr), config.logLevel).with({ process: "agent" });
   checkPackages(logger);
-
   const { images, registry, builder, supplyImage } = await openImages(config, logger, () => node.session()?.channel());
   let describeAgain = (): void => {}; // replaced below, once the node exists
   const { supervisor, health, floating } = createSupervision(config, logger, () => describeAgain());
@@ -403,6 +403,7 @@ const main = async (): Promise<void> => {
       statuses: () => tasks.statuses(),
       onAccepted: acceptSessions(config, networking, managers, logger),
       onAssignments: views.apply,
+      witness: new Witness(realClock, networking.peerWatch),
       onStream: serveStreams(() => ({ ...served, nodeId: node.info().nodeId }), logger),
     },
     onMember: (member) => networking.setSelf(selfOf(config, member)),
