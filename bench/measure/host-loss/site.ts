@@ -1,7 +1,10 @@
 // A cluster of three managers and two workers with default timers, and a web service that is spread over it.
+import { existsSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
 import { ensureImages } from "#test-cluster/images/images.ts";
 import { type ClusterOptions, type TestCluster, tsctl } from "#test-cluster/netns/cluster.ts";
 import { formCluster, loadImages } from "#test-cluster/netns/form.ts";
+import { cgroupRoots } from "#test-cluster/netns/system.ts";
 import { withHosts } from "../cluster.ts";
 import { MANAGERS } from "../engine-nodes.ts";
 
@@ -19,12 +22,25 @@ export const createWeb = (cluster: TestCluster): void => {
   command(cluster, `service create --name web ${flags} ${IMAGE}`);
 };
 
+/** The CPU weight of an ordinary process, in cgroup v1 and v2. */
+const PROCESS_WEIGHTS = { "cpu.shares": 1_024, "cpu.weight": 100 };
+
+/** Gives the cluster the weight of one process for each agent and manager. By default all of them together count as one. */
+const weighAsProcesses = ({ layout }: TestCluster): void => {
+  for (const root of cgroupRoots())
+    for (const [file, weight] of Object.entries(PROCESS_WEIGHTS)) {
+      const path = join(root, layout.cgroup, file);
+      if (existsSync(path)) writeFileSync(path, String(weight * (NODES + MANAGERS)));
+    }
+};
+
 export const withSite = (
   identity: Pick<ClusterOptions, "name" | "number">,
   work: (cluster: TestCluster) => Promise<void>,
 ): Promise<void> => {
   const prepare = async (cluster: TestCluster): Promise<void> => {
     const { images } = await ensureImages();
+    weighAsProcesses(cluster);
     await formCluster(cluster, MANAGERS);
     loadImages(cluster, [images.find(({ name }) => name === IMAGE)!.archive]);
     command(cluster, "network create --driver overlay app");
