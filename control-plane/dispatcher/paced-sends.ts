@@ -2,9 +2,8 @@
 // that a burst of commits becomes one message. The messages are sent in short turns of the event loop, and the pause after
 // them is so long that sending takes at most a fifth of the leader's time.
 import type { Clock } from "#base/clock.ts";
+import { COLLECT_MS, createCollectDelay } from "#control-plane/dispatcher/collect-delay.ts";
 
-/** Longer than a burst of commits, and much shorter than a container start. */
-const COLLECT_MS = 10;
 /** The longest time for which changes are collected while many agents get them. */
 const MAX_PAUSE_MS = 500;
 /**
@@ -17,7 +16,7 @@ const MESSAGE_BYTES = 32 << 10;
 /**
  * Returns a function that lets a session get a message. Until then, further calls for the same session have no effect.
  * @param send creates the message and returns its size, or undefined if there is nothing to send
- * @param isUrgent the first change after a pause is sent at once
+ * @param isUrgent the first changes after a pause are sent at once
  */
 export const createPacedSends = <S>(
   clock: Clock,
@@ -26,10 +25,9 @@ export const createPacedSends = <S>(
 ): ((session: S) => void) => {
   const waiting = new Set<S>();
   let pauseEnds = 0;
-  let lastAt = Number.NEGATIVE_INFINITY;
+  const urgentDelayMs = createCollectDelay(clock);
 
   const sendAll = (began: number): void => {
-    lastAt = began;
     let bytes = 0;
     for (const session of waiting) {
       if (bytes > MAX_BYTES_PER_TURN) return void clock.after(0, () => sendAll(began));
@@ -47,9 +45,9 @@ export const createPacedSends = <S>(
   return (session) => {
     if (waiting.size === 0) {
       const now = clock.monotonic();
-      const collectMs = isUrgent ? lastAt + COLLECT_MS - now : COLLECT_MS;
+      const collectMs = isUrgent ? urgentDelayMs() : COLLECT_MS;
       const pauseMs = Math.min(pauseEnds - now, MAX_PAUSE_MS);
-      clock.after(Math.max(pauseMs, collectMs, 0), () => sendAll(clock.monotonic()));
+      clock.after(Math.max(pauseMs, collectMs), () => sendAll(clock.monotonic()));
     }
     waiting.add(session);
   };

@@ -1,8 +1,9 @@
-// Writes what agents report to the state, and acknowledges it. The statuses of all nodes are collected for a few milliseconds,
-// and written with one command.
+// Writes what agents report to the state, and acknowledges it. A busy leader collects the statuses of all nodes for a few
+// milliseconds, and writes them with one command.
 import type { Clock } from "#base/clock.ts";
 import type { Logger } from "#base/log.ts";
 import { statusWrites } from "#control-plane/dispatcher/admission.ts";
+import { COLLECT_MS, createCollectDelay } from "#control-plane/dispatcher/collect-delay.ts";
 import type { DescriptionLimit } from "#control-plane/dispatcher/description-limit.ts";
 import { createDescriptionLimit } from "#control-plane/dispatcher/description-limit.ts";
 import type { Session } from "#control-plane/dispatcher/session.ts";
@@ -12,8 +13,6 @@ import type { ReplicatedState } from "#control-plane/replicated/replicated-state
 import type { AcceptedDescription } from "#control-plane/reports/node-report.ts";
 import type { TaskStatusUpdate } from "#proto/gen/dispatcher.ts";
 
-/** How long statuses are collected. Longer than a burst of them, and much shorter than a container start. */
-const COLLECT_MS = 10;
 /** Further statuses are written by the next command. Each takes some 0.1 ms, most of it for the views of other nodes. */
 const MAX_STATUSES_PER_COMMAND = 250;
 /** No further messages are read from an agent while more than this of its reports is not committed. */
@@ -33,6 +32,10 @@ export const createStatusWriter = ({ replicated, clock, logger }: Options): ((re
   /** The size of reports that are not committed yet, in bytes. */
   const unwritten = new WeakMap<Session, number>();
   const reports: Report[] = [];
+  const singleDelayMs = createCollectDelay(clock);
+  /** After several statuses, more are likely to follow. */
+  const collectMs = (): number =>
+    reports.length === 1 && reports[0]!.updates.length === 1 ? singleDelayMs() : COLLECT_MS;
   let writing = false;
   let written = Promise.withResolvers<void>();
   const nextReports = (): Report[] => {
@@ -66,13 +69,13 @@ export const createStatusWriter = ({ replicated, clock, logger }: Options): ((re
       for (const { session, bytes } of batch) unwritten.set(session, unwritten.get(session)! - bytes);
       written.resolve();
       written = Promise.withResolvers();
-      if (reports.length > 0) clock.after(batch.length > 1 ? 0 : COLLECT_MS, () => void writeReports());
+      if (reports.length > 0) clock.after(batch.length > 1 ? 0 : collectMs(), () => void writeReports());
     }
   };
   return async (report) => {
     const { session, bytes } = report;
     unwritten.set(session, (unwritten.get(session) ?? 0) + bytes);
-    if (reports.push(report) === 1 && !writing) clock.after(COLLECT_MS, () => void writeReports());
+    if (reports.push(report) === 1 && !writing) clock.after(collectMs(), () => void writeReports());
     while (unwritten.get(session)! > MAX_UNWRITTEN_BYTES) await written.promise;
   };
 };
