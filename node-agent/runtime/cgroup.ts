@@ -282,18 +282,18 @@ export const endCgroup = async (layout: CgroupLayout, path: string): Promise<voi
       } catch {
         // It has just ended.
       }
-    removeEmptyCgroup(layout, path);
-    if (foldersOf(layout, path).length === 0 || Date.now() > deadline) return;
+    if (removeEmptyCgroup(layout, path) || Date.now() > deadline) return;
     await sleep(20);
   }
 };
 
-/** Removes a group from every hierarchy. A group that still has processes or child groups stays. */
-export const removeEmptyCgroup = (layout: CgroupLayout, path: string): void => {
+/** Removes a group from every hierarchy. A group that still has processes or child groups stays. Returns whether it is gone. */
+export const removeEmptyCgroup = (layout: CgroupLayout, path: string): boolean => {
   for (const folder of foldersOf(layout, path))
     try {
       rmdirSync(folder);
     } catch {
       // EBUSY: the group is still in use.
     }
+  return foldersOf(layout, path).length === 0;
 };

@@ -19,6 +19,7 @@ export type ContainerRecord = {
   readonly labels: { readonly [name: string]: string };
   /** Missing in records of earlier versions. */
   readonly hasStartHooks?: boolean;
+  readonly hasStopHooks?: boolean;
   readonly hasOwnSeccomp?: boolean;
   /** TERM is only set because the first process has a terminal. */
   readonly hasDefaultTerm?: boolean;

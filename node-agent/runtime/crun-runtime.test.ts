@@ -748,6 +748,27 @@ exec crun $(echo "$*" | sed "s/--pid-file=[^ ]*/&.early/")
     });
   });
 
+  describe("remove", () => {
+    it("leaves nothing of a container that has ended, without starting crun", async () => {
+      const { id } = await launch(["true"]);
+      await runtime.wait(id);
+      const [crunPath, trace] = [join(dir, "traced-crun"), join(dir, "crun-was-started")];
+      writeFileSync(crunPath, `#!/bin/sh\ntouch ${trace}\nexec crun "$@"\n`, { mode: 0o755 });
+      const next = new CrunRuntime({ ...options, crunPath });
+      await next.remove(id).finally(() => next.close());
+      expect([trace, join(options.stateDir, id), join(options.stateDir, ".crun", id)].filter(existsSync)).to.be.empty;
+      expect(cgroupsOf(id)).to.be.empty;
+    });
+
+    it("deletes the groups that a container has created below its own", async () => {
+      const { id } = await launch(["true"]);
+      await runtime.wait(id);
+      mkdirSync(join(cgroups.root, cgroups.version === 1 ? "pids" : "", options.cgroupParent, id, "nested"));
+      await runtime.remove(id);
+      expect(cgroupsOf(id)).to.be.empty;
+    });
+  });
+
   describe("hooks", () => {
     it("return the exit code and the end of the output", async () => {
       const { id } = await launch(["sleep", "100"], { env: ["A=1"] });

@@ -4,7 +4,7 @@
 //   <stateDir>/.crun/  crun's own state
 //   <exitDir>/<id>     the exit code, written by conmon
 //
-// The runtime starts four programs per container: conmon, crun create, crun start and crun delete. It watches processes
+// The runtime starts conmon and crun create for each container, and crun start and crun delete for a few. It watches processes
 // with pidfds. The record is written after the container was created. A container without a readable record is therefore
 // left over from an agent that ended during a creation, or its directory was lost. `list` ends and removes it.
 
@@ -168,6 +168,7 @@ export class CrunRuntime implements Runtime {
         logLimits: spec.logLimits,
         labels: spec.labels,
         hasStartHooks: (config.hooks?.poststart?.length ?? 0) > 0,
+        hasStopHooks: (config.hooks?.poststop?.length ?? 0) > 0,
         hasOwnSeccomp: typeof spec.seccomp === "object",
         hasDefaultTerm: spec.tty && !spec.env.some(isTerm),
         memoryPath: spec.mounts.some(({ target }) => target === SHARED_MEMORY) ? "" : memoryPath,
@@ -418,11 +419,15 @@ export class CrunRuntime implements Runtime {
   }
 
   async #forget(id: string): Promise<void> {
-    await this.#crun.delete(id);
-    removeStrayFiles(this.#cgroups, this.#cgroup(id));
-    // crun only removes the cgroup if it has state of the container.
-    freeze(this.#cgroups, this.#cgroup(id), false);
-    await endCgroup(this.#cgroups, this.#cgroup(id));
+    const group = [this.#cgroups, this.#cgroup(id)] as const;
+    removeStrayFiles(...group);
+    // crun is only needed for hooks, and for processes and groups that the container has left behind.
+    if (this.#entries.get(id)?.hasStopHooks !== false || !removeEmptyCgroup(...group)) {
+      await this.#crun.delete(id);
+      // crun only removes the cgroup if it has state of the container.
+      freeze(...group, false);
+      await endCgroup(...group);
+    }
     rmSync(join(this.#crun.root, id), { recursive: true, force: true });
     this.#rotations.get(id)?.close();
     this.#rotations.delete(id);
