@@ -47,6 +47,7 @@ export class Kernel {
   readonly #sockets = new Map<string, Rtnl>();
   readonly #nft = new Map<string, NftSession>();
   readonly #nftSockets = new Map<string, NftSocket>();
+  #hostNftSocket: NftSocket | undefined;
   readonly #xfrm = new Map<string, Xfrm>();
   readonly #espSockets = new Map<string, { readonly port: EspPort; readonly fd: number }>();
 
@@ -91,6 +92,7 @@ export class Kernel {
   }
 
   nftSocket(ns: string): NftSocket {
+    if (ns === "") return (this.#hostNftSocket ??= NftSocket.open(this.path("")));
     let socket = this.#nftSockets.get(ns);
     if (socket === undefined) {
       if (this.#nftSockets.size >= MOST_SOCKETS) closeAll(this.#nftSockets);
@@ -143,6 +145,13 @@ export class Kernel {
   }
 
   releaseAll(): void {
+    this.releaseAfterRun();
+    this.#hostNftSocket?.close();
+    this.#hostNftSocket = undefined;
+  }
+
+  /** Keeps the host's socket for nftables. After the deletion of an element, closing it would wait for an RCU grace period. */
+  releaseAfterRun(): void {
     closeAll(this.#sockets);
     closeAll(this.#nft);
     closeAll(this.#nftSockets);

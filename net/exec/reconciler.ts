@@ -297,7 +297,7 @@ export class Reconciler {
     } catch (error) {
       errors.push(`host: ${TswarmError.from(error).message}`);
     }
-    const targets = flowTargets(desired);
+    const targets = flowTargets(desired, this.#flowTargets);
     for (const [namespace, isStale] of staleFlows(desired, targets, this.#flowTargets)) {
       try {
         const own = namespace === "" ? this.#ownAddresses() : new Set<string>();
@@ -349,7 +349,7 @@ export class Reconciler {
       return { ops, errors, flowErrors, drift, raised: this.#raised.splice(0), durationUs: microsecondsSince(start) };
     } finally {
       this.#watch?.end(this.#memory?.state);
-      this.#kernel.releaseAll();
+      this.#kernel.releaseAfterRun();
     }
   }
 }

@@ -32,6 +32,7 @@ describe("the desired state of a node's networking", () => {
       ports: { errors: () => [], claim: () => [] },
       lan: { of: () => [] },
       encryption: { keysFor: () => undefined },
+      idleBridge: { addTo: (used: unknown) => used },
       pidOf: () => 1,
       logger: silentLogger,
     } as unknown as DesiredStateOptions);

@@ -6,6 +6,7 @@ import { describeInvalid, type InvalidItem, withoutInvalid } from "#net/model/va
 import type { Encryption } from "#node-agent/encryption/encryption.ts";
 import { encryptionPeers } from "#node-agent/encryption/peers.ts";
 import { desiredNetworks, type Self } from "#node-agent/networking/desired-networks.ts";
+import type { IdleBridge } from "#node-agent/networking/idle-bridge.ts";
 import { type LanAddresses, withPresentAddresses } from "#node-agent/networking/lan/lan-addresses.ts";
 import { restrictedPorts } from "#node-agent/networking/policy/restricted-ports.ts";
 import { desiredShortcuts } from "#node-agent/networking/policy/shortcuts.ts";
@@ -47,6 +48,7 @@ export type DesiredStateOptions = {
   readonly encryption: Pick<Encryption, "keysFor">;
   /** Returns the first process of a task's container, or 0. */
   readonly pidOf: (taskId: string) => number;
+  readonly idleBridge: Pick<IdleBridge, "addTo">;
   readonly logger: Logger;
   readonly onPortErrors: () => void;
 };
@@ -57,6 +59,7 @@ export const createDesiredState = ({
   lan,
   encryption,
   pidOf,
+  idleBridge,
   logger,
   onPortErrors,
 }: DesiredStateOptions): DesiredState => {
@@ -99,6 +102,7 @@ export const createDesiredState = ({
       const networks = desiredNetworks(withProxy, self, new Set(attached.keys()));
       const wanted = {
         ...networks,
+        networks: idleBridge.addTo(networks.networks, view.networks),
         published: withProxyPorts(networks.published, view, self.nodeId, inputs.proxy),
         restricted,
         shortcuts: desiredShortcuts(present, self.nodeId),

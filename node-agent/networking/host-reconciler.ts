@@ -23,6 +23,7 @@ import { createDesiredState, type NetworkingInputs } from "#node-agent/networkin
 import { type Doctor, startDoctor } from "#node-agent/networking/doctor.ts";
 import type { DriftLogOptions } from "#node-agent/networking/drift-log.ts";
 import { watchHostAddresses } from "#node-agent/networking/host-addresses.ts";
+import { createIdleBridge } from "#node-agent/networking/idle-bridge.ts";
 import type { LanAddresses } from "#node-agent/networking/lan/lan-addresses.ts";
 import { createPublishedPorts, type PublishedPorts } from "#node-agent/networking/published-ports.ts";
 import { createSharedErrors } from "#node-agent/networking/shared-errors.ts";
@@ -157,10 +158,12 @@ export const startHostReconciler = (options: HostReconcilerOptions): HostReconci
   const addresses = watchHostAddresses({ netnsPath: place.hostNetns ?? null, clock: realClock, logger, onChange });
   const ports = createPublishedPorts(place.hostNetns ?? null, addresses.current);
   const encryption = encryptionFor(options);
-  const desiredState = createDesiredState({ inputs, ports, lan, encryption, pidOf, logger, onPortErrors });
+  const idleBridge = createIdleBridge(realClock, () => applyView());
+  const desiredState = createDesiredState({ inputs, ports, lan, encryption, pidOf, idleBridge, logger, onPortErrors });
   const acknowledgements = createAcknowledgements();
   const isMember = (): boolean => inputs.self.vtep !== "";
-  const isWired = (): boolean => inputs.tasks.size > 0 || hasClusterPorts(inputs.view) || encryption.hasPeers();
+  const isWired = (): boolean =>
+    inputs.tasks.size > 0 || hasClusterPorts(inputs.view) || encryption.hasPeers() || idleBridge.isKept();
   const networking = new HostNetworking(place, {
     supervisor,
     clock: realClock,
@@ -246,13 +249,12 @@ export const startHostReconciler = (options: HostReconcilerOptions): HostReconci
       inputs.view = emptyView;
       faults.update(emptyView);
       ports.releaseAll();
-      encryption.forget();
+      for (const part of [encryption, idleBridge]) part.forget();
       await enforcer.teardown();
     },
     async stop() {
-      addresses.stop();
-      faults.stop();
-      enforcer.stop();
+      idleBridge.forget();
+      for (const part of [addresses, faults, enforcer]) part.stop();
       await networking.stop();
       retries.cancel();
     },

@@ -67,6 +67,16 @@ describe("stale flows of shortcuts", () => {
 });
 
 describe("stale flows", () => {
+  it("are looked for after the end of a former backend, but not of a container that never was one", () => {
+    const without = desired([3], { remotes: [] });
+    const afterEnd = (...history: HostNetworks[]): string[] => {
+      const before = history.reduce((targets, next) => flowTargets(next, targets), flowTargets(without));
+      return [...staleFlows(without, flowTargets(without, before), before).keys()];
+    };
+    expect(afterEnd(desired([3]))).to.deep.equal([]);
+    expect(afterEnd(desired([3, 7]), desired([3]), desired([3]))).to.deep.equal(["c-a", "c-b"]);
+  });
+
   it("none are looked for while backends and containers only come", () => {
     const more = desired([3, 7, 8], { remotes: [remote(app, 7), remote(app, 8), remote(app, 9)] });
     expect([...staleSince(desired([3, 7]), more).keys()]).to.deep.equal([]);

@@ -35,7 +35,8 @@ type IsStale = (flow: KnownFlow) => boolean;
 type ValidTargets = {
   readonly isStale: IsStale;
   /**
-   * Pairs "virtual address > backend", and addresses of containers. When one of them disappears, flows may be stale.
+   * Pairs "virtual address > backend", and addresses of containers that are or were backends. When one of them disappears,
+   * flows may be stale.
    */
   readonly known: ReadonlySet<string>;
   /** Published UDP ports. When one of them was not published before, flows to it may be stale. */
@@ -47,8 +48,11 @@ type ValidTargets = {
 /** The valid targets by network id; "" for published ports, and the task id for the shortcuts of a container. */
 export type FlowTargets = ReadonlyMap<string, ValidTargets>;
 
-/** The targets that flows may have in this desired state. */
-export const flowTargets = (desired: HostNetworks): FlowTargets => {
+/**
+ * The targets that flows may have in this desired state.
+ * @param before the result for the previous state. Without it, any container may have been a backend
+ */
+export const flowTargets = (desired: HostNetworks, before?: FlowTargets): FlowTargets => {
   const alive = new Map(desired.networks.map((network) => [network.id, new Set<string>()]));
   for (const { attachments } of desired.containers)
     for (const { networkId, ipv4, ipv6 } of attachments)
@@ -62,9 +66,14 @@ export const flowTargets = (desired: HostNetworks): FlowTargets => {
     for (const service of services)
       for (const family of ["ipv4", "ipv6"] as const)
         for (const backend of service.backends) pairs.add(pair(service[family], backend[family]));
+    const backends = new Set(services.flatMap((service) => service.backends.flatMap(({ ipv4, ipv6 }) => [ipv4, ipv6])));
+    // Shortcuts lead to any container.
+    const former = desired.shortcuts?.length ? undefined : before?.get(id)?.known;
+    const mayBeTarget = (address: string): boolean =>
+      former === undefined || former.has(address) || backends.has(address);
     const isOurs = (address: string): boolean => subnets.some(({ subnet }) => contains(subnet, address));
     targets.set(id, {
-      known: new Set([...pairs, ...addresses]),
+      known: new Set([...pairs, ...addresses.values().filter(mayBeTarget)]),
       datagramPorts: new Set(),
       isStale: (flow) =>
         flow.destination !== flow.target &&
