@@ -1,5 +1,5 @@
 // Compares `docker run --rm IMAGE true` against the socket of tswarm with the same command against Debian's dockerd. The CPU time
-// is that of the daemons and containers, without the client. The goal is a ratio below 1.
+// is that of the daemons and containers, without the client. The goal is a ratio of 0.35.
 // Usage, as root: node bench/docker-run.ts
 import { execFileSync } from "node:child_process";
 import { join } from "node:path";

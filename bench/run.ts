@@ -1,16 +1,19 @@
 // Compares `tsctl run --rm IMAGE true` with `crun run` alone, with several clients at once, and while other containers are
 // on the node. The difference is what tswarm adds: the client, the replicated log, networking, logs and the root filesystem.
-// Usage, as root: node bench/run.ts
+// Usage, as root: node bench/run.ts [--all]
+// With --all it also measures 50 containers and several clients, which takes minutes.
 import { execFileSync } from "node:child_process";
 import { join } from "node:path";
+import { parseArgs } from "node:util";
 import { RunContainerRequest } from "#proto/gen/control.ts";
 import { ROOT } from "#test-cluster/netns/cluster.ts";
 import { withCluster } from "./measure/cluster.ts";
 import { runWithCrun } from "./measure/crun.ts";
 import { spread } from "./measure/figures.ts";
 
-const PRESENT = [0, 50, 200];
-const AT_ONCE = [1, 4, 8];
+const { all } = parseArgs({ options: { all: { type: "boolean" } } }).values;
+const PRESENT = all ? [0, 50, 200] : [0, 200];
+const AT_ONCE = all ? [1, 4, 8] : [1];
 const ROUNDS = 5;
 /** Containers per round and client. */
 const EACH = 4;

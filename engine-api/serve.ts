@@ -109,8 +109,8 @@ export const networkListener =
   };
 
 export type ServeOptions = Required<Pick<ServerOptions, "untilRead">> & {
-  /** Lists the containers in this process. To encode and decode 1,000 of them takes longer than everything else. */
-  readonly listContainers: Api["local"]["listContainers"];
+  /** Frequent calls that need no gRPC. To encode and decode containers takes longer than everything else. */
+  readonly inProcess: Pick<Api["local"], "listContainers" | "watchContainers" | "info" | "inspectImage">;
   /** The socket of the agent's gRPC server. */
   readonly socket: string;
   readonly runDir: string;
@@ -122,12 +122,12 @@ export type ServeOptions = Required<Pick<ServerOptions, "untilRead">> & {
 
 /** Starts to serve the API: on `docker.sock` in `runDir`, and only for reading on `docker-ro.sock`. */
 export const serveEngineApi = async (
-  { listContainers, socket, runDir, replacesDocker, dockerAddress, untilRead }: ServeOptions,
+  { inProcess, socket, runDir, replacesDocker, dockerAddress, untilRead }: ServeOptions,
   supervisor: Supervisor,
   logger: Logger,
 ): Promise<void> => {
   const channel = openChannel(`unix:${socket}`);
-  const local = { ...createClient(NodeLocalDefinition, channel), listContainers };
+  const local = { ...createClient(NodeLocalDefinition, channel), ...inProcess };
   const api: Api = { control: createClient(ControlDefinition, channel), local, events: createEventLog(local, logger) };
   const server = createEngineServer({ api, routes: ROUTES, isReadOnly: false, logger, untilRead });
   // Otherwise clients that may only read could push all other events out of the log.

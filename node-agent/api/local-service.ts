@@ -27,6 +27,7 @@ import {
 } from "#proto/gen/node.ts";
 import type { NodeDescription } from "#proto/gen/types.ts";
 import { TaskState } from "#proto/gen/types.ts";
+import type { RpcClient } from "#proto/rpc/client.ts";
 import type { Handlers } from "#proto/rpc/server.ts";
 import { checkVolume } from "#specs/container/volume-options.ts";
 import { selectVolumes } from "#specs/filters.ts";
@@ -71,27 +72,18 @@ const listOnline = (kind: "cpu" | "node"): string => {
   return existsSync(path) ? readFileSync(path, "latin1").trim() : "";
 };
 
-async function* bytesOf(requests: AsyncIterable<LoadImageRequest>): AsyncGenerator<Uint8Array> {
-  for await (const { data } of requests) yield data;
-}
-
-/** Implements the service NodeLocal of proto/v1/node.proto. */
-export const createLocalService = (
-  { node, images, registry, builder, volumes, description, tasks, containers, disk, dataDir }: LocalOptions,
-  buildNetworks: BuildNetworks,
-): Handlers<NodeLocalDefinition> => ({
-  init: (request) => node.init(request),
-  join: (request) => node.join(request),
-  async leave({ force }) {
-    await node.leave(force);
-    return {};
-  },
-  async unlock({ unlockKey }) {
-    await node.unlock(unlockKey);
-    return {};
-  },
-  recover: (request) => node.recover(request),
-  restore: (pieces) => node.restore(pieces),
+/** The calls that need nothing of gRPC, so that the Engine API can make them within the process. */
+export const createLocalReads = ({
+  node,
+  images,
+  description,
+  tasks,
+  containers,
+  dataDir,
+}: Omit<LocalOptions, "registry" | "builder" | "volumes" | "disk">): Pick<
+  RpcClient<NodeLocalDefinition>,
+  "info" | "listContainers" | "inspectImage"
+> => ({
   async info() {
     return {
       ...node.info(),
@@ -107,6 +99,34 @@ export const createLocalService = (
     };
   },
   listContainers: async ({ ref }) => containers.list(ref),
+  async inspectImage({ ref, platform }) {
+    const image = images.inspect(ref);
+    return { ...image, warning: checkPlatform(ref, image.config, platform ?? "") };
+  },
+});
+
+async function* bytesOf(requests: AsyncIterable<LoadImageRequest>): AsyncGenerator<Uint8Array> {
+  for await (const { data } of requests) yield data;
+}
+
+/** Implements the service NodeLocal of proto/v1/node.proto. */
+export const createLocalService = (
+  { node, images, registry, builder, volumes, containers, disk, dataDir, ...rest }: LocalOptions,
+  buildNetworks: BuildNetworks,
+): Handlers<NodeLocalDefinition> => ({
+  init: (request) => node.init(request),
+  join: (request) => node.join(request),
+  async leave({ force }) {
+    await node.leave(force);
+    return {};
+  },
+  async unlock({ unlockKey }) {
+    await node.unlock(unlockKey);
+    return {};
+  },
+  recover: (request) => node.recover(request),
+  restore: (pieces) => node.restore(pieces),
+  ...createLocalReads({ node, images, containers, dataDir, ...rest }),
   watchContainers: ({ id }, { signal }) => containers.watch(id, signal),
   async listVolumes({ filters, size }) {
     const found = await volumes.list({ size });
@@ -144,10 +164,6 @@ export const createLocalService = (
     if (target === "") throw fieldError("invalid", "target", "it is empty", "Use `tsctl image tag SOURCE TARGET`");
     await images.tag(source, target);
     return {};
-  },
-  async inspectImage({ ref, platform }) {
-    const image = images.inspect(ref);
-    return { ...image, warning: checkPlatform(ref, image.config, platform ?? "") };
   },
   async *saveImages({ images: refs }) {
     yield* inPieces(await images.save(refs));

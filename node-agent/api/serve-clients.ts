@@ -1,12 +1,13 @@
 // Everything that clients on this node connect to: tsctl, Docker's clients, and programs that collect metrics.
 import { join } from "node:path";
+import { TswarmError } from "#base/errors.ts";
 import type { Logger } from "#base/log.ts";
 import { watchLoopDelay } from "#base/node/loop-delay.ts";
 import { realClock } from "#base/node/system.ts";
 import { createSupervisor, type Supervisor } from "#base/supervisor.ts";
-import { serveEngineApi } from "#engine-api/serve.ts";
+import { type ServeOptions, serveEngineApi } from "#engine-api/serve.ts";
 import { createLocalServer, type LocalServerOptions } from "#node-agent/api/local-server.ts";
-import type { LocalOptions } from "#node-agent/api/local-service.ts";
+import { createLocalReads, type LocalOptions } from "#node-agent/api/local-service.ts";
 import { untilRead } from "#node-agent/api/until-read.ts";
 import type { AgentConfig } from "#node-agent/config.ts";
 import { type AgentMetricsOptions, createAgentMetrics } from "#node-agent/metrics/agent-metrics.ts";
@@ -40,22 +41,28 @@ type ClientParts = Omit<LocalOptions, "description" | "dataDir"> &
     readonly described: { latest(): NodeDescription };
   };
 
+const inProcessCalls = (options: LocalOptions): ServeOptions["inProcess"] => ({
+  ...createLocalReads(options),
+  async *watchContainers({ id }, { signal = new AbortController().signal } = {}) {
+    yield* options.containers.watch(id, signal);
+    // A regular end would mean that the container is gone.
+    if (signal.aborted) throw new TswarmError("cancelled", "the call was cancelled");
+  },
+});
+
 /** Returns when tsctl and Docker's clients can connect. The returned function ends the calls of tsctl. */
 export const serveClients = async (config: AgentConfig, parts: ClientParts, logger: Logger): Promise<() => void> => {
-  const { node, containers, supervisor, described } = parts;
-  const server = createLocalServer({
+  const { node, supervisor, described } = parts;
+  const options: LocalServerOptions = {
     ...parts,
     description: async () => described.latest(),
     dataDir: config.dataDir,
     logger,
     streams: { ...parts, nodeId: node.info().nodeId },
-  });
+  };
+  const server = createLocalServer(options);
   await listenLocally(grpcListen(server), config.socket);
-  await serveEngineApi(
-    { ...config, untilRead, listContainers: async ({ ref }) => containers.list(ref) },
-    supervisor,
-    logger,
-  );
+  await serveEngineApi({ ...config, untilRead, inProcess: inProcessCalls(options) }, supervisor, logger);
   serveMetrics(config, parts, logger);
   return () => server.forceShutdown();
 };

@@ -56,6 +56,7 @@ export const createRunningChanges = (options: RunningChangesOptions) => {
 
   return (entry: Entry, task: Task): void => {
     const before = entry.task;
+    if (task === before) return;
     entry.task = task;
     const changes = [updateHosts(entry, before), updateFiles(entry, before), updateLimits(entry, before)];
     if (changes.includes(true)) statuses.tryToRecord(entry);

@@ -8,6 +8,7 @@ import type { TaskContext } from "#node-agent/reconcile/task-context.ts";
 import { checkRecordsWritable } from "#node-agent/reconcile/task-files.ts";
 import type { TaskStatusUpdate } from "#proto/gen/dispatcher.ts";
 import { HealthState, type Task, TaskState, type TaskStatus } from "#proto/gen/types.ts";
+import { isUp } from "#proto/model/container.ts";
 import { isEnded, isStandalone } from "#proto/model/task.ts";
 import { errorFields } from "#proto/model/task-error.ts";
 
@@ -42,14 +43,25 @@ export type Statuses = {
 const DELAY_PER_START_MS = 10;
 const MAX_DELAY_MS = 500;
 
+/** Most containers run after this time, so the managers never get the states before that. */
+const PASSING_DELAY_MS = 200;
+
+/** Whether a standalone container is in a state that it leaves by itself, and for which no client waits. */
+const isPassing = ({ task, status }: Entry): boolean =>
+  status.state < Math.min(task.desiredState, TaskState.TASK_RUNNING) &&
+  status.error === "" &&
+  !isUp({ ...task, status });
+
 /**
  * Each message with statuses is an entry in the replicated log, and leads to a new view for many nodes. So the progress
  * of services is reported in larger steps while many containers wait to start. Nothing is delayed that needs a reaction.
  */
-const reportDelayMs = ({ task, status }: Entry, waitingStarts: number): number =>
-  isStandalone(task) || isEnded(status.state) || status.health?.state === HealthState.HEALTH_UNHEALTHY
-    ? 0
-    : Math.min(waitingStarts * DELAY_PER_START_MS, MAX_DELAY_MS);
+const reportDelayMs = (entry: Entry, waitingStarts: number): number => {
+  const { task, status } = entry;
+  if (isStandalone(task)) return isPassing(entry) ? PASSING_DELAY_MS : 0;
+  if (isEnded(status.state) || status.health?.state === HealthState.HEALTH_UNHEALTHY) return 0;
+  return Math.min(waitingStarts * DELAY_PER_START_MS, MAX_DELAY_MS);
+};
 
 /** The value of `nodeRestarted` for a task in `state`. */
 const isEndedByNode = ({ exit, shutdown }: Entry, state: TaskState): boolean => {

@@ -117,6 +117,17 @@ describe("task runner", () => {
     expect([delayOf("t10"), delayOf("alone"), host.reports.at(-1)!.withinMs]).to.deep.equal([0, 0, 0]);
   });
 
+  it("reports a standalone container at once when it is created or runs, but not on its way there", async () => {
+    const { runner } = await host.agent();
+    const created = { ...fakeTask("created"), serviceId: "", desiredState: TaskState.TASK_READY };
+    runner.assign(view(created, { ...fakeTask("started"), serviceId: "" }));
+    await settle();
+    const urgent = (id: string) =>
+      host.reports.filter(({ taskId, withinMs }) => taskId === id && withinMs === 0).map(({ status }) => status!.state);
+    expect(urgent("created")).to.deep.equal([TaskState.TASK_READY]);
+    expect(urgent("started")).to.deep.equal([TaskState.TASK_STARTING, TaskState.TASK_RUNNING]);
+  });
+
   it("updates /etc/hosts when the networks of a running container change, also after a restart of the agent", async () => {
     const { runner } = await host.agent();
     const on = (...addresses: string[]): Task => ({

@@ -17,7 +17,15 @@ import { createAttachments } from "#node-agent/reconcile/attachments.ts";
 import { createClients } from "#node-agent/reconcile/clients.ts";
 import { type ContainerRequests, createContainerRequests } from "#node-agent/reconcile/container-requests.ts";
 import { containerSockets } from "#node-agent/reconcile/container-sockets.ts";
-import { containerNamed, type Entry, isWanted, newEntry, pidOf, shouldRun } from "#node-agent/reconcile/entry.ts";
+import {
+  containerNamed,
+  type Entry,
+  isOutdated,
+  isWanted,
+  newEntry,
+  pidOf,
+  shouldRun,
+} from "#node-agent/reconcile/entry.ts";
 import type { Rootfs } from "#node-agent/reconcile/image-mounts.ts";
 import { createNamespaceOwners } from "#node-agent/reconcile/namespace-owners.ts";
 import { createOpenFiles, type OpenFiles } from "#node-agent/reconcile/open-files.ts";
@@ -134,6 +142,15 @@ const catchUpRestarts = (entry: Entry): boolean => {
   return true;
 };
 
+/** Whether the next step of a task depends on no other part of the view. */
+const isSteady = (entry: Entry): boolean =>
+  entry.assigned &&
+  shouldRun(entry) &&
+  entry.container === "running" &&
+  entry.status.state === TaskState.TASK_RUNNING &&
+  entry.shutdown === undefined &&
+  !isOutdated(entry);
+
 /** Returns a function that gives an entry what a view says about its task. */
 const followView =
   (
@@ -145,6 +162,7 @@ const followView =
   (entry: Entry, view: AssignedView): void => {
     const task = view.tasks.get(entry.task.id);
     if (task === undefined && view.isSaved) return;
+    const isUnaffected = task === entry.task && isSteady(entry);
     const wasToRun = shouldRun(entry);
     const isBack = task !== undefined && !entry.assigned;
     entry.assigned = task !== undefined;
@@ -155,7 +173,7 @@ const followView =
     if (wasToRun && !shouldRun(entry) && !isEnded(entry.status.state)) statuses.tryToRecord(entry);
     // The states that a task has while it is not assigned are not reported.
     if (catchUpRestarts(entry) || isBack) report(statuses.updateOf(entry));
-    entry.changes.notify();
+    if (!isUnaffected) entry.changes.notify();
   };
 
 const createWatchers = (first: (taskId: string) => void) => {

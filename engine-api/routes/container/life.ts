@@ -37,7 +37,7 @@ import { type Fields, fieldsOf } from "#engine-api/translate/fields.ts";
 import { pruneFilters } from "#engine-api/translate/filters.ts";
 import { graceMsOf } from "#engine-api/translate/times.ts";
 import { RestartCondition, type Task, type TaskSpec, TaskState } from "#proto/gen/types.ts";
-import { checkNotPaused, containerState, isAutoRemoved, isUp } from "#proto/model/container.ts";
+import { checkNotPaused, containerState, hasProcess, isAutoRemoved, isUp } from "#proto/model/container.ts";
 import { containerId } from "#proto/model/container-id.ts";
 import { namespaceOwners } from "#proto/model/shared-namespaces.ts";
 import { hasEnded, isStandalone, observed } from "#proto/model/task.ts";
@@ -118,7 +118,7 @@ const createContainer = async (call: Call, api: Api): Promise<Answer> => {
     return isNotTheImage(error);
   });
   const isPrepared = (now: Task): boolean => observed(now) >= TaskState.TASK_READY || pendingReason(now) !== "";
-  const prepared = await untilTask(managersOf(api), task!.id, call.signal, isPrepared);
+  const prepared = await untilTask(managersOf(api), task!, call.signal, isPrepared);
   try {
     if (prepared !== undefined && containerState(prepared) === "created" && prepared.status?.error)
       throw new TswarmError("invalid", prepared.status.error);
@@ -224,11 +224,12 @@ const killContainer = async (call: Call, api: Api): Promise<Answer> => {
       "conflict",
       `Cannot kill container: ${call.params.id}: Container ${containerId(task.id)} is not running`,
     );
+  // The container may die before the call returns.
+  if (hasProcess(task)) api.events.add(containerEvent(task, "kill", Date.now(), { signal: String(number) }));
   if (!(await sendSignal(api, task, signal))) {
     await killRestarting(managersOf(api), task, signal, await stopSignalOf(api, task, ""), call.signal);
     return {};
   }
-  api.events.add(containerEvent(task, "kill", Date.now(), { signal: String(number) }));
   if (number === parseSignal("KILL"))
     await untilTask(
       managersOf(api),
