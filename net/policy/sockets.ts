@@ -90,7 +90,7 @@ export const destroyTcpSocket = (netns: string, socket: DiagSocket): void => {
     const { payload } = diag.request(find, "find a socket")[0]!;
     // For a connection that has ended, the kernel finds the listener. The cookie in the answer names exactly one socket.
     if (payload[1] === STATE.LISTEN) return;
-    diag.request(request(SOCK.DESTROY, payload[0]!, payload.subarray(4, 52)), "end a forbidden connection");
+    diag.request(request(SOCK.DESTROY, payload[0]!, payload.subarray(4, 52)), "end a connection");
   } catch (error) {
     if (!["ENOENT", "ESTALE", "EOPNOTSUPP", "ENOTSUP"].includes(errnoOf(error) ?? "")) throw error;
   } finally {

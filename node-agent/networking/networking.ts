@@ -46,6 +46,7 @@ import { withResolverNotices } from "#node-agent/networking/resolver-notices.ts"
 import { createUsableBackends, isServing } from "#node-agent/networking/usable-backends.ts";
 import { hasClusterPorts, isSameBesidesServices } from "#node-agent/networking/view-changes.ts";
 import type { PolicyOptions } from "#node-agent/policy/enforcer.ts";
+import { endLostConnections } from "#node-agent/proxy/lost-tasks.ts";
 import type { NodeProxy } from "#node-agent/proxy/node-proxy.ts";
 import { type ProxyReports, proxyOn, proxyReports } from "#node-agent/proxy/on-host.ts";
 import type { ContainerSpec } from "#node-agent/runtime/runtime.ts";
@@ -255,7 +256,7 @@ const followBackends = (
   proxy: NodeProxy,
   silent: PathProbes["silent"],
   peerWatch: RunningPeerWatch,
-  { statusOf, pidOf, hasManager }: NetworkingOptions,
+  { statusOf, pidOf, hasManager, runDir, logger }: NetworkingOptions,
 ) => {
   const { inputs, acknowledgements } = host;
   const backends = createUsableBackends({
@@ -288,6 +289,10 @@ const followBackends = (
   return {
     refresh,
     update(view: View): void {
+      const node = { nodeId: inputs.self.nodeId, runDir, silent: peerWatch.silent() };
+      endLostConnections(assigned, view, node).catch((error) =>
+        logger.warn("failed to end the proxy's connections to a lost node", { error }),
+      );
       assigned = view;
       host.faults.update(view);
       peerWatch.update(view, inputs.self.vtep);

@@ -1,12 +1,15 @@
 // Nodes avoid the backends of a lost host on their own. No manager runs, and node2 and node3 have a task each.
+import { spawn } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect } from "chai";
 import { eventually, startCluster, tsctl } from "#test-cluster/e2e/fixture.ts";
 import type { TestCluster } from "#test-cluster/netns/cluster.ts";
 import { liveContainers } from "#test-cluster/netns/containers.ts";
-import { endAgent } from "#test-cluster/routes/visitor.ts";
+import { APP } from "#test-cluster/routes/app/container.ts";
+import { endAgent, proxyPids } from "#test-cluster/routes/visitor.ts";
 
+const ON_WORKERS = ["--mode=global", "--constraint=node.role==worker"];
 const REQUESTS = 20;
 /** Pings between containers also find a lost host, but only after 10 s. */
 const WAIT_MS = 8_000;
@@ -17,6 +20,7 @@ describe("lost peers", () => {
   let cluster: TestCluster;
   let vip: string;
   let inTask: string[];
+  const at = (...args: string[]): string => tsctl(cluster.node("node1"), ...args);
   const linesOf = ([command, ...args]: string[]): string[] =>
     cluster
       .onHost("node2", command!, ...args)
@@ -59,9 +63,8 @@ describe("lost peers", () => {
 
   before(async () => {
     cluster = await startCluster("tswpeers", 20, 3, 1);
-    const at = (...args: string[]): string => tsctl(cluster.node("node1"), ...args);
     at("network", "create", "--driver=overlay", "net");
-    const flags = ["--mode=global", "--constraint=node.role==worker", "--network=net"];
+    const flags = [...ON_WORKERS, "--network=net"];
     at("service", "create", "--name=web", ...flags, "-p", "8080:80", "-p", "web.test:80/https", "localhost/web:1");
     vip = JSON.parse(at("service", "inspect", "web"))[0].vips[0].ipv4.split("/")[0];
     inTask = ["nsenter", `--net=/proc/${liveContainers(cluster).find(({ node }) => node === "node2")!.pid}/ns/net`];
@@ -102,5 +105,31 @@ describe("lost peers", () => {
     await cluster.startAgent("node2");
     await sleep(QUIET_MS);
     await loseAndRestore();
+  });
+
+  it("keep their connections from the proxy until a manager declares them down", async () => {
+    const inProxy = ["nsenter", `--net=/proc/${proxyPids(cluster, "node2")[0]}/ns/net`];
+    const toTasks = (): number =>
+      linesOf([...inProxy, "ss", "-Htn", "state", "established", "dport = 8000"]).filter(Boolean).length;
+    await cluster.startAgent("node1");
+    await eventually("the manager leads", 30_000, () => at("node", "ls"));
+    at("service", "create", "--name=app", ...ON_WORKERS, "-p", "app.test:8000/https", ...APP);
+    const curl = ["curl", "-fsk", "-m120", "--resolve", `app.test:443:${cluster.node("node2").ipv4}`];
+    const task = (): string => JSON.parse(linesOf([...curl, "https://app.test/"])[0]!).task;
+    await eventually("both tasks answer", 30_000, () => new Set([task(), task()]).size === 2);
+    await eventually("the proxy is idle", 20_000, () => toTasks() === 0);
+    const [command, ...args] = cluster.command("node2", ...(curl as [string]), "https://app.test/stream");
+    const streams = [1, 2].map(() => spawn(command!, args, { stdio: "ignore" }));
+    const running = (): number => streams.filter(({ exitCode }) => exitCode === null).length;
+    try {
+      await eventually("each task has a stream", 10_000, () => toTasks() === 2);
+      cluster.setLink("node3", false);
+      // Keepalive would end it after 25 s.
+      await eventually("one stream has ended", 20_000, () => running() === 1);
+      expect(at("node", "ls")).to.match(/node3.*down/i);
+      expect(toTasks()).to.equal(1);
+    } finally {
+      for (const stream of streams) stream.kill();
+    }
   });
 });
