@@ -13,7 +13,15 @@ import { digest, poolIn } from "./entries.ts";
 import { createFolder, type Folder, findHaproxy, writeShared } from "./folder.ts";
 import { emptyMaps, mapText, readMap, takeMapChanges, updateMaps } from "./maps.ts";
 import { followOutput, type Output } from "./output.ts";
-import { CONFIG_FILE, findProcesses, kill, type ProxyProcess, retire, startProcess } from "./processes.ts";
+import {
+  CONFIG_FILE,
+  findProcesses,
+  keepKeysFromCoreDumps,
+  kill,
+  type ProxyProcess,
+  retire,
+  startProcess,
+} from "./processes.ts";
 import { type Ask, askAt } from "./runtime-api.ts";
 import { Servers } from "./servers.ts";
 import type { ProxyChanges, ProxyOptions, RunningProxy, ServiceCounters } from "./types.ts";
@@ -198,6 +206,7 @@ class Haproxy implements RunningProxy {
     }
     if (predecessor) retire(predecessor);
     this.#follow(process, exit);
+    keepKeysFromCoreDumps(process);
     logger.info("proxy started", { pid: process.pid, replaces: predecessor?.pid });
   }
 

@@ -74,8 +74,6 @@ export const startProcess = (
     const { pid, exit } = spawn(argv, ["null", "null", options.stderr, listener, directory], PROGRAM_ENV);
     const process = { ...processId(pid), socket, namespace: inode, version, capacity };
     try {
-      // Keeps the keys out of core dumps. Unlike `forbidCoreDumps`, this outlasts the start of a program.
-      writeFileSync(`/proc/${pid}/coredump_filter`, "0");
       writeShared(folder, RECORDS, JSON.stringify([process, ...others]));
     } catch (error) {
       sendSignal(process, SIGKILL);
@@ -87,6 +85,9 @@ export const startProcess = (
     if (directory !== undefined) closeFd(directory);
   }
 };
+
+/** Only for a process that is ready: the kernel loses the setting if it is written during an exec. */
+export const keepKeysFromCoreDumps = ({ pid }: ProcessId): void => writeFileSync(`/proc/${pid}/coredump_filter`, "0");
 
 /** The process stops accepting, and ends with its last connection. */
 export const retire = (process: ProcessId): void => void sendSignal(process, constants.signals.SIGUSR1);
