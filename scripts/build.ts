@@ -13,8 +13,10 @@ import { versionOf } from "#base/version.ts";
 import { ALL_ARCHITECTURES, OWN_ARCHITECTURE } from "#tsctl/deb/architectures.ts";
 import { FREQUENT_COMMANDS } from "#tsctl/frequent-commands.ts";
 import { cacheableScript } from "#tsctl/start/code-cache.ts";
+import { bundleNode } from "./bundle-node.ts";
 import { stageDebian } from "./deb/stage.ts";
 import { compileHelpers, hasCompiler } from "./helpers.ts";
+import { lazyPackages } from "./lazy-imports.ts";
 import { commitOf } from "./version.ts";
 
 const root = resolve(import.meta.dirname, "..");
@@ -50,6 +52,7 @@ const escapeToAscii = (path: string): void => {
 await build({
   ...common,
   entryPoints: ["tsctl/main.ts"],
+  plugins: [lazyPackages("ip-num")],
   // Written to a temporary name and then renamed, because the old file may be in use.
   outfile: "dist/tsctl-main.cjs.new",
   format: "cjs",
@@ -86,7 +89,7 @@ const PROCESSES = {
   layers: "node-agent/images/layers/layer-worker.ts",
 };
 rmSync(join(dist, "node.new"), { recursive: true, force: true });
-await build({
+await bundleNode({
   ...common,
   entryPoints: PROCESSES,
   outdir: "dist/node.new",

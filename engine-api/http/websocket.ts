@@ -9,8 +9,6 @@ import type { WebSocketAnswer } from "#engine-api/http/route.ts";
 /** A message is in memory until it is complete. */
 const MAX_MESSAGE_BYTES = 32 << 20;
 
-const handshakes = new WebSocketServer({ noServer: true, clientTracking: false, maxPayload: MAX_MESSAGE_BYTES });
-
 /**
  * Throws `forbidden` for a WebSocket from a page of another site. Browsers let every page open one, with the user's client
  * certificate. They always send both headers, and other clients may leave them out.
@@ -27,6 +25,7 @@ export const checkOrigin = ({ headers: { upgrade, origin, host } }: IncomingMess
 export const serveWebSocket = (request: IncomingMessage, socket: Duplex, answer: WebSocketAnswer): Promise<void> =>
   new Promise((resolve, reject) => {
     socket.once("close", () => resolve());
+    const handshakes = new WebSocketServer({ noServer: true, clientTracking: false, maxPayload: MAX_MESSAGE_BYTES });
     handshakes.handleUpgrade(request, socket, Buffer.alloc(0), (webSocket) => {
       const connection = createWebSocketStream(webSocket);
       // The client may disconnect at any time. The route notices that the stream is closed.

@@ -45,7 +45,7 @@ export const planStages = (
   });
 };
 
-const WRITES_FILES: readonly string[] = [Keyword.RUN, Keyword.COPY, Keyword.ADD];
+const WRITES_FILES: readonly string[] = ["RUN", "COPY", "ADD"];
 
 /**
  * buildah leaves it to the next instruction that writes files to create the folder of WORKDIR. Returns those WORKDIR instructions

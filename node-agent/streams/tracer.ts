@@ -1,9 +1,10 @@
 // Serves the stream `Trace`: finds the namespaces of the requested tasks, and traces packets in them.
 import { randomBytes } from "node:crypto";
-import { globSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { TswarmError } from "#base/errors.ts";
 import type { Logger } from "#base/log.ts";
+import { DEAD_END, unlessMissing } from "#base/node/files.ts";
 import type { Queue } from "#base/queue.ts";
 import { NETLINK_NETFILTER, NetlinkSocket } from "#net/kernel/netlink-socket.ts";
 import { netnsExists } from "#net/kernel/netns.ts";
@@ -102,7 +103,8 @@ const removeLeftovers = async (folder: string, table: string): Promise<void> => 
 export const createTracer = ({ runDir, view, logger }: TracerOptions): Tracer => {
   const folder = join(runDir, "traces");
   const running = new Set<string>();
-  for (const table of globSync(`${TABLE_PREFIX}*`, { cwd: folder }))
+  const files = unlessMissing(() => readdirSync(folder), DEAD_END) ?? [];
+  for (const table of files.filter((name) => name.startsWith(TABLE_PREFIX)))
     removeLeftovers(folder, table).catch((error) => logger.warn("failed to remove a trace", { table, error }));
   removeHostTables(OUTSIDE_TABLE_PREFIX).catch((error) =>
     logger.warn("failed to remove the table of a probe", { error }),
