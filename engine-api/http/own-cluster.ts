@@ -11,14 +11,18 @@ const NO_SWARM =
   'This node is not a swarm manager. Use "docker swarm init" or "docker swarm join" to connect this node to swarm and try again.';
 
 /** Resolves when the default network of a new cluster has its subnet. Then containers can start. */
-const untilReady = async ({ control }: Api): Promise<void> => {
+export const untilReady = async ({ control }: Api): Promise<void> => {
   for await (const _ of followChanges(connectionTo(control, 0), { selectors: [{ table: "network" }] })) {
     const { networks } = await control.listNetworks({ filters: [{ key: "type", values: ["builtin"] }] });
     if (networks.some(({ subnets }) => subnets.length > 0)) return;
   }
 };
 
+/** Resolves when the work of `enterDirectly` has succeeded or failed. */
+const entered = new WeakMap<Api, Promise<unknown>>();
+
 const createUnlessMember = async (api: Api): Promise<void> => {
+  await entered.get(api);
   const { state } = await api.local.info({});
   if (state !== "inactive") return;
   // Whoever can use the socket may control the node, as with Docker.
@@ -37,6 +41,20 @@ export const ensureCluster = (api: Api): Promise<void> => {
   created.set(api, creation);
   creation.catch(() => created.delete(api));
   return creation;
+};
+
+/**
+ * Runs `enter`, which creates or joins a swarm, if the node is in no cluster. This saves starting a manager for a private
+ * cluster, and stopping it again. Other requests wait meanwhile. Returns undefined if the node has or is getting a cluster.
+ */
+export const enterDirectly = async <T>(api: Api, enter: () => Promise<T>): Promise<T | undefined> => {
+  const isTaken = (): boolean => created.has(api) || entered.has(api);
+  if (isTaken()) return undefined;
+  const { state } = await api.local.info({});
+  if (state !== "inactive" || isTaken()) return undefined;
+  const entering = enter().finally(() => entered.delete(api));
+  entered.set(api, Promise.allSettled([entering]));
+  return entering;
 };
 
 /** Must be called after the node may have left its cluster. */

@@ -1,7 +1,15 @@
 import { TswarmError } from "#base/errors.ts";
 import { retryConflicts } from "#client/retry.ts";
 import { versionOf, withObject } from "#engine-api/http/objects.ts";
-import { forgetCluster, isInSwarm, readCluster, requireSwarm } from "#engine-api/http/own-cluster.ts";
+import {
+  ensureCluster,
+  enterDirectly,
+  forgetCluster,
+  isInSwarm,
+  readCluster,
+  requireSwarm,
+  untilReady,
+} from "#engine-api/http/own-cluster.ts";
 import { flagOf } from "#engine-api/http/query.ts";
 import type { Api, Route } from "#engine-api/http/route.ts";
 import { fieldsOf } from "#engine-api/translate/fields.ts";
@@ -14,7 +22,9 @@ import {
   swarmToDocker,
   taskHistoryFromDocker,
 } from "#engine-api/translate/swarm.ts";
+import type { InitRequest, InitResponse } from "#proto/gen/node.ts";
 import { NodeAvailability, NodeRole } from "#proto/gen/types.ts";
+import { advertisesLoopback } from "#proto/model/init-request.ts";
 
 const ALREADY_MEMBER =
   'This node is already part of a swarm. Use "docker swarm leave" to leave this swarm and join another one.';
@@ -23,6 +33,7 @@ const MANAGER_LEAVES =
   "current state of the swarm. Use `--force` to ignore this message.";
 
 const refuseMember = async (api: Api): Promise<void> => {
+  await ensureCluster(api);
   if (await isInSwarm(api)) throw new TswarmError("unavailable", ALREADY_MEMBER);
 };
 
@@ -52,6 +63,25 @@ const continueAlone = async (api: Api): Promise<boolean> => {
   return true;
 };
 
+/** Returns undefined if the swarm must be made from a private cluster. */
+const createDirectly = async (api: Api, request: InitRequest): Promise<InitResponse | undefined> => {
+  if (advertisesLoopback(request)) return undefined;
+  return enterDirectly(api, async () => {
+    // As in a private cluster.
+    const spec = { ...request.spec!, allowPrivileged: true };
+    const response = await api.local.init({ ...request, spec });
+    await untilReady(api);
+    return response;
+  });
+};
+
+const openPrivateCluster = async (api: Api, request: InitRequest): Promise<InitResponse> => {
+  await refuseMember(api);
+  // Docker's API can't express this setting, and privileged containers must continue to work.
+  const { allowPrivileged } = (await readCluster(api)).spec!;
+  return api.local.init({ ...request, spec: { ...request.spec!, allowPrivileged } });
+};
+
 /** Creates a swarm, and returns the id of its node. */
 const init = async (api: Api, body: Record<string, unknown>): Promise<string> => {
   const { control, local } = api;
@@ -59,10 +89,7 @@ const init = async (api: Api, body: Record<string, unknown>): Promise<string> =>
   const request = initFromDocker(body);
   const availability = availabilityFromDocker(fields);
   if (fields.flag("ForceNewCluster") && (await continueAlone(api))) return (await local.info({})).nodeId;
-  await refuseMember(api);
-  // Docker's API can't express this setting, and privileged containers must continue to work.
-  request.spec!.allowPrivileged = (await readCluster(api)).spec!.allowPrivileged;
-  const { nodeId } = await local.init(request);
+  const { nodeId } = (await createDirectly(api, request)) ?? (await openPrivateCluster(api, request));
   // In the request above, 0 means the default.
   if (taskHistoryFromDocker(fields.object("Spec")) === 0)
     await retryConflicts(async () => {
@@ -91,13 +118,16 @@ export const swarmRoutes: readonly Route[] = [
   {
     method: "POST",
     path: "/swarm/init",
+    isWithoutCluster: true,
     handle: async ({ body }, api) => ({ body: await init(api, await body()) }),
   },
   {
     method: "POST",
     path: "/swarm/join",
+    isWithoutCluster: true,
     async handle({ body }, api) {
       const request = joinFromDocker(await body());
+      if (await enterDirectly(api, () => api.local.join(request))) return { status: 200 };
       await refuseMember(api);
       // A node that fails to join may have left its private cluster already.
       await api.local.join(request).finally(() => forgetCluster(api));

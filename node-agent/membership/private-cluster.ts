@@ -13,6 +13,7 @@ import { runExclusively } from "#node-agent/membership/node-store.ts";
 import { ControlDefinition } from "#proto/gen/control.ts";
 import type { InitRequest, InitResponse, JoinRequest, JoinResponse } from "#proto/gen/node.ts";
 import { ClusterSpec } from "#proto/gen/types.ts";
+import { advertisesLoopback } from "#proto/model/init-request.ts";
 import { createClient, type RpcClient } from "#proto/rpc/client.ts";
 
 /** Returns the channel to this node's manager. */
@@ -66,9 +67,7 @@ const moveTo = async (parts: NodeParts, request: InitRequest): Promise<void> => 
 
 const open = async (parts: NodeParts, connect: Connect, request: InitRequest): Promise<InitResponse> => {
   const spec = ClusterSpec.fromPartial({ ...request.spec, name: request.name || request.spec?.name || "" });
-  // Docker's clients may choose the loopback address for a swarm of one node, which the private cluster has already.
-  if (!["127.0.0.1", "lo"].includes(request.advertiseAddr.split(":")[0]!))
-    await runExclusively(parts.store, "changing address", () => moveTo(parts, request));
+  if (!advertisesLoopback(request)) await runExclusively(parts.store, "changing address", () => moveTo(parts, request));
   const { unlockKey } = await whenLeading(parts, async () =>
     createClient(ControlDefinition, await connect()).openCluster({ spec }),
   );
