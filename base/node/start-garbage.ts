@@ -10,15 +10,16 @@ const DELAY_MS = 4_000;
 const MAX_HEAP_BYTES = 64 << 20;
 
 /**
- * Runs one garbage collection after a short delay, and returns the memory to the system. Call it when the process is
+ * Runs one garbage collection after a short delay, and returns the memory to the system. Call it when the process or thread is
  * ready.
  */
 export const collectStartGarbage = (clock: Clock): void => {
   clock.after(DELAY_MS, () => {
     if (getHeapStatistics().used_heap_size > MAX_HEAP_BYTES) return;
     setFlagsFromString("--expose-gc");
-    const collect = runInNewContext("gc") as (options: { type: "major"; flavor: "last-resort" }) => void;
+    // All threads share the flag, so another one may just have cleared it.
+    const collect = runInNewContext("globalThis.gc") as NodeJS.GCFunction | undefined;
     setFlagsFromString("--no-expose-gc");
-    collect({ type: "major", flavor: "last-resort" });
+    collect?.({ type: "major", flavor: "last-resort" });
   });
 };

@@ -3,6 +3,7 @@
 // logs would expose them.
 //
 //   agent to manager    {"unlockKey": "…"}     the first line, if the node's keys are locked
+//                       {"proceed": true}      the node's files exist now; only for a manager with --early
 //                       {"kept": 1}            request 1 is done: the identity file is sealed as requested
 //                       {"refused": 1}         request 1 was refused: the node has another private key by now
 //   manager to agent    keep {"request": 1, "unlockKey": "…", "keyDigest": "…"}
@@ -16,6 +17,8 @@ import { TswarmError } from "#base/errors.ts";
 import { digestOfKey } from "#base/node/identity-files.ts";
 
 export type AgentPipe = {
+  /** Resolves with true when the agent has written the node's files, and with false if it closes the pipe before. */
+  mayProceed(): Promise<boolean>;
   /** The unlock key for the node's locked files. Rejects if the agent closes the pipe without sending it. */
   unlockKey(): Promise<string>;
   /**
@@ -32,6 +35,7 @@ export type AgentPipe = {
 /** `input`: the manager's standard input. `send` writes a line to the agent. */
 export const openAgentPipe = (input: Readable, send: (line: string) => void): AgentPipe => {
   const unlocked = Promise.withResolvers<string>();
+  const proceeding = Promise.withResolvers<boolean>();
   const ended = Promise.withResolvers<void>();
   unlocked.promise.catch(() => {});
   const pending = new Map<number, (kept: boolean) => void>();
@@ -42,17 +46,20 @@ export const openAgentPipe = (input: Readable, send: (line: string) => void): Ag
   };
   const lines = createInterface({ input });
   lines.on("line", (line) => {
-    const message: { unlockKey?: string; kept?: number; refused?: number } = JSON.parse(line);
+    const message: { unlockKey?: string; proceed?: true; kept?: number; refused?: number } = JSON.parse(line);
     if (message.unlockKey !== undefined) unlocked.resolve(message.unlockKey);
+    if (message.proceed) proceeding.resolve(true);
     if (message.kept !== undefined) settle(message.kept, true);
     if (message.refused !== undefined) settle(message.refused, false);
   });
   lines.once("close", () => {
     unlocked.reject(new TswarmError("unavailable", "the node is locked, and the agent sent no unlock key"));
+    proceeding.resolve(false);
     ended.resolve();
   });
   return {
     send,
+    mayProceed: () => proceeding.promise,
     unlockKey: () => unlocked.promise,
     onEnd: (callback) => void ended.promise.then(callback),
     sealIdentity: (unlockKey, keyPem) =>

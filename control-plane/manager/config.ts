@@ -17,6 +17,8 @@ export type ManagerConfig = {
    * bootstrap file.
    */
   readonly join: readonly string[];
+  /** The node's files don't exist until the agent reports them on the pipe. */
+  readonly isEarly: boolean;
   readonly logLevel: "debug" | "info" | "warn" | "error";
 };
 
@@ -31,6 +33,7 @@ export const parseManagerConfig = (argv: readonly string[]): ManagerConfig => {
       listen: { type: "string" },
       advertise: { type: "string" },
       join: { type: "string", default: "" },
+      early: { type: "boolean", default: false },
       "log-level": { type: "string", default: "info" },
     },
   });
@@ -46,6 +49,7 @@ export const parseManagerConfig = (argv: readonly string[]): ManagerConfig => {
     listen: need("listen"),
     advertise: need("advertise"),
     join: values.join.split(",").filter((a) => a !== ""),
+    isEarly: values.early,
     logLevel: values["log-level"] as ManagerConfig["logLevel"],
   };
 };

@@ -5,12 +5,14 @@ import { writeSync } from "node:fs";
 import { flushCompileCache } from "node:module";
 import { setPriority } from "node:os";
 import { join } from "node:path";
+import { setFlagsFromString } from "node:v8";
 import type { Client } from "@grpc/grpc-js";
 import { TswarmError } from "#base/errors.ts";
 import { newId } from "#base/ids.ts";
 import { keepMemoryOutOfCoreDumps } from "#base/node/core-dumps.ts";
 import { loadIdentity, lockedSubject, type Membership } from "#base/node/identity-files.ts";
 import { watchLoopDelay } from "#base/node/loop-delay.ts";
+import { MANAGER_BUFFER_ACCOUNTING } from "#base/node/manager-heap.ts";
 import { caNames } from "#base/node/pki.ts";
 import { collectStartGarbage } from "#base/node/start-garbage.ts";
 import { jsonLogger, realClock, systemRandom, writeTo } from "#base/node/system.ts";
@@ -95,6 +97,7 @@ const main = async (): Promise<void> => {
   } catch (error) {
     logger.warn("failed to raise the priority of this process", { error });
   }
+  if (config.isEarly && !(await agent.mayProceed())) return;
   const givenKey = lockedSubject(config.identityDir) ? await agent.unlockKey() : "";
   const identity = loadIdentity(config.identityDir, givenKey);
   if (!identity)
@@ -269,6 +272,7 @@ const main = async (): Promise<void> => {
   await listenLocally(grpcListen(local), config.socket);
   const stopAnnouncing = announceAddress({ log, advertise: config.advertise, dial, clock: realClock, logger });
   flushCompileCache();
+  setFlagsFromString(MANAGER_BUFFER_ACCOUNTING);
   collectStartGarbage(realClock);
   logger.info("manager started", { listen: config.listen, node: identity.nodeId, raftId: log.status().raftId });
 

@@ -12,6 +12,7 @@ import { readFileSync, writeSync } from "node:fs";
 import { flushCompileCache } from "node:module";
 import { parentPort, workerData } from "node:worker_threads";
 import { TswarmError } from "#base/errors.ts";
+import { collectStartGarbage } from "#base/node/start-garbage.ts";
 import { jsonLogger, realClock } from "#base/node/system.ts";
 import { mainThreadTimes } from "#base/node/thread-times.ts";
 import { type Condition, startWatchdog } from "#base/watchdog.ts";
@@ -114,3 +115,4 @@ parentPort!.on("message", (request: WorkerRequest) => {
   else send({ kind: "done", report: answer(request) });
 });
 flushCompileCache();
+collectStartGarbage(realClock);

@@ -8,6 +8,7 @@ import { fileURLToPath } from "node:url";
 import type { Clock } from "#base/clock.ts";
 import { TswarmError } from "#base/errors.ts";
 import type { Logger } from "#base/log.ts";
+import { MANAGER_BUFFER_ACCOUNTING, MANAGER_YOUNG_GENERATION } from "#base/node/manager-heap.ts";
 import { mainThreadTimes } from "#base/node/thread-times.ts";
 import { type Condition, startWatchdog, type Watchdog } from "#base/watchdog.ts";
 
@@ -23,6 +24,8 @@ export type ManagerProcess = {
   readonly ready: Promise<void>;
   /** Rejects with the reason when the process ends. */
   readonly ended: Promise<never>;
+  /** Lets a manager with the flag --early read the node's files. */
+  proceed(): void;
   /** Makes the manager load the node's new certificate from disk. Resolves when it uses it, or after 5 s. */
   reload(): Promise<void>;
   /** Lets the manager transfer leadership and end. Kills it after 10 s. */
@@ -71,14 +74,8 @@ const serveKeys = (child: ChildProcess, lock: ManagerLock, logger: Logger, { sen
   });
 };
 
-/**
- * The agent runs with a small young generation, to save memory. In a manager with many nodes this would cost CPU time.
- * A larger one than this needs more memory and saves no time (`bench/managers.ts`).
- *
- * Without the second flag, V8 begins a full garbage collection whenever buffers have grown by 64 MiB, and each further buffer
- * then waits for a step of it. Messages to 1,000 agents block the event loop twice as long that way (`bench/scale.ts`).
- */
-export const MANAGER_HEAP = ["--max-semi-space-size=8", "--external-memory-accounted-in-global-limit"];
+/** All flags of V8 with which a manager works. */
+export const MANAGER_HEAP = [MANAGER_YOUNG_GENERATION, MANAGER_BUFFER_ACCOUNTING];
 
 const end = (child: ChildProcess, clock: Clock): Promise<void> =>
   new Promise((resolve) => {
@@ -101,7 +98,7 @@ export const startManagerProcess = (
   logger: Logger,
   lock: ManagerLock,
 ): ManagerProcess => {
-  const child = spawn(process.execPath, [...process.execArgv, ...MANAGER_HEAP, ENTRY, ...args], {
+  const child = spawn(process.execPath, [...process.execArgv, MANAGER_YOUNG_GENERATION, ENTRY, ...args], {
     stdio: ["pipe", AGENT_LOG, AGENT_LOG, "pipe"],
   });
   const ready = Promise.withResolvers<void>();
@@ -125,8 +122,9 @@ export const startManagerProcess = (
   };
 
   child.stdin?.on("error", () => {}); // the process has ended, which is reported below
+  const send: Lines["send"] = (message) => void child.stdin?.write(`${JSON.stringify(message)}\n`);
   serveKeys(child, lock, logger, {
-    send: (message) => void child.stdin?.write(`${JSON.stringify(message)}\n`),
+    send,
     onLine(line) {
       if (line === "ready") {
         isReady = true;
@@ -155,6 +153,7 @@ export const startManagerProcess = (
     ready: ready.promise,
     ended: ended.promise,
     pid: () => child.pid ?? 0,
+    proceed: () => send({ proceed: true }),
     async reload() {
       // Until the manager is ready, SIGHUP would end it. But it may already have read the old certificate, so reload
       // later.

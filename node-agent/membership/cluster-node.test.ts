@@ -214,11 +214,18 @@ describe("membership of a node", () => {
           starts.push(args.find((a) => a.startsWith("--join="))!);
           listens.push(...args.filter((a) => /^--(listen|advertise)=/.test(a)));
           const error = failing.shift();
-          // A real manager creates its log when it starts.
-          mkdirSync(join(dir, "manager", "raft", "wal"), { recursive: true });
+          const ready = Promise.withResolvers<void>();
+          const proceed = () => {
+            // A real manager creates its log when it starts.
+            mkdirSync(join(dir, "manager", "raft", "wal"), { recursive: true });
+            if (error) ready.reject(error);
+            else ready.resolve();
+          };
+          if (!args.includes("--early")) proceed();
           return {
             pid: () => 1,
-            ready: error ? Promise.reject(error) : Promise.resolve(),
+            proceed,
+            ready: ready.promise,
             ended: new Promise(() => {}),
             reload: async () => void events.push("manager reloads"),
             stop: async () => void events.push("manager stops"),
@@ -265,6 +272,18 @@ describe("membership of a node", () => {
     expect(node.info().state).to.equal("inactive");
     await node.init(InitRequest.fromPartial({}));
     expect(node.info().role).to.equal(NodeRole.MANAGER);
+  });
+
+  it("init stops the waiting manager if it can't write the node's files", async () => {
+    const { node, starts, events } = agent();
+    const refused = node.init(InitRequest.fromPartial({})).catch((error: Error) => error.message);
+    // The certificates come from a thread, so they can't arrive between these turns.
+    for (let turn = 0; turn < 100 && starts.length === 0; turn++) await Promise.resolve();
+    writeFileSync(join(dir, "manager"), "");
+    expect(await refused).to.contain("EEXIST");
+    expect(events).to.deep.equal(["manager stops"]);
+    await node.init(InitRequest.fromPartial({}));
+    expect(starts).to.have.length(2);
   });
 
   it("init ignores the remains of an interrupted leave, such as the log of another cluster", async () => {

@@ -44,10 +44,12 @@ export const createCluster = (parts: NodeParts, { spec, name, ...given }: InitRe
         ...clusterTimeIssues(spec),
         ...ingressSubnetIssues("ingressSubnets", spec.ingressSubnets, routes),
       ]);
-    const addresses = given.private
+    const chosen = given.private
       ? { advertise: PRIVATE_ADDRESS, listen: PRIVATE_ADDRESS }
       : chooseAddresses(parts, given);
-    const { advertise } = addresses;
+    const { advertise } = chosen;
+    const addresses = { ...chosen, managers: [advertise] };
+    manager.prepare(addresses);
     const { ca, identity } = await createIdentity(parts, spec?.certValidityMs || DEFAULT_VALIDITY_MS);
     const { nodeId, clusterId } = identity;
     const digest = certificateDigest(ca.certificatePem);
@@ -69,7 +71,7 @@ export const createCluster = (parts: NodeParts, { spec, name, ...given }: InitRe
     };
     mkdirSync(paths.managerDir, { recursive: true, mode: 0o700 });
     writeFileDurably(paths.bootstrap, JSON.stringify(bootstrap));
-    store.update({ identity, addresses: { ...addresses, managers: [advertise] } });
+    store.update({ identity, addresses });
     await manager.start();
     return { nodeId, clusterId, joinTokenWorker, joinTokenManager, advertiseAddr: advertise, unlockKey };
   });

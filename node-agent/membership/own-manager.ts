@@ -10,12 +10,17 @@ import type { Supervised, Supervisor } from "#base/supervisor.ts";
 import type { AgentConfig } from "#node-agent/config.ts";
 import type { ManagerLock, ManagerProcess, startManagerProcess } from "#node-agent/manager/manager-process.ts";
 import type { NodePaths, NodeStore } from "#node-agent/membership/node-store.ts";
-import { listenAddressOf, withUnlockKey } from "#node-agent/membership/state/node-state.ts";
+import { type Addresses, listenAddressOf, withUnlockKey } from "#node-agent/membership/state/node-state.ts";
 
 const READY_TIMEOUT_MS = 30_000;
 const SILENT = "it hangs, and is restarted unless it responds within a minute";
 
 export type OwnManager = {
+  /**
+   * Starts the process of a new cluster's first manager, so that it loads its code while the agent creates the certificates.
+   * It touches no file before `start`. Either that or `stop` must follow.
+   */
+  prepare(addresses: Addresses): void;
   /**
    * Starts the manager, and restarts it whenever it ends, until `stop`. Resolves when it accepts requests. Rejects if
    * the first process ends before that, although a restart may still succeed.
@@ -38,10 +43,9 @@ export type OwnManagerOptions = {
   readonly startManagerProcess: typeof startManagerProcess;
 };
 
-const argumentsOf = ({ config, paths, store }: OwnManagerOptions): string[] => {
-  const { addresses, isOnLoopback } = store.state();
-  const { advertise, managers } = addresses!;
-  const listen = listenAddressOf(addresses!, isOnLoopback);
+const argumentsOf = ({ config, paths, store }: OwnManagerOptions, addresses: Addresses): string[] => {
+  const { advertise, managers } = addresses;
+  const listen = listenAddressOf(addresses, store.state().isOnLoopback);
   // Managers that already have a log ignore this. The first manager of a cluster must not join others.
   const others = existsSync(paths.bootstrap) ? [] : managers.filter((address) => address !== advertise);
   return [
@@ -78,15 +82,22 @@ export const createOwnManager = (options: OwnManagerOptions): OwnManager => {
   const { clock, logger, supervisor, paths, store } = options;
   let supervised: Supervised | undefined;
   let running: ManagerProcess | undefined;
+  let prepared: ManagerProcess | undefined;
   /** Settled when the first process is ready or has ended. */
   let first: PromiseWithResolvers<void> | undefined;
+
+  const spawn = (addresses: Addresses, ...flags: string[]): ManagerProcess =>
+    options.startManagerProcess([...argumentsOf(options, addresses), ...flags], clock, logger, lockOf(store));
 
   const launch = (): ManagerProcess => {
     const hasLog = existsSync(join(paths.managerDir, "raft", "wal"));
     // Update the state first: as long as the manager is "stopped" there, the next step is to start it.
     if (store.state().manager !== "removed") store.update({ manager: hasLog ? "member" : "joining" });
     mkdirSync(paths.managerDir, { recursive: true, mode: 0o700 });
-    return options.startManagerProcess(argumentsOf(options), clock, logger, lockOf(store));
+    const early = prepared;
+    prepared = undefined;
+    early?.proceed();
+    return early ?? spawn(store.state().addresses!);
   };
 
   /** Runs one process until it ends or `signal` is aborted. */
@@ -119,6 +130,9 @@ export const createOwnManager = (options: OwnManagerOptions): OwnManager => {
 
   return {
     process: () => running,
+    prepare(addresses) {
+      prepared = spawn(addresses, "--early");
+    },
     start() {
       if (first) return first.promise;
       first = Promise.withResolvers<void>();
@@ -132,6 +146,9 @@ export const createOwnManager = (options: OwnManagerOptions): OwnManager => {
     async stop() {
       await supervised?.stop();
       supervised = undefined;
+      const early = prepared;
+      prepared = undefined;
+      await early?.stop();
       first?.reject(new TswarmError("cancelled", "the manager was stopped"));
       first = undefined;
       store.update({ manager: "stopped", managerProblem: "" });

@@ -1,0 +1,32 @@
+import { mkdtempSync, readdirSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { expect } from "chai";
+import { jsonLogger, realClock } from "#base/node/system.ts";
+import { startManagerProcess } from "#node-agent/manager/manager-process.ts";
+
+describe("a manager that is started before the node has its files", function () {
+  this.timeout(60_000);
+
+  it("ends without an error or a file if the agent gives up", async () => {
+    const dir = mkdtempSync(join(tmpdir(), "tswarm-early-"));
+    try {
+      const paths = ["data-dir", "identity-dir", "socket"].map((flag) => `--${flag}=${join(dir, flag)}`);
+      const args = [...paths, "--listen=127.0.0.1:0", "--advertise=127.0.0.1:0", "--early"];
+      const lock = { unlockKey: () => "", keep: () => false, removed() {}, silent() {} };
+      // On a busy machine, loading the sources takes longer than `stop` waits.
+      const patient = { ...realClock, after: () => () => {} };
+      const manager = startManagerProcess(
+        args,
+        patient,
+        jsonLogger(() => {}, "error"),
+        lock,
+      );
+      await manager.stop();
+      expect(await manager.ended.catch((error: Error) => error.message)).to.contain("ended with code 0");
+      expect(readdirSync(dir)).to.deep.equal([]);
+    } finally {
+      rmSync(dir, { recursive: true });
+    }
+  });
+});
