@@ -4,11 +4,13 @@
 // and a worker.
 // Usage, as root: node bench/lifecycle.ts [--rounds 5] [--losses 2] [--replicas 12]
 // --losses is the number of rounds that lose a worker and then the leader. --replicas is the size of their service.
+import { execFileSync } from "node:child_process";
 import { parseArgs } from "node:util";
 import { tsctl } from "#test-cluster/netns/cluster.ts";
 import type { NodeLayout } from "#test-cluster/netns/layout.ts";
 import { sleep } from "#test-cluster/netns/system.ts";
 import { parseCount } from "./measure/arguments.ts";
+import { BARE_START } from "./measure/bare-node.ts";
 import { engineClient } from "./measure/engine-client.ts";
 import {
   findNode,
@@ -51,7 +53,7 @@ const measureOperations = async ({ system, hosts, record }: Turn): Promise<void>
   record("swarm leave --force, manager", await secondsFor(() => leaving.post("/swarm/leave?force=1")), "s");
 };
 
-/** The Engine API of tswarm creates a private cluster before it initializes or joins one. `tsctl` skips that step. */
+/** These times include the start of `tsctl`. Also measures the least time in which any manager process could start. */
 const measureTsctl = async ({ system, hosts, record }: Turn): Promise<void> => {
   const { nodes } = hosts.layout;
   const first = nodes[0]!;
@@ -61,6 +63,7 @@ const measureTsctl = async ({ system, hosts, record }: Turn): Promise<void> => {
       return untilReady(engineClient(first), node, roleOf(hosts, node));
     });
   for (const node of nodes) await system.start(hosts, node);
+  record("start of bare Node.js", await secondsFor(async () => execFileSync(process.execPath, BARE_START)), "s");
   record("tsctl cluster init → node ready", await secondsToReady(first, "init"), "s");
   for (const node of nodes.slice(1)) {
     const role = roleOf(hosts, node).toLowerCase();
