@@ -17,6 +17,7 @@ export const MUTANTS: readonly Mutant[] = [
     faults: {
       managers: 3,
       workers: 4,
+      hasWitnesses: false,
       heartbeatMs: 1_000,
       powerOffEvery: 4_000,
       agentDownMs: 20_000,
