@@ -82,10 +82,11 @@ const first = new Map<string, number>();
 const printRow = (what: string, tasks: number, costs: readonly Cost[]): void => {
   const { median } = spread(costs.map(({ ms }) => ms));
   const longest = Math.max(...costs.map(({ longestTurnMs }) => longestTurnMs));
+  const work = Math.max(...costs.map(({ longestWorkMs }) => longestWorkMs));
   const { median: bytes } = spread(costs.map(({ sentBytes }) => sentBytes));
   const growth = median / (first.get(what) ?? median);
   if (!first.has(what)) first.set(what, median);
-  const columns = [median.toFixed(1), longest.toFixed(0), (bytes / 1e3).toFixed(0), growth.toFixed(2)];
+  const columns = [median.toFixed(1), longest.toFixed(0), work.toFixed(0), (bytes / 1e3).toFixed(0), growth.toFixed(2)];
   console.log(`${what.padEnd(32)}${String(tasks).padStart(9)}${columns.map((c) => c.padStart(16)).join("")}`);
 };
 
@@ -99,10 +100,11 @@ const measureChanges = async (leader: Leader, tasks: number): Promise<void> => {
     printRow(what, tasks, costs);
   }
   printRow("a new leader takes over", tasks, [await leader.measure(leader.takeOver)]);
+  printRow("and places its first task", tasks, [await scaleByOne(leader, 0)]);
 };
 
 console.log(`${nodes} nodes, services of ${REPLICAS} replicas with a network each\n`);
-const titles = ["CPU ms", "longest turn ms", "to nodes kB", "growth"];
+const titles = ["CPU ms", "longest turn ms", "without GC ms", "to nodes kB", "growth"];
 console.log(`${"change".padEnd(32)}${"tasks".padStart(9)}${titles.map((title) => title.padStart(16)).join("")}`);
 for (const tasks of sizes) {
   const alone = await createLeader(nodes, false);

@@ -54,7 +54,7 @@ const CLOCK_STEP_MS = 1_000;
 
 /**
  * The orchestrator stops after writing this many objects in a pass, which cost about 0.1 ms each until they are proposed,
- * or after the services with this many tasks, which cost about 5 µs each.
+ * or after looking at this many tasks, which cost about 5 µs each.
  */
 const LIMITS = { writes: 250, tasks: 2_500 };
 
@@ -199,23 +199,26 @@ export const createLeaderLoop = ({ replicated, prefetch, clock, logger }: Leader
 
   /** Runs the controllers over one transaction. Only `propose` makes their writes effective. */
   const decide = (ctx: WriteContext, { dirty, tasks, capacityChanged }: Work): Command[] => {
+    const discard = (): Command[] => {
+      queue.repeat({ dirty, tasks, capacityChanged });
+      return [];
+    };
+    const { candidates } = queue;
+    const wasLoading = candidates.isLoading;
+    if (wasLoading && !candidates.load(state)) return discard();
     const tx = state.begin();
     deleteRetiredNetworks(tx);
     deleteRetiredFiles(tx);
-    const { services, wakes, postponed, created } = orchestrate(tx, ctx, dirty, LIMITS, gate?.waits);
+    const { services, wakes, postponed, created } = orchestrate(tx, ctx, dirty, LIMITS, gate?.waits, queue.idleSlots);
     queue.setTimers(services, wakes);
     queue.postpone(postponed);
     const waiting = [...tasks, ...created];
+    if (waiting.length > 0 && !wasLoading && !candidates.load(state)) return discard();
     const scope = { tasks: waiting, services: capacityChanged ? undefined : services };
     allocatorWake = allocate(tx, ctx, scope, queue.lastAddresses).wakeAt ?? Number.POSITIVE_INFINITY;
     const until = clock.monotonic() + SCHEDULE_MS;
-    queue.postponeTasks(
-      schedule(tx, ctx, { tasks: waiting, isOver: () => clock.monotonic() > until }, queue.candidates),
-    );
-    if (gate?.admits(tx, created) === false) {
-      queue.repeat({ dirty, tasks, capacityChanged });
-      return [];
-    }
+    queue.postponeTasks(schedule(tx, ctx, { tasks: waiting, isOver: () => clock.monotonic() > until }, candidates));
+    if (gate?.admits(tx, created) === false) return discard();
     const bundles = (changes: readonly Change[]) => bundlesOf(changes, state);
     return splitChanges(tx.changes(), mostChanges(conflicts), bundles).map((changes) => ({
       id: ctx.newId(),

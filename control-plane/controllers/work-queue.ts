@@ -2,12 +2,13 @@
 // blocks the manager while it computes, and a leader that does not respond for half a second is replaced.
 
 import { sameData } from "#base/same-data.ts";
+import { IdleSlots } from "#control-plane/orchestrator/idle-slots.ts";
 import { affectsNodes, Candidates } from "#control-plane/scheduler/candidates.ts";
 import type { ReadTx, StateBatch, StateEvent } from "#control-plane/state/types.ts";
-import { type Service, type Task, TaskState } from "#proto/gen/types.ts";
+import type { Service, Task } from "#proto/gen/types.ts";
 import { objectName } from "#proto/model/object-names.ts";
 import { isGlobal } from "#proto/model/service.ts";
-import { observed } from "#proto/model/task.ts";
+import { isUnplaced, observed } from "#proto/model/task.ts";
 import { liveSettings } from "#specs/policy/live-settings.ts";
 
 /** The maximum number of tasks that get an address and a node in one pass. */
@@ -27,8 +28,6 @@ export type Work = {
   readonly capacityChanged: boolean;
 };
 
-const isUnplaced = (task: Task): boolean => observed(task) < TaskState.TASK_ASSIGNED;
-
 /** Checks whether a change of a task can affect the orchestrator. Most status reports don't. */
 const isRelevant = (before: Task, after: Task): boolean =>
   observed(before) !== observed(after) ||
@@ -40,6 +39,8 @@ const isRelevant = (before: Task, after: Task): boolean =>
   before.attachments.length !== after.attachments.length;
 
 export class WorkQueue {
+  /** The orchestrator's cache, kept between passes. */
+  readonly idleSlots = new IdleSlots();
   /** The scheduler's cache, kept between passes. */
   readonly candidates = new Candidates();
   /** The allocator's last allocated address by subnet, kept between passes. */
@@ -100,6 +101,7 @@ export class WorkQueue {
 
   #taskChanged(event: TaskEvent): void {
     const { object: task, previous, action } = event;
+    this.idleSlots.taskChanged(task, action === "remove");
     if (previous === undefined || action === "remove" || isRelevant(previous, task)) {
       this.#services.add(task.serviceId);
       this.#retryWaiting(task.serviceName);
@@ -125,6 +127,7 @@ export class WorkQueue {
   /** Drops all caches and processes everything again. */
   reset(): void {
     this.#everything = true;
+    this.idleSlots.forget();
     this.candidates.forget();
     this.lastAddresses.clear();
   }
@@ -231,10 +234,11 @@ export class WorkQueue {
       }
     if (this.#everything) {
       this.#unplaced.clear();
-      for (const task of state.all("task")) if (isUnplaced(task)) this.#unplaced.add(task.id);
+      for (const task of state.unplacedTasks()) this.#unplaced.add(task.id);
       this.#waiting.clear();
       for (const service of state.all("service")) this.#follow(service);
     }
+    for (const id of this.#nodes) this.idleSlots.nodeChanged(state.tasksOfNode(id));
     // With the first route the proxies take addresses and ports, and with the last one they release them.
     this.#capacityChanged ||= state.hasRoutes() !== this.#hadRoutes;
     this.#hadRoutes = state.hasRoutes();

@@ -6,7 +6,7 @@ import { isOnMesh } from "#control-plane/state/keys.ts";
 import type { ReadTx, StateEvent } from "#control-plane/state/types.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { isLost } from "#proto/model/node.ts";
-import { hasEnded, isLeaving, isWithdrawn } from "#proto/model/task.ts";
+import { hasEnded, needsDrain } from "#proto/model/task.ts";
 import { drainedKey, endpointKey, type ViewItem } from "#proto/node-view/keys.ts";
 import { createDrains, WITHOUT_SESSION } from "./drains.ts";
 
@@ -16,7 +16,8 @@ export const drainedItem = (taskId: string): ViewItem => ({
   item: { $case: "drained", value: { taskId } },
 });
 
-const needsDrain = (task: Task): boolean => isLeaving(task) || isWithdrawn(task.status);
+const networksOf = (tasks: readonly Task[]): Set<string> =>
+  new Set(tasks.flatMap((task) => task.attachments.map(({ networkId }) => networkId)));
 
 export type LeavingTasks = {
   /**
@@ -63,12 +64,29 @@ export const trackLeavingTasks = ({ state, sequenceOf, send }: LeavingTasksOptio
   const disconnected = new Set<string>();
   for (const { id } of state.all("node")) disconnected.add(id);
 
-  /** The ids of the networks on which a node has tasks. */
-  const networksOfNode = (nodeId: string): Set<string> => {
-    const networks = new Set<string>();
-    for (const task of state.tasksOfNode(nodeId))
-      if (!hasEnded(task)) for (const { networkId } of task.attachments) networks.add(networkId);
-    return networks;
+  const isUp = (nodeId: string): boolean => !isLost(state.get("node", nodeId));
+
+  /** Those of the nodes that have tasks on the networks of `leaving`, by network id. */
+  const nodesByNetwork = (nodeIds: ReadonlySet<string>, leaving: readonly Task[]): Map<string, Set<string>> => {
+    const found = new Map([...networksOf(leaving)].map((id) => [id, new Set<string>()]));
+    // Usually few nodes lack a session. For a new leader all do, and their tasks would be all of the cluster.
+    const tasks =
+      nodeIds.size > state.count("node") / 2
+        ? found.keys().flatMap((id) => state.tasksOfNetwork(id))
+        : nodeIds.keys().flatMap((id) => state.tasksOfNode(id));
+    for (const task of tasks)
+      if (nodeIds.has(task.nodeId) && !hasEnded(task))
+        for (const { networkId } of task.attachments) found.get(networkId)?.add(task.nodeId);
+    return found;
+  };
+
+  /**
+   * Every node forwards connections to ports in mode ingress, and requests for routes. Only the task's own node does that
+   * in mode host.
+   */
+  const isPublished = (serviceId: string): boolean => {
+    const service = state.get("service", serviceId);
+    return service !== undefined && isOnMesh(service);
   };
 
   /** The changes that remove backends, by service. Before, nodes on these networks had the tasks as backends. */
@@ -88,10 +106,9 @@ export const trackLeavingTasks = ({ state, sequenceOf, send }: LeavingTasksOptio
   const begin = (leaving: readonly Task[], networks: ViewUpdate["networks"]): void => {
     if (leaving.length === 0) return;
     const services = Map.groupBy(leaving, (task) => task.serviceId);
-    // For a new leader these are all nodes, so their tasks are read only once.
-    const mayBeOld = [...disconnected]
-      .filter((nodeId) => !isLost(state.get("node", nodeId)))
-      .map((nodeId) => ({ nodeId, networks: networksOfNode(nodeId) }));
+    const mayBeOld = new Set([...disconnected].filter(isUp));
+    const unpublished = leaving.filter(({ serviceId }) => !isPublished(serviceId));
+    const oldByNetwork = nodesByNetwork(mayBeOld, unpublished);
     for (const [serviceId, removals] of removalsOf(leaving, networks)) {
       const tasks = services.get(serviceId)!;
       const holders = new Map<string, number>();
@@ -103,21 +120,17 @@ export const trackLeavingTasks = ({ state, sequenceOf, send }: LeavingTasksOptio
         nodes.forEach(add);
         left.forEach(add);
       }
-      // Every node forwards connections to ports in mode ingress, and requests for routes.
-      // Only the task's own node does that in mode host.
-      const service = state.get("service", serviceId);
-      const isPublished = service !== undefined && isOnMesh(service);
-      const attached = [...new Set(tasks.flatMap((task) => task.attachments.map(({ networkId }) => networkId)))];
-      for (const node of mayBeOld)
-        if (isPublished || attached.some((id) => node.networks.has(id))) holders.set(node.nodeId, WITHOUT_SESSION);
+      const old = isPublished(serviceId) ? [mayBeOld] : [...networksOf(tasks)].map((id) => oldByNetwork.get(id)!);
+      for (const nodeIds of old) for (const nodeId of nodeIds) holders.set(nodeId, WITHOUT_SESSION);
       drains.begin(tasks, holders);
     }
   };
 
-  begin(
-    [...state.all("task")].filter((task) => needsDrain(task) && task.nodeId !== "" && isServed(task)),
-    new Map(),
-  );
+  const draining = state.drainingTasks().filter((task) => task.nodeId !== "" && isServed(task));
+  const { reachable = [], lost = [] } = Object.groupBy(draining, ({ nodeId }) => (isUp(nodeId) ? "reachable" : "lost"));
+  begin(reachable, new Map());
+  // Lost nodes may have tasks of all networks, and are in no hurry. So these tasks wait for all nodes.
+  if (lost.length > 0) drains.begin(lost, new Map([...disconnected].filter(isUp).map((id) => [id, WITHOUT_SESSION])));
 
   return {
     update(events, networks) {

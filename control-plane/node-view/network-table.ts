@@ -22,6 +22,7 @@ import {
   serviceKey,
   workloadKey,
 } from "#proto/node-view/keys.ts";
+import { isEncrypted } from "#specs/network/encrypted-network.ts";
 import { endpointItem, memberItem, networkItem, peerItem, publishItem, serviceItem, taskNameItem } from "./items.ts";
 import { PolicyIndex } from "./policy-index.ts";
 import { guardedItem, nodeItem, ownerItem, POLICY_TABLE, portsItem, workloadItem } from "./policy-items.ts";
@@ -78,12 +79,15 @@ export class NetworkTable {
       this.#compute({ network: false, nodes, tasks: [], services: policies.workloadIds() });
       return;
     }
-    const isIngress = state.get("network", id)?.spec?.ingress === true;
+    const network = state.get("network", id);
+    const isIngress = network?.spec?.ingress === true;
     const attached = state.tasksOfNetwork(id);
     this.#unbuilt = attached.map((task) => task.id).reverse();
+    // On other networks than the ingress network, nodes have items only for their keys.
+    const withKeys = network !== undefined && isEncrypted(network) ? attached : [];
     const nodes = isIngress
       ? [...state.all("node")].map((node) => node.id)
-      : new Set(attached.map((task) => task.nodeId));
+      : new Set(withKeys.map((task) => task.nodeId));
     const published = isIngress ? [...state.publishedServices(), ...state.routedServices()] : [];
     const services = new Set([...state.servicesOfNetwork(id), ...published].map((service) => service.id));
     const certificates = new Set(published.flatMap(certificatesOf));

@@ -12,7 +12,7 @@ import { isDrained } from "#proto/model/node.ts";
 import { isGlobal } from "#proto/model/service.ts";
 import { changedAt, isAssigned, isLive, isRebalanced, isRunning } from "#proto/model/task.ts";
 import type { Pass } from "./pass.ts";
-import { isCurrent, isFinal } from "./slot.ts";
+import { byNumber, isCurrent, isFinal } from "./slot.ts";
 import { isStartFirst, leavesNode, yieldsTo } from "./takeover.ts";
 import { isUpdating } from "./update.ts";
 import { createTask, endTask } from "./write-task.ts";
@@ -26,7 +26,7 @@ export const drain = (pass: Pass): void => {
   for (const task of pass.tasks())
     if (task.drainError && !isLeavingNode(task)) pass.tx.put("task", { ...task, drainError: undefined });
   if (!pass.tasks().some(isLeavingNode)) return;
-  const slots = [...pass.slots().values()].map(({ tasks }) => tasks);
+  const slots = [...pass.slots().values()].sort(byNumber).map(({ tasks }) => tasks);
   let free = freeMoves(pass, slots);
   for (const members of slots) {
     if (pass.isFull()) return;

@@ -2,12 +2,13 @@
 // everything it needs is in the tasks, their history and service.update_status, so a new leader continues where the old
 // one stopped.
 import type { Tx, WriteContext } from "#control-plane/state/types.ts";
-import { type Service, TaskState } from "#proto/gen/types.ts";
+import { type Service, type Task, TaskState } from "#proto/gen/types.ts";
 import { isGlobal } from "#proto/model/service.ts";
 import { awaitDependencies } from "./dependencies.ts";
 import { drain } from "./drain.ts";
+import type { IdleSlots } from "./idle-slots.ts";
 import { endRun, startDueRun } from "./job-runs.ts";
-import type { Pass, TaskPass } from "./pass.ts";
+import type { OmittedSlots, Pass, TaskPass } from "./pass.ts";
 import { promote } from "./promote.ts";
 import { reapHistory, reapRemoved } from "./reap.ts";
 import { orphanTasks, restartTasks } from "./restart.ts";
@@ -23,7 +24,7 @@ import { endTask } from "./write-task.ts";
  */
 export type Dirty = { readonly services: Iterable<string>; readonly nodes: Iterable<string> } | "all";
 
-/** A run stops after about this many written objects, or after the services with this many tasks. */
+/** A run stops after about this many written objects, or when it has looked at this many tasks. */
 export type Limits = { readonly writes: number; readonly tasks: number };
 
 export type Orchestrated = {
@@ -39,9 +40,12 @@ export type Orchestrated = {
   readonly postponed: readonly string[];
 };
 
+const NONE_OMITTED: OmittedSlots = { size: 0, counts: { current: 0, outdated: 0, new: 0 }, has: () => false };
+
 /**
  * Brings the tasks of all dirty services closer to their specs.
  * @param limits keep a run from blocking the leader for long
+ * @param idle kept between runs. Without it, a run looks at all tasks of the dirty services
  */
 export const orchestrate = (
   tx: Tx,
@@ -49,6 +53,7 @@ export const orchestrate = (
   dirty: Dirty,
   limits: Limits = { writes: Number.POSITIVE_INFINITY, tasks: Number.POSITIVE_INFINITY },
   imageWaits?: Pass["imageWaits"],
+  idle?: IdleSlots,
 ): Orchestrated => {
   const created: string[] = [];
   const newId = (): string => {
@@ -65,17 +70,15 @@ export const orchestrate = (
   for (const id of affectedServices(tx, dirty)) {
     const isNext = !isFull() && tasks < limits.tasks;
     if (isNext) {
-      tasks += tx.tasksOfService(id).length;
+      const selected = idle?.select(tx, id);
+      const read = cachedUntilWrite(tx, () => (selected ? withWrites(tx, id, selected.active) : tx.tasksOfService(id)));
+      const before = read();
+      tasks += before.length;
       services.add(id);
       const wake = (at: number): void => void wakes.set(id, Math.min(at, wakes.get(id) ?? at));
-      orchestrateService(id, {
-        tx,
-        ctx,
-        tasks: cachedUntilWrite(tx, () => tx.tasksOfService(id)),
-        isFull,
-        wake,
-        imageWaits,
-      });
+      const omitted = selected ?? NONE_OMITTED;
+      const pass = orchestrateService(id, { tx, ctx, tasks: read, omitted, isFull, wake, imageWaits });
+      if (pass !== undefined && !isFull()) selected?.findIdle(pass, before);
     }
     if (!isNext || isFull()) postponed.push(id);
   }
@@ -83,12 +86,19 @@ export const orchestrate = (
   return { wakes, services, created, postponed, ...(wakeAt === undefined ? {} : { wakeAt }) };
 };
 
+/** These committed tasks of a service, and those that the run has written. As in `tasksOfService`, the latter come last. */
+const withWrites = (tx: Tx, serviceId: string, ids: Iterable<string>): Task[] => {
+  const tasks: Task[] = [];
+  for (const id of ids) if (!tx.isWritten("task", id)) tasks.push(tx.get("task", id)!);
+  return tasks.concat(tx.writtenTasksOf(serviceId));
+};
+
 /** The ids of all services that may need changes. */
 const affectedServices = (tx: Tx, dirty: Dirty): Set<string> => {
   const found = new Set<string>();
   if (dirty === "all") {
     for (const service of tx.all("service")) found.add(service.id);
-    for (const task of tx.all("task")) found.add(task.serviceId);
+    for (const id of tx.serviceIdsOfTasks()) found.add(id);
     return found;
   }
   for (const id of dirty.services) found.add(id);
@@ -108,7 +118,8 @@ const cachedUntilWrite = <T>(tx: Tx, compute: () => T): (() => T) => {
   };
 };
 
-const orchestrateService = (id: string, outer: TaskPass): void => {
+/** Returns the pass of the stages, or undefined if the service did not get that far. */
+const orchestrateService = (id: string, outer: TaskPass): Pass | undefined => {
   const { tx, tasks, isFull } = outer;
   const known = tx.get("service", id);
   orphanTasks(outer);
@@ -134,6 +145,7 @@ const orchestrateService = (id: string, outer: TaskPass): void => {
   for (const stage of STAGES) if (!isFull()) stage(pass);
   reapHistory(pass);
   promote(pass);
+  return pass;
 };
 
 /** Run in this order. Each stage sees the writes of the earlier ones. */

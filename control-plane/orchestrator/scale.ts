@@ -8,7 +8,7 @@ import { matchesPlacement } from "#specs/constraint.ts";
 import { nodesFor } from "./modes.ts";
 import type { Pass } from "./pass.ts";
 import { endedByItself } from "./restart.ts";
-import { isFinal, isOccupied, isOutdated, type Slot } from "./slot.ts";
+import { byNumber, isFinal, isOccupied, isOutdated, type Slot } from "./slot.ts";
 import { createTask, endTask, type TaskBase } from "./write-task.ts";
 
 export const scale = (pass: Pass): void => {
@@ -18,8 +18,8 @@ export const scale = (pass: Pass): void => {
 };
 
 const scaleReplicated = (pass: Pass): void => {
-  const { tx, ctx, service, isFull } = pass;
-  const wanted = service.spec?.replicas ?? 0;
+  const { tx, ctx, service, omitted, isFull } = pass;
+  const wanted = (service.spec?.replicas ?? 0) - omitted.size;
   const occupied = [...pass.slots().values()].filter(isOccupied);
   const hasData = service.spec?.task?.container?.mounts.some(isLocalVolume) ?? false;
   for (const slot of surplus(occupied, occupied.length - wanted, ctx.now, hasData)) {
@@ -31,7 +31,7 @@ const scaleReplicated = (pass: Pass): void => {
   const version = versionOfNew(pass);
   let free = (service.spec?.maxConcurrent || wanted) - occupied.filter((slot) => slot.live.length > 0).length;
   for (let number = 1; taken.size < wanted && free > 0 && !isFull(); number++) {
-    if (taken.has(number)) continue;
+    if (omitted.has(number) || taken.has(number)) continue;
     taken.add(number);
     free--;
     createTask(tx, ctx, service, number, version);
@@ -44,7 +44,10 @@ const scaleReplicated = (pass: Pass): void => {
  */
 const versionOfNew = ({ service, slots }: Pass): { readonly from?: TaskBase } => {
   if (service.updateStatus?.state !== UpdateState.UPDATE_PAUSED && service.waitsFor === "") return {};
-  const [proven] = [...slots().values()].filter(isOutdated).flatMap(({ live }) => live.filter(isRunning));
+  const [proven] = [...slots().values()]
+    .filter(isOutdated)
+    .sort(byNumber)
+    .flatMap(({ live }) => live.filter(isRunning));
   return proven === undefined ? {} : { from: { ...proven, attempts: 0, attemptsSince: 0 } };
 };
 
@@ -102,14 +105,12 @@ const surplus = (slots: readonly Slot[], count: number, now: number, hasData: bo
     return !hasData && slot.tasks.some(hasEndedLately) ? 1 : 2;
   };
   const seen = new Map<string, number>();
-  const ranked = [...slots]
-    .sort((a, b) => a.number - b.number)
-    .map((slot) => {
-      const nodeId = slot.live[0]?.nodeId ?? "";
-      const nth = hasData ? 0 : (seen.get(nodeId) ?? 0) + 1;
-      seen.set(nodeId, nth);
-      return { slot, nth, health: healthOf(slot) };
-    });
+  const ranked = [...slots].sort(byNumber).map((slot) => {
+    const nodeId = slot.live[0]?.nodeId ?? "";
+    const nth = hasData ? 0 : (seen.get(nodeId) ?? 0) + 1;
+    seen.set(nodeId, nth);
+    return { slot, nth, health: healthOf(slot) };
+  });
   ranked.sort((a, b) => a.health - b.health || b.nth - a.nth || b.slot.number - a.slot.number);
   return ranked.slice(0, count).map(({ slot }) => slot);
 };

@@ -168,6 +168,8 @@ const isFinished = (tasks: readonly Task[], current: readonly Task[]): boolean =
       task.desiredState !== TaskState.TASK_REMOVE,
   );
 
+export const byNumber = (a: Slot, b: Slot): number => a.number - b.number;
+
 /** The slot counts as a replica of the service. */
 export const isOccupied = (slot: Slot): boolean => slot.live.length > 0 || slot.finished;
 

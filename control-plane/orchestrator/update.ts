@@ -22,28 +22,41 @@ import {
 import { isLost } from "#proto/model/node.ts";
 import { objectName } from "#proto/model/object-names.ts";
 import { isJob, isRollback } from "#proto/model/service.ts";
-import { createdAt, isAssigned, isLive, isRunning, observed } from "#proto/model/task.ts";
+import { changedAt, createdAt, isAssigned, isLive, isRunning, observed } from "#proto/model/task.ts";
 import { matchesPlacement, platformsText } from "#specs/constraint.ts";
 import { withoutLiveSettings } from "#specs/policy/live-settings.ts";
 import type { ImageWait, Pass } from "./pass.ts";
 import { previousOnPresentNetworks } from "./present-networks.ts";
 import { endedByItself } from "./restart.ts";
 import { routeConflicts, withSharedCertificates } from "./route-conflicts.ts";
-import { isCurrent, isFinal, isOccupied, isOutdated, type Slot, sameSpec, settledSince } from "./slot.ts";
+import { byNumber, isCurrent, isFinal, isOccupied, isOutdated, type Slot, sameSpec, settledSince } from "./slot.ts";
 import { leavesNode } from "./takeover.ts";
 import { createTask, endTask } from "./write-task.ts";
 
 /** The update settings of services without any: one task at a time, each monitored for 5 s. */
 export const DEFAULT_UPDATE: UpdateConfig = UpdateConfig.fromPartial({ parallelism: 1, monitorMs: 5000 });
 
+export const updateConfigOf = ({ spec, updateStatus }: Service): UpdateConfig =>
+  (updateStatus && isRollback(updateStatus.state) ? spec?.rollback : spec?.update) ?? DEFAULT_UPDATE;
+
+/** No delay or monitor time is running for the slot, and it does not count as a failure of an update. */
+export const isPastTrial = ({ service, ctx }: Pass, slot: Slot): boolean => {
+  const { delayMs, monitorMs } = updateConfigOf(service);
+  // Moves have the delay of updates, also after a rollback.
+  const trialMs = Math.max(delayMs, monitorMs, service.spec?.update?.delayMs ?? 0);
+  if (slot.live.some((task) => changedAt(task) + trialMs > ctx.now)) return false;
+  const startedAt = isUpdating(service) ? service.updateStatus!.startedAt : ctx.now;
+  return !slot.current.some((task) => hasFailed(task, startedAt));
+};
+
 export const update = (pass: Pass): void => {
   const { service, ctx } = pass;
   // Updated jobs run again (see `scale`).
   if (isJob(service.spec)) return;
-  const slots = [...pass.slots().values()].filter(isOccupied);
+  const slots = [...pass.slots().values()].filter(isOccupied).sort(byNumber);
   const outdated = slots.filter(isOutdated);
   const state = service.updateStatus?.state ?? UpdateState.UPDATE_STATE_UNSPECIFIED;
-  const config = (isRollback(state) ? service.spec?.rollback : service.spec?.update) ?? DEFAULT_UPDATE;
+  const config = updateConfigOf(service);
   for (const slot of slots) {
     if (pass.isFull()) return;
     endDuplicates(pass, slot, config);
@@ -54,6 +67,8 @@ export const update = (pass: Pass): void => {
   if (!moving && outdated.length === 0) return;
   let running = service;
   if (!moving) running = setStatus(pass, service, UpdateState.UPDATE_UPDATING, "");
+  // These slots may be on trial. The next run sees them, because the status has changed.
+  if (pass.omitted.counts.new > 0) return;
   const startedAt = running.updateStatus?.startedAt ?? ctx.now;
   const failed = new Set(slots.filter((slot) => slot.current.some((task) => hasFailed(task, startedAt))));
   const withoutImage = outdated.filter((slot) => imageWaitOf(pass, slot)?.error !== undefined);
@@ -87,8 +102,9 @@ const haltReason = (
   imageError: string | undefined,
 ): string | undefined => {
   const tolerated = config.failureAction === FailureAction.FAILURE_CONTINUE ? 1 : config.maxFailureRatio;
-  if (failed.size > 0 && failed.size / slots.length > tolerated)
-    return imageError ?? `${failed.size} of ${slots.length} tasks failed`;
+  const total = slots.length + pass.omitted.size;
+  if (failed.size > 0 && failed.size / total > tolerated)
+    return imageError ?? `${failed.size} of ${total} tasks failed`;
   // Don't stop a running task if no node could run its replacement.
   return slots.some((slot) => isOutdated(slot) && hasRunning(slot)) ? noPlacementReason(pass) : undefined;
 };
@@ -185,14 +201,12 @@ const updateSlots = (
   const down = outdated.filter((slot) => !hasRunning(slot));
   const starting = updated.filter((slot) => !isStable(pass, slot, config.delayMs)).length;
   const unproven = updated.filter((slot) => !isStable(pass, slot, config.monitorMs)).length;
-  const proven = updated.length - unproven;
+  const proven = pass.omitted.counts.current + updated.length - unproven;
   const busy = starting + down.filter((slot) => slot.live.some(isPendingReplacement)).length;
   const onTrial = unproven + down.length;
   const batch = config.parallelism === 0 ? Number.POSITIVE_INFINITY : config.parallelism;
   const free = Math.max(0, Math.min(batch - busy, Math.max(batch, proven) - onTrial));
-  const up = outdated
-    .filter((slot) => hasRunning(slot) && imageWaitOf(pass, slot)?.error === undefined)
-    .sort((a, b) => a.number - b.number);
+  const up = outdated.filter((slot) => hasRunning(slot) && imageWaitOf(pass, slot)?.error === undefined);
   for (const slot of [...down, ...up.slice(0, free)]) {
     if (pass.isFull()) return;
     if (imageWaitOf(pass, slot) !== undefined) continue;

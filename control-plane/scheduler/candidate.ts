@@ -16,6 +16,10 @@ export type Candidate = {
   readonly ports: HostPorts;
   /** Live tasks of all services. */
   tasks: number;
+  /** The same by service id. */
+  readonly tasksByService: Map<string, number>;
+  /** The ids of failed and rejected tasks, by service id. */
+  readonly failures: Map<string, string[]>;
   /** Live tasks of the service that is being placed. */
   serviceTasks: number;
   /** The service has recently failed on this node several times, so other nodes are tried first. */
@@ -45,17 +49,29 @@ export const candidateOf = (node: Node, tasks: readonly Task[], inMesh: InMesh):
     generic: new FreeResources(node),
     ports: new HostPorts(node, tasks, inMesh),
     tasks: 0,
+    tasksByService: new Map(),
+    failures: new Map(),
     serviceTasks: 0,
     failing: false,
     rank: 0,
     nodeHash: hash(node.id),
   };
   for (const task of tasks) {
+    if (observed(task) in FAILURES) {
+      const ids = candidate.failures.get(task.serviceId) ?? [];
+      ids.push(task.id);
+      candidate.failures.set(task.serviceId, ids);
+    }
     if (hasEnded(task)) continue;
     reserve(candidate, task);
-    if (isLive(task)) candidate.tasks++;
+    if (isLive(task)) countLive(candidate, task);
   }
   return candidate;
+};
+
+export const countLive = (candidate: Candidate, { serviceId }: Task): void => {
+  candidate.tasks++;
+  candidate.tasksByService.set(serviceId, (candidate.tasksByService.get(serviceId) ?? 0) + 1);
 };
 
 /** The sum of the reservations of a node's tasks. A stopping task keeps its reservation until it has ended. */
@@ -101,23 +117,13 @@ export const failingNodes = (tasks: readonly Task[], specVersion: number, now: n
  */
 export const countForService = (nodes: ReadonlyMap<string, Candidate>, tx: ReadTx, placed: Task, now: number): void => {
   const { serviceId, specVersion } = placed;
-  const counts = new Map<string, number>();
-  const tasks = serviceId === "" ? [] : tx.tasksOfService(serviceId);
-  for (const task of tasks)
-    if (task.nodeId !== "" && isLive(task)) counts.set(task.nodeId, (counts.get(task.nodeId) ?? 0) + 1);
   const serviceHash = hash(serviceId);
   for (const candidate of nodes.values()) {
-    candidate.serviceTasks = 0;
-    candidate.failing = false;
+    const failures = serviceId === "" ? undefined : candidate.failures.get(serviceId);
+    const failed = failures?.flatMap((id) => tx.get("task", id) ?? []);
+    candidate.serviceTasks = serviceId === "" ? 0 : (candidate.tasksByService.get(serviceId) ?? 0);
+    candidate.failing = failed !== undefined && failingNodes(failed, specVersion, now).size > 0;
     candidate.rank = Math.imul(candidate.nodeHash ^ serviceHash, GOLDEN_RATIO) >>> 0;
-  }
-  for (const [nodeId, count] of counts) {
-    const candidate = nodes.get(nodeId);
-    if (candidate !== undefined) candidate.serviceTasks = count;
-  }
-  for (const nodeId of failingNodes(tasks, specVersion, now)) {
-    const candidate = nodes.get(nodeId);
-    if (candidate !== undefined) candidate.failing = true;
   }
 };
 

@@ -1,7 +1,7 @@
 // Caches the scheduler's view of all nodes between runs. Only nodes whose tasks or description have changed are
 // computed again.
 
-import type { Tx } from "#control-plane/state/types.ts";
+import type { ReadTx, Tx } from "#control-plane/state/types.ts";
 import type { Node, PortProtocol, Task } from "#proto/gen/types.ts";
 import { hasEnded, isLive } from "#proto/model/task.ts";
 import { type Candidate, candidateOf } from "./candidate.ts";
@@ -15,6 +15,9 @@ export const affectsNodes = (before: Task | undefined, after: Task | undefined):
   hasEnded(before) !== hasEnded(after) ||
   isLive(before) !== isLive(after);
 
+/** `load` reads the nodes with this many tasks in one call, which takes some 10 ms. */
+const LOADED_AT_ONCE = 10_000;
+
 export class Candidates {
   readonly #known = new Map<string, Candidate>();
   /** The candidates of all nodes, if none has changed since the last run. */
@@ -25,6 +28,32 @@ export class Candidates {
   /** Ids of nodes whose candidates include writes of the last run, which may not be committed. */
   readonly #uncommitted = new Set<string>();
   #tx: Tx | undefined;
+  /** Ids of the nodes that `load` has left for its next call. */
+  #unloaded: string[] = [];
+
+  get isLoading(): boolean {
+    return this.#unloaded.length > 0;
+  }
+
+  /**
+   * Computes some of the missing candidates, which `in` would compute all at once. Returns false if it should be called
+   * again. Nodes that change meanwhile are left to `in`, so that constant changes can't keep the scheduler from running.
+   * @param state without uncommitted writes
+   */
+  load(state: ReadTx, mostTasks = LOADED_AT_ONCE): boolean {
+    // The last run is over. If the next one is discarded, that concerns none of its nodes.
+    this.#uncommitted.clear();
+    if (!this.isLoading && this.#all === undefined)
+      this.#unloaded = [...state.all("node")].map(({ id }) => id).filter((id) => !this.#known.has(id));
+    for (let read = 0; this.isLoading && read < mostTasks; ) {
+      const node = state.get("node", this.#unloaded.pop()!);
+      if (node === undefined) continue;
+      const tasks = state.tasksOfNode(node.id);
+      this.#known.set(node.id, candidateOf(node, tasks, this.#inMesh));
+      read += tasks.length;
+    }
+    return !this.isLoading;
+  }
 
   /** Must be called for each committed change of a task. */
   taskChanged(before: Task | undefined, after: Task | undefined): void {

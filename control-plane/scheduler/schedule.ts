@@ -7,13 +7,13 @@ import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import type { FileReference, Network, Node, PortConfig, Service, Task, TaskSpec } from "#proto/gen/types.ts";
 import { TaskState, TaskStatus } from "#proto/gen/types.ts";
 import { nodeName } from "#proto/model/object-names.ts";
-import { isLive, isStandalone, isWanted, observed } from "#proto/model/task.ts";
+import { isStandalone, isWanted, observed } from "#proto/model/task.ts";
 import { errorFields, taskError } from "#proto/model/task-error.ts";
 import { hostPorts } from "#specs/network/ports.ts";
 import { withLiveSettings } from "#specs/policy/live-settings.ts";
 import { expandTemplates, templateObjects } from "#specs/templates.ts";
 import { nodesWithSameBridge } from "./bridge-names.ts";
-import { type Candidate, candidateOf, countForService, hash, reserve } from "./candidate.ts";
+import { type Candidate, candidateOf, countForService, countLive, hash, reserve } from "./candidate.ts";
 import { Candidates } from "./candidates.ts";
 import { available, countingFilters, type Filter, fixedFilters, missingImages, type Wanted } from "./filters.ts";
 import { obstacleOf } from "./obstacle.ts";
@@ -149,7 +149,7 @@ export const canTake = (tx: ReadTx, service: Service, nodeId: string): boolean =
   if (node === undefined || spec?.task === undefined) return false;
   const tasks = tx.tasksOfNode(nodeId);
   const candidate = candidateOf(node, tasks, (protocol, port) => tx.serviceByPort(protocol, port) !== undefined);
-  candidate.serviceTasks = tasks.filter((task) => task.serviceId === id && isLive(task)).length;
+  candidate.serviceTasks = candidate.tasksByService.get(id) ?? 0;
   return refusalOf(candidate, requirementsOf(tx, spec.task, hostPorts(spec.ports), isOnMesh(service))) === undefined;
 };
 
@@ -191,7 +191,7 @@ function* placeGroup(
       genericResources: target.generic.choose(spec.reservations?.generic ?? []),
     };
     reserve(target, placed);
-    target.tasks++;
+    countLive(target, task);
     target.serviceTasks++;
     counted(task.id, target.node.id);
     tx.put("task", {

@@ -16,7 +16,7 @@ import {
 } from "#proto/gen/types.ts";
 import { specName } from "#proto/model/object-names.ts";
 import { isRouted, routeKey, routesOf } from "#proto/model/route.ts";
-import { hasEnded, isStandalone, observed } from "#proto/model/task.ts";
+import { hasEnded, isStandalone, isUnplaced, needsDrain, observed } from "#proto/model/task.ts";
 import type { FileKind, TableName, Tables } from "./types.ts";
 
 /**
@@ -48,6 +48,8 @@ export const groupKey = {
   servicesByIssuedHost: (host: string): string => `services//issued/${host}`,
   tasksByPort: (protocol: PortProtocol, port: number): string => `port/${portKey(protocol, port)}`,
   newTasks: "new",
+  unplacedTasks: "unplaced",
+  drainingTasks: "draining",
   nodesByAddress: (address: string): string => `nodes/address/${address}`,
   /** Doesn't collide with the keys above, which have one more part. */
   managers: "nodes/managers",
@@ -198,6 +200,8 @@ const taskGroups = (task: Task): string[] => {
   for (const { networkId } of task.attachments) keys.push(groupKey.networkTasks(networkId));
   for (const { target } of task.spec?.networks ?? []) keys.push(groupKey.networkTasks(target));
   if (observed(task) === TaskState.TASK_NEW) keys.push(groupKey.newTasks);
+  if (isUnplaced(task)) keys.push(groupKey.unplacedTasks);
+  if (needsDrain(task)) keys.push(groupKey.drainingTasks);
   if (isStandalone(task) && task.name !== "") keys.push(groupKey.containersByName(task.name));
   if (!hasEnded(task))
     for (const { protocol, published } of task.ports) keys.push(groupKey.tasksByPort(protocol, published));

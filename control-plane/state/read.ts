@@ -127,6 +127,20 @@ export class TableReader implements ReadTx {
     return this.group<Task>(groupKey.newTasks);
   }
 
+  unplacedTasks(): readonly Task[] {
+    return this.group<Task>(groupKey.unplacedTasks);
+  }
+
+  drainingTasks(): readonly Task[] {
+    return this.group<Task>(groupKey.drainingTasks);
+  }
+
+  serviceIdsOfTasks(): readonly string[] {
+    const prefix = groupKey.serviceTasks("");
+    const keys = [...this.groupKeys()].filter((key) => key.startsWith(prefix) && this.hasMembers(key));
+    return keys.map((key) => key.slice(prefix.length));
+  }
+
   serviceByName(name: string): Service | undefined {
     return this.#named("service", name, groupKey.servicesByName(name));
   }
@@ -175,6 +189,11 @@ export class TableReader implements ReadTx {
 
   protected group<O extends Tables[TableName]>(key: string): O[] {
     return [...(this.tables.groups.get(key)?.values() ?? [])] as O[];
+  }
+
+  /** May include empty groups. */
+  protected groupKeys(): Iterable<string> {
+    return this.tables.groups.keys();
   }
 
   /** Its time does not depend on the size of the group. */

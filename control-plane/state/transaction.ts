@@ -1,9 +1,9 @@
 // A transaction keeps its writes separate from the committed objects and merges them when reading. No table is copied,
 // so its cost depends on the number of writes only.
 import { type Change, Change_Kind } from "#proto/gen/store.ts";
-import { type Lease, Lease as LeaseType } from "#proto/gen/types.ts";
+import { type Lease, Lease as LeaseType, type Task } from "#proto/gen/types.ts";
 import { AddressView } from "./address-view.ts";
-import { addressSpace, type Claim, type Keys, keysOf } from "./keys.ts";
+import { addressSpace, type Claim, groupKey, type Keys, keysOf } from "./keys.ts";
 import { TableReader } from "./read.ts";
 import { toStoreObject } from "./tables.ts";
 import type { TableName, Tables, Tx } from "./types.ts";
@@ -104,6 +104,10 @@ export class Transaction extends TableReader implements Tx {
       yield { before: super.get(table, id), after: object as Tables[T] | undefined };
   }
 
+  writtenTasksOf(serviceId: string): readonly Task[] {
+    return [...(this.#groups.get(groupKey.serviceTasks(serviceId))?.values() ?? [])] as Task[];
+  }
+
   changes(): Change[] {
     const changes: Change[] = [];
     for (const [table, writes] of this.#writes)
@@ -181,6 +185,10 @@ export class Transaction extends TableReader implements Tx {
   protected override holder(space: string, key: string): string | undefined {
     const holders = this.#claims.get(space)?.get(key);
     return holders === undefined ? super.holder(space, key) : holders.at(-1);
+  }
+
+  protected override groupKeys(): Iterable<string> {
+    return new Set([...super.groupKeys(), ...this.#groups.keys()]);
   }
 
   protected override hasMembers(key: string): boolean {

@@ -79,6 +79,12 @@ export interface ReadTx {
   managers(): readonly Node[];
   /** Tasks whose status.state is NEW. The allocator processes these. */
   newTasks(): readonly Task[];
+  /** Tasks that wait for addresses or a node. */
+  unplacedTasks(): readonly Task[];
+  /** Tasks that are being stopped, and must get no new connections. */
+  drainingTasks(): readonly Task[];
+  /** The distinct service ids of all tasks, including "" and those of deleted services. Reads no task. */
+  serviceIdsOfTasks(): readonly string[];
   /** Names are case-insensitive. */
   serviceByName(name: string): Service | undefined;
   /** The standalone containers with this name, also ended ones. Each is on another node. */
@@ -115,6 +121,8 @@ export interface Tx extends ReadTx {
   written<T extends TableName>(
     table: T,
   ): Iterable<{ readonly before: Tables[T] | undefined; readonly after: Tables[T] | undefined }>;
+  /** The tasks of this service that were written and not deleted. */
+  writtenTasksOf(serviceId: string): readonly Task[];
   /** One change per written object, with the version that was read. Only the last write of an object counts. */
   changes(): Change[];
 }

@@ -57,6 +57,12 @@ export const statusTime = ({ status, meta }: Pick<Task, "status" | "meta">): num
 export const isWithdrawn = (status: TaskStatus | undefined): boolean =>
   status?.state === TaskState.TASK_STARTING && status.nodeRestarted;
 
+/** The nodes must stop sending connections to the task. */
+export const needsDrain = (task: Task): boolean => isLeaving(task) || isWithdrawn(task.status);
+
+/** The task waits for addresses or a node. */
+export const isUnplaced = (task: Task): boolean => observed(task) < TaskState.TASK_ASSIGNED;
+
 // The volumes in which a replica keeps its own data. Managers and agents must agree on them.
 
 /** The files of such a volume are on one node. Those with driver options, such as an NFS export, can be used on any. */

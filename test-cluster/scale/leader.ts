@@ -1,5 +1,6 @@
 // A leader without disk and network, for measuring its own work. It has the real control loops and the real dispatcher
 // with a session for each node. Time is virtual, so only computing counts.
+import { GCProfiler } from "node:v8";
 import { TswarmError } from "#base/errors.ts";
 import { newId } from "#base/ids.ts";
 import { silentLogger } from "#base/log.ts";
@@ -23,6 +24,11 @@ export type Cost = {
   readonly ms: number;
   /** CPU time of the longest turn of its event loop, in ms. */
   readonly longestTurnMs: number;
+  /**
+   * The same without the pauses of the garbage collector. It is an upper bound: V8 reports the pauses in elapsed time, and
+   * not the steps of incremental marking.
+   */
+  readonly longestWorkMs: number;
   /** The size of all messages to the nodes. */
   readonly sentBytes: number;
 };
@@ -48,7 +54,8 @@ const cpuMs = (): number => {
 const createTurns = () => {
   let now = 1_700_000_000_000;
   const due = new Map<number, Set<() => void>>();
-  const measured = { ms: 0, longestTurnMs: 0 };
+  const measured = { ms: 0, longestTurnMs: 0, longestWorkMs: 0 };
+  const collections = new GCProfiler();
   const clock = {
     now: () => now,
     monotonic: () => now,
@@ -61,10 +68,15 @@ const createTurns = () => {
     },
   };
   const turn = async (work: () => void): Promise<void> => {
+    collections.start();
+    const began = performance.now();
     const before = cpuMs();
     work();
     await nextTurn();
     const ms = cpuMs() - before;
+    const elapsedMs = performance.now() - began;
+    const pausedMs = collections.stop().statistics.reduce((sum, { cost }) => sum + cost / 1_000, 0);
+    measured.longestWorkMs = Math.max(measured.longestWorkMs, Math.min(ms, elapsedMs - pausedMs));
     measured.ms += ms;
     measured.longestTurnMs = Math.max(measured.longestTurnMs, ms);
   };
@@ -187,7 +199,7 @@ export const createLeader = async (count: number, hasAgents = true) => {
   };
 
   const costOf = async (work: () => Promise<void>): Promise<Cost> => {
-    Object.assign(measured, { ms: 0, longestTurnMs: 0 });
+    Object.assign(measured, { ms: 0, longestTurnMs: 0, longestWorkMs: 0 });
     sentBytes = 0;
     await work();
     return { ...measured, sentBytes };
