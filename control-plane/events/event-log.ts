@@ -64,7 +64,7 @@ export const createEventLog = (state: ReadTx & Pick<State, "watch">, logger: Log
   const trim = (): void => {
     let excess = recorded.length - KEPT_EVENTS;
     let last: RecordedEvent | undefined;
-    const repeated = repeatedEvents(recorded);
+    const repeated = repeatedEvents(recorded.filter(({ event }) => !ROUTINE.has(event.action)));
     const drop = (isDroppable: (entry: RecordedEvent) => boolean): void => {
       recorded = recorded.filter((entry) => {
         if (excess === 0 || !isDroppable(entry)) return true;
