@@ -53,8 +53,8 @@ export const update = (pass: Pass): void => {
   const { service, ctx } = pass;
   // Updated jobs run again (see `scale`).
   if (isJob(service.spec)) return;
-  const slots = [...pass.slots().values()].filter(isOccupied).sort(byNumber);
-  const outdated = slots.filter(isOutdated);
+  const slots = [...pass.slots().values()].filter(isOccupied);
+  const outdated = slots.filter(isOutdated).sort(byNumber);
   const state = service.updateStatus?.state ?? UpdateState.UPDATE_STATE_UNSPECIFIED;
   const config = updateConfigOf(service);
   for (const slot of slots) {
@@ -78,7 +78,7 @@ export const update = (pass: Pass): void => {
   if (reason === undefined && !isRollback(state)) running = setMessage(pass, running, imageError ?? "");
   if (reason !== undefined) haltOrRollBack(pass, running, config, reason);
   else if (outdated.length > 0) updateSlots(pass, config, slots, outdated, failed);
-  else if (slots.every((slot) => failed.has(slot) || isStable(pass, slot, config.monitorMs)))
+  else if (slots.toSorted(byNumber).every((slot) => failed.has(slot) || isStable(pass, slot, config.monitorMs)))
     complete(pass, running, isRollback(state));
 };
 
