@@ -90,6 +90,12 @@ describe("the tasks that the leader reads", () => {
     expect(pass().read).to.be.within(1, 2);
   });
 
+  it("share the limit of a pass with the nodes that the scheduler compares", () => {
+    const { cluster, pass } = setup([], 0);
+    for (const name of ["web", "api", "db"]) cluster.commit((tx) => setSpec(tx, name, makeSpec(name, 1)));
+    expect(pass(40).placed).to.equal(2);
+  });
+
   it("are only those of its first pass, and of networks with stopping tasks, when it is new", () => {
     const { cluster, pass } = setup(["web", "api", "db"], 50);
     expect(pass(50).read).to.equal(50);

@@ -40,6 +40,9 @@ export type Orchestrated = {
   readonly postponed: readonly string[];
 };
 
+/** For each service with new tasks, the scheduler compares all nodes. This many take as long as looking at one task. */
+const NODES_PER_TASK = 5;
+
 const NONE_OMITTED: OmittedSlots = { size: 0, counts: { current: 0, outdated: 0, new: 0 }, has: () => false };
 
 /**
@@ -76,9 +79,11 @@ export const orchestrate = (
       tasks += before.length;
       services.add(id);
       const wake = (at: number): void => void wakes.set(id, Math.min(at, wakes.get(id) ?? at));
+      const createdBefore = created.length;
       const omitted = selected ?? NONE_OMITTED;
       const pass = orchestrateService(id, { tx, ctx, tasks: read, omitted, isFull, wake, imageWaits });
       if (pass !== undefined && !isFull()) selected?.findIdle(pass, before);
+      if (created.length > createdBefore) tasks += Math.floor(tx.count("node") / NODES_PER_TASK);
     }
     if (!isNext || isFull()) postponed.push(id);
   }
