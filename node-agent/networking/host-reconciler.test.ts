@@ -89,6 +89,16 @@ describe("host networking", () => {
     expect(scratch.inside("c-t1", "ping", "-c1", "-W10", "172.20.1.1")).to.match(/ 1 received/);
   });
 
+  it("removes the default bridge that an earlier agent has kept without containers", async () => {
+    host.inputs.self = { ...host.inputs.self, nodeId: "n1", vtep: VTEP, ownVtep: VTEP };
+    expect(host.needsNetworking()).to.equal(false);
+    scratch.netns.exec("ip", "link", "add", "ts0", "type", "bridge");
+    expect(host.needsNetworking()).to.equal(true);
+    await host.apply();
+    expect(links()).to.have.members(["lo", "uplink"]);
+    expect(host.needsNetworking()).to.equal(false);
+  });
+
   it("does not restore published ports after the node has left its cluster", async () => {
     host.inputs.self = { ...host.inputs.self, nodeId: "n1", vtep: VTEP, ownVtep: VTEP };
     host.inputs.view = view;

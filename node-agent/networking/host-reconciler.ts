@@ -23,7 +23,7 @@ import { createDesiredState, type NetworkingInputs } from "#node-agent/networkin
 import { type Doctor, startDoctor } from "#node-agent/networking/doctor.ts";
 import type { DriftLogOptions } from "#node-agent/networking/drift-log.ts";
 import { watchHostAddresses } from "#node-agent/networking/host-addresses.ts";
-import { createIdleBridge } from "#node-agent/networking/idle-bridge.ts";
+import { createIdleBridge, mayHaveDefaultBridge } from "#node-agent/networking/idle-bridge.ts";
 import type { LanAddresses } from "#node-agent/networking/lan/lan-addresses.ts";
 import { createPublishedPorts, type PublishedPorts } from "#node-agent/networking/published-ports.ts";
 import { createSharedErrors } from "#node-agent/networking/shared-errors.ts";
@@ -83,7 +83,7 @@ export type HostReconciler = {
   readonly applyRunner: ApplyRunner;
   /** Whether the node is in a cluster. */
   readonly isMember: () => boolean;
-  /** Whether this host needs any networking: it has tasks or published ports. */
+  /** Whether this host needs any networking: it has tasks, published ports or an idle bridge. */
   readonly needsNetworking: () => boolean;
   /** Applies the desired state. Rejects if the node is not in a cluster. */
   apply(): Promise<ApplyReport>;
@@ -230,7 +230,7 @@ export const startHostReconciler = (options: HostReconcilerOptions): HostReconci
     acknowledgements,
     applyRunner,
     isMember,
-    needsNetworking: isWired,
+    needsNetworking: () => isWired() || (!applyRunner.hasApplied() && mayHaveDefaultBridge(place.hostNetns ?? null)),
     apply,
     applyView,
     check: shared.check,

@@ -2,11 +2,26 @@
 // bridge and its rules. Neither the client of that container nor the next container of a script has to wait for that.
 //
 // Other networks go at once, because users can remove them and give their subnets and names to new ones.
+
+import { attempt } from "#base/attempt.ts";
 import type { Clock } from "#base/clock.ts";
+import { Rtnl } from "#net/kernel/rtnl.ts";
 import type { HostNetwork } from "#net/model/host-networks.ts";
+import { DEFAULT_BRIDGE } from "#net/model/ifname.ts";
 import type { View } from "#node-agent/session/view.ts";
 
 export const KEEP_MS = 2_000;
+
+/** An earlier agent may have ended while it kept the bridge. True if the kernel can't be asked. */
+export const mayHaveDefaultBridge = (netnsPath: string | null): boolean =>
+  attempt(() => {
+    const rtnl = Rtnl.open(netnsPath);
+    try {
+      return rtnl.linkGet(DEFAULT_BRIDGE) !== undefined;
+    } finally {
+      rtnl.close();
+    }
+  }) ?? true;
 
 export type IdleBridge = {
   /** Must be called with each version of the networks in use. Returns them with the bridge that is kept. */

@@ -6,6 +6,7 @@
 //   node test-cluster/interruptions/main.ts [--steps 100] [--kills 12] [--containers 500] [create|start|pull|build|restore|overwrite]…
 //
 // --steps is the percentage of the steps, and --kills the number of moments.
+
 import { execFile } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -13,6 +14,7 @@ import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { unpackPackage } from "#base/testing/debian-package.ts";
 import { type RegistryServer, startRegistry } from "#node-agent/images/testing/registry-server.ts";
+import { KEEP_MS } from "#node-agent/networking/idle-bridge.ts";
 import { eventually } from "#test-cluster/e2e/fixture.ts";
 import { ensureImages } from "#test-cluster/images/images.ts";
 import { inventory } from "#test-cluster/interruptions/inventory.ts";
@@ -73,7 +75,7 @@ const acceptPresent = (): void => {
 
 const requireNothingLeft = async (): Promise<void> => {
   const left = (): string[] => inventory(cluster, NODE).filter((line) => !known.has(line));
-  await eventually("nothing is left", 3_000, () => left().length === 0).catch(() => {
+  await eventually("nothing is left", KEEP_MS + 3_000, () => left().length === 0).catch(() => {
     throw new Error(`left behind: ${left().slice(0, 8).join(", ")}`);
   });
 };
