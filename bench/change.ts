@@ -8,6 +8,7 @@
 // started.
 //
 // Usage, as root: node bench/change.ts [endpoints = 1000] [changes = 10]
+// For the cost of one more service instead: node bench/change.ts services [containers = 300] [rounds = 10]
 import { NamespaceEvents } from "#net/kernel/namespace-events.ts";
 import { createNetns, deleteNetns } from "#net/kernel/netns.ts";
 import { overlayNs } from "#net/model/ifname.ts";
@@ -16,6 +17,7 @@ import type { TestCluster } from "#test-cluster/netns/cluster.ts";
 import { sleep } from "#test-cluster/netns/system.ts";
 import { type Control, cpuSeconds, withCluster } from "./measure/cluster.ts";
 import { printFigures } from "./measure/figures.ts";
+import { measureServiceChanges } from "./measure/service-changes.ts";
 import { createOverlay, idleService, isRunning, type TaskWatch, watchTasks } from "./measure/tasks.ts";
 
 const ENDPOINTS = Number(process.argv[2] ?? 1_000);
@@ -176,7 +178,7 @@ const measureChanges = async (bench: Bench, replicas: number): Promise<void> => 
   );
 };
 
-await withCluster(NODES, async (cluster, control) => {
+const measureTaskChanges = async (cluster: TestCluster, control: Control): Promise<void> => {
   const watch = await watchTasks(control);
   const bench: Bench = { cluster, control, watch, network: await createOverlay(control, "bench") };
   try {
@@ -195,4 +197,8 @@ await withCluster(NODES, async (cluster, control) => {
   } finally {
     watch.close();
   }
-});
+};
+
+if (process.argv[2] === "services")
+  await measureServiceChanges(Number(process.argv[3] ?? 300), Number(process.argv[4] ?? 10));
+else await withCluster(NODES, measureTaskChanges);

@@ -1,6 +1,6 @@
-// Encodes changes of an nftables table as one nfnetlink transaction: elements of maps and sets, and chains with a new
+// Encodes changes of an nftables table as one nfnetlink transaction: maps, their elements, and chains with a new
 // rule. References: linux/netfilter/nf_tables.h, nfnetlink.h. Integers in nfnetlink attributes are big-endian.
-import { type MessageWriter, message, NESTED, NLM_F } from "./nlmsg.ts";
+import { attributeList, type MessageWriter, message, NESTED, NLM_F } from "./nlmsg.ts";
 
 const NFNL_MSG_BATCH_BEGIN = 16;
 const NFNL_MSG_BATCH_END = 17;
@@ -11,15 +11,23 @@ const NFT_MSG = {
   getTable: type(1),
   delTable: type(2),
   addChain: type(3),
+  delChain: type(5),
   getRule: type(7),
   addRule: type(6),
   delRule: type(8),
+  addSet: type(9),
+  getSet: type(10),
+  delSet: type(11),
   addElement: type(12),
   delElement: type(14),
 } as const;
 const LIST = { TABLE: 1, SET: 2, ELEMENTS: 3 } as const;
 const ELEM = { ITEM: 1, KEY: 1, DATA: 2 } as const;
+const SET = { TABLE: 1, NAME: 2, ID: 10 } as const;
+const SET_TYPE = { FLAGS: 3, KEY_TYPE: 4, KEY_LENGTH: 5, DATA_TYPE: 6, DATA_LENGTH: 7, USER_DATA: 13 } as const;
 const DATA_VALUE = 1;
+const DATA_VERDICT = 2;
+const VERDICT = { CODE: 1, CHAIN: 2, GOTO: -4 } as const;
 const TABLE_NAME = 1;
 const CHAIN = { TABLE: 1, NAME: 3, HOOK: 4, TYPE: 7 } as const;
 const HOOK = { NUMBER: 1, PRIORITY: 2, LINKS: 4, LINK_NAME: 1 } as const;
@@ -33,8 +41,10 @@ const ELEMENTS_PER_MESSAGE = 400;
 
 /** An expression of a rule: its name, and a function that writes its attributes. */
 export type NftExpression = { readonly name: string; readonly write: (w: MessageWriter) => void };
-/** An element of a map or set. Elements of sets have no data. */
-export type NftElement = { readonly key: Uint8Array; readonly data?: Uint8Array };
+/** An element of a map or set. Elements of sets have no data, and those of verdict maps have a chain instead. */
+export type NftElement = { readonly key: Uint8Array; readonly data?: Uint8Array; readonly goto?: string };
+/** The attributes that describe the keys and values of a map. */
+export type MapType = readonly (readonly [attribute: number, value: Uint8Array])[];
 
 /** Where a base chain filters. Only the family netdev has `links`. */
 type NftHook = { readonly number: number; readonly priority: number; readonly links?: readonly string[] };
@@ -43,6 +53,10 @@ type NftHook = { readonly number: number; readonly priority: number; readonly li
 export type NftChange =
   | { readonly op: "add-table" | "del-table" }
   | { readonly op: "add-chain"; readonly chain: string; readonly hook?: NftHook }
+  /** Deletes its rules too. */
+  | { readonly op: "del-chain"; readonly chain: string }
+  | { readonly op: "add-map"; readonly map: string; readonly type: MapType }
+  | { readonly op: "del-map"; readonly map: string }
   | { readonly op: "add-rule"; readonly chain: string; readonly rule: readonly NftExpression[] }
   | { readonly op: "add-elements"; readonly map: string; readonly elements: readonly NftElement[] }
   | { readonly op: "del-elements"; readonly map: string; readonly keys: readonly Uint8Array[] }
@@ -55,6 +69,9 @@ export const u32be = (value: number): Uint8Array =>
 /** Writes a value in the form that expressions and elements use. */
 export const writeValue = (w: MessageWriter, attribute: number, value: Uint8Array): void =>
   void w.nest(attribute, () => w.attr(DATA_VALUE, value), NESTED);
+
+const writeGoto = (w: MessageWriter, chain: string): void =>
+  void w.nest(DATA_VERDICT, () => w.attr(VERDICT.CODE, u32be(VERDICT.GOTO)).attrString(VERDICT.CHAIN, chain), NESTED);
 
 type TableName = { readonly family: TableFamily; readonly table: string };
 
@@ -76,10 +93,11 @@ const elementMessages = (
   for (let at = 0; at < elements.length; at += ELEMENTS_PER_MESSAGE) {
     const some = elements.slice(at, at + ELEMENTS_PER_MESSAGE);
     const list = (w: MessageWriter): void => {
-      for (const { key, data } of some) {
+      for (const { key, data, goto } of some) {
         const element = (): void => {
           writeValue(w, ELEM.KEY, key);
           if (data !== undefined) writeValue(w, ELEM.DATA, data);
+          if (goto !== undefined) w.nest(ELEM.DATA, () => writeGoto(w, goto), NESTED);
         };
         w.nest(ELEM.ITEM, element, NESTED);
       }
@@ -109,9 +127,31 @@ const addRule = (table: TableName, chain: string, rule: readonly NftExpression[]
   );
 };
 
-const chainMessage = ({ family, table }: TableName, chain: string, hook: NftHook | undefined): Uint8Array =>
+const aboutMap = (w: MessageWriter, { family, table }: TableName, map: string): MessageWriter =>
+  header(w, NFPROTO[family], 0).attrString(SET.TABLE, table).attrString(SET.NAME, map);
+
+const addMap = (table: TableName, map: string, mapType: MapType): Uint8Array =>
+  message(NFT_MSG.addSet, NLM_F.REQUEST | NLM_F.CREATE, (w) => {
+    // The kernel requires an id, although the rest of the transaction finds the map by its name.
+    aboutMap(w, table, map).attr(SET.ID, u32be(0));
+    for (const [attribute, value] of mapType) w.attr(attribute, value);
+  });
+
+export const mapRequest = (table: TableName, map: string): Uint8Array =>
+  message(NFT_MSG.getSet, NLM_F.REQUEST | NLM_F.ACK, (w) => aboutMap(w, table, map));
+
+/** Reads the answer to `mapRequest`. The result shares no memory with it. */
+export const decodeMapType = (payload: Uint8Array): MapType =>
+  attributeList(Uint8Array.from(payload.subarray(4))).filter(([attribute]) =>
+    Object.values<number>(SET_TYPE).includes(attribute),
+  );
+
+const aboutChain = (w: MessageWriter, { family, table }: TableName, chain: string): MessageWriter =>
+  header(w, NFPROTO[family], 0).attrString(CHAIN.TABLE, table).attrString(CHAIN.NAME, chain);
+
+const chainMessage = (table: TableName, chain: string, hook: NftHook | undefined): Uint8Array =>
   message(NFT_MSG.addChain, NLM_F.REQUEST | NLM_F.CREATE, (w) => {
-    header(w, NFPROTO[family], 0).attrString(CHAIN.TABLE, table).attrString(CHAIN.NAME, chain);
+    aboutChain(w, table, chain);
     if (hook === undefined) return;
     const links = (): void => {
       for (const link of hook.links ?? []) w.attrString(HOOK.LINK_NAME, link);
@@ -146,6 +186,12 @@ const encodeChange = (table: TableName, change: NftChange): Uint8Array[] => {
       return [tableMessage(NFT_MSG.delTable, table)];
     case "add-chain":
       return [chainMessage(table, change.chain, change.hook)];
+    case "del-chain":
+      return [message(NFT_MSG.delChain, NLM_F.REQUEST, (w) => aboutChain(w, table, change.chain))];
+    case "add-map":
+      return [addMap(table, change.map, change.type)];
+    case "del-map":
+      return [message(NFT_MSG.delSet, NLM_F.REQUEST, (w) => aboutMap(w, table, change.map))];
     case "add-rule":
       return [addRule(table, change.chain, change.rule)];
     case "add-elements":

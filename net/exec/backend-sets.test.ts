@@ -10,7 +10,7 @@ import { PatientReconciler } from "#net/exec/testing/patient-reconciler.ts";
 import { type ScratchHost, scratchHost } from "#net/exec/testing/scratch-host.ts";
 import { runNft } from "#net/kernel/nft.ts";
 import { scratchNetns } from "#net/kernel/testing/scratch-netns.ts";
-import type { HostNetworks, PublishedPort } from "#net/model/host-networks.ts";
+import type { HostNetworks, PublishedPort, VirtualService } from "#net/model/host-networks.ts";
 import { renderDifference } from "#net/plan/differences.ts";
 import { planHost } from "#net/plan/plan-host.ts";
 import {
@@ -48,6 +48,9 @@ const wanted = (one: readonly number[], two: readonly number[], extra: Partial<H
     ...extra,
   });
 
+const withServices = (...services: readonly VirtualService[]): HostNetworks =>
+  wanted([], [], { networks: [{ ...app, services }, own] });
+
 type Shown = { readonly nftables: readonly Record<string, { elem?: [number, string][]; handle?: number }>[] };
 
 /**
@@ -61,11 +64,18 @@ const shown = (json: string): unknown[] =>
       const [[kind, { handle: _, ...content }]] = Object.entries(object) as [
         [string, { handle?: number; elem?: [number, string][] }],
       ];
-      if (kind !== "map") return { [kind]: content };
+      if (kind !== "map" || ("map" in content && content.map === "verdict")) return { [kind]: content };
       const elements = (content.elem ?? []).toSorted(([a], [b]) => a - b);
       expect(elements.map(([index]) => index)).to.deep.equal([...elements.keys()]);
       return { map: { ...content, elem: elements.map(([, backend]) => backend).toSorted() } };
     });
+
+/** Maps and chains are listed in the order of their creation. The rules of a chain keep their order. */
+const byName = (objects: readonly unknown[]): object =>
+  Object.groupBy(objects, (object) => {
+    const [{ name, chain }] = Object.values(object as object);
+    return name ?? chain;
+  });
 
 const LIST = ["nft", "-j", "list", "table", "inet", "tswarm"] as const;
 
@@ -129,6 +139,85 @@ describe("backends that come and go", () => {
     expect(scratch.inside("c-b", "nft", "list", "counters")).to.contain("witness");
   });
 
+  it(`adds and removes services of all modes without writing the table again (SEED=${SEED})`, () => {
+    const random = seededRandom(SEED);
+    const modes: readonly Partial<VirtualService>[] = [
+      {},
+      { balancing: { mode: "local-first", local: ["10.1.0.2", "fd00:1::2"] } },
+      { balancing: { mode: "client-ip", serviceId: "s", networkId: app.id, keys: {} } },
+    ];
+    const some = (numbers: readonly number[]): number[] => numbers.filter(() => random.int(2) === 0);
+    const service = (n: number): VirtualService => ({
+      ...virtualService(app, `s${n}`, n, some([2, 3, 20])),
+      ...modes[random.int(3)],
+    });
+    const handle = (): string => scratch.inside("c-b", "nft", "-a", "list", "ruleset").match(/handle \d+/)![0];
+    apply(withServices(service(99)));
+    const first = handle();
+    for (let round = 0; round < ROUNDS / 4; round++) {
+      const desired = withServices(...[110 + (round % 2), ...some([10, 100, 101, 102])].map(service));
+      apply(desired);
+      const fresh = scratchNetns();
+      try {
+        for (const op of planHost(desired, emptyHost()))
+          if (op.op === "nft-set" && op.ns === "c-b") runNft(fresh.path, op.ruleset);
+        expect(byName(table("c-b"))).to.deep.equal(byName(shown(fresh.exec(...LIST))));
+        // What nft saves, it can load again.
+        runNft(fresh.path, `flush ruleset\n${scratch.inside("c-b", "nft", "list", "ruleset")}`);
+      } finally {
+        fresh.remove();
+      }
+      expect(differences(desired)).to.deep.equal([]);
+      // The next agent knows only what it finds in the kernel.
+      if (round === 2) reconciler = new PatientReconciler(scratch.place);
+    }
+    expect(handle()).to.equal(first);
+  });
+
+  it("repairs each part of a virtual IP", () => {
+    const desired = wanted([2, 20], []);
+    apply(desired);
+    const intact = byName(table("c-b"));
+    const unlink = "delete element inet tswarm services4 { 10.1.0.101 }";
+    const unlist = "delete element inet tswarm vips4 { 10.1.0.101 }";
+    for (const damage of [
+      unlink,
+      unlist,
+      `${unlink}; add element inet tswarm services4 { 10.1.0.101 : goto vip_10_1_0_100 }`,
+      `${unlink}; ${unlist}; delete chain inet tswarm vip_10_1_0_101`,
+      `${unlink}; ${unlist}; delete chain inet tswarm vip_10_1_0_101; delete map inet tswarm vip_10_1_0_101`,
+      "add element inet tswarm vips6 { fd00:1::2 }",
+      "add chain inet tswarm vip_other",
+      "flush chain inet tswarm vip_10_1_0_101; add rule inet tswarm vip_10_1_0_101 dnat ip to numgen random mod 1 map @vip_10_1_0_100",
+    ]) {
+      scratch.inside("c-b", "nft", damage);
+      expect(
+        reconciler.repair(desired).drift.map(({ namespace }) => namespace),
+        damage,
+      ).to.deep.equal(["c-b"]);
+      expect(byName(table("c-b")), damage).to.deep.equal(intact);
+    }
+  });
+
+  it("replaces the table of an earlier version, whose rules name the virtual IPs", () => {
+    const desired = wanted([2], []);
+    apply(desired);
+    const present = table("c-b");
+    const earlier = `flush ruleset; table inet tswarm {
+      map vip_10_1_0_100 { typeof numgen random mod 1 : ip daddr; elements = { 0 : 10.1.0.2 }; }
+      chain vip_10_1_0_100 { dnat ip to numgen random mod 1 map @vip_10_1_0_100; }
+      chain output {
+        type nat hook output priority -100
+        ip daddr vmap { 10.1.0.100 : goto vip_10_1_0_100 }
+        accept comment "tswarm 0123456789abcdef"
+      }
+    }`;
+    scratch.inside("c-b", "nft", earlier);
+    reconciler = new PatientReconciler(scratch.place);
+    expect(apply(desired)).to.equal(1);
+    expect(table("c-b")).to.deep.equal(present);
+  });
+
   it("says which backends differ", () => {
     apply(wanted([2, 20], []));
     const nft = (text: string) => scratch.inside("c-b", "nft", text);
@@ -190,6 +279,16 @@ describe("backends that come and go", () => {
       apply(desired(backends));
       expect(await answer(client, "during")).to.equal("3 during");
       if (heard !== undefined) expect(await answer(run("c-a", talk), "new")).to.equal(heard);
+    }
+    const other = virtualService(app, "two", 101);
+    for (const [backends, heard] of [
+      [[], "ECONNREFUSED"],
+      [[3], "3 new"],
+    ] as const) {
+      apply(withServices(other));
+      expect(await answer(client, "removed")).to.equal("3 removed");
+      apply(withServices(other, virtualService(app, "one", 100, backends)));
+      expect(await answer(run("c-a", talk), "new")).to.equal(heard);
     }
   });
 });

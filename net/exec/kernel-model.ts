@@ -301,8 +301,8 @@ export class KernelModel {
 
   #changeBackends(op: Op<"nft-backends">): void {
     const ns = this.#ns(op);
-    for (const { set, from } of op.changes) {
-      const backends = ns.nftBackends.get(set.name);
+    for (const { set, from, vip } of op.changes) {
+      const backends = ns.nftBackends.get(set.name) ?? (vip === "added" ? [] : undefined);
       if (backends === undefined) throw refused("not_found", op, `there is no backend set ${set.name}`);
       const why = `${set.name} has other backends`;
       if (!sameBackends(backends, from))

@@ -3,21 +3,22 @@
 
 import { isIP } from "node:net";
 import { listTable } from "#net/kernel/nft.ts";
-import { canonicalAddress, formatIpv6 } from "#net/model/cidr.ts";
+import { canonicalAddress, familyOf, formatIpv6 } from "#net/model/cidr.ts";
 import { digestHex } from "#net/model/digest.ts";
 import type { BackendsBySet, IndexedBackends, Senders } from "#net/model/host-state.ts";
 import { isContainerNs } from "#net/model/ifname.ts";
 import { isBucketMap, modulusOf } from "#net/plan/nat/backend-sets.ts";
 import { SENDER_SETS, sendersWith } from "#net/plan/nat/senders.ts";
+import { isVipSet, VIP_INDEX, vipOfSet } from "#net/plan/nat/vip-index.ts";
 
 export type Listing = {
   readonly baseChains: readonly string[];
   readonly comments: readonly string[];
-  /** undefined: the indexes of a set are not 0 to n - 1, or a backend is in it twice. */
+  /** undefined: the indexes of a set are not 0 to n - 1, a backend is in it twice, or a virtual IP is incomplete. */
   readonly backendSets: BackendsBySet | undefined;
   /** undefined: some port has missing or additional elements. */
   readonly senders: Senders | undefined;
-  /** Digest of the listing without backends, senders and handles. Handles differ each time that a table is written. */
+  /** Digest of the listing without virtual IPs, backends, senders and handles. Handles differ each time that a table is written. */
   readonly digest: string;
 };
 
@@ -55,7 +56,10 @@ export const listOurTables = (path: string | null, ns: string): Listing | undefi
     backendSets.set(map.name, backends ?? []);
   }
   const elements: string[] = [];
-  const content = objects.map(({ map, rule, set, ...other }) => {
+  sound &&= isIndexed(objects, [...backendSets.keys()].filter(isVipSet));
+  const contentOf = ({ map, rule, set, ...other }: TableObject): unknown => {
+    const index = map ?? set;
+    if (index !== undefined && INDEX_NAMES.has(index.name)) return { ...index, elem: [] };
     if (set !== undefined) {
       const { family } = SENDER_SETS.find(({ name }) => name === set.name) ?? {};
       if (family === undefined) return { set };
@@ -67,10 +71,34 @@ export const listOurTables = (path: string | null, ns: string): Listing | undefi
     return rule === undefined
       ? { map, ...other }
       : { rule: backends === undefined ? rule : withoutModulus(rule, backends) };
+  };
+  // The objects of all virtual IPs of a family differ only in their name, so each form counts once, in any order.
+  const forms = [...Map.groupBy(objects, vipSetOf)].map(([name, own]) => {
+    const form = JSON.stringify(own.map(contentOf), (key, value) => (key === "handle" ? undefined : value));
+    return name === undefined ? form : form.replaceAll(name, `vip ${familyOf(vipOfSet(name))}`);
   });
-  const text = JSON.stringify(content, (key, value) => (key === "handle" ? undefined : value));
+  const text = [...new Set(forms)].sort().join("\n");
   const senders = sendersWith(elements);
   return { baseChains, comments, backendSets: sound ? backendSets : undefined, senders, digest: digestHex(text) };
+};
+
+const INDEX_NAMES = new Set<string>(Object.values(VIP_INDEX).flatMap(({ map, set }) => [map, set]));
+
+/** The backend set of a virtual IP that the object is part of. */
+const vipSetOf = ({ map, chain, rule }: TableObject): string | undefined => {
+  const name = map?.name ?? chain?.name ?? rule?.chain ?? "";
+  return isVipSet(name) ? name : undefined;
+};
+
+/** Whether the maps and sets of virtual IPs have exactly the elements for these backend sets. */
+const isIndexed = (objects: readonly TableObject[], vipSets: readonly string[]): boolean => {
+  const found = objects.flatMap(({ map, set }) => {
+    const { name = "", elem = [] } = map ?? set ?? {};
+    return INDEX_NAMES.has(name) ? elem : [];
+  });
+  const elements = vipSets.flatMap((target) => [vipOfSet(target), [vipOfSet(target), { goto: { target } }]]);
+  const expected = new Set(elements.map((element) => JSON.stringify(element)));
+  return found.length === expected.size && found.every((element) => expected.has(JSON.stringify(element)));
 };
 
 /**

@@ -2,7 +2,7 @@
 //
 // The kernel lists rules in another form than they were written in, so the texts can't be compared. Instead, the wanted
 // ruleset is written into a temporary namespace, and the two listings are compared. That is done once for all rulesets
-// that differ only in backends or senders. The planner compares those itself.
+// that differ only in virtual IPs, backends or senders. The planner compares those itself.
 
 import { listOurTables } from "#net/exec/listing.ts";
 import { withFreshNetns } from "#net/kernel/netns.ts";

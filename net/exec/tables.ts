@@ -1,5 +1,5 @@
-// Writes our tables. Whole rulesets go through libnftables. Changes of backends and senders are nfnetlink transactions
-// that we encode ourselves, once for all namespaces with the same change.
+// Writes our tables. Whole rulesets go through libnftables. Changes of virtual IPs, backends and senders are nfnetlink
+// transactions that we encode ourselves, once for all namespaces with the same change.
 //
 // After a table has been written or listed, it need not be listed again until somebody changes the rulesets of its
 // namespace. Every transaction increments their generation, so an unchanged generation proves that nothing has changed.
@@ -10,6 +10,7 @@ import { addressBytes, macBytes } from "#net/codec/address.ts";
 import { encodeChanges, type NftChange } from "#net/codec/nft-transaction.ts";
 import { backendValue, indexKey, translation } from "#net/codec/nft-translation.ts";
 import type { Kernel, SeenTable } from "#net/exec/kernel.ts";
+import { addVip, removeVip } from "#net/exec/vip-changes.ts";
 import type { IndexedBackends } from "#net/model/host-state.ts";
 import { type BackendSetChange, isBucketMap, modulusOf } from "#net/plan/nat/backend-sets.ts";
 import { deleteTables } from "#net/plan/nat/ruleset.ts";
@@ -64,7 +65,7 @@ const run = (kernel: Kernel, ns: string, text: string, seen: SeenTable): void =>
   kernel.tables.set(ns, { inode: namespaceInode(kernel.path(ns)), generation, seen });
 };
 
-/** Changes only backends in our table. */
+/** Changes only virtual IPs and backends in our table. */
 export const changeBackends = ({ ns, changes, after }: Op<"nft-backends">, kernel: Kernel): void =>
   change(kernel, ns, "backends", encoded(changes), { nftBackends: after });
 
@@ -120,13 +121,15 @@ const change = (kernel: Kernel, ns: string, what: string, bytes: Uint8Array, aft
   socket.run(bytes, subject);
 };
 
-const nftChanges = ({ set, from, to }: BackendSetChange): NftChange[] => {
+const nftChanges = ({ set, from, to, vip }: BackendSetChange): NftChange[] => {
+  if (vip === "removed") return removeVip(set);
   const changed = Array.from({ length: Math.max(from.length, to.length) }, (_, i) => i).filter(
     (i) => from[i] !== to[i],
   );
   const leaving = changed.filter((i) => i < from.length);
   const coming = changed.filter((i) => i < to.length);
   const changes: NftChange[] = [
+    ...(vip === "added" ? addVip(set) : []),
     { op: "del-elements", map: set.name, keys: leaving.map(indexKey) },
     {
       op: "add-elements",
@@ -134,7 +137,7 @@ const nftChanges = ({ set, from, to }: BackendSetChange): NftChange[] => {
       elements: coming.map((i) => ({ key: indexKey(i), data: backendValue(to[i]!) })),
     },
   ];
-  if (!isBucketMap(set.name) && modulusOf(from) !== modulusOf(to))
+  if (vip === "added" || (!isBucketMap(set.name) && modulusOf(from) !== modulusOf(to)))
     changes.push({ op: "set-rule", chain: set.name, rule: translationOf(set, to) });
   return changes;
 };

@@ -3,7 +3,7 @@
 
 import { systemError } from "#base/linux/errno.ts";
 import { nftGenerationOf } from "#net/codec/nft-event.ts";
-import { transaction } from "#net/codec/nft-transaction.ts";
+import { decodeMapType, type MapType, mapRequest, transaction } from "#net/codec/nft-transaction.ts";
 import { type Acknowledgement, message, messagesOf, NLM_F, NLMSG, parseAcknowledgement } from "#net/codec/nlmsg.ts";
 import { NETLINK_NETFILTER, NetlinkSocket } from "./netlink-socket.ts";
 
@@ -52,6 +52,12 @@ export class NftSocket {
     const request = message(NFT_MSG_GETGEN, NLM_F.REQUEST | NLM_F.ACK, (w) => w.u32(0));
     const [reply] = this.#socket.request(request, "generation of the rulesets");
     return nftGenerationOf(reply!)!;
+  }
+
+  /** The type of a map in a table of the family inet. */
+  mapType(table: string, map: string): MapType {
+    const [reply] = this.#socket.request(mapRequest({ family: "inet", table }, map), `type of the map ${map}`);
+    return decodeMapType(reply!.payload);
   }
 
   close(): void {

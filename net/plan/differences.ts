@@ -217,9 +217,14 @@ const differenceOf = (op: NetOp, target: Target, observed: HostState): Found | u
         have?.nftDigest === "damaged" ? "something else" : `ruleset ${have?.nftDigest}`,
       );
     case "nft-backends": {
-      const changed = op.changes.map((change) => ({ name: change.set.name, ...backendsOf(change) }));
+      const changed = op.changes.map((change) => ({ name: change.set.name, vip: change.vip, ...backendsOf(change) }));
       const list = (key: "added" | "removed"): string =>
-        changed.flatMap((each) => (each[key].length === 0 ? [] : `${each[key].join(", ")} in ${each.name}`)).join("; ");
+        changed
+          .flatMap((each) => {
+            if (each[key].length > 0) return `${each[key].join(", ")} in ${each.name}`;
+            return each.vip === key ? each.name : [];
+          })
+          .join("; ");
       const [expected, found] = [list("added"), list("removed")];
       const object = "backends in table inet tswarm";
       if (expected === "" && found === "")

@@ -114,7 +114,7 @@ export type NetOp =
       readonly senders: Senders;
       readonly replaces: boolean;
     }
-  /** Changes only backends in our table, in one transaction. `after`: all backends that the table has then. */
+  /** Changes only virtual IPs and backends in our table, in one transaction. `after`: all backends that the table has then. */
   | {
       readonly op: "nft-backends";
       readonly ns: string;

@@ -32,7 +32,7 @@ The agent recognises its objects, restores them when somebody changes them, and 
 
 The digest does not cover what changes all the time. When backends change, the agent changes the elements of
 their map and the \`mod\` of its rule. When containers start or stop, it changes the elements of \`senders4\` and
-\`senders6\`.
+\`senders6\`. A new service adds a map and a chain \`vip_…\`, and elements of \`services4\` and \`vips4\`, or of those for IPv6.
 
 The tests write this page (\`UPDATE_GOLDENS=1 npx mocha net/plan/plan-host.test.ts\`) and fail when it is out of
 date.

@@ -85,7 +85,8 @@ export const renderPlan = (ops: readonly NetOp[]): string => ops.map((op) => `${
 /** For example "vip_10_1_0_100 + 10.1.0.9 - 10.1.0.2". */
 const renderBackendChange = (change: BackendSetChange): string => {
   const { added, removed } = backendsOf(change);
-  return [change.set.name, ...added.map((b) => `+ ${b}`), ...removed.map((b) => `- ${b}`)].join(" ");
+  const name = change.vip === undefined ? change.set.name : `${change.set.name} (${change.vip})`;
+  return [name, ...added.map((b) => `+ ${b}`), ...removed.map((b) => `- ${b}`)].join(" ");
 };
 
 export const renderQueue = ({ bytesPerSecond, limitBytes }: QueueState): string =>

@@ -90,7 +90,7 @@ export type TargetNamespace = {
 };
 
 export type Ruleset = {
-  /** Digest of everything except backends and senders. */
+  /** Digest of everything except virtual IPs, backends and senders. */
   readonly digest: string;
   /** The whole ruleset in nft's syntax. */
   readonly text: string;

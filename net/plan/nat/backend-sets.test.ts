@@ -45,11 +45,12 @@ describe("backend sets", () => {
     expect(assignIndexes(["a"], ["a", "b"])).to.deep.equal(["a", "b"]);
   });
 
-  it("contribute their addresses to a ruleset's digest, but not their backends", () => {
+  it("contribute their families to a ruleset's digest, but neither their addresses nor their backends", () => {
     const some = rules(["10.1.0.2", "10.1.0.3"]);
     expect(rules(["10.1.0.9"]).digest).to.equal(some.digest);
     expect(rules([]).digest).to.equal(some.digest);
-    expect(vipRuleset([service("a", "10.1.0.99", ["10.1.0.2"])])!.digest).not.to.equal(some.digest);
+    expect(vipRuleset([service("a", "10.1.0.99", ["10.1.0.2"])])!.digest).to.equal(some.digest);
+    expect(vipRuleset([{ ...service("a", "10.1.0.99", []), ipv6: "fd00::99" }])!.digest).not.to.equal(some.digest);
   });
 
   it("are compared once for all namespaces with the same backends, which then still share one object", () => {

@@ -11,7 +11,9 @@
 // A bucket map is the exception. Its indexes are hashes of clients, so they do matter, and backends occur many times. It has
 // no chain: the rules of published ports refer to it, and these don't change with the backends.
 
+import { familyOf } from "#net/model/cidr.ts";
 import type { BackendsBySet, IndexedBackends } from "#net/model/host-state.ts";
+import { isVipSet, vipOfSet } from "#net/plan/nat/vip-index.ts";
 import type { BackendSet, BackendSetSpec, Ruleset } from "#net/plan/target.ts";
 
 export const BUCKET_MAP_PREFIX = "buckets_";
@@ -26,6 +28,8 @@ export type BackendSetChange = {
   readonly set: BackendSetSpec;
   readonly from: IndexedBackends;
   readonly to: IndexedBackends;
+  /** Present if the set itself comes or goes, with its virtual IP. */
+  readonly vip?: "added" | "removed";
 };
 /** `after`: the backends of all sets once the changes are made. */
 export type BackendSetChanges = { readonly changes: readonly BackendSetChange[]; readonly after: BackendsBySet };
@@ -74,7 +78,7 @@ const ip = (family: 4 | 6): string => (family === 4 ? "ip" : "ip6");
  */
 const known = new WeakMap<BackendsBySet, WeakMap<Ruleset, BackendSetChanges>>();
 
-/** The changes that give a table the wanted backends. The table must not differ from the ruleset in anything else. */
+/** The changes that give a table the wanted virtual IPs and backends. The table must not differ from the ruleset in anything else. */
 export const backendSetChanges = (have: BackendsBySet, want: Ruleset): BackendSetChanges => {
   let ofHave = known.get(have);
   if (ofHave === undefined) known.set(have, (ofHave = new WeakMap()));
@@ -87,18 +91,35 @@ const NONE: IndexedBackends = [];
 
 const compare = (have: BackendsBySet, want: Ruleset): BackendSetChanges => {
   const changes: BackendSetChange[] = [];
-  const after = new Map<string, IndexedBackends>();
-  for (const { backends, ...set } of want.backendSets) {
-    const from = have.get(set.name) ?? NONE;
-    let to = from;
-    if (!sameBackends(from, backends)) to = isBucketMap(set.name) ? backends : assignIndexes(from, backends);
+  const otherIndexes: [string, IndexedBackends][] = [];
+  let kept = 0;
+  for (const wanted of want.backendSets) {
+    const from = have.get(wanted.name);
+    if (from !== undefined) kept++;
+    if (from !== undefined && sameBackends(from, wanted.backends)) continue;
+    const { backends, ...set } = wanted;
+    if (from === undefined) {
+      changes.push({ set, from: NONE, to: backends, ...(isVipSet(set.name) && { vip: "added" }) });
+      continue;
+    }
+    const to = isBucketMap(set.name) ? backends : assignIndexes(from, backends);
     if (to !== from) changes.push({ set, from, to });
-    after.set(set.name, to);
+    if (!sameBackends(to, backends)) otherIndexes.push([set.name, to]);
   }
+  if (kept < have.size) changes.push(...removedVips(have, want.backends));
   // Namespaces that end up with the same indexes then share one object, and their next change is computed once.
-  const asWanted = want.backendSets.every(({ name, backends }) => sameBackends(after.get(name)!, backends));
-  return { changes, after: asWanted ? want.backends : after };
+  return { changes, after: otherIndexes.length === 0 ? want.backends : new Map([...want.backends, ...otherIndexes]) };
 };
+
+const removedVips = (have: BackendsBySet, want: BackendsBySet): BackendSetChange[] =>
+  [...have.keys()]
+    .filter((name) => !want.has(name) && isVipSet(name))
+    .map((name) => ({
+      set: { name, family: familyOf(vipOfSet(name)) },
+      from: have.get(name)!,
+      to: NONE,
+      vip: "removed",
+    }));
 
 /** The backends that a change adds and removes. Backends that only get another index are in neither list. */
 export const backendsOf = ({

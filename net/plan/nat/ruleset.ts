@@ -4,7 +4,7 @@
 //
 // Every base chain ends with a rule whose comment carries a digest of the ruleset. A dump therefore shows whether the
 // table is still the one that was written, and a flush removes the digest with the rules. The digest leaves out
-// backends and senders: these change individually, and can be read from their maps and sets.
+// virtual IPs, backends and senders: these change individually, and can be read from their maps and sets.
 
 import { fieldError } from "#base/errors.ts";
 import { digestHex } from "#net/model/digest.ts";
@@ -12,6 +12,7 @@ import type { Senders } from "#net/model/host-state.ts";
 import { isContainerNs, isNameForRules } from "#net/model/ifname.ts";
 import { backendSetRule, isBucketMap, renderMap } from "#net/plan/nat/backend-sets.ts";
 import { renderSenders, senderRules } from "#net/plan/nat/senders.ts";
+import { isVipSet, renderVipIndex } from "#net/plan/nat/vip-index.ts";
 import type { BackendSet, Ruleset } from "#net/plan/target.ts";
 
 export const TABLE = "inet tswarm";
@@ -50,7 +51,8 @@ export const makeRuleset = (
           ...bridgeChains,
         ];
   if (chains.length + guard.length === 0) return undefined;
-  const digest = digestHex(JSON.stringify([chains, backendSets.map(({ backends: _, ...set }) => set), ...guard]));
+  const fixedSets = backendSets.filter(({ name }) => !isVipSet(name)).map(({ backends: _, ...set }) => set);
+  const digest = digestHex(JSON.stringify([chains, fixedSets, ...guard]));
   const withBackends = (sets: readonly BackendSet[]): Ruleset => {
     let text: string | undefined;
     return {
@@ -80,6 +82,7 @@ const renderTables = (
     .filter(({ name }) => !isBucketMap(name))
     .map((set) => ({ name: set.name, rules: [backendSetRule(set)] }));
   const body = [
+    ...renderVipIndex(backendSets.map(({ name }) => name)),
     ...backendSets.map(renderMap),
     ...[...setChains, ...chains].map((chain) => renderChain(chain, digest)),
   ].join("");

@@ -9,8 +9,9 @@ import type { Shortcut, VirtualService } from "#net/model/host-networks.ts";
 import { noPlacement, type Placement } from "#net/plan/nat/backend-sets.ts";
 import { balancedSet } from "#net/plan/nat/balanced-sets.ts";
 import { DROP_STRAY_RESETS } from "#net/plan/nat/invalid-packets.ts";
-import { anyOf, type Chain, makeRuleset } from "#net/plan/nat/ruleset.ts";
+import { type Chain, makeRuleset } from "#net/plan/nat/ruleset.ts";
 import { shortcutRules } from "#net/plan/nat/shortcuts.ts";
+import { VIP_INDEX, vipSetName } from "#net/plan/nat/vip-index.ts";
 import type { BackendSet, Ruleset } from "#net/plan/target.ts";
 
 type Vip = {
@@ -48,14 +49,14 @@ export const vipRuleset = (
     if (vips.length === 0) return;
     // Services without backends get a set too. Their first backend is then an ordinary change of a set.
     for (const vip of vips) {
-      const name = chainName(vip);
+      const name = vipSetName(vip.address);
       backendSets.push(balancedSet({ name, family }, vip.backends, vip.balancing, placement));
     }
-    dispatch.push(`${ip} daddr vmap ${anyOf(vips.map((vip) => `${vip.address} : goto ${chainName(vip)}`))}`);
-    const all = anyOf(vips.map((vip) => vip.address));
+    const { map, set } = VIP_INDEX[family];
+    dispatch.push(`${ip} daddr vmap @${map}`);
     refuse.push(
-      `${ip} daddr ${all} meta l4proto tcp reject with tcp reset`,
-      `${ip} daddr ${all} reject with ${unreachable}`,
+      `${ip} daddr @${set} meta l4proto tcp reject with tcp reset`,
+      `${ip} daddr @${set} reject with ${unreachable}`,
     );
   });
   // Translation (priority -100) comes before the filter (0), so a packet that still has a virtual IP as its destination
@@ -81,5 +82,3 @@ const vipsOf = (all: readonly Vip[]): readonly Vip[] => {
       seen.set(address, { address, backends: backends.filter((b) => b !== ""), balancing });
   return [...seen.values()];
 };
-
-const chainName = (vip: Vip): string => `vip_${vip.address.replaceAll(/[.:]/g, "_")}`;
