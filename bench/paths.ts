@@ -1,17 +1,23 @@
 // Measures the cost of load balancing. Compares a service's virtual IP with the backend's own address, and a published
 // port (of the backend's node and of another one) with a server on the node itself. Measures the throughput with
 // iperf3, and the connections per second of a client that opens one at a time and of one that keeps 16 open.
-// Usage, as root: node bench/paths.ts [seconds per run = 2] [runs = 3]
+// Hand-made DNAT shows the floor for published ports. Before these runs, the paths take turns in short rounds on one CPU
+// (measure/interleaved-traffic.py), which gives steady ratios on a busy machine too.
+// Usage, as root: node bench/paths.ts [seconds per run = 1] [runs = 2] [rounds = 200] [number of the cluster = 81]
 import { type ChildProcess, execFile, spawn } from "node:child_process";
 import { once } from "node:events";
 import { promisify } from "node:util";
 import { PortMode, PortProtocol, ServiceSpec } from "#proto/gen/types.ts";
 import { withCluster } from "./measure/cluster.ts";
-import { printFigures, spread } from "./measure/figures.ts";
+import { mediansOfParts, printFigures, spread } from "./measure/figures.ts";
+import { createManualDnat } from "./measure/manual-dnat.ts";
 import { createOverlay, idleService, isRunning, watchTasks } from "./measure/tasks.ts";
 
-const SECONDS = Number(process.argv[2] ?? 2);
-const RUNS = Number(process.argv[3] ?? 3);
+const SECONDS = Number(process.argv[2] ?? 1);
+const RUNS = Number(process.argv[3] ?? 2);
+const ROUNDS = Number(process.argv[4] ?? 200);
+const IDENTITY = { name: "tswbenchpath", number: Number(process.argv[5] ?? 81) };
+const TRAFFIC = `${import.meta.dirname}/measure/interleaved-traffic.py`;
 const IPERF = 5201;
 /**
  * The server has a port for each path. With the same port, connections of two paths could have the same addresses and
@@ -44,6 +50,7 @@ type Path = {
   readonly name: string;
   readonly from: string;
   readonly to: string;
+  readonly serverNs: string;
   readonly ports: { iperf: number; accept: number };
 };
 
@@ -71,78 +78,122 @@ const connections = async ({ from, to, ports }: Path, at: number): Promise<numbe
   return Number(out) / SECONDS;
 };
 
-await withCluster(3, async (cluster, control) => {
-  const [one, two, three] = cluster.layout.nodes;
-  const watch = await watchTasks(control);
-  const network = await createOverlay(control, "bench");
-  const start = async (name: string, node: string, ports: ServiceSpec["ports"] = []) => {
-    const base = idleService(name, network, 1);
-    const placement = { constraints: [`node.hostname==${node}`], spread: [], maxReplicasPerNode: 0, platforms: [] };
-    const { service } = await control.createService({ spec: { ...base, ports, task: { ...base.task!, placement } } });
-    await watch.until(`${name} running`, (tasks) => tasks.some(isRunning), service!.id);
-    const { tasks } = await control.listTasks({ filters: [{ key: "service", values: [name] }] });
-    const { service: made } = await control.getService({ ref: name });
-    return { task: tasks[0]!, vip: made!.vips.find((v) => v.networkId === network)!.ipv4 };
-  };
-  const ports = ServiceSpec.fromPartial({
-    ports: [IPERF, ...ACCEPT].map((target) => ({
-      protocol: PortProtocol.TCP,
-      mode: PortMode.INGRESS,
-      target,
-      published: PUBLISHED + target,
-    })),
-  }).ports;
-  const server = await start("server", two!.name, ports);
-  const client = await start("client", one!.name);
-  watch.close();
-  const nsOf = (pid: number): string => `/proc/${pid}/ns/net`;
-  const serverNs = nsOf(server.task.status!.pid);
-  const clientNs = nsOf(client.task.status!.pid);
-  const outside = `/run/netns/${three!.netns}`;
-  const nodeNs = `/run/netns/${two!.netns}`;
-  const direct = server.task.attachments.find((a) => a.networkId === network)!.ipv4.split("/")[0]!;
-  const own = (path: 0 | 1 | 2) => ({ iperf: IPERF, accept: ACCEPT[path] });
-  const published = (path: 0 | 1 | 2) => ({ iperf: PUBLISHED + IPERF, accept: PUBLISHED + ACCEPT[path] });
-  const groups: readonly (readonly Path[])[] = [
-    [
-      { name: "container, backend's address", from: clientNs, to: direct, ports: own(0) },
-      { name: "container, virtual IP", from: clientNs, to: server.vip, ports: own(1) },
-    ],
-    [
-      { name: "outside, server on the node itself", from: outside, to: two!.ipv4, ports: own(0) },
-      { name: "outside, published port of the same node", from: outside, to: two!.ipv4, ports: published(1) },
-      { name: "outside, published port of another node", from: outside, to: one!.ipv4, ports: published(2) },
-    ],
-  ];
-  const children: ChildProcess[] = [];
-  try {
-    for (const ns of [serverNs, nodeNs]) {
-      children.push(spawn("nsenter", [`--net=${ns}`, "iperf3", "--server"], { stdio: "ignore" }));
-      const accept = spawn("nsenter", [`--net=${ns}`, process.execPath, "-e", SERVER]);
-      children.push(accept);
-      await once(accept.stdout, "data");
-    }
-    for (const paths of groups) {
-      const measured = paths.map(() => ({ rate: [] as number[], one: [] as number[], many: [] as number[] }));
-      for (let i = 0; i < RUNS; i++)
-        for (const [w, path] of paths.entries()) {
-          measured[w]!.rate.push(await throughput(path));
-          measured[w]!.one.push(await connections(path, 1));
-          measured[w]!.many.push(await connections(path, 16));
-        }
-      for (const [w, { name }] of paths.entries()) {
-        printFigures(`${name}: TCP`, measured[w]!.rate, "Gbit/s");
-        printFigures("  connections, one at a time", measured[w]!.one, "/s", 0);
-        printFigures("  connections, 16 at a time", measured[w]!.many, "/s", 0);
-        if (w === 0) continue;
-        const ratio = (of: "rate" | "one" | "many"): string =>
-          (spread(measured[w]![of]).median / spread(measured[0]![of]).median).toFixed(2);
-        console.log(
-          `  compared with the first path: ${ratio("rate")} × the throughput, ${ratio("one")} × and ${ratio("many")} × the connections`,
-        );
-      }
-    }
-  } finally {
-    for (const child of children) child.kill();
+/** Compares each path with the first, round by round. */
+const measureInTurns = async (paths: readonly Path[]): Promise<void> => {
+  const ends = paths.map(({ from, to, serverNs, ports }) => ({
+    client: from,
+    server: serverNs,
+    address: to,
+    port: ports.accept,
+    target: ports.accept % PUBLISHED,
+  }));
+  const { stdout } = await run("python3", [TRAFFIC, `${ROUNDS}`, "0", JSON.stringify(ends)], { timeout: 600_000 });
+  const rates: Record<"bits" | "connections", number[][]> = JSON.parse(stdout);
+  for (const [what, [base, ...others]] of Object.entries(rates)) {
+    console.log(`== ${what} a second, in turns`);
+    const [scale, unit] = what === "bits" ? [1e9, "Gbit/s"] : [1e3, "/ms"];
+    printFigures(paths[0]!.name, mediansOfParts(base!.map((rate) => rate / scale)), unit);
+    for (const [i, own] of others.entries())
+      printFigures(paths[i + 1]!.name, mediansOfParts(own.map((rate, round) => rate / base![round]!)), "×", 3);
   }
-});
+};
+
+await withCluster(
+  3,
+  async (cluster, control) => {
+    const [one, two, three] = cluster.layout.nodes;
+    const watch = await watchTasks(control);
+    const network = await createOverlay(control, "bench");
+    const start = async (name: string, node: string, ports: ServiceSpec["ports"] = []) => {
+      const base = idleService(name, network, 1);
+      const placement = { constraints: [`node.hostname==${node}`], spread: [], maxReplicasPerNode: 0, platforms: [] };
+      const { service } = await control.createService({ spec: { ...base, ports, task: { ...base.task!, placement } } });
+      await watch.until(`${name} running`, (tasks) => tasks.some(isRunning), service!.id);
+      const { tasks } = await control.listTasks({ filters: [{ key: "service", values: [name] }] });
+      const { service: made } = await control.getService({ ref: name });
+      return { task: tasks[0]!, vip: made!.vips.find((v) => v.networkId === network)!.ipv4 };
+    };
+    const ports = ServiceSpec.fromPartial({
+      ports: [IPERF, ...ACCEPT].map((target) => ({
+        protocol: PortProtocol.TCP,
+        mode: PortMode.INGRESS,
+        target,
+        published: PUBLISHED + target,
+      })),
+    }).ports;
+    const server = await start("server", two!.name, ports);
+    const client = await start("client", one!.name);
+    watch.close();
+    const nsOf = (pid: number): string => `/proc/${pid}/ns/net`;
+    const serverNs = nsOf(server.task.status!.pid);
+    const clientNs = nsOf(client.task.status!.pid);
+    const outside = `/run/netns/${three!.netns}`;
+    const nodeNs = `/run/netns/${two!.netns}`;
+    const direct = server.task.attachments.find((a) => a.networkId === network)!.ipv4.split("/")[0]!;
+    const own = (path: 0 | 1 | 2) => ({ iperf: IPERF, accept: ACCEPT[path] });
+    const published = (path: 0 | 1 | 2) => ({ iperf: PUBLISHED + IPERF, accept: PUBLISHED + ACCEPT[path] });
+    const manual = createManualDnat(cluster.layout);
+    const byHand = { from: outside, serverNs: manual.serverNs };
+    const groups: readonly (readonly Path[])[] = [
+      [
+        { name: "container, backend's address", from: clientNs, to: direct, serverNs, ports: own(0) },
+        { name: "container, virtual IP", from: clientNs, to: server.vip, serverNs, ports: own(1) },
+      ],
+      [
+        { name: "outside, server on the node itself", from: outside, to: two!.ipv4, serverNs: nodeNs, ports: own(0) },
+        {
+          name: "outside, published port of the same node",
+          from: outside,
+          to: two!.ipv4,
+          serverNs,
+          ports: published(1),
+        },
+        {
+          name: "outside, published port of another node",
+          from: outside,
+          to: one!.ipv4,
+          serverNs,
+          ports: published(2),
+        },
+        { name: "outside, manual DNAT over a veth", ...byHand, to: manual.sameHost, ports: own(1) },
+        { name: "outside, manual DNAT over VXLAN", ...byHand, to: manual.otherHost, ports: own(2) },
+      ],
+    ];
+    const children: ChildProcess[] = [];
+    try {
+      for (const paths of groups) await measureInTurns(paths);
+      if (RUNS === 0) return;
+      console.log("== iperf3 and Node.js");
+      for (const ns of [serverNs, nodeNs, manual.serverNs]) {
+        children.push(spawn("nsenter", [`--net=${ns}`, "iperf3", "--server"], { stdio: "ignore" }));
+        const accept = spawn("nsenter", [`--net=${ns}`, process.execPath, "-e", SERVER]);
+        children.push(accept);
+        await once(accept.stdout, "data");
+      }
+      for (const paths of groups) {
+        const measured = paths.map(() => ({ rate: [] as number[], one: [] as number[], many: [] as number[] }));
+        for (let i = 0; i < RUNS; i++)
+          for (const [w, path] of paths.entries()) {
+            measured[w]!.rate.push(await throughput(path));
+            measured[w]!.one.push(await connections(path, 1));
+            measured[w]!.many.push(await connections(path, 16));
+          }
+        for (const [w, { name }] of paths.entries()) {
+          printFigures(`${name}: TCP`, measured[w]!.rate, "Gbit/s");
+          printFigures("  connections, one at a time", measured[w]!.one, "/s", 0);
+          printFigures("  connections, 16 at a time", measured[w]!.many, "/s", 0);
+          if (w === 0) continue;
+          const ratio = (of: "rate" | "one" | "many"): string =>
+            (spread(measured[w]![of]).median / spread(measured[0]![of]).median).toFixed(2);
+          console.log(
+            `  compared with the first path: ${ratio("rate")} × the throughput, ${ratio("one")} × and ${ratio("many")} × the connections`,
+          );
+        }
+      }
+    } finally {
+      for (const child of children) child.kill();
+      manual.remove();
+    }
+  },
+  IDENTITY,
+);

@@ -2,7 +2,8 @@
 # machine slows all pairs alike. One thread on one CPU is both ends, so the kernel's work at both ends adds up.
 # Usage: interleaved-traffic.py ROUNDS FIRST_PORT '[{"client": NETNS, "server": NETNS, "address": OF_SERVER}, …]'
 # Prints {"bits": …, "connections": …}, each with the rates per second by pair and round. Uses the ports up to FIRST_PORT + ROUNDS.
-import ctypes, json, os, random, socket, sys, time
+# A pair whose address is translated has fixed ports instead: "port" for the client, and "target" for the server.
+import contextlib, ctypes, json, os, random, socket, sys, time
 
 ROUNDS, FIRST_PORT, PAIRS = int(sys.argv[1]), int(sys.argv[2]), json.loads(sys.argv[3])
 CONNECTIONS, BYTES = 30, 4 << 20
@@ -18,15 +19,25 @@ def enter(netns):
 def listen(pair, port):
     """Leaves the thread in the client's namespace."""
     enter(pair["server"])
-    server = socket.create_server((pair["address"], port))
+    if "target" in pair:
+        # It stays open, because bind() would walk through all the port's connections in TIME_WAIT.
+        if "listener" not in pair:
+            pair["listener"] = socket.create_server(("", pair["target"]))
+        server = contextlib.nullcontext(pair["listener"])
+    else:
+        server = socket.create_server((pair["address"], port))
     enter(pair["client"])
     return server
+
+
+def destination(pair, server):
+    return pair["address"], pair.get("port", server.getsockname()[1])
 
 
 def connections(pair, round):
     # On a new port, no connection meets the TIME_WAIT of an earlier round.
     with listen(pair, FIRST_PORT + 1 + round) as server:
-        address = server.getsockname()
+        address = destination(pair, server)
         began = time.perf_counter()
         for _ in range(CONNECTIONS):
             with socket.socket() as client:
@@ -49,7 +60,7 @@ def transfer(sender, receiver):
 
 def bits(pair, _):
     # Connections differ in speed by chance, so each round has its own. The first transfer opens its window.
-    with listen(pair, FIRST_PORT) as server, socket.create_connection(server.getsockname()) as sender:
+    with listen(pair, FIRST_PORT) as server, socket.create_connection(destination(pair, server)) as sender:
         sender.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         with server.accept()[0] as receiver:
             transfer(sender, receiver)

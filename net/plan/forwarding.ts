@@ -87,9 +87,10 @@ export const forwardingGuard = (
   const containers = linksOfContainers(gatewayLinks);
   const drops = families.map((family) => `meta nfproto ipv${family} drop`);
   const rules = [
+    // First, because a look-up among names with wildcards is slow.
+    "ct status dnat accept",
     `iifname ${containers} accept`,
     `oifname ${containers} accept`,
-    "ct status dnat accept",
     ...betweenBridges(host).flatMap((match) => drops.map((drop) => `${match} ${drop}`)),
     'meta iifkind "bridge" meta oifkind "bridge" accept',
     ...drops,

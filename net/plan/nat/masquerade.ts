@@ -80,7 +80,7 @@ export const hostRuleset = (
   const forward = [
     ...isolation.forward,
     // A container knows only its own link. If the way on has a smaller MTU, the peer would depend on ICMP errors.
-    ...["iifname", "oifname"].map((end) => `${IS_SYN} ${end} ${all} tcp option maxseg size set rt mtu`),
+    `${IS_SYN} jump clamp`,
     `${fromLinkLocal} jump between`,
     ...publish.forward,
     ...(hasRelays && published.length === 0 ? ["ct status dnat accept"] : []),
@@ -96,12 +96,17 @@ export const hostRuleset = (
   const chains: Chain[] = [
     ...more,
     ...publish.chains,
+    { name: "clamp", rules: ["iifname", "oifname"].map((end) => `${end} ${all} tcp option maxseg size set rt mtu`) },
     { name: "between", rules: [...between, "drop"] },
     // These packets are not translated, and would leave with the address of their container.
     { name: "invalid", rules: masqueraded.map((match) => `${match} drop`) },
     { name: "forward", hook: "filter hook forward priority 0", rules: forward },
     STRAY_RESETS,
-    { name: "input", hook: "filter hook input priority 0", rules: [`${fromLinkLocal} drop`, ...closedHere(all, node)] },
+    {
+      name: "input",
+      hook: "filter hook input priority 0",
+      rules: [`iifname != ${all} accept`, `${fromLinkLocal} drop`, ...closedHere(all, node)],
+    },
     {
       name: "postrouting",
       hook: "nat hook postrouting priority 100",
@@ -109,7 +114,9 @@ export const hostRuleset = (
     },
   ];
   chains.push(...stampChains(ns, "prerouting"));
-  return makeRuleset(chains, publish.backendSets, ns.senders, isolation.bridgeChains, stampRules(ns));
+  // A bridge without containers keeps its rules, so that the next one only adds elements.
+  const hasPorts = ns.senders.size > 0 || ns.links.values().some(({ kind }) => kind === "bridge");
+  return makeRuleset(chains, publish.backendSets, ns.senders, isolation.bridgeChains, stampRules(ns), hasPorts);
 };
 
 /**

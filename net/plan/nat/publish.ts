@@ -63,7 +63,7 @@ export const publishRules = (
       {
         name: "loopback",
         hook: "filter hook prerouting priority -300",
-        rules: [`iifname ${links} ip daddr 127.0.0.0/8 drop`],
+        rules: [`ip daddr 127.0.0.0/8 iifname ${links} drop`],
       },
       ...arrivalChains(
         published,

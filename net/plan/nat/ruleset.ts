@@ -42,14 +42,14 @@ export const makeRuleset = (
   senders: Senders = NOBODY,
   bridgeChains: readonly Chain[] = [],
   portRules: readonly string[] = [],
+  hasPorts = senders.size > 0,
 ): Ruleset | undefined => {
-  const guard: Chain[] =
-    senders.size === 0
-      ? []
-      : [
-          { name: "prerouting", hook: "filter hook prerouting priority -300", rules: senderRules(portRules) },
-          ...bridgeChains,
-        ];
+  const guard: Chain[] = !hasPorts
+    ? []
+    : [
+        { name: "prerouting", hook: "filter hook prerouting priority -300", rules: senderRules(portRules) },
+        ...bridgeChains,
+      ];
   if (chains.length + guard.length === 0) return undefined;
   const fixedSets = backendSets.filter(({ name }) => !isVipSet(name)).map(({ backends: _, ...set }) => set);
   const digest = digestHex(JSON.stringify([chains, fixedSets, ...guard]));

@@ -61,7 +61,7 @@ export const vipRuleset = (
   });
   // Translation (priority -100) comes before the filter (0), so a packet that still has a virtual IP as its destination
   // there has no backend. The first rule keeps conntrack enabled. Without any rule that needs it the kernel disables
-  // it, and established connections lose their translation.
+  // it, and established connections lose their translation. The second spares the answers of a server the look-ups.
   const chains: Chain[] = [
     ...guard,
     ...published.chains,
@@ -69,7 +69,7 @@ export const vipRuleset = (
     {
       name: "unanswered",
       hook: "filter hook output priority 0",
-      rules: ["ct status dnat accept", DROP_STRAY_RESETS, ...refuse],
+      rules: ["ct status dnat accept", "ct direction reply accept", DROP_STRAY_RESETS, ...refuse],
     },
   ];
   return makeRuleset(chains, backendSets);

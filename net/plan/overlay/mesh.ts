@@ -87,7 +87,7 @@ const wantVia = (ns: TargetNamespace, address: string, via: string): void => {
 export const meshChains = (network: HostNetwork, mesh: Mesh): readonly Chain[] => {
   const fromBridge = `iifname "${OVERLAY_BRIDGE}"`;
   // Connections from this host are answered over it, even if another host used the same ports before.
-  const rules = [`iifname "${OVERLAY_UPLINK}" ct direction original ct mark set 0`];
+  const rules = [`iifname "${OVERLAY_UPLINK}" ct direction original ct mark set 0 accept`];
   const zones: string[] = [];
   if (mesh.others.length > 0) {
     const byMac = (numberFor: (member: MeshMember) => number) =>
