@@ -1,10 +1,10 @@
-// Measures a container's DNS server with 1 and 100 clients, each with one query in flight: queries per second and
-// latency for a service name. Compares it with an echo server in Node, which is the lower bound for any server in this
-// process, and with dnsmasq if that is installed. All run in the same namespace.
+// Measures a container's DNS server with 1 and 100 clients, each with one query in flight: queries per second, latency and the
+// server's CPU time for a service name. Compares it with an echo server on node:dgram, and with dnsmasq if that is installed.
+// All run in the same namespace.
 // Usage, as root: node bench/dns.ts [queries per round = 20000]
-import { spawn } from "node:child_process";
+import { type ChildProcess, spawn } from "node:child_process";
 import { createSocket } from "node:dgram";
-import { existsSync } from "node:fs";
+import { existsSync, readFileSync } from "node:fs";
 import { realClock, systemRandom } from "#base/node/system.ts";
 import { Forwarder } from "#net/dns/forwarder.ts";
 import { NetworkNames } from "#net/dns/network-names.ts";
@@ -25,6 +25,10 @@ const name = `tswarm-bench-${process.pid}`;
 const netnsPath = `/run/netns/${name}`;
 const questions = Number(process.argv[2] ?? 20_000);
 
+/** The CPU time of a process's main thread. The clients run in another one. */
+const cpuMicroseconds = (pid: number): number =>
+  Number.parseInt(readFileSync(`/proc/${pid}/schedstat`, "utf8"), 10) / 1000;
+
 const startFloor = async (): Promise<() => void> => {
   const socket = createSocket({ type: "udp4", lookup: (address, _, found) => found(null, address, 4) });
   await new Promise<void>((done) => socket.bind({ fd: udpSocketIn(netnsPath, FLOOR, 53) }, () => done()));
@@ -36,7 +40,7 @@ const startFloor = async (): Promise<() => void> => {
   return () => socket.close();
 };
 
-const startDnsmasq = async (): Promise<() => void> => {
+const startDnsmasq = async (): Promise<ChildProcess> => {
   const options = ["--keep-in-foreground", "--conf-file=/dev/null", "--no-resolv", "--no-hosts", "--user=root"];
   const own = [
     "--bind-interfaces",
@@ -48,7 +52,7 @@ const startDnsmasq = async (): Promise<() => void> => {
     stdio: "inherit",
   });
   await new Promise((done) => setTimeout(done, 500));
-  return () => child.kill();
+  return child;
 };
 
 createNetns(netnsPath);
@@ -70,24 +74,28 @@ try {
     random: systemRandom,
   });
   stops.push(() => void server.close(), await startFloor());
-  const servers: [what: string, address: string][] = [
-    ["tswarm", OURS],
-    ["floor (echo in Node)", FLOOR],
+  const servers: [what: string, address: string, pid: number][] = [
+    ["tswarm", OURS, process.pid],
+    ["floor (echo in Node)", FLOOR, process.pid],
   ];
   if (existsSync(DNSMASQ_PATH)) {
-    stops.push(await startDnsmasq());
-    servers.push(["dnsmasq", DNSMASQ]);
+    const dnsmasq = await startDnsmasq();
+    stops.push(() => dnsmasq.kill());
+    servers.push(["dnsmasq", DNSMASQ, dnsmasq.pid!]);
   }
   for (const clients of [1, 100]) {
     const rates = new Map<string, number[]>(servers.map(([what]) => [what, []]));
     const p99 = new Map<string, number[]>(servers.map(([what]) => [what, []]));
+    const cpu = new Map<string, number[]>(servers.map(([what]) => [what, []]));
     // Alternate between the servers, so that other load on the machine affects all of them. The first round is a
     // warm-up.
     for (let round = -1; round < ROUNDS; round++) {
-      for (const [what, server] of servers) {
+      for (const [what, server, pid] of servers) {
+        const cpuBefore = cpuMicroseconds(pid);
         const result = await flood({ netnsPath, server, name: "web", questions, clients, inFlight: 1 });
         if (result.answered < questions) throw new Error(`${what} answered ${result.answered} of ${questions}`);
         if (round < 0) continue;
+        cpu.get(what)!.push((cpuMicroseconds(pid) - cpuBefore) / questions);
         rates.get(what)!.push(questions / result.seconds);
         p99.get(what)!.push(result.microseconds.sort()[Math.floor(questions * 0.99)]!);
       }
@@ -96,6 +104,7 @@ try {
     for (const [what] of servers) {
       printFigures(`${what}, ${clients} in flight`, rates.get(what)!, "queries/s", 0);
       printFigures(`${what}, ${clients} in flight, 99th percentile`, p99.get(what)!, "µs", 0);
+      printFigures(`${what}, ${clients} in flight, CPU per query`, cpu.get(what)!, "µs", 1);
     }
     for (const [what] of servers.slice(1)) {
       const times = (median(rates, "tswarm") / median(rates, what)).toFixed(2);

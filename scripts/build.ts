@@ -99,7 +99,11 @@ await bundleNode({
   banner: { js: 'import{createRequire}from"node:module";const require=createRequire(import.meta.url);' },
 });
 for (const name of Object.keys(PROCESSES)) escapeToAscii(join(dist, `node.new/${name}.mjs`));
-const C_PROGRAMS = { enter: "node-agent/runtime/enter", remount: "node-agent/runtime/remount" };
+const C_PROGRAMS = {
+  enter: "node-agent/runtime/enter",
+  keeper: "node-agent/networking/keeper",
+  remount: "node-agent/runtime/remount",
+};
 rmSync(join(dist, "helpers"), { recursive: true, force: true });
 for (const [name, path] of Object.entries(C_PROGRAMS)) cpSync(join(root, `${path}.c`), join(dist, `helpers/${name}.c`));
 for (const architecture of ALL_ARCHITECTURES) {

@@ -39,6 +39,7 @@ export class Forwarder {
   #resolvers: readonly Resolver[] = [];
   #cache = new AnswerCache();
   readonly #inFlight = new Map<string, Promise<Buffer | undefined>>();
+  #nextAnswer: PromiseWithResolvers<void> | undefined;
 
   constructor(options: ForwarderOptions) {
     this.#options = options;
@@ -82,7 +83,19 @@ export class Forwarder {
    * Returns the complete answer, whatever its size. It is SERVFAIL when no resolver answers or too many queries are in
    * flight.
    */
-  async ask(query: Query): Promise<Buffer> {
+  ask(query: Query): Promise<Buffer> {
+    return this.#answer(query).finally(() => {
+      if (this.#nextAnswer) setImmediate(this.#nextAnswer.resolve);
+      this.#nextAnswer = undefined;
+    });
+  }
+
+  /** Resolves after the next caller of `ask` has got its answer, so that there may be room again. */
+  nextAnswer(): Promise<void> {
+    return (this.#nextAnswer ??= Promise.withResolvers()).promise;
+  }
+
+  async #answer(query: Query): Promise<Buffer> {
     const { question } = query;
     const key = `${Number(query.edns)}${Number(query.dnssecOk)}${query.flags & 0xff} ${query.name} ${query.type}`;
     const cached = this.#cache.find(key, query.id, question, this.#options.clock.monotonic());

@@ -32,10 +32,17 @@ export class NetworkNames {
   readonly #slots = new WeakMap<DnsService, ReadonlyMap<string, DnsBackend[]>>();
   #indexed: ReadonlySet<DnsService> = new Set();
   #services: ReadonlySet<DnsService> = this.#indexed;
+  #version = 0;
+
+  /** Increases with each update. */
+  get version(): number {
+    return this.#version;
+  }
 
   /** Replaces the services. They are compared by identity, so a changed service must be a new object. */
   update(services: Iterable<DnsService>): void {
     this.#services = new Set(services);
+    this.#version++;
   }
 
   /** The services or backends with a name. `name` is in lower case and without the network's name. */

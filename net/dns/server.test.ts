@@ -156,6 +156,26 @@ describe("DNS at 127.0.0.11 of a namespace, observed by dig", () => {
     expect((await dig("tasks.web")).answers).to.have.length(1);
   });
 
+  it("follows each change at once when a query is repeated", async () => {
+    const zone = zoneOf(true, 1);
+    const twice = async () => (await dig("+nocookie", "tasks.web", "tasks.web")).answers;
+    server.update(zone);
+    expect(await twice()).to.deep.equal(["A 10.0.1.1 5", "A 10.0.1.1 5"]);
+    zone.networks[0]!.names.update([]);
+    expect(await twice()).to.deep.equal([]);
+    for (const replicas of [0, 1]) {
+      server.update(zoneOf(false, replicas));
+      expect(await twice()).to.have.length(2 * replicas);
+    }
+  });
+
+  it("shuffles the addresses anew when a query is repeated", async () => {
+    server.update(zoneOf(false, 20));
+    const command = ["dig", "@127.0.0.11", "+short", "+nocookie", "tasks.web", "tasks.web"];
+    const answers = (await run("ip", ["netns", "exec", ns.name, ...command])).stdout.trim().split("\n");
+    expect(answers.slice(0, 20)).to.have.members(answers.slice(20)).but.not.deep.equal(answers.slice(20));
+  });
+
   it("survives damaged packets", async () => {
     const inside = createSocket("udp4");
     await new Promise<void>((done) => inside.bind({ fd: udpSocketIn(ns.path, "127.0.0.1", 0) }, () => done()));

@@ -1,21 +1,29 @@
 // The DNS server of one container. It serves UDP and TCP on sockets that were opened in the container's namespace
 // (net/kernel/sockets.ts). The sockets are passed as descriptors, which the server then owns. The server itself runs in
 // the agent.
-import { createSocket, type RemoteInfo, type Socket } from "node:dgram";
-import { createServer, type Server, type Socket as TcpSocket } from "node:net";
+import type { Socket as TcpSocket } from "node:net";
 import type { Random } from "#base/random.ts";
 import type { Forwarder } from "./forwarder.ts";
 import { parseQuery, type Query, RCODE, response } from "./packet.ts";
+import { RecentAnswers } from "./recent-answers.ts";
+import { TcpListener } from "./tcp-listener.ts";
+import { portOf, type UdpClient, UdpListener } from "./udp-listener.ts";
 import { framed } from "./upstream.ts";
 import { fitted, responseCode } from "./wire.ts";
 import { resolve, type Zone } from "./zone.ts";
 
 const TCP_BYTES = 65_535;
 const TCP_IDLE_MS = 10_000;
-const TCP_CONNECTIONS = 64;
 const TCP_QUERIES_IN_FLIGHT = 32;
 /** Maximum number of forwarded queries of one container in flight. */
 export const MAX_FORWARDED = 256;
+/** For this time after a start with a backlog, up to `MAX_WAITING` further queries wait for their turn instead of failing. */
+const BACKLOG_MS = 5_000;
+const MAX_WAITING = 5_000;
+/** Limits the memory of each query that waits. */
+const MAX_WAITING_BYTES = 512;
+/** New queries wait while a server drains, and musl gives up after 5 s. */
+const DRAIN_MS = 1_000;
 
 /** Limits the external names of a container. */
 export type Gate = {
@@ -45,6 +53,8 @@ export type DnsOutcome = (typeof DNS_OUTCOMES)[number];
 export type DnsServerOptions = {
   readonly udpFd: number;
   readonly tcpFd: number;
+  /** Queries may have piled up in the sockets, because they are those of an earlier server. */
+  readonly hasBacklog?: boolean;
   readonly zone: Zone;
   readonly outside: Outside;
   readonly random: Random;
@@ -56,6 +66,9 @@ export type DnsServerOptions = {
   readonly onForwarded?: (name: string, answer: Buffer) => void;
 };
 
+/** `isRepeatable`: the same query gets the same answer until the zone changes, and only has to be counted. */
+type Reply = (answer: Buffer, udpLimit: number, isRepeatable?: boolean) => void;
+
 const FAILURES: ReadonlySet<number> = new Set([RCODE.NXDOMAIN, RCODE.SERVFAIL]);
 
 /** See the top of this file. */
@@ -65,10 +78,14 @@ export class DnsServer {
   readonly #onAnswer: (outcome: DnsOutcome) => void;
   readonly #onUnresolved: (name: string, clientPort: number) => void;
   readonly #onForwarded: DnsServerOptions["onForwarded"];
-  readonly #udp: Socket;
-  readonly #tcp: Server;
-  readonly #connections = new Set<TcpSocket>();
+  readonly #udp: UdpListener;
+  readonly #tcp: TcpListener;
+  readonly #backlogUntilMs: number;
+  /** Each function forwards a query of the backlog. */
+  readonly #waiting: (() => void)[] = [];
   #zone: Zone;
+  #recent: RecentAnswers | undefined;
+  #onIdle: (() => void) | undefined;
   #forwarded = 0;
   #closed = false;
 
@@ -79,62 +96,67 @@ export class DnsServer {
     this.#onUnresolved = options.onUnresolved ?? (() => {});
     this.#onForwarded = options.onForwarded;
     this.#zone = options.zone;
-    // The default lookup takes a turn of the event loop for each answer, although the destination is always an address.
-    this.#udp = createSocket({ type: "udp4", lookup: (address, _, found) => found(null, address, 4) });
-    this.#tcp = createServer((socket) => this.#serveTcp(socket));
-    this.#tcp.maxConnections = TCP_CONNECTIONS;
+    this.#backlogUntilMs = options.hasBacklog ? performance.now() + BACKLOG_MS : 0;
+    this.#udp = new UdpListener(options.udpFd, (bytes, length, client) => this.#serveUdp(bytes, length, client));
+    this.#tcp = new TcpListener(options.tcpFd, (socket) => this.#serveTcp(socket));
   }
 
   /** Resolves when the server is ready on both sockets. */
   static async start(options: DnsServerOptions): Promise<DnsServer> {
-    const server = new DnsServer(options);
-    server.#udp.on("message", (message: Buffer, from) => server.#serveUdp(message, from));
-    try {
-      await Promise.all([
-        new Promise<void>((done, fail) => {
-          server.#udp.once("error", fail).bind({ fd: options.udpFd }, () => done());
-        }),
-        new Promise<void>((done, fail) => {
-          server.#tcp.once("error", fail).listen({ fd: options.tcpFd }, () => done());
-        }),
-      ]);
-    } catch (error) {
-      await server.close();
-      throw error;
-    }
-    // Both sockets remain usable after an error, such as an answer that can't be sent or a connection without a free
-    // descriptor.
-    server.#udp.removeAllListeners("error").on("error", () => {});
-    server.#tcp.removeAllListeners("error").on("error", () => {});
-    return server;
+    return new DnsServer(options);
   }
 
   /** Uses `zone` from the next query on. */
   update(zone: Zone): void {
     this.#zone = zone;
+    this.#recent = undefined;
+  }
+
+  /**
+   * Leaves new queries and connections in the sockets, for the next server. Resolves when the others are answered and closed, or
+   * after `DRAIN_MS`.
+   */
+  async drain(): Promise<void> {
+    this.#udp.stopReading();
+    this.#tcp.stopAccepting();
+    const { promise, resolve: done } = Promise.withResolvers<void>();
+    const timer = setTimeout(done, DRAIN_MS);
+    this.#onIdle = done;
+    this.#notifyIfIdle();
+    await promise;
+    clearTimeout(timer);
   }
 
   /** Resolves when both sockets are closed. Queries in flight are not answered. */
   async close(): Promise<void> {
     if (this.#closed) return;
     this.#closed = true;
-    for (const socket of this.#connections) socket.destroy();
-    await Promise.all([
-      new Promise<void>((done) => this.#udp.close(() => done())),
-      new Promise<void>((done) => this.#tcp.close(() => done())),
-    ]);
+    this.#waiting.length = 0;
+    this.#udp.close();
+    this.#tcp.close();
   }
 
-  #serveUdp(message: Buffer, from: RemoteInfo): void {
-    // A raw socket in the container can send from port 0. No answer can be sent there, and Node would throw.
-    if (from.port === 0) return;
-    this.#answer(message, from.port, (answer, limit) => {
-      if (!this.#closed) this.#udp.send(fitted(answer, limit), from.port, from.address);
+  #notifyIfIdle(): void {
+    if (this.#forwarded + this.#waiting.length === 0 && this.#tcp.isIdle) this.#onIdle?.();
+  }
+
+  #serveUdp(bytes: Buffer, length: number, sender: UdpClient): void {
+    const recent = this.#recent?.find(bytes, length);
+    if (recent !== undefined) {
+      this.#udp.send(recent, sender);
+      this.#onAnswer("answered");
+      return;
+    }
+    const client = Buffer.from(sender);
+    const message = Buffer.from(bytes.subarray(0, length));
+    this.#answer(message, portOf(client), (whole, limit, isRepeatable) => {
+      const answer = fitted(whole, limit);
+      this.#udp.send(answer, client);
+      if (isRepeatable) (this.#recent ??= new RecentAnswers(this.#zone)).store(message, answer);
     });
   }
 
   #serveTcp(socket: TcpSocket): void {
-    this.#connections.add(socket);
     let received: Buffer = Buffer.alloc(0);
     let inFlight = 0;
     // Stop reading queries while the client does not read its answers.
@@ -165,14 +187,14 @@ export class DnsServer {
     });
     socket.on("drain", serve);
     socket.on("error", () => socket.destroy());
-    socket.on("close", () => this.#connections.delete(socket));
+    socket.on("close", () => this.#notifyIfIdle());
   }
 
   /**
    * Calls `reply` immediately for names of ours and later for forwarded ones. False: the message is no query and gets
    * no answer.
    */
-  #answer(message: Buffer, clientPort: number, reply: (answer: Buffer, udpLimit: number) => void): boolean {
+  #answer(message: Buffer, clientPort: number, reply: Reply): boolean {
     const parsed = parseQuery(message);
     if (parsed.kind === "ignore") return false;
     if (parsed.kind === "refuse") {
@@ -181,15 +203,15 @@ export class DnsServer {
       return true;
     }
     const { query } = parsed;
-    const send = (answer: Buffer): void => {
+    const send = (answer: Buffer, isRepeatable = false): void => {
       // Clients ask for the IPv6 address too, which is the same lookup.
       if (FAILURES.has(responseCode(answer)) && query.type !== "AAAA") this.#onUnresolved(query.name, clientPort);
-      reply(answer, query.udpBytes);
+      reply(answer, query.udpBytes, isRepeatable);
     };
     const verdict = resolve(this.#zone, query.name, query.type, this.#random);
     if (verdict.kind === "unknown" && this.#isForwarded(query)) {
       const outcome = this.#outside.gate?.judge(query.name, clientPort) ?? "forwarded";
-      if (outcome === "forwarded") this.#forward(query, clientPort, send);
+      if (outcome === "forwarded") this.#forward(query, clientPort, send, this.#mayWait(message));
       else {
         this.#onAnswer(outcome);
         const answer = response(query, RCODE.NXDOMAIN, { own: true });
@@ -201,7 +223,9 @@ export class DnsServer {
     const rcode = verdict.kind === "nxdomain" || verdict.kind === "unknown" ? RCODE.NXDOMAIN : RCODE.NOERROR;
     const records = verdict.kind === "records" ? verdict : {};
     this.#onAnswer(rcode === RCODE.NXDOMAIN ? "not_found" : "answered");
-    send(response(query, rcode, { ...records, own: true }));
+    // Several records are shuffled for each query.
+    const isRepeatable = verdict.kind === "nodata" || (verdict.kind === "records" && verdict.answers.length === 1);
+    send(response(query, rcode, { ...records, own: true }), isRepeatable);
     return true;
   }
 
@@ -213,16 +237,38 @@ export class DnsServer {
   }
 
   /**
-   * Forwards a query. All containers share the forwarder, so each may have at most as many queries in flight as there
+   * Whether a query can be forwarded. All containers share the forwarder, so each may have at most as many queries in flight as there
    * is room left. N busy containers therefore always leave a share of 1/(N + 1) free (Choudhury and Hahne, "Dynamic
    * queue length thresholds").
    */
-  #forward(query: Query, clientPort: number, reply: (answer: Buffer) => void): void {
-    if (this.#forwarded >= Math.min(MAX_FORWARDED, this.#outside.forwarder.room)) {
+  #hasRoom(): boolean {
+    return this.#forwarded < Math.min(MAX_FORWARDED, this.#outside.forwarder.room);
+  }
+
+  #mayWait(message: Buffer): boolean {
+    const fits = this.#waiting.length < MAX_WAITING && message.length <= MAX_WAITING_BYTES;
+    return fits && performance.now() < this.#backlogUntilMs;
+  }
+
+  #forward(query: Query, clientPort: number, reply: (answer: Buffer) => void, mayWait = false): void {
+    if (this.#hasRoom()) this.#askForwarder(query, clientPort, reply);
+    else if (mayWait) {
+      if (this.#waiting.push(() => this.#forward(query, clientPort, reply)) === 1) void this.#forwardWaiting();
+    } else {
       this.#onAnswer("failed");
       reply(response(query, RCODE.SERVFAIL));
-      return;
     }
+  }
+
+  /** Runs while queries wait. Those that still find no room after `BACKLOG_MS` fail. */
+  async #forwardWaiting(): Promise<void> {
+    while (this.#waiting.length > 0) {
+      if (this.#hasRoom() || performance.now() >= this.#backlogUntilMs) this.#waiting.shift()!();
+      else await this.#outside.forwarder.nextAnswer();
+    }
+  }
+
+  #askForwarder(query: Query, clientPort: number, reply: (answer: Buffer) => void): void {
     this.#forwarded++;
     void this.#outside.forwarder.ask(query).then((received) => {
       this.#forwarded--;
@@ -232,6 +278,7 @@ export class DnsServer {
       this.#onAnswer(responseCode(answer) === RCODE.SERVFAIL ? "failed" : "forwarded");
       this.#onForwarded?.(query.name, answer);
       reply(answer);
+      this.#notifyIfIdle();
     });
   }
 }

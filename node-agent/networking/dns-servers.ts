@@ -2,7 +2,6 @@
 // task is removed. Its failures are not reported as errors of the node, because the container itself may use the port.
 import { join } from "node:path";
 import { TswarmError } from "#base/errors.ts";
-import { closeFd } from "#base/linux/descriptors.ts";
 import { realClock } from "#base/node/system.ts";
 import type { Random } from "#base/random.ts";
 import { createSupervisor, type Supervised, untilAborted } from "#base/supervisor.ts";
@@ -10,10 +9,11 @@ import { Forwarder } from "#net/dns/forwarder.ts";
 import { type Outlet, outletIn } from "#net/dns/outlet.ts";
 import { DNS_OUTCOMES, type DnsOutcome, DnsServer, type Outside } from "#net/dns/server.ts";
 import { UPSTREAM_TIMEOUT_MS } from "#net/dns/upstream.ts";
-import { tcpListenerIn, udpSocketIn } from "#net/kernel/sockets.ts";
 import { createFailedLookups, type FailedLookup } from "#node-agent/flows/failed-lookups.ts";
 import { createResolvedNames, type ResolvedNames } from "#node-agent/flows/resolved-names.ts";
+import { DNS_PORT, DnsSockets } from "#node-agent/networking/dns-sockets.ts";
 import { HANDOVER_MS, type Sockets } from "#node-agent/networking/handover.ts";
+import type { Keeper } from "#node-agent/networking/keeper.ts";
 import {
   createTaskNames,
   type NamePolicyView,
@@ -22,11 +22,7 @@ import {
 } from "#node-agent/networking/policy/task-names.ts";
 import { Zones, type ZoneView } from "#node-agent/networking/zones.ts";
 import type { Task } from "#proto/gen/types.ts";
-
-export const DNS_ADDRESS = "127.0.0.11";
-export const DNS_PORT = 53;
-/** Holds about 5,000 queries while the agent is busy. */
-const RECEIVE_BYTES = 4 * 1024 * 1024;
+import { workloadIdOf } from "#specs/policy/workload.ts";
 
 /** The file that describes the sockets between two agents. */
 export const dnsHandoverPath = (runDir: string): string => join(runDir, "dns-sockets.json");
@@ -39,13 +35,22 @@ export type DnsServers = {
    * Rejects if the first attempt fails, but continues trying until `stop`.
    */
   serve(task: Task): Promise<void>;
+  /** Like `serve`, for a container that runs already. Errors are only logged. */
+  adopt(task: Task): void;
+  /**
+   * Like `adopt`, for those tasks whose server does not have to wait until the kernel is configured. That takes seconds on a
+   * node with many containers.
+   */
+  resume(tasks: Iterable<Task>): void;
   stop(taskId: string): Promise<void>;
+  /** Answers the queries that were read, and leaves new ones in the sockets. */
+  drain(): Promise<void>;
   /** Uses this view for all further answers. */
   update(view: ZoneView & NamePolicyView): void;
   stopAll(): Promise<void>;
   /** The forwarder of the host, and those of tasks with their own resolvers. */
   readonly forwarders: () => readonly { readonly forwarder: Forwarder; readonly task?: Task }[];
-  /** The open UDP sockets, by task id. */
+  /** The open sockets. Those for UDP have the id of their task as their name. */
   readonly sockets: () => Sockets;
   /** The tasks whose DNS server could not be started. */
   readonly problems: () => readonly DnsProblem[];
@@ -65,6 +70,8 @@ export type DnsServersOptions = TaskNamesOptions & {
   readonly view: ZoneView & NamePolicyView;
   /** The `sockets` of an earlier agent, with the queries that have arrived since. Unused ones are closed. */
   readonly inherited?: Sockets;
+  /** Gets copies of all open sockets. */
+  readonly keeper?: Keeper;
 };
 
 type Served = {
@@ -114,6 +121,10 @@ const outsideOf = ({ task, own, names }: Served, ofHost: Forwarder): Outside => 
   singleLabels: ndotsOf(task.spec?.container?.dnsOptions ?? []) === 0,
 });
 
+/** With `allow_to`, answers open the task's filters for their addresses. */
+const needsKernel = (task: Task, { tasks, workloads }: NamePolicyView): boolean =>
+  !tasks.has(task.id) || workloads.get(workloadIdOf(task))?.policy?.allowTo !== undefined;
+
 export const createDnsServers = (given: DnsServersOptions): DnsServers => {
   const { netnsPath, forwarder, random, logger, inherited = new Map<string, number>() } = given;
   let latest = given.view;
@@ -123,34 +134,14 @@ export const createDnsServers = (given: DnsServersOptions): DnsServers => {
   const queries = Object.fromEntries(DNS_OUTCOMES.map((outcome) => [outcome, 0])) as Record<DnsOutcome, number>;
   const failedLookups = createFailedLookups(() => realClock.monotonic());
   const onAnswer = (outcome: DnsOutcome): void => void queries[outcome]++;
-  const sockets: Sockets = new Map();
+  const sockets = new DnsSockets(inherited, given.keeper);
+  const cancelClosing = realClock.after(HANDOVER_MS, () => void sockets.closeUnused());
 
-  const takeInherited = (taskId: string): number | undefined => {
-    const fd = inherited.get(taskId);
-    inherited.delete(taskId);
-    return fd;
-  };
-  /** A socket keeps its namespace alive, with the interfaces in it. */
-  const closeInherited = (taskIds: readonly string[] = [...inherited.keys()]): void => {
-    for (const fd of taskIds.map(takeInherited)) if (fd !== undefined) closeFd(fd);
-  };
-  const cancelClosing = realClock.after(HANDOVER_MS, () => closeInherited());
-
-  const start = async ({ task, resolved }: Served, outside: Outside): Promise<DnsServer> => {
-    const netns = netnsPath(task.id);
-    const udpFd = takeInherited(task.id) ?? udpSocketIn(netns, DNS_ADDRESS, DNS_PORT, RECEIVE_BYTES);
-    let tcpFd: number;
-    try {
-      tcpFd = tcpListenerIn(netns, DNS_ADDRESS, DNS_PORT);
-    } catch (error) {
-      closeFd(udpFd);
-      throw error;
-    }
+  const start = ({ task, resolved }: Served, outside: Outside): Promise<DnsServer> => {
+    const hasBacklog = sockets.hasUnused(task.id);
     const onUnresolved = (name: string, port: number): void => failedLookups.add(task.id, name, port);
-    const options = { udpFd, tcpFd, zone: zones.of(task), outside, random, onAnswer, onUnresolved };
-    const server = await DnsServer.start({ ...options, onForwarded: resolved.add });
-    sockets.set(task.id, udpFd);
-    return server;
+    const options = { zone: zones.of(task), outside, random, hasBacklog, onAnswer, onUnresolved };
+    return DnsServer.start({ ...options, ...sockets.open(task.id, netnsPath(task.id)), onForwarded: resolved.add });
   };
 
   const run = async (entry: Served, outside: Outside, signal: AbortSignal): Promise<void> => {
@@ -162,7 +153,7 @@ export const createDnsServers = (given: DnsServersOptions): DnsServers => {
       entry.problem = "";
       entry.started.resolve();
       await untilAborted(signal);
-      sockets.delete(entry.task.id);
+      await sockets.release(entry.task.id);
       await server.close();
     } catch (error) {
       entry.problem = TswarmError.from(error).message;
@@ -174,35 +165,45 @@ export const createDnsServers = (given: DnsServersOptions): DnsServers => {
   const stop = async (taskId: string): Promise<void> => {
     const entry = served.get(taskId);
     served.delete(taskId);
-    closeInherited([taskId]);
-    await entry?.supervised?.stop();
+    await Promise.all([sockets.closeUnused(taskId), entry?.supervised?.stop()]);
     entry?.own?.close();
   };
 
+  const serve = async (task: Task): Promise<void> => {
+    if (task.attachments.length === 0) return;
+    const known = served.get(task.id);
+    if (known) return known.started.promise;
+    const names = createTaskNames(task, latest, given);
+    const own = ownForwarder(task, outletIn(netnsPath(task.id), names.trust));
+    const entry = newServed(task, own, names);
+    served.set(task.id, entry);
+    entry.supervised = supervisor.keep(`names of ${task.id}`, (signal) =>
+      run(entry, outsideOf(entry, forwarder), signal),
+    );
+    return entry.started.promise;
+  };
+
+  const adopt = (task: Task): void => void serve(task).catch(() => {});
+
   return {
+    serve,
+    adopt,
     stop,
     forwarders: () => [
       { forwarder },
       ...served.values().flatMap(({ own, task }) => (own ? [{ forwarder: own, task }] : [])),
     ],
-    sockets: () => sockets,
+    sockets: () => sockets.all(),
     queries: () => queries,
     failedLookups: failedLookups.take,
     resolvedName: (taskId, address) => served.get(taskId)?.resolved.nameOf(address),
     problems: () =>
       [...served.values()].flatMap(({ task, problem }) => (problem === "" ? [] : { taskId: task.id, text: problem })),
-    async serve(task) {
-      if (task.attachments.length === 0) return;
-      const known = served.get(task.id);
-      if (known) return known.started.promise;
-      const names = createTaskNames(task, latest, given);
-      const own = ownForwarder(task, outletIn(netnsPath(task.id), names.trust));
-      const entry = newServed(task, own, names);
-      served.set(task.id, entry);
-      entry.supervised = supervisor.keep(`names of ${task.id}`, (signal) =>
-        run(entry, outsideOf(entry, forwarder), signal),
-      );
-      return entry.started.promise;
+    resume(tasks) {
+      for (const task of tasks) if (sockets.hasUnused(task.id) && !needsKernel(task, latest)) adopt(task);
+    },
+    async drain() {
+      await Promise.all(served.values().map(({ server }) => server?.drain()));
     },
     update(view) {
       latest = view;
@@ -217,8 +218,7 @@ export const createDnsServers = (given: DnsServersOptions): DnsServers => {
     },
     async stopAll() {
       cancelClosing();
-      closeInherited();
-      await Promise.all([...served.keys()].map(stop));
+      await Promise.all([sockets.closeUnused(), ...[...served.keys()].map(stop)]);
     },
   };
 };

@@ -1,7 +1,9 @@
 // Keeps sockets open between the end of one agent and the start of the next. Packets then wait in the sockets instead of
-// being refused. The agent that stops gives them to a process that only sleeps, and the next one takes them from there.
+// being refused. The agent that stops gives them to a process that only sleeps, and the next one takes them from there. After a
+// crash it takes them from the keeper (keeper.ts), which earlier versions can't do.
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
-import { closeFd, highFd } from "#base/linux/descriptors.ts";
+import { closeFd, F_DUPFD_CLOEXEC, highFd } from "#base/linux/descriptors.ts";
+import { check, libc } from "#base/linux/glibc.ts";
 import { isAlive, type ProcessId, pidfdGetFd, pidfdOpen, processId, SIGKILL, sendSignal } from "#base/linux/pidfd.ts";
 import { PROGRAM_ENV, spawn } from "#base/linux/spawn.ts";
 
@@ -11,27 +13,69 @@ import { PROGRAM_ENV, spawn } from "#base/linux/spawn.ts";
  */
 export const HANDOVER_MS = 10_000;
 
-/** Descriptors by a name of the caller's choice. */
+/** Descriptors by a name of the caller's choice, which has at most `NAME_BYTES` ASCII characters. */
 export type Sockets = Map<string, number>;
 
-/** The holder has the sockets in the order of their names, after its standard streams. */
-type Handover = { readonly holder: ProcessId; readonly names: readonly string[] };
+export const NAME_BYTES = 64;
+
+const LISTENER = "tcp ";
+
+/** The name of the TCP socket that belongs to the UDP socket `name`. */
+export const listenerName = (name: string): string => LISTENER + name;
+
+type Handover = {
+  readonly holder: ProcessId;
+  /** The holder has the sockets in this order, after its standard streams. */
+  readonly names: readonly string[];
+  /** These follow. An earlier version must not find them in `names`: it would keep them open, and fail to bind its own. */
+  readonly listeners?: readonly string[];
+  /** The holder has the names itself, in the file of its standard output. */
+  readonly isKeeper?: boolean;
+};
 
 const STREAMS = ["null", "null", "null"] as const;
+
+const announce = (path: string, handover: Handover): void => writeFileSync(path, JSON.stringify(handover));
+
+export const announceKeeper = (path: string, holder: ProcessId): void =>
+  announce(path, { holder, names: [], isKeeper: true });
+
+const startHolder = (fds: readonly number[]): ProcessId => {
+  // `spawn` needs descriptors above all those that the child gets.
+  const lowest = STREAMS.length + fds.length;
+  const copies: number[] = [];
+  try {
+    for (const fd of fds) copies.push(check("fcntl", libc.fcntl(fd, F_DUPFD_CLOEXEC, lowest)));
+    return processId(spawn(["sleep", String(HANDOVER_MS / 1000)], [...STREAMS, ...copies], PROGRAM_ENV).pid);
+  } finally {
+    for (const fd of copies) closeFd(fd);
+  }
+};
 
 /** Starts the holder, and describes it in the file `path`. The caller still has to close its descriptors. */
 export const handOver = (path: string, sockets: Sockets): void => {
   if (sockets.size === 0) return;
-  const { pid } = spawn(["sleep", String(HANDOVER_MS / 1000)], [...STREAMS, ...sockets.values()], PROGRAM_ENV);
-  const handover: Handover = { holder: processId(pid), names: [...sockets.keys()] };
-  writeFileSync(path, JSON.stringify(handover));
+  const kindOf = (name: string) => (name.startsWith(LISTENER) ? "listeners" : "names");
+  const { names = [], listeners = [] } = Object.groupBy(sockets.keys(), kindOf);
+  const holder = startHolder([...names, ...listeners].map((name) => sockets.get(name)!));
+  announce(path, { holder, names, listeners });
 };
 
-const copySockets = ({ holder, names }: Handover, sockets: Sockets): void => {
+/** The names of the holder's descriptors, by their numbers. "" where it has no socket. */
+const namesOf = ({ holder, names, listeners = [], isKeeper }: Handover): string[] => {
+  if (!isKeeper) return [...STREAMS.map(() => ""), ...names, ...listeners];
+  const table = readFileSync(`/proc/${holder.pid}/fd/1`, "latin1");
+  const nameOf = (fd: number): string => table.slice(fd * NAME_BYTES, (fd + 1) * NAME_BYTES).split("\0", 1)[0]!;
+  return Array.from({ length: table.length / NAME_BYTES }, (_, fd) => nameOf(fd));
+};
+
+const copySockets = (handover: Handover, sockets: Sockets): void => {
+  const { holder } = handover;
   const pidfd = pidfdOpen(holder.pid);
   try {
     if (!isAlive(holder)) return;
-    for (const [i, name] of names.entries()) sockets.set(name, highFd(pidfdGetFd(pidfd, STREAMS.length + i)));
+    for (const [fd, name] of namesOf(handover).entries())
+      if (name !== "") sockets.set(name, highFd(pidfdGetFd(pidfd, fd)));
   } finally {
     closeFd(pidfd);
     sendSignal(holder, SIGKILL);

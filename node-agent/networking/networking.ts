@@ -20,14 +20,8 @@ import { sparingFaults } from "#node-agent/faults/peers.ts";
 import type { Denials } from "#node-agent/flows/denials/denials.ts";
 import type { FailedLookup } from "#node-agent/flows/failed-lookups.ts";
 import { hostPortOf, type Self, usesNodeInterfaces } from "#node-agent/networking/desired-networks.ts";
-import {
-  createDnsServers,
-  type DnsServers,
-  type DnsServersOptions,
-  dnsHandoverPath,
-} from "#node-agent/networking/dns-servers.ts";
+import type { DnsServers, DnsServersOptions } from "#node-agent/networking/dns-servers.ts";
 import type { Doctor } from "#node-agent/networking/doctor.ts";
-import { handOver, takeOver } from "#node-agent/networking/handover.ts";
 import { hostGatewayOf } from "#node-agent/networking/host-gateway.ts";
 import { type HostReconciler, startHostReconciler } from "#node-agent/networking/host-reconciler.ts";
 import { createLanAddresses } from "#node-agent/networking/lan/lan-addresses.ts";
@@ -43,6 +37,7 @@ import {
 import { containersOn } from "#node-agent/networking/peers/targets.ts";
 import { portInUseError } from "#node-agent/networking/published-ports.ts";
 import { withResolverNotices } from "#node-agent/networking/resolver-notices.ts";
+import { resumeDnsServers } from "#node-agent/networking/resume-dns-servers.ts";
 import { createUsableBackends, isServing } from "#node-agent/networking/usable-backends.ts";
 import { hasClusterPorts, isSameBesidesServices } from "#node-agent/networking/view-changes.ts";
 import type { PolicyOptions } from "#node-agent/policy/enforcer.ts";
@@ -319,24 +314,6 @@ const hostForwarder = (): Forwarder =>
     timeoutMs: UPSTREAM_TIMEOUT_MS,
   });
 
-/** DNS servers with the sockets of the previous agent. `suspend` stops them, and leaves the sockets to the next one. */
-const resumeDnsServers = (
-  runDir: string,
-  options: Omit<DnsServersOptions, "random">,
-): DnsServers & { suspend(): Promise<void> } => {
-  const path = dnsHandoverPath(runDir);
-  const servers = createDnsServers({ ...options, random: systemRandom, inherited: takeOver(path) });
-  const suspend = (): Promise<void> => {
-    try {
-      handOver(path, servers.sockets());
-    } catch (error) {
-      options.logger.warn("failed to keep the DNS sockets of containers open for the next agent", { error });
-    }
-    return servers.stopAll();
-  };
-  return { ...servers, suspend };
-};
-
 const dnsOptionsOf = (
   { inputs, enforcer }: HostReconciler,
   { logger, denials }: NetworkingOptions,
@@ -407,8 +384,7 @@ export const startNetworking = (options: NetworkingOptions): Networking => {
   const ownNamespace = ({ id }: Task) => ({ path: netnsPath(id), isFiltered: host.enforcer.restrictsInside(id) });
 
   const serveAdopted = (): void => {
-    // The servers log their errors and are restarted until they work.
-    for (const task of adopted.values()) if (hasOwnNamespace(task)) dnsServers.serve(task).catch(() => {});
+    for (const task of adopted.values()) if (hasOwnNamespace(task)) dnsServers.adopt(task);
     adopted.clear();
   };
 
@@ -453,6 +429,7 @@ export const startNetworking = (options: NetworkingOptions): Networking => {
       for (const epochs of view.encryption.values()) host.encryption.follow(epochs);
       acknowledgements.add(() => proxy.whenApplied(whenApplied));
       views.update(view);
+      dnsServers.resume(adopted.values());
     },
     taskChanged: views.taskChanged,
     served: { doctor: withResolverNotices(withPaths(host.doctor, paths), dnsServers.forwarders), faults: host.faults },

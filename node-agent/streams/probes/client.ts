@@ -9,7 +9,7 @@ import { type Mistake, mistakeIn } from "#net/probe/names/mistakes.ts";
 import { measureQueryLoss } from "#net/probe/names/query-loss.ts";
 import { hostsEntries, type ResolverInput } from "#net/probe/names/settings.ts";
 import { withVariations } from "#net/probe/names/variations.ts";
-import { DNS_ADDRESS } from "#node-agent/networking/dns-servers.ts";
+import { DNS_ADDRESS } from "#node-agent/networking/dns-sockets.ts";
 import { closedFolder, readIfThere, readInRoot } from "#node-agent/streams/probes/files.ts";
 import { examineHandshake } from "#node-agent/streams/probes/handshake.ts";
 import type { Place, Result } from "#node-agent/streams/probes/place.ts";

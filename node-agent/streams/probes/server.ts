@@ -6,7 +6,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { type DiagSocket, deviceAddresses, deviceName, listSockets, STATE } from "#net/probe/socket-diag.ts";
 import { type OpenSocket, openSockets, TABLES } from "#net/probe/socket-tables.ts";
-import { DNS_ADDRESS } from "#node-agent/networking/dns-servers.ts";
+import { DNS_ADDRESS } from "#node-agent/networking/dns-sockets.ts";
 import { cpuDetails, oomKills, restraints } from "#node-agent/runtime/cgroup.ts";
 import { readIfThere } from "#node-agent/streams/probes/files.ts";
 import type { Place, Result } from "#node-agent/streams/probes/place.ts";
