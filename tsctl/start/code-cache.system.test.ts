@@ -1,5 +1,15 @@
 import { spawnSync } from "node:child_process";
-import { chmodSync, mkdirSync, mkdtempSync, readdirSync, rmSync, statSync, truncateSync, writeFileSync } from "node:fs";
+import {
+  chmodSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  truncateSync,
+  writeFileSync,
+} from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
@@ -50,6 +60,17 @@ describe("the code cache of tsctl", () => {
     expect(run("ps")).to.equal("2");
     const written = inode();
     expect(run("ps", {}, ["--no-opt"])).to.equal("2");
+    expect(inode()).not.to.equal(written);
+  });
+
+  it("is replaced when it is damaged", () => {
+    run("ps");
+    const written = inode();
+    for (const name of ["ps", "top.level"]) {
+      const path = join(dir, ".cache", name);
+      writeFileSync(path, readFileSync(path).fill(0xff, 40, 200));
+    }
+    expect(run("ps")).to.equal("1");
     expect(inode()).not.to.equal(written);
   });
 

@@ -4,6 +4,7 @@ import { accessSync, constants, mkdirSync, readFileSync, renameSync, rmSync, sta
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { Script } from "node:vm";
+import { crc32 } from "node:zlib";
 import { privateFolder } from "./private-folder.ts";
 
 /** An event of `process`. Code that is saved after V8's flags have changed would not fit the next process. */
@@ -29,11 +30,21 @@ const isOwnAndWritable = (folder: string): boolean => {
   }
 };
 
-/** Undefined if the file is missing, or belongs to another bundle. */
+const CHECKSUM_BYTES = 4;
+
+/** The end of a cache file. V8 has no checksum, and crashes on damaged bytecode. */
+const trailerOf = (bytecode: Buffer, stamp: Buffer): Buffer => {
+  const checksum = Buffer.alloc(CHECKSUM_BYTES);
+  checksum.writeUInt32LE(crc32(bytecode));
+  return Buffer.concat([stamp, checksum]);
+};
+
+/** Undefined if the file is missing or damaged, or belongs to another bundle. */
 const readCache = (path: string, stamp: Buffer): Buffer | undefined => {
   try {
     const content = readFileSync(path);
-    return content.subarray(-stamp.length).equals(stamp) ? content.subarray(0, -stamp.length) : undefined;
+    const bytecode = content.subarray(0, -stamp.length - CHECKSUM_BYTES);
+    return content.subarray(bytecode.length).equals(trailerOf(bytecode, stamp)) ? bytecode : undefined;
   } catch {
     return undefined;
   }
@@ -44,12 +55,8 @@ const writeCache = (path: string, stamp: Buffer, script: Script): void => {
   try {
     mkdirSync(dirname(path), { recursive: true, mode: 0o755 });
     try {
-      // V8 has no checksum, so the file must be complete even after a power failure.
-      writeFileSync(temporary, Buffer.concat([script.createCachedData(), stamp]), {
-        flush: true,
-        flag: "wx",
-        mode: 0o644,
-      });
+      const bytecode = script.createCachedData();
+      writeFileSync(temporary, Buffer.concat([bytecode, trailerOf(bytecode, stamp)]), { flag: "wx", mode: 0o644 });
       renameSync(temporary, path);
     } finally {
       rmSync(temporary, { force: true });
