@@ -114,11 +114,13 @@ describe("a kept SSH connection", function () {
     expect(await failureOf(list("server"))).to.contain("Permission denied");
   });
 
-  it("works through a proxy, and holds no forwardings of the user", async () => {
+  it("works through a proxy on request, and holds no forwardings of the user", async () => {
     sshd.configure("ProxyCommand socat - TCP:%h:%p", `LocalForward ${sshd.dir}/mine 127.0.0.1:22`);
-    expect(await twice("root@server")).to.deep.equal({ logins: 1, sessions: 1 });
-    expect(await twice("admin@server")).to.deep.equal({ logins: 1, sessions: 2 });
+    const env = { TSWARM_SSH_KEEP: "5m" };
+    expect(await twice("root@server", env)).to.deep.equal({ logins: 1, sessions: 1 });
+    expect(await twice("admin@server", env)).to.deep.equal({ logins: 1, sessions: 2 });
     expect(existsSync(join(sshd.dir, "mine"))).to.equal(false);
+    expect(await twice("root@server")).to.deep.equal({ logins: 2, sessions: 2 });
   });
 
   it("avoids folders that are too long, have special characters, or are open to others", async () => {

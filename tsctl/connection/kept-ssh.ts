@@ -29,6 +29,7 @@ type Master = {
   readonly forwardedPath: string | undefined;
   /** They make `ssh` the master, unless there is one. */
   readonly flags: readonly string[];
+  readonly hasProxy: boolean;
 };
 
 const options = (...settings: string[]): string[] => settings.flatMap((setting) => ["-o", setting]);
@@ -54,6 +55,9 @@ const masterFor = async (host: string): Promise<Master | undefined> => {
   // The ssh of Windows can't share a connection.
   if (seconds === 0 || process.platform === "win32") return undefined;
   const config = await askSsh(host, ["-G"]);
+  const hasProxy = /^proxy(command|jump) /m.test(config);
+  // A ProxyCommand, also that of a jump host, may choose the host by something that we don't see, such as AWS_PROFILE.
+  if (hasProxy && !process.env.TSWARM_SSH_KEEP) return undefined;
   const lines = config.split("\n");
   const isLeftToUs = lines.includes("controlmaster false") && !/^controlpath /m.test(config);
   const folder = isLeftToUs ? socketFolder() : undefined;
@@ -64,7 +68,12 @@ const masterFor = async (host: string): Promise<Master | undefined> => {
   flags.push(...options("StreamLocalBindUnlink=yes"));
   // This keeps the connection in the tables of NAT routers.
   if (lines.includes("serveraliveinterval 0")) flags.push(...options("ServerAliveInterval=60"));
-  return { controlPath, forwardedPath: lines.includes("user root") ? `${controlPath}.agent` : undefined, flags };
+  return {
+    controlPath,
+    forwardedPath: lines.includes("user root") ? `${controlPath}.agent` : undefined,
+    flags,
+    hasProxy,
+  };
 };
 
 /** A connection in the background must not occupy the user's ports, or offer the user's keys and display to the host. */
@@ -93,10 +102,15 @@ const dialSession = async (host: string, master: Master, signal: AbortSignal): P
   return dialSsh(host, flags, signal).catch(() => undefined);
 };
 
+/** The server was reached. Another attempt would repeat questions, and count as another failed login. */
+const REFUSED_LOGIN = /Permission denied|authentication failures|Host key verification failed/;
+
 const dialAsMaster = (host: string, master: Master): Promise<Duplex> =>
   dialSsh(host, [...master.flags, ...NO_FORWARDINGS]).catch((error: Error) => {
     // ssh can't create the socket, for example in a sandbox.
     if (error.message.includes(master.controlPath)) return dialSsh(host);
+    // With ControlPersist, ssh discards what a proxy prints. An ordinary connection reports it.
+    if (master.hasProxy && !existsSync(master.controlPath) && !REFUSED_LOGIN.test(error.message)) return dialSsh(host);
     throw error;
   });
 
