@@ -95,6 +95,32 @@ describe("the detector of lost hosts", () => {
     expect(world.run(4_000).suspected).to.deep.equal(["h0"]);
   });
 
+  for (const gapMs of [4_000, 30_000])
+    it(`stops suspecting a host that answers once in ${gapMs} ms, until it is silent for a minute`, () => {
+      const world = simulate(0, 1);
+      let nextAt = 0;
+      world.answers = () => {
+        if (world.now < nextAt) return false;
+        nextAt = world.now + gapMs;
+        return true;
+      };
+      world.run(3 * gapMs);
+      expect(world.run(300_000).suspected).to.deep.equal([]);
+      world.answers = () => false;
+      expect(world.run(61_000).suspected).to.deep.equal(["h0"]);
+    });
+
+  it("notices each long outage of a host that works in between", () => {
+    const world = simulate(0, 1);
+    for (let outage = 0; outage < 4; outage++) {
+      world.answers = () => true;
+      world.run(5_000);
+      world.answers = () => false;
+      expect(world.run(700).suspected).to.deep.equal(["h0"]);
+      world.run(5_000);
+    }
+  });
+
   it("limits the pings that it sends, also when all hosts are lost", () => {
     const world = simulate(0, 500);
     world.run(3_000);

@@ -20,6 +20,8 @@ const SHORT_OUTAGE_MS = 3_000;
 const FLAP_MEMORY_MS = 60_000;
 /** The additional pings of a flapping host are sent in rounds. */
 const MAX_MISSES_FLAPPING = MAX_MISSES + SHORT_OUTAGE_MS / ROUND_MS;
+/** A host that answers for less than this before a longer outage has a strict rate limit. Its silence then means nothing. */
+const BRIEF_RETURN_MS = 1_000;
 
 type Host = {
   readonly address: string;
@@ -30,6 +32,9 @@ type Host = {
   answeredAt: number | undefined;
   shortOutageAt: number;
   flapsUntil: number;
+  /** The end of its last outage. */
+  returnedAt: number;
+  exemptUntil: number;
 };
 
 export type Ping = {
@@ -45,6 +50,8 @@ const newHost = (address: string): Host => ({
   answeredAt: undefined,
   shortOutageAt: -Infinity,
   flapsUntil: -Infinity,
+  returnedAt: -Infinity,
+  exemptUntil: -Infinity,
 });
 
 /** Returns the first hosts of a queue, and moves them to its end. */
@@ -98,9 +105,12 @@ export class Detector {
   answered(address: string, now: number): void {
     const host = this.#hosts.get(address);
     if (host === undefined) return;
-    if (host.misses >= MAX_MISSES && now - (host.answeredAt ?? -Infinity) < SHORT_OUTAGE_MS) {
-      if (now - host.shortOutageAt < FLAP_MEMORY_MS) host.flapsUntil = now + FLAP_MEMORY_MS;
-      host.shortOutageAt = now;
+    if (host.misses >= MAX_MISSES && host.answeredAt !== undefined) {
+      if (now - host.answeredAt < SHORT_OUTAGE_MS) {
+        if (now - host.shortOutageAt < FLAP_MEMORY_MS) host.flapsUntil = now + FLAP_MEMORY_MS;
+        host.shortOutageAt = now;
+      } else if (host.answeredAt - host.returnedAt < BRIEF_RETURN_MS) host.exemptUntil = now + FLAP_MEMORY_MS;
+      host.returnedAt = now;
     }
     this.forget(address);
     host.answeredAt = now;
@@ -122,6 +132,7 @@ export class Detector {
     for (const host of this.#late) {
       if (host.misses < MAX_MISSES) continue;
       this.#late.delete(host);
+      if (now < host.exemptUntil) continue;
       if (now >= host.flapsUntil || host.misses >= MAX_MISSES_FLAPPING) this.#suspects.add(host);
     }
     const due = new Set([...round, ...this.#late.values().take(MAX_REPEATED)]);
