@@ -104,10 +104,11 @@ const measureLoss = async (cluster: TestCluster, kind: Kind): Promise<void> => {
 const { values } = parseArgs({ options: { rounds: { type: "string", default: "1" } } });
 const rounds = parseCount("rounds", values.rounds);
 
-await withSite({ name: "tswhostloss", number: 24 }, async (cluster) => {
-  fixSwitchMac(cluster);
-  await createRouter(cluster);
-  for (let round = 0; round < rounds; round++)
+// Each round has a new cluster, because a node that returns before it is down is exempt from early verdicts for minutes.
+for (let round = 0; round < rounds; round++)
+  await withSite({ name: "tswhostloss", number: 24 }, async (cluster) => {
+    fixSwitchMac(cluster);
+    await createRouter(cluster);
     for (const kind of KINDS) {
       command(cluster, `cluster update --dispatcher-heartbeat ${kind === "heartbeats only" ? "5001ms" : "5s"}`);
       createWeb(cluster);
@@ -115,5 +116,5 @@ await withSite({ name: "tswhostloss", number: 24 }, async (cluster) => {
       command(cluster, "service rm web");
       await until("all containers have ended", async () => liveContainers(cluster).length === 0);
     }
-  for (const [label, seconds] of figures) printFigures(label.padEnd(48), seconds, "s");
-});
+  });
+for (const [label, seconds] of figures) printFigures(label.padEnd(48), seconds, "s");

@@ -1,6 +1,6 @@
 import { expect } from "chai";
 import { createManualClock } from "#base/testing/manual-clock.ts";
-import { ROUND_MS, ROUNDS, Suspects } from "#control-plane/dispatcher/suspects.ts";
+import { EXEMPT_MS, ROUND_MS, ROUNDS, Suspects } from "#control-plane/dispatcher/suspects.ts";
 
 const WITNESSES = ["a", "b"];
 
@@ -18,7 +18,7 @@ describe("suspected nodes", () => {
     });
     const report = (ids = missed) => WITNESSES.map((witness) => suspects.report(witness, ids, 0));
     report();
-    return { suspects, report, decided: () => clock.pass(ROUNDS * ROUND_MS).then(() => lost) };
+    return { clock, suspects, report, decided: () => clock.pass(ROUNDS * ROUND_MS).then(() => lost) };
   };
 
   it("refute a report for as long as it is repeated", async () => {
@@ -26,6 +26,21 @@ describe("suspected nodes", () => {
     suspects.dismiss("x");
     report();
     expect(await decided()).to.deep.equal([]);
+    report([]);
+    report();
+    expect(await decided()).to.deep.equal(["x"]);
+  });
+
+  it("are exempt for a while after refuting two witnesses, but not one", async () => {
+    const { clock, suspects, report, decided } = setup(3, ["x"]);
+    suspects.heard("x");
+    report([]);
+    report();
+    expect(await decided()).to.deep.equal([]);
+    report([]);
+    await clock.pass(EXEMPT_MS);
+    suspects.report("a", ["x"], 0);
+    suspects.heard("x");
     report([]);
     report();
     expect(await decided()).to.deep.equal(["x"]);

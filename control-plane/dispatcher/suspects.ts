@@ -11,6 +11,8 @@ export const ROUNDS = 4;
 export const ROUND_MS = 500;
 /** After many nodes went silent at once, reports count for nothing for this long. Heartbeats take no longer by default. */
 const OUTAGE_MS = 15_000;
+/** A node that has refuted its witnesses gets no verdict for this long. */
+export const EXEMPT_MS = 5 * 60_000;
 
 /**
  * More silent nodes point to a fault of the network. The limit is below the number of nodes that one witness watches: if most of
@@ -41,6 +43,7 @@ export class Suspects {
   readonly #suspects = new Map<string, Suspect>();
   /** The last report of each witness, unless it is empty. */
   readonly #reports = new Map<string, readonly string[]>();
+  readonly #exemptUntil = new Map<string, number>();
   #sequence = 0;
   #outageUntil = Number.NEGATIVE_INFINITY;
 
@@ -61,6 +64,17 @@ export class Suspects {
       else if (isNew || suspect.witnesses.has(witness)) suspect.witnesses.set(witness, sequence);
       this.#advance(suspect);
     }
+  }
+
+  /**
+   * The node refutes the reports about it. If they were enough for a verdict, later ones prove nothing either, as under a rate
+   * limit for pings. A single witness exempts nobody: it may have been cut off itself.
+   */
+  heard(nodeId: string): void {
+    if (!this.#suspects.has(nodeId)) return;
+    this.dismiss(nodeId);
+    const refuted = [...this.#reports.values()].filter((missed) => missed.includes(nodeId));
+    if (refuted.length >= AGREEING) this.#exemptUntil.set(nodeId, this.#options.clock.monotonic() + EXEMPT_MS);
   }
 
   /**
@@ -98,6 +112,7 @@ export class Suspects {
     if (confirming.length < AGREEING || this.#detectOutage()) return;
     if (round.number < ROUNDS) return void this.#beginRound(suspect, round.number + 1);
     this.dismiss(nodeId);
+    if (this.#options.clock.monotonic() < (this.#exemptUntil.get(nodeId) ?? Number.NEGATIVE_INFINITY)) return;
     this.#options.onLost(nodeId, [...witnesses.keys()]);
   }
 

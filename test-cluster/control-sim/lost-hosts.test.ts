@@ -4,8 +4,11 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
 import { seededRandom } from "#base/random.ts";
+import { createService } from "#control-plane/operations/services.ts";
+import { ServiceSpec } from "#proto/gen/types.ts";
 import { isLost } from "#proto/model/node.ts";
 import { drawFaultMix, type FaultMix } from "#test-cluster/control-sim/fault-mix.ts";
+import { IMAGE } from "#test-cluster/control-sim/host.ts";
 import { Simulation } from "#test-cluster/control-sim/simulate.ts";
 
 const NO_FAULTS = Object.fromEntries(
@@ -86,6 +89,14 @@ describe("lost hosts in a simulated cluster", function () {
       await pass(1_500);
       host("w2").crash("ends");
     },
+    "a rate limit lets a probe pass just before the agent ends": async () => {
+      blockProbes("w2");
+      await pass(1_500);
+      for (const witness of sim.hosts) witness.blockedProbes.clear();
+      await pass(1_000);
+      blockProbes("w2");
+      host("w2").crash("ends");
+    },
     "probes have long been blocked, and then the agent and the leader end": async () => {
       blockProbes("w2");
       await pass(12_000);
@@ -108,6 +119,20 @@ describe("lost hosts in a simulated cluster", function () {
       await fault();
       expect(await downAfter(PATIENT_MS)).to.deep.equal([]);
     });
+
+  it("waits for three periods if a task of the node has a volume", async () => {
+    await start();
+    const container = { image: IMAGE, mounts: [{ type: "volume", source: "data", target: "/data" }] };
+    const task = { container, placement: { constraints: ["node.hostname==w2"] } };
+    const spec = ServiceSpec.fromPartial({ annotations: { name: "db" }, replicas: 1, task });
+    void leader().instance!.replicated.write((tx, ctx) => createService(tx, ctx, { spec }));
+    await pass(0);
+    await pass(1_000);
+    expect(sim.reference.state.tasksOfNode("node-w2")).to.have.length(1);
+    cut("w2");
+    expect(await downAfter(PATIENT_MS)).to.deep.equal([]);
+    expect(await downAfter(PATIENT_MS)).to.deep.equal(["w2"]);
+  });
 
   it("does not count the time in which the leader is stalled", async () => {
     await start({ managers: 1 });

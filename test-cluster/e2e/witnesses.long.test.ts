@@ -25,17 +25,18 @@ describe("witnesses of a node", function () {
   });
   after(() => cluster?.down());
 
+  // This exempts node2 from early verdicts, so the other tests cut off node3.
   it("move nothing if a firewall drops pings and VXLAN, and the agent then restarts", async () => {
     const rules = "icmp type echo-request drop; udp dport 4789 drop;";
-    cluster.onHost("node3", "nft", `table inet wall { chain in { type filter hook input priority 0; ${rules} }; }`);
-    await eventually("node3 is missed", 5_000, () => leaderLog().includes("stopped answering pings"));
+    cluster.onHost("node2", "nft", `table inet wall { chain in { type filter hook input priority 0; ${rules} }; }`);
+    await eventually("node2 is missed", 5_000, () => leaderLog().includes("stopped answering pings"));
     await sleep(WATCH_MS);
-    const pid = cluster.agentPid("node3");
+    const pid = cluster.agentPid("node2");
     expect(pid).to.be.above(0);
     process.kill(pid, "SIGKILL");
     await sleep(WATCH_MS);
-    await cluster.startAgent("node3");
-    cluster.onHost("node3", "nft", "delete table inet wall");
+    await cluster.startAgent("node2");
+    cluster.onHost("node2", "nft", "delete table inet wall");
     await sleep(WATCH_MS);
     expect(leaderLog()).not.to.contain("can't reach a node");
   });
