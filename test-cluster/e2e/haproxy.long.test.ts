@@ -89,6 +89,18 @@ describe("HAProxy", () => {
     client.destroy();
   });
 
+  it("keeps a process whose answer waits for a stalled agent", async () => {
+    await site.open({ web: service([3], {}) });
+    const pid = site.proxy.pid();
+    process.kill(pid, "SIGSTOP");
+    const opened = site.open({ web: service([3], {}) });
+    await new Promise((resolve) => setTimeout(() => setImmediate(resolve), 1_000));
+    process.kill(pid, "SIGCONT");
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 35_000);
+    await opened;
+    assert.equal(site.proxy.pid(), pid);
+  });
+
   it("replaces a process that hangs", async () => {
     process.kill(site.proxy.pid(), "SIGSTOP");
     await site.open({ web: service([3], {}) });

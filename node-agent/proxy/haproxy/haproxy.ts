@@ -37,7 +37,7 @@ class Haproxy implements RunningProxy {
   readonly ended = this.#end.promise;
   readonly #ask: Ask = async (command) => {
     this.#checkOpen();
-    return askAt(this.#folder.path, this.#process!.socket, command);
+    return askAt(this.#folder.path, this.#process!, command);
   };
   readonly #config = commonConfig({
     threads: Math.min(availableParallelism(), MAX_THREADS),
@@ -135,7 +135,7 @@ class Haproxy implements RunningProxy {
   /** A process that hangs is killed, because it would keep the ports. */
   async #isServing(process: ProxyProcess): Promise<boolean> {
     try {
-      return /^Stopping: 0$/m.test(await askAt(this.#folder.path, process.socket, "show info"));
+      return /^Stopping: 0$/m.test(await askAt(this.#folder.path, process, "show info"));
     } catch (error) {
       const { code = "" } = error as NodeJS.ErrnoException;
       if (["ENOENT", "ECONNREFUSED", "ECONNRESET", "EPIPE"].includes(code)) return false;

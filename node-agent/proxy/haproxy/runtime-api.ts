@@ -4,9 +4,9 @@ import { text } from "node:stream/consumers";
 import { TswarmError } from "#base/errors.ts";
 import { closeFd, openFd } from "#base/linux/descriptors.ts";
 import { cleanMessage } from "#base/linux/program.ts";
-
-/** The first answer comes when the process has loaded all certificates. */
-const LIMIT_MS = 30_000;
+import { realClock } from "#base/node/system.ts";
+import { mainThreadTimes } from "#base/node/thread-times.ts";
+import { startWatchdog } from "#base/watchdog.ts";
 
 /** Sends one command and returns the answer. */
 export type Ask = (command: string) => Promise<string>;
@@ -21,13 +21,23 @@ export const withShortPath = <T>(folder: string, name: string, use: (path: strin
   }
 };
 
-export const askAt = async (folder: string, name: string, command: string): Promise<string> => {
-  const socket = withShortPath(folder, name, (path) => connect(path));
-  socket.setTimeout(LIMIT_MS, () =>
-    socket.destroy(new TswarmError("unavailable", `HAProxy has not answered within ${LIMIT_MS / 1000} s`)),
+/** Fails if the process hangs, but waits for one that only gets no CPU. */
+export const askAt = async (
+  folder: string,
+  process: { readonly pid: number; readonly socket: string },
+  command: string,
+): Promise<string> => {
+  const socket = withShortPath(folder, process.socket, (path) => connect(path));
+  const watchdog = startWatchdog(
+    realClock,
+    () => mainThreadTimes(process.pid),
+    (condition) => {
+      if (condition === "hangs")
+        socket.destroy(new TswarmError("unavailable", "HAProxy has not answered for a minute"));
+    },
   );
   socket.write(`${command}\n`);
-  const answer = await text(socket);
+  const answer = await text(socket).finally(watchdog.stop);
   // Every answer ends with an empty line.
   if (answer === "") throw new TswarmError("unavailable", "HAProxy has closed the connection without an answer");
   return answer.trim();

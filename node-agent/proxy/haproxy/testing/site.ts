@@ -95,7 +95,7 @@ export class Site {
   }
 
   ask(command: string): Promise<string> {
-    return askAt(this.folder, findProcesses(this.folder)[0]!.socket, command);
+    return askAt(this.folder, findProcesses(this.folder)[0]!, command);
   }
 
   async run(argv: string[], signal = AbortSignal.timeout(60_000)): Promise<string> {
