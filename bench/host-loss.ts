@@ -17,10 +17,10 @@ import { engineClient } from "./measure/engine-client.ts";
 import { findNode, listNodes, MANAGERS, roleOf, untilReady } from "./measure/engine-nodes.ts";
 import { untilRunning } from "./measure/engine-services.ts";
 import { printFigures } from "./measure/figures.ts";
-import { command, createWeb, PUBLISHED_PORT, REPLICAS, withSite } from "./measure/host-loss/site.ts";
+import { command, createWeb, IMAGE, PUBLISHED_PORT, REPLICAS, withSite } from "./measure/host-loss/site.ts";
 import { until } from "./measure/timing.ts";
 
-const KINDS = ["worker", "leader", "no managers", "heartbeats only"] as const;
+const KINDS = ["worker", "leader", "worker with a volume", "no managers", "heartbeats only"] as const;
 type Kind = (typeof KINDS)[number];
 const [WORKER, CLIENT] = ["node4", "node5"];
 /** Requests must avoid the lost host for this long. */
@@ -89,10 +89,11 @@ const measureLoss = async (cluster: TestCluster, kind: Kind): Promise<void> => {
     figures.set(label, [...(figures.get(label) ?? []), (at - lostAt) / 1_000]);
   };
   if (paused.length === 0) {
-    await until("the node is down", async () => (await findNode(manager, victim))?.Status.State === "down");
-    record("node down", Date.now());
-    await untilRunning(manager, REPLICAS, [ID]);
-    record("replicas run elsewhere", Date.now());
+    const isDown = async (): Promise<boolean> => (await findNode(manager, victim))?.Status.State === "down";
+    await Promise.all([
+      until("the node is down", isDown).then(() => record("node down", Date.now())),
+      untilRunning(manager, REPLICAS, [ID]).then(() => record("replicas run elsewhere", Date.now())),
+    ]);
   }
   for (const [path, lastBad] of Object.entries(clients)) record(`last request by ${path}`, await lastBad());
 
@@ -112,7 +113,10 @@ for (let round = 0; round < rounds; round++)
     for (const kind of KINDS) {
       command(cluster, `cluster update --dispatcher-heartbeat ${kind === "heartbeats only" ? "5001ms" : "5s"}`);
       createWeb(cluster);
+      const hasVolume = kind === "worker with a volume";
+      if (hasVolume) command(cluster, `run --detach --name db --node ${WORKER} --volume data:/data ${IMAGE}`);
       await measureLoss(cluster, kind);
+      if (hasVolume) command(cluster, "rm --force db");
       command(cluster, "service rm web");
       await until("all containers have ended", async () => liveContainers(cluster).length === 0);
     }

@@ -6,11 +6,11 @@ import type { Clock } from "#base/clock.ts";
 import { TswarmError } from "#base/errors.ts";
 import type { Prefetch } from "#control-plane/dispatcher/prefetch.ts";
 import { nodesFor } from "#control-plane/orchestrator/modes.ts";
+import { isGivenUp } from "#control-plane/orchestrator/needs-patience.ts";
 import type { ImageWait } from "#control-plane/orchestrator/pass.ts";
 import { hasImages } from "#control-plane/scheduler/filters.ts";
 import type { StateBatch, Tx } from "#control-plane/state/types.ts";
 import type { Node, Task } from "#proto/gen/types.ts";
-import { isLost } from "#proto/model/node.ts";
 import { nodeName } from "#proto/model/object-names.ts";
 import { isLive, isRunning } from "#proto/model/task.ts";
 import { usedImages } from "#proto/model/used-images.ts";
@@ -46,7 +46,7 @@ const stoppedIn = (tx: Tx): Map<string, Task> => {
   const stopped = new Map<string, Task>();
   for (const { before, after } of tx.written("task")) {
     if (before === undefined || after === undefined || !isLive(before) || isLive(after)) continue;
-    if (isRunning(before) && !isLost(tx.get("node", before.nodeId))) stopped.set(slotKey(before), before);
+    if (isRunning(before) && !isGivenUp(tx, before)) stopped.set(slotKey(before), before);
   }
   return stopped;
 };

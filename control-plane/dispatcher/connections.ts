@@ -12,11 +12,13 @@ import type { ViewSender } from "#control-plane/dispatcher/view-sender.ts";
 import { Witnesses } from "#control-plane/dispatcher/witnesses.ts";
 import { trustedRoots } from "#control-plane/identity/issuing-ca.ts";
 import type { Refusals } from "#control-plane/identity/refusals.ts";
-import { applyNodeSession, leaveNode } from "#control-plane/operations/nodes.ts";
+import { applyNodeSession, leaveNode, setNodeState } from "#control-plane/operations/nodes.ts";
+import { needsPatience } from "#control-plane/orchestrator/needs-patience.ts";
 import type { ReplicatedState } from "#control-plane/replicated/replicated-state.ts";
 import { comesFrom } from "#control-plane/reports/node-report.ts";
 import type { ManagerAddr, ManagerMessage, SessionStart } from "#proto/gen/dispatcher.ts";
 import { NodeState } from "#proto/gen/types.ts";
+import { isDisconnected, isReady } from "#proto/model/node.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
 
 /** The session of an agent with more unread data than this is ended. The next one begins with a complete view. */
@@ -259,9 +261,23 @@ export class Connections {
   }
 
   #onHostLost(nodeId: string, witnesses: readonly string[]): void {
-    this.#options.logger.warn("other nodes can't reach a node, marking it as down", { nodeId, witnesses });
+    const reason = `no heartbeat, and its host does not answer ${witnesses.join(" or ")}`;
+    const waits = this.#state.tasksOfNode(nodeId).some((task) => needsPatience(this.#state, task));
+    const state = waits ? "disconnected" : "down";
+    this.#options.logger.warn(`other nodes can't reach a node, marking it as ${state}`, { nodeId, witnesses });
+    if (waits) return void this.#markDisconnected(nodeId, reason);
     this.#heartbeats?.forget(nodeId);
-    this.#markDown(nodeId, `no heartbeat, and its host does not answer ${witnesses.join(" or ")}`);
+    this.#markDown(nodeId, reason);
+  }
+
+  /** The deadline for its heartbeats stays. */
+  #markDisconnected(nodeId: string, reason: string): void {
+    this.#sessions.get(nodeId)?.end(new TswarmError("unavailable", `${reason}: open a new session`));
+    this.#options.replicated
+      .write((tx, ctx) => {
+        if (isReady(tx.get("node", nodeId))) setNodeState(tx, ctx, nodeId, NodeState.NODE_DISCONNECTED, reason);
+      })
+      .catch((error) => this.#options.logger.warn("failed to write node state", { nodeId, error }));
   }
 
   #markDown(nodeId: string, reason: string): void {
@@ -271,9 +287,10 @@ export class Connections {
     this.#silentNodes.add(nodeId, reason);
   }
 
-  /** Corrects the state of a node that opened a session while it was being marked as down. */
+  /** Corrects the state of a node that opened a session while it was being marked as down or disconnected. */
   #ensureReady({ nodeId, leaves }: Connection): void {
-    if (leaves || this.#state.get("node", nodeId)?.status?.state !== NodeState.NODE_DOWN) return;
+    const node = this.#state.get("node", nodeId);
+    if (leaves || (node?.status?.state !== NodeState.NODE_DOWN && !isDisconnected(node))) return;
     this.#options.replicated
       .write((tx, ctx) => applyNodeSession(tx, ctx, nodeId, { description: undefined, addr: undefined }))
       .catch((error) => this.#options.logger.warn("failed to write node state", { nodeId, error }));

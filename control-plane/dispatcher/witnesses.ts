@@ -3,7 +3,6 @@ import type { Clock } from "#base/clock.ts";
 import type { Logger } from "#base/log.ts";
 import { sameData } from "#base/same-data.ts";
 import { isPeriodRaised } from "#control-plane/controllers/heartbeats.ts";
-import { needsPatience } from "#control-plane/dispatcher/needs-patience.ts";
 import type { Session } from "#control-plane/dispatcher/session.ts";
 import { Suspects } from "#control-plane/dispatcher/suspects.ts";
 import { WitnessRing } from "#control-plane/dispatcher/witness-ring.ts";
@@ -45,15 +44,7 @@ export class Witnesses {
       clock,
       nodeCount: () => this.#ring.size,
       ask: (nodeId, sequence) => this.#send(nodeId, sequence),
-      onLost: (nodeId, witnesses) => {
-        const task = state.tasksOfNode(nodeId).find((task) => needsPatience(state, task));
-        if (task === undefined) onLost(nodeId, witnesses.map(nameOf).sort());
-        else
-          logger.info("a silent host has a task that can't move safely, waiting for its heartbeats", {
-            nodeId,
-            taskId: task.id,
-          });
-      },
+      onLost: (nodeId, witnesses) => onLost(nodeId, witnesses.map(nameOf).sort()),
       onOutage: (nodes) => logger.warn("several hosts went silent at once, waiting for their heartbeats", { nodes }),
     });
     this.clusterChanged();

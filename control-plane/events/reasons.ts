@@ -14,7 +14,7 @@ import {
   TaskState,
 } from "#proto/gen/types.ts";
 import { eventReason } from "#proto/model/event-info.ts";
-import { isDrained, isLost } from "#proto/model/node.ts";
+import { isDisconnected, isDrained, isLost } from "#proto/model/node.ts";
 import { nodeName, objectName } from "#proto/model/object-names.ts";
 import { isRebalanced, isRunning, isStandalone } from "#proto/model/task.ts";
 import { matchesConstraints } from "#specs/constraint.ts";
@@ -78,6 +78,7 @@ export const evictionReason = (state: ReadTx, task: Task): string | undefined =>
   if (node === undefined) return "its node was removed";
   if (node.status?.left) return `${nodeName(node)} has left the cluster`;
   if (isLost(node)) return `${nodeName(node)} is down`;
+  if (isDisconnected(node)) return `${nodeName(node)} is disconnected`;
   if (isDrained(node)) return `${nodeName(node)} is drained`;
   const constraints = task.spec?.placement?.constraints ?? [];
   return matchesConstraints(node, constraints)

@@ -8,9 +8,9 @@
 import { sameData } from "#base/same-data.ts";
 import type { Tx } from "#control-plane/state/types.ts";
 import { type Service, type Task, TaskState } from "#proto/gen/types.ts";
-import { isLost } from "#proto/model/node.ts";
 import { isGlobal, isJob } from "#proto/model/service.ts";
 import { isAssigned, isLeaving, isRunning, isWanted } from "#proto/model/task.ts";
+import { isGivenUp } from "./needs-patience.ts";
 import type { IdleKind, OmittedSlots, Pass } from "./pass.ts";
 import { isOccupied, isOutdated, type Slot, slotsOf } from "./slot.ts";
 import { leavesNode } from "./takeover.ts";
@@ -31,7 +31,7 @@ const kindOf = (pass: Pass, slot: Slot, isUpToDate: boolean): IdleKind | undefin
   const { tx, imageWaits } = pass;
   const [task] = slot.live;
   if (task?.desiredState !== TaskState.TASK_RUNNING || slot.live.length > 1) return undefined;
-  if (isAssigned(task) && (isLost(tx.get("node", task.nodeId)) || leavesNode(pass, task))) return undefined;
+  if (isAssigned(task) && (isGivenUp(tx, task) || leavesNode(pass, task))) return undefined;
   if (slot.tasks.some((each) => isLeaving(each) || imageWaits?.has(each.id))) return undefined;
   if (isRunning(task) && isPastTrial(pass, slot)) return isOutdated(slot) ? "outdated" : "current";
   return isUpToDate && slot.tasks.length === 1 && task.moveTo === "" ? "new" : undefined;

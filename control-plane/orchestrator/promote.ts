@@ -2,14 +2,14 @@
 // its slot have ended. A lost node can't report the end of a task, so tasks on lost nodes don't block the slot.
 
 import { TaskState } from "#proto/gen/types.ts";
-import { isLost } from "#proto/model/node.ts";
 import { isLeaving, isLive } from "#proto/model/task.ts";
+import { isGivenUp } from "./needs-patience.ts";
 import type { Pass } from "./pass.ts";
 
 export const promote = ({ tx, ctx, tasks, isFull, wake }: Pass): void => {
   const all = tasks();
   const blocked = new Set<number>();
-  for (const task of all) if (isLeaving(task) && !isLost(tx.get("node", task.nodeId))) blocked.add(task.slot);
+  for (const task of all) if (isLeaving(task) && !isGivenUp(tx, task)) blocked.add(task.slot);
   for (const task of all) {
     // Tasks that this run has already written cost no additional write.
     if (isFull() && !tx.isWritten("task", task.id)) continue;

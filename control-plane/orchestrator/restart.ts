@@ -8,6 +8,7 @@ import { countedAttempts, mayRestart, withAnotherAttempt } from "#proto/model/re
 import { byAge, createdAt, hasEnded, isAssigned, isLive, isWanted, observed } from "#proto/model/task.ts";
 import { errorFields, taskError } from "#proto/model/task-error.ts";
 import { matchesConstraints } from "#specs/constraint.ts";
+import { isGivenUp } from "./needs-patience.ts";
 import type { Pass, TaskPass } from "./pass.ts";
 import { yieldsTo } from "./takeover.ts";
 import { createTask, endTask } from "./write-task.ts";
@@ -45,8 +46,9 @@ export const restartTasks = (pass: Pass): void => {
       if (!isWanted(task) || !isAssigned(task)) continue;
       const node = pass.tx.get("node", task.nodeId);
       const orphaned = observed(task) === TaskState.TASK_ORPHANED;
+      const lost = isGivenUp(pass.tx, task);
       if (hasEnded(task) && !orphaned) handleEnd(pass, task, members);
-      else if (orphaned || isLost(node) || !mayStay(task, node)) evict(pass, task, members, isLost(node) && !orphaned);
+      else if (orphaned || lost || !mayStay(task, node)) evict(pass, task, members, lost && !orphaned);
     }
   }
 };

@@ -49,4 +49,7 @@ export const diskWarningText = (warning: DiskWarning | undefined): string => {
 export const isLost = (node: Node | undefined): boolean =>
   node === undefined || node.status?.state === NodeState.NODE_DOWN;
 
+/** Other nodes can't reach its host, but it has not missed its heartbeats yet. */
+export const isDisconnected = (node: Node | undefined): boolean => node?.status?.state === NodeState.NODE_DISCONNECTED;
+
 export const isDrained = (node: Node | undefined): boolean => node?.spec?.availability === NodeAvailability.DRAIN;

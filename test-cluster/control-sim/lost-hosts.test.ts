@@ -5,8 +5,9 @@ import { join } from "node:path";
 import { expect } from "chai";
 import { seededRandom } from "#base/random.ts";
 import { createService } from "#control-plane/operations/services.ts";
-import { ServiceSpec } from "#proto/gen/types.ts";
-import { isLost } from "#proto/model/node.ts";
+import { ServiceMode, ServiceSpec } from "#proto/gen/types.ts";
+import { isLost, nodeState } from "#proto/model/node.ts";
+import { isLive, isRunning } from "#proto/model/task.ts";
 import { drawFaultMix, type FaultMix } from "#test-cluster/control-sim/fault-mix.ts";
 import { IMAGE } from "#test-cluster/control-sim/host.ts";
 import { Simulation } from "#test-cluster/control-sim/simulate.ts";
@@ -120,18 +121,53 @@ describe("lost hosts in a simulated cluster", function () {
       expect(await downAfter(PATIENT_MS)).to.deep.equal([]);
     });
 
-  it("waits for three periods if a task of the node has a volume", async () => {
-    await start();
-    const container = { image: IMAGE, mounts: [{ type: "volume", source: "data", target: "/data" }] };
-    const task = { container, placement: { constraints: ["node.hostname==w2"] } };
-    const spec = ServiceSpec.fromPartial({ annotations: { name: "db" }, replicas: 1, task });
-    void leader().instance!.replicated.write((tx, ctx) => createService(tx, ctx, { spec }));
-    await pass(0);
-    await pass(1_000);
-    expect(sim.reference.state.tasksOfNode("node-w2")).to.have.length(1);
-    cut("w2");
-    expect(await downAfter(PATIENT_MS)).to.deep.equal([]);
-    expect(await downAfter(PATIENT_MS)).to.deep.equal(["w2"]);
+  describe("with a task that has a volume", () => {
+    const stateOfW2 = () => nodeState(sim.reference.state.get("node", "node-w2"));
+    const running = (name: string) =>
+      [...sim.reference.state.all("task")].filter(
+        (task) => task.serviceName === name && isLive(task) && isRunning(task),
+      );
+    const onW2 = (name: string) => running(name).filter(({ nodeId }) => nodeId === "node-w2");
+    const kept = () => ["db", "agent"].flatMap(onW2).map(({ id }) => id);
+    let before: string[];
+    let repair: () => void;
+
+    beforeEach(async () => {
+      await start();
+      const container = { image: IMAGE, mounts: [{ type: "volume", source: "data", target: "/data" }] };
+      for (const [name, fields] of Object.entries({
+        db: { replicas: 1, task: { container, placement: { constraints: ["node.hostname==w2"] } } },
+        web: { replicas: 6, task: { container: { image: IMAGE } } },
+        agent: { serviceMode: ServiceMode.GLOBAL, task: { container: { image: IMAGE } } },
+      })) {
+        const spec = ServiceSpec.fromPartial({ annotations: { name }, ...fields });
+        void leader().instance!.replicated.write((tx, ctx) => createService(tx, ctx, { spec }));
+      }
+      await pass(0);
+      await pass(4_000);
+      before = kept();
+      expect([before.length, onW2("web").length]).to.deep.equal([2, 1]);
+      repair = cut("w2");
+      await pass(6_000);
+    });
+
+    it("replaces only the other replicas early, and declares the node down after three periods", async () => {
+      expect([stateOfW2(), running("web").length, onW2("web").length]).to.deep.equal(["disconnected", 6, 0]);
+      expect(kept()).to.deep.equal(before);
+      expect(await downAfter(10_000)).to.deep.equal(["w2"]);
+      expect(onW2("db")).to.deep.equal([]);
+    });
+
+    it("keeps the task if the host returns", async () => {
+      repair();
+      expect(await downAfter(20_000)).to.deep.equal([]);
+      expect([stateOfW2(), kept()]).to.deep.equal(["ready", before]);
+    });
+
+    it("lets the next leader declare the node down", async () => {
+      leader().crash("ends");
+      expect(await downAfter(20_000)).to.include("w2");
+    });
   });
 
   it("does not count the time in which the leader is stalled", async () => {

@@ -87,8 +87,8 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: "a replacement task does not wait for the old one to stop",
     file: "control-plane/orchestrator/promote.ts",
-    from: 'if (isLeaving(task) && !isLost(tx.get("node", task.nodeId))) blocked.add(task.slot);',
-    to: "void [isLeaving, isLost];",
+    from: "if (isLeaving(task) && !isGivenUp(tx, task)) blocked.add(task.slot);",
+    to: "void [isLeaving, isGivenUp];",
   },
   {
     name: "a node view keeps items that the node no longer needs",

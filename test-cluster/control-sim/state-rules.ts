@@ -1,9 +1,9 @@
 // Checks properties of the state after each command, from the events of the reference state.
 
+import { isGivenUp } from "#control-plane/orchestrator/needs-patience.ts";
 import type { State, StateEvent } from "#control-plane/state/types.ts";
 import { type Node, RestartCondition, type Service, type Task, TaskState, UpdateOrder } from "#proto/gen/types.ts";
 import { isOnlyCreated } from "#proto/model/container.ts";
-import { isLost } from "#proto/model/node.ts";
 import { hasEnded, isLeaving, isLive, isRunning, observed } from "#proto/model/task.ts";
 import { ClaimChecks } from "#test-cluster/control-sim/claims.ts";
 import type { Commit } from "#test-cluster/control-sim/reference.ts";
@@ -120,7 +120,7 @@ export class StateRules {
     for (const other of this.#state.tasksOfService(task.serviceId)) {
       if (other.id === task.id || other.slot !== task.slot || hasEnded(other)) continue;
       const node = this.#state.get("node", other.nodeId);
-      const lost = isLost(node) || this.#isNew(node);
+      const lost = isGivenUp(this.#state, other) || this.#isNew(node);
       if (isLeaving(other) && !lost)
         this.#violate("a task stops before its replacement starts", `${task.id} started before ${other.id} had ended`);
       if (lost || (overlap && isLive(other))) beside.add(other.id);
@@ -137,7 +137,7 @@ export class StateRules {
     // Tasks that must not be restarted are ended, not replaced.
     if (task.spec?.restart?.condition !== RestartCondition.RESTART_ANY) return;
     const node = this.#state.get("node", task.nodeId);
-    if (hasEnded(task) || isLost(node) || this.#isNew(node) || this.#isNew(service)) return;
+    if (hasEnded(task) || isGivenUp(this.#state, task) || this.#isNew(node) || this.#isNew(service)) return;
     const runs = (other: Task): boolean => other.slot === task.slot && other.id !== task.id && isRunning(other);
     if (!this.#state.tasksOfService(task.serviceId).some(runs))
       this.#violate("start-first: the old task stays until the new one runs", `task ${task.id}`);

@@ -11,7 +11,7 @@ import { MANAGERS } from "../engine-nodes.ts";
 const NODES = MANAGERS + 2;
 export const REPLICAS = 2 * NODES;
 export const PUBLISHED_PORT = 8080;
-const IMAGE = "localhost/web:1";
+export const IMAGE = "localhost/web:1";
 
 /** Runs tsctl on the first manager. The words of `line` must not contain spaces. */
 export const command = (cluster: TestCluster, line: string): string => tsctl(cluster.node("node1"), ...line.split(" "));

@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import { needsPatience } from "#control-plane/dispatcher/needs-patience.ts";
+import { needsPatience } from "#control-plane/orchestrator/needs-patience.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { Service, ServiceMode, Task, TaskState } from "#proto/gen/types.ts";
 
