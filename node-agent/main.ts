@@ -46,7 +46,7 @@ import { openRuntime } from "#node-agent/runtime/crun-runtime.ts";
 import type { Runtime } from "#node-agent/runtime/runtime.ts";
 import { watchLimits } from "#node-agent/runtime/watch-limits.ts";
 import { keepDataPathPort } from "#node-agent/session/data-path-port.ts";
-import { followViews } from "#node-agent/session/follow-views.ts";
+import { followViews, type ViewFollower } from "#node-agent/session/follow-views.ts";
 import { createManagerContact, type ManagerContact } from "#node-agent/session/manager-contact.ts";
 import type { SessionOptions } from "#node-agent/session/options.ts";
 import { openViewStore, type ViewStore } from "#node-agent/session/view-store.ts";
@@ -239,7 +239,7 @@ const distributeViews = (
   tasks: TaskRunner,
   containers: ContainerFeed,
   floating: Floating,
-): ReturnType<typeof followViews> =>
+): ViewFollower =>
   followViews(
     kept,
     (view, applied) => {
@@ -318,6 +318,14 @@ const describeWith = (
   ...describeNode({ ...parts, containers: containerPids(tasks) }),
   floating: floating.status(),
 });
+
+const resumeNode = async (node: ClusterNode, views: ViewFollower, networking: Networking): Promise<void> => {
+  // Resolvers can't wait until the manager has read its log. Tasks do wait, because they may mount the agent's sockets.
+  const saved = views.saved();
+  if (saved !== undefined) networking.resumeDns(saved);
+  await node.resume();
+  views.resume(node.info().state !== "inactive");
+};
 
 const finishStart = ({ socket }: AgentConfig, logger: Logger): void => {
   flushCompileCache();
@@ -417,8 +425,7 @@ const main = async (): Promise<void> => {
   images.onChange(() => (imagesReported = described.changed()));
   supervisor.keep("usage history", measuring.meter.keepHistory);
 
-  await node.resume();
-  views.resume(node.info().state !== "inactive");
+  await resumeNode(node, views, networking);
   health.start({ node, images, registry, builder, containers, networking });
 
   const clientParts = { ...served, node, builder, containers, networking, supervisor, described, health, floating };

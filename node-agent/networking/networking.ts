@@ -73,6 +73,8 @@ export type Networking = {
   namespaceOf(task: Task): ContainerSpec["netns"];
   /** Takes over a task that was connected by a previous process of the agent. */
   adopt(task: Task): void;
+  /** Answers the DNS queries of adopted tasks until the first `update`. Changes nothing in the kernel. */
+  resumeDns(saved: View): void;
   /**
    * Removes everything of a task from the kernel, also if a previous process of the agent has connected it.
    * @param isJoined other containers use its namespace
@@ -283,6 +285,10 @@ const followBackends = (
   peerWatch.onChange(refresh);
   return {
     refresh,
+    resumeDns(saved: View, tasks: Iterable<Task>): void {
+      dnsServers.update(backends.filter(saved));
+      dnsServers.resume(tasks);
+    },
     update(view: View): void {
       const node = { nodeId: inputs.self.nodeId, runDir, silent: peerWatch.silent() };
       endLostConnections(assigned, view, node).catch((error) =>
@@ -302,6 +308,7 @@ const followBackends = (
       cancelRefresh = undefined;
       assigned = emptyView;
       peerWatch.stop();
+      host.applyRunner.cancelDelayedBackends();
     },
   };
 };
@@ -413,6 +420,7 @@ export const startNetworking = (options: NetworkingOptions): Networking => {
       lan.adopt(task.id);
       applyRunner.markStale();
     },
+    resumeDns: (saved) => views.resumeDns(saved, adopted.values()),
     async detach(taskId, isJoined) {
       adopted.delete(taskId);
       views.taskChanged(taskId);
@@ -443,7 +451,6 @@ export const startNetworking = (options: NetworkingOptions): Networking => {
     ...selfSetters(host),
     async removeAll() {
       views.forget();
-      applyRunner.cancelDelayedBackends();
       await Promise.all([dnsServers.stopAll(), proxy.remove()]);
       adopted.clear();
       await host.removeAll();
@@ -451,7 +458,6 @@ export const startNetworking = (options: NetworkingOptions): Networking => {
     async stop() {
       views.forget();
       for (const part of [paths, lan, host.doctor]) part.stop();
-      applyRunner.cancelDelayedBackends();
       await Promise.all([dnsServers.suspend(), proxy.stop()]);
       await host.stop();
     },

@@ -12,6 +12,8 @@ export type ViewFollower = {
    * @param isMember if not, all tasks end: no user could stop them, and the node's former cluster has replaced them
    */
   resume(isMember: boolean): void;
+  /** Before `resume`: the view that it would continue with, if any. */
+  saved(): View | undefined;
 };
 
 /**
@@ -24,6 +26,7 @@ export const followViews = (
   withRecords: (saved: View) => View | undefined = (saved) => saved,
 ): ViewFollower => {
   let isResumed = false;
+  const saved = (): View | undefined => (kept.current() === unknownView ? undefined : withRecords(kept.current()));
   const resume = (isMember: boolean): void => {
     if (isResumed) return;
     isResumed = true;
@@ -32,13 +35,14 @@ export const followViews = (
       act(kept.current(), () => {});
       return;
     }
-    const view = kept.current() === unknownView ? undefined : withRecords(kept.current());
+    const view = saved();
     if (view === undefined) return;
     kept.correct(view);
     act({ ...view, isSaved: true }, () => {});
   };
   return {
     resume,
+    saved,
     apply(message, applied) {
       // The first message may remove tasks and networks. To release their leases, for example, the agent must know them.
       resume(true);

@@ -160,6 +160,26 @@ describe("DNS while the agent restarts", function () {
       }),
     ));
 
+  it("answers while the node's manager is still starting", async () => {
+    process.kill(cluster.agentPid("node1"), "SIGTERM");
+    await eventually("the agent has ended", 10_000, () => cluster.agentPid("node1") === 0);
+    const answers = await sendBurst(1, () => "tasks.web");
+    const started = cluster.startAgent("node1");
+    const manager = await eventually(
+      "the manager has a process",
+      30_000,
+      () => cluster.managerPid("node1") || undefined,
+    );
+    process.kill(manager, "SIGSTOP");
+    try {
+      await eventually("the query has an answer", 5_000, () => answers.length === 1);
+      expect(decode(answers[0]!).answers![0]).to.include({ data: address });
+    } finally {
+      process.kill(manager, "SIGCONT");
+      await started;
+    }
+  });
+
   it("forwards more waiting queries than may be in flight", async () => {
     let answers: Buffer[] = [];
     await restart("SIGTERM", async () => (answers = await sendBurst(1_000, uncachedName)));
