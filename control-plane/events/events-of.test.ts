@@ -207,6 +207,11 @@ describe("events of the cluster", () => {
     const named = "0123456789abcdef".repeat(4);
     const { description } = makeNode("n9");
     expect(change({})).to.deep.equal(["node create n9: worker"]);
+    const status = { state: NodeState.NODE_DISCONNECTED, message: "silent" };
+    expect([...change({ status }), ...change({})]).to.deep.equal([
+      "node disconnected n9: silent",
+      "node reconnected n9",
+    ]);
     expect(change({ spec: { availability: NodeAvailability.DRAIN } })).to.deep.equal([
       "node update n9: availability: active -> drain",
     ]);

@@ -8,7 +8,7 @@ import type { TableName } from "#control-plane/state/types.ts";
 import type { Event } from "#proto/gen/control.ts";
 import { NodeState, type Service, TaskState, UpdateState } from "#proto/gen/types.ts";
 import { eventReason } from "#proto/model/event-info.ts";
-import { nodeRole } from "#proto/model/node.ts";
+import { isDisconnected, nodeRole } from "#proto/model/node.ts";
 import { specName } from "#proto/model/object-names.ts";
 import { hasEnded, isUnhealthy, isWanted, observed } from "#proto/model/task.ts";
 import { errorInfoOf, restartInfoOf, withoutTaskPrefix } from "#proto/model/task-error.ts";
@@ -312,6 +312,19 @@ const NODE: readonly EventKind<"node">[] = [
       nodeState(after) === NodeState.NODE_DOWN && nodeState(before) !== NodeState.NODE_DOWN
         ? (after?.status?.message ?? "")
         : undefined,
+  },
+  {
+    type: "node",
+    action: "disconnected",
+    text: "Other nodes can't reach a node. Its tasks with data stay until it is down, and other replicas are replaced.",
+    find: ({ before, after }) =>
+      isDisconnected(after) && !isDisconnected(before) ? after!.status!.message : undefined,
+  },
+  {
+    type: "node",
+    action: "reconnected",
+    text: "A node that was disconnected is back.",
+    find: ({ before, after }) => (isDisconnected(before) && nodeState(after) === NodeState.NODE_READY ? "" : undefined),
   },
   {
     type: "node",

@@ -160,6 +160,8 @@ const UPDATES: Readonly<Record<string, Readonly<Record<string, string>>>> = {
   rollback_completed: { "updatestate.new": "rollback_completed" },
   down: { "state.new": "down", "state.old": "ready" },
   ready: { "state.new": "ready", "state.old": "down" },
+  disconnected: { "state.new": "disconnected", "state.old": "ready" },
+  reconnected: { "state.new": "ready", "state.old": "disconnected" },
 };
 
 const clusterEvent = (event: Event): DockerEvent => {

@@ -42,7 +42,7 @@ export const nodeDown = declareKind({
   code: "node_down",
   severity: "wrong",
   example: { ...NODE, state: "down", reason: "no heartbeat", waiting: ["db"], warnings: ["no other manager may fail"] },
-  title: ({ node, state }) => `${node} is ${state === "down" ? "down" : "not ready"}`,
+  title: ({ node, state }) => `${node} is ${state === "down" || state === "disconnected" ? state : "not ready"}`,
   text: ({ reason, waiting, warnings }) =>
     `${reason}${waitingText(waiting)}${warnings.length === 0 ? "" : `. It is a manager: ${warningsText(warnings)}`}`,
   remedy: ({ address, nodeRef }) => commandLine`ssh root@${address || nodeRef} systemctl status tswarm-agent`,
