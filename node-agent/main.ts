@@ -322,7 +322,7 @@ const describeWith = (
 const resumeNode = async (node: ClusterNode, views: ViewFollower, networking: Networking): Promise<void> => {
   // Resolvers can't wait until the manager has read its log. Tasks do wait, because they may mount the agent's sockets.
   const saved = views.saved();
-  if (saved !== undefined) networking.resumeDns(saved);
+  if (saved !== undefined) networking.resumeDns({ ...saved, isSaved: true });
   await node.resume();
   views.resume(node.info().state !== "inactive");
 };

@@ -19,6 +19,14 @@ describe("the policy of a task's DNS server", () => {
     expect(outcomes).to.deep.equal(["denied", "denied", "forwarded"]);
   });
 
+  it("denies all names to a task that is newer than the saved view, until the managers answer", () => {
+    const view = { ...free, guarded: new Map([["n", { networkId: "n" }]]), isSaved: true as const };
+    const { gate, update } = createTaskNames(task, view, { logger });
+    expect(gate.judge("a.test", 1)).to.equal("denied");
+    update(free);
+    expect(gate.judge("a.test", 1)).to.equal("forwarded");
+  });
+
   it("denies all names to an unknown task on a network with policies", () => {
     const view = { ...emptyView, guarded: new Map([["n", { networkId: "n" }]]) };
     expect(createTaskNames(task, view, { logger }).gate.judge("a.test", 1)).to.equal("denied");

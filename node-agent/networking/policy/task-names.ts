@@ -12,7 +12,7 @@ import { Policy } from "#proto/gen/policy.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { workloadIdOf } from "#specs/policy/workload.ts";
 
-export type NamePolicyView = Pick<View, "tasks" | "workloads" | "guarded">;
+export type NamePolicyView = Pick<View, "tasks" | "workloads" | "guarded" | "isSaved">;
 
 export type TaskNamesOptions = {
   readonly logger: Logger;
@@ -66,9 +66,9 @@ export const createTaskNames = (task: Task, first: NamePolicyView, options: Task
       onError(error);
     }
   };
-  const update = ({ tasks, workloads }: NamePolicyView): void => {
+  const update = ({ tasks, workloads, isSaved }: NamePolicyView): void => {
     const workload = workloads.get(workloadIdOf(task));
-    if (workload === undefined && !tasks.has(task.id)) return;
+    if (workload === undefined && (isSaved || !tasks.has(task.id))) return;
     gate.setPolicy(workload?.policy);
     isRestricted = workload?.policy?.allowTo !== undefined;
     trustSockets();
