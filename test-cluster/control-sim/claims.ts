@@ -1,5 +1,6 @@
 // Checks that each address, port and VNI has one owner, and that released addresses are quarantined. The owners are
 // tracked separately from the state's own indexes, only from its events.
+import { homeOf } from "#control-plane/state/keys.ts";
 import type { StateEvent, TableName, Tables } from "#control-plane/state/types.ts";
 import { type Network, type Node, PortMode, type Service, type Task, TaskState } from "#proto/gen/types.ts";
 
@@ -13,7 +14,8 @@ const bare = (address: string): string => address.split("/")[0]!;
 
 const ofTask = (task: Task): Claim[] => {
   if ((task.status?.state ?? 0) > TaskState.TASK_RUNNING) return [];
-  const slot = task.serviceId === "" ? `task ${task.id}` : `${task.serviceId}.${task.slot}`;
+  // A container inherits the addresses of the last one with its name on its node.
+  const slot = task.serviceId === "" ? `${homeOf(task)}/${task.name}` : `${task.serviceId}.${task.slot}`;
   return task.attachments.flatMap(({ networkId, ipv4, ipv6 }) =>
     [ipv4, ipv6]
       .filter((address) => address !== "")
