@@ -1,4 +1,4 @@
-// Generates proto/gen from proto/v1 and proto/buildkit with protoc and ts-proto. With `--check`, only compares the result with the
+// Generates proto/gen from the .proto files with protoc and ts-proto. With `--check`, only compares the result with the
 // committed files, and fails when they differ. New tables and settings become a new cluster version in proto/versions.json.
 import { execFileSync } from "node:child_process";
 import { cpSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
@@ -9,7 +9,7 @@ import { CLUSTER_VERSION } from "#proto/versions.ts";
 import { listSettings } from "./proto/settings.ts";
 
 const root = resolve(import.meta.dirname, "..");
-const sources = [join(root, "proto/v1"), join(root, "proto/buildkit")];
+const sources = ["v1", "buildkit", "etcd"].map((folder) => join(root, "proto", folder));
 const target = join(root, "proto/gen");
 const check = process.argv.includes("--check");
 const out = mkdtempSync(join(tmpdir(), "tswarm-proto-"));

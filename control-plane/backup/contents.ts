@@ -32,19 +32,19 @@ export const stateOf = ({ header, chunks, sealed }: Backup): State => {
   return state;
 };
 
+export type StateContents = Omit<BackupContents, "createdAt" | "index" | "version" | "bytes">;
+
+export const stateContents = (state: State): StateContents => ({
+  clusterId: state.cluster()!.id,
+  clusterName: state.cluster()!.spec?.name ?? "",
+  nodes: state.count("node"),
+  services: state.count("service"),
+  networks: state.count("network"),
+  tasks: state.count("task"),
+});
+
 /** A summary of a backup for users. `bytes`: size of the file. */
-export const contentsOf = (backup: Backup, state = stateOf(backup)): BackupContents => {
-  const { clusterId, createdAt, index, version } = backup.header;
-  return {
-    clusterId,
-    createdAt,
-    index,
-    version,
-    bytes: backup.bytes,
-    clusterName: state.cluster()?.spec?.name ?? "",
-    nodes: state.count("node"),
-    services: state.count("service"),
-    networks: state.count("network"),
-    tasks: state.count("task"),
-  };
+export const contentsOf = (backup: Backup): BackupContents => {
+  const { createdAt, index, version } = backup.header;
+  return { ...stateContents(stateOf(backup)), createdAt, index, version, bytes: backup.bytes };
 };

@@ -1,9 +1,9 @@
 import { expect } from "chai";
 import { TswarmError } from "#base/errors.ts";
 import { silentLogger } from "#base/log.ts";
+import { MAX_PROPOSAL_BYTES } from "#control-plane/log/limits.ts";
 import { rescheduled } from "#control-plane/orchestrator/job-runs.ts";
 import { makeNode, makeSpec, setSpec } from "#control-plane/orchestrator/testing/fake-cluster.ts";
-import { MAX_PROPOSAL_BYTES } from "#control-plane/raft-host/loop.ts";
 import { ADDRESS_QUARANTINE_MS } from "#control-plane/state/apply.ts";
 import { createState } from "#control-plane/state/state.ts";
 import type { ApplyResult, Tx } from "#control-plane/state/types.ts";

@@ -22,13 +22,14 @@ const rankOf = (state: ReadTx, nodeId: string): number => {
   return node.description.componentErrors.length > 0 || nodeAvailability(node) === "drain" ? 1 : 0;
 };
 
-/** Call it before the manager listens: the log of one that has just joined is still empty then. */
+/** @param isRestarted the manager may have granted leases before */
 export const createFloatingService = (
-  log: Pick<ReplicatedLog, "status" | "onStatus" | "health">,
+  log: Pick<ReplicatedLog, "status" | "onStatus">,
   state: ReadTx,
   clock: Clock,
+  isRestarted: boolean,
 ): Handlers<FloatingDefinition> => {
-  const voting = createVoting(clock, log.status().raftId, log.health().lastIndex > 0);
+  const voting = createVoting(clock, log.status().raftId, isRestarted);
   const grantors = new Map<string, Grantor>();
   log.onStatus(({ members }) => {
     if (voting.setVoters(members.filter(({ voter }) => voter).map(({ raftId }) => raftId)))

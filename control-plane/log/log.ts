@@ -1,5 +1,5 @@
 // The interface of the replicated log. State, API and controllers depend only on this file. It is implemented with raft
-// in control-plane/raft-host, and in memory for tests (memory-log.ts).
+// in control-plane/raft-host, with etcd in control-plane/etcd-log, and in memory for tests (memory-log.ts).
 import type { HistogramCounts } from "#base/histogram.ts";
 
 /** What the log delivers to the state machine: in order, and exactly once between two starts of the process. */

@@ -17,6 +17,8 @@ export type FindLeader = {
   /** Whether the channel is connected within `timeoutMs`. */
   readonly connected: (channel: Client, timeoutMs: number) => Promise<boolean>;
   readonly clock: Clock;
+  /** Why the datastore can't be used, or "". Absent with the embedded log. */
+  readonly problem?: (() => string) | undefined;
 };
 
 /**
@@ -35,9 +37,11 @@ export const findLeader = async (options: FindLeader): Promise<Client | undefine
     const channel = dial(address);
     if (await connected(channel, Math.min(left, CONNECT_WAIT_MS))) return channel;
   }
+  const reason = options.problem
+    ? options.problem() || "the leader can't be reached, or an election is in progress"
+    : "a majority of the managers can't be reached, or an election is in progress";
   throw new TswarmError(
     "unavailable",
-    "no manager leads: a majority of the managers can't be reached, or an election is in progress. " +
-      "Try again, and check the managers with `tsctl cluster status`.",
+    `no manager leads: ${reason}. Try again, and check the managers with \`tsctl cluster status\`.`,
   );
 };

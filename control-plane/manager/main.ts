@@ -45,7 +45,6 @@ import { announceAddress } from "#control-plane/manager/own-address.ts";
 import { expireRegistrations } from "#control-plane/manager/registrations.ts";
 import { startSignOfLife } from "#control-plane/manager/sign-of-life.ts";
 import { createManagerMetrics } from "#control-plane/metrics/manager-metrics.ts";
-import { folderBytes } from "#control-plane/quorum/folder-bytes.ts";
 import { createQuorumService } from "#control-plane/quorum/quorum-service.ts";
 import { finishFolderSwap } from "#control-plane/recovery/folder-swap.ts";
 import { followLeadership, type Leadership } from "#control-plane/replicated/leadership.ts";
@@ -136,7 +135,7 @@ const main = async (): Promise<void> => {
 
   const refusals = createRefusals(realClock, logger);
   let leadership: Leadership | undefined;
-  const log = await openManagerLog({
+  const { log, isRestarted, logBytes, leaderComponents, datastore } = await openManagerLog({
     config,
     identity,
     credentials,
@@ -148,6 +147,8 @@ const main = async (): Promise<void> => {
     clock: realClock,
     random: systemRandom,
     logger,
+    // Only a restart shows what is stored. Nothing was acknowledged that was not written.
+    onFatal: (error) => fail("replicated log failed, exiting", error),
     // After another manager was recovered from a lost quorum, this one may still lead the old quorum.
     onRemoved() {
       leadership?.stop();
@@ -190,6 +191,7 @@ const main = async (): Promise<void> => {
     log,
     [
       { start: () => bootstrapCluster(config.dataDir, replicated), stop: () => {} },
+      ...leaderComponents,
       leaderLoop,
       dispatcher,
       managerMembership({ log, state: replicated.state, dispatcher, clock: realClock, logger }),
@@ -203,17 +205,18 @@ const main = async (): Promise<void> => {
     logger,
   );
 
-  const toLeader = () => findLeader({ leadership, own: config.advertise, dial, connected, clock: realClock });
+  const problem = datastore && (() => log.health().problem);
+  const toLeader = () => findLeader({ leadership, problem, own: config.advertise, dial, connected, clock: realClock });
 
   const loopDelay = watchLoopDelay((longestMs) => {
     if (longestMs > LONG_DELAY_MS) logger.warn("event loop was blocked", { longestMs: Math.round(longestMs) });
   });
-  const logBytes = () => folderBytes(join(config.dataDir, "raft", "wal"));
   const quorum = createQuorumService({
     log,
     state: replicated.state,
     clock: realClock,
     dial,
+    datastore,
     logBytes,
     eventBus: eventBus.status,
     loopDelayMs: loopDelay.longestMs,
@@ -239,7 +242,7 @@ const main = async (): Promise<void> => {
     dispatcher,
     toLeader,
     refusals,
-    floating: createFloatingService(log, replicated.state, realClock),
+    floating: createFloatingService(log, replicated.state, realClock, isRestarted),
     ca: createCaService(replicated, realClock, () => log.status().members.map((m) => m.addr)),
   };
   const expired = new Map<string, Peer>();

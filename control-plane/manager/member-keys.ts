@@ -1,8 +1,10 @@
 // Opens the file with the data keys of this manager's log. It is locked with the cluster's unlock key or the node's
 // private key. The private key may be a former one if the certificate was renewed since.
+
 import { mkdirSync } from "node:fs";
 import { TswarmError } from "#base/errors.ts";
 import type { NodeIdentity } from "#base/node/identity-files.ts";
+import { hasMemberFile } from "#control-plane/etcd-log/member-file.ts";
 import {
   createKeyFile,
   hasKeyFile,
@@ -27,7 +29,7 @@ export const openMemberKeys = (dir: string, { keyPem, formerKeyPems = [] }: Node
   const own = nodeWrappingKey(keyPem);
   if (hasKeyFile(nodeDisk, dir))
     return openKeyFile(nodeDisk, dir, [...unlock, own, ...formerKeyPems.map(nodeWrappingKey)]);
-  if (readRaftIdentity(dir)?.encrypted)
+  if (readRaftIdentity(dir)?.encrypted || hasMemberFile(dir))
     throw new TswarmError(
       "internal",
       `the file "keys" is missing in ${dir}: without it the log can't be decrypted. ${REJOIN}`,

@@ -28,6 +28,8 @@ export const announceAddress = ({ log, advertise, dial, clock, logger }: OwnAddr
   const announce = async (): Promise<void> => {
     const { raftId, isLeader, members } = log.status();
     const own = members.find((m) => m.raftId === raftId);
+    // The log has not been read yet.
+    if (members.length === 0) cancel = clock.after(RETRY_MS, () => void announce());
     if (own === undefined || own.addr === advertise) return;
     try {
       logger.info("address of this manager changed", { from: own.addr, to: advertise });

@@ -12,9 +12,12 @@ import { heartbeatPeriodMs } from "#control-plane/controllers/heartbeats.ts";
 import type { Refusals } from "#control-plane/identity/refusals.ts";
 import type { ReplicatedLog } from "#control-plane/log/log.ts";
 import { clusterVersion } from "#control-plane/operations/index.ts";
+import { type DatastoreAccess, datastoreAdvice } from "#control-plane/quorum/datastore.ts";
 import { lockWarnings, quorumView, rotationWarnings, versionWarnings } from "#control-plane/quorum/status.ts";
 import { SALT_BYTES } from "#control-plane/raft-host/keys.ts";
+import type { Peer } from "#control-plane/raft-host/peers.ts";
 import type { State } from "#control-plane/state/types.ts";
+import { Datastore } from "#proto/gen/datastore.ts";
 import { type EventBusStatus, QuorumDefinition, type QuorumMember } from "#proto/gen/quorum.ts";
 import { floatingHolder } from "#proto/model/floating.ts";
 import { nodeName } from "#proto/model/object-names.ts";
@@ -23,12 +26,16 @@ import type { Handlers } from "#proto/rpc/server.ts";
 
 /** A manager that does not answer within this time counts as unreachable. */
 const ANSWER_MS = 1_500;
+/** A manager checks new settings of the datastore for up to 4 s, and then reads from it. */
+const UPDATE_MS = 10_000;
 
 export type QuorumOptions = {
   readonly log: Pick<ReplicatedLog, "status" | "health" | "readBarrier">;
   readonly state: State;
   readonly clock: Clock;
   readonly dial: (address: string) => Client;
+  /** Absent with the embedded log. */
+  readonly datastore?: DatastoreAccess | undefined;
   /** The size of this manager's log on disk. */
   readonly logBytes: () => number;
   readonly refusals: Pick<Refusals, "list">;
@@ -97,10 +104,14 @@ export const createQuorumService = (options: QuorumOptions): Handlers<QuorumDefi
     async status() {
       const own = ownReport();
       const asked = own.peers.filter((p) => p.raftId !== own.raftId);
-      const answers = await Promise.all(asked.map((p) => ask(p.addr, p.raftId).catch(() => [])));
+      const [datastore, ...answers] = await Promise.all([
+        options.datastore?.status(),
+        ...asked.map((p) => ask(p.addr, p.raftId).catch(() => [])),
+      ]);
       const cluster = state.cluster();
-      const view = quorumView(own, new Map(answers.flat()), nameOf);
+      const view = quorumView(own, new Map(answers.flat()), nameOf, datastore);
       const unfinished = [...rotationWarnings(state), ...versionWarnings(state)];
+      if (datastore) unfinished.push(...datastoreAdvice(datastore, cluster, view.voters, clock.now()));
       return {
         ...view,
         advice: [...view.advice, ...unfinished],
@@ -112,6 +123,25 @@ export const createQuorumService = (options: QuorumOptions): Handlers<QuorumDefi
         floating: cluster?.spec?.floating?.addresses.map((each) => floatingHolder(each, [...state.all("node")])) ?? [],
         heartbeatMs: heartbeatPeriodMs(state),
       };
+    },
+    async updateDatastore({ datastore: change = Datastore.create(), onlyHere }) {
+      if (options.datastore === undefined)
+        throw fieldError(
+          "conflict",
+          "datastore",
+          "the cluster keeps its state on the managers",
+          "Move it with `tsctl cluster backup` and `tsctl cluster restore --in-place --datastore`",
+        );
+      const { datastore, others } = await options.datastore.update(change);
+      if (onlyHere) return { failures: [] };
+      const passOn = ({ nodeId, addr }: Peer): Promise<string[]> =>
+        createClient(QuorumDefinition, dial(addr))
+          .updateDatastore({ datastore, onlyHere: true }, { deadlineMs: UPDATE_MS })
+          .then(
+            () => [],
+            (error: Error) => [`${nameOf(nodeId) || addr}: ${error.message}`],
+          );
+      return { failures: (await Promise.all(others.map(passOn))).flat() };
     },
     async *backup(request) {
       await log.readBarrier();

@@ -3,8 +3,10 @@
 
 import { nodesBehind } from "#control-plane/operations/cluster-version.ts";
 import { listNodes, nodesToRenew } from "#control-plane/operations/index.ts";
+import { memberWarnings } from "#control-plane/quorum/datastore.ts";
 import { majority } from "#control-plane/raft/quorum.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
+import type { DatastoreStatus } from "#proto/gen/datastore.ts";
 import type { QuorumManager, QuorumMember, QuorumStatusResponse } from "#proto/gen/quorum.ts";
 import { isReady } from "#proto/model/node.ts";
 import { CLUSTER_VERSION } from "#proto/versions.ts";
@@ -25,11 +27,13 @@ const isOrAre = (count: number): string => (count === 1 ? "is" : "are");
  * @param own report of the manager that answers the request
  * @param others reports of the managers that it could reach, by raft id
  * @param nameOf returns the name of a node; "" when it is unknown
+ * @param datastore with one, a single manager that can use it is enough
  */
 export const quorumView = (
   own: QuorumMember,
   others: ReadonlyMap<number, QuorumMember>,
   nameOf: (nodeId: string) => string,
+  datastore?: DatastoreStatus,
 ): QuorumView => {
   const reports = new Map([...others, [own.raftId, own]]);
   // Two managers may report that they lead. The one with the lower term was deposed and has not noticed yet.
@@ -38,7 +42,7 @@ export const quorumView = (
   const newest = leader?.commit ?? Math.max(...[...reports.values()].map((r) => r.lastIndex));
   const members = reporter.peers.map((peer): QuorumManager => {
     const report = reports.get(peer.raftId);
-    const match = (leader && peer.match) || (report?.lastIndex ?? 0);
+    const match = (!datastore && leader && peer.match) || (report?.lastIndex ?? 0);
     const heardAt = Math.max(...[...reports.values()].map((r) => heardOf(r, peer.raftId)));
     return {
       raftId: peer.raftId,
@@ -56,8 +60,9 @@ export const quorumView = (
     };
   });
   const voters = members.filter((m) => m.voter);
-  const reachableVoters = voters.filter((m) => m.reachable).length;
-  const needed = majority(voters.length);
+  const isCutOff = (m: QuorumManager): boolean => datastore !== undefined && !m.leader && Boolean(m.own?.problem);
+  const reachableVoters = voters.filter((m) => m.reachable && !isCutOff(m)).length;
+  const needed = datastore ? 1 : majority(voters.length);
   const view = {
     members,
     term: reporter.term,
@@ -68,6 +73,7 @@ export const quorumView = (
     reachableVoters,
     needed,
     canLose: Math.max(0, reachableVoters - needed),
+    ...(datastore && { datastore }),
   };
   const all = warningsOf(view, own);
   return {
@@ -118,10 +124,34 @@ const heardOf = (report: QuorumMember, raftId: number): number =>
 /** A failure, or only a risk. */
 type Warning = string | { readonly advice: string };
 
-const warningsOf = (view: Omit<QuorumView, "warnings" | "advice">, own: QuorumMember): Warning[] => {
+type Facts = Omit<QuorumView, "warnings" | "advice">;
+
+const ELECTING = "there is no leader at the moment: an election is in progress.";
+
+const datastoreWarnings = ({ members, leaderNodeId }: Facts, own: QuorumMember, etcd: DatastoreStatus): Warning[] => {
+  // A manager that has started without etcd does not know the members.
+  const reports: Pick<QuorumManager, "name" | "nodeId" | "own">[] =
+    members.length > 0 ? members : [{ name: "this manager", nodeId: "", own }];
+  const warnings: Warning[] = [];
+  for (const [problem, affected] of Map.groupBy(reports, (m) => m.own?.problem))
+    if (problem) warnings.push(`${named(affected)} can't store changes: ${problem}.`);
+  if (warnings.length === 0) warnings.push(...memberWarnings(etcd), ...(leaderNodeId === "" ? [ELECTING] : []));
+  else if (leaderNodeId === "") warnings.push("containers and networks keep running, but nothing can be changed.");
+  const missing = members.filter((m) => !m.reachable);
+  if (missing.length > 0) warnings.push(`${named(missing)} can't be reached.`);
+  if (members.length === 1)
+    warnings.push({ advice: "this is the only manager: while it is down, nothing can be changed. Promote a second." });
+  const writeMs = members.find((m) => m.leader)?.own?.syncP99Ms ?? 0;
+  if (writeMs >= SLOW_SYNC_WARNING_MS)
+    warnings.push({ advice: `etcd is slow: ${Math.round(writeMs)} ms for a write.` });
+  return [...warnings, ...stateWarnings(members, own)];
+};
+
+const warningsOf = (view: Facts, own: QuorumMember): Warning[] => {
   const { members, voters, reachableVoters, needed, canLose, leaderNodeId } = view;
   if (own.role === "removed")
     return ["this manager was removed from the cluster. " + "Run `tsctl cluster leave --force` here, then join again."];
+  if (view.datastore) return datastoreWarnings(view, own, view.datastore);
   const missing = members.filter((m) => !m.reachable);
   if (reachableVoters < needed) {
     const best = members.filter((m) => m.own).sort((a, b) => byNewestLog(a.own!, b.own!))[0];
@@ -137,7 +167,7 @@ const warningsOf = (view: Omit<QuorumView, "warnings" | "advice">, own: QuorumMe
   const warnings: Warning[] = [];
   for (const m of members)
     if (m.own?.problem) warnings.push(`${named([m])} can't store changes: ${m.own.problem}. Free some space there.`);
-  if (leaderNodeId === "") warnings.push("there is no leader at the moment: an election is in progress.");
+  if (leaderNodeId === "") warnings.push(ELECTING);
   if (missing.length > 0) warnings.push(`${named(missing)} can't be reached.`);
   if (canLose === 0) {
     const text =
@@ -153,6 +183,15 @@ const warningsOf = (view: Omit<QuorumView, "warnings" | "advice">, own: QuorumMe
   const learners = members.filter((m) => !m.voter);
   if (learners.length > 0)
     warnings.push({ advice: `${named(learners)} ${isOrAre(learners.length)} catching up and can't vote yet.` });
+  warnings.push(...stateWarnings(members, own));
+  const slow = members.filter((m) => (m.own?.syncP99Ms ?? 0) >= SLOW_SYNC_WARNING_MS);
+  for (const m of slow)
+    warnings.push({ advice: `the disk of ${named([m])} is slow: ${Math.round(m.own!.syncP99Ms)} ms for a sync.` });
+  return warnings;
+};
+
+const stateWarnings = (members: readonly QuorumManager[], own: QuorumMember): string[] => {
+  const warnings: string[] = [];
   const ownName = named(members.filter((m) => m.raftId === own.raftId));
   for (const m of diverged(members, own))
     warnings.push(
@@ -161,9 +200,6 @@ const warningsOf = (view: Omit<QuorumView, "warnings" | "advice">, own: QuorumMe
     );
   const lagging = members.filter((m) => m.reachable && m.lag >= LAG_WARNING_ENTRIES);
   for (const m of lagging) warnings.push(`${named([m])} is ${m.lag} entries behind.`);
-  const slow = members.filter((m) => (m.own?.syncP99Ms ?? 0) >= SLOW_SYNC_WARNING_MS);
-  for (const m of slow)
-    warnings.push({ advice: `the disk of ${named([m])} is slow: ${Math.round(m.own!.syncP99Ms)} ms for a sync.` });
   return warnings;
 };
 

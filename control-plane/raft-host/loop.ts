@@ -7,9 +7,10 @@
 import path from "node:path";
 import { assert } from "#base/assert.ts";
 import type { Clock } from "#base/clock.ts";
-import { fieldError, TswarmError } from "#base/errors.ts";
+import { TswarmError } from "#base/errors.ts";
 import type { Logger } from "#base/log.ts";
 import type { Random } from "#base/random.ts";
+import { MAX_PROPOSAL_BYTES, tooLarge } from "#control-plane/log/limits.ts";
 import type { Committed, LogHealth, StateMachine } from "#control-plane/log/log.ts";
 import { decodeConfChange } from "#control-plane/raft/conf-change.ts";
 import { createRaftNode, type RaftNode } from "#control-plane/raft/node.ts";
@@ -67,8 +68,6 @@ const RESEND_MS = { first: 500, last: 4000 };
 /** Approximate limits for the entries applied in one turn, so that heartbeats are sent on time. */
 const TURN_BYTES = MIB / 4;
 const TURN_ENTRIES = 2000;
-/** A larger entry would delay heartbeats and all other entries. */
-export const MAX_PROPOSAL_BYTES = 2 * MIB;
 const UNCONFIRMED =
   "the leader changed before the change was confirmed, so it may or may not have been applied: check before you retry";
 
@@ -204,11 +203,7 @@ export class RaftLoop {
   /** Resolves with the index when the entry is applied here. See `ReplicatedLog.propose` for the errors. */
   propose(data: Uint8Array): Promise<number> {
     assert(data.length > 0, "an entry must have data");
-    if (data.length > MAX_PROPOSAL_BYTES) {
-      const reason = `it changes ${data.length} bytes of the cluster's state, at most ${MAX_PROPOSAL_BYTES} can be changed at once`;
-      const remedy = "Divide it into several ones, for example a stack into several stacks";
-      return Promise.reject(fieldError("invalid", "request", reason, remedy));
-    }
+    if (data.length > MAX_PROPOSAL_BYTES) return Promise.reject(tooLarge(data));
     return new Promise((resolve, reject) => {
       if (this.stopped !== null) return reject(this.stopped);
       this.#proposals.push({ data: copyEntryBytes(data), resolve, reject });

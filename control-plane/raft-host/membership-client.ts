@@ -2,7 +2,7 @@
 import * as grpc from "@grpc/grpc-js";
 import { TswarmError } from "#base/errors.ts";
 import { raftServiceDefinition } from "#control-plane/raft-host/raft-service.ts";
-import type { JoinRaftResponse } from "#proto/gen/raft.ts";
+import type { JoinRaftRequest, JoinRaftResponse } from "#proto/gen/raft.ts";
 import { NO_PROXY } from "#proto/rpc/no-proxy.ts";
 import { fromServiceError } from "#proto/rpc/status.ts";
 
@@ -54,5 +54,5 @@ const callLeader = async <Q, S>(
 export const requestJoin = (
   addr: string,
   credentials: grpc.ChannelCredentials,
-  self: { readonly nodeId: string; readonly addr: string },
+  self: JoinRaftRequest,
 ): Promise<JoinRaftResponse> => callLeader(addr, credentials, raftServiceDefinition.join, self);

@@ -1,24 +1,45 @@
-// A process that the agent starts while its manager is stopped. It recovers the manager's log or creates one from a
-// backup, and writes one line of JSON to standard output: { "done": … } or { "failed": … }.
+// A process that the agent starts while its manager is stopped. It recovers the manager's log or creates one, from a
+// backup or in a datastore. It writes one line of JSON to standard output: { "done": … } or { "failed": … }.
+
 import { rmSync } from "node:fs";
 import { TswarmError } from "#base/errors.ts";
 import { newId } from "#base/ids.ts";
 import { keepMemoryOutOfCoreDumps } from "#base/node/core-dumps.ts";
-import { loadIdentity, saveIdentity } from "#base/node/identity-files.ts";
+import { loadIdentity, type Membership, saveIdentity } from "#base/node/identity-files.ts";
 import { jsonLogger, realClock, systemRandom, writeTo } from "#base/node/system.ts";
 import { openMemberKeys } from "#control-plane/manager/member-keys.ts";
+import { createInDatastore, discardDatastore, requireUnused } from "#control-plane/recovery/datastore.ts";
+import { liveFolder } from "#control-plane/recovery/folder-swap.ts";
 import { recoverLog } from "#control-plane/recovery/recover.ts";
-import { restoreBackup } from "#control-plane/recovery/restore.ts";
+import { restoreBackup, restoreInPlace } from "#control-plane/recovery/restore.ts";
+import type { Datastore } from "#proto/gen/datastore.ts";
 
 /** The request, as JSON on standard input. It is not passed as arguments, because it may contain keys. */
-type Request = {
+type Request =
+  | LogRequest
+  | { readonly kind: "check"; readonly datastore: Datastore }
+  | { readonly kind: "discard"; readonly datastore: Datastore }
+  | CreateRequest;
+
+/** For a new cluster with a datastore. The node has not saved its identity yet. */
+type CreateRequest = Pick<LogRequest, "dataDir" | "advertise"> & {
+  readonly kind: "create";
+  readonly datastore: Datastore;
+  readonly identity: Membership;
+  readonly recoverySecret: string;
+};
+
+type LogRequest = {
   readonly dataDir: string;
   readonly identityDir: string;
   /** The address (host:port) of this node's manager. */
   readonly advertise: string;
   /** The unlock key of a cluster with autolock; else empty. */
   readonly unlockKey: string;
+  readonly datastore?: Datastore;
+  readonly recoverySecret?: string;
 } & (
+  | { readonly kind: "replace"; readonly backup: string; readonly backupKey: string }
   | { readonly kind: "recover" }
   | { readonly kind: "restore"; readonly backup: string; readonly hostname: string; readonly addr: string }
 );
@@ -27,14 +48,26 @@ const logger = jsonLogger(writeTo(process.stderr), "info").with({ process: "reco
 keepMemoryOutOfCoreDumps(logger);
 const context = { now: realClock.now(), newId: () => newId(systemRandom) };
 
+const create = ({ dataDir, advertise, datastore, identity, recoverySecret }: CreateRequest): Promise<void> => {
+  const { clusterId, nodeId } = identity;
+  const dir = liveFolder(dataDir);
+  const self = { raftId: 1, nodeId, addr: advertise };
+  return createInDatastore(datastore, dir, openMemberKeys(dir, identity), { clusterId, self, recoverySecret });
+};
+
 const run = async (request: Request): Promise<unknown> => {
-  const { dataDir, identityDir, advertise, unlockKey } = request;
+  if (request.kind === "check") return requireUnused(request.datastore);
+  if (request.kind === "discard") return discardDatastore(request.datastore);
+  if (request.kind === "create") return create(request);
+  const { dataDir, identityDir, advertise, unlockKey, datastore, recoverySecret } = request;
   if (request.kind === "restore") {
     const nodeId = context.newId();
     const { backup, hostname, addr } = request;
     const { identity, contents } = await restoreBackup({
       backup,
       unlockKey,
+      datastore,
+      recoverySecret,
       dataDir,
       nodeId,
       hostname,
@@ -55,6 +88,10 @@ const run = async (request: Request): Promise<unknown> => {
   if (identity === undefined) throw new TswarmError("invalid", "this node is not part of a cluster");
   const { clusterId, nodeId } = identity;
   const keysOf = (dir: string) => openMemberKeys(dir, identity, unlockKey);
+  if (request.kind === "replace") {
+    const options = { ...request, unlockKey: request.backupKey, nodeId, keysOf, context, logger };
+    return { nodeId, ...(await restoreInPlace(options, identity)) };
+  }
   return recoverLog({ dataDir, clusterId, nodeId, advertise, keysOf, context, logger });
 };
 
@@ -67,7 +104,7 @@ const input = async (): Promise<Request> => {
 input()
   .then(run)
   .then(
-    (done) => process.stdout.write(`${JSON.stringify({ done })}\n`),
+    (done = {}) => process.stdout.write(`${JSON.stringify({ done })}\n`),
     (thrown) => {
       const { code, message, issues, info } = TswarmError.from(thrown);
       logger.error("recovery failed", { error: thrown });

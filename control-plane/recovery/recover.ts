@@ -4,6 +4,7 @@ import { join } from "node:path";
 import { fieldError, TswarmError } from "#base/errors.ts";
 import type { Logger } from "#base/log.ts";
 import { writeFileDurably } from "#base/node/files.ts";
+import { hasMemberFile } from "#control-plane/etcd-log/member-file.ts";
 import { createMemberFromSnapshot } from "#control-plane/raft-host/fresh-member.ts";
 import { hasKeyFile } from "#control-plane/raft-host/key-file.ts";
 import type { DataKeys } from "#control-plane/raft-host/keys.ts";
@@ -14,6 +15,7 @@ import { finishFolderSwap, installFolder, liveFolder, unfinishedFolder } from "#
 import { applyWithoutLog, becomeOnlyManager, INDEX_GAP } from "#control-plane/recovery/only-manager.ts";
 import { replay } from "#control-plane/recovery/replay.ts";
 import type { WriteContext } from "#control-plane/state/types.ts";
+import { noLogToRecover } from "#proto/model/datastore.ts";
 import { nodeName } from "#proto/model/object-names.ts";
 
 /**
@@ -62,6 +64,7 @@ export const recoverLog = async (options: RecoverOptions): Promise<Recovered> =>
   const { dataDir, clusterId, nodeId, advertise, keysOf, context, logger } = options;
   finishFolderSwap(dataDir);
   const dir = liveFolder(dataDir);
+  if (hasMemberFile(dir)) throw noLogToRecover();
   const identity = readRaftIdentity(dir);
   if (identity === null)
     throw new TswarmError("not_found", `there is no log in ${dir}: this node was never part of the quorum`);

@@ -1,5 +1,6 @@
 // Creates a cluster with this node as its first manager. The agent writes the initial state to bootstrap.json, and the
 // manager process creates the cluster from this file.
+
 import { mkdirSync } from "node:fs";
 import { throwIfInvalid } from "#base/errors.ts";
 import { newId } from "#base/ids.ts";
@@ -11,10 +12,12 @@ import { newUnlockKey } from "#base/unlock-key.ts";
 import { hostRoutes } from "#node-agent/description/host-routes.ts";
 import { hostOf } from "#node-agent/membership/advertise-address.ts";
 import { chooseAddresses, enterCluster } from "#node-agent/membership/enter-cluster.ts";
+import { startFirstManager } from "#node-agent/membership/first-manager.ts";
 import { identityOf } from "#node-agent/membership/identity.ts";
 import type { NodeParts } from "#node-agent/membership/node-parts.ts";
 import type { InitRequest, InitResponse } from "#proto/gen/node.ts";
 import { clusterTimeIssues } from "#proto/model/cluster-times.ts";
+import { recoverySecretOf } from "#proto/model/datastore.ts";
 import { newJoinToken } from "#proto/model/join-token.ts";
 import { ingressSubnetIssues } from "#specs/network/address-ranges.ts";
 
@@ -34,9 +37,12 @@ const createIdentity = async ({ clock, random }: NodeParts, validityMs: number) 
 /** Only this host can reach the manager of a private cluster. */
 const PRIVATE_ADDRESS = `127.0.0.1:${MANAGER_PORT}`;
 
-export const createCluster = (parts: NodeParts, { spec, name, ...given }: InitRequest): Promise<InitResponse> =>
+export const createCluster = (
+  parts: NodeParts,
+  { spec, name, datastore, ...given }: InitRequest,
+): Promise<InitResponse> =>
   enterCluster(parts, async () => {
-    const { random, paths, store, manager } = parts;
+    const { random, paths, manager } = parts;
     // The manager creates the ingress network before this node has reported its routes. The node has no links of its own yet.
     const routes = spec?.ingressSubnets.length ? hostRoutes(null, () => false) : [];
     if (spec)
@@ -71,7 +77,17 @@ export const createCluster = (parts: NodeParts, { spec, name, ...given }: InitRe
     };
     mkdirSync(paths.managerDir, { recursive: true, mode: 0o700 });
     writeFileDurably(paths.bootstrap, JSON.stringify(bootstrap));
-    store.update({ identity, addresses });
-    await manager.start();
+    if (datastore !== undefined) {
+      const recoverySecret = recoverySecretOf(bootstrap);
+      await parts.runRecovery({
+        kind: "create",
+        dataDir: paths.managerDir,
+        advertise,
+        datastore,
+        identity,
+        recoverySecret,
+      });
+    }
+    await startFirstManager(parts, { identity, addresses }, datastore);
     return { nodeId, clusterId, joinTokenWorker, joinTokenManager, advertiseAddr: advertise, unlockKey };
   });

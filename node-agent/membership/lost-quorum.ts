@@ -9,10 +9,13 @@ const DEADLINE_MS = 3_000;
 
 /**
  * Asks all managers at the same time. Throws `conflict` if one of them has a quorum, or if this manager was removed
- * from the cluster. Managers that don't answer are ignored.
+ * from the cluster. Managers that don't answer are ignored. Returns the status of `own`.
  * @param own the manager of this node, undefined if it is not running
  */
-export const requireNoQuorum = async (own: Client | undefined, others: readonly Client[]): Promise<void> => {
+export const requireNoQuorum = async (
+  own: Client | undefined,
+  others: readonly Client[],
+): Promise<QuorumStatusResponse | undefined> => {
   const ask = (channel: Client): Promise<QuorumStatusResponse | undefined> =>
     createClient(QuorumDefinition, channel)
       .status({}, { deadlineMs: DEADLINE_MS })
@@ -39,4 +42,5 @@ export const requireNoQuorum = async (own: Client | undefined, others: readonly 
       "Remove lost managers with `tsctl node demote` and `tsctl node rm`",
     );
   }
+  return mine;
 };

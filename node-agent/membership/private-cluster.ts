@@ -89,18 +89,22 @@ const open = async (parts: NodeParts, connect: Connect, request: InitRequest): P
 /** Creates a cluster, or opens the private one of this node. */
 export const initCluster = async (parts: NodeParts, connect: Connect, request: InitRequest): Promise<InitResponse> => {
   const existing = request.private ? undefined : await privateCluster(parts, connect);
-  return existing === undefined ? createCluster(parts, request) : open(parts, connect, request);
+  if (existing === undefined) return createCluster(parts, request);
+  if (request.datastore === undefined) return open(parts, connect, request);
+  await parts.runRecovery({ kind: "check", datastore: request.datastore });
+  await leaveEmpty(parts, existing, "Leave out --datastore, then move to etcd with `tsctl cluster restore --in-place`");
+  return createCluster(parts, request);
 };
 
 /** Leaves a private cluster without containers. Rejects with `conflict` if it has any, because they would be lost. */
-const leaveEmpty = async (parts: NodeParts, control: Control): Promise<void> => {
+const leaveEmpty = async (parts: NodeParts, control: Control, remedy: string): Promise<void> => {
   const { tasks } = await control.listTasks({ filters: [{ key: "is-task", values: ["false"] }] });
   if (tasks.length > 0)
     throw fieldError(
       "conflict",
       "node",
       `it has containers, which the cluster does not know: ${tasks.map(({ name }) => name).join(", ")}`,
-      "Remove them first, and create them again after the node has joined",
+      remedy,
     );
   await leaveCluster(parts, true);
 };
@@ -108,6 +112,7 @@ const leaveEmpty = async (parts: NodeParts, control: Control): Promise<void> => 
 /** Joins a cluster. The node may have a private one without containers. */
 export const enterOther = async (parts: NodeParts, connect: Connect, request: JoinRequest): Promise<JoinResponse> => {
   const existing = await privateCluster(parts, connect);
-  if (existing !== undefined) await leaveEmpty(parts, existing);
+  if (existing !== undefined)
+    await leaveEmpty(parts, existing, "Remove them first, and create them again after the node has joined");
   return joinCluster(parts, request);
 };

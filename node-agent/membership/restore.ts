@@ -1,31 +1,36 @@
-// Restores a cluster from a backup, with this node as its first manager.
-import { mkdirSync } from "node:fs";
+// Restores a cluster from a backup or from its datastore, with this node as its only manager.
+
+import { mkdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
-import { TswarmError } from "#base/errors.ts";
+import { fieldError, TswarmError } from "#base/errors.ts";
 import { loadIdentity } from "#base/node/identity-files.ts";
 import { hostOf } from "#node-agent/membership/advertise-address.ts";
 import { chooseAddresses, enterCluster } from "#node-agent/membership/enter-cluster.ts";
+import { startFirstManager } from "#node-agent/membership/first-manager.ts";
 import { identityOf } from "#node-agent/membership/identity.ts";
 import type { NodeParts } from "#node-agent/membership/node-parts.ts";
+import { runExclusively } from "#node-agent/membership/node-store.ts";
+import { replaceLog, requireLostQuorum } from "#node-agent/membership/recover.ts";
 import { writeBackup } from "#node-agent/membership/restore-file.ts";
-import type { RestorePiece, RestoreResponse } from "#proto/gen/node.ts";
+import { alreadyMember } from "#node-agent/membership/state/commands.ts";
+import type { RestorePiece, RestoreResponse, RestoreStart } from "#proto/gen/node.ts";
 
-export const restoreCluster = (parts: NodeParts, pieces: AsyncIterable<RestorePiece>): Promise<RestoreResponse> =>
+type Pieces = AsyncIterator<RestorePiece>;
+type Restored = Omit<RestoreResponse, "advertiseAddr">;
+
+const restoreAsNewNode = (parts: NodeParts, start: RestoreStart, pieces: Pieces): Promise<RestoreResponse> =>
   enterCluster(parts, async () => {
-    const { paths, store, manager, runRecovery } = parts;
+    const { paths, store, runRecovery } = parts;
     const { managerDir, identityDir } = paths;
-    const iterator = pieces[Symbol.asyncIterator]();
-    const first = (await iterator.next()).value?.piece;
-    if (first?.$case !== "start")
-      throw new TswarmError("invalid", "the restore stream must begin with the start message");
-    const addresses = chooseAddresses(parts, first.value);
+    const { unlockKey, datastore, recoverySecret } = start;
+    const addresses = chooseAddresses(parts, start);
     const { advertise } = addresses;
     mkdirSync(managerDir, { recursive: true, mode: 0o700 });
     const backup = join(managerDir, "backup");
-    await writeBackup(backup, iterator);
+    await writeBackup(backup, pieces);
     // Save the addresses first: the recovery writes the identity, which makes this node a member.
     store.update({ addresses: { ...addresses, managers: [advertise] } });
-    const restored = await runRecovery<Omit<RestoreResponse, "advertiseAddr">>({
+    const restored = await runRecovery<Restored>({
       kind: "restore",
       dataDir: managerDir,
       identityDir,
@@ -33,9 +38,59 @@ export const restoreCluster = (parts: NodeParts, pieces: AsyncIterable<RestorePi
       backup,
       hostname: parts.config.hostname,
       addr: hostOf(advertise),
-      unlockKey: first.value.unlockKey,
+      unlockKey,
+      datastore,
+      recoverySecret,
     });
-    store.update({ identity: identityOf(loadIdentity(identityDir)!) });
-    await manager.start();
+    // Without a backup, the datastore has the only copy of the state.
+    const created = recoverySecret ? undefined : datastore;
+    await startFirstManager(parts, { identity: identityOf(loadIdentity(identityDir)!) }, created);
     return { ...restored, advertiseAddr: advertise };
   });
+
+/** Other managers that can still work would continue as a second cluster. */
+const requireNoOtherManager = async (parts: NodeParts): Promise<void> => {
+  const { advertise, managers } = parts.store.state().addresses!;
+  const others = managers.filter((address) => address !== advertise);
+  if (others.length === 0) return;
+  await requireLostQuorum(parts).catch((cause) => {
+    const remedy = "Demote them with `tsctl node demote`, which keeps their containers. Promote them again afterwards";
+    throw fieldError("conflict", "cluster", `it has other managers: ${others.join(", ")}`, remedy, cause);
+  });
+};
+
+/** The node keeps its identity, and therefore its tasks. */
+const restoreInPlace = (
+  parts: NodeParts,
+  { unlockKey, datastore }: RestoreStart,
+  pieces: Pieces,
+): Promise<RestoreResponse> =>
+  runExclusively(parts.store, "recovering", async () => {
+    const backup = join(parts.paths.managerDir, "backup");
+    try {
+      await writeBackup(backup, pieces);
+      // Before the manager is stopped.
+      if (datastore) await parts.runRecovery({ kind: "check", datastore });
+      await requireNoOtherManager(parts);
+      const restored = await replaceLog<Restored>(parts, { kind: "replace", backup, backupKey: unlockKey, datastore });
+      return { ...restored, advertiseAddr: parts.store.state().addresses!.advertise };
+    } finally {
+      rmSync(backup, { force: true });
+    }
+  });
+
+export const restoreCluster = async (
+  parts: NodeParts,
+  stream: AsyncIterable<RestorePiece>,
+): Promise<RestoreResponse> => {
+  const pieces = stream[Symbol.asyncIterator]();
+  const first = (await pieces.next()).value?.piece;
+  if (first?.$case !== "start")
+    throw new TswarmError("invalid", "the restore stream must begin with the start message");
+  if (first.value.inPlace) return restoreInPlace(parts, first.value, pieces);
+  if (parts.store.state().identity?.role === "manager")
+    throw alreadyMember(
+      "Add --in-place for a backup of this cluster, which keeps the containers. Otherwise leave it with `tsctl cluster leave`",
+    );
+  return restoreAsNewNode(parts, first.value, pieces);
+};

@@ -16,6 +16,7 @@ import {
   RemoveVolumeRequest,
   RemoveVolumeResponse,
 } from "./control.ts";
+import { Datastore } from "./datastore.ts";
 import {
   ClusterSpec,
   Network,
@@ -48,6 +49,7 @@ export interface InitRequest {
   name: string;
   spec: ClusterSpec | undefined;
   private?: boolean | undefined;
+  datastore?: Datastore | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -149,6 +151,16 @@ export interface RestoreStart {
   advertiseAddr: string;
   listenAddr: string;
   unlockKey: string;
+  /** where the state is kept from now on */
+  datastore?:
+    | Datastore
+    | undefined;
+  /** on a manager of the same cluster, which keeps its identity and tasks */
+  inPlace?:
+    | boolean
+    | undefined;
+  /** opens the state that the datastore has. No backup follows then */
+  recoverySecret?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -631,6 +643,9 @@ export const InitRequest: MessageFns<InitRequest> = {
     if (message.private !== undefined) {
       writer.uint32(40).bool(message.private);
     }
+    if (message.datastore !== undefined) {
+      Datastore.encode(message.datastore, writer.uint32(50).fork()).join();
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -695,6 +710,14 @@ export const InitRequest: MessageFns<InitRequest> = {
             message.private = reader.bool();
             continue;
           }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.datastore = Datastore.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -731,6 +754,9 @@ export const InitRequest: MessageFns<InitRequest> = {
       ? ClusterSpec.fromPartial(object.spec)
       : undefined;
     message.private = object.private ?? undefined;
+    message.datastore = (object.datastore !== undefined && object.datastore !== null)
+      ? Datastore.fromPartial(object.datastore)
+      : undefined;
     return message;
   },
 };
@@ -1996,6 +2022,15 @@ export const RestoreStart: MessageFns<RestoreStart> = {
     if (message.unlockKey !== "") {
       writer.uint32(26).string(message.unlockKey);
     }
+    if (message.datastore !== undefined) {
+      Datastore.encode(message.datastore, writer.uint32(34).fork()).join();
+    }
+    if (message.inPlace !== undefined) {
+      writer.uint32(40).bool(message.inPlace);
+    }
+    if (message.recoverySecret !== undefined) {
+      writer.uint32(50).string(message.recoverySecret);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -2044,6 +2079,30 @@ export const RestoreStart: MessageFns<RestoreStart> = {
             message.unlockKey = reader.string();
             continue;
           }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.datastore = Datastore.decode(reader, reader.uint32());
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.inPlace = reader.bool();
+            continue;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.recoverySecret = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2076,6 +2135,11 @@ export const RestoreStart: MessageFns<RestoreStart> = {
     message.advertiseAddr = object.advertiseAddr ?? "";
     message.listenAddr = object.listenAddr ?? "";
     message.unlockKey = object.unlockKey ?? "";
+    message.datastore = (object.datastore !== undefined && object.datastore !== null)
+      ? Datastore.fromPartial(object.datastore)
+      : undefined;
+    message.inPlace = object.inPlace ?? undefined;
+    message.recoverySecret = object.recoverySecret ?? undefined;
     return message;
   },
 };

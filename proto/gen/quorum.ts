@@ -6,6 +6,7 @@
 
 /* eslint-disable */
 import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
+import { DatastoreStatus, UpdateDatastoreRequest, UpdateDatastoreResponse } from "./datastore.ts";
 import { FloatingHolder } from "./floating.ts";
 import { Cluster } from "./types.ts";
 
@@ -159,6 +160,8 @@ export interface QuorumStatusResponse {
   /** those of the warnings that name a risk, while nothing has failed */
   advice: string[];
   floating: FloatingHolder[];
+  /** absent with the embedded log */
+  datastore?: DatastoreStatus | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1440,6 +1443,9 @@ export const QuorumStatusResponse: MessageFns<QuorumStatusResponse> = {
     for (const v of message.floating) {
       FloatingHolder.encode(v!, writer.uint32(138).fork()).join();
     }
+    if (message.datastore !== undefined) {
+      DatastoreStatus.encode(message.datastore, writer.uint32(146).fork()).join();
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -1600,6 +1606,14 @@ export const QuorumStatusResponse: MessageFns<QuorumStatusResponse> = {
             message.floating.push(FloatingHolder.decode(reader, reader.uint32()));
             continue;
           }
+          case 18: {
+            if (tag !== 146) {
+              break;
+            }
+
+            message.datastore = DatastoreStatus.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1648,6 +1662,9 @@ export const QuorumStatusResponse: MessageFns<QuorumStatusResponse> = {
     message.clusterVersion = object.clusterVersion ?? undefined;
     message.advice = object.advice?.map((e) => e) || [];
     message.floating = object.floating?.map((e) => FloatingHolder.fromPartial(e)) || [];
+    message.datastore = (object.datastore !== undefined && object.datastore !== null)
+      ? DatastoreStatus.fromPartial(object.datastore)
+      : undefined;
     return message;
   },
 };
@@ -2130,6 +2147,14 @@ export const QuorumDefinition = {
       requestStream: false,
       responseType: BackupPiece as typeof BackupPiece,
       responseStream: true,
+      options: {},
+    },
+    updateDatastore: {
+      name: "UpdateDatastore",
+      requestType: UpdateDatastoreRequest as typeof UpdateDatastoreRequest,
+      requestStream: false,
+      responseType: UpdateDatastoreResponse as typeof UpdateDatastoreResponse,
+      responseStream: false,
       options: {},
     },
     /** of the manager that answers */

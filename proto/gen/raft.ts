@@ -6,6 +6,7 @@
 
 /* eslint-disable */
 import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
+import { Datastore } from "./datastore.ts";
 
 export const protobufPackage = "tswarm.v1";
 
@@ -117,6 +118,8 @@ export interface SnapshotReceived {
 export interface JoinRaftRequest {
   nodeId: string;
   addr: string;
+  /** For clusters with a datastore. Empty asks only for its settings. Absent in versions that know no datastore. */
+  publicKey?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -124,6 +127,7 @@ export interface JoinRaftResponse {
   raftId: number;
   peers: RaftPeer[];
   clusterId: string;
+  datastore?: Datastore | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1164,6 +1168,9 @@ export const JoinRaftRequest: MessageFns<JoinRaftRequest> = {
     if (message.addr !== "") {
       writer.uint32(18).string(message.addr);
     }
+    if (message.publicKey !== undefined) {
+      writer.uint32(26).string(message.publicKey);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -1204,6 +1211,14 @@ export const JoinRaftRequest: MessageFns<JoinRaftRequest> = {
             message.addr = reader.string();
             continue;
           }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.publicKey = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1235,6 +1250,7 @@ export const JoinRaftRequest: MessageFns<JoinRaftRequest> = {
     const message = createBaseJoinRaftRequest();
     message.nodeId = object.nodeId ?? "";
     message.addr = object.addr ?? "";
+    message.publicKey = object.publicKey ?? undefined;
     return message;
   },
 };
@@ -1253,6 +1269,9 @@ export const JoinRaftResponse: MessageFns<JoinRaftResponse> = {
     }
     if (message.clusterId !== "") {
       writer.uint32(26).string(message.clusterId);
+    }
+    if (message.datastore !== undefined) {
+      Datastore.encode(message.datastore, writer.uint32(34).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -1302,6 +1321,14 @@ export const JoinRaftResponse: MessageFns<JoinRaftResponse> = {
             message.clusterId = reader.string();
             continue;
           }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.datastore = Datastore.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1334,6 +1361,9 @@ export const JoinRaftResponse: MessageFns<JoinRaftResponse> = {
     message.raftId = object.raftId ?? 0;
     message.peers = object.peers?.map((e) => RaftPeer.fromPartial(e)) || [];
     message.clusterId = object.clusterId ?? "";
+    message.datastore = (object.datastore !== undefined && object.datastore !== null)
+      ? Datastore.fromPartial(object.datastore)
+      : undefined;
     return message;
   },
 };

@@ -48,6 +48,7 @@ export const ALLOWED: Readonly<Record<string, readonly string[]>> = {
   "control-plane/log": [],
   "control-plane/raft": [],
   "control-plane/raft-host": ["proto", "control-plane/raft", "control-plane/log"],
+  "control-plane/etcd-log": ["proto", "control-plane/raft-host", "control-plane/log"],
   "control-plane/reports": ["net/model", "net/ipam", "specs"],
   "control-plane/state": [],
   "control-plane/allocator": [

@@ -5,6 +5,7 @@ import { HOST_PACKAGES } from "#test-cluster/hosts/programs.ts";
 import { imageStore } from "#test-cluster/images/image-store.ts";
 import { usualArchives } from "#test-cluster/images/images.ts";
 
-for (const name of ["docker.io", "docker-registry", "prometheus", ...COMPOSE_PACKAGES]) unpackPackage(name);
+for (const name of ["docker.io", "docker-registry", "prometheus", "etcd-server", "etcd-client", ...COMPOSE_PACKAGES])
+  unpackPackage(name);
 for (const name of Object.values(HOST_PACKAGES).flat()) unpackPackage(name);
 await imageStore(await usualArchives());

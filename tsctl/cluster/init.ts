@@ -1,11 +1,16 @@
 import type { Verb } from "#tsctl/cli.ts";
+import {
+  type DatastoreFlags,
+  datastoreHelp,
+  newDatastoreOptions,
+  readDatastore,
+} from "#tsctl/cluster/datastore-flags.ts";
 import { joinCommand, unlockHelp } from "#tsctl/cluster/help-texts.ts";
 import { clusterSpec, type InitFlags } from "#tsctl/cluster/spec.ts";
 import { collect } from "#tsctl/output/list.ts";
 
 export const clusterInit: Verb = (noun, cli) =>
-  noun
-    .command("init")
+  newDatastoreOptions(noun.command("init"))
     .description("Create a cluster with this node as its first manager")
     .option("--advertise-addr <address>", "advertised address, at which other nodes reach this one: address[:port]")
     .option(
@@ -32,13 +37,15 @@ export const clusterInit: Verb = (noun, cli) =>
     .option("--cert-expiry <duration>", "validity period of node certificates")
     .option("--autolock", "lock managers after a restart until the unlock key is entered")
     .option("--userns <auto|host>", "default for new containers: their own range of user ids, or those of the node")
-    .action(async (flags: InitFlags) => {
+    .action(async (flags: InitFlags & DatastoreFlags) => {
       const spec = clusterSpec(flags);
+      const datastore = await readDatastore(cli, flags);
       const answer = await (await cli.local()).init({
         advertiseAddr: flags.advertiseAddr ?? "",
         listenAddr: flags.listenAddr ?? "",
         name: flags.name ?? "",
         spec,
+        datastore,
       });
       cli.out.write(`Cluster initialized: node ${answer.nodeId} is now a manager.
 
@@ -48,5 +55,6 @@ To add a worker, run on its host:
 
 To add a manager, run "tsctl cluster join-token manager" and follow the instructions.
 `);
+      if (datastore) cli.out.write(`\n${datastoreHelp(datastore)}`);
       if (answer.unlockKey) cli.out.write(`\n${unlockHelp(answer.unlockKey)}`);
     });

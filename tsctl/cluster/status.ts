@@ -1,3 +1,4 @@
+import type { DatastoreMember } from "#proto/gen/datastore.ts";
 import type { FloatingHolder } from "#proto/gen/floating.ts";
 import type { QuorumManager, QuorumStatusResponse } from "#proto/gen/quorum.ts";
 import type { EventBus } from "#proto/gen/types.ts";
@@ -51,6 +52,13 @@ const rowOf = (manager: QuorumManager, hasLeader: boolean, now: number): string[
   ];
 };
 
+const ETCD_HEADERS = ["ETCD MEMBER", "ADDRESS", "STATUS", "VERSION", "DB SIZE", "IN USE"];
+
+const etcdRow = ({ name, address, state, version, dbBytes, dbBytesInUse }: DatastoreMember): string[] => {
+  const sizes = [dbBytes, dbBytesInUse].map((bytes) => (bytes > 0 ? humanSize(bytes) : "-"));
+  return [name || "-", address, capitalize(state), version || "-", ...sizes];
+};
+
 const MAX_REFUSALS = 10;
 
 /** The messages that managers have refused, the latest first. */
@@ -75,7 +83,9 @@ const versionText = ({ cluster, clusterVersion }: QuorumStatusResponse): string 
   return required === undefined ? String(clusterVersion) : `${clusterVersion} (nodes need at least ${required})`;
 };
 
-const quorumText = ({ voters, reachableVoters, needed, canLose }: QuorumStatusResponse): string => {
+const quorumText = ({ voters, reachableVoters, needed, canLose, datastore }: QuorumStatusResponse): string => {
+  if (datastore && reachableVoters === 0) return "LOST: no manager can use etcd";
+  if (datastore) return `${reachableVoters} of ${voters} managers use etcd, one is enough`;
   if (reachableVoters < needed) return `LOST: ${reachableVoters} of ${voters} voters reachable, ${needed} needed`;
   return `${reachableVoters} of ${voters} voters reachable, can lose ${canLose} of ${reachableVoters}`;
 };
@@ -99,7 +109,7 @@ export const clusterStatus: Verb = (noun, cli) =>
   ).action(async (options: InspectOptions) => {
     const status = await (await cli.quorum()).status({});
     if (options.format !== undefined) return printInspect(cli, [plain(status)], options);
-    const { cluster, members, leaderNodeId } = status;
+    const { cluster, members, leaderNodeId, datastore } = status;
     const spec = cluster?.spec;
     const leader = members.find((m) => m.leader);
     cli.out.write(
@@ -110,7 +120,8 @@ export const clusterStatus: Verb = (noun, cli) =>
         ["Cluster version", versionText(status)],
         ["Quorum", quorumText(status)],
         ["Leader", leader ? leader.name || leaderNodeId : "none"],
-        ["Raft", `term ${status.term}, commit ${status.commit}, applied ${status.applied} here`],
+        ["Datastore", datastore && `etcd ${datastore.tls ? "with" : "without"} TLS, prefix ${datastore.prefix}`],
+        [datastore ? "Log" : "Raft", `term ${status.term}, commit ${status.commit}, applied ${status.applied} here`],
         ["Heartbeat", heartbeatText(status)],
         ["Autolock", spec && (spec.autolock ? "on" : "off")],
         ["Privileged containers", spec && (spec.allowPrivileged ? "allowed" : "refused")],
@@ -126,6 +137,7 @@ export const clusterStatus: Verb = (noun, cli) =>
     );
     const rows = members.map((m) => rowOf(m, leader !== undefined, cli.now()));
     cli.out.write(`\n${layoutTable([HEADERS, ...rows])}`);
+    if (datastore) cli.out.write(`\n${layoutTable([ETCD_HEADERS, ...datastore.members.map(etcdRow)])}`);
     const refused = refusalRows(members, cli.now());
     if (refused.length > 0)
       cli.out.write(`\n${layoutTable([["REFUSED SENDER", "ADDRESS", "TIMES", "LAST", "REASON"], ...refused])}`);

@@ -2,7 +2,13 @@ import { fieldError } from "#base/errors.ts";
 import { retryConflicts } from "#client/retry.ts";
 import { ClusterSpec, type EventBus } from "#proto/gen/types.ts";
 import { type FlagReader, readFlags } from "#specs/flags/amounts.ts";
-import type { Verb } from "#tsctl/cli.ts";
+import type { Cli, Verb } from "#tsctl/cli.ts";
+import {
+  type DatastoreFlags,
+  datastoreOptions,
+  isDatastoreFlag,
+  readDatastoreChange,
+} from "#tsctl/cluster/datastore-flags.ts";
 import { unlockHelp } from "#tsctl/cluster/help-texts.ts";
 import { type RouteFlags, readRouteFlags, warnOfAddressesOffLan } from "#tsctl/cluster/route-flags.ts";
 import { collect } from "#tsctl/output/list.ts";
@@ -10,17 +16,18 @@ import { collect } from "#tsctl/output/list.ts";
 /** `true` when the flag has no value. */
 type Switch = string | true;
 
-type Flags = RouteFlags & {
-  readonly allowPrivileged?: Switch;
-  readonly autolock?: Switch;
-  readonly certExpiry?: string;
-  readonly dispatcherHeartbeat?: string;
-  readonly eventBus?: string;
-  readonly eventBusCa?: string;
-  readonly eventBusCredentials?: string;
-  readonly taskHistoryLimit?: string;
-  readonly userns?: string;
-};
+type Flags = RouteFlags &
+  DatastoreFlags & {
+    readonly allowPrivileged?: Switch;
+    readonly autolock?: Switch;
+    readonly certExpiry?: string;
+    readonly dispatcherHeartbeat?: string;
+    readonly eventBus?: string;
+    readonly eventBusCa?: string;
+    readonly eventBusCredentials?: string;
+    readonly taskHistoryLimit?: string;
+    readonly userns?: string;
+  };
 
 /** Flags that are not given keep their part of the setting. */
 const changedBus = (before: EventBus | undefined, flags: Flags): EventBus | undefined => {
@@ -56,9 +63,21 @@ const changesOf = (flags: Flags): Partial<ClusterSpec> => {
   return Object.fromEntries(given);
 };
 
+/** Each manager stores these settings itself, so that they can be changed while the former ones don't work. */
+const updateDatastore = async (cli: Cli, flags: Flags): Promise<void> => {
+  if (!Object.keys(flags).every(isDatastoreFlag))
+    throw fieldError("invalid", "--datastore", "it can't be changed together with other settings", "Use two commands");
+  const datastore = await readDatastoreChange(cli, flags);
+  const { failures } = await (await cli.quorum()).updateDatastore({ datastore, onlyHere: false });
+  if (failures.length > 0) {
+    const reason = `this manager uses the new settings, but not all others (${failures.join("; ")})`;
+    throw fieldError("conflict", "--datastore", reason, "Run the same command on these managers");
+  }
+  cli.out.write("Cluster updated.\n");
+};
+
 export const clusterUpdate: Verb = (noun, cli) =>
-  noun
-    .command("update")
+  datastoreOptions(noun.command("update"), "new addresses of the etcd that has the cluster's state")
     .description("Change settings of the cluster")
     .option(
       "--acme-ca <file>",
@@ -90,6 +109,7 @@ export const clusterUpdate: Verb = (noun, cli) =>
     .option("--task-history-limit <n>", "number of ended tasks to keep for each slot")
     .option("--userns <auto|host>", "default for new containers: their own range of user ids, or those of the node")
     .action(async (flags: Flags) => {
+      if (Object.keys(flags).some(isDatastoreFlag)) return updateDatastore(cli, flags);
       const changes = changesOf(flags);
       const withRouteFlags = await readRouteFlags(cli, flags);
       const control = await cli.control();

@@ -116,8 +116,8 @@ export const brokenNodeIssues = (state: ClusterState, skipped: ReadonlySet<strin
 
 const isInSync = ({ voter, own, lag }: QuorumManager): boolean => voter && (own?.leaderId ?? 0) !== 0 && lag <= MAX_LAG;
 
-/** With one or two managers, the restart of any of them interrupts the API. Nothing can avoid that. */
-export const restartPausesApi = ({ quorum }: ClusterState): boolean => quorum.voters < 3;
+/** If all managers are needed, the restart of any of them interrupts the API. Nothing can avoid that. */
+export const restartPausesApi = ({ quorum }: ClusterState): boolean => quorum.voters <= quorum.needed;
 
 /** Why no agent may be restarted now. Empty if the cluster is healthy. */
 export const healthIssues = (state: ClusterState, skipped: ReadonlySet<string>): Issue[] => {

@@ -2,6 +2,7 @@
 
 import { TswarmError } from "#base/errors.ts";
 import { createHistogram } from "#base/histogram.ts";
+import { MAX_PROPOSAL_BYTES, tooLarge } from "#control-plane/log/limits.ts";
 import type { LogMember, LogStatus, ReplicatedLog, StateMachine } from "#control-plane/log/log.ts";
 
 export type MemoryLog = ReplicatedLog & {
@@ -36,6 +37,8 @@ export const createMemoryLog = (machine: StateMachine): MemoryLog => {
   let failure: { readonly when: "before" | "after"; readonly error: TswarmError } | undefined;
   let beforeNextCommit: (() => void) | undefined;
   let refusals = 0;
+  let lastId = 0;
+  let stopped: TswarmError | undefined;
   let status: LogStatus = {
     raftId: 1,
     term: 1,
@@ -50,6 +53,7 @@ export const createMemoryLog = (machine: StateMachine): MemoryLog => {
     for (const listener of [...listeners]) listener(status);
   };
   const checkRefusals = async (): Promise<void> => {
+    if (stopped) throw stopped;
     if (refusals > 0) {
       refusals--;
       throw new TswarmError("unavailable", "no quorum at the moment");
@@ -69,6 +73,8 @@ export const createMemoryLog = (machine: StateMachine): MemoryLog => {
       refusals = times;
     },
     async propose(data) {
+      if (stopped) throw stopped;
+      if (data.length > MAX_PROPOSAL_BYTES) throw tooLarge(data);
       const failing = failure;
       failure = undefined;
       if (failing?.when === "before") throw failing.error;
@@ -77,6 +83,7 @@ export const createMemoryLog = (machine: StateMachine): MemoryLog => {
       work?.();
       const index = entries.push(data);
       machine.apply([{ kind: "entry", index, term: status.term, data }]);
+      status = { ...status, commit: index, applied: index };
       if (failing) throw failing.error;
       return index;
     },
@@ -100,12 +107,19 @@ export const createMemoryLog = (machine: StateMachine): MemoryLog => {
       return () => listeners.delete(listener);
     },
     async addMember(nodeId, addr) {
-      const raftId = Math.max(...status.members.map((m) => m.raftId)) + 1;
-      updateStatus({ members: [...status.members, member(raftId, nodeId, { addr })] });
-      return raftId;
+      const known = status.members.find((m) => m.nodeId === nodeId);
+      if (known !== undefined) {
+        updateStatus({ members: status.members.map((m) => (m === known ? { ...m, addr } : m)) });
+        return known.raftId;
+      }
+      lastId = Math.max(lastId, ...status.members.map((m) => m.raftId)) + 1;
+      updateStatus({ members: [...status.members, member(lastId, nodeId, { addr })] });
+      return lastId;
     },
     async removeMember(raftId) {
       await checkRefusals();
+      if (!status.members.some((m) => m.raftId === raftId)) throw new TswarmError("not_found", "no such manager");
+      if (status.members.length === 1) throw new TswarmError("conflict", "the last manager can't be removed");
       changes.push(`remove ${raftId}`);
       updateStatus({ members: status.members.filter((m) => m.raftId !== raftId) });
     },
@@ -113,6 +127,8 @@ export const createMemoryLog = (machine: StateMachine): MemoryLog => {
       await checkRefusals();
       changes.push("transfer");
     },
-    async stop() {},
+    async stop() {
+      stopped = new TswarmError("unavailable", "this manager is stopping");
+    },
   };
 };

@@ -6,8 +6,8 @@ import { type Activity, type NodeState, subjectOf } from "#node-agent/membership
 import type { InfoResponse } from "#proto/gen/node.ts";
 import { NodeRole } from "#proto/gen/types.ts";
 
-export const alreadyMember = (): TswarmError =>
-  fieldError("conflict", "node", "it is already part of a cluster", "Leave it first with `tsctl cluster leave`");
+export const alreadyMember = (remedy = "Leave it first with `tsctl cluster leave`"): TswarmError =>
+  fieldError("conflict", "node", "it is already part of a cluster", remedy);
 
 const CHECKS: Readonly<Record<Activity, (state: NodeState, force: boolean) => TswarmError | undefined>> = {
   joining: (state) => (subjectOf(state) ? alreadyMember() : undefined),

@@ -1,0 +1,126 @@
+// Opens the log of a manager whose cluster keeps its state in etcd, and lets further managers join it.
+
+import type { handleUnaryCall } from "@grpc/grpc-js";
+import { fieldError } from "#base/errors.ts";
+import { sleepWith } from "#base/sleep.ts";
+import { checkDatastore } from "#control-plane/etcd-log/check.ts";
+import { EtcdClient, withClient } from "#control-plane/etcd-log/client.ts";
+import { isPublicKey, newSecret, publicKeyOf } from "#control-plane/etcd-log/envelope.ts";
+import { type EtcdLog, openEtcdLog } from "#control-plane/etcd-log/etcd-log.ts";
+import { inspectDatastore } from "#control-plane/etcd-log/inspect.ts";
+import { readMemberFile, writeMemberFile } from "#control-plane/etcd-log/member-file.ts";
+import { readManifest } from "#control-plane/etcd-log/replica.ts";
+import { raftAuthority } from "#control-plane/identity/raft-authority.ts";
+import type { ManagerLog, OpenLog } from "#control-plane/manager/log-options.ts";
+import type { DatastoreAccess } from "#control-plane/quorum/datastore.ts";
+import { nodeDisk } from "#control-plane/raft-host/node-disk.ts";
+import { raftServiceDefinition } from "#control-plane/raft-host/raft-service.ts";
+import { liveFolder } from "#control-plane/recovery/folder-swap.ts";
+import type { LeaderComponent } from "#control-plane/replicated/leadership.ts";
+import type { Datastore } from "#proto/gen/datastore.ts";
+import type { JoinRaftRequest, JoinRaftResponse } from "#proto/gen/raft.ts";
+import { changedDatastore, recoverySecretOf } from "#proto/model/datastore.ts";
+import { toServiceError } from "#proto/rpc/status.ts";
+
+/** After this time a manager starts without the state, so that it can say what is wrong with etcd. */
+const FIRST_READ_MS = 2_000;
+
+/** Becomes a member only if this host can reach etcd. */
+export const joinDatastore = async (
+  { config, keys, clock }: OpenLog,
+  datastore: Datastore,
+  join: (publicKey: string) => Promise<JoinRaftResponse>,
+): Promise<void> => {
+  await withClient(datastore, clock, (client) => client.get(client.layout.tip)).catch((error: Error) => {
+    throw fieldError(
+      "unavailable",
+      "datastore",
+      error.message,
+      "Every manager must reach etcd: check this host's routes and firewall",
+    );
+  });
+  const secret = newSecret();
+  const { raftId } = await join(publicKeyOf(secret));
+  writeMemberFile(liveFolder(config.dataDir), keys, { datastore, raftId, secret });
+};
+
+const serveJoins = (
+  { identity, replicated, servers, trustedCas }: OpenLog,
+  log: EtcdLog,
+  datastore: () => Datastore,
+): void => {
+  const { clusterId } = identity;
+  const members = () => log.status().members;
+  const authority = raftAuthority({ state: replicated.state, clusterId, members, isLeader: () => true, trustedCas });
+  const join: handleUnaryCall<JoinRaftRequest, JoinRaftResponse> = async (call, answer) => {
+    try {
+      const { nodeId, addr, publicKey } = call.request;
+      const caller = authority.authenticate(call);
+      // The settings contain a private key, so the caller's role must be current.
+      await log.readBarrier();
+      log.requireLeader();
+      authority.authorizeJoin(caller, nodeId, addr);
+      if (publicKey === undefined || (publicKey !== "" && !isPublicKey(publicKey)))
+        throw fieldError(
+          "unsupported",
+          "node",
+          "its version can't keep the state in etcd, as this cluster does",
+          "Upgrade it first",
+        );
+      const raftId = publicKey === "" ? 0 : await log.addMember(nodeId, addr, publicKey);
+      answer(null, { raftId, clusterId, peers: [], datastore: datastore() });
+    } catch (error) {
+      answer(toServiceError(error));
+    }
+  };
+  for (const server of servers) server.addService({ join: raftServiceDefinition.join }, { join });
+};
+
+/** A write that fails ends the term, so the next leader repeats it. */
+const followRecoverySecret = ({ replicated: { state }, logger }: OpenLog, log: EtcdLog): LeaderComponent => {
+  let unwatch: (() => void) | undefined;
+  const update = (): void =>
+    void log
+      .setRecoverySecret(recoverySecretOf(state.cluster()!))
+      .catch((error) => logger.warn("failed to change the keys of the data in etcd", { error }));
+  return {
+    start() {
+      unwatch = state.watch(({ events }) => {
+        if (events.some(({ table }) => table === "cluster")) update();
+      });
+      update();
+    },
+    stop: () => unwatch?.(),
+  };
+};
+
+export const openDatastoreLog = async (options: OpenLog, isRestarted: boolean): Promise<ManagerLog> => {
+  const { config, identity, keys, replicated, clock } = options;
+  const dir = liveFolder(config.dataDir);
+  nodeDisk.lock(dir);
+  let member = readMemberFile(dir, keys);
+  const reader = { clusterId: identity.clusterId, secret: member.secret };
+  const client = new EtcdClient(member.datastore, clock);
+  const log = openEtcdLog({ ...options, ...reader, client, raftId: member.raftId, stateMachine: replicated.machine });
+  // The log reports why it can't read, and keeps trying.
+  await Promise.race([log.readBarrier().catch(() => {}), sleepWith(clock)(FIRST_READ_MS)]);
+  serveJoins(options, log, () => member.datastore);
+
+  const update: DatastoreAccess["update"] = async (change) => {
+    const datastore = changedDatastore(member.datastore, change);
+    await checkDatastore(datastore, clock.now());
+    const { members } = await withClient(datastore, clock, (other) => readManifest(other, reader));
+    const changed = { ...member, datastore };
+    writeMemberFile(dir, keys, changed);
+    member = changed;
+    client.reconnect(datastore);
+    return { datastore, others: members.filter(({ raftId }) => raftId !== member.raftId) };
+  };
+  return {
+    log,
+    isRestarted,
+    logBytes: log.logBytes,
+    leaderComponents: [followRecoverySecret(options, log)],
+    datastore: { status: () => inspectDatastore(member.datastore), update },
+  };
+};
