@@ -59,7 +59,7 @@ dist/.built: $(shell find base client control-plane dashboard diagnosis engine-a
 	@$(call apt_install,$(BUILD_PACKAGES))
 	@mkdir -p dist && touch dist/.building && $(NODEJS) scripts/build.ts && mv dist/.building $@
 
-up: root build ## Start a cluster of NODES (3) nodes with MANAGERS (3) managers, and deploy the example stack
+up: root build ## Start a cluster of NODES (3) nodes with MANAGERS (3) managers, and deploy the example stack; DATASTORE=etcd keeps the state in etcd
 	@$(NODEJS) test-cluster/netns/main.ts up --nodes $(NODES) --managers $(MANAGERS)
 
 down: root ## Stop the cluster and remove everything it has created

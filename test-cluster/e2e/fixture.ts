@@ -10,7 +10,7 @@ import {
   type TestCluster,
   tsctl as tsctlWithDefaults,
 } from "#test-cluster/netns/cluster.ts";
-import { formCluster } from "#test-cluster/netns/form.ts";
+import { type FormOptions, formCluster } from "#test-cluster/netns/form.ts";
 import type { NodeLayout } from "#test-cluster/netns/layout.ts";
 import { sleep } from "#test-cluster/netns/system.ts";
 
@@ -35,16 +35,16 @@ export const startCluster = async (
   nodes = 3,
   managers = 3,
   flags: string[] = [],
-  family: 4 | 6 = 4,
+  options: FormOptions = {},
 ): Promise<TestCluster> => {
   await findCluster(name)?.down();
   const images = await usualArchives();
   const cluster = await createCluster({ name, number, nodes, images });
   try {
     // For IPv6, remove all IPv4 addresses, so that nothing can fall back on them.
-    if (family === 6)
+    if (options.family === 6)
       for (const node of cluster.layout.nodes) cluster.onHost(node.name, "ip", "-4", "addr", "flush", "dev", "eth0");
-    await formCluster(cluster, managers, flags, family);
+    await formCluster(cluster, managers, flags, options);
   } catch (error) {
     await cluster.down();
     throw error;

@@ -11,7 +11,7 @@ describe("cluster with an IPv6 underlay", () => {
   const at = (node: string, ...args: string[]) => tsctl(cluster.node(node), ...args);
 
   before(async () => {
-    cluster = await startCluster(NAME, NUMBER, 3, 3, [], 6);
+    cluster = await startCluster(NAME, NUMBER, 3, 3, [], { family: 6 });
     at("node1", "network", "create", "--ipv6", "backend");
     const common = ["--detach", "--network", "backend", "--replicas", "3", "--replicas-max-per-node", "1"];
     at("node1", "service", "create", "--name", "web", "-p", "8080:80", ...common, "localhost/web:1");

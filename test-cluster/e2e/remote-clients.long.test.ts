@@ -39,7 +39,7 @@ describe("remote clients", () => {
     await host.sh(PREPARE_SSHD, host.socket, TSCTL);
     host.start(["/usr/sbin/sshd", "-De", "-f", "/run/sshd_config"], "sshd.log");
     await eventually("sshd answers", 2_000, () => host.sh(`${SSH} root@127.0.0.1 true`));
-    await formCluster(cluster, 1, [], 4);
+    await formCluster(cluster, 1);
     // ssh runs in the node's namespaces too, so 127.0.0.1 is the node.
     const ssh = cluster
       .command("node1", ...SSH.split(" "))

@@ -93,11 +93,12 @@ const makeSwitch = ({ switchNetns: ns }: ClusterLayout): void => {
   run("ip", ["-n", ns, "link", "set", "br0", "up"]);
 };
 
-const keepLogs = ({ nodes }: ClusterLayout, folder: string): void => {
-  for (const { name, dir } of nodes) {
-    const log = join(dir, "agent.log");
+const keepLogs = ({ nodes, etcdHosts }: ClusterLayout, folder: string): void => {
+  const keep = (name: string, log: string): void => {
     if (existsSync(log) && existsSync(folder)) appendFileSync(join(folder, `${name}.log`), readFileSync(log));
-  }
+  };
+  for (const { name, dir } of nodes) keep(name, join(dir, "agent.log"));
+  for (const { name, dir } of etcdHosts) keep(name, join(dir, "etcd.log"));
 };
 
 /** Other processes create and remove clusters in `folder` at the same time. */
@@ -161,8 +162,8 @@ const attach = (saved: Saved, logLevel: string): TestCluster => {
           .split("\n")
           .map((line) => line.split(" ", 1)[0]),
       );
-      for (const ns of [...cluster.nodes.map((n) => n.netns), cluster.switchNetns])
-        if (existing.has(ns)) run("ip", ["netns", "del", ns]);
+      const ofHosts = [...cluster.nodes, ...cluster.etcdHosts].map((host) => host.netns);
+      for (const ns of [...ofHosts, cluster.switchNetns]) if (existing.has(ns)) run("ip", ["netns", "del", ns]);
       if (saved.logs !== undefined) keepLogs(cluster, saved.logs);
       rmSync(cluster.dir, { recursive: true, force: true });
       removeIfEmpty(dirname(cluster.dir));

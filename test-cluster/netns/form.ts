@@ -1,6 +1,8 @@
 // Turns hosts into a cluster: starts agents, initializes the cluster, joins the nodes, and can load images.
 import { polling, scaleTimeout, type TestCluster, tsctl } from "#test-cluster/netns/cluster.ts";
-import type { NodeLayout } from "#test-cluster/netns/layout.ts";
+import { type DatastoreKind, datastoreFromEnvironment } from "#test-cluster/netns/datastore.ts";
+import { startEtcd } from "#test-cluster/netns/etcd.ts";
+import { endpointOf, type NodeLayout } from "#test-cluster/netns/layout.ts";
 import { sleep } from "#test-cluster/netns/system.ts";
 
 const token = (cluster: TestCluster, role: "manager" | "worker"): string =>
@@ -45,21 +47,29 @@ const join = (node: NodeLayout, ...args: string[]): void => {
   }
 };
 
+export type FormOptions = {
+  /** Nodes communicate only over this address family. */
+  readonly family?: 4 | 6;
+  /** "etcd" starts three members, which `findEtcd` returns. The default is the variable DATASTORE. */
+  readonly datastore?: DatastoreKind;
+};
+
 /**
- * Initializes the cluster on the first node and joins the others. The first `managers` nodes become managers. Nodes
- * communicate only over the address `family`. Returns when all are ready.
+ * Initializes the cluster on the first node and joins the others. The first `managers` nodes become managers.
+ * Returns when all are ready.
  */
 export const formCluster = async (
   cluster: TestCluster,
   managers: number,
   initFlags: readonly string[] = [],
-  family: 4 | 6 = 4,
+  { family = 4, datastore = datastoreFromEnvironment() }: FormOptions = {},
 ): Promise<void> => {
   const [first, ...others] = cluster.layout.nodes;
   const address = (node: NodeLayout): string => node[`ipv${family}`];
-  const manager = family === 4 ? `${first!.ipv4}:2377` : `[${first!.ipv6}]:2377`;
+  const manager = endpointOf(first!, family, 2377);
+  const etcdFlags = datastore === "etcd" ? (await startEtcd(cluster, { family })).flags : [];
   await Promise.all(cluster.layout.nodes.map((n) => cluster.startAgent(n.name)));
-  tsctl(first!, "cluster", "init", "--advertise-addr", address(first!), ...initFlags);
+  tsctl(first!, "cluster", "init", "--advertise-addr", address(first!), ...etcdFlags, ...initFlags);
   for (const [i, node] of others.entries()) {
     const secret = token(cluster, i + 1 < managers ? "manager" : "worker");
     join(node, "--advertise-addr", address(node), "--token", secret, manager);

@@ -2,7 +2,7 @@
 // and the number is part of its addresses.
 import { join } from "node:path";
 
-export type NodeLayout = {
+export type HostLayout = {
   readonly name: string;
   readonly netns: string;
   /** The name of the link that connects the node to the switch, in the namespace of the switch. */
@@ -10,10 +10,11 @@ export type NodeLayout = {
   readonly ipv4: string;
   readonly ipv6: string;
   readonly dir: string;
-  readonly socket: string;
   /** The parent cgroup of the node's processes (`<cgroup>/host`) and containers (`<cgroup>/containers`). */
   readonly cgroup: string;
 };
+
+export type NodeLayout = HostLayout & { readonly socket: string };
 
 export type ClusterLayout = {
   readonly name: string;
@@ -21,31 +22,39 @@ export type ClusterLayout = {
   readonly switchNetns: string;
   readonly cgroup: string;
   readonly nodes: readonly NodeLayout[];
+  /** These hosts only exist once an etcd was started beside the cluster. */
+  readonly etcdHosts: readonly HostLayout[];
 };
 
 const ROOT = "/var/lib/tswarm-test";
+/** The addresses of etcd's members follow this one. */
+const ETCD_ADDRESSES = 230;
+
+export const endpointOf = ({ ipv4, ipv6 }: HostLayout, family: 4 | 6, port: number): string =>
+  family === 4 ? `${ipv4}:${port}` : `[${ipv6}]:${port}`;
 
 /** `number` (1 to 254) determines the node networks: 192.168.<number>.0/24 and fd77:<number>::/64. */
 export const layout = (name: string, number: number, count: number): ClusterLayout => {
   const dir = join(ROOT, name);
   const cgroup = `tswarm-${name}`;
+  const hostLayout = (host: string, address: number): HostLayout => ({
+    name: host,
+    netns: `${name}-${host}`,
+    port: `port${address}`,
+    ipv4: `192.168.${number}.${address}`,
+    ipv6: `fd77:${number}::${address}`,
+    dir: join(dir, host),
+    cgroup: `${cgroup}/${host}`,
+  });
   return {
     name,
     dir,
     switchNetns: `${name}-switch`,
     cgroup,
     nodes: Array.from({ length: count }, (_, i) => {
-      const node = `node${i + 1}`;
-      return {
-        name: node,
-        netns: `${name}-${node}`,
-        port: `port${i + 1}`,
-        ipv4: `192.168.${number}.${i + 1}`,
-        ipv6: `fd77:${number}::${i + 1}`,
-        dir: join(dir, node),
-        socket: join(dir, node, "run/tswarm.sock"),
-        cgroup: `${cgroup}/${node}`,
-      };
+      const host = hostLayout(`node${i + 1}`, i + 1);
+      return { ...host, socket: join(host.dir, "run/tswarm.sock") };
     }),
+    etcdHosts: [1, 2, 3].map((n) => hostLayout(`etcd${n}`, ETCD_ADDRESSES + n)),
   };
 };

@@ -6,6 +6,8 @@ import { parseArgs } from "node:util";
 import { usualArchives } from "#test-cluster/images/images.ts";
 import { createCluster, findCluster, ROOT, type TestCluster, tsctl } from "#test-cluster/netns/cluster.ts";
 import { startDashboard } from "#test-cluster/netns/dashboard.ts";
+import { datastoreFromEnvironment } from "#test-cluster/netns/datastore.ts";
+import { type ClusterEtcd, findEtcd } from "#test-cluster/netns/etcd.ts";
 import { formCluster } from "#test-cluster/netns/form.ts";
 
 const NAME = "tswarm";
@@ -14,18 +16,28 @@ const CONTEXT = join(ROOT, "build/cluster/context.json");
 
 const print = (text: string): void => void process.stdout.write(`${text}\n`);
 
+const describeEtcd = ({ members, flags, ctlCommand }: ClusterEtcd): string => `
+The managers keep the state in an etcd of ${members.length} members (see docs/reference/etcd.md). \`cluster init\` got these flags:
+
+  ${flags.join(" \\\n  ")}
+
+To run etcdctl, as root:
+
+  ${ctlCommand.join(" ")} endpoint status -w table`;
+
 const up = async (nodes: number, managers: number): Promise<void> => {
   if (!(Number.isInteger(nodes) && nodes >= 1 && nodes <= 50))
     throw new Error(`invalid NODES=${nodes}: must be 1 to 50`);
   if (!(Number.isInteger(managers) && managers >= 1 && managers <= nodes))
     throw new Error(`invalid MANAGERS=${managers}: must be 1 to NODES (${nodes})`);
+  const datastore = datastoreFromEnvironment();
   print("building the images");
   const images = await usualArchives();
   print(`starting ${nodes} nodes, ${managers} of them managers`);
   const cluster = await createCluster({ name: NAME, number: NUMBER, nodes, images });
   let dashboard = "";
   try {
-    await formCluster(cluster, managers);
+    await formCluster(cluster, managers, [], { datastore });
     const [first] = cluster.layout.nodes;
     mkdirSync(dirname(CONTEXT), { recursive: true });
     writeFileSync(CONTEXT, `${JSON.stringify({ host: `unix:${first!.socket}` })}\n`);
@@ -43,6 +55,8 @@ const up = async (nodes: number, managers: number): Promise<void> => {
     print(`make up failed. The cluster is kept for inspection in ${cluster.layout.dir}, remove it with \`make down\``);
     throw error;
   }
+  const etcd = findEtcd(cluster);
+  if (etcd) print(describeEtcd(etcd));
   print(`
 The cluster is up. Look at it in a browser on this machine: ${dashboard}
 

@@ -4,12 +4,12 @@ import { closeSync, existsSync, mkdirSync, openSync, readFileSync, rmSync, statS
 import { join } from "node:path";
 import { imageStore } from "#test-cluster/images/image-store.ts";
 import type { Hosts } from "#test-cluster/netns/hosts.ts";
-import type { ClusterLayout, NodeLayout } from "#test-cluster/netns/layout.ts";
+import type { ClusterLayout, HostLayout, NodeLayout } from "#test-cluster/netns/layout.ts";
 import { isAlive, joinCgroup, killCgroup, run, sleep } from "#test-cluster/netns/system.ts";
 
 /** Holds the id of the process that keeps a host's namespaces alive. */
-const holderFile = (node: NodeLayout): string => join(node.dir, "holder.pid");
-const holderOf = (node: NodeLayout): number => Number(readFileSync(holderFile(node), "utf8"));
+const holderFile = (node: HostLayout): string => join(node.dir, "holder.pid");
+const holderOf = (node: HostLayout): number => Number(readFileSync(holderFile(node), "utf8"));
 const agentFile = (node: NodeLayout): string => join(node.dir, "agent.pid");
 
 // Sets up the host's /sys with its own network namespace and the machine's cgroups. On machines with cgroup v1 and v2,
@@ -26,7 +26,7 @@ mount --rbind "$2/cgroup" /sys/fs/cgroup
 ip link set lo up
 exec sleep infinity`;
 
-const startHolder = async (node: NodeLayout): Promise<void> => {
+const startHolder = async (node: HostLayout): Promise<void> => {
   const enter = ["nsenter", `--net=/run/netns/${node.netns}`, "unshare", "--mount", "--uts"];
   const [program, ...args] = [...enter, "sh", "-ec", HOLDER, "holder", node.name, node.dir];
   const child = spawn(program!, args, { detached: true, stdio: "ignore" });
@@ -41,7 +41,7 @@ const startHolder = async (node: NodeLayout): Promise<void> => {
   writeFileSync(holderFile(node), String(pid));
 };
 
-const connect = ({ switchNetns: ns }: ClusterLayout, { port, netns, ipv4, ipv6 }: NodeLayout): void => {
+const connect = ({ switchNetns: ns }: ClusterLayout, { port, netns, ipv4, ipv6 }: HostLayout): void => {
   run("ip", ["netns", "add", netns]);
   run("ip", ["-n", ns, "link", "add", port, "type", "veth", "peer", "name", "eth0", "netns", netns]);
   run("ip", ["-n", ns, "link", "set", port, "master", "br0", "up"]);
@@ -56,7 +56,7 @@ const agentPid = (node: NodeLayout): number => {
   return isAlive(pid) ? pid : 0;
 };
 
-const command: Hosts["command"] = (node, words) => {
+const command = (node: HostLayout, words: readonly string[]): string[] => {
   const holder = holderOf(node);
   return [
     "nsenter",
@@ -72,7 +72,7 @@ const command: Hosts["command"] = (node, words) => {
  * @param logName the file in the node's folder that gets its output
  * @return its process id
  */
-export const startInNode = (node: NodeLayout, words: readonly string[], logName: string): number => {
+export const startInNode = (node: HostLayout, words: readonly string[], logName: string): number => {
   const log = openSync(join(node.dir, logName), "a");
   // The shell waits until it is in the cgroup, so that all its child processes are in there too.
   const child: ChildProcess = spawn("sh", ["-c", 'read go; exec "$@"', "start", ...command(node, words)], {
@@ -87,6 +87,14 @@ export const startInNode = (node: NodeLayout, words: readonly string[], logName:
   return child.pid!;
 };
 
+export const startHost = async (cluster: ClusterLayout, host: HostLayout): Promise<void> => {
+  mkdirSync(join(host.dir, "data"), { recursive: true });
+  connect(cluster, host);
+  await startHolder(host);
+};
+
+export const killHost = (host: HostLayout): Promise<void> => killCgroup(host.cgroup, holderOf(host));
+
 export const namespaceHosts: Hosts = {
   async prepare(cluster, images) {
     if (images.length === 0) return;
@@ -98,11 +106,7 @@ export const namespaceHosts: Hosts = {
       run("cp", ["--archive", ...link, store, join(node.dir, "data/images")]);
     }
   },
-  async start(cluster, node) {
-    mkdirSync(join(node.dir, "data"), { recursive: true });
-    connect(cluster, node);
-    await startHolder(node);
-  },
+  start: startHost,
   boot: async () => {},
   command,
   agentPid,
@@ -129,5 +133,5 @@ export const namespaceHosts: Hosts = {
         throw new Error(`the agent of ${node.name} does not answer, see ${node.dir}/agent.log`);
     }
   },
-  kill: (node) => killCgroup(node.cgroup, holderOf(node)),
+  kill: killHost,
 };
