@@ -53,10 +53,13 @@ const REFUSALS: readonly status[] = [
   ...[status.OUT_OF_RANGE, status.UNIMPLEMENTED, status.DATA_LOSS],
 ];
 
+/** Prefixes, timestamps, and advice about flags of Node.js. */
+const NOISE = /^etcdserver: |^Error \[\w+\]: |; if the root CA .*| \(\d{4}-.*Z\)$/g;
+
 const reasonOf = (error: ServiceError): string => {
   const [, tls] = /SSL routines:[^:]*:([^:]+)/.exec(error.details) ?? [];
   if (tls !== undefined) return `the TLS handshake failed (${tls})`;
-  return fromServiceError(error).message.replace(/^etcdserver: | \(\d{4}-.*Z\)$/g, "");
+  return fromServiceError(error).message.replace(NOISE, "");
 };
 
 export const etcdError = (error: ServiceError): EtcdError => {

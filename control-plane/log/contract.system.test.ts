@@ -4,20 +4,10 @@ import { TestEtcd } from "#control-plane/etcd-log/testing/etcd-server.ts";
 import { type Manager, TestManagers } from "#control-plane/etcd-log/testing/managers.ts";
 import { Lines, TestCluster, waitFor } from "#control-plane/raft-host/testing/cluster.ts";
 import { MAX_PROPOSAL_BYTES } from "./limits.ts";
+import { failure, numbered, read, write } from "./testing/calls.ts";
 import { createMemoryLog } from "./testing/memory-log.ts";
 
 const SNAPSHOT_EVERY = 50;
-const numbered = (count: number, from = 0) => Array.from({ length: count }, (_, i) => `line ${from + i}`);
-const write = ({ log }, lines: string[]) => Promise.all(lines.map((line) => log.propose(Buffer.from(line))));
-const failure = (call: Promise<unknown>) =>
-  call.then(
-    () => expect.fail("it has succeeded"),
-    (error) => error,
-  );
-const read = async ({ log, state }) => {
-  await log.readBarrier();
-  return state.lines;
-};
 
 const inMemory = () => {
   const state = new Lines();

@@ -1,5 +1,6 @@
 import { expect } from "chai";
 import { lockWarnings, quorumView } from "#control-plane/quorum/status.ts";
+import { DatastoreStatus } from "#proto/gen/datastore.ts";
 import { QuorumMember, type QuorumPeer } from "#proto/gen/quorum.ts";
 
 const peer = (raftId: number, more: Partial<QuorumPeer> = {}): QuorumPeer => ({
@@ -31,6 +32,19 @@ describe("quorum status", () => {
         ["node2", "follower", 2],
         ["node3", "follower", 0],
       ]);
+    }
+  });
+
+  it("needs one manager with a datastore, and names the reason of those that can't use it", () => {
+    const etcd = DatastoreStatus.fromPartial({ members: [{ address: "e:2379", error: "no answer" }] });
+    const alone = (own: QuorumMember) => quorumView(own, new Map(), () => "", etcd);
+    const two = [peer(1), peer(2, { reachable: false })];
+    const warnings = ["etcd at e:2379: no answer.", "n2 can't be reached."];
+    expect(alone(report(1, "leader", two))).to.deep.include({ reachableVoters: 1, needed: 1, warnings });
+    for (const known of [two, []]) {
+      const got = alone(report(1, "candidate", known, { problem: "etcd is away" }));
+      expect(got.reachableVoters).to.equal(0);
+      expect(got.warnings.join()).to.include("can't store changes: etcd is away").and.not.include("recover");
     }
   });
 
