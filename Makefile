@@ -139,7 +139,7 @@ bench: root build docker-clients ## Run all benchmarks (needs micromamba)
 sim: install ## Simulate raft clusters for SECONDS (60) each, with SEEDS (1000) seeds or for MINUTES, beginning with seed FIRST
 	@$(NODEJS) test-cluster/sim/main.ts --seconds $(or $(SECONDS),60) $(SEEDS:%=--seeds %) $(MINUTES:%=--minutes %) $(FIRST:%=--first %)
 
-nemesis: root build ## Inject faults into a cluster of NODES (3) managers for MINUTES (10) while clients write; SEED repeats a run
+nemesis: root build ## Inject faults into a cluster of NODES (3) managers for MINUTES (10) while clients write, with DATASTORE=etcd also into etcd; SEED repeats a run
 	@$(NODEJS) test-cluster/nemesis/main.ts --minutes $(or $(MINUTES),10) --nodes $(NODES) $(if $(SEED),--seed $(SEED))
 
 nemesis-agents: root build ## Inject faults into the agents of NODES (3) nodes for MINUTES (10) while services change; SEED repeats a run
@@ -154,7 +154,7 @@ part = $(shell expr \( $(1) \* $(PERCENT) + 99 \) / 100)
 
 CORES = $(shell nproc)
 
-VERIFY := $(addprefix verify-,mutants raft control properties fuzz network scale faults interruptions clusters hosts install upgrade vm)
+VERIFY := $(addprefix verify-,mutants raft control properties fuzz network scale faults interruptions clusters etcd hosts install upgrade vm)
 .PHONY: $(VERIFY)
 
 verify: root ## Run all targets verify-*. PERCENT (100) shortens those that repeat something
@@ -193,6 +193,10 @@ verify-interruptions: test-packages ## Kill clients and the agent at each step o
 
 verify-clusters: test-packages ## Run the tests of clusters with the default timers and all repetitions, and the long ones
 	@THOROUGH=1 $(TESTS) clusters long
+
+verify-etcd: test-packages ## Run the tests of clusters with the state in etcd, and inject faults into etcd and managers
+	@DATASTORE=etcd $(TESTS) clusters
+	@$(MAKE) --no-print-directory nemesis DATASTORE=etcd MINUTES=$(call part,8)
 
 verify-hosts: test-packages ## Test on hosts with firewalls, Docker, a VPN, several links, a proxy or no IPv6
 	@$(TESTS) hosts

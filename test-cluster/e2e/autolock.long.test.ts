@@ -61,7 +61,9 @@ describe("autolock", () => {
     clean = footprint(MARKS);
     // Use a long heartbeat: a locked node is unreachable for the others, and its tasks must not be replaced during a
     // test.
-    cluster = await startCluster(NAME, 74, MANAGERS.length, MANAGERS.length, ["--dispatcher-heartbeat", "60s"]);
+    cluster = await startCluster(NAME, 74, MANAGERS.length, MANAGERS.length, ["--dispatcher-heartbeat", "60s"], {
+      datastore: "embedded",
+    });
     at(
       "node1",
       ...["service", "create", "--name", "tools", "--replicas", "3", "--label", `secret=${LABEL}`],

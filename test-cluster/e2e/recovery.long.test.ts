@@ -59,7 +59,7 @@ describe("recovery", function () {
   before(async () => {
     await findCluster(NAME)?.down();
     clean = footprint(MARKS);
-    cluster = await startCluster(NAME, 72, NODES.length, MANAGERS.length);
+    cluster = await startCluster(NAME, 72, NODES.length, MANAGERS.length, [], { datastore: "embedded" });
     at("node1", "network", "create", "--driver", "overlay", "--subnet", "10.72.0.0/24", "net");
     for (const [name, image] of [
       ["web", ["localhost/web:1"]],

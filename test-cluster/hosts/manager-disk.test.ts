@@ -9,7 +9,7 @@ describe("a manager whose log has a disk of its own", function () {
   this.timeout(180_000);
   let cluster = null;
   before(async () => {
-    cluster = await startCluster("tswlogdisk", 206, 1, 1);
+    cluster = await startCluster("tswlogdisk", 206, 1, 1, [], { datastore: "embedded" });
   });
   after(() => cluster?.down());
 

@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { promisify } from "node:util";
 import type { Fault } from "#test-cluster/nemesis/plan.ts";
 import { ROOT, type TestCluster } from "#test-cluster/netns/cluster.ts";
+import type { HostLayout } from "#test-cluster/netns/layout.ts";
 import { cgroupProcesses, isAlive, sleep } from "#test-cluster/netns/system.ts";
 
 /** The size of a node's data disk. Images need some of it. */
@@ -31,7 +32,7 @@ export const smallDisk = (cluster: TestCluster, name: string): void => {
   );
 };
 
-const signal = (pids: readonly number[], name: NodeJS.Signals): void => {
+export const signal = (pids: readonly number[], name: NodeJS.Signals): void => {
   for (const pid of pids) if (pid !== 0 && isAlive(pid)) process.kill(pid, name);
 };
 
@@ -39,20 +40,28 @@ const dead = async (pids: readonly number[]): Promise<void> => {
   while (pids.some((pid) => pid !== 0 && isAlive(pid))) await sleep(10);
 };
 
-const cut = ({ cluster, name }: Victim, rules: readonly string[]): void => {
+/** Returns a script for nft. Each rule begins with its chain, `input` or `output`. */
+export const addRules = (rules: readonly string[]): string => {
   const chains = ["input", "output"].map(
     (hook) => `add chain inet ${TABLE} ${hook} { type filter hook ${hook} priority -300; }`,
   );
-  cluster.onHost(
-    name,
-    "nft",
-    [`add table inet ${TABLE}`, ...chains, ...rules.map((r) => `add rule inet ${TABLE} ${r}`)].join("; "),
-  );
+  return [`add table inet ${TABLE}`, ...chains, ...rules.map((r) => `add rule inet ${TABLE} ${r}`)].join("; ");
+};
+
+export const REMOVE_RULES = `add table inet ${TABLE}; delete table inet ${TABLE}`;
+
+export const rulesAgainst = ({ ipv4 }: HostLayout): string[] => [
+  `input ip saddr ${ipv4} drop`,
+  `output ip daddr ${ipv4} drop`,
+];
+
+const cut = ({ cluster, name }: Victim, rules: readonly string[]): void => {
+  cluster.onHost(name, "nft", addRules(rules));
 };
 
 /** Removes all firewall rules of the faults, if there are any. */
 export const removeRules = (cluster: TestCluster, name: string): void => {
-  cluster.onHost(name, "nft", `add table inet ${TABLE}; delete table inet ${TABLE}`);
+  cluster.onHost(name, "nft", REMOVE_RULES);
 };
 
 const filler = (cluster: TestCluster, name: string): string => join(cluster.node(name).dir, "data/filler");
@@ -121,10 +130,7 @@ export const inflict = async (victim: Victim, { kind }: Fault): Promise<() => Pr
       cut(victim, [`output oifname "eth0" drop`]);
       return async () => removeRules(cluster, name);
     case "split":
-      cut(victim, [
-        `input ip saddr ${cluster.node(other).ipv4} drop`,
-        `output ip daddr ${cluster.node(other).ipv4} drop`,
-      ]);
+      cut(victim, rulesAgainst(cluster.node(other)));
       return async () => removeRules(cluster, name);
     case "full-disk":
       fillDisk(cluster, name);

@@ -3,12 +3,14 @@
 //   node test-cluster/nemesis/main.ts [--agents] [--minutes 10] [--nodes 3] [--seed N]
 //
 // All nodes are managers. With --agents there is one manager, and the faults hit the agents of the workers.
-import { cpSync, mkdirSync } from "node:fs";
+// DATASTORE=etcd in the environment keeps the state in etcd.
+import { mkdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { agentNemesisCluster, runAgentNemesis } from "#test-cluster/nemesis/agents.ts";
 import { nemesisCluster, runNemesis } from "#test-cluster/nemesis/nemesis.ts";
-import { findCluster, ROOT } from "#test-cluster/netns/cluster.ts";
+import { findCluster, keepLogs, ROOT } from "#test-cluster/netns/cluster.ts";
+import { datastoreFromEnvironment } from "#test-cluster/netns/datastore.ts";
 
 const NAME = "tswnem";
 const NUMBER = 73;
@@ -23,7 +25,12 @@ const { values } = parseArgs({
 });
 const print = (line: string): void => void process.stdout.write(`${line}\n`);
 const [seed, nodes] = [Number(values.seed), Number(values.nodes)];
-print(`seed ${seed}, ${nodes} nodes, ${values.minutes} minutes`);
+try {
+  print(`seed ${seed}, ${nodes} nodes, ${values.minutes} minutes, datastore ${datastoreFromEnvironment()}`);
+} catch (error) {
+  process.stderr.write(`${(error as Error).message}\n`);
+  process.exit(1);
+}
 
 await findCluster(NAME)?.down();
 const cluster = await (values.agents ? agentNemesisCluster : nemesisCluster)(NAME, NUMBER, nodes);
@@ -40,9 +47,10 @@ try {
   for (const problem of problems) print(`PROBLEM: ${problem}`);
   if (failed) {
     const kept = join(ROOT, `build/nemesis-${seed}`);
+    rmSync(kept, { recursive: true, force: true });
     mkdirSync(kept, { recursive: true });
-    for (const { name, dir } of cluster.layout.nodes) cpSync(join(dir, "agent.log"), join(kept, `${name}.log`));
-    print(`saved the agents' logs in ${kept}`);
+    keepLogs(cluster.layout, kept);
+    print(`saved the logs in ${kept}`);
   } else print("no problems found");
 } finally {
   await cluster.down();

@@ -1,6 +1,6 @@
 // Injects random faults into real managers and agents while clients read and write. The clients' history must be
 // linearizable, no acknowledged write may be lost, watch streams must be complete, every call must be answered, and the
-// cluster must work after the faults.
+// cluster must work after the faults. If the state is in etcd, its members get faults too.
 import { TswarmError } from "#base/errors.ts";
 import { seededRandom } from "#base/random.ts";
 import { ControlDefinition, type NodeView } from "#proto/gen/control.ts";
@@ -9,11 +9,14 @@ import { createClient, openChannel, type RpcClient } from "#proto/rpc/client.ts"
 import { checkLinearizable } from "#test-cluster/linearizability/check.ts";
 import type { Model, Operation } from "#test-cluster/linearizability/model.ts";
 import { appendModel, compareAndSetModel } from "#test-cluster/linearizability/models.ts";
+import { runEtcdFault } from "#test-cluster/nemesis/etcd-faults.ts";
+import { drawEtcdFaults } from "#test-cluster/nemesis/etcd-plan.ts";
 import { changeRole, heal, inflict, smallDisk } from "#test-cluster/nemesis/inflict.ts";
 import { describeFault, drawPlan, type Fault } from "#test-cluster/nemesis/plan.ts";
 import { startWatchers } from "#test-cluster/nemesis/watchers.ts";
 import { type Call, startWorkload, type Workload } from "#test-cluster/nemesis/workload.ts";
 import { createCluster, type TestCluster } from "#test-cluster/netns/cluster.ts";
+import { findEtcd } from "#test-cluster/netns/etcd.ts";
 import { formCluster } from "#test-cluster/netns/form.ts";
 import { sleep } from "#test-cluster/netns/system.ts";
 
@@ -24,6 +27,7 @@ import { sleep } from "#test-cluster/netns/system.ts";
 const ANSWER_MS = 40_000;
 const RECOVER_MS = 60_000;
 const CLIENTS = 12;
+const MIN_WRITES_PER_SECOND = 1;
 
 export type Options = {
   readonly seed: number;
@@ -99,6 +103,7 @@ const retryUntil = async <T>(what: string, limitMs: number, attempt: () => Promi
 
 /** Ends all faults and waits until all nodes are ready and reachable managers that accept writes. */
 const recover = async (cluster: TestCluster): Promise<void> => {
+  await findEtcd(cluster)?.start();
   const names = cluster.layout.nodes.map((node) => node.name);
   await Promise.all(names.map((name) => retryUntil(`${name} runs`, RECOVER_MS, () => heal(cluster, name))));
   let asked = 0;
@@ -120,6 +125,14 @@ const recover = async (cluster: TestCluster): Promise<void> => {
     );
 };
 
+/** Without a leader, the first node takes its place. */
+const indexOf = async (cluster: TestCluster, node: Fault["node"]): Promise<number> => {
+  if (node !== "leader") return node;
+  const leader = await leaderOf(cluster);
+  const found = cluster.layout.nodes.findIndex(({ name }) => name === leader);
+  return Math.max(0, found);
+};
+
 const runFault = async (
   cluster: TestCluster,
   fault: Fault,
@@ -127,12 +140,7 @@ const runFault = async (
   log: (line: string) => void,
 ): Promise<void> => {
   const { nodes } = cluster.layout;
-  let index = fault.node;
-  if (index === "leader") {
-    const leader = await leaderOf(cluster);
-    const found = nodes.findIndex((n) => n.name === leader);
-    index = Math.max(0, found);
-  }
+  const index = await indexOf(cluster, fault.node);
   const name = nodes[index]!.name;
   const other = nodes[(index + fault.other) % nodes.length]!.name;
   log(describeFault(fault, name));
@@ -158,6 +166,13 @@ const unansweredCalls = (calls: readonly Call[], pauses: readonly Pause[]): stri
       return call.to - call.from - excused > ANSWER_MS;
     })
     .map((c) => `${c.node} took ${Math.round(c.to - c.from)} ms for a ${c.what}: ${c.outcome} ${c.message}`);
+
+/** A history without writes passes all other checks. Only those between the first fault and the end of the last one count. */
+const tooFewWrites = ({ written }: Workload, from: number, to: number): string[] => {
+  const count = written.filter(({ at }) => at > from && at < to).length;
+  const least = Math.ceil((MIN_WRITES_PER_SECOND * (to - from)) / 1000);
+  return count < least ? [`only ${count} writes were acknowledged during the faults: expected at least ${least}`] : [];
+};
 
 const checked = <I, O>(model: Model<I, O>, history: readonly Operation<I, O>[]): string[] => {
   const verdict = checkLinearizable(model, history);
@@ -196,17 +211,33 @@ export const runNemesis = async (cluster: TestCluster, { seed, seconds, print }:
   const pauses: Pause[] = [];
   const problems: string[] = [];
   let faults = 0;
-  const lane = async (list: readonly Fault[]): Promise<void> => {
+  let firstFaultAt: number | undefined;
+  const lane = async <F extends Pick<Fault, "pauseMs">>(
+    list: readonly F[],
+    run: (fault: F) => Promise<void>,
+  ): Promise<void> => {
     for (const fault of list) {
       await sleep(fault.pauseMs);
       if (performance.now() - began > seconds * 1000) return;
       faults++;
-      await runFault(cluster, fault, pauses, log);
+      firstFaultAt ??= performance.now();
+      await run(fault);
     }
   };
+  const etcdLane = async (): Promise<void> => {
+    const etcd = findEtcd(cluster);
+    if (etcd === undefined) return;
+    const { nodes } = cluster.layout;
+    await lane(drawEtcdFaults(seed, nodes.length, seconds), async (fault) => {
+      const manager = nodes[await indexOf(cluster, fault.node)]!;
+      await runEtcdFault(etcd, fault, manager, log);
+    }).catch((error) => problems.push(`failed to inject a fault into etcd: ${reasonOf(error)}`));
+  };
   try {
-    await Promise.all(plan.lanes.map(lane));
+    const lanes = plan.lanes.map((list) => lane(list, (fault) => runFault(cluster, fault, pauses, log)));
+    await Promise.all([...lanes, etcdLane()]);
     const ended = performance.now();
+    problems.push(...tooFewWrites(workload, firstFaultAt ?? began, ended));
     await recover(cluster);
     log(`recovered ${Math.round(performance.now() - ended)} ms after the last fault`);
   } catch (error) {

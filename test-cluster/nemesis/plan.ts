@@ -50,6 +50,11 @@ const LANES: readonly (readonly Kind[])[] = [
 const mixOf = (kinds: readonly Kind[], random: Random): Kind[] =>
   kinds.flatMap((kind) => Array.from({ length: 1 + random.int(4) }, () => kind));
 
+export const drawTimes = (random: Random): Pick<Fault, "pauseMs" | "durationMs"> => ({
+  pauseMs: 500 + random.int(4_000),
+  durationMs: random.int(4) === 0 ? 8_000 + random.int(5_000) : 500 + random.int(4_000),
+});
+
 export const drawPlan = (seed: number, nodes: number, seconds: number): Plan => {
   const lane = (kinds: readonly Kind[], number: number): Fault[] => {
     const random = seededRandom(seed * LANES.length + number);
@@ -60,8 +65,7 @@ export const drawPlan = (seed: number, nodes: number, seconds: number): Plan => 
         kind: mix[random.int(mix.length)]!,
         node: random.int(2) === 0 ? "leader" : random.int(nodes),
         other: 1 + random.int(nodes - 1),
-        pauseMs: 500 + random.int(4_000),
-        durationMs: random.int(4) === 0 ? 8_000 + random.int(5_000) : 500 + random.int(4_000),
+        ...drawTimes(random),
       };
       faults.push(fault);
       ms += fault.pauseMs + fault.durationMs;

@@ -93,7 +93,8 @@ const makeSwitch = ({ switchNetns: ns }: ClusterLayout): void => {
   run("ip", ["-n", ns, "link", "set", "br0", "up"]);
 };
 
-const keepLogs = ({ nodes, etcdHosts }: ClusterLayout, folder: string): void => {
+/** Appends the logs of agents and of etcd to files in `folder`, if that exists. */
+export const keepLogs = ({ nodes, etcdHosts }: ClusterLayout, folder: string): void => {
   const keep = (name: string, log: string): void => {
     if (existsSync(log) && existsSync(folder)) appendFileSync(join(folder, `${name}.log`), readFileSync(log));
   };
