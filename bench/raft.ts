@@ -1,17 +1,29 @@
-// Measures puts of 256 bytes by 1, 16, 64 and 256 clients to three raft members in three processes, which write to a
-// real disk. Compares them with Debian's etcd if it is installed (apt-get install etcd-server), and with the lower
-// bound of floor.ts. The systems are measured alternately, so that other load on the machine affects all of them.
+// Measures puts of 256 bytes by 1, 16, 64 and 256 clients. All systems write to a real disk, and none uses TLS:
+// - raft: three members of the embedded log in three processes, behind a put service on node:http2 or on grpc-js
+// - log in etcd: the same three processes and service, with three members of etcd. The CPU time is that of all six
+// - etcd alone: three other members, whose leader gets the puts directly
+// - floor: the lower bound of floor.ts
+// The systems are measured alternately, so that other load on the machine affects all of them.
 // Usage, as root: node bench/raft.ts [seconds per run = 2] [rounds = 5] [clients = 1,16,64,256]
 import fs from "node:fs";
 import path from "node:path";
+import { etcdProgram, TestEtcd } from "#control-plane/etcd-log/testing/etcd-server.ts";
 import { spread } from "./measure/figures.ts";
 import { floorLoad, startFloor } from "./measure/floor.ts";
 import { type Load, openPutClient } from "./measure/put-client.ts";
-import { cpuMicros, grpcPort, http2Port, leaderOf, MEMBERS, startEtcd, startMember } from "./measure/put-cluster.ts";
+import {
+  cpuMicros,
+  grpcPort,
+  http2Port,
+  leaderOf,
+  MEMBERS,
+  type PutMember,
+  startMember,
+} from "./measure/put-cluster.ts";
 import { enterOwnNamespace, inSandbox } from "./measure/sandbox.ts";
 
 const OWN = 2100;
-const ETCD = 2200;
+const IN_ETCD = 2200;
 const FLOOR = 2300;
 /** The time until V8 has compiled the hot paths: once with 64 clients, and again for each number of clients. */
 const WARM_UP_SECONDS = { all: 6, each: 3 };
@@ -59,6 +71,17 @@ const report = (name: string, clients: number, results: readonly Result[]): void
   );
 };
 
+const leaderPortOf = async ({ endpoints }: TestEtcd): Promise<number> => {
+  for (const endpoint of endpoints) {
+    const url = new URL(`http://${endpoint}/metrics`);
+    if (/^etcd_server_is_leader 1$/m.test(await (await fetch(url)).text())) return Number(url.port);
+  }
+  throw new Error("etcd has no leader");
+};
+
+// These may have to be downloaded, which is impossible in the namespace.
+etcdProgram("etcd");
+etcdProgram("etcdctl");
 enterOwnNamespace();
 await inSandbox(async ({ dir, children }) => {
   const [seconds, rounds] = [Number(process.argv[2] ?? 2), Number(process.argv[3] ?? 5)];
@@ -71,15 +94,31 @@ await inSandbox(async ({ dir, children }) => {
   const own = await openPutClient(http2Port(OWN, leader.raftId));
   const ownGrpc = await openPutClient(grpcPort(OWN, leader.raftId));
   const systems: System[] = [
-    { name: "tswarm (http2 edge)", pids, load: own.load },
-    { name: "tswarm (grpc-js edge)", pids, load: ownGrpc.load },
+    { name: "raft", pids, load: own.load },
+    { name: "raft (grpc-js edge)", pids, load: ownGrpc.load },
   ];
-  const etcd = await startEtcd(dir, ETCD);
-  if (etcd) {
-    children.push(...etcd.map((m) => m.child));
-    const { load } = await openPutClient(etcd[0]!.clientPort);
-    systems.push({ name: "etcd", pids: etcd.map((m) => m.child.pid!), load });
-  } else console.log("etcd is not installed. To compare with it: apt-get install etcd-server");
+  const startEtcd = async (): Promise<TestEtcd> => {
+    const etcd = await new TestEtcd({ members: MEMBERS.length, parent: dir }).start();
+    children.push(...etcd.processes);
+    return etcd;
+  };
+  const [store, alone] = [await startEtcd(), await startEtcd()];
+  const datastore = store.datastore();
+  const inEtcd: PutMember[] = [];
+  for (const id of MEMBERS) inEtcd.push(await startMember(id, dir, IN_ETCD, datastore));
+  children.push(...inEtcd.map((m) => m.child));
+  systems.push(
+    {
+      name: "log in etcd",
+      pids: [...inEtcd.map((m) => m.child), ...store.processes].map((c) => c.pid!),
+      load: (await openPutClient(http2Port(IN_ETCD, (await leaderOf(inEtcd)).raftId))).load,
+    },
+    {
+      name: "etcd alone",
+      pids: alone.processes.map((c) => c.pid!),
+      load: (await openPutClient(await leaderPortOf(alone))).load,
+    },
+  );
   const floor = await startFloor(path.join(dir, "floor"), FLOOR);
   children.push(floor);
   systems.push({ name: "floor", pids: [floor.pid!], load: (c, s) => floorLoad(FLOOR, c, s) });
@@ -102,12 +141,10 @@ await inSandbox(async ({ dir, children }) => {
     const rate = (i: number) => spread(results[i]!.map((r) => r.perSecond)).median;
     const latency = (i: number) => spread(results[i]!.map((r) => r.p50)).median;
     const last = systems.length - 1;
-    const comparison = etcd
-      ? `${(rate(0) / rate(2)).toFixed(2)} (grpc-js ${(rate(1) / rate(2)).toFixed(2)}) × etcd, `
-      : "";
+    const ratios = [2, 3].map((i) => `${(rate(0) / rate(i)).toFixed(2)} × ${systems[i]!.name}`).join(", ");
     const floors = `${(rate(0) / rate(last)).toFixed(3)} × the floor's puts, ${(latency(0) / latency(last)).toFixed(1)} × its latency`;
-    console.log(`${"".padEnd(22)} ${String(clients).padStart(7)} tswarm: ${comparison}${floors}`);
+    console.log(`${"".padEnd(22)} ${String(clients).padStart(7)} raft: ${ratios}, ${floors}`);
   }
   const after = await Promise.all(members.map((m) => m.status()));
-  console.log(`elections under load: ${Math.max(...after.map((s) => s.term)) - term}`);
+  console.log(`elections of raft under load: ${Math.max(...after.map((s) => s.term)) - term}`);
 });

@@ -1,10 +1,10 @@
-// Starts three raft members with a put service, each in its own process on the loopback interface, or three members of
-// etcd.
-import { type ChildProcess, fork, spawn } from "node:child_process";
+// Starts three members of a log with a put service, each in its own process on the loopback interface.
+import { type ChildProcess, fork } from "node:child_process";
 import { once } from "node:events";
-import { existsSync, readFileSync } from "node:fs";
+import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import type { Peer } from "#control-plane/raft-host/peers.ts";
+import type { Datastore } from "#proto/gen/datastore.ts";
 import { sleep } from "#test-cluster/netns/system.ts";
 
 export const MEMBERS = [1, 2, 3] as const;
@@ -35,9 +35,16 @@ export type PutMember = {
 
 /**
  * Starts a member and resolves when it accepts requests. Uses an existing data directory below `root` if there is one.
+ * With `datastore`, the log is in etcd.
  */
-export const startMember = async (raftId: number, root: string, base: number): Promise<PutMember> => {
-  const child = fork(join(import.meta.dirname, "put-member.ts"), [String(raftId), root, String(base)]);
+export const startMember = async (
+  raftId: number,
+  root: string,
+  base: number,
+  datastore?: Datastore,
+): Promise<PutMember> => {
+  const args = [String(raftId), root, String(base), datastore ? JSON.stringify(datastore) : ""];
+  const child = fork(join(import.meta.dirname, "put-member.ts"), args);
   await Promise.race([
     once(child, "message"),
     once(child, "exit").then(([code]) => Promise.reject(new Error(`member ${raftId} ended (${code})`))),
@@ -57,46 +64,5 @@ export const leaderOf = async (members: readonly PutMember[]): Promise<PutMember
   for (;;) {
     for (const member of members) if ((await member.status()).isLeader) return member;
     await sleep(20);
-  }
-};
-
-export type EtcdMember = { readonly child: ChildProcess; readonly clientPort: number };
-
-/**
- * Starts three members of etcd with its default settings. Returns the leader first. Undefined when etcd is not
- * installed.
- */
-export const startEtcd = async (root: string, base: number): Promise<EtcdMember[] | undefined> => {
-  if (!existsSync("/usr/bin/etcd")) return undefined;
-  const peer = (id: number) => `http://127.0.0.1:${base + id}`;
-  const client = (id: number) => base + 10 + id;
-  const members = MEMBERS.map((id): EtcdMember => {
-    const flags = {
-      name: `e${id}`,
-      "data-dir": join(root, `e${id}`),
-      "listen-peer-urls": peer(id),
-      "initial-advertise-peer-urls": peer(id),
-      "listen-client-urls": `http://127.0.0.1:${client(id)}`,
-      "advertise-client-urls": `http://127.0.0.1:${client(id)}`,
-      "initial-cluster": MEMBERS.map((m) => `e${m}=${peer(m)}`).join(),
-      "log-level": "error",
-    };
-    const args = Object.entries(flags).map(([name, value]) => `--${name}=${value}`);
-    const child = spawn("/usr/bin/etcd", args, { stdio: ["ignore", "ignore", "ignore"], env: {} });
-    return { child, clientPort: client(id) };
-  });
-  for (const deadline = Date.now() + 20_000; ; await sleep(100)) {
-    for (const member of members)
-      if (await isEtcdLeader(member.clientPort)) return [member, ...members.filter((m) => m !== member)];
-    if (Date.now() > deadline) throw new Error("etcd has not elected a leader within 20 s");
-  }
-};
-
-const isEtcdLeader = async (port: number): Promise<boolean> => {
-  try {
-    const metrics = await (await fetch(`http://127.0.0.1:${port}/metrics`)).text();
-    return /^etcd_server_is_leader 1$/m.test(metrics);
-  } catch {
-    return false;
   }
 };

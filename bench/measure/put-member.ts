@@ -1,15 +1,9 @@
-// Runs a raft member with a put service, see put-cluster.ts. Usage: node put-member.ts RAFT-ID DIRECTORY PORT
-import path from "node:path";
+// Runs a member of a log with a put service, see put-cluster.ts.
+// Usage: node put-member.ts RAFT-ID DIRECTORY PORT [DATASTORE-AS-JSON]
 import * as grpc from "@grpc/grpc-js";
-import { silentLogger } from "#base/log.ts";
-import { realClock, systemRandom } from "#base/node/system.ts";
 import type { StateMachine } from "#control-plane/log/log.ts";
-import { grpcTransport } from "#control-plane/raft-host/grpc-transport.ts";
-import { openRaftLog } from "#control-plane/raft-host/raft-log.ts";
-import { raftServiceDefinition, raftServiceHandlers } from "#control-plane/raft-host/raft-service.ts";
-import { allowAll } from "#control-plane/raft-host/testing/authority.ts";
-import { benchKeys } from "./keys.ts";
 import { benchPeers, grpcPort, http2Port, type MemberStatus } from "./put-cluster.ts";
+import { openInEtcd, openWithRaft } from "./put-logs.ts";
 import { addGrpcPut, http2PutServer } from "./put-service.ts";
 
 /** The length of a put request with a key of 16 bytes and a value of 256 bytes. */
@@ -46,31 +40,12 @@ const puts = (): StateMachine => {
 };
 
 const [raftId, root, base] = [Number(process.argv[2]), process.argv[3]!, Number(process.argv[4])];
-const log = await openRaftLog({
-  dir: path.join(root, `m${raftId}`),
-  raftId,
-  clusterId: "bench",
-  initialMembers: { kind: "bootstrap", members: benchPeers(base) },
-  stateMachine: puts(),
-  transport: grpcTransport({
-    credentials: grpc.credentials.createInsecure(),
-    clock: realClock,
-    random: systemRandom,
-    logger: silentLogger,
-  }),
-  keys: benchKeys(),
-  clock: realClock,
-  random: systemRandom,
-  logger: silentLogger,
-  onFatal: (error) => {
-    console.error(error);
-    process.exit(1);
-  },
-});
+const datastore = process.argv[5];
+const member = { raftId, peers: benchPeers(base), stateMachine: puts() };
+const server = new grpc.Server();
+const log = await (datastore ? openInEtcd(member, JSON.parse(datastore)) : openWithRaft(member, root, server));
 
 const propose = (request: Buffer): Promise<number> => log.propose(request);
-const server = new grpc.Server();
-server.addService(raftServiceDefinition, raftServiceHandlers(log.host, allowAll));
 addGrpcPut(server, propose);
 const listening = Promise.withResolvers<void>();
 server.bindAsync(`127.0.0.1:${grpcPort(base, raftId)}`, grpc.ServerCredentials.createInsecure(), (error) =>

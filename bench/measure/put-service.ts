@@ -1,4 +1,4 @@
-// Implements etcd's KV/Put on top of a raft log. A request's bytes are proposed unchanged, and answered when they are
+// Implements etcd's KV/Put on top of a log. A request's bytes are proposed unchanged, and answered when they are
 // applied.
 import { createServer, type Http2Server, type ServerHttp2Stream } from "node:http2";
 import * as grpc from "@grpc/grpc-js";
