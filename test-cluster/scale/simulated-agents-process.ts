@@ -3,6 +3,8 @@
 //
 // Usage: simulated-agents-process.ts TOKEN FIRST COUNT MANAGER…
 // Prints "ready" when all agents have a session. Ends with its standard input.
+// Each line of input is a time in ms since the epoch. The answer is the number of open sessions that began after it.
+import { createInterface } from "node:readline";
 import { TswarmError } from "#base/errors.ts";
 import { newId } from "#base/ids.ts";
 import { silentLogger } from "#base/log.ts";
@@ -48,6 +50,8 @@ const retried = async <T>(call: () => Promise<T>): Promise<T> => {
   }
 };
 
+const acceptedAt = new Map<Session, number>();
+
 const startAgent = async (index: number): Promise<Session> => {
   const [addr, hostname] = [addressOf(index), `simulated${index}`];
   const { keyPem, csrPem } = await createKeyAndRequest();
@@ -69,7 +73,7 @@ const startAgent = async (index: number): Promise<Session> => {
     statuses.set(id, update);
     session.report(update);
   };
-  const session = startSession({
+  const session: Session = startSession({
     clock: realClock,
     random: systemRandom,
     logger: silentLogger,
@@ -78,7 +82,7 @@ const startAgent = async (index: number): Promise<Session> => {
     dial: (address) => openChannel(address, credentials),
     description: async () => describe(hostname),
     statuses: () => [...statuses.values()],
-    onAccepted: () => {},
+    onAccepted: () => void acceptedAt.set(session, Date.now()),
     onAssignments({ put, remove }, applied) {
       const removed = new Set(remove);
       if (removed.size > 0) for (const id of statuses.keys()) if (removed.has(taskKey(id))) statuses.delete(id);
@@ -95,7 +99,10 @@ const startAgent = async (index: number): Promise<Session> => {
 };
 
 process.stdin.once("end", () => process.exit());
-process.stdin.resume();
+createInterface(process.stdin).on("line", (since) => {
+  const open = [...acceptedAt].filter(([session, at]) => at > Number(since) && session.leader() !== undefined);
+  process.stdout.write(`${open.length}\n`);
+});
 
 const sessions: Session[] = [];
 let next = Number(first);

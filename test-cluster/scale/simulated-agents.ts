@@ -1,5 +1,6 @@
 // Starts simulated agents in a process of their own, in the network namespace of the cluster's first node.
 import { type ChildProcess, spawn } from "node:child_process";
+import { once } from "node:events";
 import { join } from "node:path";
 import { type TestCluster, tsctl } from "#test-cluster/netns/cluster.ts";
 
@@ -29,4 +30,11 @@ export const startSimulatedAgents = async (
     agents.once("exit", (code) => reject(new Error(`the simulated agents have ended with code ${code}`)));
   });
   return agents;
+};
+
+/** Counts the agents whose present session began after `since`, in ms since the epoch. */
+export const countSessions = async (agents: ChildProcess, since: number): Promise<number> => {
+  agents.stdin!.write(`${since}\n`);
+  const [answer] = await once(agents.stdout!, "data");
+  return Number(String(answer));
 };
