@@ -20,7 +20,7 @@ import { createServices, REPLICAS, updateServices } from "./measure/managers/ser
 
 const MANAGERS = 3;
 const SETTLE_MS = 5_000;
-const RECONNECT_MS = 90_000;
+const RECONNECT_MS = 150_000;
 
 const parseDatastore = (name: string): DatastoreKind => {
   if (name === "embedded" || name === "etcd") return name;

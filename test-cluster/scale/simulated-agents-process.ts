@@ -50,6 +50,17 @@ const retried = async <T>(call: () => Promise<T>): Promise<T> => {
   }
 };
 
+let lastTurn: Promise<void> = Promise.resolve();
+
+/**
+ * Gives each caller its own turn of the event loop. If all agents connected in the same turn, this process would be
+ * busy until their attempts have timed out, again and again.
+ */
+const ownTurn = (): Promise<void> => {
+  lastTurn = lastTurn.then(() => new Promise((resolve) => setImmediate(resolve)));
+  return lastTurn;
+};
+
 const acceptedAt = new Map<Session, number>();
 
 const startAgent = async (index: number): Promise<Session> => {
@@ -80,7 +91,8 @@ const startAgent = async (index: number): Promise<Session> => {
     addr,
     managers: () => known,
     dial: (address) => openChannel(address, credentials),
-    description: async () => describe(hostname),
+    // A session waits for this before each attempt to connect.
+    description: () => ownTurn().then(() => describe(hostname)),
     statuses: () => [...statuses.values()],
     onAccepted: () => void acceptedAt.set(session, Date.now()),
     onAssignments({ put, remove }, applied) {
