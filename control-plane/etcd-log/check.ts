@@ -11,8 +11,8 @@ import { hasLease, Layout } from "./layout.ts";
 import { PART_BYTES } from "./records.ts";
 
 const CHECK_MS = 4_000;
-/** Room for the keys and conditions of a transaction. */
-const LARGEST_REQUEST = PART_BYTES + 4_096;
+/** Also tests the link: each part must pass within a second. */
+const PROBE_BYTES = (PART_BYTES * CHECK_MS) / 1_000;
 
 function* certificateIssues({ caPem, certPem, keyPem }: Datastore, now: number): Generator<Issue> {
   const noCertificate = "the file has no certificate in PEM format";
@@ -33,7 +33,7 @@ function* certificateIssues({ caPem, certPem, keyPem }: Datastore, now: number):
 const remedyFor = (error: unknown, { tls, prefix }: Datastore): string => {
   switch (failureOf(error)) {
     case "too large":
-      return `Start etcd with a --max-request-bytes of at least ${2 * PART_BYTES}`;
+      return `Start etcd with a --max-request-bytes of at least ${2 * PROBE_BYTES}`;
     case "refused":
       return `Use etcd's client port. If etcd has users, the one that the certificate names must read and write ${prefix}/`;
     case "full":
@@ -49,7 +49,7 @@ const remedyFor = (error: unknown, { tls, prefix }: Datastore): string => {
 const probe = async (datastore: Datastore, endpoint: string): Promise<string | Issue> => {
   const connection = new Connection(datastore, endpoint);
   const key = new Layout(datastore.prefix).key("probe");
-  const request = { compare: [hasLease(key, "1")], success: [{ put: { key, value: Buffer.alloc(LARGEST_REQUEST) } }] };
+  const request = { compare: [hasLease(key, "1")], success: [{ put: { key, value: Buffer.alloc(PROBE_BYTES) } }] };
   try {
     return (await connection.call(KVDefinition, "txn", request, { deadlineMs: CHECK_MS })).header!.clusterId;
   } catch (error) {

@@ -21,7 +21,8 @@ export class EtcdClient {
   readonly layout: Layout;
   readonly #clock: Clock;
   #datastore: Datastore;
-  #connection: Connection;
+  /** The one in use, and those that were still connecting when they were left. */
+  readonly #connections = new Map<string, Connection>();
   #position = 0;
   #isClosed = false;
 
@@ -29,20 +30,34 @@ export class EtcdClient {
     this.layout = new Layout(datastore.prefix);
     this.#clock = clock;
     this.#datastore = datastore;
-    this.#connection = new Connection(datastore, datastore.endpoints[0]!);
   }
 
   get connection(): Connection {
     if (this.#isClosed) throw new EtcdError("refused", "this manager is stopping");
-    return this.#connection;
+    const { endpoints } = this.#datastore;
+    const endpoint = endpoints[this.#position % endpoints.length]!;
+    if (!this.#connections.has(endpoint)) this.#connections.set(endpoint, new Connection(this.#datastore, endpoint));
+    return this.#connections.get(endpoint)!;
   }
 
-  /** Connects to the next endpoint. @param datastore other endpoints or certificates for the same data */
-  reconnect(datastore: Datastore = this.#datastore): void {
-    const { endpoints } = datastore;
-    this.connection.close();
+  /** @param datastore other endpoints or certificates for the same data */
+  reconnect(datastore: Datastore): void {
     this.#datastore = datastore;
-    this.#connection = new Connection(datastore, endpoints[++this.#position % endpoints.length]!);
+    this.#disconnect();
+  }
+
+  #disconnect(): void {
+    for (const connection of this.#connections.values()) connection.close();
+    this.#connections.clear();
+  }
+
+  #moveOn(failed: Connection): void {
+    if (failed !== this.connection) return;
+    this.#position++;
+    failed.endWatches();
+    if (failed.isConnecting) return;
+    failed.close();
+    this.#connections.delete(failed.endpoint);
   }
 
   /** Repeats a call for some seconds, and until it had as many attempts as there are endpoints. */
@@ -58,7 +73,7 @@ export class EtcdClient {
         if (!error.isTransient)
           throw new EtcdError(error.failure, `etcd has refused a request: ${error.message}`, error);
         reasons.set(connection.endpoint, `${connection.endpoint}: ${error.message}`);
-        if (connection === this.#connection) this.reconnect();
+        this.#moveOn(connection);
       }
       if (attempts < this.#datastore.endpoints.length) continue;
       if (this.#clock.monotonic() >= deadline)
@@ -83,7 +98,7 @@ export class EtcdClient {
 
   close(): void {
     this.#isClosed = true;
-    this.#connection.close();
+    this.#disconnect();
   }
 }
 

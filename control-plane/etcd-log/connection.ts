@@ -1,7 +1,7 @@
 // A connection to one member of etcd.
 import { isIP } from "node:net";
 import { checkServerIdentity, createSecureContext } from "node:tls";
-import { type Client, credentials, Metadata } from "@grpc/grpc-js";
+import { type Client, connectivityState, credentials, Metadata, type ServiceError } from "@grpc/grpc-js";
 import type { Datastore } from "#proto/gen/datastore.ts";
 import { type KeyRange, WatchDefinition, type WatchResponse } from "#proto/gen/etcd.ts";
 import { openChannel } from "#proto/rpc/client.ts";
@@ -13,9 +13,13 @@ import {
   type RpcDefinition,
 } from "#proto/rpc/definition.ts";
 import { encodeMessage } from "#proto/rpc/encode.ts";
-import { etcdError } from "./errors.ts";
+import { EtcdError, etcdError } from "./errors.ts";
 
 const ANSWER_MS = 2_000;
+/** Longer than a lookup takes if the first name server is down. */
+const CONNECT_MS = 8_000;
+/** One name may stand for several members. */
+const ANY_ADDRESS = JSON.stringify({ loadBalancingConfig: [{ pick_first: { shuffleAddressList: true } }] });
 
 export type CallOptions = {
   readonly deadlineMs?: number;
@@ -48,6 +52,7 @@ const open = ({ tls, caPem, certPem, keyPem }: Datastore, endpoint: string): Cli
     "grpc.ssl_target_name_override": isIP(host) ? "etcd" : host,
     "grpc.use_local_subchannel_pool": 1,
     "grpc.service_config_disable_resolution": 1,
+    "grpc.service_config": ANY_ADDRESS,
   });
 };
 
@@ -55,13 +60,22 @@ export class Connection {
   readonly endpoint: string;
   readonly #channel: Client;
   readonly #watches = new Set<() => void>();
+  readonly #openedAt = performance.now();
 
   constructor(datastore: Datastore, endpoint: string) {
     this.endpoint = endpoint;
     this.#channel = open(datastore, endpoint);
   }
 
-  /** Makes one attempt. Rejects with an EtcdError. */
+  /** Whether it is worth waiting for, although a call has run out of time. */
+  get isConnecting(): boolean {
+    const state = this.#channel.getChannel().getConnectivityState(false);
+    // grpc-js is IDLE during a slow lookup.
+    const isPending = state === connectivityState.CONNECTING || state === connectivityState.IDLE;
+    return isPending && performance.now() - this.#openedAt < CONNECT_MS;
+  }
+
+  /** Makes one attempt. On a stream, it sends and receives one message. Rejects with an EtcdError. */
   call<D extends RpcDefinition, K extends keyof D["methods"] & string>(
     service: D,
     name: K,
@@ -69,15 +83,20 @@ export class Connection {
     { deadlineMs = ANSWER_MS, isLocal }: CallOptions = {},
   ): Promise<Response<D["methods"][K]>> {
     const limits = { deadline: Date.now() + deadlineMs };
-    return new Promise((resolve, reject) =>
-      this.#channel.makeUnaryRequest(
-        ...route(service, service.methods[name]!),
-        request,
-        headers(isLocal),
-        limits,
-        (error, response) => (error ? reject(etcdError(error)) : resolve(response)),
-      ),
-    );
+    const method = service.methods[name]!;
+    const target = route(service, method);
+    return new Promise((resolve, reject) => {
+      if (!method.requestStream)
+        return void this.#channel.makeUnaryRequest(...target, request, headers(isLocal), limits, (error, response) =>
+          error ? reject(etcdError(error)) : resolve(response),
+        );
+      // etcd's gRPC proxy renews no lease if the stream ends before the response.
+      const stream = this.#channel.makeBidiStreamRequest(...target, headers(isLocal), limits);
+      stream.on("data", resolve).once("data", () => stream.end());
+      stream.on("error", (error: ServiceError) => reject(etcdError(error)));
+      stream.on("end", () => reject(new EtcdError("unanswered", "the stream ended without a response")));
+      stream.write(request);
+    });
   }
 
   /**
@@ -106,9 +125,13 @@ export class Connection {
     });
   }
 
-  /** Ends the watches. Calls in progress continue. */
-  close(): void {
+  endWatches(): void {
     for (const end of this.#watches) end();
+  }
+
+  /** Calls in progress continue. */
+  close(): void {
+    this.endWatches();
     this.#channel.close();
   }
 }

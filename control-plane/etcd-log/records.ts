@@ -14,8 +14,8 @@ import { inconsistent } from "./errors.ts";
 import type { Layout } from "./layout.ts";
 import type { Manifest } from "./manifest.ts";
 
-/** A third of etcd's default limit for a request. Large requests delay those of other clients. */
-export const PART_BYTES: number = 512 << 10;
+/** Far below etcd's limit for a request, because the renewal of a lease waits behind it on a slow link. */
+export const PART_BYTES: number = 128 << 10;
 
 const PURPOSE = "etcd record 1";
 const SALT_AT = 8;

@@ -2159,13 +2159,12 @@ export const LeaseDefinition = {
       responseStream: false,
       options: {},
     },
-    /** A stream in etcd. With one message in each direction, that is the same on the wire. */
     leaseKeepAlive: {
       name: "LeaseKeepAlive",
       requestType: LeaseId as typeof LeaseId,
-      requestStream: false,
+      requestStream: true,
       responseType: LeaseResponse as typeof LeaseResponse,
-      responseStream: false,
+      responseStream: true,
       options: {},
     },
   },

@@ -12,13 +12,17 @@ export type Relay = {
   close(): void;
 };
 
-export const startRelay = async (target: string): Promise<Relay> => {
+export const startRelay = async (target: string, bytesPerMs?: number): Promise<Relay> => {
   const sources = { requests: [] as Socket[], responses: [] as Socket[] };
   const sockets = (): Socket[] => Object.values(sources).flat();
   let isCut = false;
   const forward = (from: Socket, to: Socket): Socket =>
     from
-      .on("data", (data) => to.write(data))
+      .on("data", (data) => {
+        if (bytesPerMs === undefined) return void to.write(data);
+        from.pause();
+        setTimeout(() => to.write(data, () => from.resume()), data.length / bytesPerMs);
+      })
       .on("close", () => to.end())
       .on("error", () => {});
   const server = createServer({ noDelay: true }, (client) => {
