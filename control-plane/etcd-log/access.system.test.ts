@@ -89,6 +89,12 @@ describe("access to the log in an etcd with TLS and users", function () {
       expect(error.message).to.match(expected);
     });
 
+  it("reports it if this version of etcd does not let the user compact", async () => {
+    const { lacksCompaction } = await inspectDatastore(managers.datastore);
+    const answer = await etcd.ctl("compact", "1").catch(({ stderr }) => stderr);
+    expect(lacksCompaction).to.equal(answer.includes("permission denied"));
+  });
+
   it("shows etcd no entry, snapshot or address", async () => {
     await managers.bootstrap(2);
     const leader = await managers.leader();

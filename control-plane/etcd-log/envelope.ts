@@ -1,5 +1,5 @@
 // Encrypts a text for the holder of a secret, with only a public key (X25519, then a sealed box). So the leader can give new
-// data keys to a manager that is down, and a removed manager knows nothing that opens them.
+// data keys to a manager that is down, without knowing that manager's secret.
 
 import { createPrivateKey, createPublicKey, diffieHellman, type KeyObject, randomBytes } from "node:crypto";
 import { attempt } from "#base/attempt.ts";

@@ -11,6 +11,7 @@ export type Failure =
   /** The write that exceeds the quota gets this error, and may take effect nevertheless. */
   | "full"
   | "compacted"
+  | "future revision"
   | "no such lease"
   | "too large"
   | "refused";
@@ -43,6 +44,7 @@ export const ignoring =
 const BY_TEXT: readonly (readonly [RegExp, Failure])[] = [
   [/database space exceeded/, "full"],
   [/has been compacted/, "compacted"],
+  [/is a future revision/, "future revision"],
   [/lease not found/, "no such lease"],
   [/request is too large|larger than max/, "too large"],
   [/^No connection established|^Name resolution failed|too many requests|not supported for learner/, "unreachable"],

@@ -17,7 +17,7 @@ export const memberWarnings = ({ members }: DatastoreStatus): string[] =>
     .map(([error, affected]) => `etcd at ${affected.map(({ address }) => address).join(", ")}: ${error}.`);
 
 export const datastoreAdvice = (
-  { certificateExpiresAt: expiresAt }: DatastoreStatus,
+  { certificateExpiresAt: expiresAt, lacksCompaction }: DatastoreStatus,
   cluster: Cluster | undefined,
   managers: number,
   now: number,
@@ -27,6 +27,10 @@ export const datastoreAdvice = (
     advice.push(
       `the certificate for etcd ${expiresAt < now ? "has expired" : "expires"} on ${new Date(expiresAt).toISOString()}. ` +
         "Replace it with `tsctl cluster update --datastore-cert FILE --datastore-key FILE`.",
+    );
+  if (lacksCompaction)
+    advice.push(
+      "etcd does not let the managers compact its history. It fills up unless it runs with --auto-compaction-retention.",
     );
   if (managers === 2 && cluster?.spec?.floating?.addresses.length)
     advice.push("floating addresses need a majority of the managers, also with etcd. Promote a third.");

@@ -33,6 +33,8 @@ export interface DatastoreStatus {
   members: DatastoreMember[];
   /** ms; 0 without a client certificate */
   certificateExpiresAt: number;
+  /** the managers may not compact etcd, and nobody else has done it */
+  lacksCompaction: boolean;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -201,7 +203,7 @@ export const Datastore: MessageFns<Datastore> = {
 };
 
 function createBaseDatastoreStatus(): DatastoreStatus {
-  return { endpoints: [], prefix: "", tls: false, members: [], certificateExpiresAt: 0 };
+  return { endpoints: [], prefix: "", tls: false, members: [], certificateExpiresAt: 0, lacksCompaction: false };
 }
 
 export const DatastoreStatus: MessageFns<DatastoreStatus> = {
@@ -220,6 +222,9 @@ export const DatastoreStatus: MessageFns<DatastoreStatus> = {
     }
     if (message.certificateExpiresAt !== 0) {
       writer.uint32(40).uint64(message.certificateExpiresAt);
+    }
+    if (message.lacksCompaction !== false) {
+      writer.uint32(48).bool(message.lacksCompaction);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -285,6 +290,14 @@ export const DatastoreStatus: MessageFns<DatastoreStatus> = {
             message.certificateExpiresAt = longToNumber(reader.uint64());
             continue;
           }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.lacksCompaction = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -319,6 +332,7 @@ export const DatastoreStatus: MessageFns<DatastoreStatus> = {
     message.tls = object.tls ?? false;
     message.members = object.members?.map((e) => DatastoreMember.fromPartial(e)) || [];
     message.certificateExpiresAt = object.certificateExpiresAt ?? 0;
+    message.lacksCompaction = object.lacksCompaction ?? false;
     return message;
   },
 };
