@@ -49,6 +49,8 @@ export type Heartbeats = {
   expect(nodeIds: Iterable<string>, formerLeader: string | undefined): void;
   /** Must be called when a node is removed. */
   forget(nodeId: string): void;
+  /** For how long a node has not been heard, in ms. Undefined if it is down. */
+  silenceOf(nodeId: string): number | undefined;
   stop(): void;
 };
 
@@ -104,6 +106,10 @@ export const createHeartbeats = ({ clock, periodMs, onSilent }: HeartbeatOptions
     },
     forget: (nodeId) => {
       deadlines.delete(nodeId);
+    },
+    silenceOf: (nodeId) => {
+      const deadline = deadlines.get(nodeId);
+      return deadline && clock.monotonic() - deadline.heardAt;
     },
     stop: () => {
       cancel?.();

@@ -129,6 +129,10 @@ export class Connections {
     throw new TswarmError("not_leader", "this manager is not the leader", { leaderAddr });
   }
 
+  silenceOf(nodeId: string): number | undefined {
+    return this.#heartbeats?.silenceOf(nodeId);
+  }
+
   isAwaited(nodeId: string): boolean {
     return this.#awaited.has(nodeId);
   }

@@ -53,6 +53,8 @@ export type Dispatcher = {
   caughtUp(nodeId: string, limitMs: number): Promise<boolean>;
   /** The number of agents with a session. */
   readonly sessions: () => number;
+  /** For how long a node has not been heard, in ms. Undefined if it is down. */
+  silenceOf(nodeId: string): number | undefined;
   /** Sends every agent the managers' addresses. */
   announceManagers(): void;
 };
@@ -218,6 +220,7 @@ export const createDispatcher = (options: ConnectionOptions): Dispatcher => {
     },
     caughtUp: (nodeId, limitMs) => views.caughtUp(nodeId, limitMs),
     sessions: () => connections.sessions.size,
+    silenceOf: (nodeId) => connections.silenceOf(nodeId),
     announceManagers() {
       for (const nodeId of connections.sessions.keys()) connections.nodeChanged(nodeId);
     },

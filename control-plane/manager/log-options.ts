@@ -1,15 +1,17 @@
 // What opening a manager's log needs, and what it returns.
+
 import type { ChannelCredentials, Server } from "@grpc/grpc-js";
 import type { Clock } from "#base/clock.ts";
 import type { Logger } from "#base/log.ts";
 import type { Membership } from "#base/node/identity-files.ts";
 import type { Random } from "#base/random.ts";
+import type { Dispatcher } from "#control-plane/dispatcher/dispatcher.ts";
 import type { ReplicatedLog } from "#control-plane/log/log.ts";
 import type { ManagerConfig } from "#control-plane/manager/config.ts";
 import type { DatastoreAccess } from "#control-plane/quorum/datastore.ts";
 import type { DataKeys } from "#control-plane/raft-host/keys.ts";
 import type { LeaderComponent } from "#control-plane/replicated/leadership.ts";
-import type { ReplicatedState } from "#control-plane/replicated/replicated-state.ts";
+import type { CommitHook, ReplicatedState } from "#control-plane/replicated/replicated-state.ts";
 
 export type OpenLog = {
   readonly config: ManagerConfig;
@@ -37,7 +39,8 @@ export type ManagerLog = {
   /** False for a member that has just joined. */
   readonly isRestarted: boolean;
   readonly logBytes: () => number;
-  readonly leaderComponents: readonly LeaderComponent[];
+  readonly leaderComponents: (dispatcher: Dispatcher) => LeaderComponent[];
+  readonly aroundCommit?: CommitHook;
   /** Absent with the embedded log. */
   readonly datastore?: DatastoreAccess;
 };

@@ -135,7 +135,7 @@ const main = async (): Promise<void> => {
 
   const refusals = createRefusals(realClock, logger);
   let leadership: Leadership | undefined;
-  const { log, isRestarted, logBytes, leaderComponents, datastore } = await openManagerLog({
+  const { log, isRestarted, logBytes, leaderComponents, aroundCommit, datastore } = await openManagerLog({
     config,
     identity,
     credentials,
@@ -155,7 +155,7 @@ const main = async (): Promise<void> => {
       agent.send("removed");
     },
   });
-  replicated.attach(log);
+  replicated.attach(log, aroundCommit);
 
   const dispatcher = createDispatcher({
     replicated,
@@ -191,7 +191,7 @@ const main = async (): Promise<void> => {
     log,
     [
       { start: () => bootstrapCluster(config.dataDir, replicated), stop: () => {} },
-      ...leaderComponents,
+      ...leaderComponents(dispatcher),
       leaderLoop,
       dispatcher,
       managerMembership({ log, state: replicated.state, dispatcher, clock: realClock, logger }),

@@ -11,15 +11,16 @@ import { inspectDatastore } from "#control-plane/etcd-log/inspect.ts";
 import { readMemberFile, writeMemberFile } from "#control-plane/etcd-log/member-file.ts";
 import { readManifest } from "#control-plane/etcd-log/replica.ts";
 import { raftAuthority } from "#control-plane/identity/raft-authority.ts";
+import { yieldWhenIsolated } from "#control-plane/manager/isolated-leader.ts";
 import type { ManagerLog, OpenLog } from "#control-plane/manager/log-options.ts";
+import { followRecoverySecret } from "#control-plane/manager/recovery-secret.ts";
 import type { DatastoreAccess } from "#control-plane/quorum/datastore.ts";
 import { nodeDisk } from "#control-plane/raft-host/node-disk.ts";
 import { raftServiceDefinition } from "#control-plane/raft-host/raft-service.ts";
 import { liveFolder } from "#control-plane/recovery/folder-swap.ts";
-import type { LeaderComponent } from "#control-plane/replicated/leadership.ts";
 import type { Datastore } from "#proto/gen/datastore.ts";
 import type { JoinRaftRequest, JoinRaftResponse } from "#proto/gen/raft.ts";
-import { changedDatastore, recoverySecretOf } from "#proto/model/datastore.ts";
+import { changedDatastore } from "#proto/model/datastore.ts";
 import { toServiceError } from "#proto/rpc/status.ts";
 
 /** After this time a manager starts without the state, so that it can say what is wrong with etcd. */
@@ -76,26 +77,8 @@ const serveJoins = (
   for (const server of servers) server.addService({ join: raftServiceDefinition.join }, { join });
 };
 
-/** A write that fails ends the term, so the next leader repeats it. */
-const followRecoverySecret = ({ replicated: { state }, logger }: OpenLog, log: EtcdLog): LeaderComponent => {
-  let unwatch: (() => void) | undefined;
-  const update = (): void =>
-    void log
-      .setRecoverySecret(recoverySecretOf(state.cluster()!))
-      .catch((error) => logger.warn("failed to change the keys of the data in etcd", { error }));
-  return {
-    start() {
-      unwatch = state.watch(({ events }) => {
-        if (events.some(({ table }) => table === "cluster")) update();
-      });
-      update();
-    },
-    stop: () => unwatch?.(),
-  };
-};
-
 export const openDatastoreLog = async (options: OpenLog, isRestarted: boolean): Promise<ManagerLog> => {
-  const { config, identity, keys, replicated, clock } = options;
+  const { config, identity, keys, replicated, clock, logger } = options;
   const dir = liveFolder(config.dataDir);
   nodeDisk.lock(dir);
   let member = readMemberFile(dir, keys);
@@ -116,11 +99,14 @@ export const openDatastoreLog = async (options: OpenLog, isRestarted: boolean): 
     client.reconnect(datastore);
     return { datastore, others: members.filter(({ raftId }) => raftId !== member.raftId) };
   };
+  const { state } = replicated;
+  const secret = followRecoverySecret(state, log, logger);
   return {
     log,
     isRestarted,
     logBytes: log.logBytes,
-    leaderComponents: [followRecoverySecret(options, log)],
+    leaderComponents: (dispatcher) => [secret, yieldWhenIsolated({ log, state, dispatcher, clock, logger })],
+    aroundCommit: secret.aroundCommit,
     datastore: { status: () => inspectDatastore(member.datastore), update },
   };
 };

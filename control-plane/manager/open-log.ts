@@ -73,7 +73,7 @@ const openEmbeddedLog = async (
   });
   for (const server of servers) server.addService(raftServiceDefinition, raftServiceHandlers(log.host, authority));
   const logBytes = (): number => folderBytes(join(dir, "wal"));
-  return { log, isRestarted: log.health().lastIndex > 0, logBytes, leaderComponents: [] };
+  return { log, isRestarted: log.health().lastIndex > 0, logBytes, leaderComponents: () => [] };
 };
 
 /** Most clusters never load it. */

@@ -41,6 +41,9 @@ export type WriteOptions = {
   readonly user?: string;
 };
 
+/** For work that must precede or follow a command. `commit` proposes it, and resolves with its index. */
+export type CommitHook = (command: Command, commit: () => Promise<number>) => Promise<number>;
+
 export type ReplicatedState = {
   readonly state: State;
   /** What happened recently, for users. */
@@ -50,7 +53,7 @@ export type ReplicatedState = {
    * Connects the log, which must have been opened with `machine`. Until then, writes and barriers reject with
    * `unavailable`.
    */
-  attach(log: ReplicatedLog): void;
+  attach(log: ReplicatedLog, aroundCommit?: CommitHook): void;
   readonly context: () => WriteContext;
   /** The time from the proposal of a command until it is applied here, in seconds. */
   readonly commitTimes: () => HistogramCounts;
@@ -95,6 +98,7 @@ export const createReplicatedState = (
 ): ReplicatedState => {
   const events = createEventLog(state, logger);
   let log: ReplicatedLog | undefined;
+  let aroundCommit: CommitHook = (_, commit) => commit();
   // Results of the commands that were proposed here, from when they are applied until `propose` resolves.
   const awaited = new Map<string, ApplyResult | undefined>();
   /**
@@ -148,7 +152,7 @@ export const createReplicatedState = (
     try {
       const data = encodeCommand(command);
       own.set(data, command);
-      const index = await target.propose(data);
+      const index = await aroundCommit(command, () => target.propose(data));
       commitTimes.add((clock.monotonic() - began) / 1_000);
       // If a snapshot replaced the entry before it was applied here, the state contains its effect but the result is
       // unknown.
@@ -263,7 +267,8 @@ export const createReplicatedState = (
     async notAlone() {
       while (gate) await gate;
     },
-    attach(attached) {
+    attach(attached, hook = aroundCommit) {
+      aroundCommit = hook;
       log = attached;
     },
     write: (operation, how = {}) => (how.alone ? writeAlone(operation, how) : tryToWrite(operation, how)),

@@ -1,0 +1,35 @@
+// Keeps the recovery secret of a log in etcd equal to the one in the cluster's state.
+import type { Logger } from "#base/log.ts";
+import type { EtcdLog } from "#control-plane/etcd-log/etcd-log.ts";
+import { Turns } from "#control-plane/etcd-log/turns.ts";
+import type { LeaderComponent } from "#control-plane/replicated/leadership.ts";
+import type { CommitHook } from "#control-plane/replicated/replicated-state.ts";
+import type { ReadTx } from "#control-plane/state/types.ts";
+import { recoverySecretOf } from "#proto/model/datastore.ts";
+
+export const followRecoverySecret = (
+  state: Pick<ReadTx, "cluster">,
+  log: Pick<EtcdLog, "setRecoverySecret">,
+  logger: Logger,
+): LeaderComponent & { readonly aroundCommit: CommitHook } => {
+  const turns = new Turns();
+  /** A write that fails ends the term, so the next leader repeats it. */
+  const reconcile = (): Promise<void> =>
+    log
+      .setRecoverySecret(recoverySecretOf(state.cluster()!))
+      .catch((error) => logger.warn("failed to change the keys of the data in etcd", { error }));
+
+  return {
+    start: () => turns.run(reconcile),
+    stop: () => {},
+    aroundCommit({ changes }, commit) {
+      const before = state.cluster();
+      const written = changes.find(({ table }) => table === "cluster")?.object?.object;
+      if (before === undefined || written?.$case !== "cluster") return commit();
+      const secret = recoverySecretOf(written.value);
+      if (secret === recoverySecretOf(before)) return commit();
+      // The keys change first. Otherwise the former secret would open the entry that contains the new one.
+      return turns.run(() => log.setRecoverySecret(secret).then(commit).finally(reconcile));
+    },
+  };
+};
