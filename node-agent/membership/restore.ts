@@ -49,7 +49,7 @@ const restoreAsNewNode = (parts: NodeParts, start: RestoreStart, pieces: Pieces)
   });
 
 /** Other managers that can still work would continue as a second cluster. */
-const requireNoOtherManager = async (parts: NodeParts): Promise<void> => {
+const requireNoOtherManager = async (parts: NodeParts, isForced = false): Promise<void> => {
   const { advertise, managers } = parts.store.state().addresses!;
   const others = managers.filter((address) => address !== advertise);
   if (others.length === 0) return;
@@ -57,12 +57,19 @@ const requireNoOtherManager = async (parts: NodeParts): Promise<void> => {
     const remedy = "Demote them with `tsctl node demote`, which keeps their containers. Promote them again afterwards";
     throw fieldError("conflict", "cluster", `it has other managers: ${others.join(", ")}`, remedy, cause);
   });
+  if (isForced) return;
+  throw fieldError(
+    "conflict",
+    "cluster",
+    `its other managers (${others.join(", ")}) could continue as a second cluster if their quorum or their data in etcd returns`,
+    "If that is permanently lost, add --force-new-cluster",
+  );
 };
 
 /** The node keeps its identity, and therefore its tasks. */
 const restoreInPlace = (
   parts: NodeParts,
-  { unlockKey, datastore }: RestoreStart,
+  { unlockKey, datastore, forceNewCluster }: RestoreStart,
   pieces: Pieces,
 ): Promise<RestoreResponse> =>
   runExclusively(parts.store, "recovering", async () => {
@@ -71,7 +78,7 @@ const restoreInPlace = (
       await writeBackup(backup, pieces);
       // Before the manager is stopped.
       if (datastore) await parts.runRecovery({ kind: "check", datastore });
-      await requireNoOtherManager(parts);
+      await requireNoOtherManager(parts, forceNewCluster);
       const restored = await replaceLog<Restored>(parts, { kind: "replace", backup, backupKey: unlockKey, datastore });
       return { ...restored, advertiseAddr: parts.store.state().addresses!.advertise };
     } finally {

@@ -160,7 +160,11 @@ export interface RestoreStart {
     | boolean
     | undefined;
   /** opens the state that the datastore has. No backup follows then */
-  recoverySecret?: string | undefined;
+  recoverySecret?:
+    | string
+    | undefined;
+  /** in place, although there are other managers, if they can't work */
+  forceNewCluster?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -2031,6 +2035,9 @@ export const RestoreStart: MessageFns<RestoreStart> = {
     if (message.recoverySecret !== undefined) {
       writer.uint32(50).string(message.recoverySecret);
     }
+    if (message.forceNewCluster !== undefined) {
+      writer.uint32(56).bool(message.forceNewCluster);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -2103,6 +2110,14 @@ export const RestoreStart: MessageFns<RestoreStart> = {
             message.recoverySecret = reader.string();
             continue;
           }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.forceNewCluster = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2140,6 +2155,7 @@ export const RestoreStart: MessageFns<RestoreStart> = {
       : undefined;
     message.inPlace = object.inPlace ?? undefined;
     message.recoverySecret = object.recoverySecret ?? undefined;
+    message.forceNewCluster = object.forceNewCluster ?? undefined;
     return message;
   },
 };

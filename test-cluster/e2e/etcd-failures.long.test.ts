@@ -127,7 +127,9 @@ describe("failures of a cluster in etcd", () => {
     site.at("node1", "cluster", "backup", file("backup"));
     await site.etcd.ctl("del", "--prefix", "/tswarm/@");
     await statusSays("node1", "LOST");
-    site.at("node1", "cluster", "restore", "--in-place", file("backup"), ...site.etcd.flags);
+    const restore = ["cluster", "restore", "--in-place", file("backup"), ...site.etcd.flags];
+    expect(refusal("node1", ...restore)).to.include("could continue as a second cluster");
+    site.at("node1", ...restore, "--force-new-cluster");
     site.at("node1", "node", "promote", "node2");
     await recovered();
   });

@@ -12,7 +12,13 @@ import {
 import { readTextOf } from "#tsctl/flags/read-file.ts";
 import { askSecret } from "#tsctl/output/ask-secret.ts";
 
-type Flags = DatastoreFlags & { advertiseAddr?: string; listenAddr?: string; keyFile?: string; inPlace?: true };
+type Flags = DatastoreFlags & {
+  advertiseAddr?: string;
+  listenAddr?: string;
+  keyFile?: string;
+  inPlace?: true;
+  forceNewCluster?: true;
+};
 type Outcome = { readonly what: string; readonly answer: RestoreResponse };
 
 const send = async (cli: Cli, start: RestoreStart, path?: string): Promise<RestoreResponse> => {
@@ -80,9 +86,13 @@ export const clusterRestore: Verb = (noun, cli) =>
         "listenAddr",
       ]),
     )
+    .option(
+      "--force-new-cluster",
+      "with --in-place, confirm that the other managers or their data in etcd are permanently lost",
+    )
     .addHelpText("after", HELP)
     .action(async (path: string | undefined, flags: Flags, command) => {
-      const { advertiseAddr = "", listenAddr = "", inPlace } = flags;
+      const { advertiseAddr = "", listenAddr = "", inPlace, forceNewCluster } = flags;
       if (path === undefined && (flags.datastore === undefined || inPlace))
         command.error("error: missing required argument 'file'", { code: "commander.missingArgument" });
       const datastore = await readDatastore(cli, flags);
@@ -91,7 +101,7 @@ export const clusterRestore: Verb = (noun, cli) =>
         listenAddr,
         unlockKey: "",
         ...(datastore && { datastore }),
-        ...(inPlace && { inPlace }),
+        ...(inPlace && { inPlace, forceNewCluster }),
       };
       const { what, answer } = await (path === undefined
         ? fromDatastore(cli, start, flags)
