@@ -71,7 +71,7 @@ describe("access to the log in an etcd with TLS and users", function () {
       /does not match/,
     ],
     ["no TLS", () => ({ tls: false }), /If etcd uses TLS, add --datastore-ca/],
-    ["another CA", () => ({ caPem: other.datastore().caPem }), /unable to verify the first certificate\. Check/],
+    ["another CA", () => ({ caPem: other.datastore().caPem }), /unable to verify the first certificate\. Give the CA/],
     ["no client certificate", () => ({ certPem: "", keyPem: "" }), /--datastore-cert/],
     [
       "a foreign certificate",

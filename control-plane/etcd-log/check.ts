@@ -31,6 +31,12 @@ function* certificateIssues({ caPem, certPem, keyPem }: Datastore, now: number):
 }
 
 const remedyFor = (error: unknown, { tls, prefix }: Datastore): string => {
+  const { cause } = TswarmError.from(error);
+  if (/ECONNREFUSED|UNREACH|Name resolution|Deadline exceeded/.test(String(cause)))
+    return "Check the address, that etcd runs there, and that no firewall blocks it";
+  if (/unable to (verify|get)|self-signed/.test(String(cause)))
+    return "Give the CA of etcd's certificate with --datastore-ca";
+  if (/ALTNAME/.test(String(cause))) return "Use a name or address that etcd's certificate has";
   switch (failureOf(error)) {
     case "too large":
       return `Start etcd with a --max-request-bytes of at least ${2 * PROBE_BYTES}`;
@@ -40,8 +46,8 @@ const remedyFor = (error: unknown, { tls, prefix }: Datastore): string => {
       return "Try again afterwards";
     default:
       return tls
-        ? "Check the address, that etcd uses TLS, and --datastore-ca, --datastore-cert and --datastore-key"
-        : "Check the address. If etcd uses TLS, add --datastore-ca, --datastore-cert and --datastore-key";
+        ? "Check that this is etcd's client port with TLS, and that etcd accepts --datastore-cert and --datastore-key"
+        : "Check that this is etcd's client port. If etcd uses TLS, add --datastore-ca, --datastore-cert and --datastore-key";
   }
 };
 

@@ -72,7 +72,9 @@ export class EtcdClient {
         if (!(error instanceof EtcdError) || error.failure === "full") throw error;
         if (!error.isTransient)
           throw new EtcdError(error.failure, `etcd has refused a request: ${error.message}`, error);
-        reasons.set(connection.endpoint, `${connection.endpoint}: ${error.message}`);
+        // Another call may have closed the connection, which says nothing about etcd.
+        if (connection === this.connection || !reasons.has(connection.endpoint))
+          reasons.set(connection.endpoint, `${connection.endpoint}: ${error.message}`);
         this.#moveOn(connection);
       }
       if (attempts < this.#datastore.endpoints.length) continue;

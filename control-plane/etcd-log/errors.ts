@@ -47,7 +47,10 @@ const BY_TEXT: readonly (readonly [RegExp, Failure])[] = [
   [/is a future revision/, "future revision"],
   [/lease not found/, "no such lease"],
   [/request is too large|larger than max/, "too large"],
-  [/^No connection established|^Name resolution failed|too many requests|not supported for learner/, "unreachable"],
+  [
+    /^No connection established|^Channel closed before|^Name resolution failed|too many requests|not supported for learner/,
+    "unreachable",
+  ],
 ];
 
 const REFUSALS: readonly status[] = [
@@ -59,6 +62,7 @@ const REFUSALS: readonly status[] = [
 const NOISE = /^etcdserver: |^Error \[\w+\]: |; if the root CA .*| \(\d{4}-.*Z\)$/g;
 
 const reasonOf = (error: ServiceError): string => {
+  if (error.details.startsWith("Channel closed")) return "there is no connection";
   const [, tls] = /SSL routines:[^:]*:([^:]+)/.exec(error.details) ?? [];
   if (tls !== undefined) return `the TLS handshake failed (${tls})`;
   return fromServiceError(error).message.replace(NOISE, "");

@@ -22,6 +22,8 @@ export class Layout {
   readonly live: KeyRange;
   readonly tip: string;
   readonly leader: string;
+  /** Exists if the cluster has moved to another log. */
+  readonly moved: string;
   readonly manifest: string;
 
   constructor(prefix: string) {
@@ -30,6 +32,7 @@ export class Layout {
     this.live = below(this.key("live/"));
     this.tip = this.key("live/tip");
     this.leader = this.key("live/leader");
+    this.moved = this.key("live/moved");
     this.manifest = this.key("manifest");
   }
 

@@ -255,7 +255,7 @@ export class Participant {
       this.#endSession();
       return problem;
     }
-    this.isRemoved = cause.code === "forbidden";
+    this.isRemoved = cause.code === "forbidden" || cause.code === "conflict";
     this.#halt(problem);
     if (this.isRemoved) this.#options.onRemoved();
     else this.#options.onFatal(error);

@@ -1,5 +1,5 @@
 // What one process has read from etcd and applied to its state machine. Only one call may be in progress.
-import { TswarmError } from "#base/errors.ts";
+import { fieldError, TswarmError } from "#base/errors.ts";
 import type { StateMachine } from "#control-plane/log/log.ts";
 import { ByteReader, ByteWriter } from "#control-plane/raft-host/byte-codec.ts";
 import { type KeyValue, KVDefinition } from "#proto/gen/etcd.ts";
@@ -105,6 +105,13 @@ export class Replica {
     const { revision } = header!;
     const live = new Map(kvs.map((pair) => [pair.key, pair]));
     if (!live.has(layout.tip)) throw noData(client);
+    if (live.has(layout.moved))
+      throw fieldError(
+        "conflict",
+        "datastore-prefix",
+        `the data under ${layout.prefix} is outdated, because the cluster has moved elsewhere`,
+        `Use its present prefix or a backup. To use this data nevertheless, run \`etcdctl del ${layout.moved}\``,
+      );
     const tip = decodeTip(live.get(layout.tip)!.value);
     const isKnown = this.view !== undefined && tip.manifestId === this.view.tip.manifestId;
     const manifest = isKnown ? this.view!.manifest : await readManifest(client, this.#reader, revision);

@@ -31,7 +31,8 @@ export const prefixInUse = ({ prefix, all }: Layout): TswarmError =>
     "conflict",
     "datastore-prefix",
     `etcd already has the data of a cluster under ${prefix}`,
-    `Choose another one with --datastore-prefix. If that cluster no longer needs it, run \`etcdctl del --prefix ${all.key}\``,
+    "To continue that cluster, use `tsctl cluster join`, or `tsctl cluster restore --datastore` if its managers are lost. " +
+      `Otherwise choose another --datastore-prefix, or delete that data for good with \`etcdctl del --prefix ${all.key}\``,
   );
 
 export const deleteLog = async (client: EtcdClient): Promise<void> => {

@@ -149,6 +149,11 @@ const datastoreWarnings = ({ members, leaderNodeId }: Facts, own: QuorumMember, 
 
 const warningsOf = (view: Facts, own: QuorumMember): Warning[] => {
   const { members, voters, reachableVoters, needed, canLose, leaderNodeId } = view;
+  if (own.role === "removed" && view.datastore)
+    return [
+      "this manager was removed from the cluster. Tell its node a present manager with `tsctl cluster join`. If there is none, " +
+        "run `tsctl cluster restore --datastore` on a node that is in no cluster.",
+    ];
   if (own.role === "removed")
     return ["this manager was removed from the cluster. " + "Run `tsctl cluster leave --force` here, then join again."];
   if (view.datastore) return datastoreWarnings(view, own, view.datastore);

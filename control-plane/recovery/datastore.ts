@@ -5,8 +5,8 @@ import { checkDatastore } from "#control-plane/etcd-log/check.ts";
 import { withClient } from "#control-plane/etcd-log/client.ts";
 import { newSecret } from "#control-plane/etcd-log/envelope.ts";
 import { raftIdsOf } from "#control-plane/etcd-log/manifest.ts";
-import { writeMemberFile } from "#control-plane/etcd-log/member-file.ts";
-import { Replica, type View } from "#control-plane/etcd-log/replica.ts";
+import { type MemberFile, writeMemberFile } from "#control-plane/etcd-log/member-file.ts";
+import { Replica, readManifest, type View } from "#control-plane/etcd-log/replica.ts";
 import { deleteLog, prefixInUse, type Seed, seedLog } from "#control-plane/etcd-log/seed.ts";
 import type { DataKeys } from "#control-plane/raft-host/keys.ts";
 import { createReplicatedState } from "#control-plane/replicated/replicated-state.ts";
@@ -36,6 +36,13 @@ export const createInDatastore = async (
 
 /** Undoes `createInDatastore` for a manager that could not start. */
 export const discardDatastore = (datastore: Datastore): Promise<void> => withClient(datastore, realClock, deleteLog);
+
+/** Keeps former managers and restores from using the data that a cluster has left. Rejects if that is not there any more. */
+export const markAsMoved = ({ datastore, secret }: MemberFile): Promise<void> =>
+  withClient(datastore, realClock, async (client) => {
+    await readManifest(client, { secret });
+    await client.txn({ compare: [], success: [{ put: { key: client.layout.moved, value: Buffer.alloc(0) } }] });
+  });
 
 /** A state to restore. `former` is set if it comes from a datastore. */
 export type Source = {

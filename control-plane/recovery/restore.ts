@@ -2,6 +2,7 @@
 // networks, services and addresses.
 
 import { createReadStream } from "node:fs";
+import { join } from "node:path";
 import { fieldError } from "#base/errors.ts";
 import type { Logger } from "#base/log.ts";
 import type { NodeIdentity } from "#base/node/identity-files.ts";
@@ -9,13 +10,14 @@ import { caNames, readCertificate } from "#base/node/pki.ts";
 import { createKeyAndRequest } from "#base/node/x509.ts";
 import { type StateContents, stateContents, stateOf } from "#control-plane/backup/contents.ts";
 import { decodeBackup, openBackup } from "#control-plane/backup/format.ts";
+import { hasMemberFile, readMemberFile } from "#control-plane/etcd-log/member-file.ts";
 import { issueNodeCertificate, trustedRoots } from "#control-plane/identity/issuing-ca.ts";
 import { dropFaults } from "#control-plane/operations/faults.ts";
 import { registerNode } from "#control-plane/operations/index.ts";
 import { createMemberFromSnapshot } from "#control-plane/raft-host/fresh-member.ts";
 import type { DataKeys } from "#control-plane/raft-host/keys.ts";
 import { nodeDisk } from "#control-plane/raft-host/node-disk.ts";
-import { createInDatastore, readDatastore, type Source } from "#control-plane/recovery/datastore.ts";
+import { createInDatastore, markAsMoved, readDatastore, type Source } from "#control-plane/recovery/datastore.ts";
 import { finishFolderSwap, installFolder, unfinishedFolder } from "#control-plane/recovery/folder-swap.ts";
 import { applyWithoutLog, becomeOnlyManager, INDEX_GAP } from "#control-plane/recovery/only-manager.ts";
 import { folderTimestamp, RAFT_ID_GAP, SEGMENT_BYTES } from "#control-plane/recovery/recover.ts";
@@ -132,6 +134,13 @@ export const restoreInPlace = async (options: InPlaceOptions, identity: NodeIden
   if (mismatch !== undefined)
     throw fieldError("conflict", "backup", mismatch, "Use another one, or restore it on a node that is in no cluster");
   await createLog(options, source, identity);
-  installFolder(options.dataDir, `raft.before-restore-${folderTimestamp(options.context.now)}`);
+  const name = `raft.before-restore-${folderTimestamp(options.context.now)}`;
+  installFolder(options.dataDir, name);
+  const kept = join(options.dataDir, name);
+  try {
+    if (hasMemberFile(kept)) await markAsMoved(readMemberFile(kept, options.keysOf(kept, identity)));
+  } catch (error) {
+    options.logger.warn("failed to mark the former data in etcd as outdated", { error });
+  }
   return stateContents(source.state);
 };

@@ -6,7 +6,7 @@ import type { Cluster } from "#proto/gen/types.ts";
 export const DEFAULT_PREFIX = "/tswarm";
 export const MAX_ENDPOINTS = 9;
 export const MAX_PREFIX_LENGTH = 128;
-export const MAX_PEM_BYTES: number = 512 << 10;
+export const MAX_TLS_FILE_BYTES: number = 512 << 10;
 
 export const ENDPOINTS_REMEDY = "Write it like etcd://10.0.0.1:2379,etcd2.example.com:2379,[fd00::3]:2379";
 
@@ -36,8 +36,8 @@ export const datastoreIssues = ({ endpoints, prefix, caPem, certPem, keyPem }: D
     "datastore-cert": certPem,
     "datastore-key": keyPem,
   }))
-    if (pem.length > MAX_PEM_BYTES)
-      issues.push(issueOf(field, `it has more than ${MAX_PEM_BYTES >> 10} KiB`, "Give a file in PEM format"));
+    if (pem.length > MAX_TLS_FILE_BYTES)
+      issues.push(issueOf(field, `it has more than ${MAX_TLS_FILE_BYTES >> 10} KiB`, "Give a file in PEM format"));
   return issues;
 };
 

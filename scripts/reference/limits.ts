@@ -48,6 +48,7 @@ import { LIMIT_MS as MOUNT_LIMIT_MS } from "#node-agent/volumes/filesystem.ts";
 import { MAX_OWNERS } from "#node-agent/volumes/owners.ts";
 import { COPY_LIMIT_MS } from "#node-agent/volumes/volume-folder.ts";
 import { LIMITS as CLUSTER_TIMES } from "#proto/model/cluster-times.ts";
+import { MAX_ENDPOINTS, MAX_PREFIX_LENGTH, MAX_TLS_FILE_BYTES } from "#proto/model/datastore.ts";
 import { DENIAL_EVENTS, EARLIER_DENIALS } from "#proto/model/denials.ts";
 import { MAX_FLOWS } from "#proto/model/flow-sums.ts";
 import { TRACE_LIMITS } from "#proto/model/trace-limits.ts";
@@ -266,6 +267,7 @@ ${HEAD}
 ${HEAD}
 | request to the gRPC API | ${size(MAX_REQUEST_BYTES)} | |
 | response of the gRPC API | ${size(MAX_RESPONSE_BYTES)} | lists may be larger for tsctl and Docker's clients |
+| a [datastore](etcd.md) | ${MAX_ENDPOINTS} addresses, a prefix of ${MAX_PREFIX_LENGTH} characters, ${size(MAX_TLS_FILE_BYTES)} in each file | |
 | cluster state that one request changes | ${size(MAX_PROPOSAL_BYTES)} | a stack is deployed in one request, with its secrets and configs |
 | versions of the [Engine API](docker.md) | ${versionText(OLDEST_VERSION)} to ${versionText(NEWEST_VERSION)} | |
 | JSON body of a request to the Engine API | ${size(MAX_JSON_BYTES)} | |

@@ -1,5 +1,5 @@
 // Creates a cluster in etcd, and moves it out and back in.
-import { existsSync } from "node:fs";
+import { existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "chai";
 import { DatastoreSite } from "#test-cluster/e2e/datastore-site.ts";
@@ -46,12 +46,20 @@ describe("a cluster in etcd", () => {
 
   for (const isInEtcd of [false, true])
     it(`moves ${isInEtcd ? "into" : "out of"} etcd without restarting a container`, async () => {
+      const flags = isInEtcd ? [...site.etcd.flags, "--datastore-prefix=/again"] : [];
       site.at("node1", "node", "demote", "node2");
-      site.at("node1", "cluster", "restore", "--in-place", backUp(), ...(isInEtcd ? site.etcd.flags : []));
-      if (!isInEtcd) await site.etcd.ctl("del", "--prefix", "/tswarm/@");
+      site.at("node1", "cluster", "restore", "--in-place", backUp(), ...flags);
       site.at("node1", "node", "promote", "node2");
       await site.untilHealthy();
       expect(site.at("node2", "cluster", "status").includes("ETCD MEMBER")).to.equal(isInEtcd);
       await site.expectUndisturbed("node2");
     });
+
+  it("does not restore the data that it has left", () => {
+    const key = join(site.cluster.layout.dir, "token");
+    writeFileSync(key, site.at("node1", "cluster", "join-token", "--quiet", "manager"));
+    site.at("node2", "cluster", "leave", "--force");
+    const flags = [...site.etcd.flags, `--key-file=${key}`, `--advertise-addr=${site.cluster.node("node2").ipv4}`];
+    expect(refused(site.cluster, "node2", "cluster", "restore", ...flags)).to.include("has moved elsewhere");
+  });
 });

@@ -84,7 +84,7 @@ const versionText = ({ cluster, clusterVersion }: QuorumStatusResponse): string 
 };
 
 const quorumText = ({ voters, reachableVoters, needed, canLose, datastore }: QuorumStatusResponse): string => {
-  if (datastore && reachableVoters === 0) return "LOST: no manager can use etcd";
+  if (datastore && reachableVoters === 0) return "LOST: no manager that answers can use etcd";
   if (datastore) return `${reachableVoters} of ${voters} managers use etcd, one is enough`;
   if (reachableVoters < needed) return `LOST: ${reachableVoters} of ${voters} voters reachable, ${needed} needed`;
   return `${reachableVoters} of ${voters} voters reachable, can lose ${canLose} of ${reachableVoters}`;
