@@ -108,7 +108,7 @@ describe("tsctl and the Engine API", () => {
   };
   const docker = async (request: string, id = "", filter = "") => {
     const { handle } = ROUTES.find(({ method, path }) => `${method} ${path}` === request)!;
-    const [key = "", value] = filter.split("=");
+    const [key = "", value] = filter.split(/=(.*)/);
     const query = new URLSearchParams(filter && { filters: JSON.stringify({ [key]: value.split(",") }) });
     const answer = await handle(fakeCall({ params: { id }, query }), fakeApi({ control, local, events: { add() {} } }));
     if ("stream" in answer) return json(answer.stream);
@@ -157,6 +157,21 @@ describe("tsctl and the Engine API", () => {
     await create("box", EXITED);
     for (images of [[{ labels: { keep: "" } }], []]) await run("container prune -f --filter label!=keep");
     expect(tasks()).to.have.length(1);
+  });
+
+  it("differ in several values of one label: they are alternatives for tsctl, and match nothing for Docker", async () => {
+    await create("prod", EXITED, { labels: { env: "prod", team: "a" } });
+    await create("dev", EXITED, { labels: { env: "dev", team: "b" } });
+    await create("qa", EXITED, { labels: { env: "qa", team: "a" } });
+    const names = async (filters = "") => (await run(`ps -a --format {{.Names}}${filters}`)).split("\n").sort();
+    const either = " --filter label=env=prod --filter label=env=dev";
+    expect(await names(either)).to.deep.equal(["dev", "prod"]);
+    expect(await names(`${either} --filter label=team=a`)).to.deep.equal(["prod"]);
+    expect(await names(" --filter label=env --filter label=env=qa")).to.deep.equal(["qa"]);
+    await docker("POST /containers/prune", "", "label=env=prod,env=dev");
+    expect(await names()).to.include.members(["dev", "prod", "qa"]);
+    await run(`container prune -f${either}`);
+    expect((await names()).filter((name) => ["dev", "prod", "qa"].includes(name))).to.deep.equal(["qa"]);
   });
 
   const clients = {

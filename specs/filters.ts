@@ -45,6 +45,10 @@ export const select = <O>(objects: Iterable<O>, filters: readonly Filter[], matc
   return [...objects].filter((object) => tests.every((test) => test(object)));
 };
 
+/** The values of all filters with this key. */
+export const filterValues = (filters: readonly Filter[], key: string): string[] =>
+  filters.flatMap((filter) => (filter.key === key ? filter.values : []));
+
 /** `text` is KEY, which matches any value, or KEY=VALUE. */
 export const hasLabel = (labels: Record<string, string> | undefined, text: string): boolean => {
   const at = text.indexOf("=");
@@ -52,17 +56,26 @@ export const hasLabel = (labels: Record<string, string> | undefined, text: strin
   return labels?.[text.slice(0, at)] === text.slice(at + 1);
 };
 
+/** Groups the values of one label, which no object can have together. A KEY without a value is a group of its own. */
+export const labelAlternatives = (texts: readonly string[]): string[][] => [
+  ...Map.groupBy(texts, (text) => text.slice(0, text.indexOf("=") + 1) || text).values(),
+];
+
+/** Whether an object has each of the named labels, with one of the values that `texts` gives for it. */
+export const hasLabels = (labels: Record<string, string>, texts: readonly string[]): boolean =>
+  labelAlternatives(texts).every((group) => group.some((text) => hasLabel(labels, text)));
+
 /** `label` selects objects with the label, `label!` those without it, and `until` those created before a time (ms since the epoch). */
 export const PRUNE_FILTERS: readonly string[] = ["label", "label!", "until"];
 
-/** Whether an object matches all values of these `PRUNE_FILTERS`. */
+/** Whether an object matches all of these `PRUNE_FILTERS`. */
 export const isPruned = (
   filters: readonly Filter[],
   { meta }: Pick<Task, "meta">,
   labels: Record<string, string> = {},
 ): boolean =>
   filters.every(({ key, values }) => {
-    if (key === "label") return values.every((value) => hasLabel(labels, value));
+    if (key === "label") return hasLabels(labels, values);
     if (key === "label!") return !values.some((value) => hasLabel(labels, value));
     return values.every((value) => (meta?.createdAt ?? 0) <= Number(value));
   });

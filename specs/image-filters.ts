@@ -1,10 +1,8 @@
 // Filters for lists of images, with the meaning that they have in Docker.
 import { fieldError } from "#base/errors.ts";
+import type { Filter } from "#proto/gen/control.ts";
 import type { Image } from "#proto/gen/node.ts";
-import { hasLabel, isTrue } from "#specs/filters.ts";
-
-/** The values of each filter. */
-type Filters = ReadonlyMap<string, readonly string[]>;
+import { filterValues, hasLabel, hasLabels, isTrue } from "#specs/filters.ts";
 
 /** Splits a name into repository and tag: "localhost:5000/web:1" into "localhost:5000/web" and "1". */
 export const splitName = (name: string): { readonly repository: string; readonly tag: string } => {
@@ -44,11 +42,11 @@ export const timeFilter = (text: string, now: number): number => {
 export const LIST_FILTERS = ["dangling", "label", "before", "since", "reference", "until"];
 
 /** Throws `invalid` for a wrong value. It must not select other images, because pruning removes them. */
-export const checkImageFilters = (filters: Filters): void => {
-  const dangling = filters.get("dangling")?.find((value) => !/^(?:[01tf]|true|false)$/i.test(value));
+export const checkImageFilters = (filters: readonly Filter[]): void => {
+  const dangling = filterValues(filters, "dangling").find((value) => !/^(?:[01tf]|true|false)$/i.test(value));
   if (dangling !== undefined)
     throw fieldError("invalid", "filters", `invalid filter 'dangling=${dangling}'`, "Use true or false");
-  const until = filters.get("until")?.find((value) => Number.isNaN(timeFilter(value, 0)));
+  const until = filterValues(filters, "until").find((value) => Number.isNaN(timeFilter(value, 0)));
   if (until !== undefined)
     throw fieldError("invalid", "filters", `invalid filter 'until=${until}'`, "Use a time, or a duration such as 24h");
 };
@@ -60,12 +58,12 @@ export const checkImageFilters = (filters: Filters): void => {
  */
 export const filterImages = (
   images: readonly Image[],
-  filters: Filters,
+  filters: readonly Filter[],
   now: number,
   createdOf: (ref: string) => number,
 ): Image[] => {
   checkImageFilters(filters);
-  const valuesOf = (name: string): readonly string[] => filters.get(name) ?? [];
+  const valuesOf = (name: string): readonly string[] => filterValues(filters, name);
   const patterns = valuesOf("reference").map(globOf);
   const matches = (name: string): boolean =>
     patterns.length === 0 || patterns.some((glob) => glob.test(name) || glob.test(splitName(name).repository));
@@ -74,7 +72,7 @@ export const filterImages = (
     const [dangling] = valuesOf("dangling");
     if (dangling !== undefined && isTrue(dangling) !== (image.names.length === 0)) return false;
     return (
-      valuesOf("label").every((label) => hasLabel(image.labels, label)) &&
+      filters.every(({ key, values }) => key !== "label" || hasLabels(image.labels, values)) &&
       valuesOf("label!").every((label) => !hasLabel(image.labels, label)) &&
       valuesOf("before").every((ref) => image.createdAt < createdOf(ref)) &&
       valuesOf("since").every((ref) => image.createdAt > createdOf(ref)) &&

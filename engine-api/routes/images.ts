@@ -15,7 +15,7 @@ import type { Image, RemoveImageResponse } from "#proto/gen/node.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { imageSharing } from "#proto/model/image.ts";
 import { usedImages } from "#proto/model/used-images.ts";
-import { isTrue } from "#specs/filters.ts";
+import { apiFilters, isTrue } from "#specs/filters.ts";
 import { checkImageFilters, filterImages, isRepository, LIST_FILTERS, splitName } from "#specs/image-filters.ts";
 
 const TAR: Readonly<Record<string, string>> = { "Content-Type": "application/x-tar" };
@@ -58,7 +58,7 @@ const listImages = async ({ query, version }: Call, api: Api): Promise<ImageSumm
   const created = new Map<string, number>();
   for (const ref of [...(filters.get("before") ?? []), ...(filters.get("since") ?? [])])
     created.set(ref, (await findImage(api, ref)).image.createdAt);
-  const selected = limitFilter(() => filterImages(images, filters, Date.now(), (ref) => created.get(ref)!));
+  const selected = limitFilter(() => filterImages(images, apiFilters(filters), Date.now(), (ref) => created.get(ref)!));
   const sharing = flagOf(query, "shared-size") ? imageSharing(images, []) : [];
   const shared = new Map(sharing.map(({ image, sharedBytes }) => [image.digest, sharedBytes]));
   return selected.map((image) => ({ ...imageSummary(image, version), SharedSize: shared.get(image.digest) ?? -1 }));
@@ -246,11 +246,9 @@ const removeImage = async (api: Api, ref: string, force: boolean): Promise<Remov
 
 const pruneImages = async ({ query }: Call, api: Api) => {
   const given = filtersOf(query, ["dangling", "label", "label!", "until"]);
-  checkImageFilters(given);
+  checkImageFilters(apiFilters(given));
   const [dangling = "true"] = given.get("dangling") ?? [];
-  const filters = [...given]
-    .filter(([key]) => key !== "dangling")
-    .map(([key, values]) => ({ key, values: [...values] }));
+  const filters = apiFilters(given).filter(({ key }) => key !== "dangling");
   const { images } = await api.local.listImages({});
   const namesOf = new Map(images.map(({ digest, names }) => [digest, names]));
   const prune = { images: true, named: !isTrue(dangling), filters, buildCache: false };

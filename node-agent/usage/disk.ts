@@ -81,8 +81,7 @@ const digestsOf = ({ digest, indexDigests }: Image): string[] => [digest, ...ind
 const pruneImages = async ({ images, containers, neededByServices }: DiskOptions, { named, filters }: DiskPruning) => {
   const inUse = () => imageUse(containers.list(""));
   const before = images.list(inUse());
-  const byKey = new Map(filters.map(({ key, values }) => [key, values]));
-  const selected = filterImages(before, byKey, Date.now(), () => 0);
+  const selected = filterImages(before, filters, Date.now(), () => 0);
   const unused = selected.filter(({ inUse, names }) => !inUse && (named || names.length === 0));
   const kept = new Set(unused.length === 0 ? [] : (await neededByServices(unused.flatMap(digestsOf))).digests);
   const deletedImages: string[] = [];

@@ -1,8 +1,9 @@
+import { filterValues } from "#specs/filters.ts";
 import { filterImages } from "#specs/image-filters.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { refusedOptions } from "#tsctl/flags/refused-options.ts";
 import { imageRows } from "#tsctl/output/images.ts";
-import { type ListOptions, listOptions, parseFilters, printList } from "#tsctl/output/list.ts";
+import { type ListOptions, listOptions, printList, toFilters } from "#tsctl/output/list.ts";
 
 const LAYOUT = {
   headers: {
@@ -36,11 +37,11 @@ export const imageLs: Verb = (noun, cli) =>
     .option("--digests", "show digests")
     .action(async (reference: string | undefined, options: Options) => {
       const given = reference === undefined ? options.filter : [...options.filter, `reference=${reference}`];
-      const filters = parseFilters(given);
+      const filters = toFilters(given);
       const local = await cli.local();
       const { images } = await local.listImages({});
       const createdAt = new Map<string, number>();
-      for (const ref of [...(filters.get("before") ?? []), ...(filters.get("since") ?? [])]) {
+      for (const ref of [...filterValues(filters, "before"), ...filterValues(filters, "since")]) {
         const { digest } = await local.inspectImage({ ref });
         createdAt.set(ref, images.find((image) => image.digest === digest)?.createdAt ?? 0);
       }

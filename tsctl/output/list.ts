@@ -3,7 +3,7 @@
 import { type Command, Option } from "commander";
 import { fieldError } from "#base/errors.ts";
 import type { Filter } from "#proto/gen/control.ts";
-import { apiFilters } from "#specs/filters.ts";
+import { apiFilters, labelAlternatives } from "#specs/filters.ts";
 import { splitPair } from "#specs/quantities.ts";
 import type { Cli, Output } from "#tsctl/cli.ts";
 import { paintState } from "#tsctl/output/colours.ts";
@@ -72,7 +72,7 @@ export const listOptions = (
 };
 
 /** The values of "key=value" filters, by key. */
-export const parseFilters = (written: readonly string[]): Map<string, string[]> => {
+const parseFilters = (written: readonly string[]): Map<string, string[]> => {
   const byKey = new Map<string, string[]>();
   for (const filter of written) {
     const [key, value] = splitPair(filter);
@@ -83,7 +83,13 @@ export const parseFilters = (written: readonly string[]): Map<string, string[]> 
   return byKey;
 };
 
-export const toFilters = (written: readonly string[]): Filter[] => apiFilters(parseFilters(written));
+/** As in Docker, an object must have all labels. Unlike there, several values of one label are alternatives. */
+export const toFilters = (written: readonly string[]): Filter[] =>
+  [...parseFilters(written)].flatMap(([key, given]) =>
+    key === "label" || key === "node.label"
+      ? labelAlternatives(given).map((values) => ({ key, values }))
+      : apiFilters(new Map([[key, given]])),
+  );
 
 export const shortId = (id: string, options: { trunc: boolean }): string => (options.trunc ? id.slice(0, 12) : id);
 

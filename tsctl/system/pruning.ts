@@ -83,7 +83,7 @@ export const pruneImages = async (
   given: readonly Filter[],
   buildCache = false,
 ): Promise<number> => {
-  // Nodes expect each key once, and times in seconds, as in Docker's API.
+  // Earlier nodes expect each key once. Times are in seconds, as in Docker's API.
   const filters = [...Map.groupBy(given, ({ key }) => key)].map(([key, same]) => {
     const values = same.flatMap((filter) => filter.values);
     return { key, values: key === "until" ? values.map((ms) => String(Number(ms) / 1_000)) : values };

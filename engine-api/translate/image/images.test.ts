@@ -2,6 +2,7 @@ import { expect } from "chai";
 import { instructionsOf } from "#engine-api/translate/container/config.ts";
 import { goFileMode, pathStat } from "#engine-api/translate/container/file-info.ts";
 import { Image } from "#proto/gen/node.ts";
+import { apiFilters } from "#specs/filters.ts";
 import { filterImages, timeFilter } from "#specs/image-filters.ts";
 import { imageDetails, imageHistory, imageSummary } from "./images.ts";
 import { registryAuth } from "./registry-auth.ts";
@@ -66,13 +67,16 @@ describe("images in Docker's JSON", () => {
   describe("filters", () => {
     const old = Image.fromPartial({ digest: "sha256:0", createdAt: NOW - 2 * DAY });
     const found = (filters: Record<string, string[]>) =>
-      filterImages([old, image], new Map(Object.entries(filters)), NOW, () => NOW - DAY).map(({ digest }) => digest);
+      filterImages([old, image], apiFilters(new Map(Object.entries(filters))), NOW, () => NOW - DAY).map(
+        ({ digest }) => digest,
+      );
     for (const [filters, expected] of [
       [{}, [image, old]],
       [{ dangling: ["true"] }, [old]],
       [{ dangling: ["0"] }, [image]],
       [{ label: ["a=b"] }, [image]],
       [{ label: ["a=c"] }, []],
+      [{ label: ["a=b", "a=c"] }, []],
       [{ "label!": ["a"] }, [old]],
       [{ reference: ["localhost/*"] }, [image]],
       [{ reference: ["busybox"] }, []],
@@ -84,15 +88,20 @@ describe("images in Docker's JSON", () => {
         expect(found(filters as never)).to.deep.equal(expected.map(({ digest }) => digest)),
       );
 
+    it("values of one label are alternatives within a filter, and different labels are not", () => {
+      const select = (...values) => filterImages([old, image], [{ key: "label", values }], NOW, () => 0);
+      expect([select("a=c", "a=b"), select("a=b", "x=y")]).to.deep.equal([[image], []]);
+    });
+
     it("reference leaves out other names", () => {
       const reference = ["127.0.0.1:5000/bb:2", "localhost/busybox"];
-      const [only] = filterImages([image], new Map([["reference", reference]]), NOW, () => 0);
+      const [only] = filterImages([image], [{ key: "reference", values: reference }], NOW, () => 0);
       expect(only!.names).to.deep.equal(["127.0.0.1:5000/bb:2", "localhost/busybox:1"]);
     });
 
     it("reference finds an image that was pulled by digest", () => {
       const pulled = Image.fromPartial({ repoDigests: ["web@sha256:1"] });
-      expect(filterImages([pulled], new Map([["reference", ["web"]]]), NOW, () => 0)).to.have.lengthOf(1);
+      expect(filterImages([pulled], [{ key: "reference", values: ["web"] }], NOW, () => 0)).to.have.lengthOf(1);
     });
 
     it("wrong values are refused", () => {
