@@ -16,7 +16,7 @@ import {
 import { listedAddress } from "#proto/model/listed-addresses.ts";
 import { isLost } from "#proto/model/node.ts";
 import { STACK_LABEL, specName } from "#proto/model/object-names.ts";
-import { hasEnded, isRunning, isStandalone, observed } from "#proto/model/task.ts";
+import { acceptsByName, hasEnded, isRunning, isStandalone, observed } from "#proto/model/task.ts";
 import { ENCRYPTION_KEY, FLOATING_KEY, fileKey, taskKey, type ViewItem } from "#proto/node-view/keys.ts";
 import { usualMac } from "#proto/node-view/network-items.ts";
 import { encryptionObstacle, isEncrypted } from "#specs/network/encrypted-network.ts";
@@ -99,9 +99,11 @@ export const endpointItem = (state: ReadTx, networkId: string, taskId: string): 
   const attachment = attachmentTo(task, networkId);
   const node = state.get("node", task.nodeId);
   if (attachment === undefined || isLost(node)) return undefined;
-  const { spansNodes } = driverProperties(state.get("network", networkId)?.spec?.driver);
+  const network = state.get("network", networkId)?.spec;
+  const { spansNodes } = driverProperties(network?.driver);
   const vtep = spansNodes ? (node?.status?.addr ?? "") : "";
-  const served = isRunning(task) ? servedBy(state, networkId, task) : undefined;
+  const accepts = network?.ingress ? isRunning(task) : acceptsByName(task, state.get("service", task.serviceId));
+  const served = accepts ? servedBy(state, networkId, task) : undefined;
   if (vtep === "" && served === undefined) return undefined;
   const [ipv4, ipv6] = [withoutLength(attachment.ipv4), withoutLength(attachment.ipv6)];
   const endpoint = { networkId: "", taskId, nodeId: "", vtep, ipv4, ipv6, ...(served ?? NONE_SERVED) };
@@ -112,7 +114,7 @@ export const endpointItem = (state: ReadTx, networkId: string, taskId: string): 
 type Served = Pick<Endpoint, "serviceId" | "slot" | "taskName">;
 const NONE_SERVED: Served = { serviceId: "", slot: 0, taskName: "" };
 
-/** The service for which a running task accepts connections on this network, or its own name there. */
+/** The service for which a task accepts connections on this network, or its own name there. */
 const servedBy = (state: ReadTx, networkId: string, task: Task): Served | undefined => {
   if (hasOwnName(state, networkId, task)) return { serviceId: task.id, slot: 0, taskName: "" };
   const { serviceId, slot, name: taskName } = task;
@@ -185,6 +187,7 @@ export const serviceItem = (state: ReadTx, networkId: string, serviceId: string)
     backends: [],
     ports: service.ports.filter((port) => port.name !== ""),
     ...balancingOf(service),
+    ...(service.acceptsWhileStarting && { acceptsWhileStarting: true }),
   };
   return shared({ $case: "service", value });
 };

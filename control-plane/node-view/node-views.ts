@@ -430,10 +430,11 @@ const touchedBy = (state: ReadTx, events: readonly StateEvent[]): Touched => {
   return touched;
 };
 
-/** Checks whether the service has been added to a network or removed from one. */
+/** Checks whether the service has been added to a network or removed from one, or other tasks of it accept connections. */
 const changesBackends = (service: Service, previous: Service | undefined): boolean => {
   if (previous === undefined || service.pendingDelete !== previous.pendingDelete) return true;
   if (isOnMesh(service) !== isOnMesh(previous)) return true;
+  if (service.acceptsWhileStarting !== previous.acceptsWhileStarting) return true;
   const [now, before] = [networksOfService(service), networksOfService(previous)];
   return now.size !== before.size || [...now].some((id) => !before.has(id));
 };

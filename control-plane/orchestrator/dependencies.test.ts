@@ -56,6 +56,46 @@ describe("a service that depends on another one", () => {
     expect(tasksAfter(1)).to.deep.equal([1, 0]);
   });
 
+  describe("lets the other accept connections while it starts", () => {
+    const setup = (dependency: Partial<Dependency>, clusterVersion?: number) => {
+      const cluster = createFakeCluster(1, 3);
+      const report = (index: number, state: TaskState): boolean => {
+        const task = cluster.tasks("db").find(({ slot }) => slot === index + 1)!;
+        cluster.commit((tx) => tx.put("task", { ...task, status: { ...task.status!, state, startedAt: 1, pid: 7 } }));
+        cluster.control();
+        return cluster.state.get("service", "db")!.acceptsWhileStarting === true;
+      };
+      const node = cluster.state.get("node", "n1")!;
+      cluster.commit((tx) => tx.put("node", { ...node, description: { ...node.description!, clusterVersion } }));
+      deploy(cluster, "db", 2);
+      deploy(cluster, "web", 1, [{ service: "db", ...dependency }]);
+      cluster.control();
+      cluster.commit((tx) => {
+        for (const task of cluster.tasks("db")) tx.put("task", { ...task, desiredState: TaskState.TASK_RUNNING });
+      });
+      return report;
+    };
+    const { TASK_STARTING, TASK_RUNNING, TASK_FAILED } = TaskState;
+
+    it("from its own first task until a task of the other is healthy, and not again", () => {
+      const report = setup({ started: true });
+      const steps = [
+        report(0, TASK_STARTING),
+        report(1, TASK_STARTING),
+        report(1, TASK_RUNNING),
+        report(1, TASK_FAILED),
+      ];
+      expect(steps).to.deep.equal([false, true, false, false]);
+    });
+
+    it("not if a replica is healthy, if it waits for health, or if a node is too old", () => {
+      const healthy = setup({ started: true });
+      expect([healthy(0, TASK_RUNNING), healthy(1, TASK_STARTING)]).to.deep.equal([false, false]);
+      for (const report of [setup({}), setup({ started: true }, 10)])
+        expect([report(0, TASK_STARTING), report(1, TASK_STARTING)]).to.deep.equal([false, false]);
+    });
+  });
+
   it("keeps running and can be scaled after the other has failed", () => {
     const cluster = createFakeCluster(2, 3);
     deploy(cluster, "db", 1);

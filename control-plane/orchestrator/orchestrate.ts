@@ -4,7 +4,7 @@
 import type { Tx, WriteContext } from "#control-plane/state/types.ts";
 import { type Service, type Task, TaskState } from "#proto/gen/types.ts";
 import { isGlobal } from "#proto/model/service.ts";
-import { awaitDependencies } from "./dependencies.ts";
+import { awaitDependencies, endAcceptingWhileStarting } from "./dependencies.ts";
 import { drain } from "./drain.ts";
 import type { IdleSlots } from "./idle-slots.ts";
 import { endRun, startDueRun } from "./job-runs.ts";
@@ -144,7 +144,7 @@ const orchestrateService = (id: string, outer: TaskPass): Pass | undefined => {
   const first = passFor(known);
   // Before `startDueRun`, which must know whether the last run is over.
   restartTasks(first);
-  const service = awaitDependencies(outer, startDueRun(first));
+  const service = awaitDependencies(outer, endAcceptingWhileStarting(outer, startDueRun(first)));
   if (service.waitsFor !== "" && tasks().length === 0) return;
   const pass = service === known ? first : passFor(service);
   for (const stage of STAGES) if (!isFull()) stage(pass);

@@ -15,7 +15,7 @@ import { driverProperties } from "#net/model/drivers.ts";
 import { type Probe, ProbeKind, type ProbeResult } from "#proto/gen/control.ts";
 import { type Node, type PortConfig, PortMode, PortProtocol, type Service, type Task } from "#proto/gen/types.ts";
 import { specName } from "#proto/model/object-names.ts";
-import { isRunning, isStandalone, isStarted } from "#proto/model/task.ts";
+import { acceptsByName, isStandalone, isStarted } from "#proto/model/task.ts";
 import { sameHostIp } from "#specs/network/ports.ts";
 import type { Target } from "#specs/network/target.ts";
 
@@ -193,8 +193,9 @@ export const backendsOf = (path: Path): Backends => {
   const { end, to, sample } = path;
   const published = publishedFor(path);
   const port = published?.port.target ?? to.port;
+  const named = published === undefined && end.kind === "tasks" ? end.service : undefined;
   const all = (published?.tasks ?? (end.kind === "tasks" ? end.tasks : []))
-    .filter((task) => (isStandalone(task) ? isStarted(task) : isRunning(task)))
+    .filter((task) => (isStandalone(task) ? isStarted(task) : acceptsByName(task, named)))
     .filter(({ nodeId }) => published?.port.mode !== PortMode.HOST || nodeId === entryNode(path)?.id);
   const eligible = eligibleOf(path, all);
   if (sample === undefined || eligible.length <= sample.count) return { all, eligible, tasks: eligible, port };

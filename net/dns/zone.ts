@@ -6,7 +6,7 @@ import type { Random } from "#base/random.ts";
 import { nameKey } from "#base/text/same-name.ts";
 import { contains } from "#net/model/cidr.ts";
 import type { DnsBackend, DnsService } from "#net/model/dns.ts";
-import { nameRank } from "#net/model/name-precedence.ts";
+import { KIND, nameRank } from "#net/model/name-precedence.ts";
 import { backendName, type Holder, type NetworkNames, some } from "./network-names.ts";
 import { reversedAddress } from "./reverse.ts";
 
@@ -155,8 +155,9 @@ const addresses = (zone: Zone, found: readonly Found[], type: string, random: Ra
  * use the name of the service.
  */
 const ownAddress = ({ own, networks }: Zone, { holder, network }: Found, family: "ipv4" | "ipv6") => {
-  const { name, backends } = holder.service;
-  if (own?.service !== name || backends.length > 0) return undefined;
+  const { name, backends, isStarting } = holder.service;
+  const hasOthers = isStarting ? holder.kind === KIND.DERIVED : backends.length > 0;
+  if (own?.service !== name || hasOthers) return undefined;
   return some(own.addresses[networks.indexOf(network)]?.[family] ?? "");
 };
 

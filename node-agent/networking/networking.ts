@@ -257,7 +257,7 @@ const followBackends = (
 ) => {
   const { inputs, acknowledgements } = host;
   const backends = createUsableBackends({
-    isServing: (task) => pidOf(task.id) > 0 && isServing(task, statusOf(task.id)),
+    isServing: (task, whileStarting) => pidOf(task.id) > 0 && isServing(task, statusOf(task.id), whileStarting),
     silent: () => [
       ...containersOn(assigned, peerWatch.silent()),
       // The managers know better which containers are dead.

@@ -5,12 +5,17 @@ import type { PathTarget } from "#node-agent/networking/path-states.ts";
 import { backendsKey, type View } from "#node-agent/session/view.ts";
 import type { Backend, PublishedService, ServiceEndpoint } from "#proto/gen/dispatcher.ts";
 import { HealthState, type Task, TaskState, type TaskStatus } from "#proto/gen/types.ts";
-import { endpointKey, fullKey } from "#proto/node-view/keys.ts";
+import { isStartingUp } from "#proto/model/task.ts";
+import { endpointKey, fullKey, serviceKey } from "#proto/node-view/keys.ts";
 
 /** Whether a task of this node accepts connections. As for the managers, the health of a standalone container is ignored. */
-export const isServing = ({ serviceId }: Task, status: TaskStatus | undefined): boolean =>
-  status?.state === TaskState.TASK_RUNNING &&
-  (serviceId === "" || status.health?.state !== HealthState.HEALTH_UNHEALTHY);
+export const isServing = ({ serviceId }: Task, status: TaskStatus | undefined, whileStarting = false): boolean =>
+  status?.state === TaskState.TASK_RUNNING
+    ? serviceId === "" || status.health?.state !== HealthState.HEALTH_UNHEALTHY
+    : whileStarting && isStartingUp(status);
+
+const acceptsWhileStarting = ({ services }: View, { serviceId, attachments }: Task): boolean =>
+  attachments.some(({ networkId }) => services.get(fullKey(networkId, serviceKey(serviceId)))?.acceptsWhileStarting);
 
 const isBackend = ({ endpoints }: View, { id, attachments }: Task): boolean =>
   attachments.some(({ networkId }) => endpoints.get(fullKey(networkId, endpointKey(id)))?.serviceId);
@@ -87,8 +92,8 @@ const filterWithout = (excluded: Excluded): ((view: View) => View) => {
 };
 
 export type UsableBackendsOptions = {
-  /** Whether a task of this node accepts connections. */
-  readonly isServing: (task: Task) => boolean;
+  /** Whether a task of this node accepts connections. With `whileStarting`, it need not be healthy yet. */
+  readonly isServing: (task: Task, whileStarting: boolean) => boolean;
   /** The containers of other nodes that should get no connections. */
   readonly silent: () => readonly Pick<PathTarget, "networkId" | "address">[];
 };
@@ -104,7 +109,7 @@ export const createUsableBackends = (options: UsableBackendsOptions): UsableBack
   let excluded: Excluded = { dead: new Set(), silent: new Set() };
   let filter = filterWithout(excluded);
   const isDead = (view: View, task: Task | undefined): boolean =>
-    task !== undefined && !options.isServing(task) && isBackend(view, task);
+    task !== undefined && !options.isServing(task, acceptsWhileStarting(view, task)) && isBackend(view, task);
   return {
     filter(view) {
       const next: Excluded = {

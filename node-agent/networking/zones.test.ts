@@ -93,6 +93,17 @@ describe("zones of containers", () => {
     expect(own).to.deep.equal({ service: "shop_web", addresses: [{ ipv4: "10.0.0.9", ipv6: "" }] });
   });
 
+  it("give a container its own address for a service that accepts connections while it starts", () => {
+    const zones = new Zones({ ...view, services: new Map([["a", { ...web, acceptsWhileStarting: true }]]) });
+    const answers = (serviceName: string) => {
+      const attachments = [{ networkId: "n1", ipv4: "10.0.0.3/24" }];
+      const zone = zones.of(Task.fromPartial({ serviceName, attachments }));
+      return ["web", "www", "2.web", "t2"].map((name) => ask(zone, name));
+    };
+    expect(answers("shop_web")).to.deep.equal(["10.0.0.3", "10.0.0.3", "10.0.0.4", "10.0.0.4"]);
+    expect(answers("shop_app")).to.deep.equal(["10.0.0.2", "10.0.0.2", "10.0.0.4", "10.0.0.4"]);
+  });
+
   it("contain the names of a standalone container before the managers know that it runs", () => {
     const attachments = [{ networkId: "n1", ipv4: "10.0.0.9/24", aliases: ["Mail", "web"] }];
     const zone = new Zones(view).of(Task.fromPartial({ id: "t9", name: "box", attachments }));

@@ -24,6 +24,7 @@ const toService = (endpoint: ServiceEndpoint, backends: ServiceEndpoint["backend
   name: endpoint.name,
   stack: endpoint.stack,
   isContainer: backends.some(({ taskId }) => taskId === endpoint.serviceId),
+  isStarting: endpoint.acceptsWhileStarting === true,
   aliases: endpoint.aliases,
   mode: endpoint.vip4 === "" && endpoint.vip6 === "" ? "dnsrr" : "vip",
   vip4: endpoint.vip4,

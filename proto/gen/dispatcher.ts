@@ -401,7 +401,11 @@ export interface ServiceEndpoint {
   /** published ports with names, for SRV records */
   ports: PortConfig[];
   /** as in ServiceSpec */
-  loadBalancing?: string | undefined;
+  loadBalancing?:
+    | string
+    | undefined;
+  /** as in Service: the backends are not healthy yet */
+  acceptsWhileStarting?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -3800,6 +3804,9 @@ export const ServiceEndpoint: MessageFns<ServiceEndpoint> = {
     if (message.loadBalancing !== undefined) {
       writer.uint32(82).string(message.loadBalancing);
     }
+    if (message.acceptsWhileStarting !== undefined) {
+      writer.uint32(88).bool(message.acceptsWhileStarting);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -3904,6 +3911,14 @@ export const ServiceEndpoint: MessageFns<ServiceEndpoint> = {
             message.loadBalancing = reader.string();
             continue;
           }
+          case 11: {
+            if (tag !== 88) {
+              break;
+            }
+
+            message.acceptsWhileStarting = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3943,6 +3958,7 @@ export const ServiceEndpoint: MessageFns<ServiceEndpoint> = {
     message.backends = object.backends?.map((e) => Backend.fromPartial(e)) || [];
     message.ports = object.ports?.map((e) => PortConfig.fromPartial(e)) || [];
     message.loadBalancing = object.loadBalancing ?? undefined;
+    message.acceptsWhileStarting = object.acceptsWhileStarting ?? undefined;
     return message;
   },
 };

@@ -1172,6 +1172,11 @@ export interface Service {
     | undefined;
   /** Those lists of platforms in `spec` and `previous_spec` that come from the image, and change with it. */
   imagePlatforms: PlatformList[];
+  /**
+   * A dependent service has not waited for its health, and none of its tasks has been healthy since. Meanwhile its started
+   * containers accept connections by name, but not by published ports or routes.
+   */
+  acceptsWhileStarting?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -10859,6 +10864,9 @@ export const Service: MessageFns<Service> = {
     for (const v of message.imagePlatforms) {
       PlatformList.encode(v!, writer.uint32(114).fork()).join();
     }
+    if (message.acceptsWhileStarting !== undefined) {
+      writer.uint32(120).bool(message.acceptsWhileStarting);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -10995,6 +11003,14 @@ export const Service: MessageFns<Service> = {
             message.imagePlatforms.push(PlatformList.decode(reader, reader.uint32()));
             continue;
           }
+          case 15: {
+            if (tag !== 120) {
+              break;
+            }
+
+            message.acceptsWhileStarting = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -11044,6 +11060,7 @@ export const Service: MessageFns<Service> = {
     message.runs = (object.runs !== undefined && object.runs !== null) ? JobRuns.fromPartial(object.runs) : undefined;
     message.portsByAddress = object.portsByAddress ?? undefined;
     message.imagePlatforms = object.imagePlatforms?.map((e) => PlatformList.fromPartial(e)) || [];
+    message.acceptsWhileStarting = object.acceptsWhileStarting ?? undefined;
     return message;
   },
 };

@@ -1,7 +1,15 @@
 // Predicates over the desired and the observed state of a task. All components use these, so that they agree on which
 // tasks run, will run, or have ended.
 
-import { HealthState, type Mount, type Task, type TaskSpec, TaskState, type TaskStatus } from "#proto/gen/types.ts";
+import {
+  HealthState,
+  type Mount,
+  type Service,
+  type Task,
+  type TaskSpec,
+  TaskState,
+  type TaskStatus,
+} from "#proto/gen/types.ts";
 
 export const observed = (task: Pick<Task, "status"> | undefined): TaskState =>
   task?.status?.state ?? TaskState.TASK_NEW;
@@ -56,6 +64,17 @@ export const statusTime = ({ status, meta }: Pick<Task, "status" | "meta">): num
 /** The agent stops the task because its node shuts down. The task gets no connections, but stays assigned to the node. */
 export const isWithdrawn = (status: TaskStatus | undefined): boolean =>
   status?.state === TaskState.TASK_STARTING && status.nodeRestarted;
+
+/** The container of a service's task runs, but its health check or its hooks have not succeeded yet. */
+export const isStartingUp = (status: TaskStatus | undefined): boolean =>
+  status?.state === TaskState.TASK_STARTING &&
+  status.pid > 0 &&
+  !isWithdrawn(status) &&
+  status.health?.state !== HealthState.HEALTH_UNHEALTHY;
+
+/** The task gets connections by the name of its service. Published ports and routes lead only to running tasks. */
+export const acceptsByName = (task: Task, service: Pick<Service, "acceptsWhileStarting"> | undefined): boolean =>
+  isRunning(task) || (service?.acceptsWhileStarting === true && isWanted(task) && isStartingUp(task.status));
 
 /** The nodes must stop sending connections to the task. */
 export const needsDrain = (task: Task): boolean => isLeaving(task) || isWithdrawn(task.status);

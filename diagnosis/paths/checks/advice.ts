@@ -18,9 +18,10 @@ import { isLive, isRunning } from "#proto/model/task.ts";
 const MOST = 3;
 
 const aboutTasks = (path: Path, results: Results): string[] => {
-  const { tasks } = backendsOf(path);
+  const { tasks, all: backends } = backendsOf(path);
   const all = publishedFor(path)?.tasks ?? (path.end.kind === "tasks" ? path.end.tasks : []);
-  const waiting = tasks.length === 0 ? [] : all.filter((task) => isLive(task) && !isRunning(task));
+  const waiting =
+    tasks.length === 0 ? [] : all.filter((task) => isLive(task) && !isRunning(task) && !backends.includes(task));
   const unread = tasks.filter(({ id }) => results.get(`${id} sockets`)?.outcome === "failed");
   return [
     ...waiting.slice(0, MOST).map(stateText),

@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
-import { list, tsctl } from "#test-cluster/e2e/fixture.ts";
+import { eventually, exec, list, refused, tsctl } from "#test-cluster/e2e/fixture.ts";
 import { sharedCluster } from "#test-cluster/e2e/shared-cluster.ts";
 
 /** The client is only healthy when it reaches the server, which starts after it. */
@@ -19,6 +19,24 @@ networks:
   default: { driver: bridge }
 `;
 
+/** The replicas of db listen from their start, and are healthy when the test says so. The first try of app must succeed. */
+const SLOW_START = `
+services:
+  db:
+    image: localhost/tools:1
+    command: socat TCP-LISTEN:80,fork EXEC:hostname
+    hostname: "db{{.Task.Slot}}"
+    healthcheck: { test: "test -e /tmp/ok", start_period: 10m, start_interval: 200ms }
+    ports: ["8471:80"]
+    deploy: { replicas: 2, placement: { max_replicas_per_node: 1 } }
+    stop_grace_period: 0s
+  app:
+    image: localhost/tools:1
+    command: sh -c 'socat -u TCP:db:80 - >/tmp/first; exec sleep infinity'
+    depends_on: [db]
+    stop_grace_period: 0s
+`;
+
 describe("a file of Compose", () => {
   const dir = mkdtempSync(join(tmpdir(), "tswarm-stack-"));
   after(() => rmSync(dir, { recursive: true, force: true }));
@@ -31,5 +49,28 @@ describe("a file of Compose", () => {
     const nodes = list(cluster, "node1", "stack", "ps", "composed").map(({ Node }) => Node);
     expect(nodes.join()).to.match(/^(node\d),\1$/);
     stack("rm");
+  });
+
+  it("reaches a plain dependency by name before its first replica is healthy", async () => {
+    const cluster = await sharedCluster(2);
+    const at = (line) => tsctl(cluster.node("node1"), ...line.split(" "));
+    const inTask = (task, script) => exec(cluster, `slow_${task}`, "sh", "-c", script).trim();
+    const servers = () =>
+      inTask("app.1", "for i in $(seq 20); do socat -u TCP:db:80 - || echo refused; done | sort -u | xargs");
+    writeFileSync(join(dir, "slow.yaml"), SLOW_START);
+    at(`stack deploy --detach -c ${join(dir, "slow.yaml")} slow`);
+    await eventually("app has tried", 15_000, () => inTask("app.1", "pidof sleep"));
+    expect(inTask("app.1", "cat /tmp/first")).to.match(/^db[12]$/);
+    await eventually("both replicas answer", 5_000, () => servers() === "db1 db2");
+    expect(at("net why slow_app db:80")).to.contain("reaches");
+    expect(
+      refused(cluster, "node1", "exec", "slow_app.1", "socat", "-u", `TCP:${cluster.node("node1").ipv4}:8471`, "-"),
+    ).to.contain("refused");
+    // Servers bind to the address of their own name.
+    expect(inTask("db.1", "ip -o -4 addr")).to.contain(` ${inTask("db.1", "dig +short db")}/`);
+
+    inTask("db.2", "touch /tmp/ok");
+    await eventually("only the healthy replica answers", 5_000, () => servers() === "db2");
+    at("stack rm slow");
   });
 });
