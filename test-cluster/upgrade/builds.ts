@@ -12,6 +12,8 @@ export type Build = {
 
 /** The commit that defines format 2. */
 export const FORMAT_2 = "b30b4d39";
+/** The released commit of format 3. */
+export const FORMAT_3 = "57c607c2";
 
 export const WORKING_TREE: Build = { name: "the working tree", root: ROOT };
 

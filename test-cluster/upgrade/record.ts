@@ -3,13 +3,15 @@
 //   backup              locked too
 //   config.json         tsctl's contexts
 //   printed.json        `Printed`
+//   etcd/               from format 3 on: see record-format-3.ts
 import { createHash } from "node:crypto";
 import { cpSync, existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { eventually } from "#test-cluster/e2e/fixture.ts";
 import { run, sleep } from "#test-cluster/netns/system.ts";
-import { type Build, descendsFrom, FORMAT_2 } from "#test-cluster/upgrade/builds.ts";
+import { type Build, descendsFrom, FORMAT_2, FORMAT_3 } from "#test-cluster/upgrade/builds.ts";
 import { type Client, lines, type MixedCluster } from "#test-cluster/upgrade/mixed-cluster.ts";
+import { addFormat3, moveToEtcd, printFormat3, storeEtcd } from "#test-cluster/upgrade/record-format-3.ts";
 import { type Printed, type PrintedObjects, samplePath } from "#test-cluster/upgrade/sample.ts";
 
 /** node1 creates the cluster. node2 restores its backup, which makes it write a snapshot. node3 is a worker. */
@@ -88,12 +90,14 @@ export const record = async (cluster: MixedCluster, name: string, build: Build, 
   const sample = join(dir, "sample");
   mkdirSync(sample);
   const isFormat2 = descendsFrom(build.name, FORMAT_2);
+  const isFormat3 = descendsFrom(build.name, FORMAT_3);
   const kinds = ["node", "network", "service", ...(isFormat2 ? ["secret", "config"] : [])];
   const [first, manager, worker] = [FIRST, MANAGER, WORKER].map((node) => cluster.client(build, node)) as [
     Client,
     Client,
     Client,
   ];
+  const site = { hosts, tsctl: manager, manager: MANAGER, worker: WORKER };
   await Promise.all([FIRST, MANAGER, WORKER].map((node) => cluster.start(build, node)));
   const image = writeImage(dir);
   for (const tsctl of [first, manager, worker]) await tsctl("image load --input", image);
@@ -104,6 +108,7 @@ export const record = async (cluster: MixedCluster, name: string, build: Build, 
   await manager(`cluster restore --advertise-addr ${hosts.node(MANAGER).ipv4}`, join(dir, "first-backup"));
   await cluster.join(build, WORKER, "worker", MANAGER);
   await addContainers(manager, isFormat2);
+  if (isFormat3) await addFormat3(site, SHELL);
   await manager(`context create lab ${isFormat2 ? "--host" : "--address"} unix:/run/lab.sock`);
   await sleep(SETTLE_MS);
 
@@ -116,6 +121,7 @@ export const record = async (cluster: MixedCluster, name: string, build: Build, 
     images: await rows(worker, "image ls --no-trunc"),
     volumes: isFormat2 ? await rows(manager, "volume ls") : [],
     contexts: await rows(manager, "context ls"),
+    format3: isFormat3 ? await printFormat3(site) : undefined,
   };
   for (const node of [WORKER, MANAGER]) await cluster.stop(node);
   if (next !== undefined) {
@@ -128,6 +134,14 @@ export const record = async (cluster: MixedCluster, name: string, build: Build, 
   cpSync(join(dir, "config.json"), join(sample, "config.json"));
   for (const [role, node] of Object.entries({ manager: MANAGER, worker: WORKER }))
     run("cp", ["--archive", "--one-file-system", join(hosts.node(node).dir, "data"), join(sample, role)]);
+  if (isFormat3) {
+    for (const node of [MANAGER, WORKER]) await cluster.start(build, node);
+    const etcd = await moveToEtcd(site, join(sample, "backup"));
+    await sleep(SETTLE_MS);
+    const withEtcd = { objects: await printObjects(manager, kinds), format3: await printFormat3(site) };
+    for (const node of [WORKER, MANAGER]) await cluster.stop(node);
+    await storeEtcd(site, etcd, withEtcd, join(sample, "etcd"));
+  }
   const excluded = LEFT_OUT.map((left) => `--exclude=${left}`);
   run("tar", ["--create", "--gzip", "--sparse", "--file", target, "--directory", sample, ...excluded, "."]);
   process.stdout.write(`       SHA-256 ${sha256(target)}\n`);

@@ -11,12 +11,8 @@ import { readCertificate } from "#base/node/pki.ts";
 import { claimFolders, STORED_FORMAT } from "#base/node/stored-format.ts";
 import { stateOf } from "#control-plane/backup/contents.ts";
 import { decodeBackup, openBackup } from "#control-plane/backup/format.ts";
-import { openMemberKeys } from "#control-plane/manager/member-keys.ts";
-import { openMemberFiles } from "#control-plane/raft-host/member-files.ts";
 import { nodeDisk } from "#control-plane/raft-host/node-disk.ts";
-import { readRaftIdentity } from "#control-plane/raft-host/raft-log.ts";
 import { replay } from "#control-plane/recovery/replay.ts";
-import type { State, TableName } from "#control-plane/state/types.ts";
 import { openImageStore } from "#node-agent/images/store.ts";
 import { readLogs } from "#node-agent/logs/read-logs.ts";
 import { createNodeStore, nodePaths } from "#node-agent/membership/node-store.ts";
@@ -28,6 +24,7 @@ import { openVolumes } from "#node-agent/volumes/volumes.ts";
 import { Command } from "#proto/gen/store.ts";
 import { ROOT } from "#test-cluster/netns/cluster.ts";
 import { run } from "#test-cluster/netns/system.ts";
+import { expectObjects, openLog, withoutHolders } from "#test-cluster/upgrade/open-sample.ts";
 import { type Printed, samplePath } from "#test-cluster/upgrade/sample.ts";
 import { plain } from "#tsctl/output/plain.ts";
 
@@ -37,54 +34,7 @@ const SAMPLES: Readonly<Record<string, string>> = {
   "format-1-then-2": "9b7616d4321954f88f86ef71ffbe66de6fbdd25a9d3733059d03ae9c74b88044",
   "format-2": "9d6db496101e387feeff044782142420d3dd57ba338818b6600a503d8491d1d0",
   "format-3": "8f95bd18ab0d528544fa79dc405403d628fd09fa1bd5d472d8559cce91a3238a",
-};
-
-/** Keys in the output of `inspect` that are computed, and not stored with the object. */
-const COMPUTED: Readonly<Record<string, readonly string[]>> = {
-  node: ["reachability", "leader", "manager"],
-  network: ["nodes", "usage", "services", "tasks", "warnings"],
-  secret: ["services"],
-  config: ["services"],
-};
-
-/** `stored` with only the keys that `printed` has, at every depth. Later builds have more fields, but lose none. */
-const knownPart = (stored: unknown, printed: unknown): unknown => {
-  if (typeof stored !== "object" || typeof printed !== "object" || stored === null || printed === null) return stored;
-  const part = (key: string | number): unknown => knownPart(Reflect.get(stored, key), Reflect.get(printed, key));
-  if (Array.isArray(stored)) return stored.map((_, i) => part(i));
-  return Object.fromEntries(Object.keys(printed).map((key) => [key, part(key)]));
-};
-
-const tableOf = (kind: string): TableName => (["secret", "config"].includes(kind) ? "file" : (kind as TableName));
-
-const expectObjects = (state: State, objects: Printed["objects"]): void => {
-  for (const [kind, list] of Object.entries(objects)) {
-    expect(list, kind).to.not.be.empty;
-    for (const object of list) {
-      const printed = Object.fromEntries(Object.entries(object).filter(([key]) => !COMPUTED[kind]?.includes(key)));
-      const stored = plain(state.get(tableOf(kind), object.id));
-      expect(knownPart(stored, printed), `${kind} ${object.id}`).to.deep.equal(printed);
-    }
-  }
-  for (const { id } of objects.secret ?? []) expect(String(state.get("file", id)!.spec!.data)).to.equal("kept\n");
-};
-
-const openLog = async (dataDir: string, unlockKey: string) => {
-  const identity = loadIdentity(join(dataDir, "identity"), unlockKey)!;
-  const dir = join(dataDir, "manager/raft");
-  const files = await openMemberFiles({
-    dir,
-    disk: nodeDisk,
-    logger,
-    segmentBytes: 1 << 20,
-    keys: openMemberKeys(dir, identity, unlockKey),
-    clusterId: identity.clusterId,
-    initialMembers: null,
-    raftId: readRaftIdentity(dir)!.raftId,
-  });
-  await files.wal.close();
-  files.unlock();
-  return files;
+  "format-3-released": "8ec9c6e1e3c03d0cc9dfed06f3856d2554f544f9e6856bb526ca294b72bd7533",
 };
 
 describe("samples of stored data", () => {
@@ -124,7 +74,8 @@ for (const name of Object.keys(SAMPLES))
       expect(files.snapshot).to.not.equal(null);
       const { state } = await replay(nodeDisk, files);
       const { node = [], task = [], ...others } = printed.objects;
-      expectObjects(state, isContinued ? others : printed.objects);
+      const objects = printed.format3 === undefined ? printed.objects : withoutHolders(printed.objects);
+      expectObjects(state, isContinued ? others : objects);
       expect([ids(state.all("node")), ids(state.all("task"))]).to.deep.equal([ids(node), ids(task)]);
       if (name !== "format-1-then-2") return;
       const commands = files.restart.entries.filter(({ type }) => type !== "conf");
