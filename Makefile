@@ -6,6 +6,7 @@ MANAGERS ?= $(if $(filter 1 2,$(NODES)),1,3)
 NODEJS := node_modules/.bin/node
 MOCHA := $(NODEJS) node_modules/mocha/bin/mocha.js
 TESTS := $(NODEJS) test-cluster/runner/main.ts
+CHANGED := $(NODEJS) test-cluster/runner/changed/main.ts
 PACKAGES := crun conmon nftables libnftables1 iproute2 iputils-ping tcpdump dnsutils dnsmasq-base curl iperf3 busybox-static conntrack jq protobuf-compiler procps util-linux tini openssh-client dropbear-bin man-db skopeo xz-utils bzip2 buildah python3-docker ca-certificates openssl haproxy
 # To compile the C programs in node-agent/runtime
 BUILD_PACKAGES := gcc libc6-dev
@@ -29,7 +30,7 @@ missing=; for p in $(1); do dpkg-query -W -f '$${Status}' $$p 2>/dev/null | grep
 endef
 
 .PHONY: help install build deb host up down node-kill node-start node-cut node-heal node-run vm-up vm-down vm-packages vagrant-box images unit test \
-	test-packages test-clients docker-clients verify vm-test install-test upgrade-test check bench sim nemesis nemesis-agents clean root
+	test-packages test-clients docker-clients suite verify verify-changed vm-test install-test upgrade-test check bench sim nemesis nemesis-agents clean root
 
 help: ## List all targets
 	@grep -hE '^[a-z-]+:.*##' Makefile | sed 's/:.*##/\t/' | expand -t 22
@@ -108,7 +109,7 @@ docker-clients: ## Install docker, Compose, buildx and Traefik for test-clients 
 	micromamba create --yes --quiet --prefix "$(CURDIR)/build/docker-clients" --override-channels --channel conda-forge $(DOCKER_CLIENTS) && \
 	echo "$(DOCKER_CLIENTS)" >build/docker-clients/.installed
 
-check: build ## Check types, style, unused code, import rules, generated files, and links and paths in the docs
+check: build ## Check types, style, unused code, import rules, generated files, links and paths in the docs, and the table of long tests
 	@tsc
 	@tsc -p dashboard/page
 	@biome check --error-on-warnings .
@@ -117,6 +118,7 @@ check: build ## Check types, style, unused code, import rules, generated files, 
 	@$(NODEJS) scripts/check-docs.ts
 	@$(NODEJS) scripts/proto.ts --check
 	@$(NODEJS) scripts/references.ts --check
+	@$(CHANGED) --check $(VERIFY)
 
 unit: install ## Run the tests of pure code, without root
 	@$(TESTS) unit
@@ -128,6 +130,9 @@ test-packages: root build
 test: root build ## Run all checks, and the tests that every change must pass
 	@$(MAKE) --no-print-directory --jobs=2 test-packages check
 	@$(TESTS) unit simulators components clusters
+
+suite: test-packages ## Run SUITE: suites or test files
+	@$(TESTS) $(SUITE)
 
 test-clients: root test-packages docker-clients ## Test with the newest docker, Compose, buildx and Traefik (needs micromamba)
 	@$(TESTS) clients
@@ -145,7 +150,7 @@ nemesis: root build ## Inject faults into a cluster of NODES (3) managers for MI
 nemesis-agents: root build ## Inject faults into the agents of NODES (3) nodes for MINUTES (10) while services change; SEED repeats a run
 	@$(NODEJS) test-cluster/nemesis/main.ts --agents --minutes $(or $(MINUTES),10) --nodes $(NODES) $(if $(SEED),--seed $(SEED))
 
-upgrade-test: root build ## Create a cluster with the commit FROM, and upgrade it node by node under traffic
+upgrade-test: root build ## Create a cluster with the commit FROM, upgrade it node by node under traffic, and compare what scripts read from both
 	@[ -n "$(FROM)" ] || { echo "FROM is not set. Choose a commit, for example: make $@ FROM=b30b4d39"; exit 1; }
 	@$(NODEJS) test-cluster/upgrade/main.ts --from $(FROM)
 
@@ -160,6 +165,10 @@ VERIFY := $(addprefix verify-,mutants raft control properties fuzz network scale
 verify: root ## Run all targets verify-*. PERCENT (100) shortens those that repeat something
 	@failed=; for target in $(VERIFY); do echo "==== $$target"; $(MAKE) --no-print-directory $$target || failed="$$failed $$target"; done; \
 	[ -z "$$failed" ] || { echo "failed:$$failed"; exit 1; }
+
+IS_PLAN = $(filter-out 0,$(PLAN))
+verify-changed: $(if $(IS_PLAN),install,$(if $(SINCE),test-packages,install)) ## Run the long tests that the changes since the commit SINCE need; PLAN=1 only lists them
+	@exec $(CHANGED) --since="$$SINCE" $(if $(IS_PLAN),--plan)
 
 verify-mutants: install ## Check that the simulators find bugs that are planted in raft and the control plane
 	@$(TESTS) mutants
@@ -203,12 +212,13 @@ verify-hosts: test-packages ## Test on hosts with firewalls, Docker, a VPN, seve
 
 verify-install: test-packages vm-packages deb ## Install with npm, and install, upgrade and remove the Debian package, also with systemd and on arm64
 	@$(call apt_install,qemu-system-arm $(CROSS_PACKAGES_arm64))
-	@$(TESTS) install
+	@$(TESTS) $(or $(FILES),install)
 
-verify-upgrade: root build ## Upgrade clusters of the last commit and of both earlier formats of stored data
-	@$(MAKE) --no-print-directory upgrade-test FROM=HEAD
+verify-upgrade: root build ## Upgrade clusters of the released commit of each format of stored data, and of the last commit
+	@$(MAKE) --no-print-directory upgrade-test FROM=57c607c2
 	@$(MAKE) --no-print-directory upgrade-test FROM=b30b4d39
 	@$(MAKE) --no-print-directory upgrade-test FROM=f043f2a0
+	@$(MAKE) --no-print-directory upgrade-test FROM=HEAD
 
 verify-vm: test-packages vm-packages ## Run the tests that need Debian's kernel or cgroup v2, or FILES, in virtual machines
 	@$(NODEJS) test-cluster/vm/main.ts test $(or $(FILES),$$($(TESTS) --list vm))

@@ -1,5 +1,5 @@
 // Runs suites of tests, one after the other, and ends with "N passed, N failed".
-//   node test-cluster/runner/main.ts SUITE...
+//   node test-cluster/runner/main.ts SUITE...        a test file stands for its part of its suite
 //   node test-cluster/runner/main.ts --list SUITE    prints its files; "vm" lists those for virtual machines
 import { globSync, rmSync, statSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -12,7 +12,7 @@ import { batchesOf, runsInMachine, SUITES, type Suite, type SuiteName, suiteOf }
 const SLOW_SECONDS = 20;
 /** After a run as root, other users can't write to build/. */
 const LOG_PREFIX = process.getuid?.() === 0 ? join(ROOT, "build/test-logs/") : join(tmpdir(), "tswarm-test-logs-");
-const LOGS = `${LOG_PREFIX}${new Date().toISOString().replaceAll(":", "")}`;
+const LOGS = `${LOG_PREFIX}${new Date().toISOString().replaceAll(":", "")}-${process.pid}`;
 
 const testFiles = globSync("**/*.test.ts", { cwd: ROOT, exclude: ["node_modules", "build", "dist"] }).sort();
 const filesOf = (name: string): string[] =>
@@ -22,10 +22,10 @@ const bytesOf = (files: readonly string[]): number =>
   files.reduce((sum, file) => sum + statSync(join(ROOT, file)).size, 0);
 const secondsSince = (start: number): number => Math.round((performance.now() - start) / 1000);
 
-const runSuite = async (name: SuiteName, signal: AbortSignal): Promise<Outcome[]> => {
+const runSuite = async (name: SuiteName, files: readonly string[], signal: AbortSignal): Promise<Outcome[]> => {
   const suite: Suite = SUITES[name];
   // Large files tend to take longest, and should not be the last to start.
-  const waiting = batchesOf(filesOf(name), suite).sort((a, b) => bytesOf(b) - bytesOf(a));
+  const waiting = batchesOf(files, suite).sort((a, b) => bytesOf(b) - bytesOf(a));
   if (waiting.length === 0) throw new Error(`the suite ${name} has no test files`);
   console.log(`== ${name}`);
   const began = performance.now();
@@ -50,12 +50,23 @@ const runSuite = async (name: SuiteName, signal: AbortSignal): Promise<Outcome[]
 const total = (outcomes: readonly Outcome[], key: "passed" | "failed"): number =>
   outcomes.reduce((sum, outcome) => sum + outcome[key], 0);
 
-const runSuites = async (names: readonly SuiteName[]): Promise<number> => {
+/** The files that these suites and files stand for, by suite. */
+const selection = (names: readonly string[]): Map<SuiteName, string[]> => {
+  const selected = new Map<SuiteName, string[]>();
+  for (const name of names) {
+    const isSuite = Object.hasOwn(SUITES, name);
+    const suite = (isSuite ? name : suiteOf(name)) as SuiteName;
+    selected.set(suite, [...(selected.get(suite) ?? []), ...(isSuite ? filesOf(name) : [name])]);
+  }
+  return selected;
+};
+
+const runSuites = async (names: readonly string[]): Promise<number> => {
   const interruption = new AbortController();
   for (const name of ["SIGHUP", "SIGINT", "SIGTERM"] as const) process.on(name, () => interruption.abort());
   const outcomes: Outcome[] = [];
-  for (const name of names) {
-    outcomes.push(...(await runSuite(name, interruption.signal)));
+  for (const [name, files] of selection(names)) {
+    outcomes.push(...(await runSuite(name, files, interruption.signal)));
     if (interruption.signal.aborted) return 130;
   }
   if (outcomes.every(({ reports }) => reports.length === 0)) rmSync(LOGS, { recursive: true });
@@ -67,8 +78,9 @@ const runSuites = async (names: readonly SuiteName[]): Promise<number> => {
 
 const { values, positionals } = parseArgs({ allowPositionals: true, options: { list: { type: "boolean" } } });
 const known = [...Object.keys(SUITES), ...(values.list ? ["vm"] : [])];
-if (positionals.length === 0 || !positionals.every((name) => known.includes(name))) {
-  console.error(`usage: runner/main.ts [--list] SUITE...\nThe suites are ${known.join(", ")}.`);
+const isFile = (name: string): boolean => !values.list && testFiles.includes(name) && suiteOf(name) !== "vm";
+if (positionals.length === 0 || !positionals.every((name) => known.includes(name) || isFile(name))) {
+  console.error(`usage: runner/main.ts SUITE|FILE... | --list SUITE...\nThe suites are ${known.join(", ")}.`);
   process.exitCode = 2;
 } else if (values.list) console.log(positionals.flatMap(filesOf).join("\n"));
-else process.exitCode = await runSuites(positionals as SuiteName[]);
+else process.exitCode = await runSuites(positionals);

@@ -1,0 +1,209 @@
+// Which long tests a change needs. `make verify-changed` reads this table, and `make check` keeps it complete.
+
+/**
+ * `paths` are globs of files, and `tests` are globs of the names in long-tests.ts, the most relevant first. A file needs the tests
+ * of all rows that match it.
+ */
+export type Area =
+  | { readonly paths: readonly string[]; readonly tests: readonly string[] }
+  | { readonly paths: readonly string[]; readonly needsNone: string };
+
+const words = (text: string): string[] => text.trim().split(/\s+/);
+const area = (paths: string, tests: string): Area => ({ paths: words(paths), tests: words(tests) });
+const none = (paths: string, needsNone: string): Area => ({ paths: words(paths), needsNone });
+
+const STORED_DATA = [
+  area(
+    `base/node/{stored-format,identity-files,sealed-box,last-record}.ts proto/versions.* proto/v1/{store,types}.proto
+     control-plane/{backup,log}/** control-plane/raft-host/** node-agent/membership/node-store.ts
+     node-agent/session/view.ts node-agent/reconcile/{adoption,task-files}.ts node-agent/networking/{handover,resume-dns-servers}.ts`,
+    "upgrade:format-3 upgrade:format-2 upgrade:format-1",
+  ),
+];
+
+const CONTROL_PLANE = [
+  area("control-plane/raft/**", "raft mutation-gate/raft nemesis/nemesis"),
+  area(
+    "control-plane/{raft-host,log}/**",
+    "raft nemesis fuzz/decoders hosts/manager-disk mutation-gate/raft vm:machines/power-off",
+  ),
+  area("control-plane/etcd-log/** proto/etcd/**", "e2e/etcd-* clusters:etcd nemesis:etcd"),
+  area("control-plane/{state,replicated,controllers}/**", "control scale/turns mutation-gate/control-plane"),
+  area("control-plane/orchestrator/**", "control e2e/rebalance.long e2e/example-stacks.long"),
+  area("control-plane/{scheduler,allocator}/** net/ipam/**", "control properties scale/turns hosts/address-ranges"),
+  area("control-plane/node-view/** proto/node-view/**", "control scale/large-service upgrade:format-3"),
+  area(
+    "control-plane/dispatcher/**",
+    "control e2e/witnesses.long nemesis/agents scale/large-service mutation-gate/control-plane",
+  ),
+  area(
+    "control-plane/{manager,quorum}/**",
+    "nemesis/nemesis e2e/recovery.long e2e/autolock.long e2e/etcd-* vm:machines/restarts",
+  ),
+  area("control-plane/{backup,recovery}/**", "e2e/recovery.long e2e/autolock.long fuzz/decoders"),
+  area("control-plane/identity/**", "e2e/ca-rotation.long e2e/expired-certificates.long e2e/autolock.long"),
+  area("control-plane/{api,operations}/**", "control e2e/example-stacks.long clients"),
+  area("control-plane/{events,event-bus,metrics,findings,reports}/**", "e2e/findings.long e2e/example-stacks.long"),
+];
+
+const FEATURES = [
+  area(
+    "control-plane/certificates/** control-plane/operations/routes/**",
+    "e2e/acme-orders.long e2e/acme.long e2e/route-stacks.long",
+  ),
+  area(
+    "node-agent/proxy/** specs/route/** tsctl/route/** control-plane/node-view/route-items.ts",
+    "e2e/{routes,haproxy}.long e2e/route-{failures,policy,stacks}.long e2e/acme.long e2e/route-faults.long hosts/routes upgrade:format-3",
+  ),
+  area(
+    "{control-plane,node-agent}/floating/** control-plane/operations/floating-addresses.ts",
+    "e2e/floating-address.long hosts/routes e2e/route-policy.long vm:node-agent/floating",
+  ),
+  area(
+    "{net,node-agent}/policy/** node-agent/networking/policy/** control-plane/node-view/policy-*.ts",
+    `e2e/policy-fail-closed.long e2e/policy-{links,names,denials}.long e2e/{policy,route-policy,bandwidth}.long upgrade:format-3
+     vm:{net,node-agent}/policy vm:e2e/isolation.vm e2e/policy-mutants.long`,
+  ),
+  area(
+    "{specs,tsctl,diagnosis}/policy/** control-plane/operations/policy/**",
+    "e2e/policy-{guide,denials}.long e2e/policy.long",
+  ),
+  area("{control-plane,node-agent}/faults/** net/*/fault*.ts", "e2e/injected-faults.long vm:e2e/net-why.vm"),
+  area(
+    "node-agent/encryption/** control-plane/operations/encryption.ts",
+    "vm:machines/encrypted-networks vm:node-agent/networking",
+  ),
+  area("node-agent/{capture,debug}/** control-plane/api/tools/** tsctl/tunnel/**", "e2e/inspect-traffic.long"),
+  area("{net,node-agent}/flows/**", "e2e/dashboard.long e2e/policy-{guide,denials}.long vm:net/flows"),
+];
+
+const NETWORKING = [
+  area(
+    "net/{plan,exec}/** net/model/!(dns.ts)",
+    "network e2e/load-balancing.long hosts/{port-addresses,reported-*} upgrade:format-3 hosts/profiles properties vm:net/exec",
+  ),
+  area("net/{kernel,codec}/**", "network fuzz/decoders vm:net/kernel vm:hosts/profiles.vm"),
+  area(
+    "net/dns/** net/model/dns.ts node-agent/networking/{*dns*,keeper.*,zones.ts}",
+    "e2e/dns-restarts.long e2e/policy-names.long",
+  ),
+  area("net/dhcp/** node-agent/networking/lan/**", "fuzz/decoders vm:node-agent/networking/lan"),
+  area(
+    "net/firewall/** bin/tswarm-firewall",
+    "hosts/{tswarm-firewall,firewall-doctor,reported-firewalls,profiles} vm:net/firewall install/firewalls",
+  ),
+  area(
+    "net/{probe,trace}/** node-agent/streams/probes/**",
+    "e2e/planted-*.long vm:net/{probe/station,trace} vm:node-agent/streams{,/probes}",
+  ),
+  area("node-agent/networking/*", "e2e/{load-balancing,lost-peers}.long hosts/dead-backends upgrade:format-3"),
+  area("node-agent/networking/peers/**", "e2e/{lost-peers,witnesses}.long"),
+];
+
+const AGENT = [
+  area(
+    "node-agent/*.ts node-agent/{manager,membership}/**",
+    "nemesis/agents e2e/{autolock,ca-rotation,recovery}.long hosts/node-on-its-own",
+  ),
+  area("node-agent/session/**", "control nemesis:agents hosts/node-on-its-own"),
+  area(
+    "node-agent/{reconcile,task,health}/**",
+    "e2e/damaged-files.long hosts/node-on-its-own nemesis/agents interruptions clusters:thorough vm:machines/container-records",
+  ),
+  area(
+    "node-agent/runtime/**",
+    "e2e/damaged-files.long interruptions upgrade:format-3 vm:node-agent/runtime vm:machines/containers",
+  ),
+  area(
+    "node-agent/{userns,apparmor}/**",
+    "e2e/user-namespaces.long vm:node-agent/{userns,apparmor} vm:e2e/{user-namespaces.long,isolation.vm}",
+  ),
+  area(
+    "node-agent/{images,build,container-files,volumes}/** base/node/tar/**",
+    "e2e/{files-and-images,image-versions,other-builders}.long clients interruptions",
+  ),
+  area("tsctl/{build,image,volume}/**", "e2e/{files-and-images,image-versions}.long upgrade:format-3"),
+  area(
+    "node-agent/{api,logs}/** node-agent/streams/* base/flow-control/**",
+    "e2e/{slow-clients,remote-clients}.long scale/streams",
+  ),
+  area("node-agent/{description,metrics,usage}/**", "hosts/node-health e2e/findings.long"),
+  area("node-agent/shutdown/**", "hosts/node-on-its-own install/shutdown"),
+];
+
+const CLIENTS = [
+  area(
+    "diagnosis/paths/** tsctl/net/**",
+    "e2e/{explained-faults,watched-connections,route-faults}.long e2e/planted-*.long",
+  ),
+  area("diagnosis/{findings,records,sources}/** tsctl/describe/**", "e2e/{findings,dashboard}.long hosts/node-health"),
+  area("dashboard/{model,page,server}/**", "e2e/dashboard.long"),
+  area(
+    "engine-api/* engine-api/{buildkit,http,routes,translate}/** proto/buildkit/**",
+    "clients e2e/{dockerd-answers,slow-clients}.long",
+  ),
+  area("client/* proto/rpc/**", "e2e/{slow-clients,remote-clients}.long scale/streams nemesis/nemesis"),
+  area(
+    "specs/* specs/{container,flags,network,settings,stack}/** tsctl/stack/**",
+    "e2e/example-stacks.long upgrade:format-3",
+  ),
+  area(
+    "proto/model/** proto/v1/** tsctl/* tsctl/{container,file,flags,network,node,output,service,system}/** base/template/**",
+    "upgrade:format-3",
+  ),
+  area("tsctl/{connection,context,start}/**", "e2e/{kept-ssh,remote-clients}.long"),
+  area("tsctl/cluster/**", "e2e/{recovery,autolock,ca-rotation}.long install/cluster-upgrade"),
+];
+
+const INSTALLATION = [
+  area(
+    "tsctl/{deb,host}/** scripts/deb.ts scripts/deb/** deploy/install.sh deploy/{debian,systemd}/** bin/tswarm-{agent,compile-helpers,private-mounts}",
+    "install/{install,make-host,cluster-upgrade} install/{machine,shutdown,https,arm64}",
+  ),
+  area(
+    "package*.json bin/{tsctl,*.cjs} scripts/{build,bundle-node,helpers,lazy-imports,version}.ts scripts/prepare.mjs",
+    "install/{npm,install}",
+  ),
+  area("deploy/{stacks,monitoring,examples}/**", "e2e/example-stacks.long"),
+];
+
+const SHARED = [
+  area("base/linux/**", "vm:base/linux e2e/files-and-images.long"),
+  area("base/node/*", "e2e/{autolock,ca-rotation}.long nemesis/agents"),
+  none("base/* base/text/**", "pure functions, which `make unit` covers"),
+  none("proto/gen/** proto/*.*", "generated from proto/v1, or settings of the generator"),
+];
+
+/** Tests that follow the docs, and code that only some tests share. */
+const TEST_CODE = [
+  area("docs/guides/policy.md", "e2e/policy-guide.long"),
+  area("docs/guides/firewalls.md", "hosts/firewall-doctor"),
+  area("test-cluster/{sim,sim-kit}/**", "raft mutation-gate/raft"),
+  area("test-cluster/{control-sim,sim-kit}/**", "control mutation-gate/control-plane"),
+  area("test-cluster/{nemesis,linearizability}/**", "nemesis/{nemesis,agents}"),
+  area("test-cluster/upgrade/**", "upgrade:*"),
+  area("test-cluster/planted/**", "e2e/planted-*.long"),
+  area("test-cluster/policy/**", "e2e/policy{,-mutants}.long"),
+  area("test-cluster/routes/**", "e2e/{acme,routes,route-faults}.long"),
+  area("test-cluster/interruptions/**", "interruptions"),
+  area("test-cluster/fuzz/**", "fuzz/{decoders,watch-worker}"),
+  area("test-cluster/hosts/**", "hosts/{programs,profiles}"),
+  area("test-cluster/install/**", "install/{install,machine}"),
+  area("test-cluster/scale/**", "scale/large-service"),
+  area("test-cluster/vm/**", "vm:vm/machine-hosts"),
+];
+
+export const AREAS: readonly Area[] = [
+  STORED_DATA,
+  CONTROL_PLANE,
+  FEATURES,
+  NETWORKING,
+  AGENT,
+  CLIENTS,
+  INSTALLATION,
+  SHARED,
+  TEST_CODE,
+].flat();
+
+/** Everything in other top-level folders is the product, and needs a row. */
+export const NOT_PRODUCT: readonly string[] = [".ci", "bench", "docs", "scripts", "test-cluster"];

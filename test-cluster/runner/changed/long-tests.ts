@@ -1,0 +1,97 @@
+// The tests that `make test` leaves out, in the parts that `make verify-changed` runs one by one.
+import { dirname } from "node:path";
+import { runsInMachine, SUITES, type SuiteName, suiteOf } from "#test-cluster/runner/suites.ts";
+
+export type LongTest = {
+  readonly name: string;
+  /** The target of the Makefile that runs this test among others. */
+  readonly target: string;
+  readonly command: readonly string[];
+  /** Its test files. A change of one of them selects it. */
+  readonly files: readonly string[];
+  /** The part of the machine that it needs, from 0 to 1. */
+  readonly share: number;
+  /** An estimate for two cores. The time of its last run on this machine replaces it. */
+  readonly minutes: number;
+};
+
+const make = (name: string, minutes: number, line: string, target = line.split(" ", 1)[0]!): LongTest => ({
+  name,
+  target,
+  command: ["make", ...line.split(" ")],
+  files: [],
+  share: 1,
+  minutes,
+});
+
+/** Those that repeat something are shorter than in `make verify`. */
+const COMMANDS: readonly LongTest[] = [
+  make("raft", 5, "verify-raft PERCENT=20"),
+  make("control", 5, "verify-control PERCENT=20"),
+  make("properties", 5, "verify-properties"),
+  make("network", 5, "verify-network PERCENT=20"),
+  make("interruptions", 8, "verify-interruptions PERCENT=20"),
+  make("nemesis", 4, "nemesis MINUTES=3", "verify-faults"),
+  make("nemesis:agents", 4, "nemesis-agents MINUTES=3", "verify-faults"),
+  make("nemesis:etcd", 4, "nemesis MINUTES=3 DATASTORE=etcd", "verify-etcd"),
+  make("clusters:thorough", 15, "suite SUITE=clusters THOROUGH=1", "verify-clusters"),
+  make("clusters:etcd", 9, "suite SUITE=clusters DATASTORE=etcd", "verify-etcd"),
+  make("upgrade:format-3", 5, "upgrade-test FROM=57c607c2", "verify-upgrade"),
+  make("upgrade:format-2", 5, "upgrade-test FROM=b30b4d39", "verify-upgrade"),
+  make("upgrade:format-1", 5, "upgrade-test FROM=f043f2a0", "verify-upgrade"),
+];
+
+/** The suites whose files run one by one, with the minutes of a usual file. */
+const BY_FILE: Partial<Record<SuiteName, { readonly target: string; readonly minutes: number }>> = {
+  long: { target: "verify-clusters", minutes: 1 },
+  mutants: { target: "verify-mutants", minutes: 10 },
+  fuzz: { target: "verify-fuzz", minutes: 1 },
+  scale: { target: "verify-scale", minutes: 1 },
+  faults: { target: "verify-faults", minutes: 1 },
+  hosts: { target: "verify-hosts", minutes: 1 },
+  install: { target: "verify-install", minutes: 5 },
+};
+const IN_MAKE_TEST: readonly string[] = ["unit", "simulators", "components", "clusters"];
+const MACHINE_MINUTES = 5;
+
+/** Files that take much longer than the others of their suite. */
+const MINUTES: Readonly<Record<string, number>> = {};
+
+const nameOf = (file: string): string => file.replace(/^test-cluster\/|\.test\.ts$/g, "");
+
+const ofFile = (file: string): LongTest[] => {
+  const suite = suiteOf(file);
+  if (suite === "vm" || suite === "clients" || IN_MAKE_TEST.includes(suite)) return [];
+  const known = BY_FILE[suite];
+  if (known === undefined)
+    throw new Error(`the suite ${suite} is missing in test-cluster/runner/changed/long-tests.ts`);
+  const name = nameOf(file);
+  // Only the target installs the packages of virtual machines.
+  const command =
+    suite === "install" ? ["make", known.target, `FILES=${file}`] : ["node", "test-cluster/runner/main.ts", file];
+  return [
+    { ...known, name, command, files: [file], share: 1 / SUITES[suite].jobs, minutes: MINUTES[name] ?? known.minutes },
+  ];
+};
+
+/** The files of a folder of the product share one machine. Those in test-cluster/ start machines of their own. */
+const inMachines = (testFiles: readonly string[]): LongTest[] => {
+  const groupOf = (file: string): string => (file.startsWith("test-cluster/") ? nameOf(file) : dirname(file));
+  return [...Map.groupBy(testFiles.filter(runsInMachine), groupOf)].map(([group, files]) => ({
+    ...make(`vm:${group}`, MACHINE_MINUTES, "verify-vm"),
+    command: ["make", "verify-vm", `FILES=${files.join(" ")}`],
+    files,
+  }));
+};
+
+export const isTestFile = (file: string): boolean => file.endsWith(".test.ts");
+
+/** @param files all files of the repository */
+export const longTestsOf = (files: readonly string[]): LongTest[] => {
+  const testFiles = files.filter(isTestFile);
+  const clients = {
+    ...make("clients", 2, "test-clients"),
+    files: testFiles.filter((file) => suiteOf(file) === "clients"),
+  };
+  return [...COMMANDS, clients, ...testFiles.flatMap(ofFile), ...inMachines(testFiles)];
+};

@@ -1,0 +1,36 @@
+// `make verify-changed`, and the part of `make check` that keeps its table complete.
+//   node test-cluster/runner/changed/main.ts --since COMMIT [--plan]
+//   node test-cluster/runner/changed/main.ts --check TARGET...    the targets of `make verify`
+import { parseArgs } from "node:util";
+import { ROOT } from "#test-cluster/netns/cluster.ts";
+import { AREAS } from "#test-cluster/runner/changed/areas.ts";
+import { allFiles } from "#test-cluster/runner/changed/checkout.ts";
+import { longTestsOf } from "#test-cluster/runner/changed/long-tests.ts";
+import { gapsIn } from "#test-cluster/runner/changed/plan.ts";
+import { verifyChanged } from "#test-cluster/runner/changed/verify.ts";
+
+const main = async (): Promise<number> => {
+  const { values, positionals } = parseArgs({
+    allowPositionals: true,
+    options: { since: { type: "string" }, plan: { type: "boolean", default: false }, check: { type: "boolean" } },
+  });
+  const files = allFiles(ROOT);
+  const table = { areas: AREAS, tests: longTestsOf(files) };
+  if (values.check) {
+    const gaps = gapsIn(table, files, positionals);
+    for (const gap of gaps) console.error(`test-cluster/runner/changed/areas.ts: ${gap}`);
+    if (gaps.length === 0) console.log(`long tests: ${table.tests.length}, all selected by a folder`);
+    return gaps.length === 0 ? 0 : 1;
+  }
+  const { since, plan: isOnlyPlan } = values;
+  if (!since)
+    throw new Error("SINCE is not set. Choose the last commit before your change: make verify-changed SINCE=HEAD~3");
+  const interruption = new AbortController();
+  for (const name of ["SIGHUP", "SIGINT", "SIGTERM"] as const) process.on(name, () => interruption.abort());
+  return verifyChanged({ root: ROOT, table, since, isOnlyPlan, signal: interruption.signal, print: console.log });
+};
+
+process.exitCode = await main().catch((error: Error) => {
+  console.error(error.message);
+  return 2;
+});
