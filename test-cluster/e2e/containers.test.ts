@@ -253,15 +253,15 @@ describe("standalone containers", () => {
     at("node1", "network", "connect", "two", "lone.1");
     const { spec, id } = task("lone.1");
     expect(spec.networks).to.have.length(1);
-    const servers = exec(cluster, "lone.1", "sh", "-c", "for i in $(seq 20); do curl -s -m 5 http://web/; done");
-    expect(
-      new Set(
-        servers
-          .trim()
-          .split("\n")
-          .map((line) => line.split(" ")[0]),
-      ).size,
-    ).to.equal(2);
+    const answers = () =>
+      exec(cluster, "lone.1", "sh", "-ec", "for i in $(seq 20); do curl -fs -m 5 http://web/; done").trim().split("\n");
+    expect(answers()).to.have.length(20);
+    // A node adds further backends to a virtual IP up to a second late, see delayed-backends.ts.
+    await eventually(
+      "both replicas answer",
+      5_000,
+      () => new Set(answers().map((line) => line.split(" ")[0])).size === 2,
+    );
     at("node1", "network", "connect", "two", "a");
     await eventually("lone.1 is reachable by name", 5_000, () =>
       exec(cluster, "a", "ping", "-c", "1", "-W", "1", "lone.1"),
