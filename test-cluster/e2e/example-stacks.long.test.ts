@@ -106,11 +106,11 @@ describe("example stacks", () => {
     expect(cluster.onHost("node1", "curl", "-fsm5", page)).to.contain("TswarmNoLeader");
     cluster.onHost("node1", "curl", "-fsm5", new URL("static/jquery/jquery.min.js", page).href);
     await eventually("both nodes are scraped", 30_000, () => targets().length === 2);
-    // This cluster has only one manager, which is a problem for `tsctl status`.
-    await eventually("there is only one alert", 30_000, () => alerts().join() === "TswarmSomethingWrong");
+    await eventually("there are no alerts", 30_000, () => alerts().length === 0);
 
     at("service", "create", "-d", "--name", "nowhere", "--constraint", "node.labels.a==b", "localhost/web:1");
     await fires("TswarmTasksPending");
+    await fires("TswarmSomethingWrong");
     const other = spawn("ip", ["netns", "exec", cluster.node("node2").netns, "iperf3", "-s", "-p", "8099"]);
     at("service", "create", "-d", "--name", "taken", "-p", "8099:80", "localhost/web:1");
     await fires("TswarmPublishedPortTaken");

@@ -66,7 +66,8 @@ describe("inspecting traffic during changes", () => {
 
   it("leaves out its own stream on the host's network", async () => {
     at("run -d --name host --node node4 --network host localhost/tools:1 sleep infinity");
-    const capture = start("net capture container:host tcp or icmp");
+    // Nodes ping each other all the time.
+    const capture = start("net capture container:host tcp or (icmp and host 127.0.0.1)");
     await capture.printed(/capturing/);
     at("exec host ping -c 1 127.0.0.1");
     at("rm -f host");

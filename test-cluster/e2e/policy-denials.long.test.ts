@@ -161,7 +161,9 @@ describe("a cluster with network policies", () => {
   it("has no outage for denials at a published port", async () => {
     const address = `192.168.${NUMBER}.1:8080`;
     connect("cache", address);
-    expect(() => cluster.onHost("node1", "socat", "-u", "/dev/null", `TCP:${address},connect-timeout=2`)).to.throw();
+    expect(() => cluster.onHost("node1", "socat", "-u", "/dev/null", `TCP:${address},connect-timeout=2`)).to.throw(
+      /Connection (refused|timed out)/,
+    );
     for (const client of ["shop_cache", "a node"])
       await eventually(client, 5_000, () => events().join().includes(`${client} to shop_db on port 80/tcp is denied`));
     expect(at("status")).not.to.contain("can't connect");
