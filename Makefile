@@ -4,7 +4,6 @@ NODES ?= 3
 # Two managers would be worse than one: both must be up.
 MANAGERS ?= $(if $(filter 1 2,$(NODES)),1,3)
 NODEJS := node_modules/.bin/node
-MOCHA := $(NODEJS) node_modules/mocha/bin/mocha.js
 TESTS := $(NODEJS) test-cluster/runner/main.ts
 CHANGED := $(NODEJS) test-cluster/runner/changed/main.ts
 PACKAGES := crun conmon nftables libnftables1 iproute2 iputils-ping tcpdump dnsutils dnsmasq-base curl iperf3 busybox-static conntrack jq protobuf-compiler procps util-linux tini openssh-client dropbear-bin man-db skopeo xz-utils bzip2 buildah python3-docker ca-certificates openssl haproxy
@@ -187,7 +186,7 @@ verify-fuzz: install ## Fuzz all decoders
 	@FUZZ_SECONDS=$(call part,300) $(TESTS) fuzz
 
 verify-network: root build ## Damage the kernel's networking at random, and check its repair
-	@ROUNDS=$(call part,100) STRIDE=1 $(MOCHA) --timeout 0 net/exec/random-damage.test.ts net/exec/backend-sets.test.ts
+	@ROUNDS=$(call part,100) STRIDE=1 $(TESTS) --long net/exec/random-damage.test.ts net/exec/backend-sets.test.ts
 
 verify-scale: test-packages ## Test large services, many nodes and large streams
 	@$(TESTS) scale

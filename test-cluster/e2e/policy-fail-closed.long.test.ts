@@ -35,8 +35,8 @@ describe("a network policy fails closed", function () {
       .filter(isOnBack);
   const published = () => cluster.layout.nodes.map(({ ipv4 }) => [ipv4, PUBLISHED]);
   const targets = () => [...ADDRESSES.map((address) => [address, 80]), ...published()];
-  const killAgent = async (node) => {
-    process.kill(cluster.agentPid(node), "SIGKILL");
+  const killAgent = async (node, signal = "SIGKILL") => {
+    process.kill(cluster.agentPid(node), signal);
     await eventually(
       "the agent has ended",
       5_000,
@@ -167,7 +167,7 @@ describe("a network policy fails closed", function () {
   lossless("while all agents are gone, and while they start without a manager", async () => {
     const before = liveContainers(cluster);
     const open = await startBusyConnection(netnsOf("api"), vips()[0], 80);
-    for (const node of NODES) await killAgent(node);
+    for (const node of NODES) await killAgent(node, node === "node2" ? "SIGTERM" : "SIGKILL");
     for (const node of NODES.toReversed()) {
       await sleep(1_000);
       await cluster.startAgent(node);

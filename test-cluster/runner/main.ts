@@ -1,5 +1,6 @@
 // Runs suites of tests, one after the other, and ends with "N passed, N failed".
 //   node test-cluster/runner/main.ts SUITE...        a test file stands for its part of its suite
+//   node test-cluster/runner/main.ts --long FILE...  without a timeout, and without a second run after a failure
 //   node test-cluster/runner/main.ts --list SUITE    prints its files; "vm" lists those for virtual machines
 import { globSync, rmSync, statSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -8,6 +9,9 @@ import { parseArgs } from "node:util";
 import { ROOT } from "#test-cluster/netns/cluster.ts";
 import { type Outcome, runBatch } from "#test-cluster/runner/run-batch.ts";
 import { batchesOf, runsInMachine, SUITES, type Suite, type SuiteName, suiteOf } from "#test-cluster/runner/suites.ts";
+
+const options = { list: { type: "boolean" }, long: { type: "boolean" } } as const;
+const { values, positionals } = parseArgs({ allowPositionals: true, options });
 
 const SLOW_SECONDS = 20;
 /** After a run as root, other users can't write to build/. */
@@ -23,7 +27,7 @@ const bytesOf = (files: readonly string[]): number =>
 const secondsSince = (start: number): number => Math.round((performance.now() - start) / 1000);
 
 const runSuite = async (name: SuiteName, files: readonly string[], signal: AbortSignal): Promise<Outcome[]> => {
-  const suite: Suite = SUITES[name];
+  const suite: Suite = values.long ? { ...SUITES[name], batchSize: 1, isRetried: false, timeoutMs: 0 } : SUITES[name];
   // Large files tend to take longest, and should not be the last to start.
   const waiting = batchesOf(files, suite).sort((a, b) => bytesOf(b) - bytesOf(a));
   if (waiting.length === 0) throw new Error(`the suite ${name} has no test files`);
@@ -76,7 +80,6 @@ const runSuites = async (names: readonly string[]): Promise<number> => {
   return total(outcomes, "failed") === 0 ? 0 : 1;
 };
 
-const { values, positionals } = parseArgs({ allowPositionals: true, options: { list: { type: "boolean" } } });
 const known = [...Object.keys(SUITES), ...(values.list ? ["vm"] : [])];
 const isFile = (name: string): boolean => !values.list && testFiles.includes(name) && suiteOf(name) !== "vm";
 if (positionals.length === 0 || !positionals.every((name) => known.includes(name) || isFile(name))) {

@@ -4,10 +4,11 @@
 // Tests in test-cluster/ run on this host instead, and start clusters of virtual machines.
 import { spawn } from "node:child_process";
 import { existsSync, readdirSync } from "node:fs";
-import { dirname } from "node:path";
+import { dirname, join } from "node:path";
 import { createCluster, findCluster, ROOT, scaleTimeout } from "#test-cluster/netns/cluster.ts";
 import { layout } from "#test-cluster/netns/layout.ts";
 import { isAlive } from "#test-cluster/netns/system.ts";
+import { runBatch } from "#test-cluster/runner/run-batch.ts";
 
 const PREFIX = "vm-";
 const MOCHA = [
@@ -48,6 +49,17 @@ const runInMachine = async (...words: string[]): Promise<number> => {
   }
 };
 
+/** The runner removes the machines also after an interruption. */
+const testOnHost = async (files: readonly string[]): Promise<number> => {
+  const interruption = new AbortController();
+  for (const name of ["SIGINT", "SIGTERM"] as const) process.once(name, () => interruption.abort());
+  const logs = join(ROOT, "build/test-logs", `${PREFIX}${process.pid}`);
+  const batch = { files, logs, timeoutMs: scaleTimeout(20_000), signal: interruption.signal };
+  const { passed, failed, reports } = await runBatch(batch, false);
+  console.log([...reports, `${passed} passed, ${failed} failed`].join("\n"));
+  return failed === 0 ? 0 : 1;
+};
+
 const test = async (files: readonly string[]): Promise<number> => {
   const timeout = ["--timeout", String(scaleTimeout(20_000))];
   const { true: clusters = [], false: inside = [] } = Object.groupBy(files, (f) =>
@@ -55,7 +67,7 @@ const test = async (files: readonly string[]): Promise<number> => {
   );
   const codes = [
     inside.length > 0 ? await runInMachine(...MOCHA, ...timeout, ...inside) : 0,
-    clusters.length > 0 ? await run([...MOCHA, ...timeout, ...clusters]) : 0,
+    clusters.length > 0 ? await testOnHost(clusters) : 0,
   ];
   return Math.max(...codes);
 };

@@ -12,12 +12,24 @@ const words = (text: string): string[] => text.trim().split(/\s+/);
 const area = (paths: string, tests: string): Area => ({ paths: words(paths), tests: words(tests) });
 const none = (paths: string, needsNone: string): Area => ({ paths: words(paths), needsNone });
 
+/** Code that reads what an earlier build has left on a disk or in the kernel. */
 const STORED_DATA = [
   area(
-    `base/node/{stored-format,identity-files,sealed-box,last-record}.ts proto/versions.* proto/v1/{store,types}.proto
-     control-plane/{backup,log}/** control-plane/raft-host/** node-agent/membership/node-store.ts
-     node-agent/session/view.ts node-agent/reconcile/{adoption,task-files}.ts node-agent/networking/{handover,resume-dns-servers}.ts`,
+    `base/node/{stored-format,identity-files,sealed-box,last-record,pki,x509}.ts proto/versions.* proto/v1/{store,types}.proto
+     control-plane/{backup,log,raft-host}/** control-plane/manager/member-keys.ts control-plane/state/**
+     control-plane/operations/cluster-version.ts`,
     "upgrade:format-3 upgrade:format-2 upgrade:format-1",
+  ),
+  area(
+    `node-agent/{main,config}.ts node-agent/membership/node-store.ts
+     node-agent/session/{view,data-path-port}.ts node-agent/reconcile/{adoption,task-files}.ts
+     node-agent/runtime/{container-record,crun-runtime,exit-dir}.ts node-agent/images/{layout,store}.ts node-agent/images/store/**
+     node-agent/volumes/volume-folder.ts node-agent/logs/** node-agent/networking/{handover,resume-dns-servers}.ts`,
+    "upgrade:format-3 upgrade:format-2 upgrade:format-1",
+  ),
+  area(
+    "net/policy/{layout,maps,kernel}.ts node-agent/userns/** node-agent/proxy/haproxy/{folder,processes}.ts",
+    "upgrade:format-3",
   ),
 ];
 
@@ -41,7 +53,12 @@ const CONTROL_PLANE = [
     "nemesis/nemesis e2e/recovery.long e2e/autolock.long e2e/etcd-* vm:machines/restarts",
   ),
   area("control-plane/{backup,recovery}/**", "e2e/recovery.long e2e/autolock.long fuzz/decoders"),
-  area("control-plane/identity/**", "e2e/ca-rotation.long e2e/expired-certificates.long e2e/autolock.long"),
+  area(
+    "control-plane/identity/** control-plane/operations/ca-rotation.ts base/unlock-key.ts",
+    "e2e/ca-rotation.long e2e/expired-certificates.long e2e/autolock.long",
+  ),
+  area("control-plane/operations/rebalance.ts", "e2e/rebalance.long"),
+  area("control-plane/operations/{images,service-images}.ts", "e2e/image-versions.long"),
   area("control-plane/{api,operations}/**", "control e2e/example-stacks.long clients"),
   area("control-plane/{events,event-bus,metrics,findings,reports}/**", "e2e/findings.long e2e/example-stacks.long"),
 ];
@@ -68,21 +85,30 @@ const FEATURES = [
     "{specs,tsctl,diagnosis}/policy/** control-plane/operations/policy/**",
     "e2e/policy-{guide,denials}.long e2e/policy.long",
   ),
-  area("{control-plane,node-agent}/faults/** net/*/fault*.ts", "e2e/injected-faults.long vm:e2e/net-why.vm"),
+  area(
+    "control-plane/operations/faults.ts {control-plane,node-agent}/faults/** net/*/fault*.ts",
+    "e2e/injected-faults.long vm:e2e/net-why.vm",
+  ),
   area(
     "node-agent/encryption/** control-plane/operations/encryption.ts",
     "vm:machines/encrypted-networks vm:node-agent/networking",
   ),
-  area("node-agent/{capture,debug}/** control-plane/api/tools/** tsctl/tunnel/**", "e2e/inspect-traffic.long"),
+  area(
+    "node-agent/{capture,debug}/** control-plane/api/tools/** control-plane/operations/captures.ts tsctl/tunnel/** tsctl/{debug,port-forward}.ts",
+    "e2e/inspect-traffic.long",
+  ),
   area("{net,node-agent}/flows/**", "e2e/dashboard.long e2e/policy-{guide,denials}.long vm:net/flows"),
 ];
 
 const NETWORKING = [
   area(
     "net/{plan,exec}/** net/model/!(dns.ts)",
-    "network e2e/load-balancing.long hosts/{port-addresses,reported-*} upgrade:format-3 hosts/profiles properties vm:net/exec",
+    "network e2e/{load-balancing,policy-fail-closed}.long hosts/{port-addresses,reported-*} upgrade:format-3 hosts/profiles properties vm:net/exec",
   ),
-  area("net/{kernel,codec}/**", "network fuzz/decoders vm:net/kernel vm:hosts/profiles.vm"),
+  area(
+    "net/{kernel,codec}/**",
+    "network e2e/{floating-address,policy-fail-closed}.long fuzz/decoders vm:net/kernel vm:hosts/profiles.vm",
+  ),
   area(
     "net/dns/** net/model/dns.ts node-agent/networking/{*dns*,keeper.*,zones.ts}",
     "e2e/dns-restarts.long e2e/policy-names.long",
@@ -97,6 +123,8 @@ const NETWORKING = [
     "e2e/planted-*.long vm:net/{probe/station,trace} vm:node-agent/streams{,/probes}",
   ),
   area("node-agent/networking/*", "e2e/{load-balancing,lost-peers}.long hosts/dead-backends upgrade:format-3"),
+  area("node-agent/networking/{networking,host-reconciler}.ts", "e2e/policy-fail-closed.long"),
+  area("node-agent/networking/{doctor,published-ports}.ts", "hosts/{firewall-doctor,port-addresses}"),
   area("node-agent/networking/peers/**", "e2e/{lost-peers,witnesses}.long"),
 ];
 
@@ -112,7 +140,7 @@ const AGENT = [
   ),
   area(
     "node-agent/runtime/**",
-    "e2e/damaged-files.long interruptions upgrade:format-3 vm:node-agent/runtime vm:machines/containers",
+    "e2e/damaged-files.long upgrade:format-3 interruptions vm:node-agent/runtime vm:machines/containers",
   ),
   area(
     "node-agent/{userns,apparmor}/**",
@@ -136,8 +164,11 @@ const CLIENTS = [
     "diagnosis/paths/** tsctl/net/**",
     "e2e/{explained-faults,watched-connections,route-faults}.long e2e/planted-*.long",
   ),
-  area("diagnosis/{findings,records,sources}/** tsctl/describe/**", "e2e/{findings,dashboard}.long hosts/node-health"),
-  area("dashboard/{model,page,server}/**", "e2e/dashboard.long"),
+  area(
+    "diagnosis/{findings,records,sources}/** tsctl/describe/** tsctl/status.ts",
+    "e2e/{findings,dashboard}.long hosts/node-health",
+  ),
+  area("dashboard/{model,page,server}/** tsctl/dashboard.ts", "e2e/dashboard.long"),
   area(
     "engine-api/* engine-api/{buildkit,http,routes,translate}/** proto/buildkit/**",
     "clients e2e/{dockerd-answers,slow-clients}.long",
@@ -161,7 +192,7 @@ const INSTALLATION = [
     "install/{install,make-host,cluster-upgrade} install/{machine,shutdown,https,arm64}",
   ),
   area(
-    "package*.json bin/{tsctl,*.cjs} scripts/{build,bundle-node,helpers,lazy-imports,version}.ts scripts/prepare.mjs",
+    "base/host-packages.ts package*.json bin/{tsctl,*.cjs} scripts/{build,bundle-node,helpers,lazy-imports,version}.ts scripts/prepare.mjs",
     "install/{npm,install}",
   ),
   area("deploy/{stacks,monitoring,examples}/**", "e2e/example-stacks.long"),

@@ -1,5 +1,5 @@
 // The tests that `make test` leaves out, in the parts that `make verify-changed` runs one by one.
-import { dirname } from "node:path";
+import { dirname, join, matchesGlob } from "node:path";
 import { runsInMachine, SUITES, type SuiteName, suiteOf } from "#test-cluster/runner/suites.ts";
 
 export type LongTest = {
@@ -7,7 +7,7 @@ export type LongTest = {
   /** The target of the Makefile that runs this test among others. */
   readonly target: string;
   readonly command: readonly string[];
-  /** Its test files. A change of one of them selects it. */
+  /** Its test files, and the test code that they import. A change of one of them selects it. */
   readonly files: readonly string[];
   /** The part of the machine that it needs, from 0 to 1. */
   readonly share: number;
@@ -55,7 +55,28 @@ const IN_MAKE_TEST: readonly string[] = ["unit", "simulators", "components", "cl
 const MACHINE_MINUTES = 5;
 
 /** Files that take much longer than the others of their suite. */
-const MINUTES: Readonly<Record<string, number>> = {};
+const MINUTES: Readonly<Record<string, number>> = {
+  "e2e/acme.long": 2,
+  "e2e/dashboard.long": 2,
+  "e2e/etcd-failures.long": 2,
+  "e2e/example-stacks.long": 4,
+  "e2e/files-and-images.long": 2,
+  "e2e/findings.long": 4,
+  "e2e/floating-address.long": 2,
+  "e2e/haproxy.long": 3,
+  "e2e/other-builders.long": 2,
+  "e2e/planted-oddities.long": 2,
+  "e2e/policy-denials.long": 2,
+  "e2e/policy-fail-closed.long": 3,
+  "e2e/policy-mutants.long": 9,
+  "e2e/policy-names.long": 2,
+  "e2e/policy.long": 4,
+  "e2e/recovery.long": 3,
+  "e2e/route-failures.long": 2,
+  "e2e/route-faults.long": 4,
+  "e2e/routes.long": 4,
+  "e2e/slow-clients.long": 2,
+};
 
 const nameOf = (file: string): string => file.replace(/^test-cluster\/|\.test\.ts$/g, "");
 
@@ -86,12 +107,24 @@ const inMachines = (testFiles: readonly string[]): LongTest[] => {
 
 export const isTestFile = (file: string): boolean => file.endsWith(".test.ts");
 
+const TEST_CODE = "{test-cluster/**,**/testing/**}";
+/** `make test` uses these all the time. */
+const COMMON_TEST_CODE = "{test-cluster/e2e/fixture.ts,test-cluster/{netns,images}/**,base/testing/**}";
+
+const testCodeIn = (file: string, source: string): string[] =>
+  [...source.matchAll(/ from "([#.][^"]*)"/g)]
+    .map(([, name]) => (name!.startsWith("#") ? name!.slice(1) : join(dirname(file), name!)))
+    .filter((imported) => matchesGlob(imported, TEST_CODE) && !matchesGlob(imported, COMMON_TEST_CODE));
+
 /** @param files all files of the repository */
-export const longTestsOf = (files: readonly string[]): LongTest[] => {
+export const longTestsOf = (files: readonly string[], read: (file: string) => string): LongTest[] => {
   const testFiles = files.filter(isTestFile);
   const clients = {
     ...make("clients", 2, "test-clients"),
     files: testFiles.filter((file) => suiteOf(file) === "clients"),
   };
-  return [...COMMANDS, clients, ...testFiles.flatMap(ofFile), ...inMachines(testFiles)];
+  return [...COMMANDS, clients, ...testFiles.flatMap(ofFile), ...inMachines(testFiles)].map((test) => ({
+    ...test,
+    files: [...test.files, ...test.files.flatMap((file) => testCodeIn(file, read(file)))],
+  }));
 };

@@ -1,6 +1,8 @@
 // `make verify-changed`, and the part of `make check` that keeps its table complete.
 //   node test-cluster/runner/changed/main.ts --since COMMIT [--plan]
 //   node test-cluster/runner/changed/main.ts --check TARGET...    the targets of `make verify`
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { ROOT } from "#test-cluster/netns/cluster.ts";
 import { AREAS } from "#test-cluster/runner/changed/areas.ts";
@@ -15,7 +17,7 @@ const main = async (): Promise<number> => {
     options: { since: { type: "string" }, plan: { type: "boolean", default: false }, check: { type: "boolean" } },
   });
   const files = allFiles(ROOT);
-  const table = { areas: AREAS, tests: longTestsOf(files) };
+  const table = { areas: AREAS, tests: longTestsOf(files, (file) => readFileSync(join(ROOT, file), "utf8")) };
   if (values.check) {
     const gaps = gapsIn(table, files, positionals);
     for (const gap of gaps) console.error(`test-cluster/runner/changed/areas.ts: ${gap}`);

@@ -55,7 +55,7 @@ describe("gaps in the table of long tests", () => {
 
   it("are a target without a test, and patterns that match nothing", () => {
     expect(gaps(FILES, TABLE, ["verify-new"])).to.match(/^no long test belongs to make verify-new/);
-    const areas = [...TABLE.areas, { paths: ["gone/**"], tests: ["typo"] }];
+    const areas = [...TABLE.areas, { paths: ["{net,gone}/**"], tests: ["{dns,typo}"] }];
     expect(gaps(FILES, { ...TABLE, areas })).to.match(/^gone\/\*\* matches no file.*\ntypo matches no long test/);
   });
 });
@@ -65,14 +65,27 @@ describe("long tests", () => {
     const files = ["e2e/a.long", "e2e/b", "e2e/c.vm", "hosts/d", "install/e"].map(
       (name) => `test-cluster/${name}.test.ts`,
     );
-    const found = longTestsOf([
-      ...files,
-      "net/x/f.kernel.test.ts",
-      "net/x/g.vm.test.ts",
-      "net/x/h.test.ts",
-      "net/x/i.ts",
-    ]);
+    const found = longTestsOf(
+      [...files, "net/x/f.kernel.test.ts", "net/x/g.vm.test.ts", "net/x/h.test.ts", "net/x/i.ts"],
+      () => "",
+    );
     const counts = found.filter(({ files }) => files.length > 0).map(({ name, files }) => `${name} ${files.length}`);
     expect(counts).to.deep.equal(["e2e/a.long 1", "hosts/d 1", "install/e 1", "vm:e2e/c.vm 1", "vm:net/x 2"]);
+  });
+
+  it("belong together with the test code that they import, unless all tests of clusters share it", () => {
+    const imports = [
+      "#test-cluster/e2e/lan.ts",
+      "./own.ts",
+      "#net/x/testing/y.ts",
+      "#net/x/z.ts",
+      "#test-cluster/e2e/fixture.ts",
+      "chai",
+    ];
+    const source = imports.map((name) => `import { a } from "${name}";`).join("\n");
+    const { files } = longTestsOf(["test-cluster/e2e/a.long.test.ts"], () => source).find(
+      ({ name }) => name === "e2e/a.long",
+    );
+    expect(files.slice(1)).to.deep.equal(["test-cluster/e2e/lan.ts", "test-cluster/e2e/own.ts", "net/x/testing/y.ts"]);
   });
 });

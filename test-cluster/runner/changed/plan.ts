@@ -73,6 +73,13 @@ export const unlisted = (areas: readonly Area[], files: readonly string[]): stri
   return files.filter((file) => isProduct(file) && !listed.has(file));
 };
 
+/** The alternatives of a glob, so that one which matches nothing can't hide among the others. */
+const withoutBraces = (glob: string): string[] => {
+  const [braces, alternatives] = /\{([^{}]*)\}/.exec(glob) ?? [];
+  if (braces === undefined) return [glob];
+  return alternatives!.split(",").flatMap((alternative) => withoutBraces(glob.replace(braces, alternative)));
+};
+
 /**
  * Returns a sentence for each gap in the table.
  * @param files all files of the repository
@@ -81,19 +88,14 @@ export const unlisted = (areas: readonly Area[], files: readonly string[]): stri
 export const gapsIn = (table: Table, files: readonly string[], targets: readonly string[]): string[] => {
   const { areas, tests } = table;
   const folders = Map.groupBy(unlisted(areas, files), (file) => dirname(file));
-  const needed = new Set(
-    select(
-      table,
-      files.filter((file) => !isTestFile(file)),
-    ).map(({ test }) => test),
-  );
-  const paths = areas.flatMap((area) => area.paths);
+  const globs = areas.flatMap(testsOf).flatMap(withoutBraces);
+  const paths = areas.flatMap((area) => area.paths).flatMap(withoutBraces);
   return [
     ...[...folders].map(
       ([folder, [file]]) => `${folder}/ selects no long test for ${file}. Add it to an area, or say why it needs none`,
     ),
     ...tests
-      .filter((test) => !needed.has(test))
+      .filter(({ name }) => !globs.some((glob) => matchesGlob(name, glob)))
       .map(({ name }) => `no folder selects the long test ${name}. Add it to an area`),
     ...targets
       .filter((target) => !tests.some((test) => test.target === target))
@@ -101,8 +103,7 @@ export const gapsIn = (table: Table, files: readonly string[], targets: readonly
     ...paths
       .filter((path) => matching(files, [path]).length === 0)
       .map((path) => `${path} matches no file. Correct or remove it`),
-    ...areas
-      .flatMap(testsOf)
+    ...globs
       .filter((glob) => !tests.some(({ name }) => matchesGlob(name, glob)))
       .map((glob) => `${glob} matches no long test. Correct or remove it`),
   ];

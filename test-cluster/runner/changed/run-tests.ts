@@ -24,12 +24,13 @@ export type RunOptions = {
 };
 
 /** These would make a test shorter or another one, and it would be recorded as passed all the same. */
-const SETTINGS = ["MAKEFLAGS", "PERCENT", "FILES", "DATASTORE", "THOROUGH", "NODES", "SEED", "TSWARM_TEST_CLUSTER"];
+const SETTINGS =
+  /^(MAKEFLAGS|PERCENT|FILES|DATASTORE|THOROUGH|NODES|SEEDS?|FUZZ_.*|REWRITE|UPDATE_GOLDENS|TSWARM_TEST_CLUSTER)$/;
 
 const runTest = async (test: LongTest, { cwd, logs, signal, onStart, onEnd }: RunOptions): Promise<void> => {
   const log = join(logs, `${test.name.replaceAll(/[/:]/g, "_")}.log`);
   const output = openSync(log, "w");
-  const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !SETTINGS.includes(name)));
+  const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !SETTINGS.test(name)));
   const [program, ...args] = test.command;
   const began = performance.now();
   onStart(test);

@@ -84,7 +84,7 @@ describe("make verify-changed", () => {
 
   it("does not record a test whose files have changed while it ran", async () => {
     write("a/script", "echo more >>a/log");
-    expect([await verify(), await verify()]).to.deep.equal(["0 a", "0 a"]);
+    expect([await verify(), await verify()]).to.deep.equal(["1 a", "1 a"]);
     expect(printed).to.contain("its files have changed meanwhile");
   });
 

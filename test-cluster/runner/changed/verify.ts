@@ -1,6 +1,7 @@
 // Plans and runs the long tests that the changes of a working tree need.
 import { readFileSync } from "node:fs";
 import { join, relative } from "node:path";
+import { shellWord } from "#base/text/shell-word.ts";
 import type { Area } from "#test-cluster/runner/changed/areas.ts";
 import { addPasses, allFiles, changedFiles, fingerprint, readPasses } from "#test-cluster/runner/changed/checkout.ts";
 import type { LongTest } from "#test-cluster/runner/changed/long-tests.ts";
@@ -73,33 +74,27 @@ export const verifyChanged = async ({
   print(`Left to run: ${due.length}, in about ${Math.ceil(totalMinutes(due))} min.`);
   if (isOnlyPlan) return 0;
 
-  const results: Result[] = [];
+  const failed: string[] = [];
+  let left = due.length;
   const onEnd = (result: Result): void => {
     const { test, minutes, log } = result;
-    results.push(result);
     print(`${result.hasPassed ? "ok     " : "FAILED "} ${test.name} (${Math.round(minutes * 60)} s)`);
     for (const line of excerptOf(result)) print(line);
     const now = fingerprintsOf(root, areas, [test]).get(test.name);
-    if (!result.hasPassed)
-      print(`         command: ${test.command.join(" ")}\n         output: ${relative(root, log)}`);
-    else if (now === undefined || now !== before.get(test.name))
-      print("         its files have changed meanwhile, so it will run again");
-    else addPasses(root, { [test.name]: { fingerprint: now, minutes } });
+    if (!result.hasPassed) {
+      failed.push(test.name);
+      print(`         command: ${test.command.map(shellWord).join(" ")}\n         output: ${relative(root, log)}`);
+    } else if (now !== undefined && now === before.get(test.name)) {
+      addPasses(root, { [test.name]: { fingerprint: now, minutes } });
+      left--;
+    } else print("         This does not count, because its files have changed meanwhile.");
   };
-  await runTests(due, {
-    cwd: root,
-    logs: join(root, LOGS),
-    signal,
-    onEnd,
-    onStart: ({ name }) => print(`started ${name}`),
-  });
+  const onStart = ({ name }: LongTest): void => print(`started ${name}`);
+  await runTests(due, { cwd: root, logs: join(root, LOGS), signal, onStart, onEnd });
 
-  const failed = results.filter((result) => !result.hasPassed);
-  for (const { test } of failed) print(`FAILED ${test.name}`);
-  if (signal.aborted) {
-    print(`Interrupted. Left to run: ${due.length - results.length + failed.length}. Repeat the command to continue.`);
-    return 130;
-  }
-  print(`${plan.length - failed.length} passed, ${failed.length} failed`);
-  return failed.length === 0 ? 0 : 1;
+  for (const name of failed) print(`FAILED ${name}`);
+  print(`${plan.length - left} passed, ${failed.length} failed`);
+  if (left > failed.length) print(`Left to run: ${left}. Repeat the command to continue.`);
+  if (signal.aborted) return 130;
+  return left === 0 ? 0 : 1;
 };
