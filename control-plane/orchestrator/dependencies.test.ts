@@ -75,17 +75,41 @@ describe("a service that depends on another one", () => {
       });
       return report;
     };
-    const { TASK_STARTING, TASK_RUNNING, TASK_FAILED } = TaskState;
+    const { TASK_STARTING, TASK_RUNNING } = TaskState;
 
-    it("from its own first task until a task of the other is healthy, and not again", () => {
+    it("from its own first task until a task of the other is healthy", () => {
       const report = setup({ started: true });
-      const steps = [
-        report(0, TASK_STARTING),
-        report(1, TASK_STARTING),
-        report(1, TASK_RUNNING),
-        report(1, TASK_FAILED),
+      const steps = [report(0, TASK_STARTING), report(1, TASK_STARTING), report(1, TASK_RUNNING)];
+      expect(steps).to.deep.equal([false, true, false]);
+    });
+
+    it("also when both are updated, but not when only the other is, or if it has no replicas", () => {
+      const acceptsAfter = (replicas: number, ...updated: string[]): boolean => {
+        const cluster = createFakeCluster(1, 3);
+        const dependsOn = [Dependency.fromPartial({ service: "db", started: true })];
+        const set = (name: string, forceUpdate: number) => {
+          const spec =
+            name === "db"
+              ? makeSpec(name, 1, { forceUpdate })
+              : makeSpec(name, replicas, { forceUpdate }, { dependsOn });
+          cluster.commit((tx) => setSpec(tx, name, spec));
+        };
+        for (const name of ["web", "db"]) set(name, 0);
+        cluster.settle(SOON_MS);
+        let hasAccepted = false;
+        cluster.state.watch(() => (hasAccepted ||= cluster.state.get("service", "db")!.acceptsWhileStarting === true));
+        for (const name of updated) set(name, 1);
+        cluster.settle(10 * SOON_MS);
+        expect(cluster.state.get("service", "db")!.acceptsWhileStarting).to.equal(undefined);
+        return hasAccepted;
+      };
+      const results = [
+        acceptsAfter(1, "web", "db"),
+        acceptsAfter(1, "db"),
+        acceptsAfter(1, "web"),
+        acceptsAfter(0, "web", "db"),
       ];
-      expect(steps).to.deep.equal([false, true, false, false]);
+      expect(results).to.deep.equal([true, false, false, false]);
     });
 
     it("not if a replica is healthy, if it waits for health, or if a node is too old", () => {

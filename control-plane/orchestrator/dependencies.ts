@@ -1,14 +1,10 @@
 // Holds back the first tasks of a service until the services that it depends on start, run or complete. An update waits only
 // for jobs, which may prepare what the new version needs, such as the schema of a database. Running tasks are never stopped
 // because of a dependency that fails later.
-//
-// A service that only waits for the start of another one expects to reach it, as in Compose. So that one accepts connections by
-// name until its first task is healthy (`acceptsWhileStarting`).
 
-import { clusterVersion } from "#control-plane/operations/cluster-version.ts";
-import type { ReadTx, Tx } from "#control-plane/state/types.ts";
+import type { ReadTx } from "#control-plane/state/types.ts";
 import { type Dependency, type Service, TaskState } from "#proto/gen/types.ts";
-import { isLive, isRunning, observed } from "#proto/model/task.ts";
+import { isRunning, observed } from "#proto/model/task.ts";
 import { wantedSlots } from "./modes.ts";
 import type { TaskPass } from "./pass.ts";
 import { isOutdated, type Slot, slotsOf } from "./slot.ts";
@@ -47,26 +43,6 @@ const awaited = ({ tx, tasks }: TaskPass, service: Service): readonly Dependency
   return isUpdated ? jobs : [];
 };
 
-/** On earlier agents, a starting container would get the virtual IP for its own name, and could not bind to it. */
-const ACCEPTS_WHILE_STARTING_VERSION = 11;
-
-/** Lets the tasks of a dependency accept connections before they are healthy, unless one of them is. */
-const acceptWhileStarting = (tx: Tx, name: string): void => {
-  const service = tx.serviceByName(name);
-  if (service === undefined || service.acceptsWhileStarting) return;
-  const live = tx.tasksOfService(service.id).filter(isLive);
-  if (live.length === 0 || live.some(isRunning) || clusterVersion(tx) < ACCEPTS_WHILE_STARTING_VERSION) return;
-  tx.put("service", { ...service, acceptsWhileStarting: true });
-};
-
-/** Ends `acceptsWhileStarting` when a task is healthy. Returns the service as it is then. */
-export const endAcceptingWhileStarting = ({ tx, tasks }: TaskPass, service: Service): Service => {
-  if (!service.acceptsWhileStarting || !tasks().some(isRunning)) return service;
-  const current = { ...service, acceptsWhileStarting: undefined };
-  tx.put("service", current);
-  return current;
-};
-
 /**
  * Writes to the service what it waits for (`waitsFor`), and returns it. As long as that is not empty, it gets no tasks of its
  * current version. The work queue returns it again when one of these services changes.
@@ -75,8 +51,6 @@ export const awaitDependencies = (pass: TaskPass, service: Service): Service => 
   const { tx } = pass;
   const dependencies = awaited(pass, service);
   const obstacles = dependencies.map((dependency) => obstacleOf(tx, dependency)).filter((found) => found !== undefined);
-  if (obstacles.length === 0)
-    for (const { service: name, started } of dependencies) if (started) acceptWhileStarting(tx, name);
   const waitsFor = obstacles.map(({ text }) => text).join(", ");
   const blocked = obstacles.some(({ isFinal }) => isFinal);
   const isKnown = waitsFor === service.waitsFor && blocked === service.blocked;

@@ -4,7 +4,7 @@
 import type { Tx, WriteContext } from "#control-plane/state/types.ts";
 import { type Service, type Task, TaskState } from "#proto/gen/types.ts";
 import { isGlobal } from "#proto/model/service.ts";
-import { awaitDependencies, endAcceptingWhileStarting } from "./dependencies.ts";
+import { awaitDependencies } from "./dependencies.ts";
 import { drain } from "./drain.ts";
 import type { IdleSlots } from "./idle-slots.ts";
 import { endRun, startDueRun } from "./job-runs.ts";
@@ -15,6 +15,7 @@ import { orphanTasks, restartTasks } from "./restart.ts";
 import { scale } from "./scale.ts";
 import { slotsOf } from "./slot.ts";
 import { cleanUpContainers } from "./standalone-containers.ts";
+import { updateAcceptsWhileStarting } from "./starting-dependencies.ts";
 import { update } from "./update.ts";
 import { endTask } from "./write-task.ts";
 
@@ -144,12 +145,13 @@ const orchestrateService = (id: string, outer: TaskPass): Pass | undefined => {
   const first = passFor(known);
   // Before `startDueRun`, which must know whether the last run is over.
   restartTasks(first);
-  const service = awaitDependencies(outer, endAcceptingWhileStarting(outer, startDueRun(first)));
+  const service = awaitDependencies(outer, startDueRun(first));
   if (service.waitsFor !== "" && tasks().length === 0) return;
   const pass = service === known ? first : passFor(service);
   for (const stage of STAGES) if (!isFull()) stage(pass);
   reapHistory(pass);
   promote(pass);
+  updateAcceptsWhileStarting(pass);
   return pass;
 };
 

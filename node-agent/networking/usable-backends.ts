@@ -3,19 +3,17 @@
 import { isDeepStrictEqual } from "node:util";
 import type { PathTarget } from "#node-agent/networking/path-states.ts";
 import { backendsKey, type View } from "#node-agent/session/view.ts";
+import { acceptsWhileStarting } from "#node-agent/task/drain.ts";
 import type { Backend, PublishedService, ServiceEndpoint } from "#proto/gen/dispatcher.ts";
 import { HealthState, type Task, TaskState, type TaskStatus } from "#proto/gen/types.ts";
 import { isStartingUp } from "#proto/model/task.ts";
-import { endpointKey, fullKey, serviceKey } from "#proto/node-view/keys.ts";
+import { endpointKey, fullKey } from "#proto/node-view/keys.ts";
 
 /** Whether a task of this node accepts connections. As for the managers, the health of a standalone container is ignored. */
 export const isServing = ({ serviceId }: Task, status: TaskStatus | undefined, whileStarting = false): boolean =>
   status?.state === TaskState.TASK_RUNNING
     ? serviceId === "" || status.health?.state !== HealthState.HEALTH_UNHEALTHY
     : whileStarting && isStartingUp(status);
-
-const acceptsWhileStarting = ({ services }: View, { serviceId, attachments }: Task): boolean =>
-  attachments.some(({ networkId }) => services.get(fullKey(networkId, serviceKey(serviceId)))?.acceptsWhileStarting);
 
 const isBackend = ({ endpoints }: View, { id, attachments }: Task): boolean =>
   attachments.some(({ networkId }) => endpoints.get(fullKey(networkId, endpointKey(id)))?.serviceId);
@@ -109,7 +107,7 @@ export const createUsableBackends = (options: UsableBackendsOptions): UsableBack
   let excluded: Excluded = { dead: new Set(), silent: new Set() };
   let filter = filterWithout(excluded);
   const isDead = (view: View, task: Task | undefined): boolean =>
-    task !== undefined && !options.isServing(task, acceptsWhileStarting(view, task)) && isBackend(view, task);
+    task !== undefined && !options.isServing(task, acceptsWhileStarting(task, view)) && isBackend(view, task);
   return {
     filter(view) {
       const next: Excluded = {

@@ -1,8 +1,8 @@
 import { expect } from "chai";
 import { applyAssignments, emptyView } from "#node-agent/session/view.ts";
-import { hasClients } from "#node-agent/task/drain.ts";
+import { hasClients, shouldDrain } from "#node-agent/task/drain.ts";
 import { Assignments } from "#proto/gen/dispatcher.ts";
-import { Task } from "#proto/gen/types.ts";
+import { Task, TaskState } from "#proto/gen/types.ts";
 
 describe("tasks that may have clients", () => {
   // Views are made of messages, so that their keys are the real ones.
@@ -21,6 +21,14 @@ describe("tasks that may have clients", () => {
   it("are those of a service with only a port in mode ingress", () => {
     expect(hasClients(task, on("in", "publish"))).to.equal(true);
     expect(hasClients(task, on("in", "publish", "other"))).to.equal(false);
+  });
+
+  it("are drained while they start only if their service accepts connections then", () => {
+    const drains = (acceptsWhileStarting: boolean) => {
+      const put = [{ item: { $case: "service", value: { serviceId: "s", acceptsWhileStarting } } }];
+      return shouldDrain(task, TaskState.TASK_STARTING, 0, viewOf({ networks: [{ networkId: "net", put }] }));
+    };
+    expect([drains(true), drains(false)]).to.deep.equal([true, false]);
   });
 
   it("are the same under a leader of format 1", () => {

@@ -48,6 +48,12 @@ export const hasClients = (task: Task, { services, published, routes, drained }:
   return hasName || publishedOf(task, published) !== undefined || routedOf(task, routes) !== undefined;
 };
 
+/** Whether the task's service gets connections by name before it is healthy. */
+export const acceptsWhileStarting = ({ serviceId, attachments }: Task, { services }: Services): boolean =>
+  attachments.some(({ networkId }) => services.get(fullKey(networkId, serviceKey(serviceId)))?.acceptsWhileStarting);
+
 /** Whether to drain a task that should stop, `sinceMs` after it was asked to. */
 export const shouldDrain = (task: Task, state: TaskState, sinceMs: number, services: Services): boolean =>
-  state === TaskState.TASK_RUNNING && sinceMs < drainMsOf(task) && hasClients(task, services);
+  (state === TaskState.TASK_RUNNING || (state === TaskState.TASK_STARTING && acceptsWhileStarting(task, services))) &&
+  sinceMs < drainMsOf(task) &&
+  hasClients(task, services);

@@ -1173,8 +1173,8 @@ export interface Service {
   /** Those lists of platforms in `spec` and `previous_spec` that come from the image, and change with it. */
   imagePlatforms: PlatformList[];
   /**
-   * A dependent service has not waited for its health, and none of its tasks has been healthy since. Meanwhile its started
-   * containers accept connections by name, but not by published ports or routes.
+   * A task of a dependent service has not waited for its health, and none of its tasks has been healthy since. Meanwhile its
+   * started containers accept connections by name, but not by ports in mode ingress or by routes.
    */
   acceptsWhileStarting?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;

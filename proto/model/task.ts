@@ -72,7 +72,7 @@ export const isStartingUp = (status: TaskStatus | undefined): boolean =>
   !isWithdrawn(status) &&
   status.health?.state !== HealthState.HEALTH_UNHEALTHY;
 
-/** The task gets connections by the name of its service. Published ports and routes lead only to running tasks. */
+/** The task gets connections by the name of its service. Ports in mode ingress and routes lead only to running tasks. */
 export const acceptsByName = (task: Task, service: Pick<Service, "acceptsWhileStarting"> | undefined): boolean =>
   isRunning(task) || (service?.acceptsWhileStarting === true && isWanted(task) && isStartingUp(task.status));
 

@@ -252,8 +252,9 @@ export const tasks: Check = (path, results) => {
       "See `tsctl node ls`",
       nodeDown(nodeNameOf(path, lost)),
     );
-  if (running.length === 1) return `${running[0]!.name} running${healthText(running[0]!)}`;
-  if (running.length > 0) return `${running.length} tasks running`;
+  const state = running.some(isStarted) ? "running" : "starting";
+  if (running.length === 1) return `${running[0]!.name} ${state}${healthText(running[0]!)}`;
+  if (running.length > 0) return `${running.length} tasks ${state}`;
   const name = port?.name ?? serviceOf(path);
   return {
     code: "no_running_task",
