@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { eventually } from "#test-cluster/e2e/fixture.ts";
 import { liveContainers } from "#test-cluster/netns/containers.ts";
 import { run, sleep } from "#test-cluster/netns/system.ts";
-import { type Build, descendsFrom, FORMAT_2, WORKING_TREE } from "#test-cluster/upgrade/builds.ts";
+import { type Build, descendsFrom, FORMAT_2, FORMAT_3, WORKING_TREE } from "#test-cluster/upgrade/builds.ts";
 import { type Client, lines, type MixedCluster } from "#test-cluster/upgrade/mixed-cluster.ts";
 import { type Route, startTraffic } from "#test-cluster/upgrade/traffic.ts";
 import {
@@ -18,6 +18,7 @@ import {
   NODES,
   WORKERS,
 } from "#test-cluster/upgrade/workload.ts";
+import { addFormat3 } from "#test-cluster/upgrade/workload-format-3.ts";
 
 export type Reporter = {
   /** Runs a check, and counts it as passed unless it throws. */
@@ -120,13 +121,17 @@ const switchUnderTraffic = async (context: Run, routes: readonly Route[]): Promi
   const { from, goesBack, isLeaderFirst, check, note } = context;
   let phase = "before the first switch";
   const traffic = startTraffic(routes, () => phase);
+  const titleOf = (name: string, answered: number): string =>
+    routes.some((route) => route.name === name && route.isDenied)
+      ? `no request gets through: ${name} (${answered} refused)`
+      : `no request fails: ${name} (${answered} answered)`;
   try {
     for (const build of goesBack ? [WORKING_TREE, from, WORKING_TREE] : [WORKING_TREE])
       await switchNodes(context, build, (next) => void (phase = next));
   } finally {
     for (const { name, answered, failed } of await traffic.stop())
       if (isLeaderFirst) note(`${name}: ${answered} answered, ${failed.length} failed. ${counted(failed)}`);
-      else await check(`no request fails: ${name} (${answered} answered)`, () => equal(counted(failed), ""));
+      else await check(titleOf(name, answered), () => equal(counted(failed), ""));
   }
 };
 
@@ -144,6 +149,11 @@ const checkNames = async ({ tsctl, check, note, from, goesBack, isLeaderFirst }:
   await check("logs have no gap", () => requestsByName(tsctl));
   const codes = (await requestsByName(tsctl).catch(() => [])).flat();
   const failed = codes.filter((code) => code !== "0").map((code) => `exit code ${code} of wget`);
+  // The time leads to the cause in the logs of the nodes.
+  for (const node of failed.length > 0 ? NODES : []) {
+    const first = lines(await tsctl(`logs --timestamps client-${node}`)).find((line) => !line.endsWith(" 0"));
+    if (first !== undefined) note(`first failed request by name on ${node}: ${first}`);
+  }
   // Earlier agents don't take over the DNS sockets of their containers.
   if (!isLeaderFirst && (handsOver(from) || !goesBack))
     await check(`no request by name fails (${codes.length})`, () => equal(counted(failed), ""));
@@ -254,6 +264,8 @@ export const testUpgrade = async (
   await fillCluster(cluster, from, isFormat2);
   await untilHealthy(context);
   const routes = await routesOf(context);
+  const format3 = descendsFrom(from.name, FORMAT_3) ? await addFormat3(cluster, old) : undefined;
+  routes.push(...(format3?.routes ?? []));
   const restore = await prepareRestore(context);
   const objects = await storedObjects(context);
   const processes = liveContainers(cluster.hosts);
@@ -272,10 +284,14 @@ export const testUpgrade = async (
   await checkContainers(context);
   await check("a service can be updated, and no request fails", async () => {
     const traffic = startTraffic(routes, () => "during the update");
-    const update = tsctl("service update -q --force --update-parallelism 2 --update-monitor 1s web");
-    const results = await update.finally(traffic.stop).then(traffic.stop);
+    const update = async (): Promise<void> => {
+      for (const service of format3 ? ["web", "shop"] : ["web"])
+        await tsctl(`service update -q --force --update-parallelism 2 --update-monitor 1s ${service}`);
+    };
+    const results = await update().finally(traffic.stop).then(traffic.stop);
     equal(counted(results.flatMap(({ name, failed }) => failed.map((text) => `${name}: ${text}`))), "");
   });
+  await format3?.checkAfterUpgrade(tsctl, check);
   await checkCertificates(context);
   await check(`the backup of ${from.name} can be restored`, restore);
 };

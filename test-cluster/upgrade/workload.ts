@@ -4,22 +4,24 @@ import { join } from "node:path";
 import { probeCapabilities } from "#net/kernel/capabilities.ts";
 import { eventually } from "#test-cluster/e2e/fixture.ts";
 import { ensureImages } from "#test-cluster/images/images.ts";
-import type { Build } from "#test-cluster/upgrade/builds.ts";
+import { type Build, descendsFrom, FORMAT_3 } from "#test-cluster/upgrade/builds.ts";
 import { type Client, lines, type MixedCluster } from "#test-cluster/upgrade/mixed-cluster.ts";
 
 export const MANAGERS = ["node1", "node2", "node3"];
 export const WORKERS = ["node4", "node5"];
 export const NODES = [...MANAGERS, ...WORKERS];
 
-const BUSYBOX = "localhost/busybox:1";
+export const BUSYBOX = "localhost/busybox:1";
 /** Answers requests for /hostname. */
-const WEB = `${BUSYBOX} httpd -f -p 80 -h /etc`;
+export const WEB = `${BUSYBOX} httpd -f -p 80 -h /etc`;
 export const INGRESS_PORT = 8080;
 /** On node4. */
 export const HOST_PORT = 8081;
 
 /** The address of the container on the macvlan network, which is in the subnet of the nodes. */
 export const lanAddress = ({ hosts }: MixedCluster): string => hosts.node("node1").ipv4.replace(/\d+$/, "130");
+
+export const floatingAddress = ({ hosts }: MixedCluster): string => hosts.node("node1").ipv4.replace(/\d+$/, "50");
 
 /** Asks for the service `web` by its name, with the resolver of glibc. Prints a numbered line for each request. */
 export const ASK_BY_NAME = `i=0; while :; do i=$((i+1)); timeout 20 wget -q -O /dev/null http://web/hostname 2>&-; echo "$i $?"; sleep 0.5; done`;
@@ -56,7 +58,8 @@ export const fillCluster = async (cluster: MixedCluster, build: Build, isFormat2
   await tsctl(`network create --attachable --subnet 10.77.0.0/24${encrypted} backend`);
   await tsctl("network create --ipv6 --label tier=two dual");
   await tsctl("network create -d bridge local");
-  await tsctl(`network create -d macvlan --subnet ${lan.replace(/\d+$/, "0/24")} --opt parent=eth0 lan`);
+  const reserved = descendsFrom(build.name, FORMAT_3) ? ` --aux-address floating=${floatingAddress(cluster)}` : "";
+  await tsctl(`network create -d macvlan --subnet ${lan.replace(/\d+$/, "0/24")} --opt parent=eth0${reserved} lan`);
 
   const create = "service create -d --stop-grace-period 1s --name";
   await tsctl(`${create} web --replicas 4 --network backend --network dual -p ${INGRESS_PORT}:80 ${WEB}`);
