@@ -51,6 +51,26 @@ describe("a file of Compose", () => {
     stack("rm");
   });
 
+  it("starts and updates two services whose health checks need each other", async () => {
+    const cluster = await sharedCluster(2);
+    const at = (line) => tsctl(cluster.node("node1"), ...line.split(" "));
+    const needing = (other, version) => ({
+      image: "localhost/tools:1",
+      command: "socat TCP-LISTEN:80,fork EXEC:hostname",
+      environment: { VERSION: version },
+      healthcheck: { test: `socat -u TCP:${other}:80 -`, start_period: "10m", start_interval: "200ms" },
+      deploy: { update_config: { monitor: "1ms" } },
+      stop_grace_period: "0s",
+    });
+    for (const version of ["1", "2"]) {
+      const services = { a: needing("b", version), b: { ...needing("a", version), depends_on: ["a"] } };
+      writeFileSync(join(dir, "mutual.json"), JSON.stringify({ services }));
+      at(`stack deploy --timeout 50s -c ${join(dir, "mutual.json")} mutual`);
+      expect(exec(cluster, "mutual_a.1", "sh", "-c", "echo $VERSION").trim()).to.equal(version);
+    }
+    at("stack rm mutual");
+  });
+
   it("reaches a plain dependency by name before its first replica is healthy", async () => {
     const cluster = await sharedCluster(2);
     const at = (line) => tsctl(cluster.node("node1"), ...line.split(" "));

@@ -39,7 +39,7 @@ const CONTROL_PLANE = [
     "control-plane/{raft-host,log}/**",
     "raft nemesis fuzz/decoders hosts/manager-disk mutation-gate/raft vm:machines/power-off",
   ),
-  area("control-plane/etcd-log/** proto/etcd/**", "e2e/etcd-* clusters:etcd nemesis:etcd"),
+  area("control-plane/etcd-log/** proto/etcd/** test-cluster/netns/etcd.ts", "e2e/etcd-* clusters:etcd nemesis:etcd"),
   area("control-plane/{state,replicated,controllers}/**", "control scale/turns mutation-gate/control-plane"),
   area("control-plane/orchestrator/**", "control e2e/rebalance.long e2e/example-stacks.long"),
   area("control-plane/{scheduler,allocator}/** net/ipam/**", "control properties scale/turns hosts/address-ranges"),
@@ -134,8 +134,9 @@ const AGENT = [
     "nemesis/agents e2e/{autolock,ca-rotation,recovery}.long hosts/node-on-its-own",
   ),
   area("node-agent/session/**", "control nemesis:agents hosts/node-on-its-own"),
+  area("node-agent/{task,health}/**", "hosts/node-on-its-own nemesis/agents"),
   area(
-    "node-agent/{reconcile,task,health}/**",
+    "node-agent/reconcile/**",
     "e2e/damaged-files.long hosts/node-on-its-own nemesis/agents interruptions clusters:thorough vm:machines/container-records",
   ),
   area(

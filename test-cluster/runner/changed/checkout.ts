@@ -45,7 +45,7 @@ export const PASSES = "build/verified.json";
 export const readPasses = (root: string): Passes => {
   const path = join(root, PASSES);
   try {
-    return existsSync(path) ? JSON.parse(readFileSync(path, "utf8")) : {};
+    return existsSync(path) ? { ...JSON.parse(readFileSync(path, "utf8")) } : {};
   } catch (error) {
     throw new Error(`can't read ${PASSES}: ${(error as Error).message}. Remove it to run all tests again`);
   }
