@@ -27,7 +27,7 @@ const make = (name: string, minutes: number, line: string, target = line.split("
 /** Those that repeat something are shorter than in `make verify`. */
 const COMMANDS: readonly LongTest[] = [
   make("raft", 5, "verify-raft PERCENT=20"),
-  make("control", 5, "verify-control PERCENT=20"),
+  make("control", 3, "verify-control PERCENT=20"),
   make("properties", 5, "verify-properties"),
   make("network", 5, "verify-network PERCENT=20"),
   make("interruptions", 8, "verify-interruptions PERCENT=20"),
@@ -36,9 +36,9 @@ const COMMANDS: readonly LongTest[] = [
   make("nemesis:etcd", 4, "nemesis MINUTES=3 DATASTORE=etcd", "verify-etcd"),
   make("clusters:thorough", 15, "suite SUITE=clusters THOROUGH=1", "verify-clusters"),
   make("clusters:etcd", 9, "suite SUITE=clusters DATASTORE=etcd", "verify-etcd"),
-  make("upgrade:format-3", 5, "upgrade-test FROM=57c607c2", "verify-upgrade"),
-  make("upgrade:format-2", 5, "upgrade-test FROM=b30b4d39", "verify-upgrade"),
-  make("upgrade:format-1", 5, "upgrade-test FROM=f043f2a0", "verify-upgrade"),
+  make("upgrade:format-3", 3, "upgrade-test FROM=57c607c2", "verify-upgrade"),
+  make("upgrade:format-2", 3, "upgrade-test FROM=b30b4d39", "verify-upgrade"),
+  make("upgrade:format-1", 2, "upgrade-test FROM=f043f2a0", "verify-upgrade"),
 ];
 
 /** The suites whose files run one by one, with the minutes of a usual file. */
@@ -52,30 +52,32 @@ const BY_FILE: Partial<Record<SuiteName, { readonly target: string; readonly min
   install: { target: "verify-install", minutes: 5 },
 };
 const IN_MAKE_TEST: readonly string[] = ["unit", "simulators", "components", "clusters"];
-const MACHINE_MINUTES = 5;
+const MACHINE_MINUTES = 3;
 
 /** Files that take much longer than the others of their suite. */
 const MINUTES: Readonly<Record<string, number>> = {
   "e2e/acme.long": 2,
   "e2e/dashboard.long": 2,
   "e2e/etcd-failures.long": 2,
-  "e2e/example-stacks.long": 4,
-  "e2e/files-and-images.long": 2,
+  "e2e/example-stacks.long": 3,
   "e2e/findings.long": 4,
   "e2e/floating-address.long": 2,
   "e2e/haproxy.long": 3,
   "e2e/other-builders.long": 2,
+  "e2e/planted-faults-1.long": 9,
+  "e2e/planted-faults-2.long": 9,
+  "e2e/planted-faults-3.long": 9,
   "e2e/planted-oddities.long": 2,
-  "e2e/policy-denials.long": 2,
-  "e2e/policy-fail-closed.long": 3,
+  "e2e/policy-fail-closed.long": 2,
   "e2e/policy-mutants.long": 9,
   "e2e/policy-names.long": 2,
   "e2e/policy.long": 4,
   "e2e/recovery.long": 3,
   "e2e/route-failures.long": 2,
-  "e2e/route-faults.long": 4,
+  "e2e/route-faults.long": 3,
   "e2e/routes.long": 4,
   "e2e/slow-clients.long": 2,
+  "hosts/profiles": 10,
 };
 
 const nameOf = (file: string): string => file.replace(/^test-cluster\/|\.test\.ts$/g, "");
@@ -120,7 +122,7 @@ const testCodeIn = (file: string, source: string): string[] =>
 export const longTestsOf = (files: readonly string[], read: (file: string) => string): LongTest[] => {
   const testFiles = files.filter(isTestFile);
   const clients = {
-    ...make("clients", 2, "test-clients"),
+    ...make("clients", 1, "test-clients"),
     files: testFiles.filter((file) => suiteOf(file) === "clients"),
   };
   return [...COMMANDS, clients, ...testFiles.flatMap(ofFile), ...inMachines(testFiles)].map((test) => ({
