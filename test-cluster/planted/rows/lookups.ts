@@ -182,7 +182,13 @@ export const LOOKUP_ROWS: readonly Row[] = [
     [network("-d overlay --subnet 203.0.113.48/28"), app(`--network lab --dns ${OUTSIDE.resolver}`)],
     /subnet/,
   ),
-  row("lookup: no DNS server at the address", SHOP, [app(OTHER_DNS)], /port unreachable/),
+  // Linux sends a host only six ICMP errors at once, and the lookups of this row and earlier ones would leave none for the trace.
+  row(
+    "lookup: no DNS server at the address",
+    SHOP,
+    [sysctl("router", "net.ipv4.icmp_ratemask", "0"), app(OTHER_DNS)],
+    /port unreachable/,
+  ),
   row(
     "lookup: no port for the query",
     TO_WEB,
