@@ -23,8 +23,8 @@ networks:
 const SLOW_START = `
 services:
   db:
-    image: localhost/tools:1
-    command: socat TCP-LISTEN:80,fork EXEC:hostname
+    image: localhost/busybox:1
+    command: sh -c 'hostname >/tmp/index.html; exec httpd -f -h /tmp'
     hostname: "db{{.Task.Slot}}"
     healthcheck: { test: "test -e /tmp/ok", start_period: 10m, start_interval: 200ms }
     ports: ["8471:80"]
@@ -32,7 +32,7 @@ services:
     stop_grace_period: 0s
   app:
     image: localhost/tools:1
-    command: sh -c 'socat -u TCP:db:80 - >/tmp/first; exec sleep infinity'
+    command: sh -c 'curl -s db >/tmp/first; exec sleep infinity'
     depends_on: [db]
     stop_grace_period: 0s
 `;
@@ -75,8 +75,7 @@ describe("a file of Compose", () => {
     const cluster = await sharedCluster(2);
     const at = (line) => tsctl(cluster.node("node1"), ...line.split(" "));
     const inTask = (task, script) => exec(cluster, `slow_${task}`, "sh", "-c", script).trim();
-    const servers = () =>
-      inTask("app.1", "for i in $(seq 20); do socat -u TCP:db:80 - || echo refused; done | sort -u | xargs");
+    const servers = () => inTask("app.1", "for i in $(seq 20); do curl -s db || echo refused; done | sort -u | xargs");
     writeFileSync(join(dir, "slow.yaml"), SLOW_START);
     at(`stack deploy --detach -c ${join(dir, "slow.yaml")} slow`);
     await eventually("app has tried", 15_000, () => inTask("app.1", "pidof sleep"));
@@ -87,7 +86,8 @@ describe("a file of Compose", () => {
       refused(cluster, "node1", "exec", "slow_app.1", "socat", "-u", `TCP:${cluster.node("node1").ipv4}:8471`, "-"),
     ).to.contain("refused");
     // Servers bind to the address of their own name.
-    expect(inTask("db.1", "ip -o -4 addr")).to.contain(` ${inTask("db.1", "dig +short db")}/`);
+    const [, ownName] = /\(([\d.]+)\)/.exec(inTask("db.1", "ping -4 -c 1 db"));
+    expect(inTask("db.1", "ip -o -4 addr")).to.contain(` ${ownName}/`);
 
     inTask("db.2", "touch /tmp/ok");
     await eventually("only the healthy replica answers", 5_000, () => servers() === "db2");
