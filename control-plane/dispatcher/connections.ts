@@ -16,7 +16,7 @@ import { applyNodeSession, leaveNode, setNodeState } from "#control-plane/operat
 import { needsPatience } from "#control-plane/orchestrator/needs-patience.ts";
 import type { ReplicatedState } from "#control-plane/replicated/replicated-state.ts";
 import { comesFrom } from "#control-plane/reports/node-report.ts";
-import type { ManagerAddr, ManagerMessage, SessionStart } from "#proto/gen/dispatcher.ts";
+import type { ManagerAddr, ManagerMessage } from "#proto/gen/dispatcher.ts";
 import { NodeState } from "#proto/gen/types.ts";
 import { isDisconnected, isReady } from "#proto/model/node.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
@@ -36,9 +36,6 @@ const RENEWAL_MS = 20;
 
 const nodeRemoved = (): TswarmError =>
   fieldError("removed", "node", "it was removed from the cluster", "Join it again with a token");
-
-/** The host of "host:port". */
-const hostOf = (address: string): string => address.replace(/:\d+$/, "");
 
 export type ConnectionOptions = {
   readonly replicated: ReplicatedState;
@@ -141,23 +138,6 @@ export class Connections {
   isAt(nodeId: string, addr: string): boolean {
     const session = this.#sessions.get(nodeId);
     return session === undefined ? this.#awaited.has(nodeId) : comesFrom(session.address, addr);
-  }
-
-  /**
-   * Refuses a second host with the identity of a connected node, which happens when a disk was copied. The two would
-   * end each other's sessions and stop each other's containers. A node whose address has changed can connect at once if
-   * it knows the id of its old session, and otherwise after that has missed its heartbeats.
-   */
-  refuseSecondHost(nodeId: string, address: string, { formerSessionId }: SessionStart): void {
-    const present = this.#sessions.get(nodeId);
-    if (present === undefined || present.id === formerSessionId || hostOf(present.address) === hostOf(address)) return;
-    this.#options.refusals.note(nodeId, address, `it has the same identity as the node at ${hostOf(present.address)}`);
-    throw fieldError(
-      "conflict",
-      "node",
-      `it is already connected from ${hostOf(present.address)}`,
-      "If this host's disk is a copy, run `tsctl cluster leave --force` here, then join again",
-    );
   }
 
   /** Replaces the node's session, and queues the first messages. */

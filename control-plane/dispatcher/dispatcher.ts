@@ -15,6 +15,7 @@ import {
   createStatusWriter,
   type DescriptionWriter,
 } from "#control-plane/dispatcher/report-writer.ts";
+import { refuseSecondHost } from "#control-plane/dispatcher/second-hosts.ts";
 import { createServiceImages } from "#control-plane/dispatcher/service-images.ts";
 import type { Session } from "#control-plane/dispatcher/session.ts";
 import { createSessionBudgets } from "#control-plane/dispatcher/session-budgets.ts";
@@ -113,7 +114,7 @@ const createSessionHandler = (
     if (first.done || first.value.message?.$case !== "start")
       throw new TswarmError("invalid", "the first message of a session must be `start`");
     const start = first.value.message.value;
-    connections.refuseSecondHost(nodeId, context.address, start);
+    refuseSecondHost(options.refusals, connections.sessions.get(nodeId), context.address, start);
     await budgets.begin(nodeId, start, context.signal);
     await views.ownTurn();
     const session = await admission.open(start, context, () => connections.begin(nodeId, context));
