@@ -7,9 +7,11 @@ const setup = () => {
   let stalledMs = 0;
   const down: string[] = [];
   const silences: number[] = [];
+  const waits: { since?: number | undefined } = {};
   const heartbeats = createHeartbeats({
     clock: { ...clock, monotonic: () => clock.monotonic() + stalledMs },
     periodMs: () => 1000,
+    waitingSince: () => waits.since,
     onSilent: (nodeId, silentMs) => {
       down.push(nodeId);
       silences.push(silentMs);
@@ -20,7 +22,7 @@ const setup = () => {
   const stall = (ms: number) => {
     stalledMs += ms;
   };
-  return { clock, down, silences, heartbeats, beat, stall };
+  return { clock, down, silences, heartbeats, beat, stall, waits };
 };
 
 describe("heartbeats", () => {
@@ -94,21 +96,39 @@ describe("heartbeats", () => {
     expect(down).to.deep.equal(["n1", "n2"]);
   });
 
-  it("gives nodes more time after this process was stopped itself", async () => {
-    const { clock, down, silences, beat, stall } = setup();
+  it("does not count the time in which this process was stopped", async () => {
+    const { clock, down, silences, heartbeats, beat, stall } = setup();
     beat("n1");
     beat("n2");
+    await clock.pass(1000);
     stall(17_000);
-    await clock.pass(3000);
-    expect(down).to.deep.equal([]);
+    // The heartbeat is read before the late timer fires.
     beat("n1");
-    await clock.pass(999);
+    expect(heartbeats.silenceOf("n2")).to.equal(1000);
+    await clock.pass(1999);
     expect(down).to.deep.equal([]);
     await clock.pass(1);
     expect(down).to.deep.equal(["n2"]);
-    expect(silences).to.deep.equal([21_000]);
-    await clock.pass(2000);
+    expect(silences).to.deep.equal([20_000]);
+    await clock.pass(1000);
     expect(down).to.deep.equal(["n2", "n1"]);
+  });
+
+  it("does not count the time in which agents wait for the leader, unless it is short", async () => {
+    const { clock, down, beat, waits } = setup();
+    beat("n1");
+    await clock.pass(1000);
+    waits.since = clock.monotonic();
+    await clock.pass(60_000);
+    waits.since = undefined;
+    await clock.pass(1000);
+    waits.since = clock.monotonic();
+    await clock.pass(200);
+    waits.since = undefined;
+    await clock.pass(799);
+    expect(down).to.deep.equal([]);
+    await clock.pass(1);
+    expect(down).to.deep.equal(["n1"]);
   });
 
   it("tolerates a timer that is slightly late", async () => {

@@ -1,6 +1,6 @@
 // Detects failed nodes by missing heartbeats. The leader keeps the deadlines in memory. A new leader has no sessions
 // yet, so it gives all nodes that were up some time to connect before it reports them as down.
-import type { Clock } from "#base/clock.ts";
+import { type ListeningOptions, ListeningTime } from "#control-plane/controllers/listening-time.ts";
 import type { State } from "#control-plane/state/types.ts";
 
 const DEFAULT_PERIOD_MS = 5_000;
@@ -28,11 +28,6 @@ export const MISSED_PERIODS = 3;
 const FORMER_LEADER_PERIODS = 2;
 /** Used if there was no leader since this manager started. Perhaps all hosts are starting, some slower than others. */
 const START_PERIODS = 6;
-/**
- * A timer that fires this share of a period too late shows that this process was stopped or blocked. Heartbeats may
- * have arrived in the meantime that it has not read yet.
- */
-const STALLED_PERIODS = 0.25;
 
 export type Heartbeats = {
   /**
@@ -49,15 +44,12 @@ export type Heartbeats = {
   expect(nodeIds: Iterable<string>, formerLeader: string | undefined): void;
   /** Must be called when a node is removed. */
   forget(nodeId: string): void;
-  /** For how long a node has not been heard, in ms. Undefined if it is down. */
+  /** For how long a node has not been heard while the leader could hear, in ms. Undefined if it is down. */
   silenceOf(nodeId: string): number | undefined;
   stop(): void;
 };
 
-export type HeartbeatOptions = {
-  readonly clock: Clock;
-  /** The cluster's current heartbeat period, for nodes that have no session. */
-  periodMs(): number;
+export type HeartbeatOptions = ListeningOptions & {
   /**
    * Called once when a node misses its deadline, and again only after another heartbeat. The end of a session alone
    * does not count, because the agent may reconnect.
@@ -65,35 +57,33 @@ export type HeartbeatOptions = {
   onSilent(nodeId: string, silentMs: number): void;
 };
 
-export const createHeartbeats = ({ clock, periodMs, onSilent }: HeartbeatOptions): Heartbeats => {
-  const deadlines = new Map<string, { readonly at: number; readonly heardAt: number }>();
-  let cancel: (() => void) | undefined;
+/** `at` and `silentSince` are listening times. `heardAt` is a time of the monotonic clock. */
+type Deadline = { readonly at: number; readonly silentSince: number; readonly heardAt: number };
+
+export const createHeartbeats = (options: HeartbeatOptions): Heartbeats => {
+  const { clock, periodMs, onSilent } = options;
+  const listening = new ListeningTime(options);
+  const deadlines = new Map<string, Deadline>();
   let firesAt = Number.POSITIVE_INFINITY;
 
   const check = (): void => {
-    cancel = undefined;
-    const now = clock.monotonic();
-    const stalled = now - firesAt > STALLED_PERIODS * periodMs();
+    const now = listening.now();
     firesAt = Number.POSITIVE_INFINITY;
-    const due = [...deadlines].filter(([, { at }]) => at <= now);
-    // After a stall nodes get one more period, because their agents may have to reconnect first.
-    if (stalled) for (const [nodeId, { heardAt }] of due) deadlines.set(nodeId, { at: now + periodMs(), heardAt });
-    const silent = stalled ? [] : due;
+    const silent = [...deadlines].filter(([, { at }]) => at <= now);
     for (const [nodeId] of silent) deadlines.delete(nodeId);
     for (const { at } of deadlines.values()) firesAt = Math.min(firesAt, at);
-    if (firesAt !== Number.POSITIVE_INFINITY) cancel = clock.after(firesAt - now, check);
-    for (const [nodeId, { heardAt }] of silent) onSilent(nodeId, now - heardAt);
+    if (firesAt !== Number.POSITIVE_INFINITY) listening.setAlarm(firesAt, check);
+    for (const [nodeId, { heardAt }] of silent) onSilent(nodeId, clock.monotonic() - heardAt);
   };
 
   const extend = (nodeId: string, timeMs: number): void => {
-    const heardAt = clock.monotonic();
-    const at = heardAt + timeMs;
-    deadlines.set(nodeId, { at, heardAt });
-    // Heartbeats never postpone the timer. If it fires too early, `check` finds no silent node and sets it again.
+    const silentSince = listening.now();
+    const at = silentSince + timeMs;
+    deadlines.set(nodeId, { at, silentSince, heardAt: clock.monotonic() });
+    // Heartbeats never postpone the alarm. If it fires too early, `check` finds no silent node and sets it again.
     if (at >= firesAt) return;
-    cancel?.();
     firesAt = at;
-    cancel = clock.after(at - heardAt, check);
+    listening.setAlarm(at, check);
   };
 
   return {
@@ -109,11 +99,10 @@ export const createHeartbeats = ({ clock, periodMs, onSilent }: HeartbeatOptions
     },
     silenceOf: (nodeId) => {
       const deadline = deadlines.get(nodeId);
-      return deadline && clock.monotonic() - deadline.heardAt;
+      return deadline && listening.now() - deadline.silentSince;
     },
     stop: () => {
-      cancel?.();
-      cancel = undefined;
+      listening.clearAlarm();
       deadlines.clear();
       firesAt = Number.POSITIVE_INFINITY;
     },

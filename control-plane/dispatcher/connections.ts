@@ -90,10 +90,11 @@ export class Connections {
     return this.#witnesses;
   }
 
-  start(formerLeader: string | undefined): void {
+  start(formerLeader: string | undefined, waitingSince: () => number | undefined): void {
     this.#heartbeats = createHeartbeats({
       clock: this.#options.clock,
       periodMs: () => heartbeatPeriodMs(this.#state),
+      waitingSince,
       onSilent: (nodeId, silentMs) => this.#onSilent(nodeId, silentMs),
     });
     // Nodes that have only registered have never had a session.

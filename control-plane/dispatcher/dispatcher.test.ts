@@ -177,6 +177,24 @@ describe("sessions of nodes", () => {
     expect(down()).to.deep.equal(NODES);
   });
 
+  for (const hanging of ["barrier", "write"] as const)
+    it(`are not missed while they wait for a ${hanging} that hangs`, async () => {
+      const { clock, dispatcher, down, replicated, connect } = await setup();
+      dispatcher.start("m2");
+      const disk = Promise.withResolvers<void>();
+      const original = replicated[hanging] as (...args: unknown[]) => Promise<unknown>;
+      Object.assign(replicated, { [hanging]: (...args: unknown[]) => disk.promise.then(() => original(...args)) });
+      const changes: string[][] = [];
+      replicated.state.watch(() => void changes.push(down()));
+      connect("w1");
+      await clock.pass(20 * HEARTBEAT_MS);
+      disk.resolve();
+      await clock.pass(HEARTBEAT_MS);
+      expect(changes.flat()).to.deep.equal([]);
+      await clock.pass(3 * HEARTBEAT_MS);
+      expect(down()).to.deep.equal(NODES);
+    });
+
   it("are expected for longer if there was no leader before", async () => {
     const { clock, dispatcher, down } = await setup();
     dispatcher.start(undefined);

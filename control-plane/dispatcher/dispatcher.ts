@@ -2,6 +2,7 @@
 // state to its three parts: connections.ts, view-sender.ts and report-writer.ts.
 
 import { TswarmError } from "#base/errors.ts";
+import { createWaits, type Waits } from "#base/flow-control/waits.ts";
 import { messageBytes } from "#base/message-bytes.ts";
 import { createAdmission } from "#control-plane/dispatcher/admission.ts";
 import { type Broker, createBroker } from "#control-plane/dispatcher/broker.ts";
@@ -54,7 +55,7 @@ export type Dispatcher = {
   caughtUp(nodeId: string, limitMs: number): Promise<boolean>;
   /** The number of agents with a session. */
   readonly sessions: () => number;
-  /** For how long a node has not been heard, in ms. Undefined if it is down. */
+  /** For how long a node has not been heard while the leader could hear, in ms. Undefined if it is down. */
   silenceOf(nodeId: string): number | undefined;
   /** Sends every agent the managers' addresses. */
   announceManagers(): void;
@@ -65,6 +66,7 @@ const createSessionHandler = (
   connections: Connections,
   views: ViewSender,
   descriptions: DescriptionWriter,
+  waits: Waits,
 ): Dispatcher["handlers"]["session"] => {
   const { clock, logger } = options;
   const budgets = createSessionBudgets(clock);
@@ -99,7 +101,7 @@ const createSessionHandler = (
   const receiveAll = async (session: Session, messages: AsyncIterator<AgentMessage>): Promise<void> => {
     for (let next = await messages.next(); !next.done && !session.ended; next = await messages.next()) {
       const handled = receive(session, next.value);
-      if (handled !== undefined) await handled;
+      if (handled !== undefined) await waits.during(handled);
       const rested = budgets.next(session.nodeId);
       if (rested !== undefined) await rested;
     }
@@ -116,8 +118,8 @@ const createSessionHandler = (
     const start = first.value.message.value;
     refuseSecondHost(options.refusals, connections.sessions.get(nodeId), context.address, start);
     await budgets.begin(nodeId, start, context.signal);
-    await views.ownTurn();
-    const session = await admission.open(start, context, () => connections.begin(nodeId, context));
+    await waits.during(views.ownTurn());
+    const session = await waits.during(admission.open(start, context, () => connections.begin(nodeId, context)));
     logger.info("session opened", { nodeId, session: session.id });
     receiveAll(session, iterator).catch((error) => session.out.fail(error));
     return session;
@@ -163,6 +165,8 @@ export const createDispatcher = (options: ConnectionOptions): Dispatcher => {
   const views = new ViewSender(clock);
   const connections = new Connections(options, views, broker);
   const descriptions = createDescriptionWriter(options, sessionOf);
+  /** Agents that the leader keeps waiting. A node's own excess of messages or sessions does not count. */
+  const waits = createWaits(clock);
   let unwatch: (() => void) | undefined;
 
   // Streams outlast sessions and leadership, so a former leader watches too.
@@ -192,11 +196,11 @@ export const createDispatcher = (options: ConnectionOptions): Dispatcher => {
     faultRemainingMs: faults.remainingMs,
     async ready() {
       connections.requireLeader();
-      await replicated.barrier();
+      await waits.during(replicated.barrier());
       connections.requireLeader();
     },
     handlers: {
-      session: createSessionHandler(options, connections, views, descriptions),
+      session: createSessionHandler(options, connections, views, descriptions, waits),
       serve: (frames, context) => broker.serve(frames, context),
       fetchImage: createImageRelay(state, broker, clock, prefetch),
       findServiceImages: createServiceImages(state, clock),
@@ -207,7 +211,7 @@ export const createDispatcher = (options: ConnectionOptions): Dispatcher => {
       faults.start();
       views.start(state, faults.remainingMs);
       unwatch = state.watch(onBatch);
-      connections.start(formerLeader);
+      connections.start(formerLeader, waits.since);
       broker.start();
     },
     stop(addr) {

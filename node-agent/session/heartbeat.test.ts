@@ -31,6 +31,25 @@ describe("heartbeats of agents", () => {
     for (const heartbeat of heartbeats) heartbeat.stop();
   });
 
+  it("let the manager answer after the agent was stopped itself", async () => {
+    const clock = createManualClock();
+    let stalledMs = 0;
+    let silences = 0;
+    const heartbeat = createHeartbeat({
+      clock: { ...clock, monotonic: () => clock.monotonic() + stalledMs },
+      random: seededRandom(1),
+      send: () => {},
+      onSilence: () => void silences++,
+    });
+    heartbeat.start(5_000);
+    stalledMs = 20_000;
+    await clock.pass(10_000);
+    expect(silences).to.equal(0);
+    await clock.pass(1_000);
+    expect(silences).to.equal(1);
+    heartbeat.stop();
+  });
+
   it("keep their period if a leader of format 1 answers without one", () => {
     const clock = createManualClock();
     const heartbeat = createHeartbeat({ clock, random: seededRandom(1), send: () => {}, onSilence: () => {} });

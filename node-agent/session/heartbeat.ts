@@ -16,6 +16,11 @@ const ACCEPT_PERIODS = 0.5;
  * three, the node would be too late for the next leader, which gives all nodes three periods to connect.
  */
 const SILENT_PERIODS = 2;
+/**
+ * A timer that is later than this shows that the agent was stopped or blocked, perhaps together with its manager. The manager
+ * then gets as long to answer the overdue heartbeat.
+ */
+const STALL_MS = 1_000;
 
 /**
  * Heartbeats are sent at multiples of this part of the period, by the time of day. So those of many agents reach the
@@ -42,7 +47,7 @@ export type HeartbeatOptions = {
   readonly formerPeriodMs?: number;
   readonly send: () => void;
   /** Called once when the manager does not respond in time. */
-  readonly onSilence: () => void;
+  readonly onSilence: (silentMs: number) => void;
 };
 
 export const createHeartbeat = ({
@@ -53,7 +58,8 @@ export const createHeartbeat = ({
   onSilence,
 }: HeartbeatOptions): Heartbeat => {
   let receivedAt = clock.monotonic();
-  let cancelSilence = clock.after(Math.max(ACCEPT_TIMEOUT_MS, ACCEPT_PERIODS * formerPeriodMs), onSilence);
+  const reportSilence = (): void => onSilence(clock.monotonic() - receivedAt);
+  let cancelSilence = clock.after(Math.max(ACCEPT_TIMEOUT_MS, ACCEPT_PERIODS * formerPeriodMs), reportSilence);
   let cancelBeat = (): void => {};
   let periodMs = 0;
   /** Sends the next heartbeat in the slot that is nearest to this time. */
@@ -73,10 +79,12 @@ export const createHeartbeat = ({
     cancelBeat();
     beatIn(periodMs * random.float());
   };
-  const checkSilence = (): void => {
-    const leftMs = receivedAt + SILENT_PERIODS * periodMs - clock.monotonic();
-    if (leftMs > 0) cancelSilence = clock.after(leftMs, checkSilence);
-    else onSilence();
+  const checkSilence = (dueAt: number): void => {
+    const now = clock.monotonic();
+    const graceMs = now - dueAt > STALL_MS ? STALL_MS : 0;
+    const leftMs = Math.max(graceMs, receivedAt + SILENT_PERIODS * periodMs - now);
+    if (leftMs > 0) cancelSilence = clock.after(leftMs, () => checkSilence(now + leftMs));
+    else reportSilence();
   };
   return {
     received() {
@@ -85,7 +93,7 @@ export const createHeartbeat = ({
     start(ms) {
       cancelSilence();
       setPeriod(ms);
-      checkSilence();
+      checkSilence(clock.monotonic());
     },
     setPeriod,
     period: () => periodMs || formerPeriodMs,

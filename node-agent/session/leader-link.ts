@@ -39,19 +39,30 @@ export type LeaderLink = {
   stop(): void;
 };
 
-/** Watches the manager of one stream, by heartbeats and by probes of its host. `onSilence` is called if it is lost. */
+/** Watches the manager of one stream, by heartbeats and by probes of its host. Aborts `stopping` if it is lost. */
 const watchManager = (
-  { clock, random, witness }: SessionOptions,
+  { clock, random, logger, witness }: SessionOptions,
   outbox: Outbox<AgentMessage>,
   formerPeriodMs: number,
-  onSilence: (isStillSilent?: () => boolean) => void,
+  { choice, address, stopping }: { choice: ManagerChoice; address: string; stopping: AbortController },
 ) => {
+  const giveUp = (): void => {
+    logger.warn("manager does not respond", { manager: address });
+    stopping.abort();
+  };
+  const onSilence = (silentMs: number): void => {
+    choice.silent(address, silentMs);
+    giveUp();
+  };
   const send = (): void => outbox.put("heartbeat", () => ({ message: { $case: "heartbeat", value: {} } }));
   const heartbeat = createHeartbeat({ clock, random, formerPeriodMs, send, onSilence });
   const stream: WitnessStream = {
     report: (value) => outbox.put("silentHosts", () => ({ message: { $case: "silentHosts", value } })),
     sendHeartbeat: send,
-    onLeaderLost: onSilence,
+    onLeaderLost(isStillSilent) {
+      choice.lost(address, isStillSilent);
+      giveUp();
+    },
   };
   return {
     period: heartbeat.period,
@@ -126,11 +137,7 @@ export const createLeaderLink = (options: SessionOptions, choice: ManagerChoice)
     const description = await options.description();
     const channel = options.dial(address);
     const outbox = createOutbox<AgentMessage>();
-    const watch = watchManager(options, outbox, formerPeriodMs, (isStillSilent) => {
-      logger.warn("manager does not respond", { manager: address });
-      choice.silent(address, isStillSilent);
-      stopping.abort();
-    });
+    const watch = watchManager(options, outbox, formerPeriodMs, { choice, address, stopping });
     try {
       const formerSessionId = options.formerSessionId?.();
       const start = { description, addr: options.addr, formerSessionId, statuses: statuses.begin(options.statuses()) };

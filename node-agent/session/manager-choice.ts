@@ -2,16 +2,20 @@
 import type { Clock } from "#base/clock.ts";
 import type { TswarmError } from "#base/errors.ts";
 
-/** How long a manager that did not respond is avoided. An election ends within this time. */
+/** How long other managers are asked first after one did not respond. */
 const AVOID_MS = 5_000;
+/** Managers that still name a leader after it has been silent for this long can hear it. Otherwise they had replaced it. */
+const ELECTION_MS = 3_000;
 
 export type ManagerChoice = {
   /** Undefined when no manager is known. */
   next(): string | undefined;
   /** The manager has accepted the session, so it is the leader. It is the first choice for the next session. */
   accepted(address: string): void;
-  /** The manager did not respond in time. It is avoided for a while, unless `isStillSilent` returns false. */
-  silent(address: string, isStillSilent?: () => boolean): void;
+  /** The manager has not responded for `silentMs`. It is avoided for a while, unless another one names it as the leader. */
+  silent(address: string, silentMs: number): void;
+  /** The manager's host answers no probes. It is avoided for a while, unless `isStillSilent` returns false. */
+  lost(address: string, isStillSilent: () => boolean): void;
   /**
    * The session has ended. Returns true if `error` names a leader at another address, which can be tried immediately.
    */
@@ -21,11 +25,11 @@ export type ManagerChoice = {
 export const createManagerChoice = (clock: Clock, managers: () => readonly string[]): ManagerChoice => {
   /** Empty if there is none. */
   let preferred = "";
-  /** The last manager that did not respond. Until this time, ignore other managers that name it as the leader. */
-  let silent = { address: "", until: 0, isStillSilent: (): boolean => true };
+  /** The last manager that did not respond. Until `distrustedUntil`, ignore other managers that name it as the leader. */
+  let silent = { address: "", until: 0, distrustedUntil: 0, isStillSilent: (): boolean => true };
   let turn = 0;
-  const isSilent = (address: string): boolean =>
-    address === silent.address && clock.monotonic() < silent.until && silent.isStillSilent();
+  const isSilent = (address: string, until = silent.until): boolean =>
+    address === silent.address && clock.monotonic() < until && silent.isStillSilent();
   return {
     next() {
       if (preferred !== "") return preferred;
@@ -37,12 +41,18 @@ export const createManagerChoice = (clock: Clock, managers: () => readonly strin
     accepted(address) {
       preferred = address;
     },
-    silent(address, isStillSilent = () => true) {
-      silent = { address, until: clock.monotonic() + AVOID_MS, isStillSilent };
+    silent(address, silentMs) {
+      const now = clock.monotonic();
+      const distrustedUntil = now - silentMs + ELECTION_MS;
+      silent = { address, until: now + AVOID_MS, distrustedUntil, isStillSilent: () => true };
+    },
+    lost(address, isStillSilent) {
+      const until = clock.monotonic() + AVOID_MS;
+      silent = { address, until, distrustedUntil: until, isStillSilent };
     },
     ended(address, error) {
       const leader = error?.leaderAddr ?? "";
-      preferred = isSilent(leader) ? "" : leader;
+      preferred = isSilent(leader, silent.distrustedUntil) ? "" : leader;
       return preferred !== "" && preferred !== address;
     },
   };

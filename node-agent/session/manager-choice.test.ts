@@ -1,0 +1,40 @@
+import { expect } from "chai";
+import { TswarmError } from "#base/errors.ts";
+import { createManualClock } from "#base/testing/manual-clock.ts";
+import { createManagerChoice } from "#node-agent/session/manager-choice.ts";
+
+const namesLeader = new TswarmError("not_leader", "this manager is not the leader", { leaderAddr: "leader" });
+
+describe("choice of a manager", () => {
+  const setup = () => {
+    const clock = createManualClock();
+    return { clock, choice: createManagerChoice(clock, () => ["leader", "follower"]) };
+  };
+
+  it("returns to a silent leader that the others still name after the time of an election", () => {
+    const { choice } = setup();
+    choice.silent("leader", 10_000);
+    choice.ended("leader");
+    expect(choice.next()).to.equal("follower");
+    expect(choice.ended("follower", namesLeader)).to.equal(true);
+    expect(choice.next()).to.equal("leader");
+  });
+
+  it("waits for an election if the leader has only just fallen silent", async () => {
+    const { clock, choice } = setup();
+    choice.silent("leader", 2_000);
+    expect(choice.ended("follower", namesLeader)).to.equal(false);
+    await clock.pass(1_000);
+    expect(choice.ended("follower", namesLeader)).to.equal(true);
+  });
+
+  it("avoids a leader while its host answers no probes", () => {
+    const { choice } = setup();
+    let isSilent = true;
+    choice.lost("leader", () => isSilent);
+    expect(choice.ended("follower", namesLeader)).to.equal(false);
+    expect(choice.next()).to.equal("follower");
+    isSilent = false;
+    expect(choice.ended("follower", namesLeader)).to.equal(true);
+  });
+});
