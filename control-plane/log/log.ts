@@ -31,7 +31,7 @@ export type LogStatus = {
 
 /** The condition of this member. Unlike `LogStatus`, it is not shared by all members. */
 export type LogHealth = {
-  /** Why this member would refuse proposals even as leader, and what it needs; "" when it accepts them. */
+  /** Why this member can't store entries, and what it needs; "" when it can. */
   readonly problem: string;
   /** How long the last 1,000 syncs of the log to this member's disk took, in ms; null before the first. */
   readonly sync: { readonly p50: number; readonly p99: number; readonly max: number } | null;

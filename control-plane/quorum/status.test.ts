@@ -63,7 +63,7 @@ describe("quorum status", () => {
   it("warns about a manager whose disk is full", () => {
     const full = report(3, "follower", peers, { problem: "its disk is full" });
     const { warnings } = view(report(1, "leader", peers), report(2, "follower", peers), full);
-    expect(warnings).to.deep.equal(["node3 can't store changes: its disk is full. Free some space there."]);
+    expect(warnings).to.deep.equal(["node3 can't store changes: its disk is full."]);
   });
 
   it("says how to unlock managers that may have restarted, if autolock is on", () => {

@@ -170,8 +170,7 @@ const warningsOf = (view: Facts, own: QuorumMember): Warning[] => {
     ];
   }
   const warnings: Warning[] = [];
-  for (const m of members)
-    if (m.own?.problem) warnings.push(`${named([m])} can't store changes: ${m.own.problem}. Free some space there.`);
+  for (const m of members) if (m.own?.problem) warnings.push(`${named([m])} can't store changes: ${m.own.problem}.`);
   if (leaderNodeId === "") warnings.push(ELECTING);
   if (missing.length > 0) warnings.push(`${named(missing)} can't be reached.`);
   if (canLose === 0) {

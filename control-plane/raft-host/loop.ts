@@ -20,6 +20,7 @@ import { copyEntryBytes } from "#control-plane/raft-host/entry-memory.ts";
 import type { MemberFiles } from "#control-plane/raft-host/member-files.ts";
 import { dropUnneededKeys } from "#control-plane/raft-host/needed-keys.ts";
 import { decodePeer, decodePeers, encodePeers, type Peer } from "#control-plane/raft-host/peers.ts";
+import { PendingSyncs } from "#control-plane/raft-host/pending-syncs.ts";
 import type { SnapshotId } from "#control-plane/raft-host/snapshot-incoming.ts";
 import { type Received, Snapshots } from "#control-plane/raft-host/snapshots.ts";
 import { SyncTimes } from "#control-plane/raft-host/sync-times.ts";
@@ -59,6 +60,8 @@ const FULL_DISK_RETRY_TICKS = 20;
  * its replay takes at start.
  */
 const SNAPSHOT_BYTES = 64 * MIB;
+/** A disk hangs if a sync is pending for this many election timeouts. */
+const HANGING_ELECTIONS = 4;
 /** Limit for the entries that are kept before a snapshot. */
 const KEEP_BYTES = 16 * MIB;
 /** Delay before the next attempt after a snapshot failed because the disk was full. */
@@ -79,6 +82,8 @@ export class RaftLoop {
   /** Members to which the last messages could not be sent. */
   readonly unreachable = new Set<number>();
   #syncTimes = new SyncTimes();
+  #pendingSyncs = new PendingSyncs();
+  #isDiskHanging = false;
   /** When the newest snapshot was written or received, in ms since the epoch; 0: before this process started. */
   #snapshotAt = 0;
   /** Index up to which the state machine has applied the log. */
@@ -157,11 +162,36 @@ export class RaftLoop {
     }
     if (this.#ticks++ % FULL_DISK_RETRY_TICKS === 0 && this.#options.files.wal.full)
       this.#options.files.wal.retryFull();
+    this.#watchDisk();
     this.#options.onTick();
     this.#turn();
     for (const [to, message] of this.#deferred) this.#transport!.send(to, [message]);
     this.#deferred.clear();
     this.#askWhetherRemoved();
+  }
+
+  #watchDisk(): void {
+    const { electionTicks, tickMs, logger } = this.#options;
+    this.#pendingSyncs.tick(() => this.node.status().commit);
+    const { age } = this.#pendingSyncs;
+    const isHanging = age >= HANGING_ELECTIONS * electionTicks;
+    if (isHanging === this.#isDiskHanging) return;
+    this.#isDiskHanging = isHanging;
+    if (isHanging) logger.warn("disk does not finish a sync of the log", { pendingMs: age * tickMs });
+    else logger.info("disk responds again");
+  }
+
+  /** Whether this member's disk hangs, while a majority of the members writes much faster. */
+  get isDiskLagging(): boolean {
+    return this.#isDiskHanging && this.#pendingSyncs.isLagging;
+  }
+
+  /** What is wrong with this member's disk, and what to do; "" if nothing is. */
+  get diskProblem(): string {
+    if (this.problem !== "") return `${this.problem}. Free some space there`;
+    if (!this.#isDiskHanging) return "";
+    const dir = path.dirname(this.#options.files.snapDir);
+    return `its disk hangs: a sync of the log in ${dir} does not finish. Check that disk and the kernel's log`;
   }
 
   /**
@@ -252,7 +282,7 @@ export class RaftLoop {
       current === null ? null : { index: current.meta.index, bytes: current.bytes, at: this.#snapshotAt };
     const pending = this.#proposals.length + this.#waiters.size;
     const { summary: sync, histogram: syncTimes } = this.#syncTimes;
-    return { problem: this.problem, sync, syncTimes, snapshot, firstIndex, lastIndex, pending };
+    return { problem: this.diskProblem, sync, syncTimes, snapshot, firstIndex, lastIndex, pending };
   }
 
   readBarrier(): Promise<void> {
@@ -352,8 +382,8 @@ export class RaftLoop {
     if (ready.mustSync) {
       // The transport writes after this turn. A sync that started earlier would delay the messages to the other
       // members.
-      if (ready.messages.length > 0) setImmediate(() => this.#sync(ready.token));
-      else this.#sync(ready.token);
+      if (ready.messages.length > 0) setImmediate(() => this.#sync(ready));
+      else this.#sync(ready);
     } else {
       this.#acknowledgeSynced(0);
     }
@@ -363,10 +393,12 @@ export class RaftLoop {
     if (ready.readStates.length > 0) this.#barriers.applied(this.applied);
   }
 
-  #sync(token: number): void {
+  #sync({ token, entries }: Ready): void {
     const began = this.#options.clock.monotonic();
+    const finished = this.#pendingSyncs.begin(entries.at(-1)?.index ?? 0);
     this.#options.files.wal.sync().then(
       () => {
+        finished();
         this.#syncTimes.add(this.#options.clock.monotonic() - began);
         this.#synced(token);
       },
@@ -486,8 +518,10 @@ export class RaftLoop {
    */
   #persistCommit(index: number): void {
     this.#persistingCommit = true;
+    const finished = this.#pendingSyncs.begin(index);
     this.#options.files.wal.sync().then(
       () => {
+        finished();
         this.#persistingCommit = false;
         this.#durableCommit = index;
         this.#guarded(() => this.#apply());

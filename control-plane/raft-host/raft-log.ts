@@ -49,7 +49,7 @@ export type RaftLog = ReplicatedLog & {
   abandon(): void;
 };
 
-/** Delay before a leader whose disk is full tries again to transfer its leadership. */
+/** Delay before a leader whose disk is full or hangs tries again to transfer its leadership. */
 const HANDOVER_RETRY_MS = 10_000;
 
 /**
@@ -149,20 +149,20 @@ export const openRaftLog = async (options: RaftLogOptions): Promise<RaftLog> => 
   let nextHandoverAt = 0;
 
   /**
-   * Transfers leadership when this leader's disk is full. The disk of the next leader may be full as well, so there is
-   * a delay between attempts.
+   * Transfers leadership when this leader's disk is full or hangs. The disk of the next leader may be no better, so there
+   * is a delay between attempts.
    */
-  const handOverIfDiskFull = () => {
+  const handOverForDisk = () => {
     const { role, conf } = loop.node.status();
     if (role !== "leader" || conf.voters.length < 2 || clock.monotonic() < nextHandoverAt) return;
     nextHandoverAt = clock.monotonic() + HANDOVER_RETRY_MS;
-    logger.error("transferring leadership", { reason: loop.problem });
+    logger.error("transferring leadership", { reason: loop.diskProblem });
     transferLeadership().catch((error) => logger.warn("failed to transfer leadership", { error }));
   };
 
   /** Promotes a learner that has caught up to voter. */
   const onTick = () => {
-    if (loop.problem !== "") handOverIfDiskFull();
+    if (loop.problem !== "" || loop.isDiskLagging) handOverForDisk();
     const { role, conf } = loop.node.summary();
     if (role !== "leader" || conf.learners.length === 0) return;
     const raft = loop.node.status();

@@ -22,7 +22,9 @@ const follower = () => {
   const patience = (): number => {
     for (let ticks = 1; ; ticks++) {
       node.tick();
-      if (node.ready()?.messages.some(({ kind }) => kind === "pre-vote")) return ticks;
+      const ready = node.ready();
+      if (ready !== null) node.stabilized(ready.token);
+      if (ready?.messages.some(({ kind }) => kind === "pre-vote")) return ticks;
     }
   };
   return { node, heartbeat, patience };

@@ -5,6 +5,27 @@ import { becomeLeader } from "#control-plane/raft/leader.ts";
 import { voteResult } from "#control-plane/raft/quorum.ts";
 import type { MessageOf } from "#control-plane/raft/types.ts";
 
+/** A candidate waits for votes at most this many election timeouts. */
+const MAX_VOTE_TIMEOUTS = 16;
+
+/** Gives the voters more time to sync their votes. */
+const extendElection = (core: Core, ticks: number): void => {
+  core.electionTimeout = Math.min(core.electionTimeout + ticks, MAX_VOTE_TIMEOUTS * core.config.electionTicks);
+};
+
+/** Advances the time of a member that does not lead by one tick, and starts an election when it is due. */
+export const electionTick = (core: Core): void => {
+  // Votes wait for the disk. So a member does not campaign during a sync, and its timer rests during an election.
+  const isSyncing = core.syncingToken !== 0;
+  if (!isSyncing || core.leader !== 0) core.electionElapsed++;
+  // The disks of the voters may be as slow as this one, and busy with another sync first.
+  if (isSyncing && core.role === "candidate") extendElection(core, 2);
+  // A single voter can't disturb another leader, so it does not wait for the timeout.
+  const isOnlyVoter = core.role === "follower" && core.conf.voters.length === 1;
+  const due = isOnlyVoter || core.electionElapsed >= core.electionTimeout;
+  if (due && !isSyncing && core.promotable) campaign(core, "pre-vote");
+};
+
 /**
  * Starts an election. "transfer" means that the leader asked for it: the member skips the pre-vote, and the others vote
  * although they still hear the leader.
@@ -25,6 +46,8 @@ export const campaign = (core: Core, kind: "pre-vote" | "vote" | "transfer"): vo
     core.vote = core.id;
     // The next Ready contains this vote. It counts once that Ready is on disk.
     core.selfVoteToken = core.nextToken;
+    // Each election without a result doubles the timeout: the voters may be slower than this member.
+    extendElection(core, core.electionTimeout * (2 ** core.campaigns++ - 1));
   }
   const { lastIndex, lastTerm } = core.log;
   const body = { kind: real ? "vote" : "pre-vote", lastIndex, lastTerm, transfer: kind === "transfer" } as const;

@@ -79,6 +79,8 @@ export class Core {
   votes = new Map<number, boolean>();
   /** The token whose sync makes this candidate's vote for itself durable. */
   selfVoteToken = 0;
+  /** The number of elections that this member has begun since it last knew a leader. */
+  campaigns = 0;
 
   // Leader only.
   progress = new Map<number, Progress>();
@@ -90,6 +92,8 @@ export class Core {
   heartbeatDue = false;
 
   nextToken = 1;
+  /** The token of the last Ready that must be synced; 0 once it is on disk. */
+  syncingToken = 0;
   messages: Message[] = [];
   afterSync: Message[] = [];
   readStates: ReadState[] = [];
@@ -119,6 +123,7 @@ export class Core {
 
   /** Must be called when the leader of this term is known. */
   countLeader(): void {
+    this.campaigns = 0;
     if (this.lastTermWithLeader === this.term) return;
     this.lastTermWithLeader = this.term;
     this.recentLeaders++;

@@ -2,7 +2,7 @@
 // what it has to write, send and apply. All calls are synchronous, so the state can't change between two of them.
 // Section numbers (§) refer to Ongaro's dissertation, "Consensus: Bridging Theory and Practice".
 import { assert } from "#base/assert.ts";
-import { campaign, handleVoteRequest, recordVote } from "#control-plane/raft/candidate.ts";
+import { electionTick, handleVoteRequest, recordVote } from "#control-plane/raft/candidate.ts";
 import { changedConf } from "#control-plane/raft/conf-change.ts";
 import { becomeFollower, Core, type RaftConfig } from "#control-plane/raft/core.ts";
 import { followerStep, onLeaderConnectionLost } from "#control-plane/raft/follower.ts";
@@ -81,12 +81,8 @@ export const createRaftNode = (config: RaftConfig): RaftNode => {
   return {
     tick: () => {
       core.calmDown();
-      if (core.role === "leader") return leaderTick(core);
-      core.electionElapsed++;
-      // A single voter can't disturb another leader, so it does not wait for the timeout.
-      const isOnlyVoter = core.role === "follower" && core.conf.voters.length === 1;
-      const due = isOnlyVoter || core.electionElapsed >= core.electionTimeout;
-      if (due && core.promotable) campaign(core, "pre-vote");
+      if (core.role === "leader") leaderTick(core);
+      else electionTick(core);
     },
     step: (m) => step(core, m),
     propose: (data) => propose(core, data),
@@ -119,6 +115,8 @@ export const createRaftNode = (config: RaftConfig): RaftNode => {
       core.afterSync = [];
       core.readStates = [];
       lastHardState = hardState;
+      const mustSync = termOrVoteChanged || entries.length > 0 || snapshot !== null;
+      if (mustSync) core.syncingToken = token;
       return {
         token,
         hardState: changed ? hardState : null,
@@ -128,11 +126,12 @@ export const createRaftNode = (config: RaftConfig): RaftNode => {
         afterSync,
         committed: log.takeCommitted(config.maxCommittedBytes),
         readStates,
-        mustSync: termOrVoteChanged || entries.length > 0 || snapshot !== null,
+        mustSync,
       };
     },
     stabilized: (token) => {
       log.stabilized(token);
+      if (token >= core.syncingToken) core.syncingToken = 0;
       if (core.role === "leader") advanceCommit(core);
       if (core.role === "candidate" && core.selfVoteToken <= token) recordVote(core, core.id, true);
     },

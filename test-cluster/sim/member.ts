@@ -59,6 +59,8 @@ export class SimMember {
   /** The disk is corrupted, and the member refuses to start. */
   lost = false;
   healed = false;
+  /** Replaces the sync time of the fault mix. */
+  syncMs: number | undefined;
   /**
    * The number of steps (events, disk operations, sent batches) until the process crashes in the middle of one. -1:
    * never.
@@ -172,6 +174,7 @@ export class SimMember {
             return "fault";
           }
           if (this.healed) return 0.2;
+          if (this.syncMs !== undefined) return this.syncMs * between(random, 0.8, 1.2);
           return chance(random, mix.slowSyncRate)
             ? random.float() * mix.slowSyncMs
             : mix.syncMs * between(random, 0.5, 1.5);

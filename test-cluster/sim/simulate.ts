@@ -51,6 +51,8 @@ export type RunOptions = {
   readonly stacks?: boolean;
   /** Called with each line of the trace. */
   readonly onLine?: (line: string) => void;
+  /** Continues the run after `seconds`, instead of the phase without faults. */
+  readonly play?: (cluster: Cluster) => Promise<void>;
 };
 
 /** The time after healing within which the cluster must work, in longest election timeouts. */
@@ -259,7 +261,8 @@ export const simulate = async (options: RunOptions): Promise<Run> => {
   const stopObserving = observeCores((core) => cluster.members.get(core.id)!.onCore(core));
   try {
     await cluster.safetyPhase(options.seconds * 1000);
-    if (cluster.violation === null) {
+    if (options.play) await options.play(cluster);
+    else if (cluster.violation === null) {
       cluster.heal();
       await cluster.livenessPhase();
     }

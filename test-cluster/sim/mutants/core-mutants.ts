@@ -85,7 +85,7 @@ const votes: readonly Mutant[] = [
   },
   {
     name: "does not sync votes and terms",
-    edits: [edit("node.ts", "mustSync: termOrVoteChanged ||", "mustSync:")],
+    edits: [edit("node.ts", "mustSync = termOrVoteChanged ||", "mustSync =")],
   },
   {
     name: "lets a minority win an election",

@@ -1,0 +1,72 @@
+import { expect } from "chai";
+import type { SimMember } from "#test-cluster/sim/member.ts";
+import { type QuietCluster, withQuietCluster } from "#test-cluster/sim/quiet-cluster.ts";
+
+const HANGING_MS = 600_000;
+const SEEDS = [1, 2, 3, 4, 5];
+
+const scenario = (title: string, members: number, play: (cluster: QuietCluster) => Promise<void>): void =>
+  void it(title, async () => {
+    for (const seed of SEEDS) await withQuietCluster(seed, members, play);
+  });
+
+const problemOf = (member: SimMember): string => member.instance!.log!.health().problem;
+
+describe("simulated raft members with slow disks", () => {
+  for (const members of [3, 5])
+    scenario(`replace a leader of ${members} whose disk hangs`, members, async (cluster) => {
+      const former = cluster.leader()!;
+      former.syncMs = HANGING_MS;
+      await cluster.write(4_000);
+      expect(cluster.leader()).not.to.equal(former);
+      const elections = cluster.elections();
+      expect(await cluster.write(30_000)).to.be.above(100);
+      expect(cluster.elections()).to.equal(elections);
+      expect(former.instance!.log!.status().leaderId).to.equal(cluster.leader()!.raftId);
+      expect(problemOf(former)).to.contain("hangs");
+    });
+
+  scenario("don't let a member campaign while its disk hangs", 5, async (cluster) => {
+    const [hanging] = cluster.followers();
+    hanging!.syncMs = HANGING_MS;
+    await cluster.write(1_000);
+    const { term } = hanging!.instance!.core!;
+    cluster.leader()!.pause(HANGING_MS);
+    for (const other of cluster.followers()) if (other !== hanging) other.pause(3_000);
+    await cluster.run(2_900);
+    expect(hanging!.instance!.core).to.include({ role: "follower", term });
+  });
+
+  for (const count of [1, 2])
+    scenario(`keep the leader while the disks of ${count} of 2 followers hang`, 3, async (cluster) => {
+      for (const follower of cluster.followers().slice(0, count)) follower.syncMs = 20_000;
+      const elections = cluster.elections();
+      expect(await cluster.write(30_000)).to.be.above(0);
+      expect(cluster.elections()).to.equal(elections);
+    });
+
+  scenario("keep the leader while all disks are slow", 3, async (cluster) => {
+    for (const member of cluster.members) member.syncMs = 3_000;
+    const elections = cluster.elections();
+    expect(await cluster.write(120_000)).to.be.above(100);
+    expect(cluster.elections()).to.equal(elections);
+  });
+
+  for (const fast of [0, 1])
+    scenario(`elect a leader if a sync outlasts the election timeout on all disks but ${fast}`, 3, async (cluster) => {
+      for (const follower of cluster.followers().slice(fast)) follower.syncMs = 3_000;
+      cluster.leader()!.crash("crashes");
+      expect(await cluster.write(60_000)).to.be.above(0);
+    });
+
+  scenario("let the only member wait for its disk, and say so", 1, async (cluster) => {
+    const member = cluster.leader()!;
+    member.syncMs = 20_000;
+    expect(await cluster.write(10_000)).to.equal(0);
+    expect(problemOf(member)).to.contain("hangs");
+    member.syncMs = undefined;
+    expect(await cluster.write(15_000)).to.be.above(100);
+    expect(cluster.refused()).to.equal(0);
+    expect(problemOf(member)).to.equal("");
+  });
+});
