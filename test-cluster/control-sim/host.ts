@@ -13,14 +13,16 @@ import type { ContainerState, ExitStatus, Runtime } from "#node-agent/runtime/ru
 import { followViews } from "#node-agent/session/follow-views.ts";
 import { createManagerContact } from "#node-agent/session/manager-contact.ts";
 import { type Session, startSession } from "#node-agent/session/session.ts";
-import type { View } from "#node-agent/session/view.ts";
+import { emptyView, type View } from "#node-agent/session/view.ts";
 import { openViewStore, type ViewStore } from "#node-agent/session/view-store.ts";
 import { Witness } from "#node-agent/session/witness.ts";
+import { type LeaderStreamContext, serveStream } from "#node-agent/streams/serve-stream.ts";
 import { NodeDescription, type NodeRole, type Task, type TaskStatus } from "#proto/gen/types.ts";
 import { CLUSTER_VERSION } from "#proto/versions.ts";
 import type { SimNet } from "#test-cluster/control-sim/grpc.ts";
 import { simulatedProbes } from "#test-cluster/control-sim/host-probes.ts";
 import { CLUSTER, managerAddress } from "#test-cluster/control-sim/manager.ts";
+import { simulatedProber } from "#test-cluster/control-sim/probe-answers.ts";
 import { clockOf, EPOCH, loggerOf, newActor, type World } from "#test-cluster/control-sim/world.ts";
 import { between, chance, exponential, fork, pick } from "#test-cluster/sim-kit/draw.ts";
 import type { Actor } from "#test-cluster/sim-kit/event-heap.ts";
@@ -85,6 +87,8 @@ export class SimHost {
   readonly containers = new Map<string, Container>();
   /** The tasks whose networks are attached on this host. */
   readonly attachedTasks = new Map<string, Task>();
+  /** The view that the networking has last applied. It survives the agent, but not a loss of power. */
+  kernelView = emptyView;
   /** Addresses to which a firewall drops the probes of this host. */
   readonly blockedProbes = new Set<string>();
   instance: AgentInstance | undefined;
@@ -154,6 +158,16 @@ export class SimHost {
 
   get address(): string {
     return `192.0.2.${[...this.name].reduce((sum, c) => (sum * 31 + c.charCodeAt(0)) % 200, 7) + 10}`;
+  }
+
+  runs(taskId: string): boolean {
+    return this.containers.get(taskId)?.state === "running";
+  }
+
+  /** Whether packets of containers and probes pass in both directions. */
+  reaches({ name, poweredOff }: Pick<SimHost, "name" | "poweredOff">): boolean {
+    const { links } = this.#world;
+    return !poweredOff && !this.poweredOff && links.passes(this.name, name) && links.passes(name, this.name);
   }
 
   start(): void {
@@ -245,6 +259,7 @@ export class SimHost {
       routes: ["192.0.2.0/24"],
       ...(world.mix.hasWitnesses && { clusterVersion: CLUSTER_VERSION }),
     });
+    const prober = simulatedProber(this, this.#hosts, clock);
     instance.session = startSession({
       clock,
       random,
@@ -254,7 +269,7 @@ export class SimHost {
       dial: (address) => this.#net.dial(caller, address),
       description: async () => description,
       statuses: () => runner.statuses(),
-      witness: world.mix.hasWitnesses ? new Witness(clock, simulatedProbes(clock, this.#reaches)) : undefined,
+      witness: world.mix.hasWitnesses ? new Witness(clock, simulatedProbes(clock, this.#pings)) : undefined,
       onAccepted: managers.accepted,
       onAssignments: (message, applied) => {
         const view = instance.kept.apply(message);
@@ -265,7 +280,9 @@ export class SimHost {
         if (managers.length > 0) this.managers = managers.map((m) => m.addr);
         this.wantedRole = node?.role;
       },
-      onStream: () => {},
+      onStream: (stream, channel) => {
+        if (stream.request?.$case === "probe") void serveStream(stream, channel, { prober } as LeaderStreamContext);
+      },
       onRemoved: () => {
         world.note(`${actor.name} was removed`);
         this.leaving = true;
@@ -280,6 +297,7 @@ export class SimHost {
     instance.kept.forget();
     await instance.runner!.removeAll();
     this.attachedTasks.clear();
+    this.kernelView = emptyView;
     this.#world.note(`${instance.actor.name} has left`);
     this.crash("ends");
     rmSync(this.#dir, { recursive: true, force: true });
@@ -288,11 +306,8 @@ export class SimHost {
     this.#onLeft(this);
   }
 
-  readonly #reaches = (addr: string): boolean => {
-    const { links } = this.#world;
-    const { name } = this.#hosts().find(({ address }) => address === addr)!;
-    return !this.blockedProbes.has(addr) && links.passes(this.name, name) && links.passes(name, this.name);
-  };
+  readonly #pings = (addr: string): boolean =>
+    !this.blockedProbes.has(addr) && this.reaches(this.#hosts().find(({ address }) => address === addr)!);
 
   #workMs(random: Random): number {
     const { mix, healed } = this.#world;
@@ -330,6 +345,7 @@ export class SimHost {
         this.attachedTasks.delete(id);
       },
       update: (view, applied) => {
+        this.kernelView = view;
         // Running containers may be connected to or disconnected from networks.
         for (const [id, task] of this.attachedTasks) {
           const now = view.tasks.get(id);
@@ -455,5 +471,6 @@ export class SimHost {
     this.crash("loses power");
     this.containers.clear();
     this.attachedTasks.clear();
+    this.kernelView = emptyView;
   }
 }

@@ -1,0 +1,67 @@
+// A simulated cluster without random faults and users, for tests that inject single faults. All times are simulated.
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { seededRandom } from "#base/random.ts";
+import { createNetwork } from "#control-plane/operations/networks.ts";
+import { createService } from "#control-plane/operations/services.ts";
+import type { DeepPartial } from "#proto/gen/types.ts";
+import { NetworkSpec, ServiceSpec, type Task } from "#proto/gen/types.ts";
+import { drawFaultMix, type FaultMix } from "#test-cluster/control-sim/fault-mix.ts";
+import type { SimHost } from "#test-cluster/control-sim/host.ts";
+import type { SimManager } from "#test-cluster/control-sim/manager.ts";
+import { Simulation } from "#test-cluster/control-sim/simulate.ts";
+
+const NO_FAULTS = Object.fromEntries(
+  Object.keys(drawFaultMix(seededRandom(1)))
+    .filter((key) => /Every$|Rate$|Fails$|^changeMs|^watchers/.test(key) && key !== "snapshotEvery")
+    .map((key) => [key, 0]),
+);
+
+export class QuietCluster extends Simulation {
+  readonly #dir: string;
+
+  constructor(faults: Partial<FaultMix> = {}) {
+    const dir = mkdtempSync(join(tmpdir(), "quiet-cluster-"));
+    const quiet = { ...NO_FAULTS, managers: 3, workers: 3, heartbeatMs: 5_000, delayMs: 2, hasWitnesses: true };
+    super({ seed: 1, seconds: 0, faults: { ...quiet, ...faults } }, dir);
+    this.#dir = dir;
+  }
+
+  get leader(): SimManager {
+    return this.managers.find((manager) => manager.leading)!;
+  }
+
+  host(name: string): SimHost {
+    return this.hosts.find((host) => host.name === name)!;
+  }
+
+  pass(ms: number): Promise<void> {
+    return this.faultPhase(this.time.now + ms);
+  }
+
+  async createOverlay(name: string): Promise<void> {
+    const spec = NetworkSpec.fromPartial({ annotations: { name }, driver: "overlay" });
+    void this.leader.instance!.replicated.write((tx, ctx) => createNetwork(tx, ctx, { spec }));
+    await this.pass(500);
+  }
+
+  async createServices(services: Record<string, DeepPartial<ServiceSpec>>): Promise<void> {
+    for (const [name, fields] of Object.entries(services)) {
+      const spec = ServiceSpec.fromPartial({ annotations: { name }, ...fields });
+      void this.leader.instance!.replicated.write((tx, ctx) => createService(tx, ctx, { spec }));
+    }
+    await this.pass(0);
+    await this.pass(4_000);
+  }
+
+  /** The tasks whose containers really run, whatever the managers believe. */
+  running(serviceName?: string): Task[] {
+    const tasks = this.hosts.flatMap((host) => [...host.attachedTasks.values()].filter(({ id }) => host.runs(id)));
+    return tasks.filter((task) => serviceName === undefined || task.serviceName === serviceName);
+  }
+
+  remove(): void {
+    rmSync(this.#dir, { recursive: true });
+  }
+}
