@@ -1,6 +1,8 @@
+import { setTimeout } from "node:timers/promises";
 import { expect } from "chai";
 import { createQueue } from "#base/queue.ts";
 import { polledAnswers } from "#engine-api/http/polled-answers.ts";
+import { nodeRoutes } from "#engine-api/routes/nodes.ts";
 import { fakeApi } from "#engine-api/testing/fake-api.ts";
 import type { WatchRequest } from "#proto/gen/control.ts";
 
@@ -13,6 +15,21 @@ describe("answers to clients that poll", () => {
     };
     await polledAnswers(fakeApi({ control: { watch } })).get("/nodes", () => ({}));
     expect(tables).to.include.members(["cluster", "node"]);
+  });
+
+  it("show that a manager has become reachable, which changes nothing in the cluster's state", async () => {
+    const changes = createQueue<object>(() => 1);
+    const answers = polledAnswers(fakeApi({ control: { watch: () => changes } }));
+    const { path, keptMs } = nodeRoutes.find(({ isPolled }) => isPolled)!;
+    const poll = async (body: string) => ((await answers.get(path, () => ({ body }), keptMs)) as { body: string }).body;
+    await poll("unreachable");
+    changes.push({});
+    await setTimeout(0);
+    await poll("unreachable");
+    expect(await poll("reachable")).to.equal("unreachable");
+    await setTimeout(keptMs);
+    expect(await poll("reachable")).to.equal("reachable");
+    changes.end();
   });
 
   it("are kept until the cluster changes", async () => {

@@ -15,8 +15,11 @@ const IDLE_MS = 10_000;
 const MOST_ANSWERS = 100;
 
 export type PolledAnswers = {
-  /** Returns the answer to an equal request if nothing has changed since, or else that of `ask`. */
-  get(url: string, ask: () => Answer | Promise<Answer>): Promise<Answer>;
+  /**
+   * Returns the answer to an equal request if nothing has changed since, or else that of `ask`.
+   * @param keptMs see `Route`
+   */
+  get(url: string, ask: () => Answer | Promise<Answer>, keptMs?: number): Promise<Answer>;
   /** Must be called after each change by a client, who expects to see it in the next answer. */
   forget(): void;
 };
@@ -52,7 +55,7 @@ const createPolledAnswers = ({ control }: Api): PolledAnswers => {
 
   return {
     forget,
-    async get(url, ask) {
+    async get(url, ask, keptMs) {
       if (followed === undefined) {
         followed = new AbortController();
         void follow(followed.signal);
@@ -66,6 +69,7 @@ const createPolledAnswers = ({ control }: Api): PolledAnswers => {
       if (!isCurrent || before !== changes) return answer;
       if (answers.size >= MOST_ANSWERS) answers.clear();
       answers.set(url, answer);
+      if (keptMs !== undefined) setTimeout(() => answers.delete(url), keptMs).unref();
       return answer;
     },
   };

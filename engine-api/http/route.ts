@@ -93,8 +93,10 @@ export type Route = {
   readonly handle: (call: Call, api: Api) => Answer | Promise<Answer>;
   /** The route also works while the node is in no cluster. For others, a private cluster is created. */
   readonly isWithoutCluster?: boolean;
-  /** Clients repeat this GET request while they wait. Its answer depends only on the state of the cluster. */
+  /** Clients repeat this GET request while they wait. Its answer is kept until the state of the cluster changes. */
   readonly isPolled?: boolean;
+  /** Limits for how long a polled answer is kept, if it depends on more than the state. */
+  readonly keptMs?: number;
   /**
    * A GET request that the read-only socket refuses too: its answer may contain secrets, such as the files of a container, or
    * the node uses its credentials for it.

@@ -153,7 +153,7 @@ export const createEngineServer = ({ api, routes, isReadOnly, logger, untilRead 
     const call = { params: match.params, query, version, request, signal, body };
     const handle = () => match.route.handle(call, api);
     if (!match.route.isWithoutCluster && !isReadOnly) await ensureCluster(api);
-    if (match.route.isPolled) return polled.get(request.url!, handle);
+    if (match.route.isPolled) return polled.get(request.url!, handle, match.route.keptMs);
     try {
       return await handle();
     } finally {

@@ -10,6 +10,8 @@ export const nodeRoutes: readonly Route[] = [
     method: "GET",
     path: "/nodes",
     isPolled: true,
+    // The members of the quorum and their reachability are not in the state.
+    keptMs: 1_000,
     async handle({ query }, { control }) {
       // All nodes are accepted members.
       const filters = new Map(filtersOf(query, ["id", "label", "membership", "name", "node.label", "role"]));
