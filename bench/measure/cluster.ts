@@ -1,9 +1,18 @@
 // Creates a temporary cluster for a benchmark, in which all nodes are managers. It is removed even when the benchmark
 // fails.
+import { mkdirSync, mkdtempSync } from "node:fs";
+import { join } from "node:path";
 import { ControlDefinition } from "#proto/gen/control.ts";
 import { createClient, openChannel, type RpcClient } from "#proto/rpc/client.ts";
 import { ensureImages } from "#test-cluster/images/images.ts";
-import { type ClusterOptions, createCluster, findCluster, type TestCluster } from "#test-cluster/netns/cluster.ts";
+import {
+  type ClusterOptions,
+  createCluster,
+  findCluster,
+  keepLogs,
+  ROOT,
+  type TestCluster,
+} from "#test-cluster/netns/cluster.ts";
 import { formCluster, loadImages } from "#test-cluster/netns/form.ts";
 import { sleep } from "#test-cluster/netns/system.ts";
 import { cpuSecondsOf } from "./cpu-time.ts";
@@ -15,7 +24,19 @@ const GRACE_MS = 3_000;
 
 export type Control = RpcClient<ControlDefinition>;
 
-/** Runs `bench` with new hosts on which no agent runs yet, and removes them. After a signal it then ends the process. */
+/** Copies the logs of the nodes to a new folder, because they are removed with the cluster. */
+const saveLogs = ({ layout }: TestCluster, name: string): void => {
+  const parent = join(ROOT, "build/test-logs");
+  mkdirSync(parent, { recursive: true });
+  const folder = mkdtempSync(join(parent, `${name}-`));
+  keepLogs(layout, folder);
+  console.error(`The logs of the nodes are in ${folder}`);
+};
+
+/**
+ * Runs `bench` with new hosts on which no agent runs yet, and removes them. If it fails, their logs are kept. After a signal it
+ * then ends the process.
+ */
 export const withHosts = async (
   nodes: number,
   bench: (hosts: TestCluster) => Promise<void>,
@@ -32,6 +53,10 @@ export const withHosts = async (
   const finished = createCluster({ ...identity, nodes }).then(bench);
   try {
     await Promise.race([finished, interruption.promise]);
+  } catch (error) {
+    const cluster = findCluster(identity.name);
+    if (cluster) saveLogs(cluster, identity.name);
+    throw error;
   } finally {
     const cluster = findCluster(identity.name);
     await cluster?.down();
