@@ -16,7 +16,7 @@ import {
   createStatusWriter,
   type DescriptionWriter,
 } from "#control-plane/dispatcher/report-writer.ts";
-import { refuseSecondHost } from "#control-plane/dispatcher/second-hosts.ts";
+import { SecondHosts } from "#control-plane/dispatcher/second-hosts.ts";
 import { createServiceImages } from "#control-plane/dispatcher/service-images.ts";
 import type { Session } from "#control-plane/dispatcher/session.ts";
 import { createSessionBudgets } from "#control-plane/dispatcher/session-budgets.ts";
@@ -67,6 +67,7 @@ const createSessionHandler = (
   views: ViewSender,
   descriptions: DescriptionWriter,
   waits: Waits,
+  secondHosts: SecondHosts,
 ): Dispatcher["handlers"]["session"] => {
   const { clock, logger } = options;
   const budgets = createSessionBudgets(clock);
@@ -116,7 +117,7 @@ const createSessionHandler = (
     if (first.done || first.value.message?.$case !== "start")
       throw new TswarmError("invalid", "the first message of a session must be `start`");
     const start = first.value.message.value;
-    refuseSecondHost(options.refusals, connections.sessions.get(nodeId), context.address, start);
+    await secondHosts.admit(nodeId, context.address, start);
     await budgets.begin(nodeId, start, context.signal);
     await waits.during(views.ownTurn());
     const session = await waits.during(admission.open(start, context, () => connections.begin(nodeId, context)));
@@ -167,6 +168,7 @@ export const createDispatcher = (options: ConnectionOptions): Dispatcher => {
   const descriptions = createDescriptionWriter(options, sessionOf);
   /** Agents that the leader keeps waiting. A node's own excess of messages or sessions does not count. */
   const waits = createWaits(clock);
+  const secondHosts = new SecondHosts(options, connections, broker);
   let unwatch: (() => void) | undefined;
 
   // Streams outlast sessions and leadership, so a former leader watches too.
@@ -200,7 +202,7 @@ export const createDispatcher = (options: ConnectionOptions): Dispatcher => {
       connections.requireLeader();
     },
     handlers: {
-      session: createSessionHandler(options, connections, views, descriptions, waits),
+      session: createSessionHandler(options, connections, views, descriptions, waits, secondHosts),
       serve: (frames, context) => broker.serve(frames, context),
       fetchImage: createImageRelay(state, broker, clock, prefetch),
       findServiceImages: createServiceImages(state, clock),
@@ -213,6 +215,7 @@ export const createDispatcher = (options: ConnectionOptions): Dispatcher => {
       unwatch = state.watch(onBatch);
       connections.start(formerLeader, waits.since);
       broker.start();
+      secondHosts.start();
     },
     stop(addr) {
       const leaderAddr = addr || undefined;
@@ -221,6 +224,7 @@ export const createDispatcher = (options: ConnectionOptions): Dispatcher => {
       faults.stop();
       views.stop();
       broker.stop(error);
+      secondHosts.stop();
       connections.stop(error);
     },
     caughtUp: (nodeId, limitMs) => views.caughtUp(nodeId, limitMs),

@@ -347,6 +347,15 @@ const NODE: readonly EventKind<"node">[] = [
   },
   {
     type: "node",
+    action: "duplicate",
+    text: "Another host has the identity of a node, as after a copy of its disk, and is refused.",
+    find: ({ before, after }) => {
+      const added = after?.secondHosts.find(({ addr }) => !before?.secondHosts.some((host) => host.addr === addr));
+      return added && `the node is at ${after!.status?.addr}, and the other host at ${added.addr}`;
+    },
+  },
+  {
+    type: "node",
     action: "degraded",
     text: "A component of the node's agent keeps failing. The node gets no new tasks.",
     find: ({ before, after }) =>

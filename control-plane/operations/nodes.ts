@@ -24,6 +24,7 @@ import { hasEnded } from "#proto/model/task.ts";
 import { checkNodeSpec } from "#specs/node.ts";
 import { claimHostAddresses, claimHostname, releaseHostname } from "./node-claims.ts";
 import { resolveNode } from "./references.ts";
+import { withAcceptedHost } from "./second-hosts.ts";
 
 export type RegisterNode = {
   readonly id: string;
@@ -211,9 +212,11 @@ export const updateNode = (
     readonly version: number;
     readonly spec: NodeSpec | undefined;
     readonly drainDeadlineMs?: number | undefined;
+    readonly acceptHost?: string | undefined;
   },
 ): Node => {
-  const node = resolveNode(tx, input.id);
+  const stored = resolveNode(tx, input.id);
+  const node = input.acceptHost === undefined ? stored : withAcceptedHost(stored, input.acceptHost);
   checkVersion("node", node.meta?.version ?? 0, input.version);
   const spec = checkNodeSpec(input.spec);
   const demoted = isManager(node) && spec.role === NodeRole.WORKER;

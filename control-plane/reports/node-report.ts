@@ -139,7 +139,7 @@ export const checkManagerAddress = (
 };
 
 /** The address from which a connection comes; "" if it is not known. @param connection "host:port" of the client */
-export const callerAddress = (connection: string): string => tryAddress(connection.replace(/:\d+$/, "")) ?? "";
+export const callerAddress = (connection: string): string => tryAddress(connection.replace(/^\[|\]?:\d+$/g, "")) ?? "";
 
 /** Checks whether a connection comes from this address. @param connection "host:port" of the client */
 export const comesFrom = (connection: string, address: string): boolean => callerAddress(connection) === address;
@@ -357,6 +357,7 @@ export const acceptDescription = (given: NodeDescription): AcceptedDescription =
     ...(given.floating && { floating: readFloating(given.floating, read) }),
     ...(given.diskWarning && { diskWarning: readDiskWarning(given.diskWarning, read) }),
     ...(given.proxy && { proxy: readProxy(given.proxy, read) }),
+    ...(given.linkMac !== undefined && { linkMac: read.text("linkMac", given.linkMac, WORD, 128) }),
     ...(given.addressMissing && { addressMissing: true }),
     ...(given.clusterVersion !== undefined && {
       clusterVersion: read.count("clusterVersion", given.clusterVersion, MOST_VERSIONS),

@@ -80,6 +80,7 @@ const FAULTS: Readonly<Record<string, Changes>> = {
   event_bus_failing: { cluster: { cluster: sampleAbout({ busError: "x" }) } },
   node_down: node({ isReady: false, problem: "x" }),
   node_degraded: node({ problem: "x" }),
+  node_duplicated: node({ secondHosts: [{ address: "192.0.2.77", since: 1 }] }),
   drain_stuck: task({ error: "", node: "node-3", drainError: "x" }),
   disk_filling: node({ diskWarning: { text: "x", since: 1 } }),
   floating_address_not_held: {

@@ -15,6 +15,7 @@ import { containersSilent, PATH_KINDS } from "./kinds/networking.ts";
 import { MANAGER_KINDS, NODE_KINDS } from "./kinds/nodes.ts";
 import { POLICY_KINDS } from "./kinds/policy.ts";
 import { ROUTE_KINDS } from "./kinds/routes.ts";
+import { nodeDuplicated } from "./kinds/second-host.ts";
 import { SERVICE_KINDS } from "./kinds/services.ts";
 
 /** The kinds that are about networks, and what passes over them. */
@@ -33,6 +34,7 @@ const SEVERITIES: readonly Kind["severity"][] = ["wrong", "change", "advice"];
 export const KINDS: readonly Kind[] = [
   MANAGER_KINDS,
   NODE_KINDS,
+  nodeDuplicated,
   FLOATING_KINDS,
   NETWORKING_KINDS,
   SERVICE_KINDS,

@@ -57,6 +57,9 @@ const problemOf = (node: Node): string => {
 export const nodeRecord = (node: Node): NodeRecord => {
   const { status, description } = node;
   const warning = isReady(node) ? description?.diskWarning : undefined;
+  const secondHosts = node.secondHosts.flatMap(({ addr, since, accepted }) =>
+    accepted ? [] : { address: addr, since },
+  );
   return {
     name: nodeName(node),
     role: nodeRole(node),
@@ -69,6 +72,7 @@ export const nodeRecord = (node: Node): NodeRecord => {
     agent: description?.engineVersion ?? "",
     kernel: description?.kernel ?? "",
     ...(isReady(node) && description?.proxy && { proxy: { error: description.proxy.error } }),
+    ...(secondHosts.length > 0 && { secondHosts }),
     ...(warning && { diskWarning: { text: diskWarningText(warning), since: warning.since } }),
   };
 };

@@ -45,6 +45,8 @@ export type NodeRecord = {
   readonly kernel: string;
   /** Set while a disk of a ready node is filling up. `since` is in ms. */
   readonly diskWarning?: { readonly text: string; readonly since: number };
+  /** Set while other hosts are refused because they have the node's identity. `since` is in ms. */
+  readonly secondHosts?: readonly { readonly address: string; readonly since: number }[];
   /** Set while a ready node should have a proxy. `error` is empty if it serves. */
   readonly proxy?: { readonly error: string };
 };

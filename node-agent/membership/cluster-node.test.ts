@@ -140,7 +140,7 @@ describe("membership of a node", () => {
 
   let agents = 3;
   /** Starts an agent on `dir`. Its manager processes are ready immediately, or fail with the errors in `failing`. */
-  const agent = (advertiseAddr = "") => {
+  const agent = (advertiseAddr = "", own = advertiseAddr === "" ? [OWN] : [OWN, MOVED]) => {
     const clock = createManualClock(Date.now());
     const starts: string[] = [];
     const listens: string[] = [];
@@ -183,7 +183,9 @@ describe("membership of a node", () => {
       onMember: ({ address }) => void events.push(`member ${address}`),
       removeTasks: async () => void events.push("tasks removed"),
       overrides: {
-        hostAddresses: () => (advertiseAddr === "" ? new Map([["eth0", [OWN]]]) : new Map([["eth0", [OWN, MOVED]]])),
+        hostAddresses: () => new Map([["eth0", own]]),
+        linkAddresses: () =>
+          own.map((address) => ({ link: "eth0", mac: "", cidr: `${address}/24`, isUsable: true, isDeprecated: false })),
         startSession(options) {
           sessions.push(options);
           const stop = () => {
@@ -600,6 +602,32 @@ describe("membership of a node", () => {
     await leaving;
     expect(events).to.include("manager stops");
     expect(remainingFiles()).to.deep.equal([]);
+  });
+
+  it("a copy of one of several managers starts no manager until a leader has accepted it", async () => {
+    await joinAsManager();
+    for (const advertiseAddr of ["", MOVED]) {
+      const { node, starts } = agent(advertiseAddr, [MOVED]);
+      await node.resume();
+      expect(starts).to.deep.equal([]);
+      await node.stop();
+    }
+    const { node, starts, sessions, clock } = agent("", [MOVED]);
+    await node.resume();
+    expect(node.info().error).to.contain("accepted this host");
+    instruct(sessions()[0]!, [cluster.address, `${MOVED}:2377`], NodeRole.MANAGER);
+    await clock.pass(10_000);
+    expect(starts).to.have.length(1);
+  });
+
+  it("a copy of a manager leaves without demoting the original", async () => {
+    const { role } = await joinAsManager();
+    const { node, clock } = agent(MOVED, [MOVED]);
+    await node.resume();
+    let hasLeft = false;
+    void node.leave(true).then(() => (hasLeft = true));
+    while (!hasLeft) await clock.pass(1_000).then(settle);
+    expect(role()).to.equal(NodeRole.MANAGER);
   });
 
   it("a manager that was removed from the quorum and promoted again joins with an empty log", async () => {

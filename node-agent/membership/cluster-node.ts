@@ -19,9 +19,10 @@ import { createClusterSession } from "#node-agent/membership/cluster-session.ts"
 import { createControlChannel } from "#node-agent/membership/control-channel.ts";
 import { type AddressFollower, followAddress } from "#node-agent/membership/follow-address.ts";
 import { followCluster, followInstructions, renewCertificate } from "#node-agent/membership/follow-cluster.ts";
+import { lacksAddress } from "#node-agent/membership/host-identity.ts";
 import { identityOf } from "#node-agent/membership/identity.ts";
 import { deleteJoinAttempt } from "#node-agent/membership/join-attempt.ts";
-import { type AddressSource, ownInterfaces } from "#node-agent/membership/kernel-addresses.ts";
+import { type AddressSource, kernelAddresses, ownInterfaces } from "#node-agent/membership/kernel-addresses.ts";
 import { leaveCluster } from "#node-agent/membership/leave.ts";
 import { type NodeParts, startMember } from "#node-agent/membership/node-parts.ts";
 import { createNodeStore, nodePaths, runExclusively } from "#node-agent/membership/node-store.ts";
@@ -82,6 +83,7 @@ export type NodeOptions = {
     readonly startSession: typeof startSession;
     readonly runRecovery: typeof runRecovery;
     readonly hostAddresses: () => Map<string, string[]>;
+    readonly linkAddresses: AddressSource["read"];
   };
 };
 
@@ -132,6 +134,7 @@ const createParts = (options: NodeOptions): NodeParts => {
     startSession,
     runRecovery,
     hostAddresses: () => hostAddresses(ownInterfaces(null)),
+    linkAddresses: kernelAddresses(null).read,
     ...options.overrides,
   };
   const paths = nodePaths(config);
@@ -144,6 +147,7 @@ const createParts = (options: NodeOptions): NodeParts => {
     paths,
     store,
     startManagerProcess: system.startManagerProcess,
+    linkAddresses: system.linkAddresses,
   });
   const certificate = createCertificateKeeper({ clock, random, logger, renew: () => renewCertificate(parts) });
   const session = createClusterSession({
@@ -153,6 +157,7 @@ const createParts = (options: NodeOptions): NodeParts => {
     logger,
     store,
     startSession: system.startSession,
+    linkAddresses: system.linkAddresses,
     onManagers: (list) => followInstructions(parts, list),
     onRemoved(removalReason) {
       logger.error("this node was removed from the cluster", { reason: removalReason });
@@ -173,6 +178,7 @@ const createParts = (options: NodeOptions): NodeParts => {
     removeTasks,
     runRecovery: system.runRecovery,
     hostAddresses: system.hostAddresses,
+    linkAddresses: system.linkAddresses,
   };
   return parts;
 };
@@ -187,7 +193,8 @@ const resume = async (parts: NodeParts): Promise<void> => {
     config.advertiseAddr === "" ? former : withAdvertiseAddress(former, config.advertiseAddr, parts.hostAddresses());
   if (addresses !== former)
     logger.info("advertised address changed", { from: former.advertise, to: addresses.advertise });
-  store.update({ addresses });
+  const mayBeCopy = addresses.advertise !== former.advertise && lacksAddress(former, parts.linkAddresses());
+  store.update({ addresses: mayBeCopy ? { ...addresses, isUnconfirmed: true } : addresses });
   if (lockedAs) logger.warn("manager is locked, waiting for `tsctl cluster unlock`");
   startMember(parts);
   // The supervisor retries after a failure, and the state contains the reason.

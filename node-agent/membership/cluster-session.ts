@@ -1,7 +1,10 @@
 // The node's current session with the leader. It is replaced when the node gets a new certificate or new managers.
 import { hostOf } from "#node-agent/membership/advertise-address.ts";
+import { describeHost } from "#node-agent/membership/host-identity.ts";
+import type { AddressSource } from "#node-agent/membership/kernel-addresses.ts";
 import type { NodeStore } from "#node-agent/membership/node-store.ts";
 import { sessionManagers } from "#node-agent/membership/state/known-managers.ts";
+import type { Addresses } from "#node-agent/membership/state/node-state.ts";
 import type { SessionOptions } from "#node-agent/session/options.ts";
 import type { Session, startSession } from "#node-agent/session/session.ts";
 import { openChannel } from "#proto/rpc/client.ts";
@@ -23,6 +26,19 @@ export type ClusterSession = {
 export type ClusterSessionOptions = Omit<SessionOptions, "addr" | "managers" | "dial"> & {
   readonly store: NodeStore;
   readonly startSession: typeof startSession;
+  readonly linkAddresses: AddressSource["read"];
+};
+
+/** Reads the links only once, which takes long with many containers. Later, follow-address.ts reports a missing address. */
+const withHost = (options: ClusterSessionOptions, addresses: Addresses): SessionOptions["description"] => {
+  let linkMac: string | undefined;
+  return async () => {
+    const description = await options.description();
+    if (linkMac !== undefined) return { ...description, linkMac };
+    const host = describeHost(addresses, options.linkAddresses());
+    linkMac = host.linkMac;
+    return { ...description, ...host };
+  };
 };
 
 export const createClusterSession = (options: ClusterSessionOptions): ClusterSession => {
@@ -40,6 +56,7 @@ export const createClusterSession = (options: ClusterSessionOptions): ClusterSes
       session = options.startSession({
         ...options,
         addr: hostOf(addresses.advertise),
+        description: withHost(options, addresses),
         managers: () => sessionManagers(store.state(), leader),
         // Read the identity again, because the CA certificates may have changed.
         dial: (address) => openChannel(address, clientCredentials(store.state().identity ?? identity)),

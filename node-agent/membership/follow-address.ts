@@ -5,7 +5,8 @@ import { TswarmError } from "#base/errors.ts";
 import type { Component, Supervised, Supervisor } from "#base/supervisor.ts";
 import { specialUse } from "#net/ipam/special-use.ts";
 import { addressOf, type LinkAddress, neighboursOf, successorOf } from "#node-agent/membership/address-successor.ts";
-import { hostOf, withAdvertiseAddress } from "#node-agent/membership/advertise-address.ts";
+import { withAdvertiseAddress } from "#node-agent/membership/advertise-address.ts";
+import { isOneOfSeveral, ownAddress } from "#node-agent/membership/host-identity.ts";
 import type { AddressSource } from "#node-agent/membership/kernel-addresses.ts";
 import type { NodeParts } from "#node-agent/membership/node-parts.ts";
 import { runExclusively } from "#node-agent/membership/node-store.ts";
@@ -25,8 +26,6 @@ export type AddressFollower = { isMissing(): boolean; stop(): void };
 
 type Parts = Pick<NodeParts, "store" | "manager" | "session" | "clock" | "logger">;
 
-const ownAddress = ({ advertise, translated }: Addresses): string => translated ?? hostOf(advertise);
-
 /** The saved place is outdated after `--advertise-addr`. */
 const placeOf = (addresses: Addresses): AddressPlace | undefined =>
   addresses.place && addressOf(addresses.place) === ownAddress(addresses) ? addresses.place : undefined;
@@ -43,8 +42,7 @@ const mayMoveTo = (addresses: Addresses, next: LinkAddress): boolean => {
   // Only the operator knows whether the NAT gateway translates to a new address.
   if (addresses.translated !== undefined) return false;
   // A clone of a manager's machine has a new address too, and would take the place of the original in the quorum.
-  const isOneOfSeveral = addresses.managers.includes(addresses.advertise) && !isOnlyManager(addresses);
-  return !isOneOfSeveral || placeOf(addresses)?.mac === next.mac;
+  return !isOneOfSeveral(addresses) || placeOf(addresses)?.mac === next.mac;
 };
 
 /** Applies a change of the addresses to the manager and the session. */

@@ -16,6 +16,8 @@ const leaveQuorum = async ({ store, session, clock, logger }: NodeParts): Promis
   const others = addresses?.managers.filter((address) => address !== addresses.advertise) ?? [];
   if (identity?.role !== "manager" || !session.current() || others.length === 0) return;
   try {
+    // A copy of a manager gets no session, and would demote the original.
+    await waitForState(store, clock, RELEASE_MS, "no session", ({ instructions }) => instructions !== undefined);
     await demoteSelf(identity, others);
     await waitForState(store, clock, RELEASE_MS, "not removed from the quorum", isReleased);
   } catch (error) {

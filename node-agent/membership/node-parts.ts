@@ -6,6 +6,7 @@ import type { AgentConfig } from "#node-agent/config.ts";
 import type { runRecovery } from "#node-agent/manager/recovery-process.ts";
 import type { CertificateKeeper } from "#node-agent/membership/certificate-renewal.ts";
 import type { ClusterSession } from "#node-agent/membership/cluster-session.ts";
+import type { AddressSource } from "#node-agent/membership/kernel-addresses.ts";
 import type { NodePaths, NodeStore } from "#node-agent/membership/node-store.ts";
 import type { OwnManager } from "#node-agent/membership/own-manager.ts";
 
@@ -24,6 +25,7 @@ export type NodeParts = {
   readonly runRecovery: typeof runRecovery;
   /** Returns the addresses of this host by interface. */
   readonly hostAddresses: () => ReadonlyMap<string, readonly string[]>;
+  readonly linkAddresses: AddressSource["read"];
 };
 
 /** Starts the session and the renewal of the certificate, or restarts them with the current identity. */

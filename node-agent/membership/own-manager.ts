@@ -9,6 +9,8 @@ import { digestOfKey } from "#base/node/identity-files.ts";
 import type { Supervised, Supervisor } from "#base/supervisor.ts";
 import type { AgentConfig } from "#node-agent/config.ts";
 import type { ManagerLock, ManagerProcess, startManagerProcess } from "#node-agent/manager/manager-process.ts";
+import { managerHold } from "#node-agent/membership/host-identity.ts";
+import type { AddressSource } from "#node-agent/membership/kernel-addresses.ts";
 import type { NodePaths, NodeStore } from "#node-agent/membership/node-store.ts";
 import { type Addresses, listenAddressOf, withUnlockKey } from "#node-agent/membership/state/node-state.ts";
 
@@ -41,6 +43,7 @@ export type OwnManagerOptions = {
   readonly paths: NodePaths;
   readonly store: NodeStore;
   readonly startManagerProcess: typeof startManagerProcess;
+  readonly linkAddresses: AddressSource["read"];
 };
 
 const argumentsOf = ({ config, paths, store }: OwnManagerOptions, addresses: Addresses): string[] => {
@@ -93,6 +96,8 @@ export const createOwnManager = (options: OwnManagerOptions): OwnManager => {
     const hasLog = existsSync(join(paths.managerDir, "raft", "wal"));
     // Update the state first: as long as the manager is "stopped" there, the next step is to start it.
     if (store.state().manager !== "removed") store.update({ manager: hasLog ? "member" : "joining" });
+    const hold = managerHold(store.state().addresses!, options.linkAddresses);
+    if (hold !== "") throw new TswarmError("unavailable", hold);
     mkdirSync(paths.managerDir, { recursive: true, mode: 0o700 });
     const early = prepared;
     prepared = undefined;

@@ -217,7 +217,11 @@ export interface UpdateNodeRequest {
   id: string;
   version: number;
   spec: NodeSpec | undefined;
-  drainDeadlineMs?: number | undefined;
+  drainDeadlineMs?:
+    | number
+    | undefined;
+  /** the address of one of the node's second hosts, which then becomes the node */
+  acceptHost?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -2709,6 +2713,9 @@ export const UpdateNodeRequest: MessageFns<UpdateNodeRequest> = {
     if (message.drainDeadlineMs !== undefined) {
       writer.uint32(32).uint64(message.drainDeadlineMs);
     }
+    if (message.acceptHost !== undefined) {
+      writer.uint32(42).string(message.acceptHost);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -2765,6 +2772,14 @@ export const UpdateNodeRequest: MessageFns<UpdateNodeRequest> = {
             message.drainDeadlineMs = longToNumber(reader.uint64());
             continue;
           }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.acceptHost = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2798,6 +2813,7 @@ export const UpdateNodeRequest: MessageFns<UpdateNodeRequest> = {
     message.version = object.version ?? 0;
     message.spec = (object.spec !== undefined && object.spec !== null) ? NodeSpec.fromPartial(object.spec) : undefined;
     message.drainDeadlineMs = object.drainDeadlineMs ?? undefined;
+    message.acceptHost = object.acceptHost ?? undefined;
     return message;
   },
 };

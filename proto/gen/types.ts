@@ -345,7 +345,11 @@ export interface NodeDescription {
   volumeOwners: VolumeOwner[];
   /** absent while the cluster has no routes */
   proxy?: ProxyStatus | undefined;
-  floating?: FloatingStatus | undefined;
+  floating?:
+    | FloatingStatus
+    | undefined;
+  /** of the link with the node's address; empty if it has none, absent before version 12. A host with a copy of the disk has another */
+  linkMac?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -499,6 +503,20 @@ export interface Node {
   drainDeadline: number;
   /** of its proxy, while the cluster has routes */
   proxy?: IngressAddress | undefined;
+  secondHosts: SecondHost[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** Another host that keeps trying to connect with a node's identity, and has done so while the node's own host existed. */
+export interface SecondHost {
+  /** from which it connects */
+  addr: string;
+  /** as in its description */
+  linkMac: string;
+  /** ms */
+  since: number;
+  /** a user has decided that it becomes the node */
+  accepted: boolean;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -2347,6 +2365,9 @@ export const NodeDescription: MessageFns<NodeDescription> = {
     if (message.floating !== undefined) {
       FloatingStatus.encode(message.floating, writer.uint32(218).fork()).join();
     }
+    if (message.linkMac !== undefined) {
+      writer.uint32(226).string(message.linkMac);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -2572,6 +2593,14 @@ export const NodeDescription: MessageFns<NodeDescription> = {
             message.floating = FloatingStatus.decode(reader, reader.uint32());
             continue;
           }
+          case 28: {
+            if (tag !== 226) {
+              break;
+            }
+
+            message.linkMac = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2659,6 +2688,7 @@ export const NodeDescription: MessageFns<NodeDescription> = {
     message.floating = (object.floating !== undefined && object.floating !== null)
       ? FloatingStatus.fromPartial(object.floating)
       : undefined;
+    message.linkMac = object.linkMac ?? undefined;
     return message;
   },
 };
@@ -4013,6 +4043,7 @@ function createBaseNode(): Node {
     certificateShown: 0,
     ingress: undefined,
     drainDeadline: 0,
+    secondHosts: [],
   };
 }
 
@@ -4062,6 +4093,9 @@ export const Node: MessageFns<Node> = {
     }
     if (message.proxy !== undefined) {
       IngressAddress.encode(message.proxy, writer.uint32(122).fork()).join();
+    }
+    for (const v of message.secondHosts) {
+      SecondHost.encode(v!, writer.uint32(130).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -4207,6 +4241,14 @@ export const Node: MessageFns<Node> = {
             message.proxy = IngressAddress.decode(reader, reader.uint32());
             continue;
           }
+          case 16: {
+            if (tag !== 130) {
+              break;
+            }
+
+            message.secondHosts.push(SecondHost.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4261,6 +4303,118 @@ export const Node: MessageFns<Node> = {
     message.proxy = (object.proxy !== undefined && object.proxy !== null)
       ? IngressAddress.fromPartial(object.proxy)
       : undefined;
+    message.secondHosts = object.secondHosts?.map((e) => SecondHost.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseSecondHost(): SecondHost {
+  return { addr: "", linkMac: "", since: 0, accepted: false };
+}
+
+export const SecondHost: MessageFns<SecondHost> = {
+  encode(message: SecondHost, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.addr !== "") {
+      writer.uint32(10).string(message.addr);
+    }
+    if (message.linkMac !== "") {
+      writer.uint32(18).string(message.linkMac);
+    }
+    if (message.since !== 0) {
+      writer.uint32(24).uint64(message.since);
+    }
+    if (message.accepted !== false) {
+      writer.uint32(32).bool(message.accepted);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): SecondHost {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseSecondHost();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.addr = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.linkMac = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.since = longToNumber(reader.uint64());
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.accepted = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<SecondHost>): SecondHost {
+    return SecondHost.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<SecondHost>): SecondHost {
+    const message = createBaseSecondHost();
+    message.addr = object.addr ?? "";
+    message.linkMac = object.linkMac ?? "";
+    message.since = object.since ?? 0;
+    message.accepted = object.accepted ?? false;
     return message;
   },
 };

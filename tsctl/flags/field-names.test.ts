@@ -30,6 +30,7 @@ const COMMANDS: Readonly<Record<string, { readonly before: string; readonly afte
 
 /** A value for each flag that is not a setting. A new flag also needs its field in field-names.ts. */
 const VALUES: Readonly<Record<string, string>> = {
+  "--accept-host": "192.0.2.77",
   "--alias": "db",
   "--aux-address": "r=10.9.0.7",
   "--availability": "pause",

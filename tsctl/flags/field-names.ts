@@ -105,6 +105,7 @@ const COMMANDS: Readonly<Record<string, Names>> = {
     "annotations.labels": "--label-add",
     availability: "--availability",
     drainDeadlineMs: "--deadline",
+    acceptHost: "--accept-host",
     role: "--role",
   },
 };

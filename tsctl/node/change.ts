@@ -1,18 +1,19 @@
 import { retryConflicts } from "#client/retry.ts";
+import type { UpdateNodeRequest } from "#proto/gen/control.ts";
 import { NodeSpec } from "#proto/gen/types.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { resolveSelf } from "#tsctl/node/self.ts";
 
 /**
  * Applies `change` to the spec of a node.
- * @param drainDeadlineMs the time from now after which a drained node loses its last tasks; always sent if given
+ * @param further the fields of the request that are not in the spec; always sent if given
  * @return false if that made no difference
  */
 export const changeNode = async (
   cli: Pick<Cli, "control" | "local">,
   ref: string,
   change: (spec: NodeSpec) => NodeSpec,
-  drainDeadlineMs?: number,
+  further: Pick<UpdateNodeRequest, "drainDeadlineMs" | "acceptHost"> = {},
 ): Promise<boolean> => {
   const control = await cli.control();
   const resolved = await resolveSelf(cli, ref);
@@ -20,9 +21,8 @@ export const changeNode = async (
     const { id, meta, spec } = (await control.getNode({ ref: resolved })).node!.node!;
     const next = change(NodeSpec.fromPartial(spec ?? {}));
     const isSame = JSON.stringify(next) === JSON.stringify(NodeSpec.fromPartial(spec ?? {}));
-    if (isSame && drainDeadlineMs === undefined) return false;
-    const deadline = drainDeadlineMs === undefined ? {} : { drainDeadlineMs };
-    await control.updateNode({ id, version: meta?.version ?? 0, spec: next, ...deadline });
+    if (isSame && Object.keys(further).length === 0) return false;
+    await control.updateNode({ id, version: meta?.version ?? 0, spec: next, ...further });
     return true;
   });
 };

@@ -18,6 +18,7 @@ type Options = TimeoutOption & {
   role?: keyof typeof NODE_ROLES;
   wait?: true;
   deadline?: number;
+  acceptHost?: string;
   labelAdd: string[];
   labelRm: string[];
 };
@@ -54,6 +55,7 @@ export const nodeUpdate: Verb = (noun, cli) =>
     )
     .option("--wait", "with --availability drain: wait until the node's tasks have left")
     .addOption(new Option("--role <role>", "promote or demote the node").choices(["worker", "manager"]))
+    .option("--accept-host <address>", "let the refused host with a copy of the node's disk become the node")
     .option("--label-add <key=value>", "add or change a label (repeatable)", collect, [])
     .option("--label-rm <key>", "remove a label (repeatable)", collect, [])
     .action(async (ref: string, options: Options) => {
@@ -72,7 +74,11 @@ export const nodeUpdate: Verb = (noun, cli) =>
           role: options.role ? NODE_ROLES[options.role] : spec.role,
         };
       };
-      const changed = await changeNode(cli, ref, change, options.deadline);
+      const { deadline, acceptHost } = options;
+      const changed = await changeNode(cli, ref, change, {
+        ...(deadline !== undefined && { drainDeadlineMs: deadline }),
+        ...(acceptHost !== undefined && { acceptHost }),
+      });
       cli.out.write(`${ref}\n`);
       if (options.availability === "drain") await followDrain(cli, ref, options);
       if (options.availability === "active" && changed)

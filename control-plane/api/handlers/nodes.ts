@@ -3,7 +3,7 @@ import { fieldError } from "#base/errors.ts";
 import { keepSettings } from "#control-plane/api/lost-settings.ts";
 import type { ReplicatedLog } from "#control-plane/log/log.ts";
 import * as ops from "#control-plane/operations/index.ts";
-import { checkManagerAddress } from "#control-plane/reports/node-report.ts";
+import { checkManagerAddress, comesFrom } from "#control-plane/reports/node-report.ts";
 import { reservedBy } from "#control-plane/scheduler/candidate.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { NodeView } from "#proto/gen/control.ts";
@@ -50,7 +50,12 @@ export const nodeHandlers = ({ read, writeAlone, current }: StateAccess, log: Re
           "the caller is not a manager",
           "Only a manager can change its own address",
         );
-      await log.addMember(member.nodeId, checkManagerAddress(member.nodeId, addr, members));
+      const checked = checkManagerAddress(member.nodeId, addr, members);
+      // The dispatcher decides which host is the node. Otherwise a copy of its disk could take its place in the quorum.
+      const known = await read((tx) => tx.get("node", member.nodeId)?.status?.addr ?? "");
+      if (!comesFrom(checked, known))
+        throw fieldError("conflict", "addr", `the node is at ${known}`, "Wait until its agent has connected");
+      await log.addMember(member.nodeId, checked);
       return {};
     },
   }) satisfies ControlHandlers;

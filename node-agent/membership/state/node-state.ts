@@ -28,6 +28,8 @@ export type Addresses = {
   /** The address of this host, without a port, if NAT translates it to the advertised one. Otherwise absent. */
   readonly translated?: string | undefined;
   readonly place?: AddressPlace | undefined;
+  /** The user has replaced an address that this host lacks, and no leader has accepted a session since. */
+  readonly isUnconfirmed?: true;
   /** The managers from the last instructions of the cluster. */
   readonly managers: readonly string[];
   /**
@@ -116,11 +118,12 @@ export const withInstructions = (state: NodeState, list: ManagerList): NodeState
   const managers = list.managers.map(({ addr }) => addr);
   const role = list.node?.role === NodeRole.MANAGER ? "manager" : "worker";
   const labels = list.node ? list.node.annotations?.labels : addresses.labels;
+  const { isUnconfirmed: _, ...confirmed } = addresses;
   return {
     ...state,
     identity: caPem === identity.caPem ? identity : { ...identity, caPem },
     addresses: {
-      ...addresses,
+      ...confirmed,
       managers: managers.length > 0 ? managers : addresses.managers,
       labels: labels ?? {},
     },

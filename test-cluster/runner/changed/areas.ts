@@ -49,6 +49,11 @@ const CONTROL_PLANE = [
     "control e2e/witnesses.long nemesis/agents scale/large-service mutation-gate/control-plane",
   ),
   area(
+    `control-plane/dispatcher/{second-hosts,same-host,ping-host}.ts control-plane/operations/second-hosts.ts
+     node-agent/membership/{host-identity,leave}.ts`,
+    "e2e/copied-disk.long hosts/node-health",
+  ),
+  area(
     "control-plane/{manager,quorum}/**",
     "nemesis/nemesis e2e/recovery.long e2e/autolock.long e2e/etcd-* vm:machines/restarts",
   ),

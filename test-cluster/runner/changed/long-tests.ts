@@ -57,6 +57,7 @@ const MACHINE_MINUTES = 3;
 /** Files that take much longer than the others of their suite. */
 const MINUTES: Readonly<Record<string, number>> = {
   "e2e/acme.long": 2,
+  "e2e/copied-disk.long": 2,
   "e2e/dashboard.long": 2,
   "e2e/etcd-failures.long": 2,
   "e2e/example-stacks.long": 3,
