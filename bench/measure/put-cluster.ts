@@ -27,10 +27,18 @@ export const cpuMicros = (pid: number): number => {
   return (Number(fields[11]) + Number(fields[12])) * 10_000;
 };
 
+/** What a member does before it reports its status. */
+export type MemberOrder = {
+  /** The size of the cluster that the member should assume. */
+  readonly nodes?: number;
+  /** Blocks consecutive turns of its event loop for these times, in ms. */
+  readonly turns?: readonly number[];
+};
+
 export type PutMember = {
   readonly raftId: number;
   readonly child: ChildProcess;
-  status(): Promise<MemberStatus>;
+  status(order?: MemberOrder): Promise<MemberStatus>;
 };
 
 /**
@@ -52,8 +60,8 @@ export const startMember = async (
   return {
     raftId,
     child,
-    status: async () => {
-      child.send("status");
+    status: async (order = {}) => {
+      child.send(order);
       return (await once(child, "message"))[0];
     },
   };

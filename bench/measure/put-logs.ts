@@ -17,7 +17,12 @@ import { waitFor } from "#control-plane/raft-host/testing/cluster.ts";
 import type { Datastore } from "#proto/gen/datastore.ts";
 import { benchKeys } from "./keys.ts";
 
-type Member = { readonly raftId: number; readonly peers: Peer[]; readonly stateMachine: StateMachine };
+type Member = {
+  readonly raftId: number;
+  readonly peers: Peer[];
+  readonly stateMachine: StateMachine;
+  readonly nodes: () => number;
+};
 
 const fail = (error: unknown): never => {
   console.error(error);
@@ -28,7 +33,7 @@ const COMMON = { clusterId: "bench", clock: realClock, logger: silentLogger, onF
 
 /** Also adds raft's service to `server`. */
 export const openWithRaft = async (
-  { raftId, peers, stateMachine }: Member,
+  { raftId, peers, stateMachine, nodes }: Member,
   root: string,
   server: grpc.Server,
 ): Promise<ReplicatedLog> => {
@@ -38,6 +43,7 @@ export const openWithRaft = async (
     raftId,
     initialMembers: { kind: "bootstrap", members: peers },
     stateMachine,
+    nodes,
     transport: grpcTransport({
       credentials: grpc.credentials.createInsecure(),
       clock: realClock,

@@ -1,8 +1,9 @@
 // Runs a member of a log with a put service, see put-cluster.ts.
 // Usage: node put-member.ts RAFT-ID DIRECTORY PORT [DATASTORE-AS-JSON]
+import { setImmediate as nextTurn } from "node:timers/promises";
 import * as grpc from "@grpc/grpc-js";
 import type { StateMachine } from "#control-plane/log/log.ts";
-import { benchPeers, grpcPort, http2Port, type MemberStatus } from "./put-cluster.ts";
+import { benchPeers, grpcPort, http2Port, type MemberOrder, type MemberStatus } from "./put-cluster.ts";
 import { openInEtcd, openWithRaft } from "./put-logs.ts";
 import { addGrpcPut, http2PutServer } from "./put-service.ts";
 
@@ -41,7 +42,8 @@ const puts = (): StateMachine => {
 
 const [raftId, root, base] = [Number(process.argv[2]), process.argv[3]!, Number(process.argv[4])];
 const datastore = process.argv[5];
-const member = { raftId, peers: benchPeers(base), stateMachine: puts() };
+let nodes = 0;
+const member = { raftId, peers: benchPeers(base), stateMachine: puts(), nodes: () => nodes };
 const server = new grpc.Server();
 const log = await (datastore ? openInEtcd(member, JSON.parse(datastore)) : openWithRaft(member, root, server));
 
@@ -54,7 +56,12 @@ server.bindAsync(`127.0.0.1:${grpcPort(base, raftId)}`, grpc.ServerCredentials.c
 await listening.promise;
 await new Promise<void>((resolve) => http2PutServer(propose).listen(http2Port(base, raftId), "127.0.0.1", resolve));
 
-process.on("message", () => {
+process.on("message", async (order: MemberOrder) => {
+  nodes = order.nodes ?? nodes;
+  for (const ms of order.turns ?? []) {
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
+    await nextTurn();
+  }
   const { isLeader, term, leaderId, applied } = log.status();
   process.send!({ isLeader, term, leaderId, applied } satisfies MemberStatus);
 });

@@ -2,6 +2,7 @@
 import { isIP } from "node:net";
 import { checkServerIdentity, createSecureContext } from "node:tls";
 import { type Client, connectivityState, credentials, Metadata, type ServiceError } from "@grpc/grpc-js";
+import { afterResponsiveTime } from "#base/node/responsive-timer.ts";
 import type { Datastore } from "#proto/gen/datastore.ts";
 import { type KeyRange, WatchDefinition, type WatchResponse } from "#proto/gen/etcd.ts";
 import { openChannel } from "#proto/rpc/client.ts";
@@ -76,27 +77,35 @@ export class Connection {
   }
 
   /** Makes one attempt. On a stream, it sends and receives one message. Rejects with an EtcdError. */
-  call<D extends RpcDefinition, K extends keyof D["methods"] & string>(
+  async call<D extends RpcDefinition, K extends keyof D["methods"] & string>(
     service: D,
     name: K,
     request: Request<D["methods"][K]>,
     { deadlineMs = ANSWER_MS, isLocal }: CallOptions = {},
   ): Promise<Response<D["methods"][K]>> {
-    const limits = { deadline: Date.now() + deadlineMs };
     const method = service.methods[name]!;
     const target = route(service, method);
-    return new Promise((resolve, reject) => {
+    const { promise, resolve, reject } = Promise.withResolvers<Response<D["methods"][K]>>();
+    const start = (): { cancel(): void } => {
       if (!method.requestStream)
-        return void this.#channel.makeUnaryRequest(...target, request, headers(isLocal), limits, (error, response) =>
+        return this.#channel.makeUnaryRequest(...target, request, headers(isLocal), (error, response) =>
           error ? reject(etcdError(error)) : resolve(response),
         );
       // etcd's gRPC proxy renews no lease if the stream ends before the response.
-      const stream = this.#channel.makeBidiStreamRequest(...target, headers(isLocal), limits);
+      const stream = this.#channel.makeBidiStreamRequest(...target, headers(isLocal));
       stream.on("data", resolve).once("data", () => stream.end());
       stream.on("error", (error: ServiceError) => reject(etcdError(error)));
       stream.on("end", () => reject(new EtcdError("unanswered", "the stream ended without a response")));
       stream.write(request);
+      return stream;
+    };
+    const call = start();
+    // With gRPC's deadline, a busy manager would blame etcd, and lose its lease while it connects to the next member.
+    const cancelTimer = afterResponsiveTime(deadlineMs, () => {
+      reject(new EtcdError("unanswered", "there was no answer in time"));
+      call.cancel();
     });
+    return promise.finally(cancelTimer);
   }
 
   /**

@@ -31,11 +31,13 @@ export const acquireLease = async (client: EtcdClient, raftId: number): Promise<
 /** Resolves when `signal` is aborted. Rejects when the lease is lost, or can't be renewed for longer than it lasts. */
 export const keepLease = async (client: EtcdClient, id: string, sleep: Sleep, signal: AbortSignal): Promise<void> => {
   while (!signal.aborted) {
+    // The pause begins with the request: on a busy manager, each further step can take a long turn of the event loop.
+    const pause = sleep(RENEW_MS, signal);
     const { ttl } = await client.retry((connection) =>
       connection.call(LeaseDefinition, "leaseKeepAlive", { id }, QUICKLY),
     );
     if (ttl <= 0) throw new TswarmError("not_leader", "this manager's lease in etcd has expired");
-    await sleep(RENEW_MS, signal);
+    await pause;
   }
 };
 

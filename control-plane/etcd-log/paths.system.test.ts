@@ -2,9 +2,12 @@ import { spawn } from "node:child_process";
 import dns from "node:dns";
 import { setTimeout } from "node:timers/promises";
 import { expect } from "chai";
+import { realClock } from "#base/node/system.ts";
 import { freePort } from "#base/testing/free-port.ts";
 import { write } from "#control-plane/log/testing/calls.ts";
 import { waitFor } from "#control-plane/raft-host/testing/cluster.ts";
+import { KVDefinition } from "#proto/gen/etcd.ts";
+import { withClient } from "./client.ts";
 import { etcdProgram, TestEtcd } from "./testing/etcd-server.ts";
 import { TestManagers } from "./testing/managers.ts";
 import { startRelay } from "./testing/relay.ts";
@@ -35,6 +38,16 @@ describe("the log on other paths to etcd", function () {
     dns.promises.lookup = () => setTimeout(2_500, [{ address: "127.0.0.1", family: 4 }]);
     const leader = await leaderBy(etcd.endpoints[0].replace("127.0.0.1", "localhost"));
     expect(await write(leader, ["one"])).to.deep.equal([1]);
+  });
+
+  it("does not blame etcd for the time in which it was busy itself", async () => {
+    undo = () => {};
+    await leaderBy(etcd.endpoints[0]);
+    await withClient(managers.datastore, realClock, async ({ connection }) => {
+      const answer = connection.call(KVDefinition, "range", { key: "none" }, { deadlineMs: 2_000 });
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 2_100);
+      expect((await answer).kvs).to.deep.equal([]);
+    });
   });
 
   it("writes a snapshot over a slow link", async () => {

@@ -57,6 +57,7 @@ const openEmbeddedLog = async (
     keys,
     initialMembers: beginning,
     stateMachine: replicated.machine,
+    nodes: () => replicated.state.count("node"),
     transport: grpcTransport({ credentials, renewers, clock, random, logger }),
     clock,
     random,

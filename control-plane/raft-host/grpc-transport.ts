@@ -39,8 +39,9 @@ export type GrpcTransportOptions = {
 const CHANNEL: grpc.ChannelOptions = {
   ...NO_PROXY,
   // Detects a broken connection within seconds. TCP alone would retransmit for minutes, and recover as slowly.
+  // A lost connection to the leader starts an election, so the timeout is as long as a busy leader may be silent.
   "grpc.keepalive_time_ms": 1000,
-  "grpc.keepalive_timeout_ms": 2000,
+  "grpc.keepalive_timeout_ms": 4000,
   "grpc.initial_reconnect_backoff_ms": 100,
   "grpc.max_reconnect_backoff_ms": 1000,
   "grpc.use_local_subchannel_pool": 1,

@@ -123,6 +123,7 @@ export class RaftLoop {
       id: files.raftId,
       electionTicks: options.electionTicks,
       heartbeatTicks: options.heartbeatTicks,
+      silenceFactor: 4,
       maxMessageBytes: MIB / 2,
       inflight: { messages: 128, bytes: 8 * MIB },
       maxUncommittedBytes: 64 * MIB,
@@ -147,15 +148,17 @@ export class RaftLoop {
   }
 
   #armTick(): void {
-    this.#cancelTick = this.#options.clock.after(this.#options.tickMs, () => {
+    const { clock, tickMs, heartbeatTicks } = this.#options;
+    const lateAt = clock.monotonic() + heartbeatTicks * tickMs;
+    this.#cancelTick = clock.after(tickMs, () => {
       this.#armTick();
-      this.#guarded(() => this.#tick());
+      this.#guarded(() => this.#tick(clock.monotonic() > lateAt));
     });
   }
 
-  #tick(): void {
+  #tick(isLate: boolean): void {
     // One tick, however late it is: after this process was paused, the pause must not count as silence of the leader.
-    this.node.tick();
+    this.node.tick(isLate);
     const { electionTicks } = this.#options;
     for (const context of this.#barriers.tick(Math.ceil(electionTicks / 2), electionTicks * 10)) {
       this.node.readIndex(context);

@@ -30,6 +30,8 @@ export type RaftLogOptions = {
   /** A follower campaigns after 1–2 times this many ticks of silence. */
   readonly electionTicks?: number; // 10
   readonly heartbeatTicks?: number; // 2
+  /** Returns the number of the cluster's nodes. The leader of a large cluster may be silent for longer. */
+  readonly nodes?: () => number;
   readonly snapshotEvery?: number; // 10,000 entries
   readonly keepEntries?: number; // 5,000, at most 16 MiB
   readonly segmentBytes?: number; // 16 MiB
@@ -57,6 +59,12 @@ const HANDOVER_RETRY_MS = 10_000;
  * are committed only after it has received the missing ones.
  */
 const MAX_VOTER_LAG = { entries: 500, bytes: 1 << 20 };
+
+/**
+ * The least election timeout in a large cluster. Its leader is suddenly busy when all agents reconnect, and an election
+ * would make them begin again.
+ */
+const BUSY_MS = { perNode: 1, most: 2_000 };
 
 /** Number of election timeouts without a message after which a member counts as unreachable. */
 const SILENT_ELECTIONS = 2;
@@ -162,6 +170,8 @@ export const openRaftLog = async (options: RaftLogOptions): Promise<RaftLog> => 
 
   /** Promotes a learner that has caught up to voter. */
   const onTick = () => {
+    const busyMs = Math.min((options.nodes?.() ?? 0) * BUSY_MS.perNode, BUSY_MS.most);
+    loop.node.expectSilence(Math.floor(busyMs / tickMs));
     if (loop.problem !== "" || loop.isDiskLagging) handOverForDisk();
     const { role, conf } = loop.node.summary();
     if (role !== "leader" || conf.learners.length === 0) return;

@@ -5,6 +5,7 @@ import { emptyConf } from "#control-plane/raft/conf-change.ts";
 import { RaftLog } from "#control-plane/raft/log.ts";
 import { type InflightLimits, Progress } from "#control-plane/raft/progress.ts";
 import { ReadQueue } from "#control-plane/raft/read-index.ts";
+import { Silences } from "#control-plane/raft/silences.ts";
 import type {
   ConfState,
   Message,
@@ -21,6 +22,8 @@ export type RaftConfig = {
   /** A follower starts an election after a random time in [electionTicks, 2·electionTicks) without a leader. */
   readonly electionTicks: number;
   readonly heartbeatTicks: number;
+  /** While there is a leader, the timeout is at least this many times the longest recent silence. Default: 0. */
+  readonly silenceFactor?: number;
   /** Limit for the entries in one append message. A single larger entry is still sent. */
   readonly maxMessageBytes: number;
   /** Limits for unanswered appends to each member. */
@@ -70,11 +73,16 @@ export class Core {
   electionElapsed = 0;
   heartbeatElapsed = 0;
   electionTimeout = 0;
+  /** The lower end of the range from which `electionTimeout` was drawn. */
+  drawnFrom = 0;
 
   /** The number of leaders that followed each other quickly. */
   recentLeaders = 0;
   lastTermWithLeader = 0;
   ticksUntilCalmer = 0;
+  readonly silences: Silences;
+  /** The host's lower limit for `leaderTimeout`. */
+  minLeaderTimeout = 0;
 
   votes = new Map<number, boolean>();
   /** The token whose sync makes this candidate's vote for itself durable. */
@@ -107,18 +115,23 @@ export class Core {
     this.vote = restart.hardState?.vote ?? 0;
     this.conf = restart.snapshot?.conf ?? emptyConf;
     this.snapshot = restart.snapshot;
+    this.silences = new Silences(config.electionTicks, config.electionTicks << MAX_DOUBLINGS);
     this.restartElectionTimer();
   }
 
   restartElectionTimer(): void {
     const ticks = this.leader === 0 ? this.config.electionTicks : this.leaderTimeout;
     this.electionElapsed = 0;
+    this.drawnFrom = ticks;
     this.electionTimeout = ticks + this.config.random.int(ticks);
   }
 
   /** The election timeout in ticks while there is a leader. */
   get leaderTimeout(): number {
-    return this.config.electionTicks << Math.min(Math.max(this.recentLeaders - 1, 0), MAX_DOUBLINGS);
+    const { electionTicks, silenceFactor = 0 } = this.config;
+    const doubled = electionTicks << Math.min(Math.max(this.recentLeaders - 1, 0), MAX_DOUBLINGS);
+    const needed = Math.max(doubled, silenceFactor * this.silences.longest, this.minLeaderTimeout);
+    return Math.min(needed, electionTicks << MAX_DOUBLINGS);
   }
 
   /** Must be called when the leader of this term is known. */
@@ -126,6 +139,7 @@ export class Core {
     this.campaigns = 0;
     if (this.lastTermWithLeader === this.term) return;
     this.lastTermWithLeader = this.term;
+    this.silences.restart();
     this.recentLeaders++;
     this.ticksUntilCalmer = STABLE_ELECTION_TIMEOUTS * this.config.electionTicks;
   }

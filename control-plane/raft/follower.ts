@@ -37,7 +37,8 @@ const onLeaderMessage = (core: Core, leader: number): void => {
   core.leader = leader;
   core.leaderLost = false;
   core.countLeader();
-  if (isNews) core.restartElectionTimer();
+  core.silences.heard(core.silences.now);
+  if (isNews || core.drawnFrom !== core.leaderTimeout) core.restartElectionTimer();
   core.electionElapsed = 0;
 };
 

@@ -3,7 +3,7 @@ import { encodeConfChange } from "#control-plane/raft/conf-change.ts";
 import { becomeFollower, type Core } from "#control-plane/raft/core.ts";
 import { entryBytes } from "#control-plane/raft/log.ts";
 import type { Progress } from "#control-plane/raft/progress.ts";
-import { quorumActive } from "#control-plane/raft/quorum.ts";
+import { committedIndex, quorumActive } from "#control-plane/raft/quorum.ts";
 import {
   addRead,
   advanceCommit,
@@ -70,6 +70,10 @@ export const proposeConfChange = (core: Core, change: ConfChange): ProposeResult
  * down (check-quorum, §6.2), so that clients don't keep waiting for it.
  */
 export const leaderTick = (core: Core): void => {
+  const { silences } = core;
+  const heardAt = (id: number): number => (id === core.id ? silences.now : (core.progress.get(id)?.heardAt ?? 0));
+  const majorityHeardAt = committedIndex(core.conf.voters, heardAt);
+  if (majorityHeardAt > 0) silences.heard(majorityHeardAt);
   if (++core.electionElapsed >= core.leaderTimeout) {
     core.electionElapsed = 0;
     if (!quorumActive(core.conf.voters, (id) => id === core.id || core.progress.get(id)?.recentActive === true)) {
@@ -100,6 +104,7 @@ export const leaderStep = (core: Core, m: Message): void => {
   }
   if (m.kind === "heartbeat-response") {
     progress.recentActive = true;
+    progress.heardAt = core.silences.now;
     progress.resumeProbe();
     if (progress.state === "replicate") progress.freeOldest();
     // Sent even if there is nothing new: if the last append was lost, the member rejects this one.

@@ -28,8 +28,10 @@ import type {
 } from "#control-plane/raft/types.ts";
 
 export type RaftNode = {
-  /** Advances the time by one tick. */
-  tick(): void;
+  /** Advances the time by one tick. `isLate`: the process was blocked, so a leader's heartbeats are overdue. */
+  tick(isLate?: boolean): void;
+  /** Sets a lower limit for the election timeout while there is a leader, in ticks. */
+  expectSilence(ticks: number): void;
   /** Handles a received message. Pass a "snapshot" message only after its data has arrived completely. */
   step(m: Message): void;
   propose(data: Uint8Array): ProposeResult;
@@ -79,10 +81,15 @@ export const createRaftNode = (config: RaftConfig): RaftNode => {
   let lastHardState: HardState = hardStateOf(core);
 
   return {
-    tick: () => {
+    tick: (isLate = false) => {
       core.calmDown();
+      core.silences.tick();
+      if (isLate && core.role === "leader") core.heartbeatDue = true;
       if (core.role === "leader") leaderTick(core);
       else electionTick(core);
+    },
+    expectSilence: (ticks) => {
+      core.minLeaderTimeout = ticks;
     },
     step: (m) => step(core, m),
     propose: (data) => propose(core, data),

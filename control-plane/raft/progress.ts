@@ -18,6 +18,8 @@ export class Progress {
   sentCommit = 0;
   /** The newest heartbeat round this member has answered. */
   round = 0;
+  /** The tick of its last answer to a heartbeat; 0 before the first. */
+  heardAt = 0;
   #limits: InflightLimits;
   #probeSent = false;
   #pendingSnapshot = 0;

@@ -63,6 +63,8 @@ export type FaultMix = {
 };
 
 const drawLimits = (random: Random): Partial<RaftConfig> => ({
+  // Short timeouts cause more elections.
+  silenceFactor: 0,
   maxMessageBytes: pick(random, [1, 500, 5000]),
   inflight: { messages: pick(random, [1, 4, 32]), bytes: pick(random, [1000, 20_000]) },
   maxUncommittedBytes: pick(random, [2000, 50_000]),

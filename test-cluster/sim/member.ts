@@ -61,6 +61,8 @@ export class SimMember {
   healed = false;
   /** Replaces the sync time of the fault mix. */
   syncMs: number | undefined;
+  /** The size of the cluster that the member assumes. */
+  nodes = 0;
   /**
    * The number of steps (events, disk operations, sent batches) until the process crashes in the middle of one. -1:
    * never.
@@ -148,6 +150,7 @@ export class SimMember {
       },
       random,
       logger: silentLogger,
+      nodes: () => this.nodes,
       tickMs: mix.tickMs,
       electionTicks: mix.electionTicks,
       snapshotEvery: mix.snapshotEvery,

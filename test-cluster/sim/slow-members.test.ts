@@ -70,3 +70,40 @@ describe("simulated raft members with slow disks", () => {
     expect(problemOf(member)).to.equal("");
   });
 });
+
+describe("simulated raft members under load", () => {
+  const GROWING_MS = [300, 600, 1_000, 1_500, 1_500];
+
+  /** Pauses the members that `select` returns, with a short rest after each pause. Returns the number of elections. */
+  const electionsDuring = async (cluster: QuietCluster, pauses: number[], select: () => SimMember[]) => {
+    const before = cluster.elections();
+    for (const ms of pauses) {
+      for (const member of select()) member.pause(ms);
+      await cluster.run(ms + 500);
+    }
+    return cluster.elections() - before;
+  };
+
+  scenario("keep a leader whose pauses grow, and soon replace a silent one after a quiet time", 3, async (cluster) => {
+    expect(await electionsDuring(cluster, GROWING_MS, () => [cluster.leader()!])).to.equal(0);
+    await cluster.run(120_000);
+    expect(await electionsDuring(cluster, [1_200], () => [cluster.leader()!])).to.equal(1);
+  });
+
+  scenario("keep the leader while the pauses of its followers grow", 3, async (cluster) => {
+    expect(await electionsDuring(cluster, GROWING_MS, cluster.followers)).to.equal(0);
+  });
+
+  scenario("keep the leader of thousands of nodes during a sudden pause", 3, async (cluster) => {
+    for (const member of cluster.members) member.nodes = 2_000;
+    await cluster.run(500);
+    expect(await electionsDuring(cluster, [1_500], () => [cluster.leader()!])).to.equal(0);
+    expect(await electionsDuring(cluster, [10_000], () => [cluster.leader()!])).to.equal(1);
+  });
+
+  scenario("replace a busy leader at once when its process ends", 3, async (cluster) => {
+    await electionsDuring(cluster, GROWING_MS, () => [cluster.leader()!]);
+    cluster.leader()!.crash("crashes");
+    expect(await cluster.write(600)).to.be.above(0);
+  });
+});
