@@ -1,6 +1,6 @@
 // The channel for requests of this node's users about the cluster. On a manager node it leads to the local manager, and
-// on a worker to one of the cluster's managers.
-import type { Client } from "@grpc/grpc-js";
+// on a worker to the first of the cluster's managers. If that one does not respond, it leads to another one.
+import { type Client, type ClientOptions, connectivityState } from "@grpc/grpc-js";
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { lockedError } from "#base/unlock-key.ts";
 import type { NodePaths, NodeStore } from "#node-agent/membership/node-store.ts";
@@ -9,34 +9,81 @@ import { connected, MANAGER_KEEPALIVE, openChannel } from "#proto/rpc/client.ts"
 import { clientCredentials } from "#proto/rpc/security.ts";
 
 const WAIT_MS = 5_000;
+/** How long only the preferred manager is tried. */
+const PREFERRED_MS = 500;
+/** Ends the calls to a frozen manager, so that clients can repeat them. A busy one is silent for a shorter time. */
+const OWN_KEEPALIVE: ClientOptions = { ...MANAGER_KEEPALIVE, "grpc.keepalive_timeout_ms": 3_000 };
 
 export type ControlChannel = {
-  /** Waits up to 5 s for the manager, which may be starting. Then rejects with `unavailable`. */
+  /** Waits up to 5 s for a manager, which may be starting. Then rejects with `unavailable`. */
   get(): Promise<Client>;
   close(): void;
 };
 
-type Open = { readonly channel: Client; readonly address: string; readonly identity: Identity };
+type Open = { readonly channel: Client; readonly certificatePem: string };
 
-export const createControlChannel = (store: NodeStore, { managerSocket }: NodePaths): ControlChannel => {
-  let open: Open | undefined;
+const isLocal = (address: string): boolean => address.startsWith("unix:");
 
-  /**
-   * A manager node always uses its own manager, even if it is not running: it will be restarted. Other hosts may be
-   * down.
-   */
-  const addressFor = ({ role }: Identity, managers: readonly string[]): string =>
-    role === "manager" ? `unix:${managerSocket}` : (managers[0] ?? "");
+/** The kernel accepts the connections of a frozen process, but the handshake of HTTP/2 does not end. */
+const isInHandshake = (channel: Client): boolean =>
+  channel.getChannel().getConnectivityState(false) === connectivityState.CONNECTING;
 
-  const dial = (address: string, identity: Identity): Client =>
-    identity.role === "manager"
-      ? openChannel(address)
+/** Resolves with the first channel that connects, or with undefined after `timeoutMs`. */
+const firstConnected = (channels: readonly Client[], timeoutMs: number): Promise<Client | undefined> =>
+  Promise.any(
+    channels.map(async (channel) => ((await connected(channel, timeoutMs)) ? channel : Promise.reject())),
+  ).catch(() => undefined);
+
+export const createControlChannel = (
+  store: Pick<NodeStore, "state">,
+  { managerSocket }: Pick<NodePaths, "managerSocket">,
+): ControlChannel => {
+  const open = new Map<string, Open>();
+  /** The preferred channel, if it did not respond the last time. Further requests don't wait for it. */
+  let unresponsive: Client | undefined;
+
+  const channelTo = (address: string, identity: Identity): Client => {
+    const { certificatePem } = identity;
+    const known = open.get(address);
+    if (known?.certificatePem === certificatePem) return known.channel;
+    // After a renewal of the certificate, the old channel stays open for the requests that are in progress.
+    const channel = isLocal(address)
+      ? openChannel(address, undefined, OWN_KEEPALIVE)
       : openChannel(address, clientCredentials(identity), MANAGER_KEEPALIVE);
+    open.set(address, { channel, certificatePem });
+    return channel;
+  };
 
-  const noAnswer = (address: string, { role }: Identity): TswarmError => {
-    if (role === "worker") return new TswarmError("unavailable", `the manager ${address} does not answer`);
-    const reason = store.state().managerProblem || "see the agent's log";
+  const closeAllBut = (addresses: readonly string[]): void => {
+    for (const [address, { channel }] of open) {
+      if (addresses.includes(address)) continue;
+      channel.close();
+      open.delete(address);
+    }
+  };
+
+  const noAnswer = (address: string, isFrozen: boolean): TswarmError => {
+    if (!isLocal(address)) return new TswarmError("unavailable", `the manager ${address} does not answer`);
+    const unreported = isFrozen ? "its process is stopped or blocked" : "see the agent's log";
+    const reason = store.state().managerProblem || unreported;
     return new TswarmError("unavailable", `the manager of this node does not answer: ${reason}`);
+  };
+
+  const connect = async (address: string, others: readonly string[], identity: Identity): Promise<Client> => {
+    const preferred = channelTo(address, identity);
+    const wasUnresponsive = unresponsive === preferred;
+    if (await connected(preferred, wasUnresponsive ? 1 : PREFERRED_MS)) {
+      unresponsive = undefined;
+      return preferred;
+    }
+    const isFrozen = isLocal(address) && isInHandshake(preferred);
+    // The node waits for an own manager that is starting, so that its users learn why if it can't start.
+    const alternatives = isFrozen || !isLocal(address) ? others.map((other) => channelTo(other, identity)) : [];
+    if (isFrozen && wasUnresponsive && alternatives.length === 0) throw noAnswer(address, isFrozen);
+    const channel = await firstConnected([preferred, ...alternatives], WAIT_MS - PREFERRED_MS);
+    unresponsive = channel === preferred ? undefined : preferred;
+    if (channel === undefined) throw noAnswer(address, isFrozen);
+    return channel;
   };
 
   return {
@@ -50,18 +97,14 @@ export const createControlChannel = (store: NodeStore, { managerSocket }: NodePa
           "it is not part of a cluster",
           "Create a cluster with `tsctl cluster init`, or join one with `tsctl cluster join`",
         );
-      const address = addressFor(identity, addresses.managers);
-      if (open && open.address !== address) open.channel.close();
-      // After a renewal of the certificate, the old channel stays open for the requests that are in progress.
-      const isCurrent = open?.address === address && open.identity.certificatePem === identity.certificatePem;
-      if (!open || !isCurrent) open = { channel: dial(address, identity), address, identity };
-      const { channel } = open;
-      if (!(await connected(channel, WAIT_MS))) throw noAnswer(address, identity);
-      return channel;
+      const { managers, advertise } = addresses;
+      const inOrder =
+        identity.role === "manager"
+          ? [`unix:${managerSocket}`, ...managers.filter((address) => address !== advertise)]
+          : managers;
+      closeAllBut(inOrder);
+      return connect(inOrder[0] ?? "", inOrder.slice(1), identity);
     },
-    close() {
-      open?.channel.close();
-      open = undefined;
-    },
+    close: () => closeAllBut([]),
   };
 };
