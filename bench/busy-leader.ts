@@ -2,7 +2,7 @@
 // leads is blocked again and again, and no member is lost.
 // Usage, as root: node bench/busy-leader.ts
 import { join } from "node:path";
-import { TestEtcd } from "#control-plane/etcd-log/testing/etcd-server.ts";
+import { etcdProgram, TestEtcd } from "#control-plane/etcd-log/testing/etcd-server.ts";
 import { sleep } from "#test-cluster/netns/system.ts";
 import { leaderOf, MEMBERS, type PutMember, startMember } from "./measure/put-cluster.ts";
 import { enterOwnNamespace, inSandbox } from "./measure/sandbox.ts";
@@ -36,6 +36,9 @@ const countElections = async (members: readonly PutMember[], { nodes, bursts }: 
   return terms.size - 1;
 };
 
+// Downloads etcd, which the namespace can't.
+etcdProgram("etcd");
+etcdProgram("etcdctl");
 enterOwnNamespace();
 await inSandbox(async ({ dir, children }) => {
   const etcd = await new TestEtcd({ members: 3, parent: dir }).start();

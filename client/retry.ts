@@ -1,6 +1,7 @@
 // Repeats calls and reopens streams that have failed for a passing reason, such as a change of the leader.
 import { TswarmError } from "#base/errors.ts";
-import type { Connection, Control, RetryPolicy } from "#client/connection.ts";
+import { type Connection, type Control, type RetryPolicy, realTime } from "#client/connection.ts";
+import { isLostConnection } from "#proto/rpc/lost-connection.ts";
 
 const PAUSE_MS = 200;
 /** The managers elect another leader within a second, unless they are very busy. */
@@ -31,6 +32,17 @@ export const retried = async <T>(policy: RetryPolicy, call: () => Promise<T>): P
     } catch (error) {
       await pause(policy, error, began);
     }
+};
+
+/**
+ * Repeats a request that failed because the manager no longer leads. Such a request has changed nothing, or can be
+ * repeated, such as the removal of a stack.
+ * @param isRepeatable whether it may also be repeated after the connection to the leader was lost, with an unknown outcome
+ */
+export const untilLeaderAnswers = <T>(request: () => Promise<T>, isRepeatable: () => boolean): Promise<T> => {
+  const isTransient = (error: TswarmError): boolean =>
+    error.code === "not_leader" || (isLostConnection(error) && isRepeatable());
+  return retried({ ...realTime, retryMs: ELECTION_MS, isTransient }, request);
 };
 
 /**

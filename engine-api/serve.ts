@@ -12,6 +12,7 @@ import { decodeText } from "#base/text/decode-text.ts";
 import { createEventLog } from "#engine-api/event-log.ts";
 import type { Api } from "#engine-api/http/route.ts";
 import { createEngineServer, type ServerOptions } from "#engine-api/http/server.ts";
+import { retryingControl } from "#engine-api/retrying-control.ts";
 import { ROUTES } from "#engine-api/routes/routes.ts";
 import { ControlDefinition } from "#proto/gen/control.ts";
 import { NodeLocalDefinition } from "#proto/gen/node.ts";
@@ -128,7 +129,8 @@ export const serveEngineApi = async (
 ): Promise<void> => {
   const channel = openChannel(`unix:${socket}`);
   const local = { ...createClient(NodeLocalDefinition, channel), ...inProcess };
-  const api: Api = { control: createClient(ControlDefinition, channel), local, events: createEventLog(local, logger) };
+  const control = retryingControl(createClient(ControlDefinition, channel));
+  const api: Api = { control, local, events: createEventLog(local, logger) };
   const server = createEngineServer({ api, routes: ROUTES, isReadOnly: false, logger, untilRead });
   // Otherwise clients that may only read could push all other events out of the log.
   const readerApi: Api = { ...api, events: { ...api.events, add: () => {} } };

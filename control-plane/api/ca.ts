@@ -36,7 +36,11 @@ export const viewCa = (tx: ReadTx): GetCaResponse => {
 };
 
 /** Creates a new CA and begins the rotation to it. Rejects with `conflict` while another rotation is in progress. */
-export const rotateCa = async ({ state, write, context }: ReplicatedState, random: Random): Promise<void> => {
+export const rotateCa = async (
+  { state, write, context }: ReplicatedState,
+  random: Random,
+  requestId?: string,
+): Promise<void> => {
   const { caCertificatePem, caKeyPem } = existingCluster(state);
   const { now } = context();
   const successor = await createCa(now);
@@ -50,12 +54,14 @@ export const rotateCa = async ({ state, write, context }: ReplicatedState, rando
     name: readCa(successor.certificatePem).name,
     replaces: readCa(old.certificatePem).name,
   };
-  await write((tx, ctx) =>
-    beginCaRotation(tx, ctx, {
-      rotation,
-      replaces: caCertificatePem,
-      joinTokenWorker: newJoinToken(digest, random),
-      joinTokenManager: newJoinToken(digest, random),
-    }),
+  await write(
+    (tx, ctx) =>
+      beginCaRotation(tx, ctx, {
+        rotation,
+        replaces: caCertificatePem,
+        joinTokenWorker: newJoinToken(digest, random),
+        joinTokenManager: newJoinToken(digest, random),
+      }),
+    { requestId },
   );
 };

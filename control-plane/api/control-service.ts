@@ -67,6 +67,7 @@ export const createControlService = (options: ControlOptions): Handlers<ControlD
     ...sharedFileHandlers(access),
     ...toolHandlers({ access, dispatcher, log, clock, resolve }),
     findImage: async (request, context) => access.read((tx) => findImage(tx, dispatcher.prefetch, request, context)),
+    getRepeatWindow: async () => access.read(() => ({ windowMs: replicated.repeatWindowMs() })),
     listVolumes: (request) => listVolumes(state, broker, request),
     createVolume: (request) => createVolume(state, broker, request),
     removeVolume: (request) => removeVolume(state, broker, request),

@@ -136,7 +136,13 @@ export const controlForWorkers = (
       throw refused("network", `${specName(network.spec)} is neither the default network nor one of this node`);
     return { network: network.id, task: findContainer(state, request.task, own) };
   };
+  /** The object of a repeated removal is gone, so it can't be checked. Without a reference, only the earlier result is left. */
+  const isRepeated = ({ requestId }: RpcContext): boolean => requestId !== undefined && state.hasApplied(requestId);
   return {
+    getRepeatWindow: async (request, context) => {
+      await admit(request, context);
+      return control.getRepeatWindow(request, context);
+    },
     async runContainer(request, context) {
       await admit(request, context);
       await barrier();
@@ -155,7 +161,10 @@ export const controlForWorkers = (
       if (linking.length > 0) await admit(linking, context);
       return control.updateContainer(request, context);
     },
-    removeContainer: async (request, context) => control.removeContainer(await changeOf(request, context), context),
+    async removeContainer(request, context) {
+      const checked = isRepeated(context) ? { ...request, ref: "" } : await changeOf(request, context);
+      return control.removeContainer(checked, context);
+    },
     getTask: async (request, context) => control.getTask(await withId(request, context), context),
 
     async createNetwork({ spec }, context) {
@@ -169,6 +178,7 @@ export const controlForWorkers = (
       return control.createNetwork({ spec: own }, context);
     },
     async removeNetwork(request, context) {
+      if (isRepeated(context)) return control.removeNetwork({ ...request, ref: "" }, context);
       await admit(request, context);
       await barrier();
       const own = context.peer!.nodeId;

@@ -31,7 +31,7 @@ const versionOfNode = (description: NodeDescription | undefined): number | undef
 };
 
 /** Nodes that are down count, because they may return. */
-const versionOfMember = (node: Node): number =>
+export const versionOfMember = (node: Node): number =>
   (node.status?.left ? undefined : versionOfNode(node.description)) ?? Number.POSITIVE_INFINITY;
 
 export const nodesBehind = (state: Pick<ReadTx, "all">, version: number): Node[] =>

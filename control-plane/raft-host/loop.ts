@@ -84,6 +84,7 @@ export class RaftLoop {
   #syncTimes = new SyncTimes();
   #pendingSyncs = new PendingSyncs();
   #isDiskHanging = false;
+  #wasLeader = false;
   /** When the newest snapshot was written or received, in ms since the epoch; 0: before this process started. */
   #snapshotAt = 0;
   /** Index up to which the state machine has applied the log. */
@@ -268,7 +269,8 @@ export class RaftLoop {
       transferring: "leadership is being transferred",
       conf_pending: "another change of managers is in progress",
     }[reason];
-    return new TswarmError("unavailable", text);
+    // Clients wait for the next leader after `not_leader`.
+    return new TswarmError(reason === "transferring" ? "not_leader" : "unavailable", text);
   }
 
   notLeader(): TswarmError {
@@ -367,6 +369,9 @@ export class RaftLoop {
   #rejectLostProposals(): void {
     const { role, term } = this.node.summary();
     this.#waiters.rejectOtherTerms(role === "leader" ? term : undefined, UNCONFIRMED);
+    // These reads would wait for this disk, although the next leader can answer them.
+    if (this.#wasLeader && role !== "leader" && this.#isDiskHanging) this.#barriers.rejectAll(this.notLeader());
+    this.#wasLeader = role === "leader";
   }
 
   /**

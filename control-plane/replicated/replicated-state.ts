@@ -12,8 +12,10 @@ import { watchPredecessors } from "#control-plane/allocator/predecessors.ts";
 import { bundlesOf } from "#control-plane/controllers/bundles.ts";
 import { MOST_CHANGES, splitChanges } from "#control-plane/controllers/split-changes.ts";
 import { createEventLog, type EventLog } from "#control-plane/events/event-log.ts";
+import { MAX_PROPOSAL_BYTES } from "#control-plane/log/limits.ts";
 import type { Committed, ReplicatedLog, StateMachine } from "#control-plane/log/log.ts";
 import { requireVersions } from "#control-plane/operations/cluster-version.ts";
+import { createReceipts, type Receipts, receiptOf } from "#control-plane/replicated/receipts.ts";
 import { decodeCommand, encodeCommand } from "#control-plane/state/codec.ts";
 import type { ApplyResult, State, Tx, WriteContext } from "#control-plane/state/types.ts";
 import type { Change, Command } from "#proto/gen/store.ts";
@@ -39,6 +41,8 @@ export type WriteOptions = {
   readonly isDivisible?: boolean;
   /** Who has asked for it. */
   readonly user?: string;
+  /** Of all writes with this id, only one takes effect. The others resolve with its value, which must be plain data. */
+  readonly requestId?: string | undefined;
 };
 
 /** For work that must precede or follow a command. `commit` proposes it, and resolves with its index. */
@@ -49,6 +53,8 @@ export type ReplicatedState = {
   /** What happened recently, for users. */
   readonly events: EventLog;
   readonly machine: StateMachine;
+  /** See `Receipts.windowMs`. */
+  readonly repeatWindowMs: Receipts["windowMs"];
   /**
    * Connects the log, which must have been opened with `machine`. Until then, writes and barriers reject with
    * `unavailable`.
@@ -97,6 +103,9 @@ export const createReplicatedState = (
   logger: Logger = silentLogger,
 ): ReplicatedState => {
   const events = createEventLog(state, logger);
+  const receipts = createReceipts(state, clock);
+  /** The writes in progress that have a request id. */
+  const attempts = new Map<string, Promise<unknown>>();
   let log: ReplicatedLog | undefined;
   let aroundCommit: CommitHook = (_, commit) => commit();
   // Results of the commands that were proposed here, from when they are applied until `propose` resolves.
@@ -121,6 +130,7 @@ export const createReplicatedState = (
         // The log keeps the data for a while, but not the objects.
         own.delete(data);
         const result = state.apply(index, command);
+        if (result.ok) receipts.add(index, command);
         if (awaited.has(command.id)) awaited.set(command.id, result);
       }
     },
@@ -150,7 +160,8 @@ export const createReplicatedState = (
     awaited.set(command.id, undefined);
     const began = clock.monotonic();
     try {
-      const data = encodeCommand(command);
+      let data = encodeCommand(command);
+      if (data.length > MAX_PROPOSAL_BYTES && command.receipt) data = encodeCommand({ ...command, receipt: undefined });
       own.set(data, command);
       const index = await aroundCommit(command, () => target.propose(data));
       commitTimes.add((clock.monotonic() - began) / 1_000);
@@ -210,9 +221,11 @@ export const createReplicatedState = (
     operation: (tx: Tx, context: WriteContext) => T | Promise<T>,
     how: WriteOptions,
   ): Promise<{ value: T; index: number }> => {
-    const { alone: mayPass = false, isPlan = false, isDivisible = false, user = "" } = how;
+    const { alone: mayPass = false, isPlan = false, isDivisible = false, user = "", requestId } = how;
     for (let tries = 0; ; tries++) {
       while (gate && !mayPass) await gate;
+      const earlier = requestId === undefined ? undefined : receipts.find<T>(requestId);
+      if (earlier !== undefined) return earlier;
       const tx = state.begin();
       const ctx = context();
       const result = operation(tx, ctx);
@@ -221,7 +234,9 @@ export const createReplicatedState = (
       const changes = isPlan ? [] : tx.changes();
       if (changes.length === 0) return { value, index: state.index };
       const parts = isDivisible ? splitChanges(changes, MOST_CHANGES, (all) => bundlesOf(all, state)) : [changes];
-      const { index, refusal } = await proposeAll(parts.map((part) => commandOf(part, ctx, user)));
+      const commands = parts.map((part) => commandOf(part, ctx, user));
+      if (requestId !== undefined) commands.push({ ...commands.pop()!, id: requestId, receipt: receiptOf(value) });
+      const { index, refusal } = await proposeAll(commands);
       if (refusal === undefined) return { value, index };
       if (tries + 1 < MAX_TRIES) continue;
       if (!mayPass) return writeAlone(operation, how);
@@ -256,8 +271,17 @@ export const createReplicatedState = (
     }
   };
 
+  /** Lets a repeated request wait for its earlier attempt, which may still be committed. */
+  const oneAtATime = <T>({ requestId }: WriteOptions, write: () => Promise<T>): Promise<T> => {
+    if (requestId === undefined) return write();
+    const attempt = attempts.get(requestId)?.then(write, write) ?? write();
+    attempts.set(requestId, attempt);
+    return attempt.finally(() => attempts.get(requestId) === attempt && attempts.delete(requestId));
+  };
+
   return {
     state,
+    repeatWindowMs: receipts.windowMs,
     events,
     machine,
     context,
@@ -271,7 +295,9 @@ export const createReplicatedState = (
       aroundCommit = hook;
       log = attached;
     },
-    write: (operation, how = {}) => (how.alone ? writeAlone(operation, how) : tryToWrite(operation, how)),
-    writeInSteps: (operation, how = {}) => writeAlone((tx, ctx) => finishInTurns(operation(tx, ctx)), how),
+    write: (operation, how = {}) =>
+      oneAtATime(how, () => (how.alone ? writeAlone(operation, how) : tryToWrite(operation, how))),
+    writeInSteps: (operation, how = {}) =>
+      oneAtATime(how, () => writeAlone((tx, ctx) => finishInTurns(operation(tx, ctx)), how)),
   };
 };

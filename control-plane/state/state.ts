@@ -57,6 +57,10 @@ class MemoryState extends TableReader implements State {
     return result;
   }
 
+  hasApplied(commandId: string): boolean {
+    return this.#recent.has(commandId);
+  }
+
   watch(listener: (batch: StateBatch) => void): () => void {
     this.#listeners.add(listener);
     return () => this.#listeners.delete(listener);

@@ -180,6 +180,8 @@ export interface State extends ReadTx {
   begin(): Tx;
   /** Deterministic. Sets `meta.version` to the index, and the times in `meta` from `command.time`. */
   apply(index: number, command: Command): ApplyResult;
+  /** Whether this is one of the last 10,000 commands that were applied. */
+  hasApplied(commandId: string): boolean;
   watch(listener: (batch: StateBatch) => void): () => void;
   /**
    * The batches after this index, oldest first. Undefined if they are no longer kept, or a snapshot was restored since.

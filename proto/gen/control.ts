@@ -1949,6 +1949,16 @@ export interface FileChange {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
+export interface GetRepeatWindowRequest {
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface GetRepeatWindowResponse {
+  /** the first attempt must have begun less than this long ago; 0 while a node is too old */
+  windowMs: number;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
 function createBaseIssue(): Issue {
   return { field: "", reason: "", remedy: "" };
 }
@@ -21968,6 +21978,144 @@ export const FileChange: MessageFns<FileChange> = {
   },
 };
 
+function createBaseGetRepeatWindowRequest(): GetRepeatWindowRequest {
+  return {};
+}
+
+export const GetRepeatWindowRequest: MessageFns<GetRepeatWindowRequest> = {
+  encode(message: GetRepeatWindowRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GetRepeatWindowRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGetRepeatWindowRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<GetRepeatWindowRequest>): GetRepeatWindowRequest {
+    return GetRepeatWindowRequest.fromPartial(base ?? {});
+  },
+  fromPartial(_: DeepPartial<GetRepeatWindowRequest>): GetRepeatWindowRequest {
+    const message = createBaseGetRepeatWindowRequest();
+    return message;
+  },
+};
+
+function createBaseGetRepeatWindowResponse(): GetRepeatWindowResponse {
+  return { windowMs: 0 };
+}
+
+export const GetRepeatWindowResponse: MessageFns<GetRepeatWindowResponse> = {
+  encode(message: GetRepeatWindowResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.windowMs !== 0) {
+      writer.uint32(8).uint32(message.windowMs);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GetRepeatWindowResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGetRepeatWindowResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.windowMs = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<GetRepeatWindowResponse>): GetRepeatWindowResponse {
+    return GetRepeatWindowResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<GetRepeatWindowResponse>): GetRepeatWindowResponse {
+    const message = createBaseGetRepeatWindowResponse();
+    message.windowMs = object.windowMs ?? 0;
+    return message;
+  },
+};
+
 export type ControlDefinition = typeof ControlDefinition;
 export const ControlDefinition = {
   name: "Control",
@@ -22569,6 +22717,15 @@ export const ControlDefinition = {
       requestStream: false,
       responseType: FlowsResponse as typeof FlowsResponse,
       responseStream: true,
+      options: {},
+    },
+    /** Says whether a change with the header tswarm-request-id can be repeated after an unknown outcome. */
+    getRepeatWindow: {
+      name: "GetRepeatWindow",
+      requestType: GetRepeatWindowRequest as typeof GetRepeatWindowRequest,
+      requestStream: false,
+      responseType: GetRepeatWindowResponse as typeof GetRepeatWindowResponse,
+      responseStream: false,
       options: {},
     },
   },

@@ -18,6 +18,7 @@ import { serverName } from "#base/node/pki.ts";
 import {
   type MethodDefinition,
   methodPath,
+  REQUEST_ID_HEADER,
   type Request,
   type Response,
   type RpcDefinition,
@@ -31,6 +32,8 @@ import { fromServiceError } from "#proto/rpc/status.ts";
 export type RpcOptions = {
   readonly signal?: AbortSignal;
   readonly deadlineMs?: number;
+  /** See REQUEST_ID_HEADER. */
+  readonly requestId?: string;
   /** Called when a call with a response stream has ended, even if the caller is not reading from it at that moment. */
   readonly onOver?: () => void;
 };
@@ -162,6 +165,7 @@ const callerOf = (definition: RpcDefinition, method: MethodDefinition, channel: 
   const route = [methodPath(definition, method), raw, (bytes: Buffer) => method.responseType.decode(bytes)] as const;
   return (input: unknown, options: RpcOptions = {}): unknown => {
     const metadata = new Metadata();
+    if (options.requestId !== undefined) metadata.set(REQUEST_ID_HEADER, options.requestId);
     const limits: CallOptions = options.deadlineMs === undefined ? {} : { deadline: Date.now() + options.deadlineMs };
     let sendError: unknown;
     /** If sending fails, `pump` cancels the call, and the reader gets that error. */

@@ -35,6 +35,9 @@ export const VIEWER_HEADER = "tswarm-viewer";
 /** Header with the name of the user, URI-encoded. Nobody verifies it: it is only shown with the events of a change. */
 export const USER_HEADER = "tswarm-user";
 
+/** Header with a random id that all attempts of one change share. The managers apply the change only once. */
+export const REQUEST_ID_HEADER = "tswarm-request-id";
+
 /** Header with the cluster version of the client (proto/versions.ts), which says which settings it knows. */
 export const CLIENT_VERSION_HEADER = "tswarm-client-version";
 

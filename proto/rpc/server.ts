@@ -23,6 +23,7 @@ import {
   CLIENT_VERSION_HEADER,
   type MethodDefinition,
   methodPath,
+  REQUEST_ID_HEADER,
   type Request,
   type Response,
   type RpcDefinition,
@@ -60,6 +61,8 @@ export type RpcContext = {
   readonly user?: string;
   /** The cluster version of the original caller's program, if it is known. */
   readonly clientVersion?: number;
+  /** Equal for all attempts of one change, and different for other callers and methods. Absent unless the caller sent an id. */
+  readonly requestId?: string | undefined;
   /** The headers of the call. */
   readonly metadata?: Metadata;
   /** Aborted when the call is cancelled or has ended, or when its connection is lost. */
@@ -393,6 +396,13 @@ const userOf = (call: Call): string => {
   return decodeOrThrow("invalid", USER_HEADER, () => decodeURIComponent(user.toString())).slice(0, MAX_USER_LENGTH);
 };
 
+const requestIdOf = (call: Call, method: string, peer: Peer | undefined): string | undefined => {
+  const [id] = call.metadata.get(REQUEST_ID_HEADER);
+  if (id === undefined) return undefined;
+  if (/^[\w-]{16,64}$/.test(String(id))) return `${peer?.nodeId ?? ""}/${method}/${id}`;
+  throw fieldError("invalid", REQUEST_ID_HEADER, "it is not 16 to 64 letters, digits and dashes", "Send a random UUID");
+};
+
 const notForViewers = (method: string): TswarmError =>
   fieldError("forbidden", "viewer", `viewers can't call ${method}`, "Run a command of tsctl on a manager");
 
@@ -402,7 +412,7 @@ const notForViewers = (method: string): TswarmError =>
  */
 const forward = (call: Call, path: string, channel: Client, caller: Peer | null | undefined): void => {
   const metadata = new Metadata();
-  for (const header of [VIEWER_HEADER, USER_HEADER, PIECES_HEADER])
+  for (const header of [VIEWER_HEADER, USER_HEADER, PIECES_HEADER, REQUEST_ID_HEADER])
     for (const value of call.metadata.get(header)) metadata.add(header, value);
   const clientVersion = clientVersionOf(call.metadata);
   if (clientVersion !== undefined) metadata.set(CLIENT_VERSION_HEADER, String(clientVersion));
@@ -495,6 +505,7 @@ const serve = async (
       peer,
       address: header === undefined ? call.getPeer() : String(call.metadata.get(CALLER_ADDRESS)[0] ?? ""),
       user: userOf(call),
+      requestId: requestIdOf(call, name, peer),
       clientVersion: clientVersionOf(call.metadata),
       metadata: call.metadata,
       signal: controller.signal,

@@ -22,6 +22,18 @@ const table = (texts: Readonly<Record<string, string>>): string => {
 };
 
 const INFO = `
+## Repeating a change
+
+\`tsctl\` and the Docker API repeat a change whose answer was lost in an election, for up to 30 s. It takes effect once. They report
+\`unknown_outcome\` if no leader answers in that time, if the connection to the node itself is lost, or while a node has a cluster
+version below 12. They don't repeat what acts on a node directly: \`kill\`, \`pause\`, and changes of volumes.
+
+Other clients of the gRPC API can do the same:
+
+1. Send a random UUID in the header \`tswarm-request-id\` of the change.
+2. After \`unknown_outcome\` or a lost connection, call \`GetRepeatWindow\`.
+3. If the first attempt began less than \`window_ms\` ago, send the same request with the same id, through the same node.
+
 ## Reasons
 
 Texts may be reworded in any version. Programs should read \`ErrorInfo\` instead: a code with arguments, which are in braces below.

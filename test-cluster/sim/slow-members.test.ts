@@ -17,7 +17,10 @@ describe("simulated raft members with slow disks", () => {
     scenario(`replace a leader of ${members} whose disk hangs`, members, async (cluster) => {
       const former = cluster.leader()!;
       former.syncMs = HANGING_MS;
-      await cluster.write(4_000);
+      await cluster.write(500);
+      const read = former.instance!.log!.readBarrier().catch(({ code }) => code);
+      await cluster.write(3_500);
+      expect(await Promise.race([read, "pending"])).to.equal("not_leader");
       expect(cluster.leader()).not.to.equal(former);
       const elections = cluster.elections();
       expect(await cluster.write(30_000)).to.be.above(100);

@@ -6,12 +6,19 @@ import { hostname, userInfo } from "node:os";
 import type { Duplex } from "node:stream";
 import { connect as connectTls } from "node:tls";
 import { TswarmError } from "#base/errors.ts";
-import { realTime } from "#client/connection.ts";
-import { ELECTION_MS, retried } from "#client/retry.ts";
+import type { Control } from "#client/connection.ts";
+import { repeatChanges } from "#client/repeat-changes.ts";
+import { untilLeaderAnswers } from "#client/retry.ts";
 import type { RpcClient, RpcOptions } from "#proto/rpc/client.ts";
-import { type MethodDefinition, type RpcDefinition, USER_HEADER, VIEWER_HEADER } from "#proto/rpc/definition.ts";
+import {
+  type MethodDefinition,
+  REQUEST_ID_HEADER,
+  type RpcDefinition,
+  USER_HEADER,
+  VIEWER_HEADER,
+} from "#proto/rpc/definition.ts";
 import { call } from "#proto/rpc/http2-call.ts";
-import { errorOfCall, isLostConnection, isRead } from "#proto/rpc/lost-connection.ts";
+import { errorOfCall, isRead } from "#proto/rpc/lost-connection.ts";
 import { joinResponse, PIECES_HEADER } from "#proto/rpc/pieces.ts";
 import { withFieldNames } from "#proto/rpc/unknown-fields.ts";
 import { isSshHost } from "#tsctl/context.ts";
@@ -100,17 +107,6 @@ export const connect = async (endpoint: Endpoint, onTime?: (time: number) => voi
   return connectOver(await dialKeptSsh(endpoint.host), onTime);
 };
 
-/**
- * Repeats a request that failed because the manager no longer leads. Such a request has changed nothing, or can be
- * repeated, such as the removal of a stack.
- * @param isRepeatable whether it may also be repeated after the connection to the leader was lost, with an unknown outcome
- */
-const untilLeaderAnswers = <T>(request: () => Promise<T>, isRepeatable: () => boolean): Promise<T> => {
-  const isTransient = (error: TswarmError): boolean =>
-    error.code === "not_leader" || (isLostConnection(error) && isRepeatable());
-  return retried({ ...realTime, retryMs: ELECTION_MS, isTransient }, request);
-};
-
 /** Names the fields of a request that an older server refuses. */
 async function* withNamedFields(
   responses: AsyncIterable<unknown>,
@@ -130,6 +126,7 @@ export const connectOver = (socket: Duplex, onTime?: (time: number) => void): Co
   // The calls in progress report the error.
   session.on("error", () => {});
   const closed = new Promise<void>((resolve) => session.once("close", resolve));
+  const isConnected = (): boolean => !session.closed && !session.destroyed;
 
   const client = <D extends RpcDefinition>(definition: D, viewer?: string): RpcClient<D> => {
     const headers = {
@@ -139,9 +136,10 @@ export const connectOver = (socket: Duplex, onTime?: (time: number) => void): Co
     };
     const methods: Record<string, unknown> = {};
     for (const [name, method] of Object.entries(definition.methods)) {
-      const open = (input: unknown, { signal }: RpcOptions): AsyncGenerator<unknown> => {
+      const open = (input: unknown, { signal, requestId }: RpcOptions): AsyncGenerator<unknown> => {
         const requests = method.requestStream ? (input as AsyncIterable<unknown>) : singleRequest(input);
-        const answers = call(session, definition, method, requests, { signal, headers, onTime });
+        const sent = requestId === undefined ? headers : { ...headers, [REQUEST_ID_HEADER]: requestId };
+        const answers = call(session, definition, method, requests, { signal, headers: sent, onTime });
         return method.requestStream ? answers : withNamedFields(answers, method, input);
       };
       const ask = (input: unknown, options: RpcOptions): Promise<unknown> =>
@@ -150,11 +148,12 @@ export const connectOver = (socket: Duplex, onTime?: (time: number) => void): Co
         });
       methods[name] = (input: unknown, options: RpcOptions = {}) => {
         if (method.responseStream) return open(input, options);
-        const isRepeatable = (): boolean => isRead(method, input) && !session.closed && !session.destroyed;
+        const isRepeatable = (): boolean => isRead(method, input) && isConnected();
         return method.requestStream ? ask(input, options) : untilLeaderAnswers(() => ask(input, options), isRepeatable);
       };
     }
-    return methods as RpcClient<D>;
+    const isControl = "getRepeatWindow" in methods;
+    return (isControl ? repeatChanges(methods as Control, isConnected) : methods) as RpcClient<D>;
   };
   return { client, close: () => session.destroy(), closed };
 };

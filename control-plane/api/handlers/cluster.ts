@@ -44,17 +44,18 @@ export const clusterHandlers = (
       }),
     async rebalanceCluster({ plan }, call) {
       const { moves, answer } = await read((tx) => ops.rebalance(tx, now()));
+      // A repeated request makes a new plan, of which no part may be skipped.
       for (let i = 0; i < moves.length && !plan; i += MOST_MOVES)
-        await write(call, (tx) => ops.beginMoves(tx, moves.slice(i, i + MOST_MOVES)));
+        await write({ ...call, requestId: undefined }, (tx) => ops.beginMoves(tx, moves.slice(i, i + MOST_MOVES)));
       return answer;
     },
     async updateCluster({ version, spec }, call) {
       const freshKey = newUnlockKey(random);
-      const cluster = await writeAlone(call, (tx, ctx) => {
+      const { cluster, unlockKey } = await writeAlone(call, (tx, ctx) => {
         keepSettings(call, "ClusterSpec", "cluster", tx.cluster()?.spec, spec);
-        return ops.updateCluster(tx, ctx, { version, spec, freshKey });
+        const updated = ops.updateCluster(tx, ctx, { version, spec, freshKey });
+        return { cluster: updated, unlockKey: updated.unlockKey === freshKey ? freshKey : "" };
       });
-      const unlockKey = cluster.unlockKey === freshKey ? freshKey : "";
       return { cluster: withoutSecrets(current("cluster", cluster)), unlockKey };
     },
     async openCluster({ spec }, call) {
@@ -112,8 +113,8 @@ export const credentialHandlers = (
       return {};
     },
 
-    async getCa({ rotate }) {
-      if (rotate) await rotateCa(replicated, random);
+    async getCa({ rotate }, call) {
+      if (rotate) await rotateCa(replicated, random, call.requestId);
       else await log.readBarrier();
       return viewCa(state);
     },

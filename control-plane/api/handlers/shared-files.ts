@@ -9,7 +9,7 @@ const kindOf = (secret: boolean): FileKind => (secret ? "secret" : "config");
 export const sharedFileHandlers = ({ read, write, writeAlone, writeInSteps, current }: StateAccess) =>
   ({
     async createFile({ spec }, call) {
-      const file = await write(call, (tx, ctx) => ops.createFile(tx, ctx, { spec }));
+      const file = await write(call, (tx, ctx) => ops.withoutData(ops.createFile(tx, ctx, { spec })));
       return { file: ops.withoutData(current("file", file)) };
     },
     getFile: ({ secret, ref }) =>
@@ -20,7 +20,7 @@ export const sharedFileHandlers = ({ read, write, writeAlone, writeInSteps, curr
     listFiles: ({ secret, filters }) =>
       read((tx) => ({ files: ops.selectFiles(tx, kindOf(secret), filters).map(ops.withoutData) })),
     async updateFile(request, call) {
-      const file = await write(call, (tx, ctx) => ops.updateFile(tx, ctx, request));
+      const file = await write(call, (tx, ctx) => ops.withoutData(ops.updateFile(tx, ctx, request)));
       return { file: ops.withoutData(current("file", file)) };
     },
     async removeFile({ secret, ref }, call) {

@@ -10,7 +10,10 @@ export type ControlHandlers = Partial<Handlers<ControlDefinition>>;
 
 type Operation<T> = (tx: Tx, ctx: WriteContext) => T;
 
-/** The events of a write name the user of its `call`. */
+/**
+ * The events of a write name the user of its `call`. If the call repeats an earlier one, its first write returns the earlier
+ * result instead of running again. So a handler's answer must follow from that result and from the state.
+ */
 export type StateAccess = {
   /** May lack the latest commits. */
   readonly state: ReplicatedState["state"];
@@ -29,6 +32,14 @@ export type StateAccess = {
   current<T extends TableName>(table: T, object: Tables[T]): Tables[T];
 };
 
+const callsWithWrites = new WeakSet<RpcContext>();
+
+const optionsOf = (call: RpcContext, how: WriteOptions = {}): WriteOptions => {
+  const requestId = callsWithWrites.has(call) ? undefined : call.requestId;
+  callsWithWrites.add(call);
+  return { ...how, user: call.user ?? "", requestId };
+};
+
 export const createStateAccess = (
   replicated: ReplicatedState,
   log: Pick<ReplicatedLog, "readBarrier">,
@@ -38,9 +49,8 @@ export const createStateAccess = (
     await log.readBarrier();
     return from(replicated.state);
   },
-  write: async ({ user = "" }, operation, how) => (await replicated.write(operation, { ...how, user })).value,
-  writeAlone: async ({ user = "" }, operation) => (await replicated.write(operation, { alone: true, user })).value,
-  writeInSteps: async ({ user = "" }, operation, how) =>
-    (await replicated.writeInSteps(operation, { ...how, user })).value,
+  write: async (call, operation, how) => (await replicated.write(operation, optionsOf(call, how))).value,
+  writeAlone: async (call, operation) => (await replicated.write(operation, optionsOf(call, { alone: true }))).value,
+  writeInSteps: async (call, operation, how) => (await replicated.writeInSteps(operation, optionsOf(call, how))).value,
   current: (table, object) => replicated.state.get(table, object.id) ?? object,
 });

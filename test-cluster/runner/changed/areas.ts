@@ -41,6 +41,10 @@ const CONTROL_PLANE = [
   ),
   area("control-plane/etcd-log/** proto/etcd/** test-cluster/netns/etcd.ts", "e2e/etcd-* clusters:etcd nemesis:etcd"),
   area("control-plane/{state,replicated,controllers}/**", "control scale/turns mutation-gate/control-plane"),
+  area(
+    "control-plane/replicated/** client/repeat-changes.ts node-agent/membership/control-channel.ts",
+    "e2e/slow-managers.long",
+  ),
   area("control-plane/orchestrator/**", "control e2e/rebalance.long e2e/example-stacks.long"),
   area("control-plane/{scheduler,allocator}/** net/ipam/**", "control properties scale/turns hosts/address-ranges"),
   area("control-plane/node-view/** proto/node-view/**", "control scale/large-service upgrade:format-3"),
