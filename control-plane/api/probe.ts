@@ -37,7 +37,7 @@ export async function* streamProbes(
   broker: Pick<Broker, "open">,
   clock: Pick<Clock, "after">,
   request: ProbeRequest,
-  { signal }: RpcContext,
+  { signal }: Pick<RpcContext, "signal">,
 ): AsyncGenerator<ProbeResult> {
   checkCount(request);
   const results = createQueue<ProbeResult>(messageBytes);

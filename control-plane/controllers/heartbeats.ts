@@ -28,6 +28,8 @@ export const MISSED_PERIODS = 3;
 const FORMER_LEADER_PERIODS = 2;
 /** Used if there was no leader since this manager started. Perhaps all hosts are starting, some slower than others. */
 const START_PERIODS = 6;
+/** A node is late this long before it is down, or half a period if that is less. */
+const LATE_MS = 2_500;
 
 export type Heartbeats = {
   /**
@@ -55,10 +57,12 @@ export type HeartbeatOptions = ListeningOptions & {
    * does not count, because the agent may reconnect.
    */
   onSilent(nodeId: string, silentMs: number): void;
+  /** Called shortly before `onSilent`. */
+  onLate?(nodeId: string): void;
 };
 
-/** `at` and `silentSince` are listening times. `heardAt` is a time of the monotonic clock. */
-type Deadline = { readonly at: number; readonly silentSince: number; readonly heardAt: number };
+/** The node is late at `at`, and silent at `endsAt`. All are listening times, except `heardAt` of the monotonic clock. */
+type Deadline = { at: number; readonly endsAt: number; readonly silentSince: number; readonly heardAt: number };
 
 export const createHeartbeats = (options: HeartbeatOptions): Heartbeats => {
   const { clock, periodMs, onSilent } = options;
@@ -69,17 +73,22 @@ export const createHeartbeats = (options: HeartbeatOptions): Heartbeats => {
   const check = (): void => {
     const now = listening.now();
     firesAt = Number.POSITIVE_INFINITY;
-    const silent = [...deadlines].filter(([, { at }]) => at <= now);
+    const due = [...deadlines].filter(([, { at }]) => at <= now);
+    const late = due.filter(([, { at, endsAt }]) => at < endsAt);
+    for (const [, deadline] of late) deadline.at = deadline.endsAt;
+    const silent = due.filter(([, { at }]) => at <= now);
     for (const [nodeId] of silent) deadlines.delete(nodeId);
     for (const { at } of deadlines.values()) firesAt = Math.min(firesAt, at);
     if (firesAt !== Number.POSITIVE_INFINITY) listening.setAlarm(firesAt, check);
+    for (const [nodeId] of late) options.onLate?.(nodeId);
     for (const [nodeId, { heardAt }] of silent) onSilent(nodeId, clock.monotonic() - heardAt);
   };
 
   const extend = (nodeId: string, timeMs: number): void => {
     const silentSince = listening.now();
-    const at = silentSince + timeMs;
-    deadlines.set(nodeId, { at, silentSince, heardAt: clock.monotonic() });
+    const endsAt = silentSince + timeMs;
+    const at = endsAt - Math.min(LATE_MS, timeMs / MISSED_PERIODS / 2);
+    deadlines.set(nodeId, { at, endsAt, silentSince, heardAt: clock.monotonic() });
     // Heartbeats never postpone the alarm. If it fires too early, `check` finds no silent node and sets it again.
     if (at >= firesAt) return;
     firesAt = at;

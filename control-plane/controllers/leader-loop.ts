@@ -217,7 +217,9 @@ export const createLeaderLoop = ({ replicated, prefetch, clock, logger }: Leader
     const scope = { tasks: waiting, services: capacityChanged ? undefined : services };
     allocatorWake = allocate(tx, ctx, scope, queue.lastAddresses).wakeAt ?? Number.POSITIVE_INFINITY;
     const until = clock.monotonic() + SCHEDULE_MS;
-    queue.postponeTasks(schedule(tx, ctx, { tasks: waiting, isOver: () => clock.monotonic() > until }, candidates));
+    const isOver = (): boolean => clock.monotonic() > until;
+    const retryAt = (at: number): void => queue.retryTasksAt(at);
+    queue.postponeTasks(schedule(tx, ctx, { tasks: waiting, isOver, retryAt }, candidates));
     if (gate?.admits(tx, created) === false) return discard();
     const bundles = (changes: readonly Change[]) => bundlesOf(changes, state);
     return splitChanges(tx.changes(), mostChanges(conflicts), bundles).map((changes) => ({

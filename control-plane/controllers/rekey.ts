@@ -9,9 +9,9 @@ import { nextRekeyStep, type RekeyStep, takeRekeyStep } from "#control-plane/ope
 import type { LeaderComponent } from "#control-plane/replicated/leadership.ts";
 import type { ReplicatedState } from "#control-plane/replicated/replicated-state.ts";
 import type { StateBatch, StateEvent } from "#control-plane/state/types.ts";
-import { isLost } from "#proto/model/node.ts";
+import { isGone } from "#proto/model/node.ts";
 
-/** How long a node may take to apply a step until it is asked again. It is not ignored unless it is down. */
+/** How long a node may take to apply a step until it is asked again. It is not ignored unless it is gone. */
 const APPLY_MS = 10_000;
 /** Delay before another attempt after a node has not applied a step, or a write has failed. */
 const RETRY_MS = 1_000;
@@ -33,7 +33,7 @@ const isRelevant = (event: StateEvent): boolean => {
   const { action, object, previous } = event;
   return (
     action === "remove" ||
-    isLost(object) !== isLost(previous) ||
+    isGone(object) !== isGone(previous) ||
     !sameData(object.description?.encryptionKeys, previous?.description?.encryptionKeys)
   );
 };
@@ -51,9 +51,9 @@ export const followRekey = ({ replicated, dispatcher, clock, logger }: Rekey): L
     cancelTimer = clock.after(Math.min(ms, MAX_TIMER_MS), run);
   };
 
-  /** Whether all nodes that are not down have applied everything that is in the state now. */
+  /** Whether all nodes that are not gone have applied everything that is in the state now. */
   const isApplied = async (): Promise<boolean> => {
-    const nodes = [...state.all("node")].filter((node) => !isLost(node) && node.joinKey === "");
+    const nodes = [...state.all("node")].filter((node) => !isGone(node) && node.joinKey === "");
     return (await Promise.all(nodes.map(({ id }) => dispatcher.caughtUp(id, APPLY_MS)))).every(Boolean);
   };
 

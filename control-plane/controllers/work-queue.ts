@@ -33,6 +33,7 @@ const isRelevant = (before: Task, after: Task): boolean =>
   observed(before) !== observed(after) ||
   Boolean(before.status?.startedAt) !== Boolean(after.status?.startedAt) ||
   before.desiredState !== after.desiredState ||
+  before.revocable !== after.revocable ||
   before.nodeId !== after.nodeId ||
   before.moveTo !== after.moveTo ||
   before.specVersion !== after.specVersion ||
@@ -56,6 +57,8 @@ export class WorkQueue {
   readonly #timers = new Map<string, number>();
   /** Service id → the names of the services on which it depends, for services that have no tasks yet because of them. */
   readonly #waiting = new Map<string, readonly string[]>();
+  /** When the tasks without a node must be tried again (ms). */
+  #retryAt = Number.POSITIVE_INFINITY;
   #everything = true;
   #capacityChanged = false;
   #hadRoutes = false;
@@ -154,6 +157,11 @@ export class WorkQueue {
     for (const id of tasks) this.#untried.add(id);
   }
 
+  /** Lets all tasks without a node be tried again at this time (ms). */
+  retryTasksAt(at: number): void {
+    this.#retryAt = Math.min(this.#retryAt, at);
+  }
+
   /**
    * Must be called after a failed pass. One service must not stop all others, so the following passes process one
    * service at a time. A service whose pass fails again is ignored for a while.
@@ -214,7 +222,7 @@ export class WorkQueue {
 
   /** The time (ms) of the earliest timer, or Infinity. */
   nextTimer(): number {
-    let next = Number.POSITIVE_INFINITY;
+    let next = this.#retryAt;
     for (const at of this.#timers.values()) next = Math.min(next, at);
     return next;
   }
@@ -232,6 +240,10 @@ export class WorkQueue {
         this.#failing.delete(id);
         this.#services.add(id);
       }
+    if (this.#retryAt <= now) {
+      this.#retryAt = Number.POSITIVE_INFINITY;
+      this.#retryAll();
+    }
     if (this.#everything) {
       this.#unplaced.clear();
       for (const task of state.unplacedTasks()) this.#unplaced.add(task.id);

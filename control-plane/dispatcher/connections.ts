@@ -8,11 +8,12 @@ import type { Broker } from "#control-plane/dispatcher/broker.ts";
 import type { Session } from "#control-plane/dispatcher/session.ts";
 import type { SilentNodes } from "#control-plane/dispatcher/silent-nodes.ts";
 import { createSilentNodes } from "#control-plane/dispatcher/silent-nodes.ts";
+import { Surveys } from "#control-plane/dispatcher/surveys.ts";
 import type { ViewSender } from "#control-plane/dispatcher/view-sender.ts";
 import { Witnesses } from "#control-plane/dispatcher/witnesses.ts";
 import { trustedRoots } from "#control-plane/identity/issuing-ca.ts";
 import type { Refusals } from "#control-plane/identity/refusals.ts";
-import { applyNodeSession, leaveNode, setNodeState } from "#control-plane/operations/nodes.ts";
+import { applyNodeSession, leaveNode, type Surveyed, setNodeState } from "#control-plane/operations/nodes.ts";
 import { needsPatience } from "#control-plane/orchestrator/needs-patience.ts";
 import type { ReplicatedState } from "#control-plane/replicated/replicated-state.ts";
 import { comesFrom } from "#control-plane/reports/node-report.ts";
@@ -49,7 +50,7 @@ export type ConnectionOptions = {
 };
 
 type Views = Pick<ViewSender, "subscribe" | "unsubscribe" | "nodeLost">;
-type Streams = Pick<Broker, "connected" | "abandon">;
+type Streams = Pick<Broker, "connected" | "abandon" | "open">;
 
 type Connection = Session & {
   ended: boolean;
@@ -71,6 +72,7 @@ export class Connections {
   /** Undefined unless this manager leads. */
   #heartbeats: Heartbeats | undefined;
   #witnesses: Witnesses | undefined;
+  #surveys: Surveys | undefined;
   #ack: { readonly periodMs: number; readonly message: ManagerMessage } | undefined;
 
   constructor(options: ConnectionOptions, views: Views, streams: Streams) {
@@ -95,7 +97,16 @@ export class Connections {
       clock: this.#options.clock,
       periodMs: () => heartbeatPeriodMs(this.#state),
       waitingSince,
+      onLate: (nodeId) => this.#surveys!.begin(nodeId),
       onSilent: (nodeId, silentMs) => this.#onSilent(nodeId, silentMs),
+    });
+    this.#surveys = new Surveys({
+      ...this.#options,
+      state: this.#state,
+      broker: this.#streams,
+      sessions: this.#sessions,
+      silenceOf: this.#heartbeats.silenceOf,
+      onChange: this.#silentNodes.add,
     });
     // Nodes that have only registered have never had a session.
     const expected = [...this.#state.all("node")]
@@ -116,6 +127,8 @@ export class Connections {
     this.#heartbeats = undefined;
     this.#witnesses?.stop();
     this.#witnesses = undefined;
+    this.#surveys?.stop();
+    this.#surveys = undefined;
     this.#silentNodes.clear();
     this.#awaited.clear();
     for (const session of [...this.#sessions.values()]) session.end(error);
@@ -162,6 +175,7 @@ export class Connections {
     this.#sessions.set(nodeId, session);
     this.#awaited.delete(nodeId);
     this.#silentNodes.delete(nodeId);
+    this.#surveys!.end(nodeId);
     this.#heartbeats!.beat(nodeId, session.heartbeatMs);
     this.#ensureReady(session);
     const cluster = this.#state.cluster()!;
@@ -189,6 +203,7 @@ export class Connections {
     // The agent learns of a new period with the next answer.
     this.#heartbeats?.beat(nodeId, Math.max(periodMs, session.heartbeatMs));
     this.#witnesses?.heard(nodeId);
+    this.#surveys?.end(nodeId);
     if (!isHeartbeat) return;
     session.heartbeatMs = periodMs;
     session.out.put("heartbeatAck", this.#heartbeatAck);
@@ -242,7 +257,7 @@ export class Connections {
 
   #onSilent(nodeId: string, silentMs: number): void {
     this.#options.logger.warn("node missed its heartbeats, marking it as down", { nodeId, silentMs });
-    this.#markDown(nodeId, `no heartbeat for ${Math.round(silentMs / 100) / 10} s`);
+    this.#markDown(nodeId, `no heartbeat for ${Math.round(silentMs / 100) / 10} s`, this.#surveys!.verdictOf(nodeId));
   }
 
   #onHostLost(nodeId: string, witnesses: readonly string[]): void {
@@ -252,7 +267,7 @@ export class Connections {
     this.#options.logger.warn(`other nodes can't reach a node, marking it as ${state}`, { nodeId, witnesses });
     if (waits) return void this.#markDisconnected(nodeId, reason);
     this.#heartbeats?.forget(nodeId);
-    this.#markDown(nodeId, reason);
+    this.#markDown(nodeId, reason, undefined);
   }
 
   /** The deadline for its heartbeats stays. */
@@ -265,11 +280,11 @@ export class Connections {
       .catch((error) => this.#options.logger.warn("failed to write node state", { nodeId, error }));
   }
 
-  #markDown(nodeId: string, reason: string): void {
+  #markDown(nodeId: string, reason: string, found: Surveyed | undefined): void {
     this.#awaited.delete(nodeId);
     this.#sessions.get(nodeId)?.end(new TswarmError("unavailable", `${reason}: open a new session`));
     this.#views.nodeLost(nodeId);
-    this.#silentNodes.add(nodeId, reason);
+    this.#silentNodes.add(nodeId, found, reason);
   }
 
   /** Corrects the state of a node that opened a session while it was being marked as down or disconnected. */

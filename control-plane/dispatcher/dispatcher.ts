@@ -4,6 +4,7 @@
 import { TswarmError } from "#base/errors.ts";
 import { createWaits, type Waits } from "#base/flow-control/waits.ts";
 import { messageBytes } from "#base/message-bytes.ts";
+import { followReturns } from "#control-plane/controllers/respread.ts";
 import { createAdmission } from "#control-plane/dispatcher/admission.ts";
 import { type Broker, createBroker } from "#control-plane/dispatcher/broker.ts";
 import { type ConnectionOptions, Connections } from "#control-plane/dispatcher/connections.ts";
@@ -163,6 +164,7 @@ export const createDispatcher = (options: ConnectionOptions): Dispatcher => {
   );
   const prefetch = createPrefetch(state, broker);
   const faults = createFaultExpiry(options);
+  const respread = followReturns(options);
   const views = new ViewSender(clock);
   const connections = new Connections(options, views, broker);
   const descriptions = createDescriptionWriter(options, sessionOf);
@@ -211,6 +213,7 @@ export const createDispatcher = (options: ConnectionOptions): Dispatcher => {
     },
     start(formerLeader) {
       faults.start();
+      respread.start();
       views.start(state, faults.remainingMs);
       unwatch = state.watch(onBatch);
       connections.start(formerLeader, waits.since);
@@ -222,6 +225,7 @@ export const createDispatcher = (options: ConnectionOptions): Dispatcher => {
       const error = new TswarmError("not_leader", "this manager is no longer the leader", { leaderAddr });
       unwatch?.();
       faults.stop();
+      respread.stop();
       views.stop();
       broker.stop(error);
       secondHosts.stop();

@@ -21,7 +21,7 @@ describe("nodes that are silent at the same moment", () => {
         tx.put("node", makeNode(nodeId));
         for (let i = 0; i < 400; i++) tx.put("task", Task.fromPartial({ id: `${nodeId}${i}`, serviceId: "s", nodeId }));
       });
-      silent.add(nodeId, "silent");
+      silent.add(nodeId, undefined, "silent");
     }
     const commands: string[] = [];
     replicated.state.watch(({ events }) => commands.push(events.map(({ object }) => object.id).join("")));

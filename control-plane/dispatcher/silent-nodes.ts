@@ -3,9 +3,8 @@
 import type { Clock } from "#base/clock.ts";
 import type { Logger } from "#base/log.ts";
 import { type Operation, writeAll } from "#control-plane/dispatcher/write-all.ts";
-import { setNodeState } from "#control-plane/operations/nodes.ts";
+import { type Surveyed, setSilence } from "#control-plane/operations/nodes.ts";
 import type { ReplicatedState } from "#control-plane/replicated/replicated-state.ts";
-import { NodeState } from "#proto/gen/types.ts";
 
 /** A command ends with the node that reaches this number of tasks. They take some 20 ms. */
 const MOST_TASKS = 1_000;
@@ -13,8 +12,8 @@ const MOST_TASKS = 1_000;
 const TASKS_PER_NODE = 10;
 
 export type SilentNodes = {
-  /** @param message becomes the message of the node's status */
-  add(nodeId: string, message: string): void;
+  /** The arguments are those of `setSilence`. */
+  add(nodeId: string, found: Surveyed | undefined, message?: string): void;
   /** The node has a session again. It is not marked if it is still waiting for its turn. */
   delete(nodeId: string): void;
   /** This manager no longer leads. */
@@ -22,17 +21,17 @@ export type SilentNodes = {
 };
 
 export const createSilentNodes = (replicated: ReplicatedState, clock: Clock, logger: Logger): SilentNodes => {
-  const waiting = new Map<string, string>();
+  const waiting = new Map<string, { readonly found: Surveyed | undefined; readonly message: string | undefined }>();
   let isWriting = false;
 
   const nextPortion = (): Operation[] => {
     const operations: Operation[] = [];
     let tasks = 0;
-    for (const [nodeId, message] of waiting) {
+    for (const [nodeId, { found, message }] of waiting) {
       if (tasks >= MOST_TASKS) break;
       tasks += TASKS_PER_NODE + replicated.state.tasksOfNode(nodeId).length;
       waiting.delete(nodeId);
-      operations.push((tx, ctx) => setNodeState(tx, ctx, nodeId, NodeState.NODE_DOWN, message));
+      operations.push((tx, ctx) => setSilence(tx, ctx, nodeId, found, message));
     }
     return operations;
   };
@@ -50,8 +49,8 @@ export const createSilentNodes = (replicated: ReplicatedState, clock: Clock, log
   };
 
   return {
-    add(nodeId, message) {
-      waiting.set(nodeId, message);
+    add(nodeId, found, message) {
+      waiting.set(nodeId, { found, message: waiting.get(nodeId)?.message ?? message });
       schedule();
     },
     delete: (nodeId) => void waiting.delete(nodeId),

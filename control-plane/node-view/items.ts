@@ -14,9 +14,9 @@ import {
   TaskState,
 } from "#proto/gen/types.ts";
 import { listedAddress } from "#proto/model/listed-addresses.ts";
-import { isLost } from "#proto/model/node.ts";
+import { isGone, isReady, isTakenForDead } from "#proto/model/node.ts";
 import { STACK_LABEL, specName } from "#proto/model/object-names.ts";
-import { acceptsByName, hasEnded, isRunning, isStandalone, observed } from "#proto/model/task.ts";
+import { acceptsByName, beforeReplacement, hasEnded, isRunning, isStandalone, observed } from "#proto/model/task.ts";
 import { ENCRYPTION_KEY, FLOATING_KEY, fileKey, taskKey, type ViewItem } from "#proto/node-view/keys.ts";
 import { usualMac } from "#proto/node-view/network-items.ts";
 import { encryptionObstacle, isEncrypted } from "#specs/network/encrypted-network.ts";
@@ -42,10 +42,11 @@ export const networksOfService = (service: Service): Set<string> =>
   ]);
 
 /** The task with the templates of its container spec expanded, and its service's present limits of bandwidth. */
-export const taskItem = (state: ReadTx, task: Task): ViewItem => ({
-  key: taskKey(task.id),
-  item: { $case: "task", value: withBandwidth(state, task.expanded === undefined ? task : withExpanded(task)) },
-});
+export const taskItem = (state: ReadTx, stored: Task): ViewItem => {
+  const task = beforeReplacement(stored);
+  const value = withBandwidth(state, task.expanded === undefined ? task : withExpanded(task));
+  return { key: taskKey(task.id), item: { $case: "task", value } };
+};
 
 export const bandwidthOf = (service: Service | undefined): Pick<TaskSpec, "ingressBits" | "egressBits"> => {
   const { ingressBits, egressBits } = service?.spec?.task ?? {};
@@ -91,19 +92,21 @@ export const attachmentTo = (task: Task, networkId: string): NetworkAttachment |
 
 /**
  * A task on a network: the address at which other nodes reach it, if the network spans nodes, and the service for which
- * it accepts connections. Tasks on lost nodes have no endpoint, so that no packets are sent to them.
+ * it accepts connections. Tasks on nodes that are gone have no endpoint, so that no packets are sent to them.
  */
 export const endpointItem = (state: ReadTx, networkId: string, taskId: string): Assignment | undefined => {
-  const task = state.get("task", taskId);
-  if (task === undefined || !isAttached(task)) return undefined;
-  const attachment = attachmentTo(task, networkId);
-  const node = state.get("node", task.nodeId);
-  if (attachment === undefined || isLost(node)) return undefined;
+  const stored = state.get("task", taskId);
+  if (stored === undefined || !isAttached(stored)) return undefined;
+  const attachment = attachmentTo(stored, networkId);
+  const node = state.get("node", stored.nodeId);
+  if (attachment === undefined || isGone(node)) return undefined;
+  // A node that returns has used its revocable tasks all along, and they may be the only ones.
+  const task = isReady(node) ? beforeReplacement(stored) : stored;
   const network = state.get("network", networkId)?.spec;
   const { spansNodes } = driverProperties(network?.driver);
   const vtep = spansNodes ? (node?.status?.addr ?? "") : "";
   const accepts = network?.ingress ? isRunning(task) : acceptsByName(task, state.get("service", task.serviceId));
-  const served = accepts ? servedBy(state, networkId, task) : undefined;
+  const served = accepts && !isTakenForDead(node, taskId) ? servedBy(state, networkId, task) : undefined;
   if (vtep === "" && served === undefined) return undefined;
   const [ipv4, ipv6] = [withoutLength(attachment.ipv4), withoutLength(attachment.ipv6)];
   const endpoint = { networkId: "", taskId, nodeId: "", vtep, ipv4, ipv6, ...(served ?? NONE_SERVED) };
@@ -131,7 +134,7 @@ export const memberItem = (state: ReadTx, networkId: string, nodeId: string): As
   const network = state.get("network", networkId);
   // A new leader sends its first views before the allocator has moved the addresses of format 1.
   const address = node?.ingress ?? (network && listedAddress(network, nodeId));
-  if (node === undefined || address?.networkId !== networkId || isLost(node) || vtep === "") return undefined;
+  if (node === undefined || address?.networkId !== networkId || isGone(node) || vtep === "") return undefined;
   if (network !== undefined && isEncrypted(network) && encryptionObstacle(node.description) !== "") return undefined;
   const { ipv4, ipv6 } = address;
   const value = { networkId: "", taskId: "", nodeId, vtep, ipv4, ipv6, mac: "", ...NONE_SERVED };
@@ -162,7 +165,7 @@ export const peerItem = (state: ReadTx, networkId: string, nodeId: string): Assi
   if (network === undefined || !isEncrypted(network)) return undefined;
   const node = state.get("node", nodeId);
   const vtep = node?.status?.addr ?? "";
-  if (isLost(node) || vtep === "") return undefined;
+  if (isGone(node) || vtep === "") return undefined;
   const hasTasks = state.tasksOfNode(nodeId).some((task) => networksOfTask(task).includes(networkId));
   if (!hasTasks && memberItem(state, networkId, nodeId) === undefined) return undefined;
   const keys = (node?.description?.encryptionKeys ?? []).map((key) => ({ ...key, worn: false }));
@@ -213,7 +216,8 @@ const ownHostname = ({ serviceId, spec }: Task): string[] =>
  */
 export const taskNameItem = (state: ReadTx, networkId: string, taskId: string): Assignment | undefined => {
   const task = state.get("task", taskId);
-  if (task === undefined || !isRunning(task) || isLost(state.get("node", task.nodeId))) return undefined;
+  if (task === undefined || !isRunning(task) || isTakenForDead(state.get("node", task.nodeId), taskId))
+    return undefined;
   const attachment = attachmentTo(task, networkId);
   if (attachment === undefined || !hasOwnName(state, networkId, task)) return undefined;
   const value = {

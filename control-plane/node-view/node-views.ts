@@ -9,7 +9,7 @@ import { isOnMesh } from "#control-plane/state/keys.ts";
 import type { ReadTx, StateBatch, StateEvent } from "#control-plane/state/types.ts";
 import { NetworkItems } from "#proto/gen/dispatcher.ts";
 import type { Node, Service, Task } from "#proto/gen/types.ts";
-import { isLost } from "#proto/model/node.ts";
+import { isGone, isReady } from "#proto/model/node.ts";
 import { fileKey, type ShortKey, taskKey, type ViewItem, type ViewKey } from "#proto/node-view/keys.ts";
 import { createFaultItems, type RemainingMs } from "./fault-items.ts";
 import {
@@ -114,7 +114,7 @@ export const createNodeViews = (state: ReadTx, faultRemainingMs: RemainingMs = (
 
   let policies = new PolicyIndex(state);
 
-  /** The ingress network while published ports or routes need it. Every node that is not lost is on it. */
+  /** The ingress network while published ports or routes need it. Every node that is not gone is on it. */
   let mesh = meshOf(state, policies.hasAddresses);
 
   /** The items that all subscribed nodes have. */
@@ -166,7 +166,7 @@ export const createNodeViews = (state: ReadTx, faultRemainingMs: RemainingMs = (
   };
 
   const seeMesh = (seen: Seen, nodeId: string): void => {
-    const now = isLost(state.get("node", nodeId)) ? undefined : mesh;
+    const now = isGone(state.get("node", nodeId)) ? undefined : mesh;
     if (now === seen.mesh) return;
     if (now !== undefined) seen.networks.add(now);
     if (seen.mesh !== undefined) seen.networks.remove(seen.mesh);
@@ -442,6 +442,9 @@ const changesBackends = (service: Service, previous: Service | undefined): boole
 const changesKeys = (node: Node | undefined, previous: Node | undefined): boolean =>
   !sameData(node?.description?.encryptionKeys, previous?.description?.encryptionKeys);
 
-/** Checks whether other nodes reach the node's tasks at another address, or can't reach them any more. */
+/** Checks whether other nodes reach the node's tasks at another address, or may use others of them. */
 const changesEndpoints = (node: Node | undefined, previous: Node | undefined): boolean =>
-  isLost(node) !== isLost(previous) || node?.status?.addr !== previous?.status?.addr;
+  isGone(node) !== isGone(previous) ||
+  isReady(node) !== isReady(previous) ||
+  node?.status?.addr !== previous?.status?.addr ||
+  !sameData(node?.status?.silence, previous?.status?.silence);

@@ -12,7 +12,7 @@ import { existingCluster } from "#control-plane/operations/references.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import { overlayOptions } from "#net/model/driver-options.ts";
 import type { Cluster, Encryption, Node } from "#proto/gen/types.ts";
-import { isLost } from "#proto/model/node.ts";
+import { isGone, isLost } from "#proto/model/node.ts";
 import { nodeName } from "#proto/model/object-names.ts";
 
 /** After this time the keys are changed, if there is an encrypted network. */
@@ -25,9 +25,9 @@ export const encryptionOf = ({ encryption, meta }: Cluster): Encryption =>
 export const hasKey = (node: Node, epoch: number): boolean =>
   node.description?.encryptionKeys.some((key) => key.epoch === epoch) === true;
 
-/** Nodes that can encrypt and have not published a key for the next epoch yet. Nodes that are down are ignored. */
+/** Nodes that can encrypt and have not published a key for the next epoch yet. Nodes that are gone are ignored. */
 const nodesWithoutNextKey = (tx: ReadTx, { active, next }: Encryption): Node[] =>
-  [...tx.all("node")].filter((node) => !isLost(node) && hasKey(node, active) && !hasKey(node, next));
+  [...tx.all("node")].filter((node) => !isGone(node) && hasKey(node, active) && !hasKey(node, next));
 
 /**
  * Nodes can request new keys only after this time. A compromised one could otherwise keep all others busy with changes.

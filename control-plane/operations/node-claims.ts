@@ -7,6 +7,7 @@ import { blockOf, formatBlock } from "#net/ipam/prefix.ts";
 import { splitPrefix } from "#net/model/cidr.ts";
 import { driverProperties } from "#net/model/drivers.ts";
 import { type Node, NodeState } from "#proto/gen/types.ts";
+import { isGone } from "#proto/model/node.ts";
 import { nodeName } from "#proto/model/object-names.ts";
 
 const stateOf = (node: Node): NodeState => node.status?.state ?? NodeState.NODE_STATE_UNKNOWN;
@@ -35,7 +36,7 @@ export const claimAddress = (
         "Give this node another address with --advertise-addr. " +
           `If it replaces the other node, remove that one first (tsctl node rm ${other.id})`,
       );
-    if (stateOf(other) === NodeState.NODE_DOWN) continue;
+    if (isGone(other)) continue;
     const message = `its address ${addr} now belongs to node ${nodeId}`;
     tx.put("node", { ...other, status: { addr, state: NodeState.NODE_DOWN, message, since: ctx.now, left: false } });
   }

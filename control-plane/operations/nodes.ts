@@ -13,11 +13,12 @@ import {
   type NodeSpec,
   NodeState,
   NodeStatus,
+  type Silence,
   type Task,
   TaskStatus,
 } from "#proto/gen/types.ts";
 import { withLanAddresses } from "#proto/model/network.ts";
-import { isManager } from "#proto/model/node.ts";
+import { isGone, isManager, isReady, isSilent } from "#proto/model/node.ts";
 import { nodeName, specName } from "#proto/model/object-names.ts";
 import { coded } from "#proto/model/reasons.ts";
 import { hasEnded } from "#proto/model/task.ts";
@@ -89,6 +90,9 @@ export const expireRegistration = (
 
 const stateOf = (node: Node): NodeState => node.status?.state ?? NodeState.NODE_STATE_UNKNOWN;
 
+const absenceOf = ({ status }: Node): Pick<NodeStatus, "absentSince"> =>
+  status?.absentSince === undefined ? {} : { absentSince: status.absentSince };
+
 /**
  * Sets a node to ready when it opens a session, and stores its description and address. Also called when the
  * description changes during the session. `refused`: reported values that were dropped from the description, with the
@@ -107,7 +111,7 @@ export const applyNodeSession = (
   const node = resolveNode(tx, nodeId);
   const since = stateOf(node) === NodeState.NODE_READY ? (node.status?.since ?? ctx.now) : ctx.now;
   const addr = session.addr || (node.status?.addr ?? "");
-  const status = { state: NodeState.NODE_READY, message: "", addr, since, left: false };
+  const status = { state: NodeState.NODE_READY, message: "", addr, since, left: false, ...absenceOf(node) };
   let { description, refused } = node;
   if (session.description !== undefined) {
     const claim = claimHostname(tx, nodeId, addr, session.description.hostname);
@@ -146,7 +150,32 @@ const nextCertificatesSince = ({ certificatesSince, certificateShown }: Node, no
 export const setNodeState = (tx: Tx, ctx: WriteContext, nodeId: string, state: NodeState, message: string): void => {
   const node = tx.get("node", nodeId);
   if (node === undefined || stateOf(node) === state) return;
-  tx.put("node", { ...node, status: { ...NodeStatus.fromPartial(node.status ?? {}), state, message, since: ctx.now } });
+  const absence = isReady(node) ? { absentSince: node.status!.absentSince ?? ctx.now } : {};
+  const status = { ...NodeStatus.fromPartial(node.status ?? {}), ...absence, state, message, since: ctx.now };
+  tx.put("node", { ...node, status: { ...status, silence: undefined } });
+};
+
+/** What probes have found on a node whose agent is silent. */
+export type Surveyed = Omit<Silence, "since">;
+
+/**
+ * Stores what probes have found on a node that is down. Undefined: the node is gone.
+ * @param message if given, the node goes down now. Otherwise only silent nodes are changed
+ */
+export const setSilence = (
+  tx: Tx,
+  ctx: WriteContext,
+  nodeId: string,
+  found: Surveyed | undefined,
+  message?: string,
+): void => {
+  const known = tx.get("node", nodeId);
+  if (message === undefined ? !isSilent(known) : isGone(known)) return;
+  if (message !== undefined) setNodeState(tx, ctx, nodeId, NodeState.NODE_DOWN, message);
+  const node = tx.get("node", nodeId)!;
+  const former = node.status!.silence;
+  const silence = found && { ...found, since: former?.widespread === found.widespread ? former.since : ctx.now };
+  if (!sameData(silence, former)) tx.put("node", { ...node, status: { ...node.status!, silence } });
 };
 
 /**
@@ -156,7 +185,8 @@ export const setNodeState = (tx: Tx, ctx: WriteContext, nodeId: string, state: N
 export const leaveNode = (tx: Tx, ctx: WriteContext, nodeId: string): void => {
   setNodeState(tx, ctx, nodeId, NodeState.NODE_DOWN, "has left the cluster");
   const node = tx.get("node", nodeId);
-  if (node?.status !== undefined) tx.put("node", { ...node, status: { ...node.status, left: true } });
+  if (node?.status !== undefined)
+    tx.put("node", { ...node, status: { ...node.status, left: true, silence: undefined } });
 };
 
 /** Whether a status belongs to the task's current run, and does not go back in it. */

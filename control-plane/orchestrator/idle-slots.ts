@@ -8,6 +8,7 @@
 import { sameData } from "#base/same-data.ts";
 import type { Tx } from "#control-plane/state/types.ts";
 import { type Service, type Task, TaskState } from "#proto/gen/types.ts";
+import { isSilent } from "#proto/model/node.ts";
 import { isGlobal, isJob } from "#proto/model/service.ts";
 import { isAssigned, isLeaving, isRunning, isWanted } from "#proto/model/task.ts";
 import { isGivenUp } from "./needs-patience.ts";
@@ -32,6 +33,7 @@ const kindOf = (pass: Pass, slot: Slot, isUpToDate: boolean): IdleKind | undefin
   const [task] = slot.live;
   if (task?.desiredState !== TaskState.TASK_RUNNING || slot.live.length > 1) return undefined;
   if (isAssigned(task) && (isGivenUp(tx, task) || leavesNode(pass, task))) return undefined;
+  if (isSilent(tx.get("node", task.nodeId))) return undefined;
   if (slot.tasks.some((each) => isLeaving(each) || imageWaits?.has(each.id))) return undefined;
   if (isRunning(task) && isPastTrial(pass, slot)) return isOutdated(slot) ? "outdated" : "current";
   return isUpToDate && slot.tasks.length === 1 && task.moveTo === "" ? "new" : undefined;

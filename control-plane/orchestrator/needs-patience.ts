@@ -1,10 +1,10 @@
-// Which tasks of a silent host wait until it has missed its heartbeats (docs/design/lost-nodes.md).
+// Which tasks of a node that does not report may be replaced (docs/design/lost-nodes.md).
 import { nodeGroupOf } from "#control-plane/scheduler/same-node.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { Mount, Task } from "#proto/gen/types.ts";
-import { isDisconnected, isLost } from "#proto/model/node.ts";
+import { isDisconnected, isLost, isSilent, isTakenForDead } from "#proto/model/node.ts";
 import { isJob } from "#proto/model/service.ts";
-import { hasEnded, isStandalone } from "#proto/model/task.ts";
+import { hasEnded, isLive, isRunning, isStandalone } from "#proto/model/task.ts";
 
 const holdsData = ({ type, readOnly }: Mount): boolean => type === "volume" || (type === "bind" && !readOnly);
 
@@ -15,9 +15,27 @@ export const needsPatience = (state: Pick<ReadTx, "get">, task: Task): boolean =
     isJob(state.get("service", task.serviceId)?.spec) ||
     (task.spec?.container?.mounts ?? []).some(holdsData));
 
+const hasPins = ({ spec }: Task): boolean =>
+  spec?.networks.some(({ ipv4, ipv6, mac }) => ipv4.length + ipv6.length > 0 || mac !== "") ?? false;
+
+/** No other task of its slot may start on another node while this one may run. */
+export const isExclusive = (state: ReadTx, task: Task): boolean =>
+  needsPatience(state, task) || hasPins(task) || nodeGroupOf(state, task.serviceId) !== undefined;
+
 /** The task may be replaced although its node has not reported its end. */
 export const isGivenUp = (state: ReadTx, task: Task): boolean => {
   const node = state.get("node", task.nodeId);
+  if (isSilent(node))
+    return (
+      task.revocable !== undefined || isTakenForDead(node, task.id) || !(isRunning(task) || isExclusive(state, task))
+    );
   if (!isDisconnected(node)) return isLost(node);
   return task.fixedNodeId === "" && !needsPatience(state, task) && nodeGroupOf(state, task.serviceId) === undefined;
 };
+
+/** The task keeps its slot, although the agent of its node is silent. */
+export const isHeld = (state: ReadTx, task: Task): boolean =>
+  isSilent(state.get("node", task.nodeId)) && isLive(task) && !isGivenUp(state, task);
+
+/** A held task that may get a replacement. It serves until that runs, whatever the order of updates is. */
+export const isHeldReplica = (state: ReadTx, task: Task): boolean => isHeld(state, task) && !isExclusive(state, task);

@@ -218,23 +218,6 @@ describe("orchestrator", () => {
       expect(observed(cluster.state.get("task", old!.id)!)).to.equal(TaskState.TASK_ORPHANED);
     });
 
-    it("stops the old task when its node comes back", () => {
-      const cluster = createFakeCluster(8, 2);
-      deploy(cluster, "web", 2);
-      cluster.settle();
-      setNode(cluster, "n1", NodeState.NODE_DOWN);
-      cluster.settle();
-      setNode(cluster, "n1", NodeState.NODE_READY);
-      cluster.settle();
-      expect(running(cluster)).to.have.length(2);
-      expect(
-        cluster
-          .tasks()
-          .filter((task) => task.nodeId === "n1")
-          .map(observed),
-      ).to.deep.equal([TaskState.TASK_SHUTDOWN]);
-    });
-
     it("never starts a second task with the restart condition none", () => {
       const cluster = createFakeCluster(19, 2);
       deploy(cluster, "web", 2, { restart: { condition: RestartCondition.RESTART_NONE } });

@@ -11,6 +11,8 @@ import { endRun, startDueRun } from "./job-runs.ts";
 import type { OmittedSlots, Pass, TaskPass } from "./pass.ts";
 import { promote } from "./promote.ts";
 import { reapHistory, reapRemoved } from "./reap.ts";
+import { reclaim } from "./reclaim.ts";
+import { replaceHeld } from "./replace-held.ts";
 import { orphanTasks, restartTasks } from "./restart.ts";
 import { scale } from "./scale.ts";
 import { slotsOf } from "./slot.ts";
@@ -156,7 +158,7 @@ const orchestrateService = (id: string, outer: TaskPass): Pass | undefined => {
 };
 
 /** Run in this order. Each stage sees the writes of the earlier ones. */
-const STAGES: readonly ((pass: Pass) => void)[] = [drain, scale, update, endRun];
+const STAGES: readonly ((pass: Pass) => void)[] = [reclaim, drain, scale, update, replaceHeld, endRun];
 
 const endAll = ({ tx, tasks, isFull }: TaskPass): void => {
   for (const task of tasks()) {

@@ -3,7 +3,7 @@ import { repetitions } from "#base/testing/repetitions.ts";
 import { rebalance } from "#control-plane/operations/index.ts";
 import type { StateBatch } from "#control-plane/state/types.ts";
 import { TaskState, UpdateState } from "#proto/gen/types.ts";
-import { isLost } from "#proto/model/node.ts";
+import { isLost, isSilent } from "#proto/model/node.ts";
 import { hasEnded, isLeaving, isRunning } from "#proto/model/task.ts";
 import type { FakeCluster } from "./testing/fake-cluster.ts";
 import { createWalk } from "./testing/random-walk.ts";
@@ -11,14 +11,18 @@ import { createWalk } from "./testing/random-walk.ts";
 const SEEDS = repetitions(60);
 const STEPS = 400;
 
-/** A slot has at most one task that may run, or two with start-first during an update. */
-const checkSlots = (cluster: FakeCluster): void => {
+/** A slot has at most one task that may run, or two with start-first during an update. Those that were on a silent node come on top. */
+const checkSlots = (cluster: FakeCluster, unsupervised: Set<string>): void => {
+  for (const { id, nodeId } of cluster.state.all("task"))
+    if (isSilent(cluster.state.get("node", nodeId))) unsupervised.add(id);
   for (const [id, most] of [
     ["web", 1],
     ["db", 2],
     ["agent", 2],
   ] as const) {
-    const wanted = cluster.tasks(id).filter((task) => task.desiredState === TaskState.TASK_RUNNING && !hasEnded(task));
+    const wanted = cluster
+      .tasks(id)
+      .filter((task) => task.desiredState === TaskState.TASK_RUNNING && !hasEnded(task) && !unsupervised.has(task.id));
     for (const members of Map.groupBy(wanted, (task) => task.slot).values())
       expect(members.length, `${id}.${members[0]?.slot}`).to.be.at.most(most);
   }
@@ -32,6 +36,8 @@ const checkStarts = (batch: StateBatch, cluster: FakeCluster): void => {
     // Standalone containers have no slots.
     if (serviceId === "") continue;
     if (desiredState !== TaskState.TASK_RUNNING || event.previous?.desiredState === desiredState) continue;
+    // It has run all along.
+    if (event.previous?.revocable) continue;
     const leaving = cluster.tasks(serviceId).filter((task) => task.slot === slot && isLeaving(task));
     const known = leaving.filter((task) => !isLost(cluster.state.get("node", task.nodeId)));
     expect(known, `${id} starts before ${known[0]?.id} has ended`).to.deep.equal([]);
@@ -77,8 +83,9 @@ describe("orchestrator, random walks", () => {
   it(`reaches the desired state after any history and never runs a slot twice (${SEEDS} seeds)`, () => {
     for (let seed = 1; seed <= SEEDS; seed++) {
       try {
+        const unsupervised = new Set<string>();
         const { cluster, act, settle } = createWalk(seed, (batch, walked) => {
-          checkSlots(walked);
+          checkSlots(walked, unsupervised);
           checkStarts(batch, walked);
           checkLeaves(batch, walked);
         });

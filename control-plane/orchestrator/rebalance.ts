@@ -13,9 +13,11 @@ import type { ReadTx } from "#control-plane/state/types.ts";
 import { type Node, NodeAvailability, NodeState, RestartCondition, type Service, type Task } from "#proto/gen/types.ts";
 import { isDrained, isLost } from "#proto/model/node.ts";
 import { isGlobal, isJob } from "#proto/model/service.ts";
-import { isLive, isRunning } from "#proto/model/task.ts";
-import { nodeValue } from "#specs/constraint.ts";
+import { createdAt, isLive, isRebalanced, isRunning } from "#proto/model/task.ts";
 import { hostPorts } from "#specs/network/ports.ts";
+import { add, countMove, IMBALANCE, type Spread, spreadChange, spreadOf } from "./evenness.ts";
+import { isExclusive } from "./needs-patience.ts";
+import { isStartFirst } from "./takeover.ts";
 import { isUpdating } from "./update.ts";
 
 export type Move = { readonly task: Task; readonly from: Node; readonly to: Node };
@@ -32,12 +34,9 @@ export type Stay = {
 export type Plan = { readonly moves: readonly Move[]; readonly stays: readonly Stay[] };
 
 /** A service with tasks that can move. */
-type Group = {
+type Group = Spread & {
   readonly service: Service;
-  readonly preferences: readonly string[];
   readonly wanted: Wanted;
-  /** Live tasks by node, and by branch of the placement preferences. */
-  readonly counts: Map<string, number>;
   /**
    * Live tasks by node, including those that leave it. The tasks move in any order, so what one of them releases is not
    * available to others.
@@ -51,9 +50,6 @@ type Group = {
 };
 
 type Planned = { readonly group: Group; readonly to: Candidate };
-
-/** Nodes whose numbers of tasks differ by less than this are balanced. */
-const IMBALANCE = 2;
 
 /** The nodes that are not lost, by id. */
 const candidatesOf = (tx: ReadTx): Map<string, Candidate> => {
@@ -121,6 +117,44 @@ export const planEvacuation = (tx: ReadTx, nodeId: string, now: number): Move[] 
   return moves;
 };
 
+/**
+ * Plans to move tasks that were created while these nodes were absent to them, if their service gets more even by it. Only a
+ * service with the order start-first also moves to relieve a full node, because its only task would otherwise stop first.
+ */
+export const planRespread = (tx: ReadTx, returned: readonly Node[], now: number): Move[] => {
+  const since = Math.min(...returned.map(({ status }) => status!.absentSince!));
+  const mayMove = (task: Task): boolean =>
+    createdAt(task) >= since &&
+    isLive(task) &&
+    !isRebalanced(task) &&
+    task.spec?.restart?.condition !== RestartCondition.RESTART_NONE &&
+    !isExclusive(tx, task);
+  const serviceIds = new Set([...tx.all("task")].filter(mayMove).map(({ serviceId }) => serviceId));
+  if (serviceIds.size === 0) return [];
+  const nodes = candidatesOf(tx);
+  const targets = returned.filter(isOpen).map(({ id }) => nodes.get(id)!);
+  const planned = new Map<Task, Node>();
+  const moveOne = (group: Group, to: Candidate): boolean => {
+    const sources = [...group.movable].flatMap(([id, tasks]) => (tasks.length > 0 && nodes.get(id)) || []);
+    const change = ({ node }: Candidate): number => spreadChange(group, node, to.node);
+    const [from] = sources.filter((each) => each !== to).sort((a, b) => change(a) - change(b) || b.tasks - a.tasks);
+    if (from === undefined || !accepts(group, to)) return false;
+    const relieves = isStartFirst(group.service) && from.tasks - to.tasks >= IMBALANCE;
+    if (change(from) >= (relieves ? 1 : 0)) return false;
+    planned.set(apply({ group, to }, from), to.node);
+    return true;
+  };
+  for (const id of serviceIds) {
+    const service = tx.get("service", id);
+    const group = service && groupOf(tx, service, now, mayMove);
+    // The nodes take turns, the emptiest first.
+    let open = targets.toSorted((a, b) => a.tasks - b.tasks);
+    while (group !== undefined && open.length > 0) open = open.filter((to) => moveOne(group, to));
+  }
+  const moves = [...planned].map(([task, to]) => ({ task, from: nodes.get(task.nodeId)!.node, to }));
+  return moves.filter(({ from, to }) => from !== to);
+};
+
 const isOpen = ({ spec, status }: Node): boolean =>
   status?.state === NodeState.NODE_READY && (spec?.availability ?? NodeAvailability.ACTIVE) <= NodeAvailability.ACTIVE;
 
@@ -145,6 +179,8 @@ const whyTaskStays = (task: Task): string | undefined => {
   return volume && `the data of volume ${volume.source} is on this node`;
 };
 
+const canMove = (task: Task): boolean => whyTaskStays(task) === undefined;
+
 /** Appends to the list of a key. */
 const append = <T>(lists: Map<string, T[]>, key: string, item: T): void => {
   const list = lists.get(key);
@@ -152,26 +188,14 @@ const append = <T>(lists: Map<string, T[]>, key: string, item: T): void => {
   else list.push(item);
 };
 
-const add = (counts: Map<string, number>, key: string, change: number): void =>
-  void counts.set(key, (counts.get(key) ?? 0) + change);
-
-/**
- * The branches of the placement preferences to which a node belongs, outermost first. The last one is the node itself.
- */
-const branchesOf = ({ preferences }: Pick<Group, "preferences">, node: Node): string[] => {
-  let path = "";
-  return [...preferences.map((key) => (path += `${nodeValue(node, key)}\n`)), node.id];
-};
-
-const groupOf = (tx: ReadTx, service: Service, now: number): Group | undefined => {
+const groupOf = (tx: ReadTx, service: Service, now: number, mayMove = canMove): Group | undefined => {
   const spec = service.spec?.task;
   if (spec === undefined || service.pendingDelete || whyFixed(tx, service) !== undefined) return undefined;
   const tasks = tx.tasksOfService(service.id);
   const group: Group = {
     service,
-    preferences: spec.placement?.spread ?? [],
+    ...spreadOf(tx, service, tasks),
     wanted: requirementsOf(tx, spec, hostPorts(service.spec?.ports ?? []), isOnMesh(service)),
-    counts: new Map(),
     taken: new Map(),
     failing: failingNodes(tasks, service.specVersion, now),
     movable: new Map(),
@@ -180,28 +204,10 @@ const groupOf = (tx: ReadTx, service: Service, now: number): Group | undefined =
   for (const task of [...tasks].sort((a, b) => a.slot - b.slot)) {
     const node = tx.get("node", task.nodeId);
     if (!isLive(task) || node === undefined) continue;
-    for (const branch of branchesOf(group, node)) add(group.counts, branch, 1);
     add(group.taken, node.id, 1);
-    if (whyTaskStays(task) === undefined) append(group.movable, node.id, task);
+    if (mayMove(task)) append(group.movable, node.id, task);
   }
   return group.movable.size === 0 ? undefined : group;
-};
-
-/**
- * How a move changes the spread of a service: negative if it becomes more even, positive if it becomes less even. An
- * outer placement preference is more important than the inner ones, and these are more important than single nodes.
- */
-const spreadChange = (group: Group, from: Node, to: Node): number => {
-  const { counts, preferences } = group;
-  const count = (branch: string | undefined): number => counts.get(branch!) ?? 0;
-  if (preferences.length === 0) return count(to.id) + 1 - count(from.id);
-  const left = branchesOf(group, from);
-  const entered = branchesOf(group, to);
-  for (const [i, branch] of left.entries()) {
-    const change = branch === entered[i] ? 0 : count(entered[i]) + 1 - count(branch);
-    if (change !== 0) return change;
-  }
-  return 0;
 };
 
 /** The first filter of the scheduler that does not accept the node for another task of the service. */
@@ -250,8 +256,7 @@ const nextMove = (present: ReadonlySet<Group>, from: Candidate, targets: readonl
 /** Counts a move in the measures of both nodes. @return the task that moves */
 const apply = ({ group, to }: Planned, from: Candidate): Task => {
   const task = group.movable.get(from.node.id)!.pop()!;
-  for (const branch of branchesOf(group, from.node)) add(group.counts, branch, -1);
-  for (const branch of branchesOf(group, to.node)) add(group.counts, branch, 1);
+  countMove(group, from.node, to.node);
   add(group.taken, to.node.id, 1);
   append(group.movable, to.node.id, task);
   from.tasks--;

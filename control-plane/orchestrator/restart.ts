@@ -3,7 +3,7 @@
 // spec.
 
 import { type Node, NodeAvailability, RestartCondition, type Task, TaskState, TaskStatus } from "#proto/gen/types.ts";
-import { isLost } from "#proto/model/node.ts";
+import { isGone, isSilent } from "#proto/model/node.ts";
 import { countedAttempts, mayRestart, withAnotherAttempt } from "#proto/model/restart-attempts.ts";
 import { byAge, createdAt, hasEnded, isAssigned, isLive, isWanted, observed } from "#proto/model/task.ts";
 import { errorFields, taskError } from "#proto/model/task-error.ts";
@@ -11,7 +11,7 @@ import { matchesConstraints } from "#specs/constraint.ts";
 import { isGivenUp } from "./needs-patience.ts";
 import type { Pass, TaskPass } from "./pass.ts";
 import { yieldsTo } from "./takeover.ts";
-import { createTask, endTask } from "./write-task.ts";
+import { createTask, endRevocably, endTask } from "./write-task.ts";
 
 /** The restart delay grows up to this time while a task is rejected again and again. */
 export const MAX_BACKOFF_MS = 5 * 60_000;
@@ -19,13 +19,13 @@ export const MAX_BACKOFF_MS = 5 * 60_000;
 /** A task on a node that is down for this long becomes ORPHANED and its addresses are released. Swarm uses 24 h too. */
 export const ORPHAN_AFTER_MS = 24 * 3_600_000;
 
-/** Sets tasks to ORPHANED if no agent will report their end: the node was removed, or has been down for a day. */
+/** Sets tasks to ORPHANED if no agent will report their end: the node was removed, or has been gone for a day. */
 export const orphanTasks = ({ tx, ctx, tasks, isFull, wake }: TaskPass): void => {
   for (const task of tasks()) {
     if (isFull()) return;
     if (!isAssigned(task) || hasEnded(task)) continue;
     const node = tx.get("node", task.nodeId);
-    if (!isLost(node)) continue;
+    if (!isGone(node)) continue;
     const givenUpAt = node === undefined ? ctx.now : (node.status?.since ?? 0) + ORPHAN_AFTER_MS;
     if (givenUpAt > ctx.now) {
       wake(givenUpAt);
@@ -48,7 +48,8 @@ export const restartTasks = (pass: Pass): void => {
       const orphaned = observed(task) === TaskState.TASK_ORPHANED;
       const lost = isGivenUp(pass.tx, task);
       if (hasEnded(task) && !orphaned) handleEnd(pass, task, members);
-      else if (orphaned || lost || !mayStay(task, node)) evict(pass, task, members, lost && !orphaned);
+      else if (orphaned || lost || !(isSilent(node) || mayStay(task, node)))
+        evict(pass, task, members, lost && !orphaned);
     }
   }
 };
@@ -104,7 +105,8 @@ const evict = (pass: Pass, task: Task, members: readonly Task[], nodeLost: boole
   const once = task.spec?.restart?.condition === RestartCondition.RESTART_NONE;
   if (once && nodeLost) return;
   const replace = !once && task.fixedNodeId === "" && isNeeded(pass, task, members);
-  endTask(tx, task, once && hasEnded(task) ? TaskState.TASK_COMPLETE : TaskState.TASK_SHUTDOWN);
+  if (nodeLost) endRevocably(tx, task);
+  else endTask(tx, task, once && hasEnded(task) ? TaskState.TASK_COMPLETE : TaskState.TASK_SHUTDOWN);
   if (replace) createTask(tx, ctx, service, task.slot, { from: task });
 };
 

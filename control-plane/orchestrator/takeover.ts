@@ -3,6 +3,7 @@
 import { type Service, type Task, UpdateOrder, UpdateState } from "#proto/gen/types.ts";
 import { isDrained, isLost } from "#proto/model/node.ts";
 import { isAssigned, isRebalanced } from "#proto/model/task.ts";
+import { isHeldReplica } from "./needs-patience.ts";
 import type { Pass } from "./pass.ts";
 import { isCurrent } from "./slot.ts";
 
@@ -20,10 +21,11 @@ export const leavesNode = ({ tx }: Pick<Pass, "tx">, task: Task): boolean => {
 
 /**
  * Checks whether `old` keeps running only until `task` or its replacement runs. That is the case if `old` moves to
- * another node, or an update is in progress. After a paused update the old task stays.
+ * another node, its agent is silent, or an update is in progress. After a paused update the old task stays.
  */
 export const yieldsTo = (pass: Pass, old: Task, task: Task): boolean => {
   const { service } = pass;
+  if (isHeldReplica(pass.tx, old)) return true;
   if (!isStartFirst(service)) return false;
   const updating = service.updateStatus?.state === UpdateState.UPDATE_UPDATING;
   return leavesNode(pass, old) || (updating && isCurrent(pass, task) && !isCurrent(pass, old));

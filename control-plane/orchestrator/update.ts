@@ -20,11 +20,12 @@ import {
   UpdateState,
 } from "#proto/gen/types.ts";
 import { isLost } from "#proto/model/node.ts";
-import { objectName } from "#proto/model/object-names.ts";
+import { nodeNameOr, objectName } from "#proto/model/object-names.ts";
 import { isJob, isRollback } from "#proto/model/service.ts";
 import { changedAt, createdAt, isAssigned, isLive, isRunning, observed } from "#proto/model/task.ts";
 import { matchesPlacement, platformsText } from "#specs/constraint.ts";
 import { withoutLiveSettings } from "#specs/policy/live-settings.ts";
+import { isHeld, isHeldReplica } from "./needs-patience.ts";
 import type { ImageWait, Pass } from "./pass.ts";
 import { previousOnPresentNetworks } from "./present-networks.ts";
 import { endedByItself } from "./restart.ts";
@@ -75,11 +76,20 @@ export const update = (pass: Pass): void => {
   for (const slot of withoutImage) failed.add(slot);
   const imageError = withoutImage[0] && imageWaitOf(pass, withoutImage[0])!.error;
   const reason = haltReason(pass, config, slots, failed, imageError);
-  if (reason === undefined && !isRollback(state)) running = setMessage(pass, running, imageError ?? "");
+  const waits = outdated.map((slot) => agentWaitOf(pass, slot));
+  const message = imageError ?? waits.find((wait) => wait !== undefined) ?? "";
+  if (reason === undefined && !isRollback(state)) running = setMessage(pass, running, message);
+  const possible = outdated.filter((_, i) => waits[i] === undefined);
   if (reason !== undefined) haltOrRollBack(pass, running, config, reason);
-  else if (outdated.length > 0) updateSlots(pass, config, slots, outdated, failed);
+  else if (outdated.length > 0) updateSlots(pass, config, slots, possible, failed);
   else if (slots.toSorted(byNumber).every((slot) => failed.has(slot) || isStable(pass, slot, config.monitorMs)))
     complete(pass, running, isRollback(state));
+};
+
+/** Why a slot can't be updated now: its task must end first, and nobody can stop it. */
+const agentWaitOf = ({ tx }: Pass, slot: Slot): string | undefined => {
+  const task = slot.live.find((each) => isHeld(tx, each) && !isHeldReplica(tx, each));
+  return task && `${task.name} waits for the agent of ${nodeNameOr(tx.get("node", task.nodeId), task.nodeId)}`;
 };
 
 /** An update or rollback is in progress, or was paused. */
@@ -140,7 +150,8 @@ const noPlacementReason = ({ tx, service }: Pass): string | undefined => {
 
 /**
  * Leaves one task per slot. Outdated tasks stop as soon as a current one exists or, with start-first, runs. Of several
- * current tasks only one stays, preferably one that runs. Tasks that move to other nodes are left to `drain`.
+ * current tasks only one stays, preferably one that runs. Tasks that move to other nodes are left to `drain`, and replicas on
+ * silent nodes to `replaceHeld`.
  */
 const endDuplicates = (pass: Pass, slot: Slot, config: UpdateConfig): void => {
   const { tx } = pass;
@@ -150,11 +161,11 @@ const endDuplicates = (pass: Pass, slot: Slot, config: UpdateConfig): void => {
     return;
   }
   const current = slot.live.filter((task) => isCurrent(pass, task));
-  const old = slot.live.filter((task) => !current.includes(task));
+  const old = slot.live.filter((task) => !current.includes(task) && !isHeldReplica(tx, task));
   const ready = config.order !== UpdateOrder.START_FIRST || current.some(isRunning);
   if (current.length > 0 && ready) for (const task of old) endTask(tx, task, TaskState.TASK_SHUTDOWN);
   const [, ...duplicates] = current
-    .filter((task) => !leavesNode(pass, task))
+    .filter((task) => !leavesNode(pass, task) && !isHeldReplica(tx, task))
     .sort((a, b) => Number(isRunning(b)) - Number(isRunning(a)) || createdAt(a) - createdAt(b));
   for (const task of duplicates) endTask(tx, task, TaskState.TASK_SHUTDOWN);
   for (const task of current) if (!duplicates.includes(task)) adoptSpec(pass, task);
@@ -210,7 +221,7 @@ const updateSlots = (
   for (const slot of [...down, ...up.slice(0, free)]) {
     if (pass.isFull()) return;
     if (imageWaitOf(pass, slot) !== undefined) continue;
-    const kept = config.order === UpdateOrder.START_FIRST ? slot.live.find(isRunning) : undefined;
+    const kept = slot.live.find(config.order === UpdateOrder.START_FIRST ? isRunning : (task) => isHeld(tx, task));
     const replaced = slot.tasks.filter((task) => isFinal(task) || (isLive(task) && task !== kept));
     for (const task of replaced) endTask(tx, task, TaskState.TASK_SHUTDOWN);
     const replacesRunning = replaced.some((task) => isLive(task) && (isRunning(task) || isPendingReplacement(task)));

@@ -1,11 +1,12 @@
-// The orchestrator creates tasks and changes their desired state only here. A desired state never decreases.
+// The orchestrator creates tasks and changes their desired state only here. A desired state never decreases, except that of
+// a revocable task.
 
 import { getsUserNamespace } from "#control-plane/scheduler/user-namespaces.ts";
 import type { Tx, WriteContext } from "#control-plane/state/types.ts";
 import { type Service, Task, TaskState, TaskStatus } from "#proto/gen/types.ts";
 import { STACK_LABEL, specName } from "#proto/model/object-names.ts";
 import { isJob } from "#proto/model/service.ts";
-import { isAssigned } from "#proto/model/task.ts";
+import { beforeReplacement, isAssigned, observed } from "#proto/model/task.ts";
 import { withoutLiveSettings } from "#specs/policy/live-settings.ts";
 
 /** The task starts at `startAfter` (ms) at the earliest. With `ahead` the agent prepares its container before that. */
@@ -78,3 +79,13 @@ export const endTask = (
   if (!isAssigned(task)) tx.delete("task", task.id);
   else if (task.desiredState < desired) tx.put("task", { ...task, desiredState: desired });
 };
+
+/** Ends a task whose node can't be told. If it has started, reclaim.ts may keep it when the node returns. */
+export const endRevocably = (tx: Tx, task: Task): void => {
+  const revocable = observed(task) >= TaskState.TASK_STARTING;
+  endTask(tx, { ...task, revocable }, TaskState.TASK_SHUTDOWN);
+};
+
+/** Decides whether a revocable task goes on or stops. */
+export const settleRevocable = (tx: Tx, task: Task, isKept: boolean): void =>
+  tx.put("task", isKept ? beforeReplacement(task) : { ...task, revocable: false });

@@ -2,7 +2,7 @@
 
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { type Service, Task } from "#proto/gen/types.ts";
-import { isDrained, isLost } from "#proto/model/node.ts";
+import { isDrained, isGone } from "#proto/model/node.ts";
 import { objectName } from "#proto/model/object-names.ts";
 import { isLive } from "#proto/model/task.ts";
 import { matchesPlacement } from "#specs/constraint.ts";
@@ -55,7 +55,7 @@ export const nodesOfGroup = (
   const followTasks = (services: readonly Service[]): void => {
     const tasks = services.flatMap(({ id }) => tx.tasksOfService(id).filter(isLive));
     const used = new Set(tasks.map(({ nodeId }) => nodeId));
-    narrow(({ node }) => used.has(node.id) && !isDrained(node) && !isLost(node));
+    narrow(({ node }) => used.has(node.id) && !isDrained(node) && !isGone(node));
   };
   for (const { spec } of [own, ...others]) narrow(({ node }) => matchesPlacement(node, spec?.task?.placement));
   followTasks(others);

@@ -17,6 +17,7 @@ import { type Candidate, candidateOf, countForService, countLive, hash, reserve 
 import { Candidates } from "./candidates.ts";
 import { available, countingFilters, type Filter, fixedFilters, missingImages, type Wanted } from "./filters.ts";
 import { obstacleOf } from "./obstacle.ts";
+import { waitForReturns } from "./returning-nodes.ts";
 import { type NodeGroup, nodeGroupOf, nodesOfGroup } from "./same-node.ts";
 import { spread } from "./spread.ts";
 import { getsUserNamespace } from "./user-namespaces.ts";
@@ -28,6 +29,8 @@ export type Scope = {
   readonly only?: readonly Node[];
   /** Asked after each task. Ends the run if it returns true. */
   readonly isOver?: () => boolean;
+  /** Called if tasks are left without a node until this time (ms), see returning-nodes.ts. */
+  readonly retryAt?: (at: number) => void;
 };
 
 /**
@@ -38,7 +41,7 @@ export type Scope = {
 export const schedule = (
   tx: Tx,
   ctx: WriteContext,
-  { tasks, only, isOver }: Scope,
+  { tasks, only, isOver, retryAt }: Scope,
   known = new Candidates(),
 ): string[] => {
   const waiting: Task[] = [];
@@ -56,10 +59,19 @@ export const schedule = (
       : `${task.serviceId}/${task.specVersion}/${task.userNamespace}/${JSON.stringify(task.ports)}`,
   );
   const left = new Set(waiting.map(({ id }) => id));
+  const waitOf = waitForReturns(tx, nodes, ctx.now);
   for (const group of groups.values()) {
-    countForService(known.byId, tx, group[0]!, ctx.now);
-    const allowed = withGroup(tx, allowedNodes(tx, group[0]!, nodes), tied.get(group[0]!.serviceId));
-    for (const id of placeGroup(tx, ctx, allowed, group, (taskId, nodeId) => known.placed(taskId, nodeId))) {
+    const first = group[0]!;
+    countForService(known.byId, tx, first, ctx.now);
+    const allowed = withGroup(tx, allowedNodes(tx, first, nodes), tied.get(first.serviceId));
+    const wait = waitOf(group, () => {
+      const wanted = first.spec && requirementsOfTask(tx, first, first.spec);
+      return wanted ? allowed.nodes.filter((node) => refusalOf(node, wanted) === undefined) : [];
+    });
+    if (wait.tasks.size > 0) retryAt?.(wait.until);
+    for (const { id } of wait.tasks) left.delete(id);
+    const due = group.filter((task) => !wait.tasks.has(task));
+    for (const id of placeGroup(tx, ctx, allowed, due, (taskId, nodeId) => known.placed(taskId, nodeId))) {
       left.delete(id);
       if (isOver?.()) return [...left];
     }

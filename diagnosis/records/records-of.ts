@@ -67,6 +67,7 @@ export const nodeRecord = (node: Node): NodeRecord => {
     state: nodeState(node),
     isReady: isReady(node),
     problem: problemOf(node),
+    ...(status?.silence && { silence: status.silence.hostAnswers ? "host answers" : "unproven" }),
     since: status?.since ?? 0,
     address: status?.addr ?? "",
     agent: description?.engineVersion ?? "",

@@ -38,6 +38,8 @@ export type NodeRecord = {
   readonly isReady: boolean;
   /** Why the node is not ready, or which components of its agent fail. */
   readonly problem: string;
+  /** Set while the node is down, but its containers may still serve. "unproven": a loss of its host is not certain. */
+  readonly silence?: "host answers" | "unproven";
   /** ms; last change of the state */
   readonly since: number;
   readonly address: string;

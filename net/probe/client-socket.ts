@@ -12,6 +12,8 @@ export type SocketOptions = {
   /** Routing rules and firewalls can select packets by the user of their socket. Default: that of this process. */
   readonly owner?: Owner | undefined;
   readonly sourcePort?: number | undefined;
+  /** Default: the kernel chooses the address. */
+  readonly sourceAddress?: string | undefined;
 };
 
 // Both change only the calling thread, and return the previous id.
@@ -38,17 +40,17 @@ export const clientSocket = (
   netnsPath: string | null,
   protocol: "tcp" | "udp",
   target: string,
-  { owner, sourcePort = 0 }: SocketOptions,
+  { owner, sourcePort = 0, sourceAddress }: SocketOptions,
 ): number => {
   const what = `open a socket for ${target}`;
   const isV6 = target.includes(":");
   const type = protocol === "tcp" ? c.SOCK_STREAM : c.SOCK_DGRAM;
   const fd = withNetns(netnsPath, () => openAs(owner, () => call(what, c.socket(isV6 ? c.AF_INET6 : c.AF_INET, type))));
   // bind(2) runs out of ports earlier than connect(2), which can use one port for several targets.
-  if (protocol === "tcp" && sourcePort === 0) return highFd(fd);
+  if (protocol === "tcp" && sourcePort === 0 && !sourceAddress) return highFd(fd);
   setUpFd(fd, () => {
     if (protocol === "tcp") call(what, c.setOption(fd, c.SOL_SOCKET, SO_REUSEADDR, 1));
-    const source = sockaddr(isV6 ? "::" : "0.0.0.0", sourcePort);
+    const source = sockaddr(sourceAddress || (isV6 ? "::" : "0.0.0.0"), sourcePort);
     call(what, libc.bind(fd, source, source.length));
   });
   return highFd(fd);

@@ -74,7 +74,8 @@ const sendersWith = ({ tables, logger }: ProberOptions): Partial<Record<ProbeKin
   [ProbeKind.PROBE_TCP]: async (place, probe, address, hold) => {
     if (probe.dialogue?.httpsCaPem !== undefined) return probeHttps(place, probe, address);
     const { netnsPath, owner } = place;
-    const result = await probeTcp(netnsPath, { ...probe, address, httpHost: probe.target, hold, owner });
+    const sourceAddress = probe.station?.source;
+    const result = await probeTcp(netnsPath, { ...probe, address, httpHost: probe.target, hold, owner, sourceAddress });
     return { ...result, uid: owner?.uid };
   },
   [ProbeKind.PROBE_UDP]: async ({ netnsPath, owner }, { port, timeoutMs, sourcePort, dnsName }, address) => {
@@ -82,8 +83,8 @@ const sendersWith = ({ tables, logger }: ProberOptions): Partial<Record<ProbeKin
     const result = await probeUdp(netnsPath, address, port, timeoutMs, { owner, sourcePort, question });
     return { ...result, uid: owner?.uid };
   },
-  [ProbeKind.PROBE_PING]: ({ netnsPath }, { timeoutMs, sourcePort }, address) =>
-    probePing(netnsPath, address, timeoutMs, "", sourcePort),
+  [ProbeKind.PROBE_PING]: ({ netnsPath }, { timeoutMs, sourcePort, station }, address) =>
+    probePing(netnsPath, address, timeoutMs, station?.source, sourcePort),
   [ProbeKind.PROBE_SERIES]: probeSeries,
   [ProbeKind.PROBE_ARRIVAL]: ({ netnsPath }, probe, address) =>
     probeArrival({ netnsPath, tables, logger }, probe, address),
@@ -113,15 +114,15 @@ export const createProber = (options: ProberOptions): Prober => {
     if (Math.max(probe.port, probe.sourcePort ?? 0) > 65_535)
       throw new TswarmError("invalid", "the last port is 65535");
     if (probe.sourcePort === 0 && !probe.series && !probe.arrival) probe.sourcePort = untracedFlow();
-    const place = isProxyId(probe.taskId) ? placeOfProxy(runDir, probe.taskId) : placeOf(tasks, probe.taskId);
+    const own = isProxyId(probe.taskId) ? placeOfProxy(runDir, probe.taskId) : placeOf(tasks, probe.taskId);
+    const vni = probe.station?.vni;
+    const place = vni ? { ...own, netnsPath: netnsPathOf(runDir, overlayNs(vni)) } : own;
     if (policy && probe.kind === ProbeKind.PROBE_DENIAL) return policy.received(probe);
     const lookUp = (how: Reader): Promise<Result> =>
       policy?.lookUp(probe, () => how(place, probe)) ?? how(place, probe);
     if (probe.kind === ProbeKind.PROBE_RESOLVE) return lookUp(examineClient);
     const read = READERS[probe.kind];
-    const vni = probe.station?.vni;
-    if (read !== undefined)
-      return read(vni ? { ...place, netnsPath: netnsPathOf(runDir, overlayNs(vni)) } : place, probe);
+    if (read !== undefined) return read(place, probe);
     const send = senders[probe.kind];
     if (send === undefined) throw new TswarmError("unsupported", "the agent of this node is too old for this probe");
     const found = isIP(probe.target) === 0 ? await lookUp(addressesFor) : { addresses: [probe.target] };

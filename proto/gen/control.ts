@@ -1760,7 +1760,10 @@ export interface Probe {
   /** TCP: also send a GET request for this path */
   httpPath: string;
   series?: Series | undefined;
-  arrival?: Arrival | undefined;
+  arrival?:
+    | Arrival
+    | undefined;
+  /** PROBE_TCP and PROBE_PING use only its `vni` and `source` */
   station?:
     | StationQuery
     | undefined;

@@ -461,6 +461,24 @@ export interface NodeStatus {
   since: number;
   /** the node has left the cluster and will not return with this id */
   left: boolean;
+  /** the node is down, but its containers may still serve */
+  silence?:
+    | Silence
+    | undefined;
+  /** ms; when it stopped being ready. It stays after its return, until the tasks that were placed meanwhile are spread again */
+  absentSince?: number | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** What other nodes find when they probe a node whose agent is silent. */
+export interface Silence {
+  hostAnswers: boolean;
+  /** ids of its tasks that were probed and don't answer */
+  silentTasks: string[];
+  /** most nodes are silent. The fault may be the leader's, so no missing answer is a proof */
+  widespread: boolean;
+  /** ms; when the node went down, or when `widespread` last changed */
+  since: number;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1116,7 +1134,11 @@ export interface ServiceSpec {
   dockerSettings?: string | undefined;
   routes: Route[];
   /** how virtual IPs and published ports choose a task: "client-ip" or "local-first"; absent: at random */
-  loadBalancing?: string | undefined;
+  loadBalancing?:
+    | string
+    | undefined;
+  /** replicas that still answer are replaced when their node has been down for this long; absent: 5 minutes */
+  silentNodeMs?: number | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1406,6 +1428,13 @@ export interface Task {
   userNamespace?: boolean | undefined;
   denials?:
     | RecordedDenials
+    | undefined;
+  /**
+   * Present if it was replaced while its node could not be told. While it is true, the node is told to keep it running, and the
+   * managers decide at the node's return which task stays.
+   */
+  revocable?:
+    | boolean
     | undefined;
   /** why the managers have refused the last start of a standalone container */
   startRefusal?:
@@ -3838,6 +3867,12 @@ export const NodeStatus: MessageFns<NodeStatus> = {
     if (message.left !== false) {
       writer.uint32(40).bool(message.left);
     }
+    if (message.silence !== undefined) {
+      Silence.encode(message.silence, writer.uint32(162).fork()).join();
+    }
+    if (message.absentSince !== undefined) {
+      writer.uint32(168).uint64(message.absentSince);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -3902,6 +3937,22 @@ export const NodeStatus: MessageFns<NodeStatus> = {
             message.left = reader.bool();
             continue;
           }
+          case 20: {
+            if (tag !== 162) {
+              break;
+            }
+
+            message.silence = Silence.decode(reader, reader.uint32());
+            continue;
+          }
+          case 21: {
+            if (tag !== 168) {
+              break;
+            }
+
+            message.absentSince = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3936,6 +3987,121 @@ export const NodeStatus: MessageFns<NodeStatus> = {
     message.addr = object.addr ?? "";
     message.since = object.since ?? 0;
     message.left = object.left ?? false;
+    message.silence = (object.silence !== undefined && object.silence !== null)
+      ? Silence.fromPartial(object.silence)
+      : undefined;
+    message.absentSince = object.absentSince ?? undefined;
+    return message;
+  },
+};
+
+function createBaseSilence(): Silence {
+  return { hostAnswers: false, silentTasks: [], widespread: false, since: 0 };
+}
+
+export const Silence: MessageFns<Silence> = {
+  encode(message: Silence, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.hostAnswers !== false) {
+      writer.uint32(8).bool(message.hostAnswers);
+    }
+    for (const v of message.silentTasks) {
+      writer.uint32(18).string(v!);
+    }
+    if (message.widespread !== false) {
+      writer.uint32(24).bool(message.widespread);
+    }
+    if (message.since !== 0) {
+      writer.uint32(32).uint64(message.since);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Silence {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseSilence();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.hostAnswers = reader.bool();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.silentTasks.push(reader.string());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.widespread = reader.bool();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.since = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<Silence>): Silence {
+    return Silence.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<Silence>): Silence {
+    const message = createBaseSilence();
+    message.hostAnswers = object.hostAnswers ?? false;
+    message.silentTasks = object.silentTasks?.map((e) => e) || [];
+    message.widespread = object.widespread ?? false;
+    message.since = object.since ?? 0;
     return message;
   },
 };
@@ -10432,6 +10598,9 @@ export const ServiceSpec: MessageFns<ServiceSpec> = {
     if (message.loadBalancing !== undefined) {
       writer.uint32(122).string(message.loadBalancing);
     }
+    if (message.silentNodeMs !== undefined) {
+      writer.uint32(128).uint64(message.silentNodeMs);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -10568,6 +10737,14 @@ export const ServiceSpec: MessageFns<ServiceSpec> = {
             message.loadBalancing = reader.string();
             continue;
           }
+          case 16: {
+            if (tag !== 128) {
+              break;
+            }
+
+            message.silentNodeMs = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -10619,6 +10796,7 @@ export const ServiceSpec: MessageFns<ServiceSpec> = {
     message.dockerSettings = object.dockerSettings ?? undefined;
     message.routes = object.routes?.map((e) => Route.fromPartial(e)) || [];
     message.loadBalancing = object.loadBalancing ?? undefined;
+    message.silentNodeMs = object.silentNodeMs ?? undefined;
     return message;
   },
 };
@@ -12534,6 +12712,9 @@ export const Task: MessageFns<Task> = {
     if (message.denials !== undefined) {
       RecordedDenials.encode(message.denials, writer.uint32(570).fork()).join();
     }
+    if (message.revocable !== undefined) {
+      writer.uint32(576).bool(message.revocable);
+    }
     if (message.startRefusal !== undefined) {
       writer.uint32(322).string(message.startRefusal);
     }
@@ -12828,6 +13009,14 @@ export const Task: MessageFns<Task> = {
             message.denials = RecordedDenials.decode(reader, reader.uint32());
             continue;
           }
+          case 72: {
+            if (tag !== 576) {
+              break;
+            }
+
+            message.revocable = reader.bool();
+            continue;
+          }
           case 40: {
             if (tag !== 322) {
               break;
@@ -12916,6 +13105,7 @@ export const Task: MessageFns<Task> = {
     message.denials = (object.denials !== undefined && object.denials !== null)
       ? RecordedDenials.fromPartial(object.denials)
       : undefined;
+    message.revocable = object.revocable ?? undefined;
     message.startRefusal = object.startRefusal ?? undefined;
     message.serviceTraits = (object.serviceTraits !== undefined && object.serviceTraits !== null)
       ? ServiceTraits.fromPartial(object.serviceTraits)

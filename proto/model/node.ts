@@ -44,10 +44,25 @@ export const diskWarningText = (warning: DiskWarning | undefined): string => {
 };
 
 /**
- * The node was removed or is down, so nobody knows what runs there. A node that is unknown or disconnected is not lost.
+ * The node was removed or is down, so nobody supervises what runs there. A node that is unknown or disconnected is not lost.
  */
 export const isLost = (node: Node | undefined): boolean =>
   node === undefined || node.status?.state === NodeState.NODE_DOWN;
+
+/** The node is down, but its containers may still serve. */
+export const isSilent = (node: Pick<Node, "status"> | undefined): boolean => node?.status?.silence !== undefined;
+
+/** The node is lost with its containers, so no packets are sent to it. */
+export const isGone = (node: Node | undefined): boolean => isLost(node) && !isSilent(node);
+
+/** The task of this node counts as ended, although its agent has not said so. */
+export const isTakenForDead = (node: Node | undefined, taskId: string): boolean => {
+  const silence = node?.status?.silence;
+  return silence === undefined ? isLost(node) : !silence.widespread && silence.silentTasks.includes(taskId);
+};
+
+/** The node is ready again after an absence, and the tasks that were placed meanwhile are not spread again yet. */
+export const hasReturned = (node: Node): boolean => isReady(node) && node.status!.absentSince !== undefined;
 
 /** Other nodes can't reach its host, but it has not missed its heartbeats yet. */
 export const isDisconnected = (node: Node | undefined): boolean => node?.status?.state === NodeState.NODE_DISCONNECTED;

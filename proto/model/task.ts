@@ -76,8 +76,16 @@ export const isStartingUp = (status: TaskStatus | undefined): boolean =>
 export const acceptsByName = (task: Task, service: Pick<Service, "acceptsWhileStarting"> | undefined): boolean =>
   isRunning(task) || (service?.acceptsWhileStarting === true && isWanted(task) && isStartingUp(task.status));
 
+/** The task was replaced while its node could not be told, and may still be kept when the node returns. */
+export const isRevocable = (task: Task): boolean =>
+  task.revocable === true && task.desiredState === TaskState.TASK_SHUTDOWN && !hasEnded(task);
+
+/** A revocable task as it was before it was replaced. Other tasks stay the same. */
+export const beforeReplacement = (task: Task): Task =>
+  isRevocable(task) ? { ...task, desiredState: TaskState.TASK_RUNNING, revocable: undefined } : task;
+
 /** The nodes must stop sending connections to the task. */
-export const needsDrain = (task: Task): boolean => isLeaving(task) || isWithdrawn(task.status);
+export const needsDrain = (task: Task): boolean => (isLeaving(task) && !isRevocable(task)) || isWithdrawn(task.status);
 
 /** The task waits for addresses or a node. */
 export const isUnplaced = (task: Task): boolean => observed(task) < TaskState.TASK_ASSIGNED;

@@ -219,6 +219,16 @@ const networking: readonly Setting[] = [
     docker: "not available in Docker",
     check: atMostOneDay,
   }),
+  setting("silentNodeMs", duration, {
+    service: "--silent-node-timeout",
+    stack: "x-silent-node-timeout",
+    title: "Silent node timeout",
+    text: "time after which replicas that still answer are replaced, if their node is down",
+    preset: "5m",
+    example: "90s",
+    docker: "not available in Docker",
+    check: atMostOneDay,
+  }),
   setting("task.container.hosts", hosts, {
     service: "--host",
     run: "--add-host",

@@ -48,9 +48,11 @@ describe("witnesses of a node", function () {
     expect(leaderLog()).to.contain("can't reach a node");
   });
 
-  it("let the node return, which stops its replaced task", async () => {
+  it("let the node return, which keeps its task because the replacement shares a node", async () => {
+    const kept = liveContainers(cluster).filter(({ node }) => node === "node3");
     cluster.setLink("node3", true);
     await eventually("node3 is back", 10_000, () => status() === "Ready" && liveContainers(cluster).length === 3);
-    expect(tasksElsewhere()).to.equal(3);
+    expect(tasksElsewhere()).to.equal(2);
+    expect(liveContainers(cluster)).to.deep.include.members(kept);
   });
 });

@@ -256,7 +256,7 @@ export const createLeader = async (count: number, hasAgents = true) => {
       for (const nodeId of lost) {
         agents.get(nodeId)!.end();
         agents.delete(nodeId);
-        silentNodes.add(nodeId, "silent");
+        silentNodes.add(nodeId, undefined, "silent");
       }
     },
   };

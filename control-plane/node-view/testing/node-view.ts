@@ -1,6 +1,6 @@
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { Assignment, Assignments } from "#proto/gen/dispatcher.ts";
-import { isLost } from "#proto/model/node.ts";
+import { isGone } from "#proto/model/node.ts";
 import type { ViewItem, ViewKey } from "#proto/node-view/keys.ts";
 import { changesOf, completeItem } from "#proto/node-view/network-items.ts";
 import {
@@ -40,7 +40,7 @@ export const nodeView = (state: ReadTx, nodeId: string): Map<ViewKey, Assignment
     ];
     for (const item of items) add(item && completeItem(POLICY_TABLE, item));
   }
-  const mesh = isLost(state.get("node", nodeId)) ? undefined : meshOf(state, policies.hasAddresses);
+  const mesh = isGone(state.get("node", nodeId)) ? undefined : meshOf(state, policies.hasAddresses);
   for (const networkId of new Set([...tasks.flatMap(networksOfTask), ...(mesh === undefined ? [] : [mesh])])) {
     const addShared = (item: Assignment | undefined): void => add(item && completeItem(networkId, item));
     addShared(networkItem(state, networkId));

@@ -131,7 +131,8 @@ export const createFakeCluster = (
       // Nodes restart standalone containers, and count their restarts of other tasks.
       const isBack = !isStandalone(task) && !task.status?.restarts && observed(task) < (reported.get(task.id) ?? 0);
       assert(!isBack, `${task.name}: the state went back`);
-      assert(task.desiredState >= (event.previous?.desiredState ?? 0), `${task.name}: the desired state went back`);
+      const least = event.previous?.revocable ? TaskState.TASK_RUNNING : (event.previous?.desiredState ?? 0);
+      assert(task.desiredState >= least, `${task.name}: the desired state went back`);
       assert(
         event.previous === undefined || event.previous.nodeId === "" || event.previous.nodeId === task.nodeId,
         "moved",

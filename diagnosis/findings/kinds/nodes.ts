@@ -1,8 +1,9 @@
+import { MANAGER_PORT } from "#base/manager-port.ts";
 import type { Cluster, Node } from "#diagnosis/records/cluster.ts";
 import { isWithoutNode } from "#diagnosis/records/slots.ts";
-import { count } from "#diagnosis/records/text.ts";
+import { count, someOf } from "#diagnosis/records/text.ts";
 import { commandLine } from "../command-line.ts";
-import { declareKind, type Fault, type Kind } from "../kind.ts";
+import { declareKind, type Fault, groupsOf, type Kind, merged } from "../kind.ts";
 
 const MAX_NAMES = 5;
 
@@ -38,20 +39,56 @@ export const onNode = <A>({ id, name, ref, address }: Node, since: number, args:
   concerns: [id],
 });
 
+const silenceText = (silence: string, isOne: boolean): string => {
+  const [their, hosts] = isOne ? ["Its", "the host is"] : ["Their", "the hosts are"];
+  if (silence === "") return "";
+  if (silence === "unproven")
+    return `. The leader may be cut off itself, so jobs and tasks with data are not replaced. If ${hosts} lost for good, use tsctl node rm`;
+  return `. ${their} containers go on, but get no changes. Check the agent, and that it reaches TCP port ${MANAGER_PORT} of the managers`;
+};
+
 export const nodeDown = declareKind({
   code: "node_down",
   severity: "wrong",
-  example: { ...NODE, state: "down", reason: "no heartbeat", waiting: ["db"], warnings: ["no other manager may fail"] },
-  title: ({ node, state }) => `${node} is ${state === "down" || state === "disconnected" ? state : "not ready"}`,
-  text: ({ reason, waiting, warnings }) =>
-    `${reason}${waitingText(waiting)}${warnings.length === 0 ? "" : `. It is a manager: ${warningsText(warnings)}`}`,
+  example: {
+    ...NODE,
+    nodes: ["node2"],
+    state: "down",
+    silence: "",
+    reason: "no heartbeat",
+    waiting: ["db"],
+    warnings: ["no other manager may fail"],
+  },
+  title({ node, nodes, state, silence }) {
+    const answers = silence === "host answers";
+    if (nodes.length > 1)
+      return `${nodes.length} nodes ${answers ? "answer pings, but reach no manager" : "went silent at once"}`;
+    const title = `${node} is ${state === "down" || state === "disconnected" ? state : "not ready"}`;
+    return answers ? `${title}, but its host answers pings` : title;
+  },
+  text: ({ nodes, silence, reason, waiting, warnings }) =>
+    [
+      nodes.length > 1 ? `no heartbeat from ${someOf(nodes, MAX_NAMES)}` : reason,
+      silenceText(silence, nodes.length === 1),
+      waitingText(waiting),
+      warnings.length === 0 ? "" : `. ${nodes.length > 1 ? "One" : "It"} is a manager: ${warningsText(warnings)}`,
+    ].join(""),
   remedy: ({ address, nodeRef }) => commandLine`ssh root@${address || nodeRef} systemctl status tswarm-agent`,
   find: (cluster) =>
     cluster.nodes.filter(isDown).map((node) => {
-      const { id, state, problem, since, tasks } = node;
+      const { id, name, state, silence = "", problem, since, tasks } = node;
       const warnings = id === lostManager(cluster) ? [...cluster.about!.warnings] : [];
-      const fault = onNode(node, since, { state, reason: problem, waiting: waitingFor(node, cluster), warnings });
+      const args = { nodes: [name], state, silence, reason: problem, waiting: waitingFor(node, cluster), warnings };
+      const fault = onNode(node, since, args);
       return { ...fault, concerns: [id, ...tasks.flatMap((task) => [task.id, task.service])], breaks: [id] };
+    }),
+  join: (faults) =>
+    groupsOf(faults, ({ node, silence }) => silence || `node ${node}`).map((group) => {
+      const all = (key: "nodes" | "waiting" | "warnings"): string[] => [
+        ...new Set(group.flatMap(({ args }) => args[key])),
+      ];
+      const fault = merged(group, { nodes: all("nodes"), waiting: all("waiting"), warnings: all("warnings") });
+      return group.length === 1 ? fault : { ...fault, about: ["nodes"] };
     }),
 });
 

@@ -45,12 +45,12 @@ const CONTROL_PLANE = [
     "control-plane/replicated/** client/repeat-changes.ts node-agent/membership/control-channel.ts",
     "e2e/slow-managers.long",
   ),
-  area("control-plane/orchestrator/**", "control e2e/rebalance.long e2e/example-stacks.long"),
+  area("control-plane/orchestrator/**", "control e2e/{rebalance,silent-nodes,example-stacks}.long"),
   area("control-plane/{scheduler,allocator}/** net/ipam/**", "control properties scale/turns hosts/address-ranges"),
   area("control-plane/node-view/** proto/node-view/**", "control scale/large-service upgrade:format-3"),
   area(
     "control-plane/dispatcher/**",
-    "control e2e/witnesses.long nemesis/agents scale/large-service mutation-gate/control-plane",
+    "control e2e/{witnesses,silent-nodes}.long nemesis/agents scale/large-service mutation-gate/control-plane",
   ),
   area(
     `control-plane/dispatcher/{second-hosts,same-host,ping-host}.ts control-plane/operations/second-hosts.ts

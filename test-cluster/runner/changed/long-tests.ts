@@ -77,6 +77,7 @@ const MINUTES: Readonly<Record<string, number>> = {
   "e2e/route-failures.long": 2,
   "e2e/route-faults.long": 3,
   "e2e/routes.long": 4,
+  "e2e/silent-nodes.long": 2,
   "e2e/slow-clients.long": 2,
   "hosts/profiles": 10,
 };

@@ -1,0 +1,57 @@
+// Decides which task of a slot stays when a node returns with a task that was replaced meanwhile. The former task stays, unless
+// its replacement serves and is placed at least as well (docs/design/lost-nodes.md).
+
+import { type Node, type Task, TaskState } from "#proto/gen/types.ts";
+import { isDrained, isLost, isReady } from "#proto/model/node.ts";
+import { isJob } from "#proto/model/service.ts";
+import { beforeReplacement, createdAt, isLive, isRevocable, isRunning, isStartingUp } from "#proto/model/task.ts";
+import { matchesPlacement } from "#specs/constraint.ts";
+import { countMove, IMBALANCE, type Spread, spreadChange, spreadOf } from "./evenness.ts";
+import { isExclusive } from "./needs-patience.ts";
+import type { Pass } from "./pass.ts";
+import { isCurrent, isFinal, type Slot } from "./slot.ts";
+import { endTask, settleRevocable } from "./write-task.ts";
+
+const hasStarted = (task: Task): boolean => Boolean(task.status?.startedAt) || isRunning(task);
+
+/** The task can't be kept, whenever its node returns: a later one has done its work, or has used its data. */
+const isSuperseded = (pass: Pass, { tasks, live }: Slot, task: Task): boolean => {
+  if (isJob(pass.service.spec) && (live.length === 0 || !isCurrent(pass, task))) return true;
+  const isSuccessor = (other: Task): boolean => createdAt(other) > createdAt(task) && hasStarted(other);
+  return tasks.some(isSuccessor) && isExclusive(pass.tx, task);
+};
+
+export const reclaim = (pass: Pass): void => {
+  const { tx, service } = pass;
+  let spread: Spread | undefined;
+  const loadOf = ({ id }: Node): number => tx.tasksOfNode(id).filter(isLive).length;
+
+  /** If so, the exchange is counted for the following slots. */
+  const winsAgainst = (task: Task, replacement: Task): boolean => {
+    const [from, to] = [tx.get("node", replacement.nodeId)!, tx.get("node", task.nodeId)!];
+    if (!isRunning(task) || !isCurrent(pass, task)) return false;
+    if (isDrained(to) || !matchesPlacement(to, service.spec?.task?.placement)) return false;
+    spread ??= spreadOf(tx, service, tx.tasksOfService(service.id));
+    const change = spreadChange(spread, from, to);
+    const wins = change < 0 || (change === 0 && loadOf(from) - loadOf(to) >= IMBALANCE);
+    if (wins) countMove(spread, from, to);
+    return wins;
+  };
+
+  const isKept = (task: Task, { live }: Slot): boolean => {
+    const serving = live.find((other) => isRunning(other) && !isLost(tx.get("node", other.nodeId)));
+    return serving === undefined ? isRunning(task) || isStartingUp(task.status) : winsAgainst(task, serving);
+  };
+
+  for (const slot of pass.slots().values()) {
+    if (pass.isFull()) return;
+    const isDue = (task: Task): boolean => isReady(tx.get("node", task.nodeId)) || isSuperseded(pass, slot, task);
+    // The write causes another pass, which decides about further tasks of the slot.
+    const task = slot.tasks.find((each) => isRevocable(each) && isDue(each));
+    if (task === undefined) continue;
+    const keeps = !isSuperseded(pass, slot, task) && isKept(beforeReplacement(task), slot);
+    settleRevocable(tx, task, keeps);
+    if (keeps)
+      for (const other of slot.tasks) if (isLive(other) || isFinal(other)) endTask(tx, other, TaskState.TASK_SHUTDOWN);
+  }
+};

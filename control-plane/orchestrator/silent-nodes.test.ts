@@ -1,0 +1,289 @@
+// What becomes of tasks while their node does not report, and when it returns.
+import { expect } from "chai";
+import { respread, SETTLE_MS } from "#control-plane/controllers/respread.ts";
+import { endpointItem, taskItem } from "#control-plane/node-view/items.ts";
+import { applyNodeSession, setSilence } from "#control-plane/operations/nodes.ts";
+import { GATHER_MS } from "#control-plane/scheduler/returning-nodes.ts";
+import { NodeAvailability, RestartCondition, ServiceMode, TaskState, UpdateOrder } from "#proto/gen/types.ts";
+import { hasEnded, isLive, isRunning } from "#proto/model/task.ts";
+import { DEFAULT_SILENT_NODE_MS, DOUBT_MS } from "./replace-held.ts";
+import { ORPHAN_AFTER_MS } from "./restart.ts";
+import { createFakeCluster, type FakeCluster, makeNetwork, makeSpec, setSpec } from "./testing/fake-cluster.ts";
+
+const ANSWERS = { hostAnswers: true, silentTasks: [] as string[], widespread: false };
+const IMAGE = "localhost/web:1";
+const NETWORKS = [{ target: "net1" }];
+const EXCLUSIVE = {
+  "a volume": [{ container: { image: IMAGE, mounts: [{ type: "volume", source: "v", driverOpts: { type: "nfs" } }] } }],
+  "a bind mount": [{ container: { image: IMAGE, mounts: [{ type: "bind", source: "/data" }] } }],
+  "a pinned address": [{ networks: [{ target: "net1", ipv4: ["10.0.9.9"] }] }],
+  "a job": [
+    { restart: { condition: RestartCondition.RESTART_ON_FAILURE } },
+    { serviceMode: ServiceMode.REPLICATED_JOB },
+  ],
+};
+
+describe("tasks of nodes that do not report", () => {
+  let cluster: FakeCluster;
+  let first: string[];
+
+  const deploy = (replicas: number, task = {}, rest = {}) =>
+    cluster.commit((tx) => setSpec(tx, "web", makeSpec("web", replicas, { networks: NETWORKS, ...task }, rest)));
+  const running = () => cluster.tasks().filter(isRunning);
+  const ids = (tasks = running()) => tasks.map(({ id }) => id).sort();
+  const unended = () => ids(cluster.tasks().filter((task) => !hasEnded(task)));
+  const counts = () => ["n1", "n2", "n3", "n4"].map((id) => running().filter(({ nodeId }) => nodeId === id).length);
+  const backends = () =>
+    ids(cluster.tasks().filter(({ id }) => endpointItem(cluster.state, "net1", id)?.item.value.serviceId));
+  const start = (nodes: number, ...spec: Parameters<typeof deploy>) => {
+    cluster = createFakeCluster(1, nodes);
+    cluster.commit((tx) => tx.put("network", makeNetwork("net1")));
+    deploy(...spec);
+    cluster.settle(10_000);
+    first = ids();
+    expect(first).to.have.length(spec[0]);
+    return running()[0]!.nodeId;
+  };
+  /** Without `found`, the hosts are lost. */
+  const fail = (nodeIds: string[], found?: typeof ANSWERS) =>
+    cluster.commit((tx) => nodeIds.map((id) => setSilence(tx, cluster.ctx, id, found, "no heartbeat")));
+  const bringBack = (...nodeIds: string[]) =>
+    cluster.commit((tx) => nodeIds.map((id) => applyNodeSession(tx, cluster.ctx, id, { addr: "" })));
+  const reboot = (nodeId: string) => {
+    cluster.commit((tx) => {
+      for (const task of tx.tasksOfNode(nodeId))
+        tx.put("task", { ...task, status: { ...task.status!, state: TaskState.TASK_FAILED, nodeRestarted: true } });
+    });
+    bringBack(nodeId);
+  };
+
+  describe("while they answer", () => {
+    it("stay, and stay backends, for five minutes", () => {
+      fail([start(4, 8)], ANSWERS);
+      cluster.settle(DEFAULT_SILENT_NODE_MS - 1);
+      expect([unended(), backends()]).to.deep.equal([first, first]);
+    });
+
+    for (const silentNodeMs of [undefined, 20_000])
+      it(`serve until their replacements run, after ${silentNodeMs ?? "the default"} ms`, () => {
+        const node = start(4, 8, {}, { silentNodeMs });
+        fail([node], ANSWERS);
+        cluster.now += silentNodeMs ?? DEFAULT_SILENT_NODE_MS;
+        cluster.control();
+        expect([unended().length, backends()]).to.deep.equal([10, first]);
+        while (cluster.agentStep()) {
+          cluster.control();
+          expect(backends()).to.have.length(8);
+        }
+        expect(running().map(({ nodeId }) => nodeId))
+          .to.have.length(8)
+          .and.not.include(node);
+      });
+
+    it("stay if their replacements fail, which are restarted with the usual delay", () => {
+      fail([start(2, 1, { restart: { delayMs: 5_000, maxAttempts: 2 } }, { silentNodeMs: 0 })], ANSWERS);
+      cluster.fate = () => "reject";
+      cluster.settle(4_000);
+      expect(cluster.tasks()).to.have.length(3);
+      cluster.settle(600_000);
+      expect([cluster.tasks().length, backends()]).to.deep.equal([4, first]);
+    });
+
+    it("are replaced at once if the node is drained", () => {
+      const id = start(2, 1);
+      fail([id], ANSWERS);
+      cluster.commit((tx) =>
+        tx.put("node", { ...tx.get("node", id)!, spec: { availability: NodeAvailability.DRAIN } }),
+      );
+      cluster.settle();
+      expect(ids()).to.have.length(1).and.not.deep.equal(first);
+    });
+
+    it("serve during an update with stop-first until the new task runs", () => {
+      fail([start(2, 1)], ANSWERS);
+      deploy(1, { container: { image: IMAGE, env: { v: "2" } } });
+      do {
+        cluster.control();
+        expect(backends()).to.have.length(1);
+      } while (cluster.agentStep());
+      expect(running().map(({ specVersion }) => specVersion)).to.deep.equal([2]);
+    });
+
+    for (const [what, [task, rest]] of Object.entries(EXCLUSIVE))
+      it(`are never replaced or orphaned with ${what}`, () => {
+        const node = start(2, 1, task, { ...rest, silentNodeMs: 0 });
+        fail([node], ANSWERS);
+        cluster.settle(2 * ORPHAN_AFTER_MS);
+        expect([ids(cluster.tasks()), backends()]).to.deep.equal([first, first]);
+        cluster.commit((tx) => setSilence(tx, cluster.ctx, node, { ...ANSWERS, silentTasks: first }));
+        cluster.control();
+        expect([unended().length, backends()]).to.deep.equal([2, []]);
+      });
+
+    it("let an update of a task with data wait for the agent, and say so", () => {
+      const [task] = EXCLUSIVE["a bind mount"];
+      const node = start(2, 1, task);
+      fail([node], ANSWERS);
+      deploy(1, { ...task, drainMs: 1 });
+      cluster.settle(60_000);
+      expect([unended(), backends()]).to.deep.equal([first, first]);
+      expect(cluster.state.get("service", "web")!.updateStatus!.message).to.equal(
+        `web.1 waits for the agent of ${node}`,
+      );
+      bringBack(node);
+      cluster.settle(60_000);
+      expect(running().map(({ specVersion }) => specVersion)).to.deep.equal([2]);
+    });
+  });
+
+  it("are replaced at once if only they don't answer", () => {
+    const node = start(2, 4);
+    const [dead] = running().filter(({ nodeId }) => nodeId === node);
+    fail([node], { ...ANSWERS, silentTasks: [dead!.id] });
+    expect(backends()).to.deep.equal(first.filter((id) => id !== dead!.id));
+    cluster.settle();
+    expect(ids())
+      .to.have.length(4)
+      .and.include.members(first.filter((id) => id !== dead!.id));
+  });
+
+  describe("while most nodes are silent", () => {
+    it("stay for good if they answer", () => {
+      start(4, 8);
+      fail(["n2", "n3", "n4"], { ...ANSWERS, widespread: true });
+      cluster.settle(ORPHAN_AFTER_MS);
+      expect(unended()).to.deep.equal(first);
+      bringBack("n2", "n3");
+      cluster.commit((tx) => setSilence(tx, cluster.ctx, "n4", ANSWERS));
+      cluster.settle(DEFAULT_SILENT_NODE_MS - 1);
+      expect(unended()).to.deep.equal(first);
+    });
+
+    it("get replacements a little later if they don't answer", () => {
+      start(4, 8);
+      fail(["n2", "n3", "n4"], { ...ANSWERS, hostAnswers: false, widespread: true });
+      cluster.settle(DOUBT_MS - 1);
+      expect([unended(), backends()]).to.deep.equal([first, first]);
+      cluster.settle(1);
+      expect(counts()).to.deep.equal([8, 0, 0, 0]);
+    });
+  });
+
+  describe("when the node returns", () => {
+    for (const found of [undefined, ANSWERS])
+      it(`stay if their replacements wait, ${found ? "after a silence" : "after a loss"}`, () => {
+        start(2, 1, { placement: { constraints: ["node.hostname==n2"] } }, { silentNodeMs: 0 });
+        fail(["n2"], found);
+        cluster.settle();
+        expect(unended()).to.have.length(2);
+        bringBack("n2");
+        // The agent's first view is made before the orchestrator's next pass.
+        expect(taskItem(cluster.state, cluster.state.get("task", first[0]!)!).item.value.desiredState).to.equal(512);
+        expect(backends()).to.deep.equal(first);
+        cluster.settle();
+        expect([ids(cluster.tasks()), backends()]).to.deep.equal([first, first]);
+      });
+
+    it("keep a replacement off the node until the orchestrator has decided", () => {
+      start(1, 1);
+      fail(["n1"]);
+      cluster.settle();
+      bringBack("n1");
+      cluster.control({ services: [], nodes: [] });
+      expect(cluster.state.tasksOfNode("n1")).to.have.length(1);
+    });
+
+    it("stay if their replacements are crowded", () => {
+      start(4, 8);
+      fail(["n2", "n3", "n4"]);
+      cluster.settle();
+      for (const id of ["n2", "n3", "n4"]) {
+        bringBack(id);
+        cluster.settle();
+      }
+      expect([unended(), backends()]).to.deep.equal([first, first]);
+    });
+
+    it("stop if their replacements are spread as well", () => {
+      const node = start(3, 2);
+      fail([node]);
+      cluster.settle();
+      const replaced = ids();
+      bringBack(node);
+      cluster.settle();
+      expect(unended()).to.deep.equal(replaced).and.not.deep.equal(first);
+    });
+
+    it("stop if they are outdated, and their replacements run", () => {
+      start(2, 2);
+      fail(["n2"]);
+      deploy(2, { drainMs: 1 });
+      cluster.settle(60_000);
+      bringBack("n2");
+      cluster.settle();
+      expect([unended().length, counts()]).to.deep.equal([2, [2, 0, 0, 0]]);
+    });
+
+    it("are no backend for a moment if a replacement has used their data", () => {
+      start(2, 2, EXCLUSIVE["a bind mount"][0]);
+      fail(["n2"]);
+      cluster.settle();
+      const replaced = ids();
+      bringBack("n2");
+      expect(backends()).to.deep.equal(replaced);
+      cluster.settle();
+      expect(unended()).to.deep.equal(replaced);
+    });
+  });
+
+  describe("after a power cut", () => {
+    const ALL = ["n1", "n2", "n3", "n4"];
+    const passTime = (ms: number) => {
+      cluster.settle(ms);
+      cluster.commit((tx) => respread(tx, cluster.ctx));
+      cluster.settle(0);
+    };
+
+    it("are shared among the nodes that return within a short time", () => {
+      start(4, 8);
+      fail(ALL);
+      cluster.settle(60_000);
+      for (const [i, id] of ["n1", "n2", "n3"].entries()) {
+        reboot(id);
+        cluster.settle(GATHER_MS / 4);
+        expect(running()).to.have.length(2 * (i + 1));
+      }
+      passTime(GATHER_MS / 4);
+      expect(counts().sort()).to.deep.equal([0, 2, 3, 3]);
+    });
+
+    for (const order of [UpdateOrder.STOP_FIRST, UpdateOrder.START_FIRST])
+      it(`spread out again, one at a time, with the order ${order}`, () => {
+        start(4, 8, {}, { update: { parallelism: 1, order } });
+        fail(ALL);
+        cluster.settle(60_000);
+        reboot("n1");
+        passTime(SETTLE_MS);
+        expect(counts()).to.deep.equal([8, 0, 0, 0]);
+        for (const id of ["n2", "n3", "n4"]) reboot(id);
+        passTime(SETTLE_MS - 1);
+        expect(counts()).to.deep.equal([8, 0, 0, 0]);
+        let fewest = 8;
+        cluster.state.watch(() => {
+          fewest = Math.min(fewest, running().length);
+        });
+        passTime(1);
+        expect([counts(), fewest]).to.deep.equal([[2, 2, 2, 2], order === UpdateOrder.STOP_FIRST ? 7 : 8]);
+        expect([...cluster.state.all("node")].filter(({ status }) => status!.absentSince)).to.deep.equal([]);
+      });
+
+    it("don't move if they were crowded before", () => {
+      start(1, 4);
+      cluster.commit((tx) => tx.put("node", { ...tx.get("node", "n1")!, id: "n2", meta: undefined }));
+      fail(["n2"]);
+      bringBack("n2");
+      passTime(SETTLE_MS);
+      expect(ids(cluster.tasks().filter(isLive))).to.deep.equal(first);
+    });
+  });
+});
