@@ -88,6 +88,16 @@ describe("events of the cluster", () => {
     expect(news()).to.deep.equal([`node ready ${nodeId}`]);
   });
 
+  it("says that a replaced task is kept when its node returns", () => {
+    deploy(1, { placement: { constraints: ["node.hostname==n1"] } });
+    stop("n1");
+    cluster.settle();
+    news();
+    cluster.commit((tx) => tx.put("node", { ...makeNode("n1"), meta: tx.get("node", "n1")!.meta }));
+    cluster.settle();
+    expect(news()).to.deep.equal(["node ready n1", "task keep web.1 on n1: its node is back"]);
+  });
+
   it("reports why a task ended, and when it is not restarted", () => {
     deploy(1, { restart: { condition: RestartCondition.RESTART_ANY, maxAttempts: 1 } });
     news();

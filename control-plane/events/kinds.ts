@@ -150,8 +150,10 @@ const isStopped = ({ before, after }: Change<"task">): boolean =>
 /** The reason why another task takes the place of this one. Undefined if none does, or if that is part of an update. */
 const replacedBecause = (change: Change<"task">): string | undefined => {
   const { after, command } = change;
-  if (after === undefined || !isStopped(change) || !command.createsTask(after.serviceId, after.slot)) return undefined;
-  return evictionReason(command.state, after);
+  if (after === undefined || !isStopped(change)) return undefined;
+  // A replica on a silent node has had its replacement for a while.
+  const isReplaced = after.revocable || command.createsTask(after.serviceId, after.slot);
+  return isReplaced ? evictionReason(command.state, after) : undefined;
 };
 
 /** Why the node has restarted a standalone container. Undefined if it has not. */
@@ -223,6 +225,12 @@ const TASK: readonly EventKind<"task">[] = [
     action: "replace",
     text: "Another task takes the place of this one, because its node is down, removed, drained or no longer suitable.",
     find: replacedBecause,
+  },
+  {
+    type: "task",
+    action: "keep",
+    text: "A task that was replaced while its node was away goes on, and its replacement is withdrawn.",
+    find: ({ before, after }) => (before?.revocable && after && isWanted(after) ? "its node is back" : undefined),
   },
   {
     type: "task",
@@ -307,7 +315,7 @@ const NODE: readonly EventKind<"node">[] = [
   {
     type: "node",
     action: "down",
-    text: "The managers have lost contact with a node, or it has left the cluster. Its tasks are replaced.",
+    text: "The managers have lost contact with a node, or it has left the cluster. Its tasks are replaced, unless they still answer.",
     find: ({ before, after }) =>
       nodeState(after) === NodeState.NODE_DOWN && nodeState(before) !== NodeState.NODE_DOWN
         ? (after?.status?.message ?? "")

@@ -30,6 +30,7 @@ const WORDS: Readonly<Record<string, string>> = {
   "task reject": "could not be started",
   "task give_up": "given up",
   "task replace": "replaced",
+  "task keep": "kept",
   "task stop": "stopped",
   "task orphan": "lost",
   "service update_started": "gets new tasks",

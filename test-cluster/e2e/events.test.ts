@@ -240,6 +240,7 @@ describe("events", () => {
     const at = (...args: string[]): string => tsctl(cluster.node("node1"), ...args);
     at("service", "create", "--name", "web", "--replicas", "3", "localhost/web:1");
     await cluster.kill("node3");
+    cluster.setLink("node3", false);
     const replaced = /task replace web\.\d on node3: node3 is down/;
     await eventually("the task is replaced", LIMIT_MS, () => replaced.test(at("events", "--filter", "service=web")));
     await eventually("it runs elsewhere", LIMIT_MS, () =>

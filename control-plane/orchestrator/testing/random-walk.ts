@@ -109,7 +109,7 @@ export const createWalk = (
     const isGlobal = id === "agent";
     const serviceMode = isGlobal ? ServiceMode.GLOBAL : ServiceMode.REPLICATED;
     const replicas = isGlobal ? 0 : random.int(7);
-    const rest = { update, rollback: update, serviceMode, silentNodeMs: pick([undefined, 1_000]) };
+    const rest = { update, rollback: update, serviceMode, silentNodeMs: replicas % 2 === 0 ? 1_000 : undefined };
     const spec = makeSpec(id, replicas, { networks, restart, container }, rest);
     cluster.commit((tx) => {
       setSpec(tx, id, spec);
@@ -128,9 +128,9 @@ export const createWalk = (
       const up = pick([NodeState.NODE_READY, NodeState.NODE_DOWN, NodeState.NODE_STATE_UNKNOWN]);
       const availability = pick([NodeAvailability.ACTIVE, NodeAvailability.PAUSE, NodeAvailability.DRAIN]);
       const addr = pick([node.status?.addr ?? "", "192.0.2.77"]);
-      const silentTasks = tx.tasksOfNode(id).flatMap((task) => (random.int(4) === 0 ? task.id : []));
-      const found = { hostAnswers: true, silentTasks, widespread: random.int(4) === 0, since: cluster.now };
-      const silence = up === NodeState.NODE_DOWN && random.int(2) === 0 ? found : undefined;
+      const silentTasks = tx.tasksOfNode(id).flatMap((task) => (task.slot === 2 ? task.id : []));
+      const found = { hostAnswers: true, silentTasks, widespread: state.index % 3 === 0, since: cluster.now };
+      const silence = up === NodeState.NODE_DOWN && state.index % 2 === 0 ? found : undefined;
       const status = { state: up, message: "", addr, since: cluster.now, left: false, silence };
       const description = { ...node.description!, encryptionKeys: [makeKey(1, cluster.now % 3)] };
       const isLimited = availability === NodeAvailability.DRAIN && random.int(2) === 0;
