@@ -22,3 +22,7 @@ export const createWaits = (clock: Clock): Waits => {
     since: () => waits.values().next().value?.since,
   };
 };
+
+/** The earlier one of two times, either of which may be missing. */
+export const earliest = (a: number | undefined, b: number | undefined): number | undefined =>
+  a === undefined ? b : Math.min(a, b ?? a);

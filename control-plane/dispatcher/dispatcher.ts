@@ -2,7 +2,7 @@
 // state to its three parts: connections.ts, view-sender.ts and report-writer.ts.
 
 import { TswarmError } from "#base/errors.ts";
-import { createWaits, type Waits } from "#base/flow-control/waits.ts";
+import { createWaits, earliest, type Waits } from "#base/flow-control/waits.ts";
 import { messageBytes } from "#base/message-bytes.ts";
 import { followReturns } from "#control-plane/controllers/respread.ts";
 import { createAdmission } from "#control-plane/dispatcher/admission.ts";
@@ -21,6 +21,7 @@ import { SecondHosts } from "#control-plane/dispatcher/second-hosts.ts";
 import { createServiceImages } from "#control-plane/dispatcher/service-images.ts";
 import type { Session } from "#control-plane/dispatcher/session.ts";
 import { createSessionBudgets } from "#control-plane/dispatcher/session-budgets.ts";
+import { shareBarriers } from "#control-plane/dispatcher/shared-barrier.ts";
 import { ViewSender } from "#control-plane/dispatcher/view-sender.ts";
 import { createFaultExpiry, type FaultExpiry } from "#control-plane/faults/expiry.ts";
 import type { StateBatch } from "#control-plane/state/types.ts";
@@ -32,6 +33,11 @@ import type { Handlers, RpcContext } from "#proto/rpc/server.ts";
 /** A node that shuts down waits this long at most until the others know where its tasks have moved. */
 const MOVED_VIEWS_MS = 2_000;
 
+export type DispatcherOptions = ConnectionOptions & {
+  /** Since when the oldest connection has been waiting for its TLS handshake, by the monotonic clock. */
+  readonly queuedSince?: () => number | undefined;
+};
+
 export type Dispatcher = {
   readonly handlers: Handlers<DispatcherDefinition>;
   /**
@@ -39,6 +45,8 @@ export type Dispatcher = {
    * stale state, in which the newest nodes are missing. Throws `not_leader`.
    */
   ready(): Promise<void>;
+  /** Resolves in a turn of the event loop of its own, after the sessions that are being opened have had theirs. */
+  ownTurn(): Promise<void>;
   readonly broker: Broker;
   readonly prefetch: Prefetch;
   readonly faultRemainingMs: FaultExpiry["remainingMs"];
@@ -121,6 +129,7 @@ const createSessionHandler = (
     await secondHosts.admit(nodeId, context.address, start);
     await budgets.begin(nodeId, start, context.signal);
     await waits.during(views.ownTurn());
+    context.signal.throwIfAborted();
     const session = await waits.during(admission.open(start, context, () => connections.begin(nodeId, context)));
     logger.info("session opened", { nodeId, session: session.id });
     receiveAll(session, iterator).catch((error) => session.out.fail(error));
@@ -150,7 +159,7 @@ const requestStream = (session: Session | undefined, request: StreamRequest): bo
   return !session.ended;
 };
 
-export const createDispatcher = (options: ConnectionOptions): Dispatcher => {
+export const createDispatcher = (options: DispatcherOptions): Dispatcher => {
   const { replicated, clock, newId } = options;
   const { state } = replicated;
   const sessionOf = (nodeId: string): Session | undefined => connections.sessions.get(nodeId);
@@ -171,6 +180,7 @@ export const createDispatcher = (options: ConnectionOptions): Dispatcher => {
   /** Agents that the leader keeps waiting. A node's own excess of messages or sessions does not count. */
   const waits = createWaits(clock);
   const secondHosts = new SecondHosts(options, connections, broker);
+  const barrier = shareBarriers(clock, () => replicated.barrier(), options.queuedSince);
   let unwatch: (() => void) | undefined;
 
   // Streams outlast sessions and leadership, so a former leader watches too.
@@ -198,9 +208,10 @@ export const createDispatcher = (options: ConnectionOptions): Dispatcher => {
     broker,
     prefetch,
     faultRemainingMs: faults.remainingMs,
+    ownTurn: () => views.ownTurn(),
     async ready() {
       connections.requireLeader();
-      await waits.during(replicated.barrier());
+      await waits.during(barrier());
       connections.requireLeader();
     },
     handlers: {
@@ -216,7 +227,7 @@ export const createDispatcher = (options: ConnectionOptions): Dispatcher => {
       respread.start();
       views.start(state, faults.remainingMs);
       unwatch = state.watch(onBatch);
-      connections.start(formerLeader, waits.since);
+      connections.start(formerLeader, () => earliest(options.queuedSince?.(), waits.since()));
       broker.start();
       secondHosts.start();
     },

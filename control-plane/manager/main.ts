@@ -49,6 +49,7 @@ import { createQuorumService } from "#control-plane/quorum/quorum-service.ts";
 import { finishFolderSwap } from "#control-plane/recovery/folder-swap.ts";
 import { followLeadership, type Leadership } from "#control-plane/replicated/leadership.ts";
 import { createReplicatedState } from "#control-plane/replicated/replicated-state.ts";
+import { callerAddress, comesFrom } from "#control-plane/reports/node-report.ts";
 import { createState } from "#control-plane/state/state.ts";
 import { readCluster } from "#diagnosis/sources/read-cluster.ts";
 import type { Cluster } from "#diagnosis/sources/sources.ts";
@@ -57,6 +58,7 @@ import { ControlDefinition } from "#proto/gen/control.ts";
 import { QuorumDefinition } from "#proto/gen/quorum.ts";
 import { connected, MANAGER_KEEPALIVE, openChannel } from "#proto/rpc/client.ts";
 import { createGrpcServer } from "#proto/rpc/create-server.ts";
+import { createHandshakeQueue } from "#proto/rpc/handshake-queue.ts";
 import { createServers, listenSecurely } from "#proto/rpc/listener.ts";
 import { grpcListen, listenLocally } from "#proto/rpc/local-socket.ts";
 import { clientCredentials, identitySource } from "#proto/rpc/security.ts";
@@ -157,7 +159,9 @@ const main = async (): Promise<void> => {
   });
   replicated.attach(log, aroundCommit);
 
+  const handshakes = createHandshakeQueue(realClock, () => dispatcher.ownTurn());
   const dispatcher = createDispatcher({
+    queuedSince: handshakes.waitingSince,
     replicated,
     clock: realClock,
     logger,
@@ -268,6 +272,10 @@ const main = async (): Promise<void> => {
     identity: source,
     servers,
     expired,
+    handshakes,
+    // Raft and forwarded commands must not wait behind thousands of agents.
+    isUrgent: (client) => log.status().members.some(({ addr }) => comesFrom(client, callerAddress(addr))),
+    nodeCount: () => replicated.state.count("node"),
     onInvalidCertificate: (address, reason) =>
       refusals.note(undefined, address, `its certificate is not valid: ${reason}`),
   });

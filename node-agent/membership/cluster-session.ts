@@ -5,9 +5,9 @@ import type { AddressSource } from "#node-agent/membership/kernel-addresses.ts";
 import type { NodeStore } from "#node-agent/membership/node-store.ts";
 import { sessionManagers } from "#node-agent/membership/state/known-managers.ts";
 import type { Addresses } from "#node-agent/membership/state/node-state.ts";
+import { dialManager } from "#node-agent/session/dial-manager.ts";
 import type { SessionOptions } from "#node-agent/session/options.ts";
 import type { Session, startSession } from "#node-agent/session/session.ts";
-import { openChannel } from "#proto/rpc/client.ts";
 import { clientCredentials } from "#proto/rpc/security.ts";
 
 /** Time for the leader to confirm that the node leaves. */
@@ -59,7 +59,7 @@ export const createClusterSession = (options: ClusterSessionOptions): ClusterSes
         description: withHost(options, addresses),
         managers: () => sessionManagers(store.state(), leader),
         // Read the identity again, because the CA certificates may have changed.
-        dial: (address) => openChannel(address, clientCredentials(store.state().identity ?? identity)),
+        dial: (address) => dialManager(address, clientCredentials(store.state().identity ?? identity)),
         formerSessionId: () => sessionId,
         onAccepted(accepted) {
           sessionId = accepted.sessionId;

@@ -50,6 +50,16 @@ describe("heartbeats of agents", () => {
     heartbeat.stop();
   });
 
+  it("wait longer for a leader that another manager has named, in a large cluster", async () => {
+    const clock = createManualClock();
+    const silences: number[] = [];
+    const options = { clock, random: seededRandom(1), send: () => {}, onSilence: (ms: number) => silences.push(ms) };
+    for (const formerPeriodMs of [5_000, 50_000])
+      for (const isNamed of [false, true]) createHeartbeat({ ...options, formerPeriodMs, isNamed });
+    await clock.pass(60_000);
+    expect(silences).to.deep.equal([5_000, 5_000, 25_000, 50_000]);
+  });
+
   it("keep their period if a leader of format 1 answers without one", () => {
     const clock = createManualClock();
     const heartbeat = createHeartbeat({ clock, random: seededRandom(1), send: () => {}, onSilence: () => {} });

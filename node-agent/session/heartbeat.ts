@@ -10,6 +10,8 @@ const ACCEPT_TIMEOUT_MS = 5_000;
  * longer to open a session. Together with `SILENT_PERIODS` it stays below the three periods after which a node is down.
  */
 const ACCEPT_PERIODS = 0.5;
+/** A leader that another manager has just named is alive. If it is slow, it is busy with other agents. */
+const NAMED_ACCEPT_PERIODS = 1;
 /**
  * After this many periods without a message from the manager, the session ends. The manager's host may be unreachable
  * without a TCP reset. One period would be too short, because the answer to a heartbeat can take almost that long. With
@@ -45,6 +47,8 @@ export type HeartbeatOptions = {
   readonly random: Random;
   /** The `period` of the former session. */
   readonly formerPeriodMs?: number;
+  /** Another manager has named this one as the leader. */
+  readonly isNamed?: boolean;
   readonly send: () => void;
   /** Called once when the manager does not respond in time. */
   readonly onSilence: (silentMs: number) => void;
@@ -54,12 +58,14 @@ export const createHeartbeat = ({
   clock,
   random,
   formerPeriodMs = 0,
+  isNamed = false,
   send,
   onSilence,
 }: HeartbeatOptions): Heartbeat => {
   let receivedAt = clock.monotonic();
   const reportSilence = (): void => onSilence(clock.monotonic() - receivedAt);
-  let cancelSilence = clock.after(Math.max(ACCEPT_TIMEOUT_MS, ACCEPT_PERIODS * formerPeriodMs), reportSilence);
+  const acceptPeriods = isNamed ? NAMED_ACCEPT_PERIODS : ACCEPT_PERIODS;
+  let cancelSilence = clock.after(Math.max(ACCEPT_TIMEOUT_MS, acceptPeriods * formerPeriodMs), reportSilence);
   let cancelBeat = (): void => {};
   let periodMs = 0;
   /** Sends the next heartbeat in the slot that is nearest to this time. */

@@ -55,7 +55,8 @@ const watchManager = (
     giveUp();
   };
   const send = (): void => outbox.put("heartbeat", () => ({ message: { $case: "heartbeat", value: {} } }));
-  const heartbeat = createHeartbeat({ clock, random, formerPeriodMs, send, onSilence });
+  const isNamed = choice.isPreferred(address);
+  const heartbeat = createHeartbeat({ clock, random, formerPeriodMs, isNamed, send, onSilence });
   const stream: WitnessStream = {
     report: (value) => outbox.put("silentHosts", () => ({ message: { $case: "silentHosts", value } })),
     sendHeartbeat: send,

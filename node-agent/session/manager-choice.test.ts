@@ -1,5 +1,6 @@
 import { expect } from "chai";
 import { TswarmError } from "#base/errors.ts";
+import { seededRandom } from "#base/random.ts";
 import { createManualClock } from "#base/testing/manual-clock.ts";
 import { createManagerChoice } from "#node-agent/session/manager-choice.ts";
 
@@ -8,7 +9,7 @@ const namesLeader = new TswarmError("not_leader", "this manager is not the leade
 describe("choice of a manager", () => {
   const setup = () => {
     const clock = createManualClock();
-    return { clock, choice: createManagerChoice(clock, () => ["leader", "follower"]) };
+    return { clock, choice: createManagerChoice(clock, seededRandom(1), () => ["leader", "follower"]) };
   };
 
   it("returns to a silent leader that the others still name after the time of an election", () => {

@@ -1,6 +1,7 @@
 // Chooses the manager to connect to while the agent looks for the leader.
 import type { Clock } from "#base/clock.ts";
 import type { TswarmError } from "#base/errors.ts";
+import type { Random } from "#base/random.ts";
 
 /** How long other managers are asked first after one did not respond. */
 const AVOID_MS = 5_000;
@@ -10,6 +11,8 @@ const ELECTION_MS = 3_000;
 export type ManagerChoice = {
   /** Undefined when no manager is known. */
   next(): string | undefined;
+  /** Whether the last manager that answered has named this one as the leader. */
+  isPreferred(address: string): boolean;
   /** The manager has accepted the session, so it is the leader. It is the first choice for the next session. */
   accepted(address: string): void;
   /** The manager has not responded for `silentMs`. It is avoided for a while, unless another one names it as the leader. */
@@ -22,7 +25,7 @@ export type ManagerChoice = {
   ended(address: string, error?: TswarmError): boolean;
 };
 
-export const createManagerChoice = (clock: Clock, managers: () => readonly string[]): ManagerChoice => {
+export const createManagerChoice = (clock: Clock, random: Random, managers: () => readonly string[]): ManagerChoice => {
   /** Empty if there is none. */
   let preferred = "";
   /** The last manager that did not respond. Until `distrustedUntil`, ignore other managers that name it as the leader. */
@@ -38,8 +41,11 @@ export const createManagerChoice = (clock: Clock, managers: () => readonly strin
       const candidates = others.length > 0 ? others : known;
       return candidates[turn++ % Math.max(1, candidates.length)];
     },
+    isPreferred: (address) => address === preferred,
     accepted(address) {
       preferred = address;
+      // When this leader is lost, the agents don't all ask the same manager.
+      turn = Math.floor(random.float() * managers().length);
     },
     silent(address, silentMs) {
       const now = clock.monotonic();

@@ -11,6 +11,11 @@ import type { TaskStatusUpdate } from "#proto/gen/dispatcher.ts";
 
 const BACKOFF_MIN_MS = 100;
 const BACKOFF_MAX_MS = 1_000;
+/**
+ * In a large cluster the backoff grows to this share of `ManagerList.renew_within_ms`, which is 2 ms for each node. So managers
+ * without a leader get no more attempts than they can refuse.
+ */
+const BACKOFF_MAX_SHARE = 0.1;
 /** The backoff starts again at the minimum after a session that lasted this long. */
 const STEADY_MS = 5_000;
 
@@ -40,8 +45,13 @@ export type Session = {
 /** Starts looking for the leader. Connects again whenever a stream ends, until the session is stopped. */
 export const startSession = (options: SessionOptions): Session => {
   const { clock, random, logger } = options;
-  const choice = createManagerChoice(clock, options.managers);
-  const link = createLeaderLink(options, choice);
+  const choice = createManagerChoice(clock, random, options.managers);
+  let backoffMaxMs = BACKOFF_MAX_MS;
+  const onManagers: SessionOptions["onManagers"] = (list) => {
+    backoffMaxMs = Math.max(BACKOFF_MAX_MS, BACKOFF_MAX_SHARE * list.renewWithinMs);
+    options.onManagers(list);
+  };
+  const link = createLeaderLink({ ...options, onManagers }, choice);
   let stopped = false;
   let leaving = false;
   /** When the last attempt began. */
@@ -76,7 +86,7 @@ export const startSession = (options: SessionOptions): Session => {
       began = clock.monotonic();
       const wait = address === undefined ? backoff : await attempt(address, backoff);
       if (wait === "over") break;
-      if (address !== undefined) backoff = wasSteady() ? BACKOFF_MIN_MS : Math.min(backoff * 2, BACKOFF_MAX_MS);
+      if (address !== undefined) backoff = wasSteady() ? BACKOFF_MIN_MS : Math.min(backoff * 2, backoffMaxMs);
       if (!stopped && wait > 0) await new Promise<void>((resolve) => clock.after(wait, resolve));
     }
     if (!stopped) options.witness?.stop();

@@ -1,5 +1,6 @@
 import { once } from "node:events";
 import { type ClientHttp2Session, connect as connectHttp2 } from "node:http2";
+import { connect as connectTcp } from "node:net";
 import { connect, type TLSSocket } from "node:tls";
 import { expect } from "chai";
 import { createCa, createKeyAndRequest, issueCertificate } from "#base/node/x509.ts";
@@ -8,6 +9,8 @@ import { createClient, openChannel } from "#proto/rpc/client.ts";
 import { createServers, listenSecurely, type SecureListener } from "#proto/rpc/listener.ts";
 import { anonymousCredentials, clientCredentials, type Identity, identitySource } from "#proto/rpc/security.ts";
 import { addService, type Handlers } from "#proto/rpc/server.ts";
+
+const NODES = 400;
 
 describe("the managers' port", () => {
   let identity: Identity;
@@ -42,6 +45,7 @@ describe("the managers' port", () => {
       address: "127.0.0.1:0",
       identity: identitySource(identity),
       servers,
+      nodeCount: () => NODES,
       onInvalidCertificate: (_address, reason) => void invalid.push(reason),
     });
   });
@@ -107,6 +111,37 @@ describe("the managers' port", () => {
     await oldestEnds;
     expect(sessions.map((s) => s.closed)).to.deep.equal([true, false, false, false, false]);
     for (const session of sessions) session.destroy();
+  });
+
+  const handshakeAsWorker = (socket = connectTcp(listener.port, "127.0.0.1")): TLSSocket => {
+    const { keyPem: key, certificatePem: cert } = worker;
+    return connect({ socket, key, cert, rejectUnauthorized: false, ALPNProtocols: ["h2"] }).on("error", () => {});
+  };
+
+  it("closes abandoned connections of a worker before one that it uses", async () => {
+    const used = await dialAsWorker();
+    await new Promise((resolve) => used.ping(resolve));
+    const abandoned = Array.from({ length: 4 }, () => handshakeAsWorker().resume());
+    await Promise.race([used, ...abandoned].map((connection) => once(connection, "close")));
+    expect(used.closed).to.equal(false);
+    for (const connection of [used, ...abandoned]) connection.destroy();
+  });
+
+  it("finishes the handshakes of all nodes if they connect at once", async () => {
+    const sockets = Array.from({ length: NODES }, () => connectTcp(listener.port, "127.0.0.1").on("error", () => {}));
+    await Promise.all(sockets.map((socket) => once(socket, "connect")));
+    // Connections are accepted in order, so the listener has all of them after this call.
+    await send(1);
+    const finish = (socket: (typeof sockets)[number]): Promise<boolean> =>
+      new Promise((resolve) => {
+        if (socket.destroyed) return resolve(false);
+        handshakeAsWorker(socket)
+          .once("secureConnect", () => resolve(true))
+          .once("close", () => resolve(false));
+      });
+    const finished = await Promise.all(sockets.map(finish));
+    for (const socket of sockets) socket.destroy();
+    expect(finished.filter(Boolean)).to.have.length(NODES);
   });
 
   it("reports an invalid certificate, and treats the client as anonymous", async () => {

@@ -2,12 +2,14 @@
 // clients: managers, workers, and clients without a valid certificate, such as joining nodes and port scanners. Each
 // kind has its own gRPC server with its own limits. All servers offer the same services.
 import { constants, X509Certificate } from "node:crypto";
-import { createServer as createTcpServer, type Socket } from "node:net";
+import { createServer as createTcpServer, type Socket, type Server as TcpServer } from "node:net";
 import { createServer, type PeerCertificate, type TLSSocket } from "node:tls";
 import { type ConnectionInjector, type Server, ServerCredentials } from "@grpc/grpc-js";
 import { TswarmError } from "#base/errors.ts";
 import { splitCertificates } from "#base/node/pki.ts";
+import { realClock } from "#base/node/system.ts";
 import { createGrpcServer } from "#proto/rpc/create-server.ts";
+import { createHandshakeQueue, type HandshakeQueue } from "#proto/rpc/handshake-queue.ts";
 import type { Identity, IdentitySource } from "#proto/rpc/security.ts";
 import { type Peer, peerOfCertificate } from "#proto/rpc/server.ts";
 
@@ -54,6 +56,10 @@ const MANAGER_LIMITS = {
 const MAX_CONNECTIONS = { worker: 4, manager: 64 } as const;
 
 const HANDSHAKE_MS = 10_000;
+/** A connection may wait this long for its handshake to begin. An agent in a cluster of 5,000 nodes gives up after 25 s. */
+const QUEUE_MS = 30_000;
+/** Connections that the kernel keeps until they are accepted. This is the default of `net.core.somaxconn`, which limits it. */
+const BACKLOG = 4_096;
 /** Long enough to send a response that is ready, short for streams that the client is no longer allowed to read. */
 const DRAIN_MS = 1_000;
 
@@ -102,6 +108,11 @@ export type ListenOptions = {
    * server.
    */
   readonly onInvalidCertificate?: (address: string, reason: string) => void;
+  readonly handshakes?: HandshakeQueue;
+  /** Connections from such a client ("host:port") skip the queue of handshakes. */
+  readonly isUrgent?: (client: string) => boolean;
+  /** So many more connections may be open before their handshake has ended, because all nodes may connect at once. */
+  readonly nodeCount?: () => number;
 };
 
 const splitAddress = (address: string): { host: string; port: number } => {
@@ -135,24 +146,61 @@ const expiredPeer = (certificate: PeerCertificate, caPem: string): Peer | undefi
   return { ...peer, certificate: { ...peer.certificate, isExpired: true } };
 };
 
+/** Closes the oldest connection if there are more than `limit`. */
+const closeOldest = (sockets: Map<string, { readonly socket: Socket }>, limit: number): void => {
+  if (sockets.size <= limit) return;
+  const [client, { socket }] = sockets.entries().next().value!;
+  sockets.delete(client);
+  socket.destroy();
+};
+
+/** A connection before the end of its handshake. */
+type Arrival = { readonly socket: Socket; leaveQueue?: () => void };
+
+/** Creates the TCP server. `arrivals` gets its connections by remote address, and `beginTls` is called in their turn. */
+const createAcceptor = (
+  { handshakes = createHandshakeQueue(realClock), isUrgent, nodeCount }: ListenOptions,
+  arrivals: Map<string, Arrival>,
+  beginTls: (socket: Socket) => void,
+): TcpServer =>
+  createTcpServer((socket) => {
+    const client = remoteOf(socket);
+    const arrival: Arrival = { socket };
+    arrivals.set(client, arrival);
+    closeOldest(arrivals, MAX_ANONYMOUS + (nodeCount?.() ?? 0));
+    socket.once("close", () => {
+      arrival.leaveQueue?.();
+      if (arrivals.get(client) === arrival) arrivals.delete(client);
+    });
+    socket.on("error", () => {});
+    socket.setTimeout(HANDSHAKE_MS, () => socket.destroy());
+    const begin = (): void => {
+      socket.setTimeout(0);
+      if (!socket.destroyed) beginTls(socket);
+    };
+    // TLS starts when the client's first data is there. Node.js then allocates a read buffer of 16 KiB for the connection,
+    // otherwise one of 64 KiB.
+    socket.once("readable", () => {
+      if (socket.readableLength === 0) return void socket.destroy();
+      if (isUrgent?.(client)) return begin();
+      socket.setTimeout(QUEUE_MS);
+      arrival.leaveQueue = handshakes.add(socket.remoteAddress ?? "", begin);
+    });
+  });
+
 /**
  * Starts to listen for connections and passes them to `servers`. Rejects with `conflict` if the address can't be used.
  */
-export const listenSecurely = async ({
-  address,
-  identity,
-  servers,
-  expired,
-  onInvalidCertificate,
-}: ListenOptions): Promise<SecureListener> => {
+export const listenSecurely = async (options: ListenOptions): Promise<SecureListener> => {
+  const { address, identity, servers, expired, onInvalidCertificate } = options;
   const insecure = ServerCredentials.createInsecure();
   const serverFor = { manager: servers.managers, worker: servers.workers };
   const anonymousInjector = servers.anonymous.createConnectionInjector(insecure);
   /** By node id. */
   const members = new Map<string, Connections>();
-  // Connections without a valid certificate by remote address, oldest first. Includes those whose handshake is in
-  // progress.
-  const anonymous = new Map<string, Socket>();
+  // Connections by remote address, oldest first: before the end of their handshake, and after it without a valid certificate.
+  const arrivals = new Map<string, Arrival>();
+  const anonymous = new Map<string, { readonly socket: TLSSocket }>();
 
   /**
    * Adds the connection of a node. Each has its own injector, because grpc-js can only close all connections of an
@@ -167,11 +215,13 @@ export const listenSecurely = async ({
       ofNode.delete(socket);
       if (ofNode.size === 0 && members.get(peer.nodeId) === ofNode) members.delete(peer.nodeId);
     });
-    // Close the oldest connection: most likely the node lost it, but this manager has not noticed.
+    // Close one that was never used: grpc-js finishes a handshake even if its caller has given up. Otherwise close the oldest
+    // one: most likely the node lost it, but this manager has not noticed.
     if (ofNode.size > MAX_CONNECTIONS[peer.role]) {
-      const [oldest] = ofNode.keys();
-      ofNode.delete(oldest!);
-      oldest!.destroy();
+      const others = [...ofNode.keys()].slice(0, -1);
+      const surplus = others.find((other) => other.bytesRead === 0) ?? others[0]!;
+      ofNode.delete(surplus);
+      surplus.destroy();
     }
     injector.injectConnection(socket);
   };
@@ -187,45 +237,29 @@ export const listenSecurely = async ({
   });
   const stopFollowing = identity.onReplaced((next) => tls.setSecureContext(secureContext(next)));
 
-  const tcp = createTcpServer((socket) => {
-    const client = remoteOf(socket);
-    anonymous.set(client, socket);
-    socket.once("close", () => anonymous.delete(client));
-    // Close the oldest connection: a joining node needs its connection for less than a second.
-    if (anonymous.size > MAX_ANONYMOUS) {
-      const [oldest, connection] = anonymous.entries().next().value!;
-      anonymous.delete(oldest);
-      connection.destroy();
-    }
-    socket.on("error", () => {});
-    socket.setTimeout(HANDSHAKE_MS, () => socket.destroy());
-    // TLS starts when the client's first data is there. Node.js then allocates a read buffer of 16 KiB for the connection,
-    // otherwise one of 64 KiB.
-    socket.once("readable", () => {
-      socket.setTimeout(0);
-      if (socket.readableLength === 0) socket.destroy();
-      else tls.emit("connection", socket);
-    });
-  });
+  const tcp = createAcceptor(options, arrivals, (socket) => tls.emit("connection", socket));
   tls.on("tlsClientError", (_error, socket) => socket.destroy());
   tls.on("secureConnection", (socket) => {
     // gRPC reports the error on the streams of the connection.
     socket.on("error", () => {});
+    const client = remoteOf(socket);
+    arrivals.get(client)?.leaveQueue?.();
+    arrivals.delete(client);
     const certificate = socket.getPeerCertificate();
     const peer = socket.authorized ? peerOfCertificate(certificate) : undefined;
     if (peer === undefined) {
-      const client = remoteOf(socket);
       const known = certificate?.raw && expiredPeer(certificate, identity.current().caPem);
       if (known) {
         expired?.set(client, known);
         socket.once("close", () => expired?.delete(client));
       } else if (certificate?.raw) onInvalidCertificate?.(client, String(socket.authorizationError));
-      // From now on, only the TLS socket can close the connection, not the TCP socket below it.
-      anonymous.set(client, socket);
+      anonymous.set(client, { socket });
+      socket.once("close", () => anonymous.delete(client));
+      // A joining node needs its connection for less than a second.
+      closeOldest(anonymous, MAX_ANONYMOUS);
       anonymousInjector.injectConnection(socket);
       return;
     }
-    anonymous.delete(remoteOf(socket));
     keep(socket, peer);
   });
 
@@ -241,7 +275,7 @@ export const listenSecurely = async ({
         );
       else fail(cause.message, "Choose another address with --listen-addr");
     });
-    tcp.listen({ host, port }, resolve);
+    tcp.listen({ host, port, backlog: BACKLOG }, resolve);
   });
   const connections = (nodeId?: string): Connections[] => {
     if (nodeId === undefined) return [...members.values()];
@@ -268,7 +302,7 @@ export const listenSecurely = async ({
       stopFollowing();
       tcp.close();
       cut();
-      for (const socket of anonymous.values()) socket.destroy();
+      for (const { socket } of [...arrivals.values(), ...anonymous.values()]) socket.destroy();
     },
   };
 };
