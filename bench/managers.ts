@@ -1,9 +1,9 @@
 // Measures what three real managers need for many simulated agents, with the embedded log and with three members of etcd.
 // So both keep three copies on disk, and both use mutual TLS. Each number of agents and each datastore gets a new cluster.
 // The agents join and idle. Then services of 100 tasks are created, a fifth of them is updated, and the leader is killed.
-// All agents share one process. When its CPU time is near the elapsed time, it limits the step.
+// All agents then reconnect at once, while commands are sent. The run fails if a node goes down or a task moves.
+// The agents are on a fourth host, because managers serve connections from each other's hosts first.
 // Usage, as root: node bench/managers.ts [--agents 1000,…] [--services 100] [--datastores embedded,etcd] [--idle 15]
-import type { ChildProcess } from "node:child_process";
 import { parseArgs } from "node:util";
 import { ControlDefinition } from "#proto/gen/control.ts";
 import { QuorumDefinition } from "#proto/gen/quorum.ts";
@@ -12,15 +12,15 @@ import type { TestCluster } from "#test-cluster/netns/cluster.ts";
 import type { DatastoreKind } from "#test-cluster/netns/datastore.ts";
 import { formCluster } from "#test-cluster/netns/form.ts";
 import { sleep } from "#test-cluster/netns/system.ts";
-import { countSessions, startSimulatedAgents } from "#test-cluster/scale/simulated-agents.ts";
+import { type SimulatedAgents, startSimulatedAgents } from "#test-cluster/scale/simulated-agents.ts";
 import { parseCount } from "./measure/arguments.ts";
 import { withHosts } from "./measure/cluster.ts";
+import { comparePlacements, failOver, readPlacement } from "./measure/managers/fail-over.ts";
 import { startMeter } from "./measure/managers/meter.ts";
 import { createServices, REPLICAS, updateServices } from "./measure/managers/services.ts";
 
 const MANAGERS = 3;
 const SETTLE_MS = 5_000;
-const RECONNECT_MS = 150_000;
 
 const parseDatastore = (name: string): DatastoreKind => {
   if (name === "embedded" || name === "etcd") return name;
@@ -42,46 +42,48 @@ const updated = Math.ceil(services / 5);
 const datastores = values.datastores.split(",").map(parseDatastore);
 const idleMs = parseCount("idle", values.idle) * 1000;
 
-/** Kills the leader, and waits until all agents have a new session. The leader's own agent starts it again. */
-const failOver = async (leaderPid: number, agents: ChildProcess, size: number): Promise<void> => {
-  const killedAt = Date.now();
-  process.kill(leaderPid, "SIGKILL");
-  let sessions = 0;
-  while (sessions < size && Date.now() < killedAt + RECONNECT_MS) {
-    await sleep(200);
-    sessions = await countSessions(agents, killedAt);
-  }
-  if (sessions === size) return;
-  console.log(`only ${sessions} of ${size} agents have reconnected in the time of the next row`);
-  process.exitCode = 1;
+const printCommands = ([first = 0, ...later]: readonly number[]): void => {
+  const sorted = later.toSorted((a, b) => a - b).map(Math.round);
+  const times = `median ${sorted[sorted.length >> 1]} ms, longest ${sorted.at(-1)} ms`;
+  console.log(`the first command took ${Math.round(first)} ms, and ${later.length} further ones: ${times}`);
 };
 
-const bench = async (cluster: TestCluster, size: number): Promise<void> => {
-  const channel = openChannel(`unix:${cluster.node("node1").socket}`);
-  const control = createClient(ControlDefinition, channel);
-  let agents: ChildProcess | undefined;
-  const meter = startMeter(cluster, createClient(QuorumDefinition, channel), () => (agents ? [agents.pid!] : []));
+const bench = async (cluster: TestCluster, size: number, netns: string): Promise<void> => {
+  const { nodes } = cluster.layout;
+  const channels = nodes.map(({ socket }) => openChannel(`unix:${socket}`));
+  const controls = channels.map((channel) => createClient(ControlDefinition, channel));
+  const control = controls[0]!;
+  let agents: SimulatedAgents | undefined;
+  const meter = startMeter(cluster, createClient(QuorumDefinition, channels[0]!), () => agents?.pids ?? []);
   try {
     await meter.measure("join", async () => {
-      agents = await startSimulatedAgents(cluster, 0, size);
+      agents = await startSimulatedAgents(cluster, size, netns);
     });
     await sleep(SETTLE_MS);
     await meter.measure("idle", () => sleep(idleMs));
     await meter.measure(`create ${services * REPLICAS} tasks`, () => createServices(control, services));
     await meter.measure(`replace ${updated * REPLICAS} tasks`, () => updateServices(control, updated));
+    const before = await readPlacement(control);
     await meter.printSizes();
     const leaderPid = await meter.leaderPid();
-    await meter.measure("reconnect", () => failOver(leaderPid, agents!, size));
+    const survivor = controls[nodes.findIndex(({ name }) => cluster.managerPid(name) !== leaderPid)]!;
+    let commandTimes: number[] = [];
+    await meter.measure("reconnect", async () => {
+      commandTimes = await failOver(leaderPid, agents!, survivor);
+    });
+    printCommands(commandTimes);
+    comparePlacements(before, await readPlacement(survivor));
   } finally {
-    agents?.stdin?.end();
-    channel.close();
+    agents?.stop();
+    for (const channel of channels) channel.close();
   }
 };
 
 for (const size of sizes)
   for (const datastore of datastores)
-    await withHosts(MANAGERS, async (cluster) => {
+    await withHosts(MANAGERS + 1, async (hosts) => {
+      const cluster = { ...hosts, layout: { ...hosts.layout, nodes: hosts.layout.nodes.slice(0, MANAGERS) } };
       await formCluster(cluster, MANAGERS, [], { datastore });
       console.log(`\n${size} agents, ${datastore}`);
-      await bench(cluster, size);
+      await bench(cluster, size, hosts.layout.nodes[MANAGERS]!.netns);
     });

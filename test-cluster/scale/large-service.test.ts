@@ -1,12 +1,16 @@
 // Real managers with 100 simulated agents. A large service must not keep the leader so busy that the managers elect one
 // leader after the other, each of which begins with the same work. The same applies to a stack of many services.
-import type { ChildProcess } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "chai";
 import { eventually, list, startCluster } from "#test-cluster/e2e/fixture.ts";
 import { type TestCluster, tsctl } from "#test-cluster/netns/cluster.ts";
-import { SIMULATED_IMAGE, SIMULATED_ONLY, startSimulatedAgents } from "#test-cluster/scale/simulated-agents.ts";
+import {
+  SIMULATED_IMAGE,
+  SIMULATED_ONLY,
+  type SimulatedAgents,
+  startSimulatedAgents,
+} from "#test-cluster/scale/simulated-agents.ts";
 
 const AGENTS = 100;
 /** The replicas of the services by name. A service can't have more than 10,000. */
@@ -17,14 +21,14 @@ const STACK_SERVICES = 1_000;
 describe("a large service", function () {
   this.timeout(1_200_000);
   let cluster: TestCluster;
-  let agents: ChildProcess;
+  let agents: SimulatedAgents;
 
   before(async () => {
     cluster = await startCluster("scale", 68);
-    agents = await startSimulatedAgents(cluster, 0, AGENTS);
+    agents = await startSimulatedAgents(cluster, AGENTS);
   });
   after(async () => {
-    agents?.stdin?.end();
+    agents?.stop();
     await cluster?.down();
   });
 

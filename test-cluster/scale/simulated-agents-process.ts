@@ -5,26 +5,33 @@
 // Prints "ready" when all agents have a session. Ends with its standard input.
 // Each line of input is a time in ms since the epoch. The answer is the number of open sessions that began after it.
 import { createInterface } from "node:readline";
+import tls from "node:tls";
 import { TswarmError } from "#base/errors.ts";
 import { newId } from "#base/ids.ts";
 import { silentLogger } from "#base/log.ts";
 import { realClock, systemRandom } from "#base/node/system.ts";
 import { createKeyAndRequest } from "#base/node/x509.ts";
 import { issuedIdentity } from "#node-agent/membership/identity.ts";
+import { dialManager } from "#node-agent/session/dial-manager.ts";
 import { type Session, startSession } from "#node-agent/session/session.ts";
 import { CaDefinition } from "#proto/gen/ca.ts";
 import type { TaskStatusUpdate } from "#proto/gen/dispatcher.ts";
 import { NodeDescription, type Task, TaskState, TaskStatus } from "#proto/gen/types.ts";
 import { parseJoinToken } from "#proto/model/join-token.ts";
 import { taskKey } from "#proto/node-view/keys.ts";
-import { createClient, openChannel } from "#proto/rpc/client.ts";
+import { createClient } from "#proto/rpc/client.ts";
 import { anonymousCredentials, clientCredentials, fetchCa } from "#proto/rpc/security.ts";
 import { SIMULATED_IMAGE } from "#test-cluster/scale/simulated-agents.ts";
 
 const JOINS_AT_A_TIME = 8;
 
+// These make the agents cheaper, and change nothing for managers, which choose this key exchange anyway.
+tls.DEFAULT_ECDH_CURVE = "X25519MLKEM768";
+Error.stackTraceLimit = 0;
+
 const [token = "", first = "0", count = "0", ...managers] = process.argv.slice(2);
 const caPem = await fetchCa(managers[0]!, parseJoinToken(token).caDigest);
+const anonymous = anonymousCredentials(caPem);
 
 /** 198.18.0.0/15 is reserved for benchmarks (RFC 2544). */
 const addressOf = (index: number): string => `198.18.${(index + 1) >> 8}.${(index + 1) & 255}`;
@@ -50,23 +57,13 @@ const retried = async <T>(call: () => Promise<T>): Promise<T> => {
   }
 };
 
-let lastTurn: Promise<void> = Promise.resolve();
-
-/**
- * Gives each caller its own turn of the event loop. If all agents connected in the same turn, this process would be
- * busy until their attempts have timed out, again and again.
- */
-const ownTurn = (): Promise<void> => {
-  lastTurn = lastTurn.then(() => new Promise((resolve) => setImmediate(resolve)));
-  return lastTurn;
-};
-
-const acceptedAt = new Map<Session, number>();
+/** When each agent got the first view of its session. */
+const viewedAt = new Map<Session, number>();
 
 const startAgent = async (index: number): Promise<Session> => {
   const [addr, hostname] = [addressOf(index), `simulated${index}`];
   const { keyPem, csrPem } = await createKeyAndRequest();
-  const channel = openChannel(managers[0]!, anonymousCredentials(caPem));
+  const channel = dialManager(managers[0]!, anonymous);
   const self = { nodeId: newId(systemRandom), hostname, addr, addrIsDefault: false };
   const request = { csrPem: Buffer.from(csrPem), token, ...self };
   const answer = await retried(() => createClient(CaDefinition, channel).issueCertificate(request));
@@ -90,12 +87,12 @@ const startAgent = async (index: number): Promise<Session> => {
     logger: silentLogger,
     addr,
     managers: () => known,
-    dial: (address) => openChannel(address, credentials),
-    // A session waits for this before each attempt to connect.
-    description: () => ownTurn().then(() => describe(hostname)),
+    dial: (address) => dialManager(address, credentials),
+    description: async () => describe(hostname),
     statuses: () => [...statuses.values()],
-    onAccepted: () => void acceptedAt.set(session, Date.now()),
-    onAssignments({ put, remove }, applied) {
+    onAccepted: () => void viewedAt.delete(session),
+    onAssignments({ put, remove, appliesTo }, applied) {
+      if (appliesTo === 0) viewedAt.set(session, Date.now());
       const removed = new Set(remove);
       if (removed.size > 0) for (const id of statuses.keys()) if (removed.has(taskKey(id))) statuses.delete(id);
       for (const { item } of put) if (item?.$case === "task") follow(item.value);
@@ -112,7 +109,7 @@ const startAgent = async (index: number): Promise<Session> => {
 
 process.stdin.once("end", () => process.exit());
 createInterface(process.stdin).on("line", (since) => {
-  const open = [...acceptedAt].filter(([session, at]) => at > Number(since) && session.leader() !== undefined);
+  const open = [...viewedAt].filter(([session, at]) => at > Number(since) && session.leader() !== undefined);
   process.stdout.write(`${open.length}\n`);
 });
 

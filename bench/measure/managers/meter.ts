@@ -43,7 +43,7 @@ export type Meter = {
 export const startMeter = (
   cluster: TestCluster,
   quorum: RpcClient<QuorumDefinition>,
-  agentPids: () => number[],
+  agentPids: () => readonly number[],
 ): Meter => {
   const etcd = findEtcd(cluster);
   const etcdPids = etcd?.members.map(({ name }) => etcd.pid(name)) ?? [];
