@@ -62,6 +62,7 @@ const QUEUE_MS = 30_000;
 const BACKLOG = 4_096;
 /** Long enough to send a response that is ready, short for streams that the client is no longer allowed to read. */
 const DRAIN_MS = 1_000;
+const NO_BYTES = Buffer.alloc(0);
 
 type Connection = { readonly peer: Peer; readonly injector: ConnectionInjector; isDraining: boolean };
 /** The connections of one node, oldest first. */
@@ -144,6 +145,15 @@ const expiredPeer = (certificate: PeerCertificate, caPem: string): Peer | undefi
   const peer = peerOfCertificate(certificate);
   if (!isSigned || Date.parse(own.validTo) > Date.now() || peer?.certificate === undefined) return undefined;
   return { ...peer, certificate: { ...peer.certificate, isExpired: true } };
+};
+
+/**
+ * grpc-js asks for the client's certificate in each call, and Node.js would decode all of its fields each time. This keeps
+ * those that `peerOfCertificate` reads.
+ */
+const rememberNames = (socket: TLSSocket, { subject, issuer, serialNumber }: PeerCertificate): void => {
+  const names = { raw: NO_BYTES, subject, issuer, serialNumber };
+  Object.assign(socket, { getPeerCertificate: () => names });
 };
 
 /** Closes the oldest connection if there are more than `limit`. */
@@ -260,6 +270,7 @@ export const listenSecurely = async (options: ListenOptions): Promise<SecureList
       anonymousInjector.injectConnection(socket);
       return;
     }
+    rememberNames(socket, certificate);
     keep(socket, peer);
   });
 
