@@ -58,7 +58,7 @@ export type HeartbeatOptions = ListeningOptions & {
    */
   onSilent(nodeId: string, silentMs: number): void;
   /** Called shortly before `onSilent`. */
-  onLate?(nodeId: string): void;
+  onLate?(nodeId: string, silentMs: number): void;
 };
 
 /** The node is late at `at`, and silent at `endsAt`. All are listening times, except `heardAt` of the monotonic clock. */
@@ -80,7 +80,7 @@ export const createHeartbeats = (options: HeartbeatOptions): Heartbeats => {
     for (const [nodeId] of silent) deadlines.delete(nodeId);
     for (const { at } of deadlines.values()) firesAt = Math.min(firesAt, at);
     if (firesAt !== Number.POSITIVE_INFINITY) listening.setAlarm(firesAt, check);
-    for (const [nodeId] of late) options.onLate?.(nodeId);
+    for (const [nodeId, { heardAt }] of late) options.onLate?.(nodeId, clock.monotonic() - heardAt);
     for (const [nodeId, { heardAt }] of silent) onSilent(nodeId, clock.monotonic() - heardAt);
   };
 

@@ -9,7 +9,7 @@ import { nextRekeyStep, type RekeyStep, takeRekeyStep } from "#control-plane/ope
 import type { LeaderComponent } from "#control-plane/replicated/leadership.ts";
 import type { ReplicatedState } from "#control-plane/replicated/replicated-state.ts";
 import type { StateBatch, StateEvent } from "#control-plane/state/types.ts";
-import { isGone } from "#proto/model/node.ts";
+import { isGone, isSilent } from "#proto/model/node.ts";
 
 /** How long a node may take to apply a step until it is asked again. It is not ignored unless it is gone. */
 const APPLY_MS = 10_000;
@@ -54,6 +54,7 @@ export const followRekey = ({ replicated, dispatcher, clock, logger }: Rekey): L
   /** Whether all nodes that are not gone have applied everything that is in the state now. */
   const isApplied = async (): Promise<boolean> => {
     const nodes = [...state.all("node")].filter((node) => !isGone(node) && node.joinKey === "");
+    if (nodes.some(isSilent)) return false;
     return (await Promise.all(nodes.map(({ id }) => dispatcher.caughtUp(id, APPLY_MS)))).every(Boolean);
   };
 

@@ -3,7 +3,12 @@ import type { Clock } from "#base/clock.ts";
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { createOutbox } from "#base/flow-control/outbox.ts";
 import type { Logger } from "#base/log.ts";
-import { createHeartbeats, type Heartbeats, heartbeatPeriodMs } from "#control-plane/controllers/heartbeats.ts";
+import {
+  createHeartbeats,
+  type Heartbeats,
+  heartbeatPeriodMs,
+  MISSED_PERIODS,
+} from "#control-plane/controllers/heartbeats.ts";
 import type { Broker } from "#control-plane/dispatcher/broker.ts";
 import type { Session } from "#control-plane/dispatcher/session.ts";
 import type { SilentNodes } from "#control-plane/dispatcher/silent-nodes.ts";
@@ -67,6 +72,8 @@ export class Connections {
   readonly #streams: Streams;
   readonly #silentNodes: SilentNodes;
   readonly #sessions = new Map<string, Connection>();
+  /** When the last session of a node without one has ended (ms). */
+  readonly #endedAt = new Map<string, number>();
   /** Nodes that were up when this manager became the leader and have not connected since. They may still do so. */
   #awaited = new Set<string>();
   /** Undefined unless this manager leads. */
@@ -97,7 +104,7 @@ export class Connections {
       clock: this.#options.clock,
       periodMs: () => heartbeatPeriodMs(this.#state),
       waitingSince,
-      onLate: (nodeId) => this.#surveys!.begin(nodeId),
+      onLate: (nodeId, silentMs) => this.#onLate(nodeId, silentMs),
       onSilent: (nodeId, silentMs) => this.#onSilent(nodeId, silentMs),
     });
     this.#surveys = new Surveys({
@@ -173,6 +180,7 @@ export class Connections {
     };
     const sendView = this.#views.subscribe(session);
     this.#sessions.set(nodeId, session);
+    this.#endedAt.delete(nodeId);
     this.#awaited.delete(nodeId);
     this.#silentNodes.delete(nodeId);
     this.#surveys!.end(nodeId);
@@ -235,6 +243,7 @@ export class Connections {
     this.#heartbeats?.forget(nodeId);
     this.#views.nodeLost(nodeId);
     this.#sessions.get(nodeId)?.end(nodeRemoved());
+    this.#endedAt.delete(nodeId);
   }
 
   #end(session: Connection, error: unknown, reset: () => void): void {
@@ -242,6 +251,7 @@ export class Connections {
     session.ended = true;
     this.#options.clock.after(RESET_MS, reset);
     this.#sessions.delete(session.nodeId);
+    this.#endedAt.set(session.nodeId, this.#options.clock.now());
     this.#witnesses?.sessionEnded(session.nodeId);
     this.#views.unsubscribe(session.nodeId);
     session.out.fail(error);
@@ -253,6 +263,15 @@ export class Connections {
     this.#options.refusals.note(nodeId, address, "its agent does not read the messages of its session");
     const reason = `the agent has not read ${out.bytes >> 20} MiB of messages: open a new session`;
     end(new TswarmError("unavailable", reason));
+  }
+
+  #onLate(nodeId: string, silentMs: number): void {
+    const at = this.#options.clock.now() - silentMs;
+    // The silence of an awaited node counts from the election, but may have begun under the former leader.
+    const contact = this.#awaited.has(nodeId)
+      ? { heardAt: at - MISSED_PERIODS * heartbeatPeriodMs(this.#state), toldAt: at }
+      : { heardAt: at, toldAt: this.#endedAt.get(nodeId) };
+    this.#surveys!.begin(nodeId, { ...contact, heardAt: Math.ceil(contact.heardAt) });
   }
 
   #onSilent(nodeId: string, silentMs: number): void {

@@ -7,7 +7,9 @@ import { createFakeCluster, makeNetwork, makeSpec, setSpec } from "#control-plan
 import { type Probe, ProbeResult } from "#proto/gen/control.ts";
 import { PortConfig, PortMode, PortProtocol } from "#proto/gen/types.ts";
 
-const ANSWERS = { hostAnswers: true, silentTasks: [], widespread: false };
+/** The time at which a fake cluster begins. */
+const HEARD_AT = 1_000_000;
+const ANSWERS = { hostAnswers: true, silentTasks: [], staleTasks: [], widespread: false, heardAt: HEARD_AT };
 const NODES = ["n1", "n2", "n3", "n4"];
 
 describe("surveys of silent nodes", () => {
@@ -53,7 +55,7 @@ describe("surveys of silent nodes", () => {
     const surveys = new Surveys(options);
     const verdict = async (outcomeOf: typeof world.outcomeOf, ms = 2_500) => {
       world.outcomeOf = outcomeOf;
-      surveys.begin("n1");
+      surveys.begin("n1", { heardAt: HEARD_AT, toldAt: HEARD_AT });
       await clock.pass(ms);
       const found = surveys.verdictOf("n1");
       cluster.commit((tx) => setSilence(tx, cluster.ctx, "n1", found, "no heartbeat"));
@@ -101,6 +103,44 @@ describe("surveys of silent nodes", () => {
     expect(await verdict(({ port }) => (port === 80 ? "refused" : "answered"))).to.deep.equal(ANSWERS);
   });
 
+  it("take a task with data for dead only if nothing else answers on the overlays", async () => {
+    const task = { container: { image: "localhost/web:1", mounts: [{ type: "bind", source: "/data" }] } };
+    const [walled, rebooted] = [setup({ task }), setup({ task })];
+    expect(await walled.verdict((probe) => (walled.isForTask(probe) ? "timeout" : "answered"))).to.deep.equal(ANSWERS);
+    const found = await rebooted.verdict(({ target }) => (target === "192.0.2.1" ? "answered" : "timeout"));
+    expect(found.silentTasks).to.deep.equal([rebooted.own.id]);
+  });
+
+  it("send nothing from containers that the node does not know, and name the replicas that can't answer them", async () => {
+    const { verdict, cluster, own } = setup();
+    cluster.now++;
+    cluster.commit((tx) => {
+      for (const task of cluster.tasks()) if (task.id !== own.id) tx.delete("task", task.id);
+      setSpec(tx, "app", makeSpec("app", 4, { networks: [{ target: "net1" }] }));
+    });
+    cluster.settle();
+    const senders = new Set<string>();
+    const found = await verdict(({ taskId }) => senders.add(taskId) && "answered");
+    expect([...senders]).to.deep.equal([""]);
+    expect(found.staleTasks).to.include(own.id);
+  });
+
+  it("know that a task does not run that was created after the node's session had ended", async () => {
+    const { verdict, cluster } = setup();
+    cluster.now++;
+    cluster.commit((tx) => setSpec(tx, "db", makeSpec("db", 1, { placement: { constraints: ["node.id==n1"] } })));
+    cluster.control();
+    expect((await verdict(() => "answered")).silentTasks).to.deep.equal([cluster.tasks("db")[0]!.id]);
+  });
+
+  it("find a lost host among silent ones that answer", async () => {
+    const { verdict, surveys, clock } = setup({ silent: NODES.slice(0, 3) });
+    for (const id of ["n2", "n3"]) surveys.begin(id, { heardAt: HEARD_AT });
+    await clock.pass(1_000);
+    const isOwn = (probe: Probe) => probe.nodeId === "" || probe.station || probe.target === "192.0.2.1";
+    expect(await verdict((probe) => (isOwn(probe) ? "timeout" : "answered"))).to.equal(undefined);
+  });
+
   it("send no probe that a policy denies", async () => {
     const { verdict, isForTask, cluster } = setup();
     const service = structuredClone(cluster.state.get("service", "web")!);
@@ -128,6 +168,8 @@ describe("surveys of silent nodes", () => {
     await clock.pass(11_000);
     expect(stored()).to.include({ hostAnswers: true });
     world.outcomeOf = () => "timeout";
+    await clock.pass(10_000);
+    expect(stored()).to.include({ hostAnswers: true });
     await clock.pass(5_000);
     expect(stored()).to.equal(undefined);
     const { sent } = world;

@@ -4,13 +4,15 @@ import type { Clock } from "#base/clock.ts";
 import type { Logger } from "#base/log.ts";
 import { sameData } from "#base/same-data.ts";
 import { streamProbes } from "#control-plane/api/probe.ts";
-import { heartbeatPeriodMs } from "#control-plane/controllers/heartbeats.ts";
+import { heartbeatPeriodMs, MISSED_PERIODS } from "#control-plane/controllers/heartbeats.ts";
 import type { Broker } from "#control-plane/dispatcher/broker.ts";
-import { questionsFrom, TIMEOUT_MS } from "#control-plane/dispatcher/survey-probes.ts";
-import { type Evidence, Tally } from "#control-plane/dispatcher/survey-tally.ts";
+import { ProbePlan, TIMEOUT_MS } from "#control-plane/dispatcher/survey-probes.ts";
+import { agreed, type Evidence, Tally } from "#control-plane/dispatcher/survey-tally.ts";
 import type { Surveyed } from "#control-plane/operations/nodes.ts";
 import type { State } from "#control-plane/state/types.ts";
+import { TaskState } from "#proto/gen/types.ts";
 import { isGone, isLost, isSilent } from "#proto/model/node.ts";
+import { createdAt, isLive, observed } from "#proto/model/task.ts";
 
 /** The senders of each attempt, by their turn. Further attempts are made only for nodes with missing answers. */
 const ATTEMPTS: readonly (readonly number[])[] = [[0], [1, 2, 3], [4, 5, 6]];
@@ -33,7 +35,20 @@ export type SurveyOptions = {
   readonly onChange: (nodeId: string, found: Surveyed | undefined) => void;
 };
 
-type Survey = { readonly nodeId: string; evidence?: Evidence | undefined; cancel?: () => void };
+/** When the leader has last had contact with a node (ms). */
+export type Contact = {
+  readonly heardAt: number;
+  /** It was sent nothing after this time. Undefined while it has a session. */
+  readonly toldAt?: number | undefined;
+};
+
+type Survey = Contact & {
+  readonly nodeId: string;
+  /** The latest rounds, as many as a node may miss heartbeats. So a short gap changes no verdict. */
+  rounds: Evidence[];
+  staleTasks: string[];
+  cancel?: () => void;
+};
 
 export class Surveys {
   readonly #options: SurveyOptions;
@@ -41,19 +56,20 @@ export class Surveys {
   readonly #due = new Set<Survey>();
   #subjects = 0;
   #isPlanned = false;
-  #isWidespread = false;
+  /** A silent node is unreachable unless its host is known to answer. */
+  #mostAre = { silent: false, unreachable: false };
 
   constructor(options: SurveyOptions) {
     this.#options = options;
     for (const { id, status } of [...options.state.all("node")].filter(isSilent)) {
-      const { hostAnswers, silentTasks } = status!.silence!;
-      this.#enqueue(this.#add(id, hostAnswers ? { hostAnswers, silentTasks } : undefined), true);
+      const { hostAnswers, silentTasks, staleTasks, heardAt } = status!.silence!;
+      this.#add({ nodeId: id, heardAt, staleTasks, rounds: hostAnswers ? [{ hostAnswers, silentTasks }] : [] }, true);
     }
   }
 
-  begin(nodeId: string): void {
+  begin(nodeId: string, contact: Contact): void {
     this.end(nodeId);
-    this.#enqueue(this.#add(nodeId, undefined));
+    this.#add({ nodeId, ...contact, rounds: [], staleTasks: [] }, false);
   }
 
   /** Must be called when the node is heard. */
@@ -67,20 +83,27 @@ export class Surveys {
 
   /** Undefined if the node is gone. Without evidence it is not, because nobody may be able to probe it. */
   verdictOf(nodeId: string): Surveyed | undefined {
-    const evidence = this.#surveys.get(nodeId)?.evidence;
-    const widespread = this.#isWidespread;
+    const survey = this.#surveys.get(nodeId);
+    if (survey === undefined) return undefined;
+    const { heardAt, staleTasks, rounds, toldAt = Number.POSITIVE_INFINITY } = survey;
+    const evidence = agreed(rounds);
+    const hostAnswers = evidence?.hostAnswers ?? false;
+    const widespread = hostAnswers ? this.#mostAre.silent : this.#mostAre.unreachable;
     if (evidence?.hostAnswers === false && !widespread) return undefined;
-    return { hostAnswers: false, silentTasks: [], ...evidence, widespread };
+    const neverSent = this.#options.state
+      .tasksOfNode(nodeId)
+      .filter((task) => isLive(task) && observed(task) === TaskState.TASK_ASSIGNED && createdAt(task) > toldAt);
+    const silentTasks = [...(evidence?.silentTasks ?? []), ...neverSent.map(({ id }) => id)];
+    return { hostAnswers, silentTasks, staleTasks, widespread, heardAt };
   }
 
   stop(): void {
     for (const nodeId of this.#surveys.keys()) this.end(nodeId);
   }
 
-  #add(nodeId: string, evidence: Evidence | undefined): Survey {
-    const survey = { nodeId, evidence };
-    this.#surveys.set(nodeId, survey);
-    return survey;
+  #add(survey: Survey, inNextPeriod: boolean): void {
+    this.#surveys.set(survey.nodeId, survey);
+    this.#enqueue(survey, inNextPeriod);
   }
 
   #enqueue(survey: Survey, inNextPeriod = false): void {
@@ -96,7 +119,7 @@ export class Surveys {
     this.#options.clock.after(0, () => void this.#round());
   }
 
-  /** Finds the nodes that can send probes, those heard last first, and whether they are the minority. */
+  /** Finds the nodes that can send probes, those heard last first, and counts the others. */
   #senders(): string[] {
     const { state, sessions, silenceOf } = this.#options;
     const quietMs = QUIET_PERIODS * heartbeatPeriodMs(state);
@@ -104,7 +127,9 @@ export class Surveys {
     const heard = members
       .map(({ id }) => ({ id, silentMs: silenceOf(id) ?? quietMs }))
       .filter(({ silentMs }) => silentMs < quietMs);
-    this.#isWidespread = heard.length < members.length / 2;
+    const answering = [...this.#surveys.values()].filter(({ rounds }) => rounds.at(-1)?.hostAnswers);
+    const half = members.length / 2;
+    this.#mostAre = { silent: heard.length < half, unreachable: heard.length + answering.length < half };
     return heard.sort((a, b) => a.silentMs - b.silentMs).flatMap(({ id }) => (sessions.has(id) ? id : []));
   }
 
@@ -123,8 +148,9 @@ export class Surveys {
     if (subjects === 0) return;
     this.#subjects += subjects;
     try {
-      const senders = this.#senders();
-      for (const turns of ATTEMPTS) await this.#attempt(tallies, senders, turns);
+      const plan = new ProbePlan(state, this.#senders());
+      for (const survey of tallies.keys()) survey.staleTasks = plan.staleTasks(survey.nodeId, survey.heardAt);
+      for (const turns of ATTEMPTS) await this.#attempt(tallies, plan, turns);
     } catch (error) {
       logger.warn("failed to probe silent nodes, retrying", { error });
     }
@@ -137,20 +163,12 @@ export class Surveys {
     return this.#surveys.get(survey.nodeId) === survey;
   }
 
-  async #attempt(
-    tallies: ReadonlyMap<Survey, Tally>,
-    senders: readonly string[],
-    turns: readonly number[],
-  ): Promise<void> {
+  async #attempt(tallies: ReadonlyMap<Survey, Tally>, plan: ProbePlan, turns: readonly number[]): Promise<void> {
     const { state, broker, clock } = this.#options;
     const unclear = [...tallies].filter(([survey, tally]) => this.#isOpen(survey) && !tally.isClear());
-    const asked = turns.flatMap((turn) => {
-      const questionsFor = questionsFrom(state, senders, turn);
-      return unclear.flatMap(([{ nodeId }, tally]) => {
-        const node = state.get("node", nodeId);
-        return node === undefined ? [] : questionsFor(node).map((question) => ({ question, tally }));
-      });
-    });
+    const asked = unclear.flatMap(([{ nodeId, heardAt }, tally]) =>
+      turns.flatMap((turn) => plan.questions(nodeId, heardAt, turn)).map((question) => ({ question, tally })),
+    );
     if (asked.length === 0) return;
     const over = new AbortController();
     const cancel = clock.after(ATTEMPT_MS, () => over.abort());
@@ -167,7 +185,8 @@ export class Surveys {
     const { state, silenceOf, onChange } = this.#options;
     const { nodeId } = survey;
     // An answer stays true until there is other evidence. A missing one may have been the fault of a sender.
-    survey.evidence = evidence ?? (survey.evidence?.hostAnswers ? survey.evidence : undefined);
+    if (evidence === undefined) survey.rounds = survey.rounds.filter(({ hostAnswers }) => hostAnswers);
+    else survey.rounds = [...survey.rounds, evidence].slice(-MISSED_PERIODS);
     this.#enqueue(survey, true);
     if (silenceOf(nodeId) !== undefined) return;
     const [node, found] = [state.get("node", nodeId), this.verdictOf(nodeId)];

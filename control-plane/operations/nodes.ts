@@ -175,7 +175,8 @@ export const setSilence = (
   const node = tx.get("node", nodeId)!;
   const former = node.status!.silence;
   const silence = found && { ...found, since: former?.widespread === found.widespread ? former.since : ctx.now };
-  if (!sameData(silence, former)) tx.put("node", { ...node, status: { ...node.status!, silence } });
+  if (sameData(silence, former)) return;
+  tx.put("node", { ...node, status: { ...node.status!, silence, ...(!silence && { goneSince: ctx.now }) } });
 };
 
 /**

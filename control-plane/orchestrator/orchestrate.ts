@@ -146,6 +146,7 @@ const orchestrateService = (id: string, outer: TaskPass): Pass | undefined => {
   });
   const first = passFor(known);
   // Before `startDueRun`, which must know whether the last run is over.
+  reclaim(first);
   restartTasks(first);
   const service = awaitDependencies(outer, startDueRun(first));
   if (service.waitsFor !== "" && tasks().length === 0) return;
@@ -158,7 +159,7 @@ const orchestrateService = (id: string, outer: TaskPass): Pass | undefined => {
 };
 
 /** Run in this order. Each stage sees the writes of the earlier ones. */
-const STAGES: readonly ((pass: Pass) => void)[] = [reclaim, drain, scale, update, replaceHeld, endRun];
+const STAGES: readonly ((pass: Pass) => void)[] = [drain, scale, update, replaceHeld, endRun];
 
 const endAll = ({ tx, tasks, isFull }: TaskPass): void => {
   for (const task of tasks()) {

@@ -4,7 +4,17 @@
 import { type Node, type Task, TaskState } from "#proto/gen/types.ts";
 import { isDrained, isLost, isReady } from "#proto/model/node.ts";
 import { isJob } from "#proto/model/service.ts";
-import { beforeReplacement, createdAt, isLive, isRevocable, isRunning, isStartingUp } from "#proto/model/task.ts";
+import {
+  beforeReplacement,
+  createdAt,
+  hasEnded,
+  isAssigned,
+  isLive,
+  isRevocable,
+  isRunning,
+  isStartingUp,
+  observed,
+} from "#proto/model/task.ts";
 import { matchesPlacement } from "#specs/constraint.ts";
 import { countMove, IMBALANCE, type Spread, spreadChange, spreadOf } from "./evenness.ts";
 import { isExclusive } from "./needs-patience.ts";
@@ -12,13 +22,24 @@ import type { Pass } from "./pass.ts";
 import { isCurrent, isFinal, type Slot } from "./slot.ts";
 import { endTask, settleRevocable } from "./write-task.ts";
 
-const hasStarted = (task: Task): boolean => Boolean(task.status?.startedAt) || isRunning(task);
+/** A node that is not ready may have started the task without saying so. */
+const mayHaveStarted = ({ tx }: Pass, task: Task): boolean =>
+  Boolean(task.status?.startedAt || task.status?.pid) ||
+  isRunning(task) ||
+  (isAssigned(task) && !hasEnded(task) && !isReady(tx.get("node", task.nodeId)));
+
+/** The task of a job has succeeded while its node was away. */
+const hasSucceeded = ({ service }: Pass, task: Task): boolean =>
+  isJob(service.spec) &&
+  task.revocable === true &&
+  task.desiredState === TaskState.TASK_SHUTDOWN &&
+  observed(task) === TaskState.TASK_COMPLETE;
 
 /** The task can't be kept, whenever its node returns: a later one has done its work, or has used its data. */
 const isSuperseded = (pass: Pass, { tasks, live }: Slot, task: Task): boolean => {
   if (isJob(pass.service.spec) && (live.length === 0 || !isCurrent(pass, task))) return true;
-  const isSuccessor = (other: Task): boolean => createdAt(other) > createdAt(task) && hasStarted(other);
-  return tasks.some(isSuccessor) && isExclusive(pass.tx, task);
+  const isSuccessor = (other: Task): boolean => createdAt(other) > createdAt(task) && mayHaveStarted(pass, other);
+  return tasks.some(isSuccessor) && (isJob(pass.service.spec) || isExclusive(pass.tx, task));
 };
 
 export const reclaim = (pass: Pass): void => {
@@ -47,9 +68,9 @@ export const reclaim = (pass: Pass): void => {
     if (pass.isFull()) return;
     const isDue = (task: Task): boolean => isReady(tx.get("node", task.nodeId)) || isSuperseded(pass, slot, task);
     // The write causes another pass, which decides about further tasks of the slot.
-    const task = slot.tasks.find((each) => isRevocable(each) && isDue(each));
+    const task = slot.tasks.find((each) => (isRevocable(each) && isDue(each)) || hasSucceeded(pass, each));
     if (task === undefined) continue;
-    const keeps = !isSuperseded(pass, slot, task) && isKept(beforeReplacement(task), slot);
+    const keeps = !isSuperseded(pass, slot, task) && (hasEnded(task) || isKept(beforeReplacement(task), slot));
     settleRevocable(tx, task, keeps);
     if (keeps)
       for (const other of slot.tasks) if (isLive(other) || isFinal(other)) endTask(tx, other, TaskState.TASK_SHUTDOWN);

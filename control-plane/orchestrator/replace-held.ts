@@ -15,11 +15,13 @@ export const DOUBT_MS = 30_000;
 
 /** When the task gets a replacement (ms). While most nodes are silent, the others could not carry all tasks that answer. */
 const replacedAt = ({ spec }: Service, node: Node, task: Task): number => {
-  const { hostAnswers, silentTasks, widespread, since } = node.status!.silence!;
-  if (isDrained(node)) return since;
+  const { hostAnswers, silentTasks, staleTasks, widespread, since } = node.status!.silence!;
+  if (isDrained(node) || (staleTasks.includes(task.id) && !widespread)) return since;
   const timeoutMs = spec?.silentNodeMs ?? (widespread ? Number.POSITIVE_INFINITY : DEFAULT_SILENT_NODE_MS);
+  // When most nodes have just returned, the others may be about to.
+  const earliest = since + Math.min(timeoutMs, DOUBT_MS);
   const answers = hostAnswers && !silentTasks.includes(task.id);
-  return since + (answers ? timeoutMs : Math.min(timeoutMs, DOUBT_MS));
+  return answers ? Math.max(earliest, node.status!.since + timeoutMs) : earliest;
 };
 
 export const replaceHeld = ({ tx, ctx, service, slots, isFull, wake }: Pass): void => {

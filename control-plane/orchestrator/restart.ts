@@ -26,7 +26,8 @@ export const orphanTasks = ({ tx, ctx, tasks, isFull, wake }: TaskPass): void =>
     if (!isAssigned(task) || hasEnded(task)) continue;
     const node = tx.get("node", task.nodeId);
     if (!isGone(node)) continue;
-    const givenUpAt = node === undefined ? ctx.now : (node.status?.since ?? 0) + ORPHAN_AFTER_MS;
+    const givenUpAt =
+      node === undefined ? ctx.now : (node.status?.goneSince ?? node.status?.since ?? 0) + ORPHAN_AFTER_MS;
     if (givenUpAt > ctx.now) {
       wake(givenUpAt);
       continue;

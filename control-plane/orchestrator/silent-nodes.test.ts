@@ -10,7 +10,13 @@ import { DEFAULT_SILENT_NODE_MS, DOUBT_MS } from "./replace-held.ts";
 import { ORPHAN_AFTER_MS } from "./restart.ts";
 import { createFakeCluster, type FakeCluster, makeNetwork, makeSpec, setSpec } from "./testing/fake-cluster.ts";
 
-const ANSWERS = { hostAnswers: true, silentTasks: [] as string[], widespread: false };
+const ANSWERS = {
+  hostAnswers: true,
+  silentTasks: [] as string[],
+  staleTasks: [] as string[],
+  widespread: false,
+  heardAt: 0,
+};
 const IMAGE = "localhost/web:1";
 const NETWORKS = [{ target: "net1" }];
 const EXCLUSIVE = {
@@ -89,6 +95,23 @@ describe("tasks of nodes that do not report", () => {
       expect([cluster.tasks().length, backends()]).to.deep.equal([4, first]);
     });
 
+    it("get a replacement at once if they can't answer a new client", () => {
+      fail([start(2, 1)], { ...ANSWERS, staleTasks: first });
+      cluster.control();
+      expect([unended().length, backends()]).to.deep.equal([2, first]);
+    });
+
+    it("are orphaned a day after their host was lost, however long the node was silent", () => {
+      const node = start(2, 1, EXCLUSIVE["a bind mount"][0]);
+      fail([node], ANSWERS);
+      cluster.settle(ORPHAN_AFTER_MS);
+      cluster.commit((tx) => setSilence(tx, cluster.ctx, node, undefined));
+      cluster.settle(ORPHAN_AFTER_MS - 1);
+      expect(unended()).to.include(first[0]);
+      cluster.settle(1);
+      expect(unended()).not.to.include(first[0]);
+    });
+
     it("are replaced at once if the node is drained", () => {
       const id = start(2, 1);
       fail([id], ANSWERS);
@@ -155,8 +178,10 @@ describe("tasks of nodes that do not report", () => {
       expect(unended()).to.deep.equal(first);
       bringBack("n2", "n3");
       cluster.commit((tx) => setSilence(tx, cluster.ctx, "n4", ANSWERS));
-      cluster.settle(DEFAULT_SILENT_NODE_MS - 1);
+      cluster.settle(DOUBT_MS - 1);
       expect(unended()).to.deep.equal(first);
+      cluster.settle(1);
+      expect(counts()[3]).to.equal(0);
     });
 
     it("get replacements a little later if they don't answer", () => {
@@ -222,6 +247,30 @@ describe("tasks of nodes that do not report", () => {
       bringBack("n2");
       cluster.settle();
       expect([unended().length, counts()]).to.deep.equal([2, [2, 0, 0, 0]]);
+    });
+
+    it("finish their job if they have succeeded meanwhile", () => {
+      start(1, 1, ...EXCLUSIVE["a job"]);
+      fail(["n1"]);
+      cluster.settle();
+      const task = cluster.state.get("task", first[0]!)!;
+      cluster.commit((tx) => tx.put("task", { ...task, status: { ...task.status!, state: TaskState.TASK_COMPLETE } }));
+      bringBack("n1");
+      cluster.settle(60_000);
+      expect(cluster.tasks().map(({ id, desiredState }) => [id, desiredState])).to.deep.equal([
+        [task.id, TaskState.TASK_COMPLETE],
+      ]);
+    });
+
+    it("stop if a replacement may use their data on a node that is silent", () => {
+      const node = start(2, 1, EXCLUSIVE["a bind mount"][0]);
+      fail([node]);
+      cluster.now++;
+      cluster.control();
+      fail([node === "n1" ? "n2" : "n1"], ANSWERS);
+      bringBack(node);
+      cluster.settle();
+      expect(unended()).to.have.length(1).and.not.deep.equal(first);
     });
 
     it("are no backend for a moment if a replacement has used their data", () => {

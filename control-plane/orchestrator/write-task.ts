@@ -6,7 +6,7 @@ import type { Tx, WriteContext } from "#control-plane/state/types.ts";
 import { type Service, Task, TaskState, TaskStatus } from "#proto/gen/types.ts";
 import { STACK_LABEL, specName } from "#proto/model/object-names.ts";
 import { isJob } from "#proto/model/service.ts";
-import { beforeReplacement, isAssigned, observed } from "#proto/model/task.ts";
+import { isAssigned, observed } from "#proto/model/task.ts";
 import { withoutLiveSettings } from "#specs/policy/live-settings.ts";
 
 /** The task starts at `startAfter` (ms) at the earliest. With `ahead` the agent prepares its container before that. */
@@ -88,4 +88,7 @@ export const endRevocably = (tx: Tx, task: Task): void => {
 
 /** Decides whether a revocable task goes on or stops. */
 export const settleRevocable = (tx: Tx, task: Task, isKept: boolean): void =>
-  tx.put("task", isKept ? beforeReplacement(task) : { ...task, revocable: false });
+  tx.put(
+    "task",
+    isKept ? { ...task, desiredState: TaskState.TASK_RUNNING, revocable: undefined } : { ...task, revocable: false },
+  );

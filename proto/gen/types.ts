@@ -466,7 +466,11 @@ export interface NodeStatus {
     | Silence
     | undefined;
   /** ms; when it stopped being ready. It stays after its return, until the tasks that were placed meanwhile are spread again */
-  absentSince?: number | undefined;
+  absentSince?:
+    | number
+    | undefined;
+  /** ms; when its host was found lost, if the node was silent before */
+  goneSince?: number | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -479,6 +483,10 @@ export interface Silence {
   widespread: boolean;
   /** ms; when the node went down, or when `widespread` last changed */
   since: number;
+  /** ms; the node knows the containers and nodes that existed then, and can answer only those */
+  heardAt: number;
+  /** ids of its replicas that share a network with a newer container of another service */
+  staleTasks: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -3873,6 +3881,9 @@ export const NodeStatus: MessageFns<NodeStatus> = {
     if (message.absentSince !== undefined) {
       writer.uint32(168).uint64(message.absentSince);
     }
+    if (message.goneSince !== undefined) {
+      writer.uint32(176).uint64(message.goneSince);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -3953,6 +3964,14 @@ export const NodeStatus: MessageFns<NodeStatus> = {
             message.absentSince = longToNumber(reader.uint64());
             continue;
           }
+          case 22: {
+            if (tag !== 176) {
+              break;
+            }
+
+            message.goneSince = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3991,12 +4010,13 @@ export const NodeStatus: MessageFns<NodeStatus> = {
       ? Silence.fromPartial(object.silence)
       : undefined;
     message.absentSince = object.absentSince ?? undefined;
+    message.goneSince = object.goneSince ?? undefined;
     return message;
   },
 };
 
 function createBaseSilence(): Silence {
-  return { hostAnswers: false, silentTasks: [], widespread: false, since: 0 };
+  return { hostAnswers: false, silentTasks: [], widespread: false, since: 0, heardAt: 0, staleTasks: [] };
 }
 
 export const Silence: MessageFns<Silence> = {
@@ -4012,6 +4032,12 @@ export const Silence: MessageFns<Silence> = {
     }
     if (message.since !== 0) {
       writer.uint32(32).uint64(message.since);
+    }
+    if (message.heardAt !== 0) {
+      writer.uint32(40).uint64(message.heardAt);
+    }
+    for (const v of message.staleTasks) {
+      writer.uint32(50).string(v!);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -4069,6 +4095,22 @@ export const Silence: MessageFns<Silence> = {
             message.since = longToNumber(reader.uint64());
             continue;
           }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.heardAt = longToNumber(reader.uint64());
+            continue;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.staleTasks.push(reader.string());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4102,6 +4144,8 @@ export const Silence: MessageFns<Silence> = {
     message.silentTasks = object.silentTasks?.map((e) => e) || [];
     message.widespread = object.widespread ?? false;
     message.since = object.since ?? 0;
+    message.heardAt = object.heardAt ?? 0;
+    message.staleTasks = object.staleTasks?.map((e) => e) || [];
     return message;
   },
 };

@@ -129,7 +129,14 @@ export const createWalk = (
       const availability = pick([NodeAvailability.ACTIVE, NodeAvailability.PAUSE, NodeAvailability.DRAIN]);
       const addr = pick([node.status?.addr ?? "", "192.0.2.77"]);
       const silentTasks = tx.tasksOfNode(id).flatMap((task) => (task.slot === 2 ? task.id : []));
-      const found = { hostAnswers: true, silentTasks, widespread: state.index % 3 === 0, since: cluster.now };
+      const found = {
+        hostAnswers: true,
+        silentTasks,
+        staleTasks: [],
+        heardAt: 0,
+        widespread: state.index % 3 === 0,
+        since: cluster.now,
+      };
       const silence = up === NodeState.NODE_DOWN && state.index % 2 === 0 ? found : undefined;
       const status = { state: up, message: "", addr, since: cluster.now, left: false, silence };
       const description = { ...node.description!, encryptionKeys: [makeKey(1, cluster.now % 3)] };
