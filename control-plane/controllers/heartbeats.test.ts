@@ -119,7 +119,7 @@ describe("heartbeats", () => {
     beat("n1");
     await clock.pass(1000);
     waits.since = clock.monotonic();
-    await clock.pass(60_000);
+    await clock.pass(20_000);
     waits.since = undefined;
     await clock.pass(1000);
     waits.since = clock.monotonic();
@@ -128,6 +128,14 @@ describe("heartbeats", () => {
     await clock.pass(799);
     expect(down).to.deep.equal([]);
     await clock.pass(1);
+    expect(down).to.deep.equal(["n1"]);
+  });
+
+  it("reports a node in the end although agents never stop waiting", async () => {
+    const { clock, down, beat, waits } = setup();
+    beat("n1");
+    waits.since = clock.monotonic();
+    await clock.pass(30_000);
     expect(down).to.deep.equal(["n1"]);
   });
 

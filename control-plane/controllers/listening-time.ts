@@ -7,6 +7,8 @@ const LOOKS_PER_PERIOD = 10;
 /** A stall or a wait is ordinary up to this share of a period, and up to `ORDINARY_MS`. */
 const ORDINARY_PERIODS = 0.25;
 const ORDINARY_MS = 1_000;
+/** When agents have been waiting for so many periods without a break, the time goes on. Lost hosts must be replaced some day. */
+const MOST_WAITING_PERIODS = 24;
 
 export type ListeningOptions = {
   readonly clock: Clock;
@@ -23,6 +25,8 @@ export class ListeningTime {
   #deafUntil: number;
   /** The last time at which this process was seen running. */
   #seenAt: number;
+  /** Since when there has always been a long wait. */
+  #busySince: number | undefined;
   #timer: { readonly delayMs: number; readonly cancel: () => void } | undefined;
 
   constructor(options: ListeningOptions) {
@@ -37,7 +41,9 @@ export class ListeningTime {
     const now = clock.monotonic();
     const ordinaryMs = Math.min(ORDINARY_MS, ORDINARY_PERIODS * periodMs());
     const waitBegan = waitingSince() ?? now;
-    let deafSince = now - waitBegan > ordinaryMs ? waitBegan : now;
+    this.#busySince = now - waitBegan > ordinaryMs ? (this.#busySince ?? now) : undefined;
+    const isBusy = this.#busySince !== undefined && now - this.#busySince < MOST_WAITING_PERIODS * periodMs();
+    let deafSince = isBusy ? waitBegan : now;
     if (this.#timer && now - this.#seenAt > this.#timer.delayMs + ordinaryMs)
       deafSince = Math.min(deafSince, this.#seenAt);
     if (deafSince < now) {
