@@ -31,13 +31,13 @@ const follower = () => {
 };
 
 describe("elections among busy members", () => {
-  it("come later the more of them there were, up to 8 times", () => {
+  it("come later the more of them there were, up to 3 times", () => {
     const { heartbeat, patience } = follower();
     const waited = [1, 2, 3, 4, 5, 6].map((term) => {
       heartbeat(term);
       return patience() / TICKS;
     });
-    expect(waited).to.deep.equal([1, 2, 4, 8, 8, 8]);
+    expect(waited).to.deep.equal([1, 2, 3, 3, 3, 3]);
   });
 
   it("come soon again after a leader has stayed", () => {

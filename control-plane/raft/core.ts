@@ -38,11 +38,13 @@ export type RaftConfig = {
 
 /**
  * When leaders replace each other quickly, the members are too busy to answer in time, and every election adds to their
- * load. So each further leader doubles the time that members wait for a silent leader, up to 8 times. It is halved after
- * every 20 election timeouts without a new leader. Crashed leaders are still replaced at once, because their connections
- * break (`leaderLost`).
+ * load. So each further leader adds an election timeout to the wait for a silent leader, up to 3 in all. One is taken
+ * off after every 20 election timeouts without a new leader. Crashed leaders are still replaced at once, because their
+ * connections break (`leaderLost`).
  */
-const MAX_DOUBLINGS = 3;
+const MAX_LEADER_TIMEOUTS = 3;
+/** The limit of the wait for any reason, in election timeouts. */
+const MAX_TIMEOUTS = 8;
 const STABLE_ELECTION_TIMEOUTS = 20;
 
 /**
@@ -115,7 +117,7 @@ export class Core {
     this.vote = restart.hardState?.vote ?? 0;
     this.conf = restart.snapshot?.conf ?? emptyConf;
     this.snapshot = restart.snapshot;
-    this.silences = new Silences(config.electionTicks, config.electionTicks << MAX_DOUBLINGS);
+    this.silences = new Silences(config.electionTicks, config.electionTicks * MAX_TIMEOUTS);
     this.restartElectionTimer();
   }
 
@@ -129,9 +131,9 @@ export class Core {
   /** The election timeout in ticks while there is a leader. */
   get leaderTimeout(): number {
     const { electionTicks, silenceFactor = 0 } = this.config;
-    const doubled = electionTicks << Math.min(Math.max(this.recentLeaders - 1, 0), MAX_DOUBLINGS);
-    const needed = Math.max(doubled, silenceFactor * this.silences.longest, this.minLeaderTimeout);
-    return Math.min(needed, electionTicks << MAX_DOUBLINGS);
+    const afterElections = electionTicks * Math.min(Math.max(this.recentLeaders, 1), MAX_LEADER_TIMEOUTS);
+    const needed = Math.max(afterElections, silenceFactor * this.silences.longest, this.minLeaderTimeout);
+    return Math.min(needed, electionTicks * MAX_TIMEOUTS);
   }
 
   /** Must be called when the leader of this term is known. */
