@@ -2,7 +2,7 @@
 // to it, until its node is down, and until all replicas run elsewhere. The host is taken off the switch and keeps its carrier.
 // "No managers" pauses all managers first. For comparison, "heartbeats only" raises the heartbeat period by 1 ms, so that the
 // leader does not listen to witnesses.
-// Usage, as root: node bench/host-loss.ts [--rounds 1]
+// Usage, as root: node bench/host-loss.ts [--rounds 1] [--against COMMIT]
 import { spawn } from "node:child_process";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
@@ -12,6 +12,7 @@ import { createRouter } from "#test-cluster/hosts/outside.ts";
 import type { TestCluster } from "#test-cluster/netns/cluster.ts";
 import { addressesOf, liveContainers } from "#test-cluster/netns/containers.ts";
 import { joinCgroup, sleep } from "#test-cluster/netns/system.ts";
+import { type Build, buildCommit, WORKING_TREE } from "#test-cluster/upgrade/builds.ts";
 import { parseCount } from "./measure/arguments.ts";
 import { engineClient } from "./measure/engine-client.ts";
 import { findNode, listNodes, MANAGERS, roleOf, untilReady } from "./measure/engine-nodes.ts";
@@ -70,7 +71,7 @@ const startClients = async (cluster: TestCluster, victim: string) => {
   };
 };
 
-const measureLoss = async (cluster: TestCluster, kind: Kind): Promise<void> => {
+const measureLoss = async (cluster: TestCluster, kind: Kind, build: Build): Promise<void> => {
   const managers = cluster.layout.nodes.slice(0, MANAGERS);
   const leader = (await listNodes(engineClient(managers[0]!))).find(({ ManagerStatus }) => ManagerStatus?.Leader)!;
   const victim = cluster.node(kind === "leader" ? leader.Description!.Hostname! : WORKER);
@@ -85,7 +86,7 @@ const measureLoss = async (cluster: TestCluster, kind: Kind): Promise<void> => {
   setSwitched(cluster, victim.name, false);
   const lostAt = Date.now();
   const record = (what: string, at: number): void => {
-    const label = `${kind}: ${what}`;
+    const label = `${kind}: ${what}${build === WORKING_TREE ? "" : ` (${build.name})`}`;
     figures.set(label, [...(figures.get(label) ?? []), (at - lostAt) / 1_000]);
   };
   if (paused.length === 0) {
@@ -102,23 +103,27 @@ const measureLoss = async (cluster: TestCluster, kind: Kind): Promise<void> => {
   await untilReady(manager, victim, roleOf(cluster, victim));
 };
 
-const { values } = parseArgs({ options: { rounds: { type: "string", default: "1" } } });
+const measureKinds = async (cluster: TestCluster, build: Build): Promise<void> => {
+  fixSwitchMac(cluster);
+  await createRouter(cluster);
+  for (const kind of KINDS) {
+    command(cluster, `cluster update --dispatcher-heartbeat ${kind === "heartbeats only" ? "5001ms" : "5s"}`);
+    createWeb(cluster);
+    const hasVolume = kind === "worker with a volume";
+    if (hasVolume) command(cluster, `run --detach --name db --node ${WORKER} --volume data:/data ${IMAGE}`);
+    await measureLoss(cluster, kind, build);
+    if (hasVolume) command(cluster, "rm --force db");
+    command(cluster, "service rm web");
+    await until("all containers have ended", async () => liveContainers(cluster).length === 0);
+  }
+};
+
+const { values } = parseArgs({ options: { rounds: { type: "string", default: "1" }, against: { type: "string" } } });
 const rounds = parseCount("rounds", values.rounds);
+const builds = values.against === undefined ? [WORKING_TREE] : [WORKING_TREE, buildCommit(values.against)];
 
 // Each round has a new cluster, because a node that returns before it is down is exempt from early verdicts for minutes.
 for (let round = 0; round < rounds; round++)
-  await withSite({ name: "tswhostloss", number: 24 }, async (cluster) => {
-    fixSwitchMac(cluster);
-    await createRouter(cluster);
-    for (const kind of KINDS) {
-      command(cluster, `cluster update --dispatcher-heartbeat ${kind === "heartbeats only" ? "5001ms" : "5s"}`);
-      createWeb(cluster);
-      const hasVolume = kind === "worker with a volume";
-      if (hasVolume) command(cluster, `run --detach --name db --node ${WORKER} --volume data:/data ${IMAGE}`);
-      await measureLoss(cluster, kind);
-      if (hasVolume) command(cluster, "rm --force db");
-      command(cluster, "service rm web");
-      await until("all containers have ended", async () => liveContainers(cluster).length === 0);
-    }
-  });
-for (const [label, seconds] of figures) printFigures(label.padEnd(48), seconds, "s");
+  for (const build of builds)
+    await withSite({ name: "tswhostloss", number: 24 }, (cluster) => measureKinds(cluster, build), build.root);
+for (const label of [...figures.keys()].sort()) printFigures(label.padEnd(64), figures.get(label)!, "s");
