@@ -28,14 +28,15 @@ import type { StateBatch } from "#control-plane/state/types.ts";
 import type { AgentMessage, DispatcherDefinition, ManagerMessage, StreamRequest } from "#proto/gen/dispatcher.ts";
 import { nodeState } from "#proto/model/node.ts";
 import { nodeNameOr } from "#proto/model/object-names.ts";
+import type { HandshakeQueue } from "#proto/rpc/handshake-queue.ts";
 import type { Handlers, RpcContext } from "#proto/rpc/server.ts";
 
 /** A node that shuts down waits this long at most until the others know where its tasks have moved. */
 const MOVED_VIEWS_MS = 2_000;
 
 export type DispatcherOptions = ConnectionOptions & {
-  /** Since when the oldest connection has been waiting for its TLS handshake, by the monotonic clock. */
-  readonly queuedSince?: () => number | undefined;
+  /** The connections that wait for their TLS handshake. */
+  readonly handshakes?: Omit<HandshakeQueue, "add">;
 };
 
 export type Dispatcher = {
@@ -180,7 +181,7 @@ export const createDispatcher = (options: DispatcherOptions): Dispatcher => {
   /** Agents that the leader keeps waiting. A node's own excess of messages or sessions does not count. */
   const waits = createWaits(clock);
   const secondHosts = new SecondHosts(options, connections, broker);
-  const barrier = shareBarriers(clock, () => replicated.barrier(), options.queuedSince);
+  const barrier = shareBarriers(clock, () => replicated.barrier(), options.handshakes?.waitingSince);
   let unwatch: (() => void) | undefined;
 
   // Streams outlast sessions and leadership, so a former leader watches too.
@@ -227,7 +228,7 @@ export const createDispatcher = (options: DispatcherOptions): Dispatcher => {
       respread.start();
       views.start(state, faults.remainingMs);
       unwatch = state.watch(onBatch);
-      connections.start(formerLeader, () => earliest(options.queuedSince?.(), waits.since()));
+      connections.start(formerLeader, () => earliest(options.handshakes?.hostWaitingSince(), waits.since()));
       broker.start();
       secondHosts.start();
     },

@@ -161,7 +161,7 @@ const main = async (): Promise<void> => {
 
   const handshakes = createHandshakeQueue(realClock, () => dispatcher.ownTurn());
   const dispatcher = createDispatcher({
-    queuedSince: handshakes.waitingSince,
+    handshakes,
     replicated,
     clock: realClock,
     logger,

@@ -47,6 +47,8 @@ describe("the queue of TLS handshakes", () => {
     add("greedy");
     await clock.pass(0);
     expect(begun.slice(MOST_FOR_FURTHER)).to.deep.equal(["other"]);
+    expect(queue.waitingSince()).to.equal(clock.monotonic());
+    expect(queue.hostWaitingSince()).to.equal(undefined);
   });
 
   it("begins none before the work of earlier connections is done", async () => {

@@ -25,6 +25,8 @@ export type HandshakeQueue = {
   add(host: string, begin: () => void): () => void;
   /** Since when the oldest connection has been waiting, by the monotonic clock. */
   waitingSince(): number | undefined;
+  /** The same without the further connections of hosts, of which any client can keep some waiting. */
+  hostWaitingSince(): number | undefined;
 };
 
 type Entry = {
@@ -90,5 +92,6 @@ export const createHandshakeQueue = (
       return () => end(entry);
     },
     waitingSince: () => earliest(first[0]?.since, further[0]?.since),
+    hostWaitingSince: () => first[0]?.since,
   };
 };
