@@ -90,10 +90,13 @@ Remove the cluster with \`make down\`.`);
 const FAULTS: Readonly<Record<string, (cluster: TestCluster, node: string) => Promise<string> | string>> = {
   "node-kill": async (cluster, node) => {
     await cluster.kill(node);
+    // Its namespace would go on answering pings.
+    cluster.setLink(node, false);
     return `${node} was killed. The cluster notices within 15 s. To start it again: make node-start NODE=${node.slice(4)}`;
   },
   "node-start": async (cluster, node) => {
     if (cluster.agentPid(node) !== 0) return `${node} is already running`;
+    cluster.setLink(node, true);
     await cluster.startAgent(node);
     return `${node} has started`;
   },
