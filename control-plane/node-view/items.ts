@@ -16,7 +16,15 @@ import {
 import { listedAddress } from "#proto/model/listed-addresses.ts";
 import { isGone, isReady, isTakenForDead } from "#proto/model/node.ts";
 import { STACK_LABEL, specName } from "#proto/model/object-names.ts";
-import { acceptsByName, beforeReplacement, hasEnded, isRunning, isStandalone, observed } from "#proto/model/task.ts";
+import {
+  acceptsByName,
+  beforeReplacement,
+  hasEnded,
+  hasExited,
+  isRunning,
+  isStandalone,
+  observed,
+} from "#proto/model/task.ts";
 import { ENCRYPTION_KEY, FLOATING_KEY, fileKey, taskKey, type ViewItem } from "#proto/node-view/keys.ts";
 import { usualMac } from "#proto/node-view/network-items.ts";
 import { encryptionObstacle, isEncrypted } from "#specs/network/encrypted-network.ts";
@@ -101,7 +109,7 @@ export const endpointItem = (state: ReadTx, networkId: string, taskId: string): 
   const node = state.get("node", stored.nodeId);
   if (attachment === undefined || isGone(node)) return undefined;
   // A node that returns has used its revocable tasks all along, and they may be the only ones.
-  const task = isReady(node) ? beforeReplacement(stored) : stored;
+  const task = isReady(node) && !hasExited(stored) ? beforeReplacement(stored) : stored;
   const network = state.get("network", networkId)?.spec;
   const { spansNodes } = driverProperties(network?.driver);
   const vtep = spansNodes ? (node?.status?.addr ?? "") : "";

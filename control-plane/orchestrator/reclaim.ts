@@ -8,6 +8,7 @@ import {
   beforeReplacement,
   createdAt,
   hasEnded,
+  hasExited,
   isAssigned,
   isLive,
   isRevocable,
@@ -60,6 +61,7 @@ export const reclaim = (pass: Pass): void => {
   };
 
   const isKept = (task: Task, { live }: Slot): boolean => {
+    if (hasExited(task)) return false;
     const serving = live.find((other) => isRunning(other) && !isLost(tx.get("node", other.nodeId)));
     return serving === undefined ? isRunning(task) || isStartingUp(task.status) : winsAgainst(task, serving);
   };

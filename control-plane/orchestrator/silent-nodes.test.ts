@@ -229,6 +229,20 @@ describe("tasks of nodes that do not report", () => {
       expect([unended(), backends()]).to.deep.equal([first, first]);
     });
 
+    it("neither get traffic nor displace their replacements if their containers have exited", () => {
+      start(2, 4);
+      fail(["n2"]);
+      cluster.settle();
+      const replaced = ids();
+      cluster.commit((tx) => {
+        for (const task of tx.tasksOfNode("n2")) tx.put("task", { ...task, status: { ...task.status!, pid: 0 } });
+      });
+      bringBack("n2");
+      expect(backends()).to.deep.equal(replaced);
+      cluster.settle();
+      expect(unended()).to.deep.equal(replaced);
+    });
+
     it("stop if their replacements are spread as well", () => {
       const node = start(3, 2);
       fail([node]);

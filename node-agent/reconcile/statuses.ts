@@ -71,6 +71,12 @@ const isEndedByNode = ({ exit, shutdown }: Entry, state: TaskState): boolean => 
   return exit?.nodeRestarted ?? false;
 };
 
+/** The task of a service stays RUNNING until it is clear who restarts it. Without a pid, the managers don't rely on it. */
+const reportedStatus = ({ task, status, container }: Entry): TaskStatus =>
+  container === "exited" && status.state === TaskState.TASK_RUNNING && !isStandalone(task)
+    ? { ...status, pid: 0 }
+    : status;
+
 export const createStatuses = (options: StatusesOptions): Statuses => {
   const { tasksDir, save, clock, logger, supervisor, networking, report, waitingStarts, onChange, onEnded } = options;
   let onFailure = (_: unknown): void => {};
@@ -110,10 +116,10 @@ export const createStatuses = (options: StatusesOptions): Statuses => {
     }
   };
 
-  const updateOf = ({ task, status }: Entry): TaskStatusUpdate => ({
-    taskId: task.id,
-    status,
-    addresses: networking.lanAddresses(task.id),
+  const updateOf = (entry: Entry): TaskStatusUpdate => ({
+    taskId: entry.task.id,
+    status: reportedStatus(entry),
+    addresses: networking.lanAddresses(entry.task.id),
   });
 
   const update = (entry: Entry, change: Partial<TaskStatus>): void => {

@@ -80,6 +80,14 @@ describe("a node on its own", () => {
       expect(last("web")).to.containSubset({ state: TASK_FAILED, attempts: { count: 2 } });
     });
 
+    it("reports no process for a task whose end it has not decided about yet", async () => {
+      await agentWith(view(taskOf("web")));
+      expect(last("web").pid).to.be.above(0);
+      host.runtime.exit("web", 3);
+      await settle();
+      expect(host.reports.findLast(({ status }) => status!.state === TASK_RUNNING)!.status!.pid).to.equal(0);
+    });
+
     it("restarts an unhealthy task", async () => {
       await agentWith(view(taskOf("web", { container: { image: "checked:1" } })));
       await pass(1_000);

@@ -80,6 +80,9 @@ export const acceptsByName = (task: Task, service: Pick<Service, "acceptsWhileSt
 export const isRevocable = (task: Task): boolean =>
   task.revocable === true && task.desiredState === TaskState.TASK_SHUTDOWN && !hasEnded(task);
 
+/** The container has exited, and its agent asks whether the managers answer before it reports the end. */
+export const hasExited = ({ status }: Task): boolean => status?.state === TaskState.TASK_RUNNING && status.pid === 0;
+
 /** A revocable task as it was before it was replaced. Other tasks stay the same. */
 export const beforeReplacement = (task: Task): Task =>
   isRevocable(task) ? { ...task, desiredState: TaskState.TASK_RUNNING, revocable: undefined } : task;

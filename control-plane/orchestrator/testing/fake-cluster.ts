@@ -208,7 +208,8 @@ export const createFakeCluster = (
       const chosen = able[random.int(Math.max(able.length, 1))];
       if (chosen === undefined) return false;
       const { task, after } = chosen;
-      cluster.commit((tx) => tx.put("task", { ...task, status: { ...EMPTY, at: cluster.now, state: after } }));
+      const pid = after === TaskState.TASK_RUNNING ? 1 : 0;
+      cluster.commit((tx) => tx.put("task", { ...task, status: { ...EMPTY, at: cluster.now, state: after, pid } }));
       return true;
     },
     settle: (forMs = 0) => {
