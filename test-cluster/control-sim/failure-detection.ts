@@ -35,7 +35,7 @@ export class FailureDetectionCheck {
     const { now } = this.#world.time;
     const leading = this.#managers.filter((manager) => manager.leading);
     const [leader] = leading;
-    const noLeader = leading.length !== 1 || leader!.instance!.actor.pausedUntil > now;
+    const noLeader = leading.length !== 1 || leader!.instance!.actor.pausedUntil > now || leader!.diskHangs > 0;
     if (noLeader || leader!.instance !== this.#leader) {
       this.#leader = noLeader ? undefined : leader!.instance;
       this.#leadsSince = now;

@@ -49,6 +49,14 @@ export type FaultMix = {
   readonly lossRate: number;
   readonly clockJumpEvery: number;
 
+  /** The managers' port is closed for some hosts, in one direction or both. */
+  readonly closedPortEvery: number;
+  /** Some agents, some managers, or all of both are frozen together. */
+  readonly freezeEvery: number;
+  readonly hangingDiskEvery: number;
+  /** These three faults last for up to so many heartbeat periods. */
+  readonly controlFaultPeriods: number;
+
   /** Nodes are promoted or demoted. */
   readonly roleEvery: number;
 
@@ -112,4 +120,8 @@ export const drawFaultMix = (random: Random): FaultMix => ({
   replicas: pick(random, [6, 6, 6, 40]),
   outageEvery: sometimes(random, 0.25, 10_000, 40_000),
   hasWitnesses: chance(random, 0.5),
+  closedPortEvery: sometimes(random, 0.4, 8_000, 30_000),
+  freezeEvery: sometimes(random, 0.4, 10_000, 40_000),
+  hangingDiskEvery: sometimes(random, 0.25, 10_000, 40_000),
+  controlFaultPeriods: pick(random, [5, 8, 12]),
 });

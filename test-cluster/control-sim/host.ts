@@ -61,6 +61,8 @@ export type Container = {
 export type HostWatch = {
   attached(host: SimHost, task: Task): void;
   starting(host: SimHost, taskId: string): void;
+  /** The agent is about to end the container, if that still runs. */
+  stopping(host: SimHost, taskId: string): void;
   /** The agent starts to apply this view. */
   viewApplied(host: SimHost, view: View): void;
   /** The agent has received and stored a view from its manager. */
@@ -167,7 +169,7 @@ export class SimHost {
   /** Whether packets of containers and probes pass in both directions. */
   reaches({ name, poweredOff }: Pick<SimHost, "name" | "poweredOff">): boolean {
     const { links } = this.#world;
-    return !poweredOff && !this.poweredOff && links.passes(this.name, name) && links.passes(name, this.name);
+    return !poweredOff && !this.poweredOff && links.carriesData(this.name, name) && links.carriesData(name, this.name);
   }
 
   start(): void {
@@ -422,6 +424,7 @@ export class SimHost {
       stop: async (id) => {
         const container = find(id);
         await time.wait(this.#workMs(random), actor);
+        this.#watch.stopping(this, id);
         this.#exit(container, 143);
         return wait(id);
       },
@@ -430,6 +433,7 @@ export class SimHost {
         step(() => {
           const container = this.containers.get(id);
           if (container === undefined) return;
+          this.#watch.stopping(this, id);
           this.#exit(container, 137);
           this.containers.delete(id);
         }),
@@ -462,7 +466,7 @@ export class SimHost {
   pause(ms: number): void {
     if (!this.alive) return;
     const { actor } = this.instance!;
-    actor.pausedUntil = this.#world.time.now + ms;
+    actor.pausedUntil = Math.max(actor.pausedUntil, this.#world.time.now + ms);
     this.#world.note(`${actor.name} pauses for ${ms.toFixed(0)} ms`);
   }
 

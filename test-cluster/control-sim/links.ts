@@ -13,6 +13,8 @@ export class Links {
   readonly #mix: LinkMix;
   /** The number of active faults that cut each link. Keys are `from>to`. */
   readonly #cuts = new Map<string, number>();
+  /** The same for faults that close only the managers' port. */
+  readonly #closedPorts = new Map<string, number>();
   readonly #directions = new Map<string, Set<Direction>>();
 
   constructor(time: VirtualTime, random: Random, mix: LinkMix) {
@@ -21,19 +23,34 @@ export class Links {
     this.#mix = mix;
   }
 
+  /** Whether messages of agents and managers pass. */
   passes(from: string, to: string): boolean {
-    return from === to || (this.#cuts.get(`${from}>${to}`) ?? 0) === 0;
+    return from === to || (this.carriesData(from, to) && !this.#closedPorts.get(`${from}>${to}`));
+  }
+
+  /** Whether pings and the packets of containers pass. */
+  carriesData(from: string, to: string): boolean {
+    return from === to || !this.#cuts.get(`${from}>${to}`);
   }
 
   /** Cuts the link in one direction. Returns a function that repairs it. */
   cut(from: string, to: string): () => void {
+    return this.#block(this.#cuts, from, to);
+  }
+
+  /** Like `cut`, only for the messages of agents and managers. */
+  closePort(from: string, to: string): () => void {
+    return this.#block(this.#closedPorts, from, to);
+  }
+
+  #block(counts: Map<string, number>, from: string, to: string): () => void {
     const key = `${from}>${to}`;
-    this.#cuts.set(key, (this.#cuts.get(key) ?? 0) + 1);
+    counts.set(key, (counts.get(key) ?? 0) + 1);
     let isRepaired = false;
     return () => {
       if (isRepaired) return;
       isRepaired = true;
-      this.#cuts.set(key, this.#cuts.get(key)! - 1);
+      counts.set(key, counts.get(key)! - 1);
       if (!this.passes(from, to)) return;
       for (const direction of this.#directions.get(key) ?? []) direction.flush();
     };

@@ -1,22 +1,12 @@
 // Single faults in a quiet cluster of real managers and sessions. All times are simulated.
-import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import { expect } from "chai";
-import { seededRandom } from "#base/random.ts";
-import { createService } from "#control-plane/operations/services.ts";
-import { ServiceMode, ServiceSpec } from "#proto/gen/types.ts";
+import { ServiceMode } from "#proto/gen/types.ts";
 import { isLost, nodeState } from "#proto/model/node.ts";
 import { isLive, isRunning } from "#proto/model/task.ts";
-import { drawFaultMix, type FaultMix } from "#test-cluster/control-sim/fault-mix.ts";
+import type { FaultMix } from "#test-cluster/control-sim/fault-mix.ts";
 import { IMAGE } from "#test-cluster/control-sim/host.ts";
-import { Simulation } from "#test-cluster/control-sim/simulate.ts";
+import { QuietCluster } from "#test-cluster/control-sim/quiet-cluster.ts";
 
-const NO_FAULTS = Object.fromEntries(
-  Object.keys(drawFaultMix(seededRandom(1)))
-    .filter((key) => /Every$|Rate$|^changeMs|^watchers/.test(key) && key !== "snapshotEvery")
-    .map((key) => [key, 0]),
-);
 /** Leaves a second to start replicas. */
 const EARLY_MS = 4_000;
 /** No node can miss three heartbeats in this time. */
@@ -24,18 +14,16 @@ const PATIENT_MS = 8_000;
 
 describe("lost hosts in a simulated cluster", function () {
   this.timeout(60_000);
-  let dir: string;
-  let sim: Simulation;
+  let sim: QuietCluster;
   /** Each node that has been down, with the reason. */
   let reasons: Map<string, string>;
 
-  const pass = (ms: number) => sim.faultPhase(sim.time.now + ms);
-  const host = (name: string) => sim.hosts.find((host) => host.name === name)!;
-  const leader = () => sim.managers.find((manager) => manager.leading)!;
+  const pass = (ms: number) => sim.pass(ms);
+  const host = (name: string) => sim.host(name);
+  const leader = () => sim.leader;
   const downAfter = (ms: number) => pass(ms).then(() => [...reasons.keys()].sort());
   const start = async (faults: Partial<FaultMix> = {}) => {
-    const quiet = { ...NO_FAULTS, managers: 3, workers: 3, heartbeatMs: 5_000, delayMs: 2, hasWitnesses: true };
-    sim = new Simulation({ seed: 1, seconds: 0, faults: { ...quiet, ...faults } }, dir);
+    sim = new QuietCluster(faults);
     reasons = new Map();
     sim.reference.state.watch(() => {
       for (const node of sim.reference.state.all("node"))
@@ -43,22 +31,12 @@ describe("lost hosts in a simulated cluster", function () {
     });
     await pass(9_000);
   };
-  /** Returns the repair. */
-  const cut = (name: string, others = sim.hosts.map((host) => host.name)) => {
-    const repairs = others.flatMap((other) => [sim.world.links.cut(name, other), sim.world.links.cut(other, name)]);
-    return () => repairs.map((repair) => repair());
-  };
+  const cut = (name: string, others?: string[]) => sim.cutOff(name, others);
   const blockProbes = (name: string, from = sim.hosts) => {
     for (const witness of from) witness.blockedProbes.add(host(name).address);
   };
 
-  beforeEach(() => {
-    dir = mkdtempSync(join(tmpdir(), "lost-hosts-"));
-  });
-  afterEach(() => {
-    rmSync(dir, { recursive: true });
-    expect(sim.violation).to.equal(null);
-  });
+  afterEach(() => sim.remove());
 
   it("declares a worker down early, says why, and does so again after its return", async () => {
     await start();
@@ -135,16 +113,11 @@ describe("lost hosts in a simulated cluster", function () {
     beforeEach(async () => {
       await start();
       const container = { image: IMAGE, mounts: [{ type: "volume", source: "data", target: "/data" }] };
-      for (const [name, fields] of Object.entries({
+      await sim.createServices({
         db: { replicas: 1, task: { container, placement: { constraints: ["node.hostname==w2"] } } },
         web: { replicas: 6, task: { container: { image: IMAGE } } },
         agent: { serviceMode: ServiceMode.GLOBAL, task: { container: { image: IMAGE } } },
-      })) {
-        const spec = ServiceSpec.fromPartial({ annotations: { name }, ...fields });
-        void leader().instance!.replicated.write((tx, ctx) => createService(tx, ctx, { spec }));
-      }
-      await pass(0);
-      await pass(4_000);
+      });
       before = kept();
       expect([before.length, onW2("web").length]).to.deep.equal([2, 1]);
       repair = cut("w2");

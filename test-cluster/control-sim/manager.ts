@@ -33,6 +33,7 @@ import { SimDisk } from "#test-cluster/sim-kit/sim-disk.ts";
 export const CLUSTER = "simulated";
 /** As in manager/main.ts: a call forwarded to an unreachable host ends after twice this time. */
 const KEEPALIVE_MS = 1_000;
+const HANGING_DISK_LOOK_MS = 50;
 
 /** One run of the manager's process, from its start to its crash. */
 export type ManagerInstance = {
@@ -63,6 +64,8 @@ export class SimManager {
   readonly nodeId: string;
   instance: ManagerInstance | undefined;
   removed = false;
+  /** The number of active faults that make its disk hang. */
+  diskHangs = 0;
   readonly #environment: ManagerEnvironment;
   readonly #beginning: InitialMembers;
   readonly #random: Random;
@@ -139,7 +142,10 @@ export class SimManager {
       keepEntries: mix.keepEntries,
       segmentBytes: 1 << 16,
       disk: this.#disk.mount({
-        wait: (ms) => time.wait(ms, actor),
+        wait: async (ms) => {
+          await time.wait(ms, actor);
+          while (this.diskHangs > 0) await time.wait(HANGING_DISK_LOOK_MS, actor);
+        },
         syncMs: () => mix.syncMs * between(random, 0.5, 1.5),
         beforeChange,
       }),
@@ -238,7 +244,8 @@ export class SimManager {
   pause(ms: number): void {
     if (!this.alive) return;
     const { world } = this.#environment;
-    this.instance!.actor.pausedUntil = world.time.now + ms;
-    world.note(`${this.instance!.actor.name} pauses for ${ms.toFixed(0)} ms`);
+    const { actor } = this.instance!;
+    actor.pausedUntil = Math.max(actor.pausedUntil, world.time.now + ms);
+    world.note(`${actor.name} pauses for ${ms.toFixed(0)} ms`);
   }
 }

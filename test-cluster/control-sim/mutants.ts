@@ -8,6 +8,16 @@ export type Mutant = Edit & {
   readonly faults?: Partial<FaultMix>;
 };
 
+/** Nodes fall silent often, and their hosts stay reachable. */
+const SILENCES: Partial<FaultMix> = {
+  heartbeatMs: 1_000,
+  closedPortEvery: 6_000,
+  controlFaultPeriods: 12,
+  partitionEvery: 0,
+  powerOffEvery: 0,
+  outageEvery: 0,
+};
+
 export const MUTANTS: readonly Mutant[] = [
   {
     name: "a new leader does not expect the nodes that were up",
@@ -131,5 +141,33 @@ export const MUTANTS: readonly Mutant[] = [
     from: "await log.readBarrier();\n    return from(replicated.state);",
     to: "return from(replicated.state);",
     faults: { managers: 3, partitionEvery: 3_000, managerPauseEvery: 3_000, aimAtLeader: 0.9, operationEvery: 100 },
+  },
+  {
+    name: "a silent node counts as gone although its host answers",
+    file: "control-plane/dispatcher/surveys.ts",
+    from: "if (evidence?.hostAnswers === false && !widespread) return undefined;",
+    to: "if (!widespread) return undefined;",
+    faults: SILENCES,
+  },
+  {
+    name: "the tasks of a silent node are no backends",
+    file: "control-plane/node-view/items.ts",
+    from: "accepts && !isTakenForDead(node, taskId)",
+    to: "accepts && isReady(node)",
+    faults: SILENCES,
+  },
+  {
+    name: "a replica on a silent node stops before its replacement runs",
+    file: "control-plane/orchestrator/replace-held.ts",
+    from: "if (live.some((task) => task !== held && isRunning(task)))",
+    to: "if (live.length > 1)",
+    faults: SILENCES,
+  },
+  {
+    name: "a task with data on a silent node gets a replacement",
+    file: "control-plane/orchestrator/needs-patience.ts",
+    from: "isHeld(state, task) && !isExclusive(state, task);",
+    to: "isHeld(state, task);",
+    faults: SILENCES,
   },
 ];

@@ -1,5 +1,7 @@
-// Injects faults: crashes, pauses, power failures, network partitions, connection resets and clock jumps.
+// Injects faults: crashes, pauses, power failures, network partitions, connection resets, clock jumps, and faults that
+// spare the data path.
 import type { Random } from "#base/random.ts";
+import { closePort, freeze, hangDisk, type Repair } from "#test-cluster/control-sim/control-faults.ts";
 import type { SimNet } from "#test-cluster/control-sim/grpc.ts";
 import type { SimHost } from "#test-cluster/control-sim/host.ts";
 import { SimManager } from "#test-cluster/control-sim/manager.ts";
@@ -50,6 +52,14 @@ export class Nemesis {
     every(mix.clockJumpEvery, (draw) => {
       pick(draw, hosts).clockMs += between(draw, -1, 1) * 60_000;
     });
+    const forSomePeriods = (draw: Random, repair: Repair): void =>
+      this.#repairLater(between(draw, 1, mix.controlFaultPeriods) * mix.heartbeatMs, [repair]);
+    every(mix.closedPortEvery, (draw) => forSomePeriods(draw, this.#closePort(draw)));
+    every(mix.freezeEvery, (draw) => forSomePeriods(draw, this.#freeze(draw)));
+    every(mix.hangingDiskEvery, (draw) => {
+      const manager = this.#manager(draw);
+      if (manager) forSomePeriods(draw, hangDisk(world, manager));
+    });
   }
 
   /** Ends all faults and starts everything that is down. */
@@ -90,7 +100,7 @@ export class Nemesis {
   #repairLater(ms: number, repairs: readonly (() => void)[]): void {
     const { time } = this.#options.world;
     const repairAll = () => {
-      this.#repairs.delete(repairAll);
+      if (!this.#repairs.delete(repairAll)) return;
       for (const repair of repairs) repair();
     };
     this.#repairs.add(repairAll);
@@ -107,6 +117,21 @@ export class Nemesis {
         if (bothWays) repairs.push(links.cut(b, a));
       }
     this.#repairLater(ms, repairs);
+  }
+
+  #closePort(random: Random): Repair {
+    const { world, hosts, managers } = this.#options;
+    const names = hosts.map(({ name }) => name);
+    const servers = managers.filter(({ removed }) => !removed).map(({ host }) => host);
+    const workers = names.filter((name) => !servers.includes(name));
+    const clients = pick(random, [workers, [pick(random, names)], names.filter(() => chance(random, 0.5))]);
+    return closePort(world, clients, servers, pick(random, ["both", "both", "requests", "answers"] as const));
+  }
+
+  #freeze(random: Random): Repair {
+    const { world, hosts, managers } = this.#options;
+    const some = <T>(items: readonly T[]): T[] => items.filter(() => chance(random, 0.6));
+    return freeze(world, pick(random, [[pick(random, hosts)], some(hosts), some(managers), [...hosts, ...managers]]));
   }
 
   #partition(random: Random): void {

@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { seededRandom } from "#base/random.ts";
 import { createNetwork } from "#control-plane/operations/networks.ts";
 import { createService } from "#control-plane/operations/services.ts";
+import type { ReplicatedState } from "#control-plane/replicated/replicated-state.ts";
 import type { DeepPartial } from "#proto/gen/types.ts";
 import { NetworkSpec, ServiceSpec, type Task } from "#proto/gen/types.ts";
 import { drawFaultMix, type FaultMix } from "#test-cluster/control-sim/fault-mix.ts";
@@ -36,22 +37,51 @@ export class QuietCluster extends Simulation {
     return this.hosts.find((host) => host.name === name)!;
   }
 
-  pass(ms: number): Promise<void> {
-    return this.faultPhase(this.time.now + ms);
+  /** Throws if a property is violated. */
+  async pass(ms: number): Promise<void> {
+    await this.faultPhase(this.time.now + ms);
+    if (this.violation !== null) throw new Error(`${this.violation.property}: ${this.violation.detail}`);
+  }
+
+  /** Cuts the links of a host to the others. Returns the repair. */
+  cutOff(name: string, others = this.hosts.map((host) => host.name)): () => void {
+    const { links } = this.world;
+    const repairs = others.flatMap((other) => [links.cut(name, other), links.cut(other, name)]);
+    return () => {
+      for (const repair of repairs) repair();
+    };
+  }
+
+  /** Powers a worker off. Returns a function that powers it on. */
+  powerOff(name: string): () => void {
+    const host = this.host(name);
+    const repair = this.cutOff(name);
+    host.poweredOff = true;
+    host.losePower();
+    return () => {
+      repair();
+      host.poweredOff = false;
+      host.start();
+    };
+  }
+
+  /** A write that fails, as with a leader whose disk hangs, is not repeated. */
+  #write(change: Parameters<ReplicatedState["write"]>[0]): void {
+    const { actor, replicated } = this.leader.instance!;
+    this.time.after(0, actor, () => void replicated.write(change).catch((error) => this.world.note(String(error))));
   }
 
   async createOverlay(name: string): Promise<void> {
     const spec = NetworkSpec.fromPartial({ annotations: { name }, driver: "overlay" });
-    void this.leader.instance!.replicated.write((tx, ctx) => createNetwork(tx, ctx, { spec }));
+    this.#write((tx, ctx) => createNetwork(tx, ctx, { spec }));
     await this.pass(500);
   }
 
   async createServices(services: Record<string, DeepPartial<ServiceSpec>>): Promise<void> {
     for (const [name, fields] of Object.entries(services)) {
       const spec = ServiceSpec.fromPartial({ annotations: { name }, ...fields });
-      void this.leader.instance!.replicated.write((tx, ctx) => createService(tx, ctx, { spec }));
+      this.#write((tx, ctx) => createService(tx, ctx, { spec }));
     }
-    await this.pass(0);
     await this.pass(4_000);
   }
 

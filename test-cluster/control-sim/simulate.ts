@@ -10,6 +10,7 @@ import type { Peer } from "#control-plane/raft-host/peers.ts";
 import { Assignments_Kind, ManagerMessage } from "#proto/gen/dispatcher.ts";
 import { NodeRole } from "#proto/gen/types.ts";
 import { desiredStateDifferences } from "#test-cluster/control-sim/desired-state.ts";
+import { Excuses } from "#test-cluster/control-sim/excuses.ts";
 import { FailureDetectionCheck } from "#test-cluster/control-sim/failure-detection.ts";
 import { drawFaultMix, type FaultMix } from "#test-cluster/control-sim/fault-mix.ts";
 import { SimNet } from "#test-cluster/control-sim/grpc.ts";
@@ -30,6 +31,7 @@ import { SentViews } from "#test-cluster/control-sim/sent-views.ts";
 import { StateRules } from "#test-cluster/control-sim/state-rules.ts";
 import { Users } from "#test-cluster/control-sim/users.ts";
 import { startWatcher, type Watcher } from "#test-cluster/control-sim/watchers.ts";
+import { WorkingContainers } from "#test-cluster/control-sim/working-containers.ts";
 import type { World } from "#test-cluster/control-sim/world.ts";
 import { chance, fork } from "#test-cluster/sim-kit/draw.ts";
 import { recurring } from "#test-cluster/sim-kit/recurring.ts";
@@ -80,6 +82,8 @@ export class Simulation {
   readonly reference: Reference;
   readonly rules: StateRules;
   readonly hostRules: HostRules;
+  readonly excuses: Excuses;
+  readonly working: WorkingContainers;
   readonly sent: SentViews;
   readonly net: SimNet;
   readonly users: Users;
@@ -108,6 +112,8 @@ export class Simulation {
     this.reference = new Reference((commit) => {
       this.commits++;
       this.rules.committed(commit);
+      this.excuses.committed(commit.batch.events);
+      this.working.committed(commit.batch.events);
       note(`${commit.batch.index}: ${this.reference.history.get(commit.batch.index)!.join(", ")}`);
     }, this.violate);
     this.rules = new StateRules(this.reference.state, this.violate);
@@ -140,9 +146,14 @@ export class Simulation {
             attached: (host, task) => this.hostRules.attached(host, task),
             starting: (host, id) => {
               this.starts++;
+              this.working.starting(host, id);
               this.hostRules.starting(host, id);
             },
-            viewReceived: (host, view) => this.sent.received(host.nodeId, view),
+            stopping: (host, id) => this.working.stopping(host, id),
+            viewReceived: (host, view) => {
+              this.sent.received(host.nodeId, view);
+              this.working.viewReceived(host, view);
+            },
             viewApplied: (host, view) => this.hostRules.viewApplied(host, view),
             reported: (host, id, status) => this.hostRules.reported(host, id, status),
           },
@@ -160,6 +171,8 @@ export class Simulation {
         ),
     );
     this.hostRules.hosts.push(...this.hosts);
+    this.excuses = new Excuses(this.world, this.reference.state, this.hosts);
+    this.working = new WorkingContainers(this.world, this.reference.state, this.excuses);
     const ends = new Map<number, RaftEnd>();
     const firstNodes = this.hosts.map(({ name, nodeId, address }) => ({
       id: nodeId,
@@ -187,7 +200,8 @@ export class Simulation {
     });
     for (const process of [...this.managers, ...this.hosts]) process.start();
     const shared = { world: this.world, net: this.net, managers: this.managers };
-    this.users = new Users({ ...shared, random: fork(random), reference: this.reference, rules: this.rules });
+    const { reference, rules, excuses } = this;
+    this.users = new Users({ ...shared, random: fork(random), reference, rules, excuses });
     this.nemesis = new Nemesis({ ...shared, random: fork(random), hosts: this.hosts });
     for (let i = 0; i < mix.watchers; i++)
       this.watchers.push(
@@ -204,6 +218,7 @@ export class Simulation {
     this.#recurring.every(VIEWS_EVERY_MS, () => {
       this.viewsCompared += this.sent.check();
       silence.check();
+      this.excuses.lookAtLinks();
     });
   }
 

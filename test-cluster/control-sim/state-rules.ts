@@ -1,8 +1,16 @@
 // Checks properties of the state after each command, from the events of the reference state.
 
-import { isGivenUp } from "#control-plane/orchestrator/needs-patience.ts";
 import type { State, StateEvent } from "#control-plane/state/types.ts";
-import { type Node, RestartCondition, type Service, type Task, TaskState, UpdateOrder } from "#proto/gen/types.ts";
+import {
+  type Node,
+  NodeState,
+  RestartCondition,
+  type Service,
+  ServiceMode,
+  type Task,
+  TaskState,
+  UpdateOrder,
+} from "#proto/gen/types.ts";
 import { isOnlyCreated } from "#proto/model/container.ts";
 import { hasEnded, isLeaving, isLive, isRunning, observed } from "#proto/model/task.ts";
 import { ClaimChecks } from "#test-cluster/control-sim/claims.ts";
@@ -94,7 +102,14 @@ export class StateRules {
     const isSameRun = previous?.run === task.run;
     if (isSameRun && observed(task) < observed(previous) && task.status?.restarts === previous.status?.restarts)
       this.#violate("states never go back", `task ${task.id}: ${previous.status?.state} to ${observed(task)}`);
-    if (isSameRun && task.desiredState < previous.desiredState)
+    // The one exception: a task whose agent was never told to stop it may be kept when its node returns, or if it
+    // has succeeded meanwhile.
+    const isKept =
+      previous?.revocable === true &&
+      previous.desiredState === TaskState.TASK_SHUTDOWN &&
+      task.desiredState === TaskState.TASK_RUNNING &&
+      (!hasEnded(task) || observed(task) === TaskState.TASK_COMPLETE);
+    if (isSameRun && task.desiredState < previous.desiredState && !isKept)
       this.#violate(
         "desired states never go back",
         `task ${task.id}: ${previous.desiredState} to ${task.desiredState}`,
@@ -102,7 +117,7 @@ export class StateRules {
     if (previous !== undefined && previous.nodeId !== "" && previous.nodeId !== task.nodeId)
       this.#violate("a task has one node", `task ${task.id}: moved from ${previous.nodeId} to ${task.nodeId}`);
     if (task.serviceId === "") return;
-    if (task.desiredState === TaskState.TASK_RUNNING && previous?.desiredState !== TaskState.TASK_RUNNING)
+    if (task.desiredState === TaskState.TASK_RUNNING && previous?.desiredState !== TaskState.TASK_RUNNING && !isKept)
       this.#checkStart(task);
     if (task.desiredState === TaskState.TASK_SHUTDOWN && previous !== undefined && isRunning(previous))
       this.#checkStop(task);
@@ -110,6 +125,17 @@ export class StateRules {
 
   #isNew(object: Node | Service | undefined): boolean {
     return object !== undefined && this.#state.index - (object.meta?.version ?? 0) <= IN_FLIGHT;
+  }
+
+  /**
+   * The task's agent can't report its end, and the documented time has passed (docs/reference/node-states.md). Whether
+   * that justifies a replacement is for working-containers.ts to judge.
+   */
+  #isOutOfReach({ nodeId, serviceId, spec }: Task): boolean {
+    const state = this.#state.get("node", nodeId)?.status?.state ?? NodeState.NODE_DOWN;
+    if (state !== NodeState.NODE_DISCONNECTED) return state === NodeState.NODE_DOWN;
+    const isReplica = this.#state.get("service", serviceId)?.spec?.serviceMode === ServiceMode.REPLICATED;
+    return isReplica && spec!.container!.mounts.length === 0;
   }
 
   #checkStart(task: Task): void {
@@ -120,7 +146,7 @@ export class StateRules {
     for (const other of this.#state.tasksOfService(task.serviceId)) {
       if (other.id === task.id || other.slot !== task.slot || hasEnded(other)) continue;
       const node = this.#state.get("node", other.nodeId);
-      const lost = isGivenUp(this.#state, other) || this.#isNew(node);
+      const lost = this.#isOutOfReach(other) || this.#isNew(node);
       if (isLeaving(other) && !lost)
         this.#violate("a task stops before its replacement starts", `${task.id} started before ${other.id} had ended`);
       if (lost || (overlap && isLive(other))) beside.add(other.id);
@@ -137,7 +163,7 @@ export class StateRules {
     // Tasks that must not be restarted are ended, not replaced.
     if (task.spec?.restart?.condition !== RestartCondition.RESTART_ANY) return;
     const node = this.#state.get("node", task.nodeId);
-    if (hasEnded(task) || isGivenUp(this.#state, task) || this.#isNew(node) || this.#isNew(service)) return;
+    if (hasEnded(task) || this.#isOutOfReach(task) || this.#isNew(node) || this.#isNew(service)) return;
     const runs = (other: Task): boolean => other.slot === task.slot && other.id !== task.id && isRunning(other);
     if (!this.#state.tasksOfService(task.serviceId).some(runs))
       this.#violate("start-first: the old task stays until the new one runs", `task ${task.id}`);

@@ -14,12 +14,14 @@ import {
   NodeState,
   PortMode,
   RestartCondition,
+  ServiceMode,
   ServiceSpec,
   TaskSpec,
   UpdateOrder,
 } from "#proto/gen/types.ts";
 import { specName } from "#proto/model/object-names.ts";
 import { createClient, type RpcClient } from "#proto/rpc/client.ts";
+import type { Excuses } from "#test-cluster/control-sim/excuses.ts";
 import type { SimNet } from "#test-cluster/control-sim/grpc.ts";
 import { IMAGE } from "#test-cluster/control-sim/host.ts";
 import { localAddress, type SimManager } from "#test-cluster/control-sim/manager.ts";
@@ -45,7 +47,10 @@ const NOT_COMMITTED = new Set([
   "not_leader",
 ]);
 const PATIENCE_MS = 20_000;
-const SERVICES = 5;
+const SERVICES = 6;
+/** The tasks of these two services must not run twice. */
+const WITH_VOLUME = "s4";
+const JOB = "s5";
 const NETWORKS = 3;
 const CONTAINERS = 4;
 const SUBNET_HOSTS = 30;
@@ -57,6 +62,7 @@ export type UsersOptions = {
   readonly managers: readonly SimManager[];
   readonly reference: Reference;
   readonly rules: StateRules;
+  readonly excuses: Excuses;
 };
 
 export class Users {
@@ -96,12 +102,12 @@ export class Users {
     else if (dice < 79)
       this.#run("stop container", async (c) => [
         "task",
-        (await c.stopContainer({ ref: this.#container(), signal: "" })).task,
+        (await c.stopContainer({ ref: this.#touch(this.#container()), signal: "" })).task,
       ]);
     else if (dice < 82)
       this.#run(
         "remove container",
-        async (c) => void (await c.removeContainer({ ref: this.#container(), force: true })),
+        async (c) => void (await c.removeContainer({ ref: this.#touch(this.#container()), force: true })),
       );
     else if (dice < 86) this.#run("connect", async (c) => void (await this.#connect(c)));
     else if (dice < 94) this.#run("change node", this.#changeNode());
@@ -172,6 +178,12 @@ export class Users {
   #network = (): string => `n${this.#options.random.int(NETWORKS)}`;
   #container = (): string => `c${this.#options.random.int(CONTAINERS)}`;
 
+  /** Tells the rules that this container may stop or lose its traffic. Returns the name. */
+  #touch(name: string): string {
+    this.#options.excuses.touchedContainers.add(name);
+    return name;
+  }
+
   /** Runs an operation as a new user. If `calm` is set, the user asks the leader, which is sure to answer. */
   #run(what: string, operation: Operation, calm = false): void {
     const { world, net, random, managers, reference } = this.#options;
@@ -233,8 +245,13 @@ export class Users {
   }
 
   #spec(name: string, mark: string): ServiceSpec {
+    if (name === JOB) return this.#jobSpec(mark);
     const { random } = this.#options;
-    const order = pick(random, [UpdateOrder.STOP_FIRST, UpdateOrder.START_FIRST]);
+    const mounts = name === WITH_VOLUME ? [{ type: "volume", source: "data", target: "/data" }] : [];
+    const order = pick(random, [
+      UpdateOrder.STOP_FIRST,
+      mounts.length > 0 ? UpdateOrder.STOP_FIRST : UpdateOrder.START_FIRST,
+    ]);
     const published = 8000 + Number(name.slice(1));
     const ports = pick(random, [
       [],
@@ -260,10 +277,11 @@ export class Users {
       annotations: { name },
       replicas: random.int(this.#options.world.mix.replicas),
       ports,
+      silentNodeMs: pick(random, [undefined, 1_000, 10_000]),
       update: { ...config, failureAction },
       rollback: { ...config, failureAction: FailureAction.FAILURE_CONTINUE },
       task: {
-        container: { image: IMAGE, env: { op: mark }, stopGraceMs: 1_000 },
+        container: { image: IMAGE, env: { op: mark }, stopGraceMs: 1_000, mounts },
         networks: this.#attachments(pins),
         drainMs: pick(random, [0, 500, 3_000]),
         restart: {
@@ -277,6 +295,15 @@ export class Users {
           delayMs: pick(random, [1, 300, 2_000]),
         },
       },
+    });
+  }
+
+  #jobSpec(mark: string): ServiceSpec {
+    return ServiceSpec.fromPartial({
+      annotations: { name: JOB },
+      serviceMode: ServiceMode.REPLICATED_JOB,
+      replicas: 1 + this.#options.random.int(3),
+      task: { container: { image: IMAGE, env: { op: mark }, stopGraceMs: 1_000 }, networks: this.#attachments(false) },
     });
   }
 
@@ -355,14 +382,14 @@ export class Users {
     const ref = this.#container();
     if (chance(this.#options.random, 0.5))
       return async (c) => ["task", (await c.startContainer({ ref, awaitAttach: false })).task];
-    return async (c) => ["task", (await c.restartContainer({ ref, signal: "" })).task];
+    return async (c) => ["task", (await c.restartContainer({ ref: this.#touch(ref), signal: "" })).task];
   }
 
   async #connect(control: Control): Promise<void> {
     const { random } = this.#options;
     const [network, task] = [this.#network(), this.#container()];
     if (chance(random, 0.6)) await control.connectNetwork({ network, task, config: undefined });
-    else await control.disconnectNetwork({ network, task, force: false });
+    else await control.disconnectNetwork({ network, task: this.#touch(task), force: false });
   }
 
   /** Removes a node. A manager is demoted first. */

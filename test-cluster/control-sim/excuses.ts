@@ -1,0 +1,103 @@
+// Collects the reasons for which the cluster may end a working container. They come from what users have committed and
+// from the simulated links, and never from the decisions of the code under test.
+import { isDeepStrictEqual } from "node:util";
+import type { State, StateEvent } from "#control-plane/state/types.ts";
+import { type Node, NodeAvailability, NodeState, type Service, type Task, TaskState } from "#proto/gen/types.ts";
+import type { SimHost } from "#test-cluster/control-sim/host.ts";
+import type { World } from "#test-cluster/control-sim/world.ts";
+
+/** A verdict on a host may rest on probes that are this many heartbeat periods old, plus their timeouts. */
+const EVIDENCE_PERIODS = 2;
+const PROBING_MS = 6_000;
+
+const isAbsent = (node: Node | undefined): boolean => node?.status?.state !== NodeState.NODE_READY;
+
+export class Excuses {
+  /** The names of the standalone containers that users have tried to stop, restart, remove or disconnect. */
+  readonly touchedContainers = new Set<string>();
+  readonly #world: World;
+  readonly #state: State;
+  readonly #hosts: readonly SimHost[];
+  /** Tasks that a user's change, or a move after the return of a node, may end. */
+  readonly #asked = new Set<string>();
+  /** Tasks whose node was absent while its host could not be reached. */
+  readonly #lost = new Set<string>();
+  /** For each task, the nodes that were absent when it got its own. */
+  readonly #absentAtPlacement = new Map<string, string[]>();
+  readonly #unreachableAt = new Map<SimHost, number>();
+
+  constructor(world: World, state: State, hosts: readonly SimHost[]) {
+    this.#world = world;
+    this.#state = state;
+    this.#hosts = hosts;
+  }
+
+  isAsked({ id, serviceId, name }: Task): boolean {
+    return this.#asked.has(id) || (serviceId === "" && this.touchedContainers.has(name));
+  }
+
+  /** The task's node was removed, or its host really was unreachable. */
+  isLost({ id, nodeId }: Task): boolean {
+    return this.#lost.has(id) || this.#state.get("node", nodeId) === undefined;
+  }
+
+  wasUnreachable(host: SimHost): boolean {
+    const { time, mix } = this.#world;
+    const at = this.#unreachableAt.get(host);
+    return at !== undefined && time.now - at <= EVIDENCE_PERIODS * mix.heartbeatMs + PROBING_MS;
+  }
+
+  /** Call this periodically. */
+  lookAtLinks(): void {
+    const powered = this.#hosts.filter(({ poweredOff }) => !poweredOff);
+    for (const host of this.#hosts) {
+      const misses = (other: SimHost): boolean => !other.reaches(host) || other.blockedProbes.has(host.address);
+      if (host.poweredOff || powered.some(misses)) this.#unreachableAt.set(host, this.#world.time.now);
+      if (!this.wasUnreachable(host) || !isAbsent(this.#state.get("node", host.nodeId))) continue;
+      for (const { id } of this.#state.tasksOfNode(host.nodeId)) this.#lost.add(id);
+    }
+  }
+
+  committed(events: readonly StateEvent[]): void {
+    for (const event of events) {
+      if (event.table === "service") this.#service(event.object, event.previous);
+      if (event.table === "task" && event.action !== "remove") this.#task(event.object, event.previous);
+      if (event.table !== "node") continue;
+      this.lookAtLinks();
+      for (const task of this.#state.tasksOfNode(event.object.id)) this.#checkWishes(task);
+    }
+  }
+
+  #service(service: Service, previous: Service | undefined): void {
+    const isSmaller = service.spec!.replicas < (previous?.spec?.replicas ?? 0);
+    for (const task of this.#state.tasksOfService(service.id)) {
+      if (isSmaller) this.#asked.add(task.id);
+      this.#checkWishes(task);
+    }
+  }
+
+  #task(task: Task, previous: Task | undefined): void {
+    this.#checkWishes(task);
+    if (task.nodeId === "") return;
+    if (!previous?.nodeId) {
+      const absent = [...this.#state.all("node")].filter(isAbsent).map(({ id }) => id);
+      this.#absentAtPlacement.set(task.id, absent);
+    }
+    if (task.moveTo !== previous?.moveTo && this.#mayMove(task)) this.#asked.add(task.id);
+  }
+
+  /** A task may move to a node that was absent when it was placed, while another replica serves. */
+  #mayMove({ id, serviceId, moveTo }: Task): boolean {
+    const serves = (other: Task): boolean => other.id !== id && other.status?.state === TaskState.TASK_RUNNING;
+    return this.#absentAtPlacement.get(id)!.includes(moveTo) && this.#state.tasksOfService(serviceId).some(serves);
+  }
+
+  /** Each new spec of the simulated users has another environment. */
+  #checkWishes(task: Task): void {
+    if (task.serviceId === "") return;
+    const service = this.#state.get("service", task.serviceId);
+    const isOutdated = !isDeepStrictEqual(service?.spec?.task?.container?.env, task.spec?.container?.env);
+    const isDrained = this.#state.get("node", task.nodeId)?.spec?.availability === NodeAvailability.DRAIN;
+    if (service?.pendingDelete || isOutdated || isDrained) this.#asked.add(task.id);
+  }
+}
