@@ -58,6 +58,11 @@ const CONTROL_PLANE = [
     "e2e/copied-disk.long hosts/node-health",
   ),
   area(
+    `control-plane/dispatcher/** control-plane/controllers/heartbeats.ts control-plane/raft-host/loop.ts
+     control-plane/orchestrator/needs-patience.ts node-agent/session/**`,
+    "e2e/control-plane-faults.long",
+  ),
+  area(
     "control-plane/{manager,quorum}/**",
     "nemesis/nemesis e2e/recovery.long e2e/autolock.long e2e/etcd-* vm:machines/restarts",
   ),

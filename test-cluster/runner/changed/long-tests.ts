@@ -58,6 +58,7 @@ const MACHINE_MINUTES = 3;
 const MINUTES: Readonly<Record<string, number>> = {
   "e2e/acme.long": 2,
   "e2e/copied-disk.long": 2,
+  "e2e/control-plane-faults.long": 4,
   "e2e/dashboard.long": 2,
   "e2e/etcd-failures.long": 2,
   "e2e/example-stacks.long": 3,
