@@ -16,6 +16,8 @@ type Started = {
   readonly container: Container;
   /** Other containers of its slot that have run at the same time, unless the cluster has stopped them. */
   readonly peers: Set<Started>;
+  /** The task ids of all its peers, present and former. */
+  readonly overlapped: Set<string>;
   /** The managers have learned that it runs. Until then it gets no traffic. */
   isKnown: boolean;
   /** An earlier container of the same task has ended. */
@@ -53,7 +55,15 @@ export class WorkingContainers {
     if (task === undefined) return;
     const container = host.containers.get(taskId)!;
     const isRestart = this.#started.has(taskId) && task.serviceId !== "";
-    const started: Started = { host, task, container, peers: new Set(), isKnown: false, isRestart };
+    const started: Started = {
+      host,
+      task,
+      container,
+      peers: new Set(),
+      overlapped: new Set(),
+      isKnown: false,
+      isRestart,
+    };
     this.#started.set(taskId, started);
     if (task.serviceId === "") return;
     for (const other of this.#started.values()) {
@@ -61,6 +71,8 @@ export class WorkingContainers {
       if (!runs(other)) continue;
       started.peers.add(other);
       other.peers.add(started);
+      started.overlapped.add(other.task.id);
+      other.overlapped.add(taskId);
       this.#checkOverlap(started, other);
     }
   }
@@ -83,6 +95,9 @@ export class WorkingContainers {
       for (const taskId of backends.keys()) {
         const started = this.#started.get(taskId);
         if (now?.has(taskId) || started === undefined || !runs(started) || !this.#mustStay(started)) continue;
+        // A view may arrive late: the task that has taken over in it may have been withdrawn since.
+        const hasTakenOver = (id: string): boolean => started.overlapped.has(id);
+        if (now?.keys().some(hasTakenOver)) continue;
         this.#world.violate(PROPERTY, `${host.name} loses the backend ${taskId} on ${started.host.name}`);
       }
     }
