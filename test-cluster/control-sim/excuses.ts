@@ -78,12 +78,22 @@ export class Excuses {
 
   #task(task: Task, previous: Task | undefined): void {
     this.#checkWishes(task);
+    if (previous === undefined) this.#checkSurplus(task.serviceId);
     if (task.nodeId === "") return;
     if (!previous?.nodeId) {
       const absent = [...this.#state.all("node")].filter(isAbsent).map(({ id }) => id);
       this.#absentAtPlacement.set(task.id, absent);
     }
     if (task.moveTo !== previous?.moveTo && this.#mayMove(task)) this.#asked.add(task.id);
+  }
+
+  /** A command that was planned before a service was scaled down may still create slots. Any slot may then be removed. */
+  #checkSurplus(serviceId: string): void {
+    const replicas = this.#state.get("service", serviceId)?.spec?.replicas ?? 0;
+    const tasks = this.#state.tasksOfService(serviceId);
+    const wanted = tasks.filter(({ desiredState }) => desiredState <= TaskState.TASK_RUNNING);
+    if (replicas === 0 || new Set(wanted.map(({ slot }) => slot)).size <= replicas) return;
+    for (const { id } of tasks) this.#asked.add(id);
   }
 
   /** A task may move to a node that was absent when it was placed, while another replica serves. */
