@@ -120,7 +120,7 @@ export const createContainerFeed = (
     },
     reported(update) {
       const task = watchers.size === 0 ? undefined : view().tasks.get(update.taskId);
-      if (task !== undefined) send(withStatus(task, update), false);
+      if (task !== undefined) send(withStatus(task, statusOf(task.id) ?? update), false);
     },
     removed(task) {
       if (!view().tasks.has(task.id)) send(task, true);

@@ -203,7 +203,7 @@ const readersOf = (entries: ReadonlyMap<string, Entry>, tasksDir: string, { upda
     statuses: () => [...entries.values()].filter(isAccepted).map(updateOf),
     statusOf(taskId) {
       const entry = entries.get(taskId);
-      return entry !== undefined && isAccepted(entry) ? updateOf(entry) : undefined;
+      return entry !== undefined && isAccepted(entry) ? { ...updateOf(entry), status: entry.status } : undefined;
     },
     get: (taskId) => (entries.has(taskId) ? runnerTask(entries.get(taskId)!, tasksDir) : undefined),
     idOf: (ref) => (entries.has(ref) ? ref : containerNamed(entries.values(), ref)?.task.id),
