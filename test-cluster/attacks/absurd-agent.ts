@@ -1,5 +1,6 @@
 // Runs on a worker's host in place of its agent. Repeatedly opens sessions with the node's own certificate and reports
 // absurd values in each field. When its standard input ends, it prints the number of reports.
+import { readFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import fc from "fast-check";
 import { TswarmError } from "#base/errors.ts";
@@ -15,6 +16,8 @@ const [identityDir = "", manager = "", ownAddress = ""] = process.argv.slice(2);
 const ADDRESSES = ["garbage", "not an address; drop", "127.0.0.1", "224.0.0.1", "", manager.replace(/:\d+$/, "")];
 const SESSION_MS = 150;
 const RETRY_MS = 100;
+/** With another one, the leader would refuse this host as a copy before it reads a report. */
+const linkMac = readFileSync("/sys/class/net/eth0/address", "utf8").trim();
 
 /** The total length of all strings, counted until it exceeds `most`. Nested lists can have gigabytes. */
 const sizeOf = (value: unknown, most: number): number => {
@@ -46,9 +49,12 @@ let channel = openChannel(manager, credentials);
 const openSession = async (addr: string, description: NodeDescription): Promise<void> => {
   const queue = createQueue<AgentMessage>();
   queue.push({
-    message: { $case: "start", value: { description, addr, statuses: [{ taskId: "t", status, addresses }] } },
+    message: {
+      $case: "start",
+      value: { description: { ...description, linkMac }, addr, statuses: [{ taskId: "t", status, addresses }] },
+    },
   });
-  queue.push({ message: { $case: "description", value: description } });
+  queue.push({ message: { $case: "description", value: { ...description, linkMac } } });
   const ending = new AbortController();
   let timer: NodeJS.Timeout | undefined;
   try {

@@ -123,6 +123,7 @@ describe("unauthorized calls", () => {
     expect(ofControl).to.have.members([
       ...missing.map((method) => `Control/${method}: not_found`),
       "Control/RunContainer: invalid",
+      `Control/GetRepeatWindow: ${LET_IN}`,
       `Control/ListNetworks: ${LET_IN}`,
       `Control/PruneNetworks: ${LET_IN}`,
     ]);

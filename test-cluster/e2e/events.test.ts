@@ -80,6 +80,7 @@ describe("events", () => {
 
     before(async () => {
       // The test before has stopped it.
+      cluster.setLink("node3", true);
       await cluster.startAgent("node3");
       dashboard = await openDashboard(cluster, "node1");
     });
