@@ -3,6 +3,7 @@ import { createOutbox } from "#base/flow-control/outbox.ts";
 import { rolloutOf } from "#control-plane/orchestrator/rollout.ts";
 import type { State } from "#control-plane/state/types.ts";
 import { type FollowServiceRequest, RolloutPhase, ServiceRollout } from "#proto/gen/control.ts";
+import { isSilent } from "#proto/model/node.ts";
 import { isGlobal } from "#proto/model/service.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
 
@@ -27,11 +28,11 @@ export async function* followService(
   };
   const stop = state.watch(({ events, restored }) => {
     const concerned = events.some(
-      ({ table, object }) =>
+      ({ table, object, previous }) =>
         (table === "service" && object.id === id) ||
         (table === "task" && object.serviceId === id) ||
-        // The number of tasks depends on the nodes.
-        (table === "node" && isGlobal(state.get("service", id)?.spec)),
+        // The number of tasks depends on the nodes, and so does whether a task counts as running.
+        (table === "node" && (isSilent(object) || isSilent(previous) || isGlobal(state.get("service", id)?.spec))),
     );
     if (restored || concerned) outbox.put("rollout", currentRollout);
   });

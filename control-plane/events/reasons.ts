@@ -77,6 +77,8 @@ export const evictionReason = (state: ReadTx, task: Task): string | undefined =>
   const node = state.get("node", task.nodeId);
   if (node === undefined) return "its node was removed";
   if (node.status?.left) return `${nodeName(node)} has left the cluster`;
+  if (node.status?.silence?.staleTasks.includes(task.id))
+    return `${nodeName(node)} is down, and its containers can't answer newer ones`;
   if (isLost(node)) return `${nodeName(node)} is down`;
   if (isDisconnected(node)) return `${nodeName(node)} is disconnected`;
   if (isDrained(node)) return `${nodeName(node)} is drained`;

@@ -50,6 +50,7 @@ import { begin, formerSpec, specToRestore, statusAfter } from "./rollback.ts";
 import { resolveCertificates } from "./routes/certificates.ts";
 import { checkRoutable, refuseRouteConflicts, routeWarnings } from "./routes/checks.ts";
 import { type PinnedSpec, pinImages } from "./service-images.ts";
+import { silenceWarnings } from "./silence-warnings.ts";
 import { volumeWarnings } from "./volume-warnings.ts";
 
 const DEFAULT_NETWORK = "bridge";
@@ -298,6 +299,7 @@ export const serviceWarnings = (tx: ReadTx, { id, spec, ports }: Service, answer
     ...enforcementWarnings(tx, spec!.task),
     ...startFirstWarnings(tx, spec),
     ...volumeWarnings(tx, spec!),
+    ...silenceWarnings(tx, [spec]),
     ...policyWarnings(tx, [{ id, spec, ports }]),
     ...openPortWarnings(tx, spec!),
     ...addressWarnings(tx, ports),

@@ -23,6 +23,9 @@ import type { Pass } from "./pass.ts";
 import { isCurrent, isFinal, type Slot } from "./slot.ts";
 import { endTask, settleRevocable } from "./write-task.ts";
 
+/** Agents of earlier cluster versions report a task as running for a moment after a power failure (`hasExited`). */
+const EXITS_SINCE_VERSION = 12;
+
 /** A node that is not ready may have started the task without saying so. */
 const mayHaveStarted = ({ tx }: Pass, task: Task): boolean =>
   Boolean(task.status?.startedAt || task.status?.pid) ||
@@ -52,6 +55,7 @@ export const reclaim = (pass: Pass): void => {
   const winsAgainst = (task: Task, replacement: Task): boolean => {
     const [from, to] = [tx.get("node", replacement.nodeId)!, tx.get("node", task.nodeId)!];
     if (!isRunning(task) || !isCurrent(pass, task)) return false;
+    if ((to.description?.clusterVersion ?? 0) < EXITS_SINCE_VERSION) return false;
     if (isDrained(to) || !matchesPlacement(to, service.spec?.task?.placement)) return false;
     spread ??= spreadOf(tx, service, tx.tasksOfService(service.id));
     const change = spreadChange(spread, from, to);

@@ -2,7 +2,7 @@
 // until its replacement runs.
 
 import { type Node, RestartCondition, type Service, type Task } from "#proto/gen/types.ts";
-import { isDrained } from "#proto/model/node.ts";
+import { isDrained, isUnanswered } from "#proto/model/node.ts";
 import { isRunning } from "#proto/model/task.ts";
 import { isHeldReplica } from "./needs-patience.ts";
 import type { Pass } from "./pass.ts";
@@ -15,13 +15,12 @@ export const DOUBT_MS = 30_000;
 
 /** When the task gets a replacement (ms). While most nodes are silent, the others could not carry all tasks that answer. */
 const replacedAt = ({ spec }: Service, node: Node, task: Task): number => {
-  const { hostAnswers, silentTasks, staleTasks, widespread, since } = node.status!.silence!;
+  const { staleTasks, widespread, since } = node.status!.silence!;
   if (isDrained(node) || (staleTasks.includes(task.id) && !widespread)) return since;
   const timeoutMs = spec?.silentNodeMs ?? (widespread ? Number.POSITIVE_INFINITY : DEFAULT_SILENT_NODE_MS);
   // When most nodes have just returned, the others may be about to.
   const earliest = since + Math.min(timeoutMs, DOUBT_MS);
-  const answers = hostAnswers && !silentTasks.includes(task.id);
-  return answers ? Math.max(earliest, node.status!.since + timeoutMs) : earliest;
+  return isUnanswered(node, task.id) ? earliest : Math.max(earliest, node.status!.since + timeoutMs);
 };
 
 export const replaceHeld = ({ tx, ctx, service, slots, isFull, wake }: Pass): void => {

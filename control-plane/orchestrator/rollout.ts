@@ -3,6 +3,8 @@
 
 import { RolloutPhase, type RolloutReason, ServiceRollout, type SlotRollout } from "#proto/gen/control.ts";
 import { type Service, type Task, TaskState, UpdateState } from "#proto/gen/types.ts";
+import { isUnanswered } from "#proto/model/node.ts";
+import { nodeName } from "#proto/model/object-names.ts";
 import { isBetweenRuns, isInProgress, isJob, isPaused, isRollback } from "#proto/model/service.ts";
 import { byAge, isLive, isRunning, isWanted, observed } from "#proto/model/task.ts";
 import { PROGRAM_ENDED } from "#proto/model/task-error.ts";
@@ -27,7 +29,12 @@ const MAY_CHANGE: readonly RolloutPhase[] = [
  */
 export const rolloutOf = (target: ServiceInState, tasks: readonly Task[], now: number): ServiceRollout => {
   const { service } = target;
-  const all = [...slotsOf(target, tasks).values()].sort((a, b) => a.number - b.number);
+  const all = [
+    ...slotsOf(
+      target,
+      tasks.map((task) => asKnown(target, task)),
+    ).values(),
+  ].sort((a, b) => a.number - b.number);
   const slots = all.filter(isOccupied);
   const state = service.updateStatus?.state ?? UpdateState.UPDATE_STATE_UNSPECIFIED;
   const config = (isRollback(state) ? service.spec?.rollback : service.spec?.update) ?? DEFAULT_UPDATE;
@@ -54,6 +61,14 @@ export const rolloutOf = (target: ServiceInState, tasks: readonly Task[], now: n
     restarts: all.reduce((most, slot) => Math.max(most, endlessRestarts(slot)), 0),
     reasons: service.waitsFor === "" ? reasons : [{ error: `waits for ${service.waitsFor}`, slots: desired }],
   });
+};
+
+/** A task that keeps its slot only because the leader is in doubt does not count as running. */
+const asKnown = ({ tx }: ServiceInState, task: Task): Task => {
+  const node = tx.get("node", task.nodeId);
+  if (!isUnanswered(node, task.id) || !isRunning(task)) return task;
+  const error = `${nodeName(node!)} is down, and the task does not answer`;
+  return { ...task, status: { ...task.status!, state: TaskState.TASK_ASSIGNED, error } };
 };
 
 const phaseOf = (service: Service, slots: readonly Slot[], state: UpdateState, desired: number): RolloutPhase => {

@@ -3,11 +3,14 @@ import { expect } from "chai";
 import { respread, SETTLE_MS } from "#control-plane/controllers/respread.ts";
 import { endpointItem, taskItem } from "#control-plane/node-view/items.ts";
 import { applyNodeSession, setSilence } from "#control-plane/operations/nodes.ts";
+import { silenceWarnings } from "#control-plane/operations/silence-warnings.ts";
 import { GATHER_MS } from "#control-plane/scheduler/returning-nodes.ts";
 import { NodeAvailability, RestartCondition, ServiceMode, TaskState, UpdateOrder } from "#proto/gen/types.ts";
 import { hasEnded, isLive, isRunning } from "#proto/model/task.ts";
+import { CLUSTER_VERSION } from "#proto/versions.ts";
 import { DEFAULT_SILENT_NODE_MS, DOUBT_MS } from "./replace-held.ts";
 import { ORPHAN_AFTER_MS } from "./restart.ts";
+import { rolloutOf } from "./rollout.ts";
 import { createFakeCluster, type FakeCluster, makeNetwork, makeSpec, setSpec } from "./testing/fake-cluster.ts";
 
 const ANSWERS = {
@@ -32,6 +35,10 @@ const EXCLUSIVE = {
 describe("tasks of nodes that do not report", () => {
   let cluster: FakeCluster;
   let first: string[];
+  let clusterVersion: number;
+  beforeEach(() => {
+    clusterVersion = CLUSTER_VERSION;
+  });
 
   const deploy = (replicas: number, task = {}, rest = {}) =>
     cluster.commit((tx) => setSpec(tx, "web", makeSpec("web", replicas, { networks: NETWORKS, ...task }, rest)));
@@ -43,7 +50,11 @@ describe("tasks of nodes that do not report", () => {
     ids(cluster.tasks().filter(({ id }) => endpointItem(cluster.state, "net1", id)?.item.value.serviceId));
   const start = (nodes: number, ...spec: Parameters<typeof deploy>) => {
     cluster = createFakeCluster(1, nodes);
-    cluster.commit((tx) => tx.put("network", makeNetwork("net1")));
+    cluster.commit((tx) => {
+      tx.put("network", makeNetwork("net1"));
+      for (const node of [...tx.all("node")])
+        tx.put("node", { ...node, description: { ...node.description!, clusterVersion } });
+    });
     deploy(...spec);
     cluster.settle(10_000);
     first = ids();
@@ -112,6 +123,15 @@ describe("tasks of nodes that do not report", () => {
       expect(unended()).not.to.include(first[0]);
     });
 
+    it("cause a warning about deployments on their networks", () => {
+      const node = start(2, 1);
+      const warnings = (networks) => silenceWarnings(cluster.state, [makeSpec("app", 1, { networks })]);
+      expect(warnings(NETWORKS)).to.deep.equal([]);
+      fail([node], ANSWERS);
+      expect(warnings(NETWORKS).join()).to.contain(`the agent is silent on ${node}`);
+      expect(warnings([{ target: "net2" }])).to.deep.equal([]);
+    });
+
     it("are replaced at once if the node is drained", () => {
       const id = start(2, 1);
       fail([id], ANSWERS);
@@ -144,7 +164,7 @@ describe("tasks of nodes that do not report", () => {
       });
 
     it("let an update of a task with data wait for the agent, and say so", () => {
-      const [task] = EXCLUSIVE["a bind mount"];
+      const task = { ...EXCLUSIVE["a bind mount"][0], placement: { constraints: ["node.hostname==n2"] } };
       const node = start(2, 1, task);
       fail([node], ANSWERS);
       deploy(1, { ...task, drainMs: 1 });
@@ -189,6 +209,11 @@ describe("tasks of nodes that do not report", () => {
       fail(["n2", "n3", "n4"], { ...ANSWERS, hostAnswers: false, widespread: true });
       cluster.settle(DOUBT_MS - 1);
       expect([unended(), backends()]).to.deep.equal([first, first]);
+      const service = cluster.state.get("service", "web")!;
+      expect(rolloutOf({ tx: cluster.state, service }, cluster.tasks(), cluster.now)).to.include({
+        running: 2,
+        failing: 6,
+      });
       cluster.settle(1);
       expect(counts()).to.deep.equal([8, 0, 0, 0]);
     });
@@ -241,6 +266,16 @@ describe("tasks of nodes that do not report", () => {
       expect(backends()).to.deep.equal(replaced);
       cluster.settle();
       expect(unended()).to.deep.equal(replaced);
+    });
+
+    it("displace no replacement if their agent is too old to say that they have exited", () => {
+      clusterVersion = 11;
+      start(2, 4);
+      fail(["n2"]);
+      cluster.settle();
+      bringBack("n2");
+      cluster.settle();
+      expect(counts()).to.deep.equal([4, 0, 0, 0]);
     });
 
     it("stop if their replacements are spread as well", () => {

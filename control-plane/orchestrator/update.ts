@@ -115,8 +115,9 @@ const haltReason = (
   const total = slots.length + pass.omitted.size;
   if (failed.size > 0 && failed.size / total > tolerated)
     return imageError ?? `${failed.size} of ${total} tasks failed`;
-  // Don't stop a running task if no node could run its replacement.
-  return slots.some((slot) => isOutdated(slot) && hasRunning(slot)) ? noPlacementReason(pass) : undefined;
+  // Don't stop a running task if no node could run its replacement. One on a silent node is not stopped anyway.
+  const wouldStop = (task: Task): boolean => isRunning(task) && !isHeld(pass.tx, task);
+  return slots.some((slot) => isOutdated(slot) && slot.live.some(wouldStop)) ? noPlacementReason(pass) : undefined;
 };
 
 /**

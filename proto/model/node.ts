@@ -61,6 +61,12 @@ export const isTakenForDead = (node: Node | undefined, taskId: string): boolean 
   return silence === undefined ? isLost(node) : !silence.widespread && silence.silentTasks.includes(taskId);
 };
 
+/** Nothing shows that this task of a silent node still runs. */
+export const isUnanswered = (node: Node | undefined, taskId: string): boolean => {
+  const silence = node?.status?.silence;
+  return silence !== undefined && (!silence.hostAnswers || silence.silentTasks.includes(taskId));
+};
+
 /** The node is ready again after an absence, and the tasks that were placed meanwhile are not spread again yet. */
 export const hasReturned = (node: Node): boolean => isReady(node) && node.status!.absentSince !== undefined;
 

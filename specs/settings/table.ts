@@ -223,7 +223,7 @@ const networking: readonly Setting[] = [
     service: "--silent-node-timeout",
     stack: "x-silent-node-timeout",
     title: "Silent node timeout",
-    text: "time after which replicas that still answer are replaced, if their node is down",
+    text: "time after which replicas that still answer are replaced, if their node is down; 0s is at once, and the limit is 24h",
     preset: "5m",
     example: "90s",
     docker: "not available in Docker",

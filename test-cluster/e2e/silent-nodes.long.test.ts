@@ -64,6 +64,7 @@ describe("silent nodes", function () {
     await eventually("the workers are down", 20_000, () => isIn("Down", WORKERS));
     const text = await eventually("one finding", 5_000, () => findings().match(/.*3 nodes answer pings.*\n.*/)?.input);
     expect(text).to.contain("no heartbeat from node2, node3 and node4").and.not.contain("is down");
+    await eventually("it names the firewall", 20_000, () => /^1 problem.*node1 reports: .*2377/s.test(findings()));
     open();
     await eventually("the workers are back", 10_000, () => isIn("Ready", WORKERS));
     expect(liveContainers(cluster)).to.have.deep.members(before);
@@ -115,5 +116,23 @@ describe("silent nodes", function () {
     expect(nodeStatus("node4").silence.hostAnswers).to.equal(true);
     cluster.setLink("node4", false);
     await eventually("the host counts as lost", 10_000, () => nodeStatus("node4").silence === undefined);
+  });
+
+  it("stop no replacement for a task that has died with the host", async () => {
+    const isRunning = (row) => row.Replicas === "3/3" || row.Name === "db";
+    await eventually("all run", 10_000, () => allOf(list(cluster, "node1", "service", "ls"), isRunning));
+    const before = liveContainers(cluster);
+    const kept = () => at("events --filter event=keep");
+    const keptBefore = kept();
+    cluster.setLink("node4", true);
+    await cluster.startAgent("node4");
+    const hasEnded = (row) => row.Node !== "node4" || !row.CurrentState.startsWith("Running");
+    await eventually(
+      "node4 has reported",
+      10_000,
+      () => isIn("Ready", ["node4"]) && allOf(list(cluster, "node1", "service", "ps", "web"), hasEnded),
+    );
+    expect(kept()).to.equal(keptBefore);
+    expect(liveContainers(cluster)).to.have.deep.members(before);
   });
 });

@@ -13,6 +13,7 @@ import { isSuspended } from "#control-plane/orchestrator/slot.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import type { CreateServiceRequest, ServiceView } from "#proto/gen/control.ts";
 import { type ContainerSpec, type Service, type Task, TaskState } from "#proto/gen/types.ts";
+import { isUnanswered } from "#proto/model/node.ts";
 import { objectName } from "#proto/model/object-names.ts";
 import { withDigests } from "#proto/model/used-images.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
@@ -25,7 +26,9 @@ const serviceView = (tx: ReadTx, service: Service, now: number): ServiceView => 
   const tasks = tx.tasksOfService(service.id);
   const rollout = rolloutOf({ tx, service }, tasks, now);
   const desired = service.pendingDelete ? 0 : service.spec?.maxConcurrent || rollout.desired;
-  const running = tasks.filter((task) => isRunning(task) && !isSuspended(tx, task)).length;
+  const isInDoubt = (task: Task): boolean =>
+    isSuspended(tx, task) || isUnanswered(tx.get("node", task.nodeId), task.id);
+  const running = tasks.filter((task) => isRunning(task) && !isInDoubt(task)).length;
   return { service, running, desired, rollout: { ...rollout, slots: [] } };
 };
 

@@ -14,6 +14,7 @@ import * as ops from "#control-plane/operations/index.ts";
 import { enforcementWarnings } from "#control-plane/operations/policy/enforceable.ts";
 import { policyWarnings, removalWarnings, restrictionsOf } from "#control-plane/operations/policy/warnings.ts";
 import { lostOptionWarnings, routeWarnings } from "#control-plane/operations/routes/checks.ts";
+import { silenceWarnings } from "#control-plane/operations/silence-warnings.ts";
 import { volumeWarnings } from "#control-plane/operations/volume-warnings.ts";
 import type { Tx, WriteContext } from "#control-plane/state/types.ts";
 import { type DeployStackRequest, type DeployStackResponse, ResolveImage } from "#proto/gen/control.ts";
@@ -53,6 +54,11 @@ export const stackHandlers = (
         for (const warning of volumeWarnings(tx, stored)) warnings.add(warning);
       });
       const written = services.map((spec) => tx.serviceByName(specName(spec))!);
+      for (const warning of silenceWarnings(
+        tx,
+        written.map(({ spec }) => spec),
+      ))
+        warnings.add(warning);
       return { ...plan, warnings: [...warnings, ...routeWarnings(tx, services), ...policyWarnings(tx, written)] };
     };
   };

@@ -6,7 +6,7 @@ import { driftSentence } from "#proto/model/drift-sentence.ts";
 import { commandLine } from "../command-line.ts";
 import { isFirewall } from "../ends.ts";
 import { declareKind, type Fault, groupsOf, type Kind, merged } from "../kind.ts";
-import { NODE, onNode } from "./nodes.ts";
+import { managerPortOf, NODE, nodeDown, onNode } from "./nodes.ts";
 
 export const networkIds = ({ records }: Cluster, { network }: Difference): string[] =>
   [...records.network].flatMap(([id, { name }]) => (name === network ? id : []));
@@ -29,6 +29,7 @@ const driftFault = (cluster: Cluster, node: Node, drift: Difference): Fault<type
     ...fault,
     concerns: [node.id, ...networkIds(cluster, drift)],
     breaks: drift.traffic === "overlay" ? [node.id] : [],
+    needs: drift.traffic === "manager" ? [managerPortOf(node.id)] : [],
   };
 };
 
@@ -43,6 +44,7 @@ export const nodeDrifted = declareKind({
   code: "node_drifted",
   severity: "wrong",
   example: DRIFT,
+  explainedBy: [nodeDown],
   title: ({ node }) => `The networking of ${node} is not as it should be`,
   text(args) {
     const { kind, object, problem, action, others } = args;
@@ -72,6 +74,7 @@ const driftRecurring = declareKind({
   ...nodeDrifted,
   code: "drift_recurring",
   severity: "advice",
+  explainedBy: [],
   example: { ...DRIFT, action: "repaired; changed again 3 times by others" },
   title: ({ node }) => `Another program keeps changing the networking of ${node}`,
   find: (cluster) =>

@@ -2,6 +2,7 @@ import { MANAGER_PORT } from "#base/manager-port.ts";
 import type { Cluster, Node } from "#diagnosis/records/cluster.ts";
 import { isWithoutNode } from "#diagnosis/records/slots.ts";
 import { count, someOf } from "#diagnosis/records/text.ts";
+import { driftSentence } from "#proto/model/drift-sentence.ts";
 import { commandLine } from "../command-line.ts";
 import { declareKind, type Fault, groupsOf, type Kind, merged } from "../kind.ts";
 
@@ -39,12 +40,28 @@ export const onNode = <A>({ id, name, ref, address }: Node, since: number, args:
   concerns: [id],
 });
 
-const silenceText = (silence: string, isOne: boolean): string => {
+/** The key of the finding about this node's firewall, which that about silent nodes includes. */
+export const managerPortOf = (nodeId: string): string => `manager port ${nodeId}`;
+
+/** The leader's node, if its doctor has found that a firewall closes the managers' port. */
+const closedPortOf = ({
+  records,
+  nodes,
+}: Cluster): { id: string; args: { firewall: string; manager: string } } | undefined => {
+  const [id = ""] = [...records.manager].find(([, { isLeader }]) => isLeader) ?? [];
+  const drift = records.drift.get(id)?.differences.find(({ traffic }) => traffic === "manager");
+  const [sentence, leader] = [drift && driftSentence(drift), drift && nodes.find((node) => node.id === id)];
+  return sentence && leader
+    ? { id, args: { firewall: `${leader.name} reports: ${sentence}`, manager: leader.ref } }
+    : undefined;
+};
+
+const silenceText = (silence: string, firewall: string, isOne: boolean): string => {
   const [their, hosts] = isOne ? ["Its", "the host is"] : ["Their", "the hosts are"];
   if (silence === "") return "";
   if (silence === "unproven")
     return `. The leader may be cut off itself, so jobs and tasks with data are not replaced. If ${hosts} lost for good, use tsctl node rm`;
-  return `. ${their} containers go on, but get no changes. Check the agent, and that it reaches TCP port ${MANAGER_PORT} of the managers`;
+  return `. ${their} containers go on, but get no changes. ${firewall || `Check the agent, and that it reaches TCP port ${MANAGER_PORT} of the managers`}`;
 };
 
 export const nodeDown = declareKind({
@@ -55,6 +72,8 @@ export const nodeDown = declareKind({
     nodes: ["node2"],
     state: "down",
     silence: "",
+    firewall: "",
+    manager: "",
     reason: "no heartbeat",
     waiting: ["db"],
     warnings: ["no other manager may fail"],
@@ -62,25 +81,30 @@ export const nodeDown = declareKind({
   title({ node, nodes, state, silence }) {
     const answers = silence === "host answers";
     if (nodes.length > 1)
-      return `${nodes.length} nodes ${answers ? "answer pings, but reach no manager" : "went silent at once"}`;
+      return `${nodes.length} nodes ${answers ? "answer pings, but reach no manager" : "went down at once"}`;
     const title = `${node} is ${state === "down" || state === "disconnected" ? state : "not ready"}`;
     return answers ? `${title}, but its host answers pings` : title;
   },
-  text: ({ nodes, silence, reason, waiting, warnings }) =>
+  text: ({ nodes, silence, firewall, reason, waiting, warnings }) =>
     [
       nodes.length > 1 ? `no heartbeat from ${someOf(nodes, MAX_NAMES)}` : reason,
-      silenceText(silence, nodes.length === 1),
+      silenceText(silence, firewall, nodes.length === 1),
       waitingText(waiting),
       warnings.length === 0 ? "" : `. ${nodes.length > 1 ? "One" : "It"} is a manager: ${warningsText(warnings)}`,
     ].join(""),
-  remedy: ({ address, nodeRef }) => commandLine`ssh root@${address || nodeRef} systemctl status tswarm-agent`,
+  remedy: ({ address, nodeRef, manager }) =>
+    manager === ""
+      ? commandLine`ssh root@${address || nodeRef} systemctl status tswarm-agent`
+      : commandLine`tsctl net doctor --node ${manager}`,
   find: (cluster) =>
     cluster.nodes.filter(isDown).map((node) => {
       const { id, name, state, silence = "", problem, since, tasks } = node;
       const warnings = id === lostManager(cluster) ? [...cluster.about!.warnings] : [];
       const args = { nodes: [name], state, silence, reason: problem, waiting: waitingFor(node, cluster), warnings };
-      const fault = onNode(node, since, args);
-      return { ...fault, concerns: [id, ...tasks.flatMap((task) => [task.id, task.service])], breaks: [id] };
+      const closed = silence === "host answers" ? closedPortOf(cluster) : undefined;
+      const fault = onNode(node, since, { ...args, firewall: "", manager: "", ...closed?.args });
+      const concerns = [id, ...tasks.flatMap((task) => [task.id, task.service])];
+      return { ...fault, concerns, breaks: closed ? [id, managerPortOf(closed.id)] : [id] };
     }),
   join: (faults) =>
     groupsOf(faults, ({ node, silence }) => silence || `node ${node}`).map((group) => {

@@ -12,6 +12,7 @@ const REMEDIES: ReadonlyMap<string, string> = new Map([
   ["limit-egress", "x-limit-egress, directly in a service"],
   ["ports", "x-ports, directly in a service"],
   ["load-balancing", "x-load-balancing, directly in a service"],
+  ["silent-node-timeout", "x-silent-node-timeout, directly in a service"],
   // The extensions of Uncloud.
   ["caddy", "routes in x-ports: the proxy reads no Caddyfile"],
   ["machines", "deploy.placement.constraints, such as node.hostname==NAME"],
