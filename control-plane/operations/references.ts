@@ -9,6 +9,7 @@ import { isIdPrefix, taskIdOf } from "#proto/model/container-id.ts";
 import { nodeName, specName } from "#proto/model/object-names.ts";
 import { noSuch } from "#proto/model/reasons.ts";
 import { isGlobal } from "#proto/model/service.ts";
+import { createdAt, isWanted } from "#proto/model/task.ts";
 
 /** Returns the only object that was found. Throws TswarmError: not_found, invalid (ambiguous). */
 export const pick = <O extends { id: string }>(
@@ -77,7 +78,11 @@ const newestOfSlot = (state: ReadTx, ref: string): Task | undefined => {
   for (const task of state.tasksOfService(service.id)) {
     const names = task.fixedNodeId === "" ? [String(task.slot)] : [task.fixedNodeId];
     if (!names.includes(slot) && (task.fixedNodeId === "" || task.fixedNodeId !== node?.id)) continue;
-    const later = (task.meta?.createdAt ?? 0) - (newest?.meta?.createdAt ?? 0);
+    // A task that was kept when its node returned is older than its withdrawn replacement.
+    const later =
+      newest === undefined
+        ? 0
+        : Number(isWanted(task)) - Number(isWanted(newest)) || createdAt(task) - createdAt(newest);
     if (newest === undefined || later > 0 || (later === 0 && task.desiredState < newest.desiredState)) newest = task;
   }
   return newest;

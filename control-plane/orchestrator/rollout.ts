@@ -9,7 +9,7 @@ import { isBetweenRuns, isInProgress, isJob, isPaused, isRollback } from "#proto
 import { byAge, isLive, isRunning, isWanted, observed } from "#proto/model/task.ts";
 import { PROGRAM_ENDED } from "#proto/model/task-error.ts";
 import { wantedSlots } from "./modes.ts";
-import { isOccupied, isOutdated, type ServiceInState, type Slot, settledSince, slotsOf } from "./slot.ts";
+import { isFinal, isOccupied, isOutdated, type ServiceInState, type Slot, settledSince, slotsOf } from "./slot.ts";
 import { DEFAULT_UPDATE } from "./update.ts";
 
 /** Larger services are described without single slots, because every change of a task sends the description again. */
@@ -84,8 +84,9 @@ const phaseOf = (service: Service, slots: readonly Slot[], state: UpdateState, d
   return rolledBack ? RolloutPhase.ROLLOUT_ROLLED_BACK : RolloutPhase.ROLLOUT_ARRIVED;
 };
 
-/** The newest task of the current spec. In a finished slot it records the outcome. */
-const lastTask = (slot: Slot): Task | undefined => [...slot.current].sort(byAge)[0];
+/** The task of the current spec that records the outcome of a finished slot, or else the newest one. */
+const lastTask = (slot: Slot): Task | undefined =>
+  slot.current.toSorted((a, b) => Number(isFinal(b)) - Number(isFinal(a)) || byAge(a, b))[0];
 
 const lastHasCompleted = (slot: Slot): boolean => {
   const last = lastTask(slot);

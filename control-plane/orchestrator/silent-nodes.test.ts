@@ -3,6 +3,7 @@ import { expect } from "chai";
 import { respread, SETTLE_MS } from "#control-plane/controllers/respread.ts";
 import { endpointItem, taskItem } from "#control-plane/node-view/items.ts";
 import { applyNodeSession, setSilence } from "#control-plane/operations/nodes.ts";
+import { resolveTask } from "#control-plane/operations/references.ts";
 import { silenceWarnings } from "#control-plane/operations/silence-warnings.ts";
 import { GATHER_MS } from "#control-plane/scheduler/returning-nodes.ts";
 import { NodeAvailability, RestartCondition, ServiceMode, TaskState, UpdateOrder } from "#proto/gen/types.ts";
@@ -252,6 +253,7 @@ describe("tasks of nodes that do not report", () => {
         cluster.settle();
       }
       expect([unended(), backends()]).to.deep.equal([first, first]);
+      for (const { id, name } of running()) expect(resolveTask(cluster.state, name).id).to.equal(id);
     });
 
     it("neither get traffic nor displace their replacements if their containers have exited", () => {
@@ -309,6 +311,19 @@ describe("tasks of nodes that do not report", () => {
       expect(cluster.tasks().map(({ id, desiredState }) => [id, desiredState])).to.deep.equal([
         [task.id, TaskState.TASK_COMPLETE],
       ]);
+    });
+
+    it("complete their job although a newer task had a node already", () => {
+      const node = start(2, 1, ...EXCLUSIVE["a job"]);
+      fail([node]);
+      cluster.control();
+      const task = cluster.state.get("task", first[0]!)!;
+      cluster.commit((tx) => tx.put("task", { ...task, status: { ...task.status!, state: TaskState.TASK_COMPLETE } }));
+      bringBack(node);
+      cluster.settle();
+      const service = cluster.state.get("service", "web")!;
+      expect(cluster.tasks()).to.have.length(2);
+      expect(rolloutOf({ tx: cluster.state, service }, cluster.tasks(), cluster.now).completed).to.equal(1);
     });
 
     it("stop if a replacement may use their data on a node that is silent", () => {
