@@ -7,18 +7,12 @@ import { seededRandom } from "#base/random.ts";
 import { updateNode } from "#control-plane/operations/nodes.ts";
 import { NodeRole } from "#proto/gen/types.ts";
 import { isReady } from "#proto/model/node.ts";
-import { drawFaultMix } from "#test-cluster/control-sim/fault-mix.ts";
+import { NO_FAULTS } from "#test-cluster/control-sim/quiet-cluster.ts";
 import { Simulation } from "#test-cluster/control-sim/simulate.ts";
 import { pick } from "#test-cluster/sim-kit/draw.ts";
 
 const SEEDS = 10;
 const JOINING = 4;
-const NO_FAULTS = Object.fromEntries(
-  Object.keys(drawFaultMix(seededRandom(1)))
-    .filter((key) => /Every$|Rate$|^changeMs|^watchers/.test(key) && key !== "snapshotEvery")
-    .map((key) => [key, 0]),
-);
-
 describe("managers that join in quick succession", function () {
   this.timeout(60_000);
   let dir: string;

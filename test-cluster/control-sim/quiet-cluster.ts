@@ -13,7 +13,7 @@ import type { SimHost } from "#test-cluster/control-sim/host.ts";
 import type { SimManager } from "#test-cluster/control-sim/manager.ts";
 import { Simulation } from "#test-cluster/control-sim/simulate.ts";
 
-const NO_FAULTS = Object.fromEntries(
+export const NO_FAULTS = Object.fromEntries(
   Object.keys(drawFaultMix(seededRandom(1)))
     .filter((key) => /Every$|Rate$|Fails$|^changeMs|^watchers/.test(key) && key !== "snapshotEvery")
     .map((key) => [key, 0]),
