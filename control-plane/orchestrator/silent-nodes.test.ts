@@ -6,7 +6,14 @@ import { applyNodeSession, setSilence } from "#control-plane/operations/nodes.ts
 import { resolveTask } from "#control-plane/operations/references.ts";
 import { silenceWarnings } from "#control-plane/operations/silence-warnings.ts";
 import { GATHER_MS } from "#control-plane/scheduler/returning-nodes.ts";
-import { NodeAvailability, RestartCondition, ServiceMode, TaskState, UpdateOrder } from "#proto/gen/types.ts";
+import {
+  NodeAvailability,
+  RestartCondition,
+  ServiceMode,
+  TaskState,
+  UpdateOrder,
+  UpdateState,
+} from "#proto/gen/types.ts";
 import { hasEnded, isLive, isRunning } from "#proto/model/task.ts";
 import { CLUSTER_VERSION } from "#proto/versions.ts";
 import { DEFAULT_SILENT_NODE_MS, DOUBT_MS } from "./replace-held.ts";
@@ -298,6 +305,27 @@ describe("tasks of nodes that do not report", () => {
       bringBack("n2");
       cluster.settle();
       expect([unended().length, counts()]).to.deep.equal([2, [2, 0, 0, 0]]);
+    });
+
+    it("don't turn a rollback into a completed update if they are outdated", () => {
+      start(1, 1);
+      fail(["n1"]);
+      deploy(1, { drainMs: 1 });
+      cluster.control();
+      const updateStatus = {
+        state: UpdateState.UPDATE_ROLLBACK_COMPLETED,
+        startedAt: 1,
+        completedAt: 2,
+        message: "failed",
+      };
+      cluster.commit((tx) => tx.put("service", { ...tx.get("service", "web")!, updateStatus }));
+      bringBack("n1");
+      cluster.settle(60_000);
+      expect(running().map(({ specVersion }) => specVersion)).to.deep.equal([2]);
+      expect(cluster.state.get("service", "web")!.updateStatus).to.include({
+        state: updateStatus.state,
+        message: "failed",
+      });
     });
 
     it("finish their job if they have succeeded meanwhile", () => {

@@ -67,7 +67,10 @@ export const update = (pass: Pass): void => {
   const moving = state === UpdateState.UPDATE_UPDATING || state === UpdateState.UPDATE_ROLLBACK_STARTED;
   if (!moving && outdated.length === 0) return;
   let running = service;
-  if (!moving) running = setStatus(pass, service, UpdateState.UPDATE_UPDATING, "");
+  // A node may return with an outdated task after a rollback. Only a user's update clears the status.
+  if (state === UpdateState.UPDATE_ROLLBACK_COMPLETED)
+    running = setStatus(pass, service, UpdateState.UPDATE_ROLLBACK_STARTED, service.updateStatus!.message);
+  else if (!moving) running = setStatus(pass, service, UpdateState.UPDATE_UPDATING, "");
   // These slots may be on trial. The next run sees them, because the status has changed.
   if (pass.omitted.counts.new > 0) return;
   const startedAt = running.updateStatus?.startedAt ?? ctx.now;
