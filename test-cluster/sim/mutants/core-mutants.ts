@@ -327,6 +327,7 @@ const members: readonly Mutant[] = [
         "",
       ),
     ],
+    script: "higher-term-alone",
   },
 ];
 
