@@ -8,6 +8,7 @@ import { silenceWarnings } from "#control-plane/operations/silence-warnings.ts";
 import { GATHER_MS } from "#control-plane/scheduler/returning-nodes.ts";
 import {
   NodeAvailability,
+  NodeState,
   RestartCondition,
   ServiceMode,
   TaskState,
@@ -249,6 +250,20 @@ describe("tasks of nodes that do not report", () => {
       bringBack("n1");
       cluster.control({ services: [], nodes: [] });
       expect(cluster.state.tasksOfNode("n1")).to.have.length(1);
+    });
+
+    it("don't delay the replacements for another node that loses its connection", () => {
+      start(3, 6);
+      fail(["n1"], ANSWERS);
+      bringBack("n1");
+      cluster.commit((tx) => {
+        const node = tx.get("node", "n2")!;
+        tx.put("node", { ...node, status: { ...node.status!, state: NodeState.NODE_DISCONNECTED } });
+      });
+      cluster.control();
+      expect(cluster.tasks().map(({ nodeId }) => nodeId))
+        .to.have.length(8)
+        .and.not.include("");
     });
 
     it("stay if their replacements are crowded", () => {

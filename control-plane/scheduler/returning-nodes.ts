@@ -3,7 +3,7 @@
 
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { Task } from "#proto/gen/types.ts";
-import { hasReturned, isLost } from "#proto/model/node.ts";
+import { hasReturned, isLost, isReady } from "#proto/model/node.ts";
 import { hasEnded, isAssigned, isRevocable, isStandalone } from "#proto/model/task.ts";
 import type { Candidate } from "./candidate.ts";
 
@@ -32,8 +32,9 @@ export const waitForReturns = (
     );
     const fitting = lost.length === 0 ? [] : suitable();
     const gathers = fitting.length > 0 && firstEnd(fitting) > now;
-    // The orchestrator has yet to decide about revocable tasks, and may withdraw their replacements.
-    const slots = new Set([...present.filter(isRevocable), ...(gathers ? lost : [])].map(({ slot }) => slot));
+    // The orchestrator has yet to decide about the revocable tasks of ready nodes, and may withdraw their replacements.
+    const undecided = present.filter((task) => isRevocable(task) && isReady(tx.get("node", task.nodeId)));
+    const slots = new Set([...undecided, ...(gathers ? lost : [])].map(({ slot }) => slot));
     return { tasks: new Set(group.filter(({ slot }) => slots.has(slot))), until: firstEnd(gathers ? fitting : fresh) };
   };
 };
