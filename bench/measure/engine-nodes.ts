@@ -29,7 +29,9 @@ export const findNode = async (manager: EngineClient, node: NodeLayout): Promise
 
 export const untilReady = (manager: EngineClient, node: NodeLayout, role: Role): Promise<void> =>
   until(`${node.name} is ready`, async () => {
-    const found = await findNode(manager, node);
+    const listed = await findNode(manager, node);
+    // In older commits the list can keep an outdated reachability.
+    const found = listed && (await manager.get<EngineNode>(`/nodes/${listed.ID}`, POLL_TIMEOUT_MS));
     return found?.Status.State === "ready" && (role === "Worker" || found.ManagerStatus?.Reachability === "reachable");
   });
 
