@@ -139,6 +139,16 @@ describe("heartbeats", () => {
     expect(down).to.deep.equal(["n1"]);
   });
 
+  it("reports a node in the end although one wait follows the other", async () => {
+    const { clock, down, beat, waits } = setup();
+    beat("n1");
+    for (let i = 0; i < 15; i++) {
+      waits.since = clock.monotonic();
+      await clock.pass(2000);
+    }
+    expect(down).to.deep.equal(["n1"]);
+  });
+
   it("tolerates a timer that is slightly late", async () => {
     const { clock, down, beat, stall } = setup();
     beat("n1");

@@ -25,8 +25,9 @@ export class ListeningTime {
   #deafUntil: number;
   /** The last time at which this process was seen running. */
   #seenAt: number;
-  /** Since when there has always been a long wait. */
-  #busySince: number | undefined;
+  /** The first and the last time of a series of long waits, which are less than a period apart. */
+  #busySince = Number.NEGATIVE_INFINITY;
+  #busyUntil = Number.NEGATIVE_INFINITY;
   #timer: { readonly delayMs: number; readonly cancel: () => void } | undefined;
 
   constructor(options: ListeningOptions) {
@@ -41,8 +42,10 @@ export class ListeningTime {
     const now = clock.monotonic();
     const ordinaryMs = Math.min(ORDINARY_MS, ORDINARY_PERIODS * periodMs());
     const waitBegan = waitingSince() ?? now;
-    this.#busySince = now - waitBegan > ordinaryMs ? (this.#busySince ?? now) : undefined;
-    const isBusy = this.#busySince !== undefined && now - this.#busySince < MOST_WAITING_PERIODS * periodMs();
+    const isLongWait = now - waitBegan > ordinaryMs;
+    if (isLongWait && waitBegan - this.#busyUntil >= periodMs()) this.#busySince = now;
+    if (isLongWait) this.#busyUntil = now;
+    const isBusy = isLongWait && now - this.#busySince < MOST_WAITING_PERIODS * periodMs();
     let deafSince = isBusy ? waitBegan : now;
     if (this.#timer && now - this.#seenAt > this.#timer.delayMs + ordinaryMs)
       deafSince = Math.min(deafSince, this.#seenAt);
