@@ -1,4 +1,5 @@
 import { expect } from "chai";
+import { TswarmError } from "#base/errors.ts";
 import { silentLogger } from "#base/log.ts";
 import { seededRandom } from "#base/random.ts";
 import { createManualClock } from "#base/testing/manual-clock.ts";
@@ -25,7 +26,7 @@ describe("nodes that are silent at the same moment", () => {
     }
     const commands: string[] = [];
     replicated.state.watch(({ events }) => commands.push(events.map(({ object }) => object.id).join("")));
-    return { clock, silent, commands };
+    return { clock, silent, commands, replicated };
   };
 
   it("are marked as down in portions", async () => {
@@ -39,6 +40,19 @@ describe("nodes that are silent at the same moment", () => {
     silent.delete("d");
     await clock.pass(10);
     expect(commands).to.deep.equal(["abc", "e"]);
+  });
+
+  it("are marked later if the log is not available, unless they are back by then", async () => {
+    const { clock, silent, commands, replicated } = await setup();
+    const { write } = replicated;
+    replicated.write = async () => {
+      silent.delete("b");
+      throw new TswarmError("unavailable", "the log is busy");
+    };
+    await clock.pass(10);
+    replicated.write = write;
+    await clock.pass(2000);
+    expect([...commands.join("")].sort()).to.deep.equal(["a", "c", "d", "e"]);
   });
 
   it("are left to the next leader", async () => {

@@ -10,6 +10,9 @@ import type { ReplicatedState } from "#control-plane/replicated/replicated-state
 const MOST_TASKS = 1_000;
 /** A node counts as this many tasks too. */
 const TASKS_PER_NODE = 10;
+const RETRY_MS = 1_000;
+
+type Verdict = { readonly found: Surveyed | undefined; readonly message: string | undefined };
 
 export type SilentNodes = {
   /** The arguments are those of `setSilence`. */
@@ -21,30 +24,38 @@ export type SilentNodes = {
 };
 
 export const createSilentNodes = (replicated: ReplicatedState, clock: Clock, logger: Logger): SilentNodes => {
-  const waiting = new Map<string, { readonly found: Surveyed | undefined; readonly message: string | undefined }>();
+  /** A verdict stays here until it is written. */
+  const waiting = new Map<string, Verdict>();
   let isWriting = false;
 
-  const nextPortion = (): Operation[] => {
-    const operations: Operation[] = [];
+  const nextPortion = (): [string, Verdict][] => {
+    const portion: [string, Verdict][] = [];
     let tasks = 0;
-    for (const [nodeId, { found, message }] of waiting) {
+    for (const [nodeId, verdict] of waiting) {
       if (tasks >= MOST_TASKS) break;
       tasks += TASKS_PER_NODE + replicated.state.tasksOfNode(nodeId).length;
-      waiting.delete(nodeId);
-      operations.push((tx, ctx) => setSilence(tx, ctx, nodeId, found, message));
+      portion.push([nodeId, verdict]);
     }
-    return operations;
+    return portion;
   };
 
   const writePortion = async (): Promise<void> => {
     const warn = (error: unknown): void => logger.warn("failed to write node state", { error });
-    await writeAll(replicated.write, nextPortion()).then((failed) => failed.forEach(warn), warn);
+    const portion = nextPortion();
+    const operations = portion.map(
+      ([nodeId, { found, message }]): Operation =>
+        (tx, ctx) =>
+          setSilence(tx, ctx, nodeId, found, message),
+    );
+    const failed = await writeAll(replicated.write, operations).catch((error) => void warn(error));
+    failed?.forEach(warn);
+    for (const [nodeId, verdict] of failed ? portion : []) if (waiting.get(nodeId) === verdict) waiting.delete(nodeId);
     isWriting = false;
-    if (waiting.size > 0) schedule();
+    if (waiting.size > 0) schedule(failed ? 0 : RETRY_MS);
   };
 
-  const schedule = (): void => {
-    if (!isWriting) clock.after(0, () => void writePortion());
+  const schedule = (delayMs = 0): void => {
+    if (!isWriting) clock.after(delayMs, () => void writePortion());
     isWriting = true;
   };
 
