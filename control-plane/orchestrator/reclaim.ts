@@ -2,7 +2,7 @@
 // its replacement serves and is placed at least as well (docs/design/lost-nodes.md).
 
 import { type Node, type Task, TaskState } from "#proto/gen/types.ts";
-import { isDrained, isLost, isReady } from "#proto/model/node.ts";
+import { isDrained, isGone, isReady, isSilent, isUnanswered } from "#proto/model/node.ts";
 import { isJob } from "#proto/model/service.ts";
 import {
   beforeReplacement,
@@ -32,6 +32,11 @@ const mayHaveStarted = ({ tx }: Pass, task: Task): boolean =>
   isRunning(task) ||
   (isAssigned(task) && !hasEnded(task) && !isReady(tx.get("node", task.nodeId)));
 
+const serves = ({ tx }: Pass, task: Task): boolean => {
+  const node = tx.get("node", task.nodeId);
+  return isRunning(task) && !hasExited(task) && !isGone(node) && !isUnanswered(node, task.id);
+};
+
 /** The task of a job has succeeded while its node was away. */
 const hasSucceeded = ({ service }: Pass, task: Task): boolean =>
   isJob(service.spec) &&
@@ -57,6 +62,7 @@ export const reclaim = (pass: Pass): void => {
     if (!isRunning(task) || !isCurrent(pass, task)) return false;
     if ((to.description?.clusterVersion ?? 0) < EXITS_SINCE_VERSION) return false;
     if (isDrained(to) || !matchesPlacement(to, service.spec?.task?.placement)) return false;
+    if (isSilent(from)) return true;
     spread ??= spreadOf(tx, service, tx.tasksOfService(service.id));
     const change = spreadChange(spread, from, to);
     const wins = change < 0 || (change === 0 && loadOf(from) - loadOf(to) >= IMBALANCE);
@@ -66,7 +72,7 @@ export const reclaim = (pass: Pass): void => {
 
   const isKept = (task: Task, { live }: Slot): boolean => {
     if (hasExited(task)) return false;
-    const serving = live.find((other) => isRunning(other) && !isLost(tx.get("node", other.nodeId)));
+    const serving = live.find((other) => serves(pass, other));
     return serving === undefined ? isRunning(task) || isStartingUp(task.status) : winsAgainst(task, serving);
   };
 

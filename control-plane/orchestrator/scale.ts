@@ -2,6 +2,7 @@
 // suitable node. New slots get the lowest free numbers.
 
 import { type Task, TaskState, UpdateState } from "#proto/gen/types.ts";
+import { isUnanswered } from "#proto/model/node.ts";
 import { isBetweenRuns, isGlobal, isJob } from "#proto/model/service.ts";
 import { changedAt, isLive, isLocalVolume, isRunning } from "#proto/model/task.ts";
 import { matchesPlacement } from "#specs/constraint.ts";
@@ -22,7 +23,7 @@ const scaleReplicated = (pass: Pass): void => {
   const wanted = (service.spec?.replicas ?? 0) - omitted.size;
   const occupied = [...pass.slots().values()].filter(isOccupied);
   const hasData = service.spec?.task?.container?.mounts.some(isLocalVolume) ?? false;
-  for (const slot of surplus(occupied, occupied.length - wanted, ctx.now, hasData)) {
+  for (const slot of surplus(pass, occupied, occupied.length - wanted, hasData)) {
     if (isFull()) return;
     for (const task of slot.tasks) endTask(tx, task, TaskState.TASK_REMOVE);
   }
@@ -97,11 +98,12 @@ const RECENT_MS = 5 * 60_000;
  * nodes with the most slots of this service, then the highest numbers. Among running slots with data only the number counts:
  * a service that is created again has the lowest ones, and must find the current data there.
  */
-const surplus = (slots: readonly Slot[], count: number, now: number, hasData: boolean): readonly Slot[] => {
+const surplus = ({ tx, ctx }: Pass, slots: readonly Slot[], count: number, hasData: boolean): readonly Slot[] => {
   if (count <= 0) return [];
-  const hasEndedLately = (task: Task): boolean => endedByItself(task) && changedAt(task) > now - RECENT_MS;
+  const hasEndedLately = (task: Task): boolean => endedByItself(task) && changedAt(task) > ctx.now - RECENT_MS;
+  const answers = ({ id, nodeId }: Task): boolean => hasData || !isUnanswered(tx.get("node", nodeId), id);
   const healthOf = (slot: Slot): number => {
-    if (!slot.live.some(isRunning)) return 0;
+    if (!slot.live.some((task) => isRunning(task) && answers(task))) return 0;
     return !hasData && slot.tasks.some(hasEndedLately) ? 1 : 2;
   };
   const seen = new Map<string, number>();

@@ -161,6 +161,31 @@ describe("tasks of nodes that do not report", () => {
       expect(running().map(({ specVersion }) => specVersion)).to.deep.equal([2]);
     });
 
+    for (const [what, task] of Object.entries({
+      constraint: { placement: { constraints: ["node.hostname==typo"] } },
+      image: { container: { image: "localhost/typo:1" } },
+    }))
+      it(`pause an update with an impossible ${what}, and stay when the agent returns`, () => {
+        const node = start(3, 1);
+        fail([node], ANSWERS);
+        deploy(1, task);
+        cluster.settle();
+        bringBack(node);
+        cluster.settle();
+        expect([unended(), backends()]).to.deep.equal([first, first]);
+        expect(cluster.state.get("service", "web")!.updateStatus!.state).to.equal(UpdateState.UPDATE_PAUSED);
+      });
+
+    it("are updated when the agent returns, if only their node is suitable", () => {
+      const task = { placement: { constraints: ["node.hostname==n2"] } };
+      fail([start(2, 1, task)], ANSWERS);
+      deploy(1, { ...task, drainMs: 1 });
+      cluster.settle(60_000);
+      bringBack("n2");
+      cluster.settle(60_000);
+      expect(running().map(({ specVersion }) => specVersion)).to.deep.equal([2]);
+    });
+
     for (const [what, [task, rest]] of Object.entries(EXCLUSIVE))
       it(`are never replaced or orphaned with ${what}`, () => {
         const node = start(2, 1, task, { ...rest, silentNodeMs: 0 });
@@ -200,6 +225,18 @@ describe("tasks of nodes that do not report", () => {
   });
 
   describe("while most nodes are silent", () => {
+    it("are the first to be scaled away if they don't answer", () => {
+      start(2, 2);
+      const [unanswered, serving] = running().sort((a, b) => a.slot - b.slot);
+      fail([unanswered!.nodeId], { ...ANSWERS, hostAnswers: false, widespread: true });
+      cluster.commit((tx) => {
+        const service = tx.get("service", "web")!;
+        tx.put("service", { ...service, spec: { ...service.spec!, replicas: 1 } });
+      });
+      cluster.settle();
+      expect(backends()).to.deep.equal([serving!.id]);
+    });
+
     it("stay for good if they answer", () => {
       start(4, 8);
       fail(["n2", "n3", "n4"], { ...ANSWERS, widespread: true });
@@ -291,6 +328,31 @@ describe("tasks of nodes that do not report", () => {
       cluster.settle();
       expect(unended()).to.deep.equal(replaced);
     });
+
+    it("displace a replacement whose container has exited", () => {
+      const node = start(3, 1);
+      fail([node]);
+      cluster.settle();
+      cluster.commit((tx) => {
+        for (const task of running()) tx.put("task", { ...task, status: { ...task.status!, pid: 0 } });
+      });
+      bringBack(node);
+      cluster.settle();
+      expect(unended()).to.deep.equal(first);
+    });
+
+    for (const isOutdated of [true, false])
+      it(`displace a replacement that answers on a silent node ${isOutdated ? "not if" : "unless"} they are outdated`, () => {
+        const node = start(2, 1);
+        fail([node]);
+        if (isOutdated) deploy(1, { drainMs: 1 });
+        cluster.settle(60_000);
+        const [replacement] = running();
+        fail([replacement!.nodeId], ANSWERS);
+        bringBack(node);
+        cluster.control();
+        expect(backends()).to.deep.equal(isOutdated ? [replacement!.id] : first);
+      });
 
     it("displace no replacement if their agent is too old to say that they have exited", () => {
       clusterVersion = 11;

@@ -19,7 +19,7 @@ import {
   UpdateOrder,
   UpdateState,
 } from "#proto/gen/types.ts";
-import { isLost } from "#proto/model/node.ts";
+import { isGone, isLost } from "#proto/model/node.ts";
 import { nodeNameOr, objectName } from "#proto/model/object-names.ts";
 import { isJob, isRollback } from "#proto/model/service.ts";
 import { changedAt, createdAt, isAssigned, isLive, isRunning, observed } from "#proto/model/task.ts";
@@ -118,16 +118,18 @@ const haltReason = (
   const total = slots.length + pass.omitted.size;
   if (failed.size > 0 && failed.size / total > tolerated)
     return imageError ?? `${failed.size} of ${total} tasks failed`;
-  // Don't stop a running task if no node could run its replacement. One on a silent node is not stopped anyway.
-  const wouldStop = (task: Task): boolean => isRunning(task) && !isHeld(pass.tx, task);
-  return slots.some((slot) => isOutdated(slot) && slot.live.some(wouldStop)) ? noPlacementReason(pass) : undefined;
+  // Don't stop a running task if no node could run its replacement.
+  const running = slots.filter(isOutdated).flatMap(({ live }) => live.filter(isRunning));
+  if (running.some((task) => !isHeld(pass.tx, task))) return noPlacementReason(pass, isLost);
+  // These tasks are stopped when their silent node returns, which may then take the replacement.
+  return running.some((task) => isHeldReplica(pass.tx, task)) ? noPlacementReason(pass, isGone) : undefined;
 };
 
 /**
  * The reason why no node can run the service's new tasks, however long they wait. Undefined if a node may run them, or
  * if no node is active and the service has no constraints.
  */
-const noPlacementReason = ({ tx, service }: Pass): string | undefined => {
+const noPlacementReason = ({ tx, service }: Pass, isOut: (node: Node) => boolean): string | undefined => {
   const spec = service.spec?.task;
   const { constraints = [], platforms = [] } = spec?.placement ?? {};
   const conditions = platforms.length === 0 ? constraints : [...constraints, `platform ${platformsText(platforms)}`];
@@ -135,7 +137,7 @@ const noPlacementReason = ({ tx, service }: Pass): string | undefined => {
   const suitable = () =>
     Iterator.from(tx.all("node")).filter(
       (node) =>
-        !isLost(node) && node.spec?.availability === NodeAvailability.ACTIVE && matchesPlacement(node, spec?.placement),
+        !isOut(node) && node.spec?.availability === NodeAvailability.ACTIVE && matchesPlacement(node, spec?.placement),
     );
   if (suitable().next().done)
     return conditions.length === 0 ? undefined : `no active node satisfies ${conditions.join(", ")}`;
