@@ -17,15 +17,13 @@ describe("a machine", function () {
   after(() => cluster?.down());
 
   it("runs its containers again after a reboot", async () => {
-    const [before] = list(cluster, "node1", "service", "ps", "web");
+    const startedAt = () => JSON.parse(at("inspect", "web.1"))[0].status.startedAt;
+    const before = startedAt();
     // The connection ends with the machine.
     expect(() => cluster.onHost("node1", "sh", "-c", "sync; busybox reboot -f")).to.throw();
     await cluster.startAgent("node1");
-    await eventually("a new task", 60_000, () =>
-      list(cluster, "node1", "service", "ps", "web").some(
-        (t) => t.ID !== before!.ID && t.CurrentState!.startsWith("Running"),
-      ),
-    );
+    // If the manager starts slowly, the agent restarts the same task.
+    await eventually("a new container", 20_000, () => startedAt() > before && isRunning("web")());
   });
 
   for (const [direction, seconds] of [
