@@ -2,7 +2,15 @@
 // from the simulated links, and never from the decisions of the code under test.
 import { isDeepStrictEqual } from "node:util";
 import type { State, StateEvent } from "#control-plane/state/types.ts";
-import { type Node, NodeAvailability, NodeState, type Service, type Task, TaskState } from "#proto/gen/types.ts";
+import {
+  type Node,
+  NodeAvailability,
+  NodeState,
+  type Service,
+  type Task,
+  type TaskSpec,
+  TaskState,
+} from "#proto/gen/types.ts";
 import type { SimHost } from "#test-cluster/control-sim/host.ts";
 import type { World } from "#test-cluster/control-sim/world.ts";
 
@@ -11,6 +19,14 @@ const EVIDENCE_PERIODS = 2;
 const PROBING_MS = 6_000;
 
 const isAbsent = (node: Node | undefined): boolean => node?.status?.state !== NodeState.NODE_READY;
+
+/** The settings by which the versions of simulated users and operators differ. */
+const versionOf = (spec: TaskSpec | undefined): unknown => [
+  spec?.container?.env,
+  spec?.container?.secrets,
+  spec?.placement?.constraints,
+  spec?.reservations?.nanoCpus,
+];
 
 export class Excuses {
   /** The names of the standalone containers that users have tried to stop, restart, remove or disconnect. */
@@ -102,11 +118,10 @@ export class Excuses {
     return this.#absentAtPlacement.get(id)!.includes(moveTo) && this.#state.tasksOfService(serviceId).some(serves);
   }
 
-  /** Each new spec of the simulated users has another environment. */
   #checkWishes(task: Task): void {
     if (task.serviceId === "") return;
     const service = this.#state.get("service", task.serviceId);
-    const isOutdated = !isDeepStrictEqual(service?.spec?.task?.container?.env, task.spec?.container?.env);
+    const isOutdated = !isDeepStrictEqual(versionOf(service?.spec?.task), versionOf(task.spec));
     const isDrained = this.#state.get("node", task.nodeId)?.spec?.availability === NodeAvailability.DRAIN;
     if (service?.pendingDelete || isOutdated || isDrained) this.#asked.add(task.id);
   }

@@ -70,6 +70,15 @@ export type HostWatch = {
   reported(host: SimHost, taskId: string, status: TaskStatus): void;
 };
 
+/** The programs and volumes of a host. Without it, containers only end at random, and volumes are not reported. */
+export type Workload = {
+  volumes(): string[];
+  writeFiles(task: Task, files: View["files"]): void;
+  /** Returns whether one was new. */
+  createVolumes(task: Task): boolean;
+  run(task: Task, exit: (code: number) => void): void;
+};
+
 /** One run of the agent's process, from its start to its crash. */
 type AgentInstance = {
   readonly actor: Actor;
@@ -94,6 +103,7 @@ export class SimHost {
   /** Addresses to which a firewall drops the probes of this host. */
   readonly blockedProbes = new Set<string>();
   instance: AgentInstance | undefined;
+  workload: Workload | undefined;
   poweredOff = false;
   /** The agent knows that its node was removed, and is cleaning up. */
   leaving = false;
@@ -221,11 +231,21 @@ export class SimHost {
         instance.session?.report(update, withinMs);
       },
       logForwarder: { forward: () => {}, close: () => {} },
-      sharedFiles: { write: () => [], has: () => true, remove: () => {} },
+      sharedFiles: {
+        write: (task, files) => {
+          this.workload?.writeFiles(task, files);
+          return [];
+        },
+        has: () => true,
+        remove: () => {},
+      },
       volumes: {
         check: async () => {},
         remove: async () => {},
-        prepare: async ({ spec }) => ({ mounts: spec!.container!.mounts, close: () => {} }),
+        prepare: async (task) => {
+          if (this.workload?.createVolumes(task)) void instance.session?.describe();
+          return { mounts: task.spec!.container!.mounts, close: () => {} };
+        },
         stopping: () => {},
         release: async () => {},
       },
@@ -259,6 +279,7 @@ export class SimHost {
       images,
       resources: { nanoCpus: 8e9, memoryBytes: 16e9 },
       routes: ["192.0.2.0/24"],
+      capabilities: { policy: "" },
       ...(world.mix.hasWitnesses && { clusterVersion: CLUSTER_VERSION }),
     });
     const prober = simulatedProber(this, this.#hosts, clock);
@@ -269,7 +290,7 @@ export class SimHost {
       addr: this.address,
       managers: () => this.managerAddresses,
       dial: (address) => this.#net.dial(caller, address),
-      description: async () => description,
+      description: async () => ({ ...description, volumes: this.workload?.volumes() ?? [] }),
       statuses: () => runner.statuses(),
       witness: world.mix.hasWitnesses ? new Witness(clock, simulatedProbes(clock, this.#pings)) : undefined,
       onAccepted: managers.accepted,
@@ -415,6 +436,7 @@ export class SimHost {
           container.state = "running";
           world.note(`${this.name}: ${id} runs`);
           this.#watch.starting(this, id);
+          this.workload?.run(this.attachedTasks.get(id)!, (code) => this.#exit(container, code));
           if (world.healed || !chance(random, mix.failRate)) return;
           const code = pick(random, [0, 1, 1, 137]);
           time.after(exponential(random, mix.failAfterMs), time.world, () => {

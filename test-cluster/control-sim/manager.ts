@@ -13,6 +13,7 @@ import { findLeader } from "#control-plane/manager/find-leader.ts";
 import { managerMembership } from "#control-plane/manager/membership.ts";
 import { expireRegistrations } from "#control-plane/manager/registrations.ts";
 import { initCluster, registerNode } from "#control-plane/operations/index.ts";
+import { createQuorumService } from "#control-plane/quorum/quorum-service.ts";
 import type { InitialMembers } from "#control-plane/raft-host/member-files.ts";
 import { openRaftLog, type RaftLog } from "#control-plane/raft-host/raft-log.ts";
 import { testKeys } from "#control-plane/raft-host/testing/keys.ts";
@@ -21,6 +22,7 @@ import { createReplicatedState, type ReplicatedState } from "#control-plane/repl
 import { createState } from "#control-plane/state/state.ts";
 import { ControlDefinition } from "#proto/gen/control.ts";
 import { DispatcherDefinition } from "#proto/gen/dispatcher.ts";
+import { QuorumDefinition } from "#proto/gen/quorum.ts";
 import { ClusterSpec } from "#proto/gen/types.ts";
 import { addService, type Peer } from "#proto/rpc/server.ts";
 import { type Caller, collectMethods, type Listener, type SimNet } from "#test-cluster/control-sim/grpc.ts";
@@ -157,6 +159,7 @@ export class SimManager {
     });
     instance.log = log;
     replicated.attach(log);
+    const refusals = createRefusals(clock, logger);
     const dispatcher = createDispatcher({
       replicated,
       clock,
@@ -164,7 +167,7 @@ export class SimManager {
       newId: () => newId(random),
       managers: () => log.status().members.map(({ nodeId, addr, leader }) => ({ nodeId, addr, leader })),
       leaderAddr: () => instance.leadership?.leaderAddr() ?? "",
-      refusals: createRefusals(clock, logger),
+      refusals,
     });
     const leadership = followLeadership(
       log,
@@ -207,10 +210,20 @@ export class SimManager {
       refresh: dispatcher.ready,
       guard: nodesOnly,
     });
-    addService(collectMethods(listen(localAddress(this.host))), ControlDefinition, control, {
-      forwardTo: elsewhere,
-      local: peer,
+    const local = collectMethods(listen(localAddress(this.host)));
+    addService(local, ControlDefinition, control, { forwardTo: elsewhere, local: peer });
+    const quorum = createQuorumService({
+      log,
+      state: replicated.state,
+      clock,
+      refusals,
+      dial: (address) => net.dial(caller, address),
+      logBytes: () => 0,
+      loopDelayMs: () => 0,
+      metrics: async () => "",
+      eventBus: () => undefined,
     });
+    for (const methods of [server, local]) addService(methods, QuorumDefinition, quorum, { local: peer });
   }
 
   /** Same as control-plane/manager/bootstrap.ts, with all hosts already joined. */

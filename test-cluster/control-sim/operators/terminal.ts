@@ -1,0 +1,76 @@
+// Runs the real code of tsctl against the simulated managers, on simulated time.
+import { sleepWith } from "#base/sleep.ts";
+import { ControlDefinition } from "#proto/gen/control.ts";
+import { QuorumDefinition } from "#proto/gen/quorum.ts";
+import { createClient } from "#proto/rpc/client.ts";
+import { CLUSTER_VERSION } from "#proto/versions.ts";
+import type { SimNet } from "#test-cluster/control-sim/grpc.ts";
+import { localAddress } from "#test-cluster/control-sim/manager.ts";
+import { clockOf, newActor, type World } from "#test-cluster/control-sim/world.ts";
+import type { Cli } from "#tsctl/cli.ts";
+import { run } from "#tsctl/run.ts";
+// The commands load these on demand. Reading a file takes real time, which would make runs differ.
+import "#diagnosis/sources/read-cluster.ts";
+import "#specs/stack/locate.ts";
+import "#specs/stack/network-tests.ts";
+import "#specs/stack/parse.ts";
+import "#tsctl/flags/field-names.ts";
+import "#tsctl/program.ts";
+
+export type Typed = {
+  /** The arguments of tsctl. They contain no spaces. */
+  readonly line: string;
+  readonly stdin?: string;
+};
+
+export type Outcome = { code: number; out: string; err: string };
+
+/** Runs a command on a manager's host, and calls `onEnd` when it has ended. */
+export const typeCommand = (
+  world: World,
+  net: SimNet,
+  host: string,
+  { line, stdin = "" }: Typed,
+  onEnd: (outcome: Outcome) => void,
+): void => {
+  const actor = newActor(`${host}/tsctl`);
+  const clock = clockOf(world, actor, () => 0);
+  const outcome: Outcome = { code: 0, out: "", err: "" };
+  const output = (key: "out" | "err"): Cli["out"] => ({
+    write: (text) => {
+      outcome[key] += String(text);
+    },
+    drained: async () => {},
+    isTTY: false,
+    hasColours: false,
+    columns: Number.MAX_SAFE_INTEGER,
+  });
+  const channel = net.dial({ host, actor, peer: undefined, version: CLUSTER_VERSION }, localAddress(host));
+  const cli: Partial<Cli> = {
+    out: output("out"),
+    err: output("err"),
+    env: {},
+    now: clock.now,
+    monotonic: clock.monotonic,
+    sleep: sleepWith(clock),
+    control: async () => createClient(ControlDefinition, channel),
+    quorum: async () => createClient(QuorumDefinition, channel),
+    interrupt: () => new AbortController().signal,
+    read: async () => Buffer.from(stdin),
+    exit: (code) => {
+      outcome.code = code;
+    },
+  };
+  const { time } = world;
+  const end = (): void => {
+    actor.dead = true;
+    net.died(actor);
+    onEnd(outcome);
+  };
+  time.after(0, actor, () => {
+    run(line.split(" "), () => cli as Cli).then(
+      () => time.after(0, time.world, end),
+      (error: Error) => world.violate("tsctl does not crash", `${line}: ${error.stack}`),
+    );
+  });
+};
