@@ -1,6 +1,6 @@
 import { expect } from "chai";
 import { RolloutPhase } from "#proto/gen/control.ts";
-import { Dependency, RestartCondition, type Task, TaskState } from "#proto/gen/types.ts";
+import { Dependency, RestartCondition, ServiceMode, type Task, TaskState } from "#proto/gen/types.ts";
 import { isRunning } from "#proto/model/task.ts";
 import { rolloutOf } from "./rollout.ts";
 import { createFakeCluster, type FakeCluster, makeSpec, setSpec } from "./testing/fake-cluster.ts";
@@ -176,6 +176,28 @@ describe("a service that depends on another one", () => {
       else expect([versions(), waitsFor(cluster)]).to.deep.equal([[old! + 1, old! + 1], ""]);
     }
   });
+
+  for (const [kind, rest] of [
+    ["service", {}],
+    ["job", { serviceMode: ServiceMode.REPLICATED_JOB }],
+  ] as const)
+    it(`waits for the other's update before each run, if it is a ${kind} whose task has ended`, () => {
+      const cluster = clusterWhere("web", "complete");
+      const restart = { condition: RestartCondition.RESTART_NONE };
+      const deployBoth = (forceUpdate: number) =>
+        cluster.commit((tx) => {
+          const dependsOn = [Dependency.fromPartial({ service: "db" })];
+          setSpec(tx, "web", makeSpec("web", 1, { restart, forceUpdate }, { ...rest, dependsOn }));
+          setSpec(tx, "db", makeSpec("db", 1, { forceUpdate }));
+        });
+      deployBoth(0);
+      cluster.settle(10 * SOON_MS);
+      deployBoth(1);
+      cluster.control();
+      expect([cluster.tasks("web").length, waitsFor(cluster)]).to.deep.equal([1, "db to run"]);
+      cluster.settle(10 * SOON_MS);
+      expect([cluster.tasks("web").length, waitsFor(cluster)]).to.deep.equal([2, ""]);
+    });
 
   it("is updated without waiting if the job was removed after it had completed", () => {
     const cluster = clusterWhere("job", "complete");

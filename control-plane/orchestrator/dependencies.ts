@@ -1,10 +1,11 @@
-// Holds back the first tasks of a service until the services that it depends on start, run or complete. An update waits only
-// for jobs, which may prepare what the new version needs, such as the schema of a database. Running tasks are never stopped
-// because of a dependency that fails later.
+// Holds back the first tasks of a service, and each new run after its tasks have ended, until the services that it depends on start,
+// run or complete. An update of live tasks waits only for jobs, which may prepare what the new version needs, such as the schema
+// of a database. Running tasks are never stopped because of a dependency that fails later.
 
 import type { ReadTx } from "#control-plane/state/types.ts";
-import { type Dependency, type Service, TaskState } from "#proto/gen/types.ts";
-import { isRunning, observed } from "#proto/model/task.ts";
+import { type Dependency, type Service, TaskState, UpdateState } from "#proto/gen/types.ts";
+import { isPaused } from "#proto/model/service.ts";
+import { isLive, isRunning, observed } from "#proto/model/task.ts";
 import { wantedSlots } from "./modes.ts";
 import type { TaskPass } from "./pass.ts";
 import { isOutdated, type Slot, slotsOf } from "./slot.ts";
@@ -23,8 +24,12 @@ const obstacleOf = (tx: ReadTx, { service: name, completed, started, optional }:
   const service = tx.serviceByName(name);
   if (service === undefined || service.pendingDelete) return failure(`${name}, which does not exist`);
   const slots = [...slotsOf({ tx, service }, tx.tasksOfService(service.id)).values()];
+  // An outdated task is about to be stopped, unless its update does not proceed.
+  const keepsOutdated =
+    service.waitsFor !== "" || isPaused(service.updateStatus?.state ?? UpdateState.UPDATE_STATE_UNSPECIFIED);
+  const runs = (slot: Slot): boolean => (keepsOutdated ? slot.live : slot.current).some(isRunning);
   const ready = slots.filter(
-    (slot) => hasSucceeded(slot) || (started && hasStarted(slot)) || (!completed && slot.live.some(isRunning)),
+    (slot) => hasSucceeded(slot) || (started && hasStarted(slot)) || (!completed && runs(slot)),
   );
   if (ready.length >= wantedSlots(tx, service, slots)) return undefined;
   if (slots.some(hasFailed)) return failure(`${name}, which has failed`);
@@ -36,11 +41,10 @@ const obstacleOf = (tx: ReadTx, { service: name, completed, started, optional }:
 const awaited = ({ tx, tasks }: TaskPass, service: Service): readonly Dependency[] => {
   const all = service.spec?.dependsOn ?? [];
   if (tasks().length === 0) return all;
-  const jobs = all.filter(
-    ({ completed, service: name }) => completed && tx.serviceByName(name)?.pendingDelete === false,
-  );
-  const isUpdated = jobs.length > 0 && [...slotsOf({ tx, service }, tasks()).values()].some(isOutdated);
-  return isUpdated ? jobs : [];
+  const present = all.filter(({ service: name }) => tx.serviceByName(name)?.pendingDelete === false);
+  const due = tasks().some(isLive) ? present.filter(({ completed }) => completed) : present;
+  const isUpdated = due.length > 0 && [...slotsOf({ tx, service }, tasks()).values()].some(isOutdated);
+  return isUpdated ? due : [];
 };
 
 /**

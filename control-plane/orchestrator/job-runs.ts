@@ -85,6 +85,7 @@ export const startDueRun = (pass: Pass): Service => {
 export const endRun = (pass: Pass): void => {
   const { tx, ctx, service } = pass;
   const { runs } = service;
-  if (runs === undefined || isBetweenRuns(service) || !isOver(pass)) return;
+  // A run that waits for another service still has the ended tasks of the last one.
+  if (runs === undefined || service.waitsFor !== "" || isBetweenRuns(service) || !isOver(pass)) return;
   tx.put("service", { ...service, runs: { ...runs, endedAt: ctx.now } });
 };
