@@ -5,6 +5,7 @@ import { type ErrorCode, fieldError, type Issue, TswarmError, validationError } 
 import { sameData } from "#base/same-data.ts";
 import { forEachInSteps, type Steps } from "#base/steps.ts";
 import { naturalOrder } from "#base/text/natural-order.ts";
+import { retryFailed } from "#control-plane/orchestrator/retry-failed.ts";
 import { isCurrent } from "#control-plane/orchestrator/slot.ts";
 import { kindOfFile } from "#control-plane/state/keys.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
@@ -172,7 +173,8 @@ const deployService = (
     rollback: false,
   });
   if (!sameData(next, existing)) tx.put("service", next);
-  if (sameData(next.spec, before)) return actionOf("service", existing, isPaused(existing) ? "resume" : "unchanged");
+  const resumes = retryFailed(tx, next) || isPaused(existing);
+  if (sameData(next.spec, before)) return actionOf("service", existing, resumes ? "resume" : "unchanged");
   const isNewVersion = next.specVersion !== existing.specVersion;
   const replaced = replacedBy(tx, next);
   return actionOf("service", existing, "update", {

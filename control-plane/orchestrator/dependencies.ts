@@ -14,7 +14,7 @@ const hasSucceeded = (slot: Slot): boolean => slot.current.some((task) => observ
 /** As in Compose, it does not matter whether the container is healthy, or has ended since. */
 const hasStarted = (slot: Slot): boolean => slot.current.some(({ status }) => (status?.startedAt ?? 0) > 0);
 /** After an update, the slot gets another task. */
-const hasFailed = (slot: Slot): boolean => slot.finished && !isOutdated(slot) && !hasSucceeded(slot);
+export const hasFailed = (slot: Slot): boolean => slot.finished && !isOutdated(slot) && !hasSucceeded(slot);
 
 type Obstacle = { readonly text: string; readonly isFinal: boolean };
 

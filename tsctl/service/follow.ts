@@ -79,7 +79,7 @@ const failureOf = ({ name, rollout }: Followed): string | undefined => {
   const see = `See: tsctl service ps ${name}`;
   switch (rollout?.phase) {
     case RolloutPhase.ROLLOUT_FAILED:
-      return `service ${name} has failed tasks that are not restarted. ${see}`;
+      return `service ${name} has failed tasks that are not restarted. ${see}. To run them again: tsctl service update --force ${name}`;
     case RolloutPhase.ROLLOUT_PAUSED:
       if (rollout.rollingBack)
         return `the rollback of service ${name} is paused${why}. ${see}. To continue it: tsctl service update ${name}`;

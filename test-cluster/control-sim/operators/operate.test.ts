@@ -4,7 +4,7 @@ import { OperatorRules, RULES } from "#test-cluster/control-sim/operators/rules.
 
 const SEEDS = 12;
 /** The product breaks these rules. A repair removes its rule from this list. */
-const BROKEN = ["replaced", "data", "released", "rotated", "drained", "secret", "open", "repeated"];
+const BROKEN = ["replaced", "data", "released", "rotated", "drained", "secret", "open"];
 
 describe("simulated operators", function () {
   this.timeout(600_000);
