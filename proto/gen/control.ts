@@ -598,6 +598,8 @@ export interface ServiceRollout {
   failing: number;
   /** The most restarts of a replica that is not running, and that its restart policy would restart without end. */
   restarts: number;
+  /** that of the first slot that has one */
+  progress?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -607,6 +609,8 @@ export interface SlotRollout {
   /** the task has a previous spec */
   outdated: boolean;
   error: string;
+  /** the transfer of its image, or the failing health check of a task that starts */
+  progress?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -7481,6 +7485,9 @@ export const ServiceRollout: MessageFns<ServiceRollout> = {
     if (message.restarts !== 0) {
       writer.uint32(96).uint64(message.restarts);
     }
+    if (message.progress !== undefined) {
+      writer.uint32(162).string(message.progress);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -7601,6 +7608,14 @@ export const ServiceRollout: MessageFns<ServiceRollout> = {
             message.restarts = longToNumber(reader.uint64());
             continue;
           }
+          case 20: {
+            if (tag !== 162) {
+              break;
+            }
+
+            message.progress = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -7642,6 +7657,7 @@ export const ServiceRollout: MessageFns<ServiceRollout> = {
     message.reasons = object.reasons?.map((e) => RolloutReason.fromPartial(e)) || [];
     message.failing = object.failing ?? 0;
     message.restarts = object.restarts ?? 0;
+    message.progress = object.progress ?? undefined;
     return message;
   },
 };
@@ -7663,6 +7679,9 @@ export const SlotRollout: MessageFns<SlotRollout> = {
     }
     if (message.error !== "") {
       writer.uint32(34).string(message.error);
+    }
+    if (message.progress !== undefined) {
+      writer.uint32(42).string(message.progress);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -7720,6 +7739,14 @@ export const SlotRollout: MessageFns<SlotRollout> = {
             message.error = reader.string();
             continue;
           }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.progress = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -7753,6 +7780,7 @@ export const SlotRollout: MessageFns<SlotRollout> = {
     message.state = object.state ?? 0;
     message.outdated = object.outdated ?? false;
     message.error = object.error ?? "";
+    message.progress = object.progress ?? undefined;
     return message;
   },
 };

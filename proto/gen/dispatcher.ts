@@ -550,9 +550,11 @@ export interface ServiceImages {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
+/** `is_pulled`: that node has the image from a registry. `sender`: its name */
 export interface ImagePiece {
   data: Buffer;
   isPulled: boolean;
+  sender?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -5724,6 +5726,9 @@ export const ImagePiece: MessageFns<ImagePiece> = {
     if (message.isPulled !== false) {
       writer.uint32(16).bool(message.isPulled);
     }
+    if (message.sender !== undefined) {
+      writer.uint32(26).string(message.sender);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -5764,6 +5769,14 @@ export const ImagePiece: MessageFns<ImagePiece> = {
             message.isPulled = reader.bool();
             continue;
           }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.sender = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5795,6 +5808,7 @@ export const ImagePiece: MessageFns<ImagePiece> = {
     const message = createBaseImagePiece();
     message.data = object.data ?? Buffer.alloc(0);
     message.isPulled = object.isPulled ?? false;
+    message.sender = object.sender ?? undefined;
     return message;
   },
 };

@@ -1180,6 +1180,20 @@ export interface JobRuns {
   endedAt: number;
   /** tasks of the last run have this spec_version of the service, or a later one; 0: there was no run yet */
   specVersion: number;
+  /** absent again when a run begins without one being skipped */
+  skipped?: SkippedRuns | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** Scheduled times in a row that had no run. */
+export interface SkippedRuns {
+  count: number;
+  /** the first of these times */
+  since: number;
+  /** why the last one was skipped */
+  reason: string;
+  /** what `reason` says */
+  info: ErrorInfo | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1228,11 +1242,13 @@ export interface Service {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
-/** The health of a container. The agent reports it when the state changes, not after each check. */
+/** The health of a container. The agent reports it when the state changes, and at a limited rate while checks fail. */
 export interface Health {
   state: HealthState;
-  /** the last checks before the change, oldest first */
+  /** the last checks before the report, oldest first */
   results: CommandResult[];
+  /** ms, clock of the agent: all checks since then have failed */
+  failingSince?: number | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1309,7 +1325,37 @@ export interface TaskStatus {
     | ErrorInfo
     | undefined;
   /** since `at`, the task waits for its clients to disconnect before it stops */
-  draining?: boolean | undefined;
+  draining?:
+    | boolean
+    | undefined;
+  /** since the container was started last */
+  oomKills?:
+    | OomKills
+    | undefined;
+  /** only while the task waits for an image */
+  transfer?: ImageTransfer | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** Processes of a container that the kernel has killed for lack of memory. */
+export interface OomKills {
+  count: number;
+  /** ms, clock of the agent */
+  lastAt: number;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** How far a node is with getting an image. */
+export interface ImageTransfer {
+  image: string;
+  /** host of the registry, or name of the node; empty: no node has begun to send */
+  source: string;
+  fromNode: boolean;
+  receivedBytes: number;
+  /** of the layers that the node lacks; 0: unknown */
+  totalBytes: number;
+  /** ms, clock of the agent: the last progress */
+  at: number;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1436,6 +1482,10 @@ export interface Task {
   userNamespace?: boolean | undefined;
   denials?:
     | RecordedDenials
+    | undefined;
+  /** ms, clock of the leader: when the task was reported as running. Absent in other states, and in tasks of earlier versions */
+  runningSince?:
+    | number
     | undefined;
   /**
    * Present if it was replaced while its node could not be told. While it is true, the node is told to keep it running, and the
@@ -11076,6 +11126,9 @@ export const JobRuns: MessageFns<JobRuns> = {
     if (message.specVersion !== 0) {
       writer.uint32(40).uint64(message.specVersion);
     }
+    if (message.skipped !== undefined) {
+      SkippedRuns.encode(message.skipped, writer.uint32(50).fork()).join();
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -11140,6 +11193,14 @@ export const JobRuns: MessageFns<JobRuns> = {
             message.specVersion = longToNumber(reader.uint64());
             continue;
           }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.skipped = SkippedRuns.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -11174,6 +11235,120 @@ export const JobRuns: MessageFns<JobRuns> = {
     message.startedAt = object.startedAt ?? 0;
     message.endedAt = object.endedAt ?? 0;
     message.specVersion = object.specVersion ?? 0;
+    message.skipped = (object.skipped !== undefined && object.skipped !== null)
+      ? SkippedRuns.fromPartial(object.skipped)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseSkippedRuns(): SkippedRuns {
+  return { count: 0, since: 0, reason: "", info: undefined };
+}
+
+export const SkippedRuns: MessageFns<SkippedRuns> = {
+  encode(message: SkippedRuns, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.count !== 0) {
+      writer.uint32(8).uint64(message.count);
+    }
+    if (message.since !== 0) {
+      writer.uint32(16).uint64(message.since);
+    }
+    if (message.reason !== "") {
+      writer.uint32(26).string(message.reason);
+    }
+    if (message.info !== undefined) {
+      ErrorInfo.encode(message.info, writer.uint32(34).fork()).join();
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): SkippedRuns {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseSkippedRuns();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.count = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.since = longToNumber(reader.uint64());
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.reason = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.info = ErrorInfo.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<SkippedRuns>): SkippedRuns {
+    return SkippedRuns.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<SkippedRuns>): SkippedRuns {
+    const message = createBaseSkippedRuns();
+    message.count = object.count ?? 0;
+    message.since = object.since ?? 0;
+    message.reason = object.reason ?? "";
+    message.info = (object.info !== undefined && object.info !== null) ? ErrorInfo.fromPartial(object.info) : undefined;
     return message;
   },
 };
@@ -11453,6 +11628,9 @@ export const Health: MessageFns<Health> = {
     for (const v of message.results) {
       CommandResult.encode(v!, writer.uint32(18).fork()).join();
     }
+    if (message.failingSince !== undefined) {
+      writer.uint32(24).uint64(message.failingSince);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -11493,6 +11671,14 @@ export const Health: MessageFns<Health> = {
             message.results.push(CommandResult.decode(reader, reader.uint32()));
             continue;
           }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.failingSince = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -11524,6 +11710,7 @@ export const Health: MessageFns<Health> = {
     const message = createBaseHealth();
     message.state = object.state ?? 0;
     message.results = object.results?.map((e) => CommandResult.fromPartial(e)) || [];
+    message.failingSince = object.failingSince ?? undefined;
     return message;
   },
 };
@@ -11903,6 +12090,12 @@ export const TaskStatus: MessageFns<TaskStatus> = {
     if (message.draining !== undefined) {
       writer.uint32(184).bool(message.draining);
     }
+    if (message.oomKills !== undefined) {
+      OomKills.encode(message.oomKills, writer.uint32(194).fork()).join();
+    }
+    if (message.transfer !== undefined) {
+      ImageTransfer.encode(message.transfer, writer.uint32(202).fork()).join();
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -12103,6 +12296,22 @@ export const TaskStatus: MessageFns<TaskStatus> = {
             message.draining = reader.bool();
             continue;
           }
+          case 24: {
+            if (tag !== 194) {
+              break;
+            }
+
+            message.oomKills = OomKills.decode(reader, reader.uint32());
+            continue;
+          }
+          case 25: {
+            if (tag !== 202) {
+              break;
+            }
+
+            message.transfer = ImageTransfer.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -12162,6 +12371,234 @@ export const TaskStatus: MessageFns<TaskStatus> = {
       ? ErrorInfo.fromPartial(object.restartInfo)
       : undefined;
     message.draining = object.draining ?? undefined;
+    message.oomKills = (object.oomKills !== undefined && object.oomKills !== null)
+      ? OomKills.fromPartial(object.oomKills)
+      : undefined;
+    message.transfer = (object.transfer !== undefined && object.transfer !== null)
+      ? ImageTransfer.fromPartial(object.transfer)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseOomKills(): OomKills {
+  return { count: 0, lastAt: 0 };
+}
+
+export const OomKills: MessageFns<OomKills> = {
+  encode(message: OomKills, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.count !== 0) {
+      writer.uint32(8).uint64(message.count);
+    }
+    if (message.lastAt !== 0) {
+      writer.uint32(16).uint64(message.lastAt);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): OomKills {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseOomKills();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.count = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.lastAt = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<OomKills>): OomKills {
+    return OomKills.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<OomKills>): OomKills {
+    const message = createBaseOomKills();
+    message.count = object.count ?? 0;
+    message.lastAt = object.lastAt ?? 0;
+    return message;
+  },
+};
+
+function createBaseImageTransfer(): ImageTransfer {
+  return { image: "", source: "", fromNode: false, receivedBytes: 0, totalBytes: 0, at: 0 };
+}
+
+export const ImageTransfer: MessageFns<ImageTransfer> = {
+  encode(message: ImageTransfer, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.image !== "") {
+      writer.uint32(10).string(message.image);
+    }
+    if (message.source !== "") {
+      writer.uint32(18).string(message.source);
+    }
+    if (message.fromNode !== false) {
+      writer.uint32(24).bool(message.fromNode);
+    }
+    if (message.receivedBytes !== 0) {
+      writer.uint32(32).uint64(message.receivedBytes);
+    }
+    if (message.totalBytes !== 0) {
+      writer.uint32(40).uint64(message.totalBytes);
+    }
+    if (message.at !== 0) {
+      writer.uint32(48).uint64(message.at);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ImageTransfer {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseImageTransfer();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.image = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.source = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.fromNode = reader.bool();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.receivedBytes = longToNumber(reader.uint64());
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.totalBytes = longToNumber(reader.uint64());
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.at = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ImageTransfer>): ImageTransfer {
+    return ImageTransfer.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ImageTransfer>): ImageTransfer {
+    const message = createBaseImageTransfer();
+    message.image = object.image ?? "";
+    message.source = object.source ?? "";
+    message.fromNode = object.fromNode ?? false;
+    message.receivedBytes = object.receivedBytes ?? 0;
+    message.totalBytes = object.totalBytes ?? 0;
+    message.at = object.at ?? 0;
     return message;
   },
 };
@@ -12756,6 +13193,9 @@ export const Task: MessageFns<Task> = {
     if (message.denials !== undefined) {
       RecordedDenials.encode(message.denials, writer.uint32(570).fork()).join();
     }
+    if (message.runningSince !== undefined) {
+      writer.uint32(640).uint64(message.runningSince);
+    }
     if (message.revocable !== undefined) {
       writer.uint32(576).bool(message.revocable);
     }
@@ -13053,6 +13493,14 @@ export const Task: MessageFns<Task> = {
             message.denials = RecordedDenials.decode(reader, reader.uint32());
             continue;
           }
+          case 80: {
+            if (tag !== 640) {
+              break;
+            }
+
+            message.runningSince = longToNumber(reader.uint64());
+            continue;
+          }
           case 72: {
             if (tag !== 576) {
               break;
@@ -13149,6 +13597,7 @@ export const Task: MessageFns<Task> = {
     message.denials = (object.denials !== undefined && object.denials !== null)
       ? RecordedDenials.fromPartial(object.denials)
       : undefined;
+    message.runningSince = object.runningSince ?? undefined;
     message.revocable = object.revocable ?? undefined;
     message.startRefusal = object.startRefusal ?? undefined;
     message.serviceTraits = (object.serviceTraits !== undefined && object.serviceTraits !== null)
