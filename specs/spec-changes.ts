@@ -24,6 +24,20 @@ const DESCRIBED = SETTINGS.filter(({ field }, i) => SETTINGS.findIndex((other) =
 
 const pairs = mapping("");
 
+const fieldOf = (setting: Setting): string => setting.stack ?? setting.service ?? setting.title;
+
+/** Whether a change of this field is about one item of a list. */
+export const isListField = (field: string): boolean =>
+  DESCRIBED.find((setting) => fieldOf(setting) === field)?.type.shape !== "scalar";
+
+/** The spec, in which secrets have only their names. */
+export const withoutSecretVersions = (spec: ServiceSpec): ServiceSpec => {
+  const container = spec.task?.container;
+  if (container === undefined) return spec;
+  const secrets = container.secrets.map((secret) => ({ ...secret, id: "" }));
+  return { ...spec, task: { ...spec.task!, container: { ...container, secrets } } };
+};
+
 /** Returns the name of the network with this id. */
 export type NetworkNames = (id: string) => string;
 
@@ -68,7 +82,7 @@ const settingChanges = (setting: Setting, a: ServiceSpec, b: ServiceSpec): SpecC
   // Most settings are the same, and rendering them would take ten times as long.
   if (sameData(valueAt(a, setting.field), valueAt(b, setting.field))) return [];
   const { type } = setting;
-  const field = setting.stack ?? setting.service ?? setting.title;
+  const field = fieldOf(setting);
   const [before, after] = [valueOrDefault(a, setting.field), valueOrDefault(b, setting.field)];
   if (type.shape === "list") {
     const items = (value: unknown) => (value === undefined ? [] : type.items(value));

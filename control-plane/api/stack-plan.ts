@@ -12,7 +12,13 @@ const ID_LENGTH = 16;
  */
 export const planOf = (request: DeployStackRequest, actions: readonly StackAction[]): DeployStackResponse => {
   // Tasks may be restarted on other nodes between the plan and the deployment.
-  const changes = actions.map((action) => ({ ...action, id: "", replacesTasks: false, replaced: [] }));
+  const changes = actions.map((action) => ({
+    ...action,
+    id: "",
+    replacesTasks: false,
+    replaced: [],
+    specVersion: undefined,
+  }));
   const plan = { actions: changes, planId: "" };
   const digest = createHash("sha256")
     .update(DeployStackRequest.encode({ ...request, planId: "" }).finish())

@@ -209,7 +209,9 @@ export const createLeaderLoop = ({ replicated, prefetch, clock, logger }: Leader
     const tx = state.begin();
     deleteRetiredNetworks(tx);
     deleteRetiredFiles(tx);
-    const { services, wakes, postponed, created } = orchestrate(tx, ctx, dirty, LIMITS, gate?.waits, queue.idleSlots);
+    const done = orchestrate(tx, ctx, dirty, LIMITS, gate?.waits, queue.idleSlots);
+    const { services, wakes, postponed, created } = done;
+    queue.awaitRoom(done.awaitingRoom);
     queue.setTimers(services, wakes);
     queue.postpone(postponed);
     const waiting = [...tasks, ...created];

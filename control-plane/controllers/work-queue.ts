@@ -57,6 +57,8 @@ export class WorkQueue {
   readonly #timers = new Map<string, number>();
   /** Service id → the names of the services on which it depends, for services that have no tasks yet because of them. */
   readonly #waiting = new Map<string, readonly string[]>();
+  /** Ids of services whose updates wait for a node. */
+  readonly #awaitingRoom = new Set<string>();
   /** When the tasks without a node must be tried again (ms). */
   #retryAt = Number.POSITIVE_INFINITY;
   #everything = true;
@@ -125,6 +127,13 @@ export class WorkQueue {
 
   #retryAll(): void {
     for (const id of this.#unplaced) this.#untried.add(id);
+    this.postpone(this.#awaitingRoom);
+    this.#awaitingRoom.clear();
+  }
+
+  /** Lets these services be processed again together with the tasks without a node. */
+  awaitRoom(services: Iterable<string>): void {
+    for (const id of services) this.#awaitingRoom.add(id);
   }
 
   /** Drops all caches and processes everything again. */

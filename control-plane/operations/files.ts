@@ -1,15 +1,25 @@
 // Secrets and configs. Their data never changes: a new version is a new object with the same name, and services refer to
 // a version by its id. So a changed file is rolled out like any other change of a service.
 
+import { createHash } from "node:crypto";
 import { fieldError, throwIfInvalid } from "#base/errors.ts";
 import { sameData } from "#base/same-data.ts";
 import { isSameName } from "#base/text/same-name.ts";
 import { checkVersion } from "#control-plane/operations/references.ts";
+import { isUpdating } from "#control-plane/orchestrator/update.ts";
 import { kindOfFile } from "#control-plane/state/keys.ts";
 import type { FileKind, ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
-import { type FileReference, type Service, type ServiceSpec, SharedFile, SharedFileSpec } from "#proto/gen/types.ts";
-import { objectName, STACK_LABEL, specName } from "#proto/model/object-names.ts";
+import {
+  type FileReference,
+  type Service,
+  type ServiceSpec,
+  SharedFile,
+  SharedFileSpec,
+  type Task,
+} from "#proto/gen/types.ts";
+import { objectName, STACK_LABEL, specName, stackOf } from "#proto/model/object-names.ts";
 import { coded, noSuch } from "#proto/model/reasons.ts";
+import { isLive } from "#proto/model/task.ts";
 import { Issues } from "#specs/issues.ts";
 import { checkName } from "#specs/names.ts";
 import { byIdPrefix, pick } from "./references.ts";
@@ -45,9 +55,34 @@ const usedIds = (spec: ServiceSpec | undefined): string[] => [
   ...(spec?.routes ?? []).flatMap(({ certificateId }) => certificateId || []),
 ];
 
-/** The services that use this version of a secret or config. */
-export const usersOf = (tx: ReadTx, id: string): Service[] =>
-  [...tx.all("service")].filter(({ spec, pendingDelete }) => !pendingDelete && usedIds(spec).includes(id));
+/** The references of a spec's containers to any version of a secret or config. */
+export const referencesTo = (spec: ServiceSpec | undefined, file: SharedFile): FileReference[] =>
+  (spec?.task?.container?.[file.spec?.secret ? "secrets" : "configs"] ?? []).filter(({ name }) =>
+    isSameName(name, specName(file.spec)),
+  );
+
+/** The services that use a secret or config, also in a former version. */
+export const usersOf = (tx: ReadTx, file: SharedFile): Service[] =>
+  [...tx.all("service")].filter(
+    ({ spec, pendingDelete }) =>
+      !pendingDelete && (usedIds(spec).includes(file.id) || referencesTo(spec, file).length > 0),
+  );
+
+const digestOf = (data: Buffer): Buffer => createHash("sha256").update(data).digest();
+
+/** How many rotated values a secret remembers. */
+const MOST_DIGESTS = 16;
+
+/** Whether a rotation has replaced this value of a secret. The files of its stack may still have it. */
+export const wasRotated = ({ spec, rotatedDigests }: SharedFile, data: Buffer): boolean =>
+  !spec!.data.equals(data) && rotatedDigests.some((digest) => digest.equals(digestOf(data)));
+
+/** Publishes new data of a file. A deployment of its stack does not bring the former value of a secret back. */
+export const rotateData = (tx: Tx, ctx: WriteContext, old: SharedFile, data: Buffer): SharedFile => {
+  const isDeployed = old.spec!.secret && stackOf(old) !== "";
+  const rotatedDigests = isDeployed ? [...old.rotatedDigests, digestOf(old.spec!.data)].slice(-MOST_DIGESTS) : [];
+  return replaceFile(tx, ctx, { ...old, rotatedDigests }, { ...old.spec!, data });
+};
 
 /** Finds a secret or config by id, name or unique id prefix. Throws TswarmError: not_found, invalid (ambiguous). */
 export const resolveFile = (tx: ReadTx, kind: FileKind, ref: string): SharedFile => {
@@ -101,6 +136,13 @@ export const updateFile = (
     throw fieldError("invalid", "data", ONLY_LABELS, `Publish new data with \`tsctl ${kind} rotate\``);
   if (specName(spec) !== specName(before))
     throw fieldError("invalid", "annotations.name", coded("no_rename", { kind }), `Keep the name ${specName(before)}`);
+  if (wasRotated(file, spec.data))
+    throw fieldError(
+      "conflict",
+      "data",
+      `secret ${specName(before)} was rotated, and this is a former value`,
+      `Put the present value into the file. To return to the former one, use \`tsctl secret rotate\``,
+    );
   if (isChanged) {
     const version = replaceFile(tx, ctx, file, spec);
     // Docker's clients don't know routes.
@@ -122,7 +164,7 @@ export const retireFile = (tx: Tx, file: SharedFile): void => {
 export const replaceFile = (tx: Tx, ctx: WriteContext, old: SharedFile, spec: SharedFileSpec): SharedFile => {
   const checked = checkSpec(spec);
   retireFile(tx, old);
-  const next = SharedFile.fromPartial({ id: ctx.newId(), spec: checked });
+  const next = SharedFile.fromPartial({ id: ctx.newId(), spec: checked, rotatedDigests: old.rotatedDigests });
   tx.put("file", next);
   return next;
 };
@@ -130,7 +172,7 @@ export const replaceFile = (tx: Tx, ctx: WriteContext, old: SharedFile, spec: Sh
 /** Removes a secret or config. Throws TswarmError: not_found, conflict (a service uses it). */
 export const removeFile = (tx: Tx, input: { readonly kind: FileKind; readonly ref: string }): void => {
   const file = resolveFile(tx, input.kind, input.ref);
-  const users = usersOf(tx, file.id).map(objectName);
+  const users = usersOf(tx, file).map(objectName);
   if (users.length > 0)
     throw fieldError(
       "conflict",
@@ -142,7 +184,7 @@ export const removeFile = (tx: Tx, input: { readonly kind: FileKind; readonly re
 };
 
 /**
- * Deletes retired files to which no service refers, neither with its present nor with its previous spec. `tx` must not
+ * Deletes retired files to which no service refers, neither with its present nor with its previous spec, nor with a task that waits for its update. `tx` must not
  * contain writes yet: the decision has to be based on committed state.
  */
 export const deleteRetiredFiles = (tx: Tx): void => {
@@ -151,7 +193,12 @@ export const deleteRetiredFiles = (tx: Tx): void => {
   const used = new Set<string>();
   for (const { spec, previousSpec } of tx.all("service"))
     for (const id of [...usedIds(spec), ...usedIds(previousSpec)]) used.add(id);
-  for (const { id } of retired) if (!used.has(id)) tx.delete("file", id);
+  const unused = retired.filter(({ id }) => !used.has(id));
+  if (unused.length === 0) return;
+  const tasks = [...tx.all("service")].filter(isUpdating).flatMap(({ id }) => tx.tasksOfService(id));
+  const has = (task: Task, id: string): boolean =>
+    isLive(task) && (task.spec?.container?.secrets.some((secret) => secret.id === id) ?? false);
+  for (const { id } of unused) if (!tasks.some((task) => has(task, id))) tx.delete("file", id);
 };
 
 /**
@@ -184,5 +231,6 @@ export const resolveReferences = (tx: ReadTx, kind: FileKind, references: readon
 /** The file without its data, for lists and events. Clients also never get the data of secrets by other ways. */
 export const withoutData = (file: SharedFile): SharedFile => ({
   ...file,
+  rotatedDigests: [],
   spec: file.spec && { ...file.spec, data: Buffer.alloc(0) },
 });

@@ -80,7 +80,12 @@ export const rollBackStack = function* (
       attempt("network", network, () => restored.push({ network, former: restoreNetwork(tx, network) }));
   const deployed = Object.entries(services).flatMap(([id, specVersion]) => {
     const service = tx.get("service", id);
-    return service === undefined || service.pendingDelete || service.specVersion !== specVersion ? [] : [service];
+    if (service === undefined || service.pendingDelete || service.specVersion !== specVersion) return [];
+    if (!service.rotated) return [service];
+    warnings.push(
+      `service ${objectName(service)} was not rolled back: only its secrets have changed, and former versions don't return`,
+    );
+    return [];
   });
   const together = yield* returningTogether(tx, deployed);
   yield* forEachInSteps(deployed, (service) => {

@@ -4,29 +4,44 @@ import type { CodedText } from "#base/coded-text.ts";
 import { fieldError } from "#base/errors.ts";
 import { sameData } from "#base/same-data.ts";
 import { previousOnPresentNetworks } from "#control-plane/orchestrator/present-networks.ts";
+import { removedSecretOf, withPresentSecrets } from "#control-plane/orchestrator/present-secrets.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { type Service, type ServiceSpec, UpdateState, UpdateStatus } from "#proto/gen/types.ts";
 import { coded } from "#proto/model/reasons.ts";
 import { isPaused as isPausedState } from "#proto/model/service.ts";
 import { withPolicyOf } from "#specs/policy/labels.ts";
+import { withoutSecretVersions } from "#specs/spec-changes.ts";
 
 const UNFINISHED: readonly UpdateState[] = [UpdateState.UPDATE_UPDATING, UpdateState.UPDATE_PAUSED];
 
 const stateOf = ({ updateStatus }: Service): UpdateState => updateStatus?.state ?? UpdateState.UPDATE_STATE_UNSPECIFIED;
+
+/** The current spec is a release that was not rolled out completely. */
+const isUnproven = (service: Service): boolean => UNFINISHED.includes(stateOf(service)) && !service.rotated;
+
+const isRotation = ({ spec }: Service, next: ServiceSpec): boolean =>
+  !sameData(next, spec) && sameData(withoutSecretVersions(next), withoutSecretVersions(spec!));
+
+/** `Service.rotated` after the service was changed to `next`. `changed` as in `formerSpec`. */
+export const isRotatedAfter = (service: Service, next: ServiceSpec, changed: boolean): boolean => {
+  if (isRotation(service, next)) return !isUnproven(service);
+  const goesOn = sameData(next, service.spec) || (!changed && UNFINISHED.includes(stateOf(service)));
+  return goesOn && service.rotated === true;
+};
 
 export const isPaused = (service: Service): boolean => isPausedState(stateOf(service));
 
 /**
  * The spec that a rollback restores after the service was changed to `next`: the last one that was rolled out
  * completely. While an update is in progress or paused, the current spec was not. So neither resuming the update nor
- * another attempt replaces the version that worked.
+ * another attempt replaces the version that worked. The rotation of a secret is no release.
  * @param changed whether the change requires new tasks
  */
 export const formerSpec = (service: Service, next: ServiceSpec, changed: boolean): ServiceSpec | undefined => {
   const { spec, previousSpec } = service;
   if (sameData(next, spec)) return previousSpec;
-  const isUnfinished = UNFINISHED.includes(stateOf(service));
-  if (!isUnfinished || previousSpec === undefined) return spec;
+  if (isRotation(service, next)) return previousSpec ?? spec;
+  if (!isUnproven(service) || previousSpec === undefined) return spec;
   // A policy that is changed by itself is no part of the update, whose failure must not restore revoked access.
   const isPolicyChange = !changed && !sameData(next.task?.policy, spec?.task?.policy);
   const former = isPolicyChange ? withPolicyOf(previousSpec, next) : previousSpec;
@@ -44,7 +59,10 @@ const whyNoneIsLeft = (service: Service): string => {
   return isNew ? "the service was never updated" : "the service was already rolled back";
 };
 
-/** Returns the previous spec. Throws TswarmError `conflict` if there is none, or if one of its networks was removed. */
+/**
+ * Returns the previous spec, with the present versions of its secrets. Throws TswarmError `conflict` if there is none, or if one
+ * of its networks or secrets was removed.
+ */
 export const specToRestore = (tx: ReadTx, service: Service): ServiceSpec => {
   const refusal = (reason: string | CodedText) =>
     fieldError("conflict", "rollback", reason, "Use `tsctl service update` to change the service");
@@ -54,7 +72,15 @@ export const specToRestore = (tx: ReadTx, service: Service): ServiceSpec => {
   // A previous spec does not prevent the removal of its networks.
   const restored = previousOnPresentNetworks(tx, service);
   if (restored === undefined) throw refusal("a network of the previous spec was removed");
-  return restored;
+  const removed = removedSecretOf(tx, restored.task, service.spec?.task);
+  if (removed !== undefined)
+    throw fieldError(
+      "conflict",
+      "rollback",
+      `secret ${removed} of the previous spec was removed`,
+      `Create it again with \`tsctl secret create ${removed} FILE\`, or use \`tsctl service update\``,
+    );
+  return { ...restored, task: withPresentSecrets(tx, restored.task) };
 };
 
 /** The status of an update or rollback that starts now. */

@@ -1,37 +1,45 @@
 import { forEachInSteps, type Steps } from "#base/steps.ts";
 import type { FileKind, Tx, WriteContext } from "#control-plane/state/types.ts";
-import type { FileReference, ServiceSpec, SharedFile } from "#proto/gen/types.ts";
+import type { FileReference, Service, ServiceSpec, SharedFile } from "#proto/gen/types.ts";
 import { objectName } from "#proto/model/object-names.ts";
-import { replaceFile, resolveFile, usersOf } from "./files.ts";
+import { isLive } from "#proto/model/task.ts";
+import { referencesTo, resolveFile, rotateData, usersOf } from "./files.ts";
+import { isPaused } from "./rollback.ts";
 import { moveCertificates } from "./routes/certificates.ts";
 import { updateService } from "./services.ts";
 
-const withVersion = (spec: ServiceSpec, old: string, next: string): ServiceSpec => {
+const withVersion = (spec: ServiceSpec, file: SharedFile): ServiceSpec => {
   const container = spec.task!.container!;
+  const meant = new Set(referencesTo(spec, file));
   const updated = (references: readonly FileReference[]): FileReference[] =>
-    references.map((reference) => (reference.id === old ? { ...reference, id: next } : reference));
+    references.map((reference) => (meant.has(reference) ? { ...reference, id: file.id } : reference));
   const files = { secrets: updated(container.secrets), configs: updated(container.configs) };
   return { ...spec, task: { ...spec.task!, container: { ...container, ...files } } };
 };
 
 /**
- * Publishes a new version of a secret or config, and updates the services that use it. Each replaces its tasks as its
- * update settings say, unless only its routes use it. The same data changes nothing. Throws TswarmError: not_found, invalid.
- * @return the new version and the names of the services
+ * Publishes a new version of a secret or config, and updates the services that use any version. Each replaces its tasks as its
+ * update settings say, unless only its routes use it. The same data only continues paused updates, and updates the services that
+ * have a former version. Throws TswarmError: not_found, invalid.
+ * @return the new version, the names of the changed services, and the ids of all whose containers get the file
  */
 export const rotateFile = function* (
   tx: Tx,
   ctx: WriteContext,
   input: { readonly kind: FileKind; readonly ref: string; readonly data: Buffer },
-): Steps<{ readonly file: SharedFile; readonly services: string[] }> {
+): Steps<{ readonly file: SharedFile; readonly services: string[]; readonly userIds: string[] }> {
   const old = resolveFile(tx, input.kind, input.ref);
-  if (old.spec!.data.equals(input.data)) return { file: old, services: [] };
-  const file = replaceFile(tx, ctx, old, { ...old.spec!, data: input.data });
-  const routed = moveCertificates(tx, old.id, file, ctx.now);
-  const users = usersOf(tx, old.id);
-  yield* forEachInSteps(users, ({ id, meta, spec }) => {
-    const next = withVersion(spec!, old.id, file.id);
-    updateService(tx, ctx, { id, version: meta?.version ?? 0, spec: next, rollback: false });
+  const file = old.spec!.data.equals(input.data) ? old : rotateData(tx, ctx, old, input.data);
+  const routed = file === old ? [] : moveCertificates(tx, old.id, file, ctx.now);
+  const users = usersOf(tx, file).filter(({ spec }) => referencesTo(spec, file).length > 0);
+  const hasFormer = (spec: ServiceSpec): boolean => referencesTo(spec, file).some(({ id }) => id !== file.id);
+  const isBehind = (service: Service): boolean =>
+    hasFormer(service.spec!) ||
+    (isPaused(service) &&
+      tx.tasksOfService(service.id).some((task) => isLive(task) && hasFormer({ ...service.spec!, task: task.spec })));
+  const behind = users.filter(isBehind);
+  yield* forEachInSteps(behind, ({ id, meta, spec }) => {
+    updateService(tx, ctx, { id, version: meta?.version ?? 0, spec: withVersion(spec!, file), rollback: false });
   });
-  return { file, services: [...new Set([...users, ...routed].map(objectName))] };
+  return { file, services: [...new Set([...behind, ...routed].map(objectName))], userIds: users.map(({ id }) => id) };
 };

@@ -9,6 +9,7 @@ import { withFullPeers } from "#control-plane/operations/policy/peers.ts";
 import { policyWarnings } from "#control-plane/operations/policy/warnings.ts";
 import { checkVersion } from "#control-plane/operations/references.ts";
 import { rescheduled } from "#control-plane/orchestrator/job-runs.ts";
+import { withPresentSecrets } from "#control-plane/orchestrator/present-secrets.ts";
 import { withSharedCertificates } from "#control-plane/orchestrator/route-conflicts.ts";
 import { slotsOf } from "#control-plane/orchestrator/slot.ts";
 import { checkServiceUsers } from "#control-plane/scheduler/user-namespaces.ts";
@@ -46,7 +47,8 @@ import { openPortWarnings, withHostBinding } from "./host-binding.ts";
 import { imageWarnings, type RegistryAnswers } from "./images.ts";
 import { refusePrivileged } from "./privileged.ts";
 import { resolveNetwork, resolveService } from "./references.ts";
-import { begin, formerSpec, specToRestore, statusAfter } from "./rollback.ts";
+import { updateWarnings } from "./replacement-warnings.ts";
+import { begin, formerSpec, isRotatedAfter, specToRestore, statusAfter } from "./rollback.ts";
 import { resolveCertificates } from "./routes/certificates.ts";
 import { checkRoutable, refuseRouteConflicts, routeWarnings } from "./routes/checks.ts";
 import { type PinnedSpec, pinImages } from "./service-images.ts";
@@ -261,7 +263,11 @@ const storedSpec = (
     secrets: resolveReferences(tx, "secret", container.secrets),
     configs: resolveReferences(tx, "config", container.configs),
   };
-  const resolved = { ...spec, routes, task: { ...task, networks, container: { ...container, ...files } } };
+  const resolved = {
+    ...spec,
+    routes,
+    task: withPresentSecrets(tx, { ...task, networks, container: { ...container, ...files } }),
+  };
   const stored = withHostBinding(tx, resolved, before?.spec);
   checkOnNetworks(tx, stored);
   checkRoutable(tx, stored);
@@ -292,13 +298,15 @@ const startFirstWarnings = (tx: ReadTx, spec: ServiceSpec | undefined): string[]
 };
 
 /** Warnings about a service that was accepted. */
-export const serviceWarnings = (tx: ReadTx, { id, spec, ports }: Service, answers?: RegistryAnswers): string[] => {
+export const serviceWarnings = (tx: ReadTx, service: Service, answers?: RegistryAnswers): string[] => {
+  const { id, spec, ports } = service;
   const listening = ingressPorts(ports).flatMap(listenersIn(tx));
   return [
     ...imageWarnings(tx, spec!.task!.container!, answers),
     ...enforcementWarnings(tx, spec!.task),
     ...startFirstWarnings(tx, spec),
     ...volumeWarnings(tx, spec!),
+    ...updateWarnings(tx, service),
     ...silenceWarnings(tx, [spec]),
     ...policyWarnings(tx, [{ id, spec, ports }]),
     ...openPortWarnings(tx, spec!),
@@ -406,6 +414,8 @@ export const updateService = (
     spec,
     imagePlatforms,
     previousSpec: input.rollback ? undefined : formerSpec(service, spec, changed),
+    rotated: (!input.rollback && isRotatedAfter(service, spec, changed)) || undefined,
+    lostData: changed ? undefined : service.lostData,
     specVersion: service.specVersion + (changed ? 1 : 0),
     vips: allocateVips(tx, spec, service.vips, input.lastAddresses),
     ...allocateServicePorts(tx, spec, service.ports, service.id),

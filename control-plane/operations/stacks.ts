@@ -25,7 +25,7 @@ import { isNot } from "#proto/model/reasons.ts";
 import { isLive } from "#proto/model/task.ts";
 import { portDefaults } from "#specs/network/ports.ts";
 import { addressChanges, type NetworkNames, networkChanges, serviceChanges } from "#specs/spec-changes.ts";
-import { createFile, replaceFile, retireFile } from "./files.ts";
+import { createFile, replaceFile, retireFile, wasRotated } from "./files.ts";
 import type { RegistryAnswers } from "./images.ts";
 import {
   canCoexist,
@@ -100,10 +100,15 @@ const withAddedSubnets = (spec: NetworkSpec, before: NetworkSpec): NetworkSpec =
 });
 
 const deployFile = (tx: Tx, ctx: WriteContext, stack: string, given: SharedFileSpec): StackAction => {
-  const spec = { ...given, annotations: labelled(given.annotations, stack) };
-  const { name } = spec.annotations;
-  const kind = kindOfFile(spec);
+  const annotations = labelled(given.annotations, stack);
+  const { name } = annotations;
+  const kind = kindOfFile(given);
   const existing = tx.fileByName(kind, name);
+  const spec = {
+    ...given,
+    annotations,
+    data: existing && wasRotated(existing, given.data) ? existing.spec!.data : given.data,
+  };
   if (existing === undefined) return actionOf(kind, createFile(tx, ctx, { spec }), "create");
   if (stackOf(existing) !== stack) return refuseForeign(kind, name, stackOf(existing));
   if (sameData(existing.spec, spec)) return actionOf(kind, existing, "unchanged");
@@ -276,7 +281,8 @@ export const deployStack = function* (
   const refuseForeignVolumes = foreignVolumesCheck(tx, stack);
   const deployed = yield* deployEach("services", input.services, (spec) => {
     refuseForeignVolumes(spec);
-    return deployService(tx, ctx, { stack, nameOf, given }, spec);
+    const action = deployService(tx, ctx, { stack, nameOf, given }, spec);
+    return { ...action, specVersion: tx.get("service", action.id)!.specVersion };
   });
   yield* deployEach("files", formerFiles, (former) => renewOtherRoutes(tx, ctx, former));
   yield* deployEach("services", deployed, ({ id }) => refuseRouteConflicts(tx, tx.get("service", id)!));

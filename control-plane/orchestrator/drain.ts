@@ -6,7 +6,7 @@
 // Rebalancing writes to each task that should move where its slot should run next (`moveTo`). Nothing forces these
 // moves, so a task stays where it is if the other node can't take it any more, or if its replacement fails there.
 
-import { canTake } from "#control-plane/scheduler/schedule.ts";
+import { canMove } from "#control-plane/scheduler/replacement.ts";
 import { RestartCondition, type Task, TaskState } from "#proto/gen/types.ts";
 import { isDrained } from "#proto/model/node.ts";
 import { isGlobal } from "#proto/model/service.ts";
@@ -101,7 +101,7 @@ const shouldStay = (pass: Pass, members: readonly Task[], leaving: readonly Task
     const hasNoNode = !isAssigned(replacement) && (replacement.status?.error ?? "") !== "";
     return replacement.moveTo === "" || hasNoNode;
   }
-  return isNext && replacement === undefined && !canTake(tx, service, task.moveTo);
+  return isNext && replacement === undefined && !canMove(tx, service, task);
 };
 
 /** Cancels the move of a slot. If it has a replacement already, the updater ends one of the two tasks. */

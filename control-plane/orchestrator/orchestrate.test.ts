@@ -495,13 +495,13 @@ describe("orchestrator", () => {
       }
     });
 
-    it("stops no second replica while the first new task finds no node", () => {
+    it("stops no replica whose new task would find no node", () => {
       const cluster = createFakeCluster(29, 3);
       deploy(cluster, "web", 3, image("1"), { update: DEFAULT_UPDATE });
       cluster.settle(60_000);
       deploy(cluster, "web", 3, image("2", { reservations: { memoryBytes: 1e15 } }), { update: DEFAULT_UPDATE });
       cluster.settle(600_000);
-      expect(running(cluster).map(version)).to.deep.equal(["1", "1"]);
+      expect(running(cluster).map(version)).to.deep.equal(["1", "1", "1"]);
     });
 
     const placed = (...constraints: string[]) => image("1", { placement: { constraints } });

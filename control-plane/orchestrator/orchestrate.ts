@@ -35,6 +35,8 @@ export type Orchestrated = {
   readonly wakeAt?: number;
   /** Service id → time (ms) at which the service must be processed again. Has only services of this run. */
   readonly wakes: ReadonlyMap<string, number>;
+  /** Ids of the services that must be processed again when nodes or their free resources change. */
+  readonly awaitingRoom: readonly string[];
   /** Ids of the services that were processed, completely or in part. */
   readonly services: ReadonlySet<string>;
   /** Ids of new tasks, which need addresses and a node. */
@@ -71,6 +73,7 @@ export const orchestrate = (
   const services = new Set<string>();
   const postponed: string[] = [];
   const wakes = new Map<string, number>();
+  const awaitingRoom: string[] = [];
   const isFull = (): boolean => tx.writes >= limits.writes;
   let tasks = 0;
   for (const id of affectedServices(tx, dirty)) {
@@ -82,16 +85,17 @@ export const orchestrate = (
       tasks += before.length;
       services.add(id);
       const wake = (at: number): void => void wakes.set(id, Math.min(at, wakes.get(id) ?? at));
+      const awaitRoom = (): void => void awaitingRoom.push(id);
       const createdBefore = created.length;
       const omitted = selected ?? NONE_OMITTED;
-      const pass = orchestrateService(id, { tx, ctx, tasks: read, omitted, isFull, wake, imageWaits });
+      const pass = orchestrateService(id, { tx, ctx, tasks: read, omitted, isFull, wake, awaitRoom, imageWaits });
       if (pass !== undefined && !isFull()) selected?.findIdle(pass, before);
       if (created.length > createdBefore) tasks += Math.floor(tx.count("node") / NODES_PER_TASK);
     }
     if (!isNext || isFull()) postponed.push(id);
   }
   const wakeAt = wakes.size === 0 ? undefined : Math.min(...wakes.values());
-  return { wakes, services, created, postponed, ...(wakeAt === undefined ? {} : { wakeAt }) };
+  return { wakes, awaitingRoom, services, created, postponed, ...(wakeAt === undefined ? {} : { wakeAt }) };
 };
 
 /** These committed tasks of a service, and those that the run has written. As in `tasksOfService`, the latter come last. */

@@ -34,6 +34,8 @@ export type Pass = {
   isFull(): boolean;
   /** Schedules another run for this service at this time (ms). */
   wake(at: number): void;
+  /** Schedules another run for this service for when nodes or their free resources change. */
+  awaitRoom(): void;
 };
 
 /** The part of a pass that works without the service: it may have been removed, and standalone containers have none. */

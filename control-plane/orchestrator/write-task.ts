@@ -8,6 +8,7 @@ import { STACK_LABEL, specName } from "#proto/model/object-names.ts";
 import { isJob } from "#proto/model/service.ts";
 import { isAssigned, observed } from "#proto/model/task.ts";
 import { withoutLiveSettings } from "#specs/policy/live-settings.ts";
+import { removedSecretOf, withPresentSecrets } from "./present-secrets.ts";
 
 /** The task starts at `startAfter` (ms) at the earliest. With `ahead` the agent prepares its container before that. */
 type StartDelay = { readonly startAfter: number; readonly ahead: boolean };
@@ -26,7 +27,7 @@ const BLANK = Task.fromPartial({});
 const BLANK_STATUS = TaskStatus.fromPartial({});
 
 /**
- * Creates a task for the slot, from the service's current spec or, with `from`, from the spec of the replaced task. The
+ * Creates a task for the slot, from the service's current spec or, with `from`, from the spec of the replaced task, unless that has a removed secret. The
  * agent prepares it immediately unless `wait` says otherwise. `promote` decides when it starts.
  */
 export const createTask = (
@@ -38,9 +39,13 @@ export const createTask = (
 ): Task => {
   const annotations = service.spec?.annotations;
   const current = { spec: service.spec?.task, specVersion: service.specVersion, attempts: 0, attemptsSince: 0 };
-  const { specVersion, attempts, attemptsSince } = from ?? current;
+  const base = from === undefined || removedSecretOf(tx, from.spec, current.spec) !== undefined ? current : from;
+  const { specVersion, attempts, attemptsSince } = base;
   // Credentials for registries change without a new version, and the new task needs the present ones.
-  const spec = specVersion === service.specVersion ? withoutLiveSettings(current.spec) : from?.spec;
+  const spec = withPresentSecrets(
+    tx,
+    specVersion === service.specVersion ? withoutLiveSettings(current.spec) : base.spec,
+  );
   const task: Task = {
     ...BLANK,
     id: ctx.newId(),

@@ -40,8 +40,13 @@ const FAILURES: Partial<Record<TaskState, number>> = {
   [TaskState.TASK_REJECTED]: MAX_FAILURES,
 };
 
-/** @param tasks all tasks of the node */
-export const candidateOf = (node: Node, tasks: readonly Task[], inMesh: InMesh): Candidate => {
+/** @param tasks all tasks of the node. Those that are `freed` count as ended */
+export const candidateOf = (
+  node: Node,
+  tasks: readonly Task[],
+  inMesh: InMesh,
+  isFreed?: (task: Task) => boolean,
+): Candidate => {
   const candidate: Candidate = {
     node,
     freeCpus: node.description?.resources?.nanoCpus ?? 0,
@@ -62,7 +67,7 @@ export const candidateOf = (node: Node, tasks: readonly Task[], inMesh: InMesh):
       ids.push(task.id);
       candidate.failures.set(task.serviceId, ids);
     }
-    if (hasEnded(task)) continue;
+    if (hasEnded(task) || isFreed?.(task)) continue;
     reserve(candidate, task);
     if (isLive(task)) countLive(candidate, task);
   }

@@ -42,13 +42,13 @@ export const nodeGroupOf = (tx: ReadTx, serviceId: string): NodeGroup | undefine
  * Those of the nodes on which a task meets its group. The first task chooses for all, so it also respects the constraints and
  * volumes of the others. A condition that no remaining node meets is skipped.
  */
-export const nodesOfGroup = (
+export const nodesOfGroup = <C extends Pick<Candidate, "node">>(
   tx: ReadTx,
   { own, others }: NodeGroup,
-  nodes: readonly Candidate[],
-): readonly Candidate[] => {
+  nodes: readonly C[],
+): readonly C[] => {
   let left = nodes;
-  const narrow = (accepts: (candidate: Candidate) => boolean): void => {
+  const narrow = (accepts: (candidate: C) => boolean): void => {
     const accepted = left.filter(accepts);
     if (accepted.length > 0) left = accepted;
   };

@@ -2,18 +2,16 @@
 // its status. The caller tries it again after changes of nodes and tasks.
 
 import type { CodedText } from "#base/coded-text.ts";
-import { homeOf, isOnMesh } from "#control-plane/state/keys.ts";
+import { homeOf } from "#control-plane/state/keys.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
-import type { FileReference, Network, Node, PortConfig, Service, Task, TaskSpec } from "#proto/gen/types.ts";
+import type { FileReference, Network, Node, PortConfig, Task, TaskSpec } from "#proto/gen/types.ts";
 import { TaskState, TaskStatus } from "#proto/gen/types.ts";
-import { nodeName } from "#proto/model/object-names.ts";
 import { isStandalone, isWanted, observed } from "#proto/model/task.ts";
 import { errorFields, taskError } from "#proto/model/task-error.ts";
-import { hostPorts } from "#specs/network/ports.ts";
 import { withLiveSettings } from "#specs/policy/live-settings.ts";
 import { expandTemplates, templateObjects } from "#specs/templates.ts";
 import { nodesWithSameBridge } from "./bridge-names.ts";
-import { type Candidate, candidateOf, countForService, countLive, hash, reserve } from "./candidate.ts";
+import { type Candidate, countForService, countLive, hash, reserve } from "./candidate.ts";
 import { Candidates } from "./candidates.ts";
 import { available, countingFilters, type Filter, fixedFilters, missingImages, type Wanted } from "./filters.ts";
 import { obstacleOf } from "./obstacle.ts";
@@ -21,7 +19,8 @@ import { waitForReturns } from "./returning-nodes.ts";
 import { type NodeGroup, nodeGroupOf, nodesOfGroup } from "./same-node.ts";
 import { spread } from "./spread.ts";
 import { getsUserNamespace } from "./user-namespaces.ts";
-import { hasVolumes, nodesWithData } from "./volumes.ts";
+import { nodesForSharing } from "./volume-sharing.ts";
+import { type DataPlacement, hasVolumes, nodesWithData } from "./volumes.ts";
 
 export type Scope = {
   readonly tasks: Iterable<string>;
@@ -50,6 +49,8 @@ export const schedule = (
     if (task !== undefined && isWanted(task) && observed(task) === TaskState.TASK_PENDING) waiting.push(task);
   }
   if (waiting.length === 0) return [];
+  // What an update has freed belongs to the replacement, and not to other tasks that wait.
+  waiting.sort((a, b) => Number(b.replacesRunning) - Number(a.replacesRunning));
   const nodes = known.in(tx, only);
   const services = new Set(waiting.map(({ serviceId }) => serviceId));
   const tied = new Map([...services].map((id) => [id, nodeGroupOf(tx, id)]));
@@ -63,7 +64,7 @@ export const schedule = (
   for (const group of groups.values()) {
     const first = group[0]!;
     countForService(known.byId, tx, first, ctx.now);
-    const allowed = withGroup(tx, allowedNodes(tx, first, nodes), tied.get(first.serviceId));
+    const allowed = withSharers(tx, first, withGroup(tx, allowedNodes(tx, first, nodes), tied.get(first.serviceId)));
     const wait = waitOf(group, () => {
       const wanted = first.spec && requirementsOfTask(tx, first, first.spec);
       return wanted ? allowed.nodes.filter((node) => refusalOf(node, wanted) === undefined) : [];
@@ -81,30 +82,52 @@ export const schedule = (
 
 const NONE: ReadonlySet<string> = new Set();
 
-type Allowed = {
-  readonly nodes: readonly Candidate[];
+export type Allowed<C = Candidate> = {
+  readonly nodes: readonly C[];
   /** Why other nodes are excluded. */
-  readonly because: string;
+  readonly because: readonly string[];
+  readonly split?: DataPlacement<C>["split"];
+};
+
+/** The nodes that the task's volumes allow. `fits` as in `nodesWithData`. */
+export const withData = <C extends Pick<Candidate, "node">>(
+  tx: ReadTx,
+  task: Task,
+  nodes: readonly C[],
+  fits: (node: C) => boolean,
+): Allowed<C> => {
+  const data = nodesWithData(tx, task, nodes, fits);
+  return data === undefined ? { nodes, because: [] } : { nodes: data.nodes, because: [data.text], split: data.split };
+};
+
+const fitsTask = (tx: ReadTx, task: Task): ((node: Candidate) => boolean) => {
+  const wanted = requirementsOfTask(tx, task, task.spec!);
+  return (node) => refusalOf(node, wanted) === undefined;
 };
 
 /** The nodes that may run the tasks of a group, before any filter. */
 const allowedNodes = (tx: Tx, task: Task, nodes: readonly Candidate[]): Allowed => {
-  if (task.fixedNodeId !== "") return { nodes: nodes.filter(({ node }) => node.id === task.fixedNodeId), because: "" };
+  if (task.fixedNodeId !== "") return { nodes: nodes.filter(({ node }) => node.id === task.fixedNodeId), because: [] };
   const chosen = task.moveTo === "" ? undefined : nodes.find(({ node }) => node.id === task.moveTo);
-  if (chosen !== undefined && task.spec && refusalOf(chosen, requirementsOfTask(tx, task, task.spec)) === undefined)
-    return { nodes: [chosen], because: "" };
-  const wanted = hasVolumes(task) ? requirementsOfTask(tx, task, task.spec!) : undefined;
-  const data = wanted && nodesWithData(tx, task, nodes, (node) => refusalOf(node, wanted) === undefined);
-  if (data === undefined) return { nodes, because: "" };
-  const hosts = data.nodes.map(({ node }) => nodeName(node)).join(", ");
-  return { nodes: data.nodes, because: `the data of volume ${data.names.join(", ")} is on ${hosts}: ` };
+  if (chosen !== undefined && task.spec && fitsTask(tx, task)(chosen)) return { nodes: [chosen], because: [] };
+  return hasVolumes(task) ? withData(tx, task, nodes, fitsTask(tx, task)) : { nodes, because: [] };
 };
 
-const withGroup = (tx: Tx, allowed: Allowed, group: NodeGroup | undefined): Allowed => {
+export const withGroup = <C extends Pick<Candidate, "node">>(
+  tx: ReadTx,
+  allowed: Allowed<C>,
+  group: NodeGroup | undefined,
+): Allowed<C> => {
   if (group === undefined) return allowed;
   const nodes = nodesOfGroup(tx, group, allowed.nodes);
   if (nodes.length === allowed.nodes.length) return allowed;
-  return { nodes, because: `${allowed.because}the services of network ${group.networks} must share a node: ` };
+  return { nodes, because: [...allowed.because, `the services of network ${group.networks} must share a node`] };
+};
+
+/** A task that is free to choose goes where the services that share volumes with it can join it. */
+const withSharers = (tx: Tx, task: Task, allowed: Allowed): Allowed => {
+  if (!hasVolumes(task) || allowed.because.length > 0 || allowed.nodes.length < 2) return allowed;
+  return { ...allowed, nodes: nodesForSharing(tx, task, allowed.nodes, fitsTask(tx, task)) };
 };
 
 /** The networks of tasks with this spec. `isPublished`: they are also on the ingress network. */
@@ -154,17 +177,6 @@ const requirementsOfTask = (tx: ReadTx, task: Task, own: TaskSpec): Wanted => {
 const refusalOf = (node: Candidate, wanted: Wanted): Filter | undefined =>
   [...fixedFilters, ...countingFilters].find((filter) => !filter.accepts(node, wanted));
 
-/** Checks whether a node has room for one more task of the service now. */
-export const canTake = (tx: ReadTx, service: Service, nodeId: string): boolean => {
-  const { id, spec } = service;
-  const node = tx.get("node", nodeId);
-  if (node === undefined || spec?.task === undefined) return false;
-  const tasks = tx.tasksOfNode(nodeId);
-  const candidate = candidateOf(node, tasks, (protocol, port) => tx.serviceByPort(protocol, port) !== undefined);
-  candidate.serviceTasks = candidate.tasksByService.get(id) ?? 0;
-  return refusalOf(candidate, requirementsOf(tx, spec.task, hostPorts(spec.ports), isOnMesh(service))) === undefined;
-};
-
 /**
  * Places tasks with the same service, spec and ports. Their requirements are therefore computed only once. Yields the id of
  * each task when it has a node, or the reason why it has none.
@@ -172,10 +184,11 @@ export const canTake = (tx: ReadTx, service: Service, nodeId: string): boolean =
 function* placeGroup(
   tx: Tx,
   ctx: WriteContext,
-  { nodes, because }: Allowed,
+  allowed: Allowed,
   group: readonly Task[],
   counted: (taskId: string, nodeId: string) => void,
 ): Generator<string> {
+  const { nodes } = allowed;
   const first = group[0];
   const spec = first?.spec;
   if (first === undefined || spec === undefined) return;
@@ -192,7 +205,7 @@ function* placeGroup(
     );
     if (target === undefined) {
       // The following tasks have the same requirements, and no more space.
-      error ??= noSuitableNode({ nodes, because }, wanted);
+      error ??= noSuitableNode(allowed, wanted);
       explain(tx, ctx, task, error);
       yield task.id;
       continue;
@@ -255,9 +268,14 @@ export const reasons = (nodes: readonly Candidate[], wanted: Wanted): string =>
     })
     .join("; ");
 
-const noSuitableNode = ({ nodes, because }: Allowed, wanted: Wanted): CodedText => {
-  const reason = nodes.length === 0 ? "the cluster has no nodes" : because + reasons(nodes, wanted);
-  return taskError("no_suitable_node", { ...obstacleOf(nodes, wanted), reason });
+/** Why none of the allowed nodes takes the task. */
+export const refusalText = ({ nodes, because }: Allowed, wanted: Wanted): string =>
+  [...because, ...(nodes.length === 0 ? [] : [reasons(nodes, wanted)])].join(": ") || "the cluster has no nodes";
+
+const noSuitableNode = (allowed: Allowed, wanted: Wanted): CodedText => {
+  const { nodes, split } = allowed;
+  const obstacle = split ? { filter: "volumes", node: split.node, subject: split.volume } : obstacleOf(nodes, wanted);
+  return taskError("no_suitable_node", { ...obstacle, reason: refusalText(allowed, wanted) });
 };
 
 /** Writes to the task's status why it has no node, unless the same reason is already there. */

@@ -2,48 +2,92 @@
 // run there too.
 
 import type { ReadTx } from "#control-plane/state/types.ts";
-import { Node, Service, type Task, type VolumeOwner } from "#proto/gen/types.ts";
-import { isLost } from "#proto/model/node.ts";
-import { byAge, isLive, isLocalVolume, isReplica, isStandalone } from "#proto/model/task.ts";
+import { type Mount, Node, Service, type Task, TaskState, type VolumeOwner } from "#proto/gen/types.ts";
+import { isGone, isLost } from "#proto/model/node.ts";
+import { nodeName } from "#proto/model/object-names.ts";
+import { isGlobal } from "#proto/model/service.ts";
+import {
+  byAge,
+  createdAt,
+  hasEnded,
+  isLive,
+  isLocalVolume,
+  isReplica,
+  isStandalone,
+  observed,
+  writtenVolumes,
+} from "#proto/model/task.ts";
 import { matchesPlacement } from "#specs/constraint.ts";
 import { expandText, newBudget } from "#specs/templates.ts";
-import type { Candidate } from "./candidate.ts";
+
+type Candidate = { readonly node: Node };
 
 /**
- * The names of the task's volumes whose data is on a node. Volumes with driver options, such as an NFS export, can be
+ * The task's mounts of volumes whose data is on a node. Volumes with driver options, such as an NFS export, can be
  * used on any node. Names that depend on the node are left out.
  */
-const volumesOf = (tx: ReadTx, task: Task): Set<string> => {
+const mountsOf = (tx: ReadTx, task: Task): Mount[] => {
   const service = tx.get("service", task.serviceId) ?? Service.fromPartial({});
   const budget = newBudget();
-  const names = (task.spec?.container?.mounts ?? [])
-    .filter(isLocalVolume)
-    .map(({ source }) => source)
-    .filter((source) => !source.includes(".Node."))
-    .map((source) => expandText(source, { service, node: Node.fromPartial({}), task }, undefined, budget));
-  return new Set(names);
+  const context = { service, node: Node.fromPartial({}), task };
+  return (task.spec?.container?.mounts ?? [])
+    .filter((mount) => isLocalVolume(mount) && !mount.source.includes(".Node."))
+    .map((mount) => ({ ...mount, source: expandText(mount.source, context, undefined, budget) }));
 };
+
+/** The names of the local volumes of a task that has a node. */
+export const volumesOn = ({ expanded, spec }: Task): string[] =>
+  ((expanded ?? spec?.container)?.mounts ?? []).filter(isLocalVolume).map(({ source }) => source);
+
+/** The names of a service's local volumes, in which templates are not expanded. */
+export const volumesOfService = ({ spec }: Service): string[] =>
+  (spec?.task?.container?.mounts ?? []).filter(isLocalVolume).map(({ source }) => source);
+
+/** Several replicas have volumes of the same name on several nodes. All other tasks mean the one volume that exists. */
+export const hasOneSlot = (service: Service | undefined): boolean =>
+  !isGlobal(service?.spec) && (service?.spec?.replicas ?? 1) <= 1;
 
 /** Checks whether the task uses volumes with names. Such tasks are placed one by one. */
 export const hasVolumes = ({ spec }: Task): boolean =>
   spec?.container?.mounts.some(({ type, source }) => type === "volume" && source !== "") ?? false;
 
-/**
- * The nodes on which tasks of other services use one of these volumes, although the nodes may not have reported it yet:
- * services of a new stack that share a volume are placed at the same time. Nodes that the task's constraints exclude
- * don't count. There, the volumes have only their name in common.
- */
-const nodesOfSharers = (tx: ReadTx, task: Task, names: ReadonlySet<string>): Set<string> => {
-  const shares = ({ id, spec }: Service): boolean =>
-    id !== task.serviceId &&
-    (spec?.task?.container?.mounts.some(({ type, source }) => type === "volume" && names.has(source)) ?? false);
-  const tasks = [...tx.all("service")].filter(shares).flatMap(({ id }) => tx.tasksOfService(id).filter(isLive));
-  const isPossible = (id: string): boolean => {
-    const node = tx.get("node", id);
-    return node !== undefined && matchesPlacement(node, task.spec?.placement);
-  };
-  return new Set(tasks.map(({ nodeId }) => nodeId).filter(isPossible));
+/** The task may have created its volumes, whether or not its node has reported them. */
+const mayHaveCreated = (task: Task, node: Node): boolean => {
+  if (hasEnded(task)) return Boolean(task.status?.startedAt) && createdAt(task) >= (node.meta?.updatedAt ?? 0);
+  return observed(task) > TaskState.TASK_ASSIGNED || !isGone(node);
 };
+
+/**
+ * The ids of the nodes that have each of these volumes, or may have it because of one of the tasks: services of a new stack
+ * are placed at the same time, and a report may be late. Volumes that exist nowhere are left out.
+ */
+export const holdersOf = (
+  tx: ReadTx,
+  names: ReadonlySet<string>,
+  nodes: readonly Candidate[],
+  tasks: readonly Task[],
+): Map<string, Set<string>> => {
+  const holders = new Map<string, Set<string>>();
+  const add = (id: string, volumes: readonly string[] = []): void => {
+    for (const name of volumes)
+      if (names.has(name)) holders.set(name, (holders.get(name) ?? new Set<string>()).add(id));
+  };
+  for (const { node } of nodes) add(node.id, node.description?.volumes);
+  for (const task of tasks) {
+    const node = tx.get("node", task.nodeId);
+    if (node !== undefined && mayHaveCreated(task, node)) add(node.id, volumesOn(task));
+  }
+  return holders;
+};
+
+/** The tasks of these services, except on nodes that the task's constraints exclude. There, volumes only have the same name. */
+const tasksNear = (tx: ReadTx, task: Task, services: readonly Service[]): Task[] =>
+  services
+    .flatMap(({ id }) => tx.tasksOfService(id))
+    .filter(({ nodeId }) => {
+      const node = tx.get("node", nodeId);
+      return node !== undefined && matchesPlacement(node, task.spec?.placement);
+    });
 
 /**
  * Replicas of a removed service are stopped at about the same time, and all have current files. A lost node is replaced after
@@ -55,12 +99,12 @@ const SAME_USE_MS = 10_000;
  * The nodes with the newest files: those on which other services use them now (`shared`), else those on which they were used
  * last. Other nodes have had the volume before, such as one that was lost and has joined again.
  */
-const withNewestFiles = (
-  holders: readonly Candidate[],
+const withNewestFiles = <C extends Candidate>(
+  holders: readonly C[],
   task: Task,
   names: ReadonlySet<string>,
   shared: ReadonlySet<string>,
-): readonly Candidate[] => {
+): readonly C[] => {
   const possible = holders.filter(({ node }) => matchesPlacement(node, task.spec?.placement));
   if (possible.length === 0) return holders;
   const inUse = possible.filter(({ node }) => shared.has(node.id));
@@ -75,12 +119,10 @@ const withNewestFiles = (
   return dated.flatMap(({ holder, at }) => (at === 0 || at >= newest - SAME_USE_MS ? holder : []));
 };
 
-/** The nodes on which other replicas run with one of these volumes. They may not have reported it yet. */
-const nodesOfOtherSlots = (task: Task, replicas: readonly Task[], names: ReadonlySet<string>): Set<string> => {
-  const uses = ({ expanded, spec }: Task): boolean =>
-    (expanded ?? spec?.container)?.mounts.some(({ source }) => names.has(source)) ?? false;
-  const others = replicas.filter((other) => other.slot !== task.slot && isLive(other) && uses(other));
-  return new Set(others.map(({ nodeId }) => nodeId));
+/** The nodes on which these tasks run with one of the volumes. */
+const nodesUsing = (tasks: readonly Task[], names: ReadonlySet<string>): Set<string> => {
+  const uses = (task: Task): boolean => isLive(task) && volumesOn(task).some((name) => names.has(name));
+  return new Set(tasks.filter(uses).map(({ nodeId }) => nodeId));
 };
 
 /**
@@ -104,46 +146,95 @@ const claimOf = ({ node }: Candidate, task: Task, names: ReadonlySet<string>, wa
   return ofService.every(({ slot }) => slot > wanted) ? "free" : "foreign";
 };
 
-export type DataPlacement = { readonly nodes: readonly Candidate[]; readonly names: readonly string[] };
+export type DataPlacement<C> = {
+  /** Empty if no node has all volumes that the task needs. */
+  readonly nodes: readonly C[];
+  /** Where the data is, for users. */
+  readonly text: string;
+  /** Without nodes: a volume, and a node that has the others. */
+  readonly split?: { readonly volume: string; readonly node: string };
+};
+
+const namesOf = (nodes: readonly Candidate[]): string => nodes.map(({ node }) => nodeName(node)).join(", ");
+
+/** @param home the node on which the task would run, but for the `needed` volumes that it lacks */
+const splitData = (
+  nodes: readonly Candidate[],
+  holders: ReadonlyMap<string, ReadonlySet<string>>,
+  needed: readonly string[],
+  { node: home }: Candidate,
+): DataPlacement<never> => {
+  const places = [...holders].map(
+    ([name, ids]) => `${name} is on ${namesOf(nodes.filter(({ node }) => ids.has(node.id)))}`,
+  );
+  const volume = needed.find((name) => !holders.get(name)!.has(home.id))!;
+  const node = nodeName(home);
+  const remedy = `copy one with tsctl volume clone --node ${node} ${volume} ${volume}, and move the services that use it`;
+  return { nodes: [], text: `volume ${places.sort().join(", but ")}: ${remedy}`, split: { volume, node } };
+};
 
 /**
  * The nodes that the task's volumes allow. A replica returns to the node of its last task, or to the volumes that it owns.
- * Otherwise it gets the newest data of no other replica, or else new volumes. Undefined if the task may run anywhere, which
- * includes that it has to share the volume of another replica.
+ * Otherwise it gets the newest data of no other replica, or else new volumes. A volume that exists is never created on another
+ * node for a single task, or for one that only reads what another service writes. Undefined if the task may run anywhere,
+ * which includes that it has to share the volume of another replica.
  * @param fits whether a node can take the task now
  */
-export const nodesWithData = (
+export const nodesWithData = <C extends Candidate>(
   tx: ReadTx,
   task: Task,
-  nodes: readonly Candidate[],
-  fits: (node: Candidate) => boolean = () => false,
-): DataPlacement | undefined => {
-  const names = volumesOf(tx, task);
+  nodes: readonly C[],
+  fits: (node: C) => boolean = () => false,
+): DataPlacement<C> | undefined => {
+  const mounts = mountsOf(tx, task);
+  const names = new Set(mounts.map(({ source }) => source));
   if (names.size === 0) return undefined;
-  const only = (allowed: readonly Candidate[]): DataPlacement | undefined =>
-    allowed.length === 0 ? undefined : { nodes: allowed, names: [...names] };
-  const shared = nodesOfSharers(tx, task, names);
-  const hasData = ({ node }: Candidate): boolean =>
-    shared.has(node.id) || node.description?.volumes.some((name) => names.has(name)) === true;
+  const only = (allowed: readonly C[]): DataPlacement<C> | undefined =>
+    allowed.length === 0
+      ? undefined
+      : { nodes: allowed, text: `the data of volume ${[...names].join(", ")} is on ${namesOf(allowed)}` };
+  const service = tx.get("service", task.serviceId);
+  const sharers = [...tx.all("service")].filter(
+    (other) => other.id !== task.serviceId && volumesOfService(other).some((name) => names.has(name)),
+  );
+  const others = tasksNear(tx, task, sharers);
+  const replicas = isStandalone(task) ? [] : tx.tasksOfService(task.serviceId).filter(({ id }) => id !== task.id);
+  const byVolume = holdersOf(tx, names, nodes, [...replicas, ...others]);
+  if (byVolume.size === 0) return undefined;
+  const hasData = ({ node }: C): boolean => byVolume.values().some((ids) => ids.has(node.id));
+  const writes = (name: string): boolean => mounts.some(({ source, readOnly }) => source === name && !readOnly);
+  const isFed = (name: string): boolean =>
+    !writes(name) && sharers.some(({ spec }) => writtenVolumes(spec?.task).includes(name));
+  const needed = [...byVolume.keys()].filter((name) => hasOneSlot(service) || isFed(name));
+  const hasNeeded = ({ node }: C): boolean => needed.every((name) => byVolume.get(name)!.has(node.id));
   const holders = nodes.filter(hasData);
-  const replicas = isStandalone(task) ? [] : tx.tasksOfService(task.serviceId);
-  const [last] = replicas
-    .filter(({ id, slot, nodeId }) => id !== task.id && slot === task.slot && holders.some((h) => h.node.id === nodeId))
-    .sort(byAge);
-  if (last !== undefined) return only(holders.filter(({ node }) => node.id === last.nodeId));
+  const shared = nodesUsing(others, names);
 
-  const taken = nodesOfOtherSlots(task, replicas, names);
-  if (holders.length + taken.size === 0) return undefined;
-  const isUnused = ({ node }: Candidate): boolean => !taken.has(node.id);
-  const wanted = tx.get("service", task.serviceId)?.spec?.replicas ?? Number.POSITIVE_INFINITY;
-  const byClaim = Map.groupBy(holders, (holder) => claimOf(holder, task, names, wanted));
-  const having = (claim: Claim): Candidate[] => byClaim.get(claim) ?? [];
+  // A task that only reads follows those that write.
+  const follows = shared.size > 0 && ![...names].some(writes);
+  const ids = new Set(holders.map(({ node }) => node.id).filter((id) => !follows || shared.has(id)));
+  const [last] = replicas.filter(({ slot, nodeId }) => slot === task.slot && ids.has(nodeId)).sort(byAge);
+  const home = holders.find(({ node }) => node.id === last?.nodeId);
+  if (home !== undefined && hasNeeded(home)) return only([home]);
+  const complete = holders.filter(hasNeeded);
+  if (needed.length > 0 && (complete.length === 0 || (home !== undefined && !follows)))
+    return splitData(nodes, byVolume, needed, home ?? holders[0]!);
+
+  const taken = nodesUsing(
+    replicas.filter(({ slot }) => slot !== task.slot),
+    names,
+  );
+  const isUnused = ({ node }: C): boolean => !taken.has(node.id);
+  const wanted = service?.spec?.replicas ?? Number.POSITIVE_INFINITY;
+  const byClaim = Map.groupBy(complete, (holder) => claimOf(holder, task, names, wanted));
+  const having = (claim: Claim): C[] => byClaim.get(claim) ?? [];
   const choices = [
     having("own"),
     having("shared").filter((holder) => isLost(holder.node) || fits(holder)),
     [...having("same slot"), ...having("free")].filter(isUnused),
+    needed.some(isFed) ? complete : [],
   ].filter((choice) => choice.length > 0);
-  const isPossible = ({ node }: Candidate): boolean => matchesPlacement(node, task.spec?.placement);
+  const isPossible = ({ node }: C): boolean => matchesPlacement(node, task.spec?.placement);
   const chosen = choices.find((choice) => choice.some(isPossible)) ?? choices[0];
   if (chosen === undefined) return only(nodes.filter((node) => !hasData(node) && isUnused(node) && fits(node)));
   const newest = withNewestFiles(chosen, task, names, shared);

@@ -31,6 +31,8 @@ export const placementRemedy = (args: typeof OBSTACLE & { readonly service: stri
       return commandLine`tsctl service update --reserve-memory SIZE ${service}`;
     case "generic-resources":
       return commandLine`tsctl service update --generic-resource-add KIND=N ${service}`;
+    case "volumes":
+      return commandLine`tsctl volume clone --node ${node} ${subject} ${subject}`;
     case "image":
       return "tsctl image load --input FILE";
     case "max-replicas":

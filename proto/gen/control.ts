@@ -227,6 +227,7 @@ export interface UpdateNodeRequest {
 
 export interface UpdateNodeResponse {
   node: Node | undefined;
+  warnings: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -237,6 +238,7 @@ export interface RemoveNodeRequest {
 }
 
 export interface RemoveNodeResponse {
+  warnings: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -733,9 +735,11 @@ export interface RotateFileRequest {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
+/** `services`: the names of those that were changed. `user_ids`: all services whose containers get the file. */
 export interface RotateFileResponse {
   file: SharedFile | undefined;
   services: string[];
+  userIds: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -859,6 +863,8 @@ export interface StackAction {
   replacesTasks: boolean;
   /** the running tasks that a plan would replace */
   replaced: ReplacedTask[];
+  /** of a service after the deployment */
+  specVersion?: number | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -2836,13 +2842,16 @@ export const UpdateNodeRequest: MessageFns<UpdateNodeRequest> = {
 };
 
 function createBaseUpdateNodeResponse(): UpdateNodeResponse {
-  return { node: undefined };
+  return { node: undefined, warnings: [] };
 }
 
 export const UpdateNodeResponse: MessageFns<UpdateNodeResponse> = {
   encode(message: UpdateNodeResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.node !== undefined) {
       Node.encode(message.node, writer.uint32(10).fork()).join();
+    }
+    for (const v of message.warnings) {
+      writer.uint32(18).string(v!);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -2876,6 +2885,14 @@ export const UpdateNodeResponse: MessageFns<UpdateNodeResponse> = {
             message.node = Node.decode(reader, reader.uint32());
             continue;
           }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.warnings.push(reader.string());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2906,6 +2923,7 @@ export const UpdateNodeResponse: MessageFns<UpdateNodeResponse> = {
   fromPartial(object: DeepPartial<UpdateNodeResponse>): UpdateNodeResponse {
     const message = createBaseUpdateNodeResponse();
     message.node = (object.node !== undefined && object.node !== null) ? Node.fromPartial(object.node) : undefined;
+    message.warnings = object.warnings?.map((e) => e) || [];
     return message;
   },
 };
@@ -2998,11 +3016,14 @@ export const RemoveNodeRequest: MessageFns<RemoveNodeRequest> = {
 };
 
 function createBaseRemoveNodeResponse(): RemoveNodeResponse {
-  return {};
+  return { warnings: [] };
 }
 
 export const RemoveNodeResponse: MessageFns<RemoveNodeResponse> = {
   encode(message: RemoveNodeResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.warnings) {
+      writer.uint32(10).string(v!);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -3027,6 +3048,14 @@ export const RemoveNodeResponse: MessageFns<RemoveNodeResponse> = {
       while (reader.pos < end) {
         const tag = reader.uint32();
         switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.warnings.push(reader.string());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3054,8 +3083,9 @@ export const RemoveNodeResponse: MessageFns<RemoveNodeResponse> = {
   create(base?: DeepPartial<RemoveNodeResponse>): RemoveNodeResponse {
     return RemoveNodeResponse.fromPartial(base ?? {});
   },
-  fromPartial(_: DeepPartial<RemoveNodeResponse>): RemoveNodeResponse {
+  fromPartial(object: DeepPartial<RemoveNodeResponse>): RemoveNodeResponse {
     const message = createBaseRemoveNodeResponse();
+    message.warnings = object.warnings?.map((e) => e) || [];
     return message;
   },
 };
@@ -9491,7 +9521,7 @@ export const RotateFileRequest: MessageFns<RotateFileRequest> = {
 };
 
 function createBaseRotateFileResponse(): RotateFileResponse {
-  return { file: undefined, services: [] };
+  return { file: undefined, services: [], userIds: [] };
 }
 
 export const RotateFileResponse: MessageFns<RotateFileResponse> = {
@@ -9501,6 +9531,9 @@ export const RotateFileResponse: MessageFns<RotateFileResponse> = {
     }
     for (const v of message.services) {
       writer.uint32(18).string(v!);
+    }
+    for (const v of message.userIds) {
+      writer.uint32(26).string(v!);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -9542,6 +9575,14 @@ export const RotateFileResponse: MessageFns<RotateFileResponse> = {
             message.services.push(reader.string());
             continue;
           }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.userIds.push(reader.string());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -9575,6 +9616,7 @@ export const RotateFileResponse: MessageFns<RotateFileResponse> = {
       ? SharedFile.fromPartial(object.file)
       : undefined;
     message.services = object.services?.map((e) => e) || [];
+    message.userIds = object.userIds?.map((e) => e) || [];
     return message;
   },
 };
@@ -10975,6 +11017,9 @@ export const StackAction: MessageFns<StackAction> = {
     for (const v of message.replaced) {
       ReplacedTask.encode(v!, writer.uint32(58).fork()).join();
     }
+    if (message.specVersion !== undefined) {
+      writer.uint32(64).uint64(message.specVersion);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -11055,6 +11100,14 @@ export const StackAction: MessageFns<StackAction> = {
             message.replaced.push(ReplacedTask.decode(reader, reader.uint32()));
             continue;
           }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.specVersion = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -11091,6 +11144,7 @@ export const StackAction: MessageFns<StackAction> = {
     message.changes = object.changes?.map((e) => SpecChange.fromPartial(e)) || [];
     message.replacesTasks = object.replacesTasks ?? false;
     message.replaced = object.replaced?.map((e) => ReplacedTask.fromPartial(e)) || [];
+    message.specVersion = object.specVersion ?? undefined;
     return message;
   },
 };

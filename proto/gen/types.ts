@@ -1065,7 +1065,11 @@ export interface UpdateConfig {
   maxFailureRatio: number;
   order: UpdateOrder;
   /** as in RestartPolicy */
-  delayNs?: number | undefined;
+  delayNs?:
+    | number
+    | undefined;
+  /** the update fails after this time without progress; absent or 0: never */
+  deadlineMs?: number | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1238,7 +1242,25 @@ export interface Service {
    * A task of a dependent service has not waited for its health, and none of its tasks has been healthy since. Meanwhile its
    * started containers accept connections by name, but not by ports in mode ingress or by routes.
    */
-  acceptsWhileStarting?: boolean | undefined;
+  acceptsWhileStarting?:
+    | boolean
+    | undefined;
+  /** Its last update has changed only versions of secrets. `previous_spec` is then an earlier release, which does not undo it. */
+  rotated?:
+    | boolean
+    | undefined;
+  /** until the next update that replaces its tasks */
+  lostData?: LostData | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** The volumes of a service on a node that was removed. */
+export interface LostData {
+  /** name */
+  node: string;
+  volumes: string[];
+  /** ms */
+  at: number;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1672,6 +1694,8 @@ export interface SharedFile {
     | undefined;
   /** A newer version has its name, or its stack was removed. It is deleted when no service refers to it any more. */
   retired: boolean;
+  /** Secrets of stacks: SHA-256 of the last values that rotations have replaced. Clients never get them. */
+  rotatedDigests: Buffer[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -10041,6 +10065,9 @@ export const UpdateConfig: MessageFns<UpdateConfig> = {
     if (message.delayNs !== undefined) {
       writer.uint32(56).uint32(message.delayNs);
     }
+    if (message.deadlineMs !== undefined) {
+      writer.uint32(64).uint64(message.deadlineMs);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -10121,6 +10148,14 @@ export const UpdateConfig: MessageFns<UpdateConfig> = {
             message.delayNs = reader.uint32();
             continue;
           }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.deadlineMs = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -10157,6 +10192,7 @@ export const UpdateConfig: MessageFns<UpdateConfig> = {
     message.maxFailureRatio = object.maxFailureRatio ?? 0;
     message.order = object.order ?? 0;
     message.delayNs = object.delayNs ?? undefined;
+    message.deadlineMs = object.deadlineMs ?? undefined;
     return message;
   },
 };
@@ -11418,6 +11454,12 @@ export const Service: MessageFns<Service> = {
     if (message.acceptsWhileStarting !== undefined) {
       writer.uint32(120).bool(message.acceptsWhileStarting);
     }
+    if (message.rotated !== undefined) {
+      writer.uint32(240).bool(message.rotated);
+    }
+    if (message.lostData !== undefined) {
+      LostData.encode(message.lostData, writer.uint32(250).fork()).join();
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -11562,6 +11604,22 @@ export const Service: MessageFns<Service> = {
             message.acceptsWhileStarting = reader.bool();
             continue;
           }
+          case 30: {
+            if (tag !== 240) {
+              break;
+            }
+
+            message.rotated = reader.bool();
+            continue;
+          }
+          case 31: {
+            if (tag !== 250) {
+              break;
+            }
+
+            message.lostData = LostData.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -11612,6 +11670,109 @@ export const Service: MessageFns<Service> = {
     message.portsByAddress = object.portsByAddress ?? undefined;
     message.imagePlatforms = object.imagePlatforms?.map((e) => PlatformList.fromPartial(e)) || [];
     message.acceptsWhileStarting = object.acceptsWhileStarting ?? undefined;
+    message.rotated = object.rotated ?? undefined;
+    message.lostData = (object.lostData !== undefined && object.lostData !== null)
+      ? LostData.fromPartial(object.lostData)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseLostData(): LostData {
+  return { node: "", volumes: [], at: 0 };
+}
+
+export const LostData: MessageFns<LostData> = {
+  encode(message: LostData, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.node !== "") {
+      writer.uint32(10).string(message.node);
+    }
+    for (const v of message.volumes) {
+      writer.uint32(18).string(v!);
+    }
+    if (message.at !== 0) {
+      writer.uint32(24).uint64(message.at);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): LostData {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseLostData();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.node = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.volumes.push(reader.string());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.at = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<LostData>): LostData {
+    return LostData.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<LostData>): LostData {
+    const message = createBaseLostData();
+    message.node = object.node ?? "";
+    message.volumes = object.volumes?.map((e) => e) || [];
+    message.at = object.at ?? 0;
     return message;
   },
 };
@@ -14976,7 +15137,7 @@ export const CaRotation: MessageFns<CaRotation> = {
 };
 
 function createBaseSharedFile(): SharedFile {
-  return { id: "", meta: undefined, spec: undefined, retired: false };
+  return { id: "", meta: undefined, spec: undefined, retired: false, rotatedDigests: [] };
 }
 
 export const SharedFile: MessageFns<SharedFile> = {
@@ -14992,6 +15153,9 @@ export const SharedFile: MessageFns<SharedFile> = {
     }
     if (message.retired !== false) {
       writer.uint32(32).bool(message.retired);
+    }
+    for (const v of message.rotatedDigests) {
+      writer.uint32(42).bytes(v!);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -15049,6 +15213,14 @@ export const SharedFile: MessageFns<SharedFile> = {
             message.retired = reader.bool();
             continue;
           }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.rotatedDigests.push(Buffer.from(reader.bytes()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -15084,6 +15256,7 @@ export const SharedFile: MessageFns<SharedFile> = {
       ? SharedFileSpec.fromPartial(object.spec)
       : undefined;
     message.retired = object.retired ?? false;
+    message.rotatedDigests = object.rotatedDigests?.map((e) => e) || [];
     return message;
   },
 };

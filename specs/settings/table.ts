@@ -893,6 +893,15 @@ const policy = (kind: "update" | "rollback"): readonly Setting[] => {
       preset: "5s",
       example: "7s",
     }),
+    setting(`${kind}.deadlineMs`, duration, {
+      service: `--${kind}-deadline`,
+      stack: `${stack}.x-deadline`,
+      title: `${title} deadline`,
+      text: `time without progress after which the ${kind} counts as failed; 0s is none, and the limit is 24h`,
+      example: "10m",
+      docker: "not available in Docker",
+      check: atMostOneDay,
+    }),
     setting(`${kind}.maxFailureRatio`, ratio, {
       service: `--${kind}-max-failure-ratio`,
       stack: `${stack}.max_failure_ratio`,

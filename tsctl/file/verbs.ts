@@ -1,8 +1,8 @@
 // The commands `tsctl secret …` and `tsctl config …`. Both kinds are files that the managers give to containers.
 
-import { renameFields, TswarmError } from "#base/errors.ts";
+import { renameFields, TswarmError, undefinedIfMissing } from "#base/errors.ts";
 import { naturalOrder } from "#base/text/natural-order.ts";
-import { type SharedFile, SharedFileSpec } from "#proto/gen/types.ts";
+import { type Service, type SharedFile, SharedFileSpec } from "#proto/gen/types.ts";
 import { specName } from "#proto/model/object-names.ts";
 import { labelPairs } from "#specs/flags/pairs.ts";
 import type { Verb } from "#tsctl/cli.ts";
@@ -13,6 +13,9 @@ import { ago } from "#tsctl/output/human.ts";
 import { type InspectOptions, inspectOptions, printWithDockerPaths } from "#tsctl/output/inspect.ts";
 import { collect, type ListOptions, listOptions, printList, shortId, toFilters } from "#tsctl/output/list.ts";
 import { plain } from "#tsctl/output/plain.ts";
+import { type FollowOptions, followServices } from "#tsctl/service/follow.ts";
+import { followOptions } from "#tsctl/service/options.ts";
+import { timeoutOption } from "#tsctl/waiting.ts";
 
 export type FileKind = "secret" | "config";
 
@@ -132,18 +135,28 @@ const rm =
 const rotate =
   (kind: FileKind): Verb =>
   (noun, cli) =>
-    noun
-      .command("rotate")
-      .description(`Replace the content of a ${kind}, and update the services that use it`)
+    followOptions(timeoutOption(noun.command("rotate")))
+      .description(`Replace the content of a ${kind}, and wait until the services that use it are updated`)
       .argument(`<${kind}>`, "name, id or unique prefix of an id")
       .argument("<file>", SOURCE)
-      .action(async (ref: string, path: string) => {
+      .action(async (ref: string, path: string, options: FollowOptions & { detach?: true }) => {
         const data = Buffer.from(await readFileOf(cli, "FILE", path));
-        const { services } = await (await cli.control())
-          .rotateFile({ secret: kind === "secret", ref, data })
-          .catch(namingFile(path));
+        const control = await cli.control();
+        const secret = kind === "secret";
+        const { file, services, userIds } = await control.rotateFile({ secret, ref, data }).catch(namingFile(path));
         cli.out.write(`${ref}\n`);
         for (const service of services) cli.out.write(`Updating service ${service}\n`);
+        if (options.detach) return;
+        const users: Service[] = [];
+        for (const id of userIds) {
+          const found = await undefinedIfMissing(control.getService({ ref: id }));
+          if (found !== undefined) users.push(found.service!);
+        }
+        // Scripts read the lines above, so the progress goes elsewhere.
+        if ((await followServices({ ...cli, out: cli.err }, users, options)) !== "stable") return;
+        const now = await undefinedIfMissing(control.getFile({ secret, ref: file!.id }));
+        if (now?.file?.retired !== false)
+          throw new TswarmError("conflict", `${kind} ${ref} was replaced or removed by another change`);
       });
 
 export const fileVerbs = (kind: FileKind): readonly Verb[] =>

@@ -14,6 +14,7 @@ export const changeNode = async (
   ref: string,
   change: (spec: NodeSpec) => NodeSpec,
   further: Pick<UpdateNodeRequest, "drainDeadlineMs" | "acceptHost"> = {},
+  onWarnings?: (warnings: readonly string[]) => void,
 ): Promise<boolean> => {
   const control = await cli.control();
   const resolved = await resolveSelf(cli, ref);
@@ -22,7 +23,8 @@ export const changeNode = async (
     const next = change(NodeSpec.fromPartial(spec ?? {}));
     const isSame = JSON.stringify(next) === JSON.stringify(NodeSpec.fromPartial(spec ?? {}));
     if (isSame && Object.keys(further).length === 0) return false;
-    await control.updateNode({ id, version: meta?.version ?? 0, spec: next, ...further });
+    const { warnings } = await control.updateNode({ id, version: meta?.version ?? 0, spec: next, ...further });
+    onWarnings?.(warnings);
     return true;
   });
 };

@@ -1,4 +1,5 @@
 import type { Verb } from "#tsctl/cli.ts";
+import { warn } from "#tsctl/output/control-characters.ts";
 import { changeEach } from "#tsctl/output/each.ts";
 
 export const nodeRm: Verb = (noun, cli) =>
@@ -10,5 +11,8 @@ export const nodeRm: Verb = (noun, cli) =>
     .option("-f, --force", "remove nodes that are still up too")
     .action(async (refs: string[], options: { force?: true }) => {
       const control = await cli.control();
-      await changeEach(cli, refs, (ref) => control.removeNode({ ref, force: options.force ?? false }));
+      await changeEach(cli, refs, async (ref) => {
+        const { warnings } = await control.removeNode({ ref, force: options.force ?? false });
+        warn(cli, ...warnings);
+      });
     });

@@ -10,6 +10,7 @@ import type { Verb } from "#tsctl/cli.ts";
 import { withoutLabels } from "#tsctl/flags/removals.ts";
 import { changeNode } from "#tsctl/node/change.ts";
 import { followDrain } from "#tsctl/node/drain.ts";
+import { warn } from "#tsctl/output/control-characters.ts";
 import { collect } from "#tsctl/output/list.ts";
 import { type TimeoutOption, timeoutOption } from "#tsctl/waiting.ts";
 
@@ -75,10 +76,11 @@ export const nodeUpdate: Verb = (noun, cli) =>
         };
       };
       const { deadline, acceptHost } = options;
-      const changed = await changeNode(cli, ref, change, {
+      const further = {
         ...(deadline !== undefined && { drainDeadlineMs: deadline }),
         ...(acceptHost !== undefined && { acceptHost }),
-      });
+      };
+      const changed = await changeNode(cli, ref, change, further, (warnings) => warn(cli, ...warnings));
       cli.out.write(`${ref}\n`);
       if (options.availability === "drain") await followDrain(cli, ref, options);
       if (options.availability === "active" && changed)

@@ -4,6 +4,7 @@ import type { UpdateServiceRequest } from "#proto/gen/control.ts";
 import { type Service, ServiceSpec } from "#proto/gen/types.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { warn } from "#tsctl/output/control-characters.ts";
+import { type Asked, changesBetween } from "#tsctl/service/overtaken.ts";
 
 /** A new spec, or "rollback" to return to the previous one. */
 export type ServiceChange = { readonly spec: ServiceSpec } | "rollback";
@@ -17,7 +18,7 @@ export const changeService = async (
   ref: string,
   change: (service: Service) => ServiceChange,
   options: Pick<UpdateServiceRequest, "noResolveImage" | "registryAuth"> = {},
-): Promise<Service> => {
+): Promise<Asked> => {
   const control = await cli.control();
   let seenVersion: number | undefined;
   return retryConflicts(async () => {
@@ -42,6 +43,8 @@ export const changeService = async (
       ...options,
     });
     warn(cli, ...answer.warnings);
-    return answer.service!;
+    const changes = changesBetween(service.spec!, answer.service!.spec!);
+    // Without a difference, the command repeats an earlier one.
+    return { service: answer.service!, changes, isWhole: rollback || changes.length === 0 };
   });
 };

@@ -5,8 +5,9 @@ import { readEnvFiles } from "#tsctl/flags/env-file.ts";
 import { type RegistryAuthFlag, registryAuth } from "#tsctl/flags/registry-auth.ts";
 import { warn } from "#tsctl/output/control-characters.ts";
 import { printUrls, waitForRoutes } from "#tsctl/route/urls.ts";
-import { type FollowOptions, followServices } from "#tsctl/service/follow.ts";
+import { type FollowOptions, followChanged } from "#tsctl/service/follow.ts";
 import { createOptions } from "#tsctl/service/options.ts";
+import { askedWhole } from "#tsctl/service/overtaken.ts";
 
 type CreateFlags = Flags &
   FollowOptions &
@@ -41,7 +42,7 @@ Examples:
       warn(cli, ...warnings);
       cli.out.write(`${service!.id}\n`);
       if (flags.detach) return;
-      if ((await followServices(cli, [service!], flags)) !== "stable") return;
+      if ((await followChanged(cli, [askedWhole(service!)], flags)) !== "stable") return;
       await waitForRoutes(cli, [service!]);
       await printUrls(cli, [service!], flags);
     });

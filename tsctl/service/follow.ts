@@ -1,7 +1,7 @@
 // Shows the progress of services until their rollouts are over. The leader decides when that is, except for
 // services that are restarted without end (crash-loops.ts).
 
-import { TswarmError } from "#base/errors.ts";
+import { TswarmError, undefinedIfMissing } from "#base/errors.ts";
 import { acrossLeaders, streamEnded } from "#client/retry.ts";
 import { RolloutPhase, type ServiceRollout } from "#proto/gen/control.ts";
 import type { Service } from "#proto/gen/types.ts";
@@ -12,6 +12,7 @@ import { escapeLine, writeLine } from "#tsctl/output/control-characters.ts";
 import { renderError } from "#tsctl/output/errors.ts";
 import { isVerifying, lineDisplay, progressLines, summaryLine } from "#tsctl/output/progress.ts";
 import { createCrashLoops } from "#tsctl/service/crash-loops.ts";
+import { type Asked, overtakenIn } from "#tsctl/service/overtaken.ts";
 import { startWaiting, type TimeoutOption } from "#tsctl/waiting.ts";
 
 export type FollowOptions = TimeoutOption & {
@@ -20,12 +21,15 @@ export type FollowOptions = TimeoutOption & {
   readonly includesRuns?: boolean;
 };
 
-/** A rollout that is not over before the timeout counts as failed. */
-export type FollowOutcome = "stable" | "failed" | "interrupted";
+/** A rollout that is not over before the timeout counts as failed. "overtaken": another change has replaced the command's own. */
+export type FollowOutcome = "stable" | "failed" | "overtaken" | "interrupted";
 
 type Followed = {
   readonly name: string;
   readonly id: string;
+  readonly asked: Asked;
+  /** The settings in which it was no longer as asked when its rollout was over. */
+  overtaken?: readonly string[];
   /** The last message of the leader. */
   rollout?: ServiceRollout;
   /** The remaining monitor time in ms, during which the new tasks must not fail. */
@@ -38,14 +42,15 @@ const followOne = async (cli: Cli, service: Followed, changed: () => void, signa
   const stop = new AbortController();
   signal.addEventListener("abort", () => stop.abort(), { once: true });
   let count = new AbortController();
+  let isFinal = false;
   /** The phase of a message becomes final if no other message replaces it until the monitor time has passed. */
   const countDown = async (rollout: ServiceRollout, { signal: replaced }: AbortController): Promise<void> => {
     const until = cli.monotonic() + rollout.stableInMs;
     while (!replaced.aborted) {
       service.leftMs = Math.max(0, until - cli.monotonic());
-      service.over = service.leftMs === 0 && rollout.phase !== RolloutPhase.ROLLOUT_WORKING;
-      changed();
-      if (service.over) stop.abort();
+      isFinal = service.leftMs === 0 && rollout.phase !== RolloutPhase.ROLLOUT_WORKING;
+      if (isFinal) stop.abort();
+      else changed();
       if (service.leftMs === 0) return;
       const seconds = Math.ceil(service.leftMs / 1_000);
       await cli.sleep(cli.out.isTTY ? service.leftMs - (seconds - 1) * 1_000 : service.leftMs, replaced);
@@ -66,6 +71,15 @@ const followOne = async (cli: Cli, service: Followed, changed: () => void, signa
     service.rollout = rollout;
     void countDown(rollout, count);
   }
+  if (!isFinal) return;
+  const { asked, id } = service;
+  const isUndone = service.rollout!.phase === RolloutPhase.ROLLOUT_ROLLED_BACK;
+  if (!isUndone && (asked.isWhole || asked.changes.length > 0)) {
+    const now = await undefinedIfMissing((await cli.control()).getService({ ref: id }));
+    service.overtaken = now && overtakenIn(asked, now.service!);
+  }
+  service.over = true;
+  changed();
 };
 
 const reportReasons = (cli: Cli, rollout: ServiceRollout | undefined): void => {
@@ -74,7 +88,9 @@ const reportReasons = (cli: Cli, rollout: ServiceRollout | undefined): void => {
 };
 
 /** Why the rollout did not succeed. Undefined if it did. */
-const failureOf = ({ name, rollout }: Followed): string | undefined => {
+const failureOf = ({ name, rollout, overtaken, asked }: Followed): string | undefined => {
+  if (overtaken?.length)
+    return `the change of service ${name} was replaced or taken back by another one, in ${overtaken.join(", ")}. See: tsctl service inspect --pretty ${name}`;
   const why = rollout?.message ? `: ${rollout.message}` : "";
   const see = `See: tsctl service ps ${name}`;
   switch (rollout?.phase) {
@@ -83,6 +99,8 @@ const failureOf = ({ name, rollout }: Followed): string | undefined => {
     case RolloutPhase.ROLLOUT_PAUSED:
       if (rollout.rollingBack)
         return `the rollback of service ${name} is paused${why}. ${see}. To continue it: tsctl service update ${name}`;
+      if (asked.service.rotated)
+        return `the update of service ${name} is paused${why}. ${see}. If the new secret is wrong, rotate it again`;
       return `the update of service ${name} is paused${why}. ${see}. To revert it: tsctl service rollback ${name}`;
     case RolloutPhase.ROLLOUT_ROLLED_BACK:
       return `the update of service ${name} was rolled back${why}. ${see}`;
@@ -118,16 +136,28 @@ const describeMissing = ({ name, rollout }: Followed): string => {
  * Shows the progress of several services until all their rollouts are over. Sets exit code 1 if one failed, was paused
  * or was rolled back, and without a timeout also if one keeps failing. Ctrl-C and the timeout end only the display.
  */
-export const followServices = async (
+export const followServices = (
   cli: Cli,
-  given: readonly Service[],
+  services: readonly Service[],
+  options: FollowOptions,
+): Promise<FollowOutcome> =>
+  followChanged(
+    cli,
+    services.map((service) => ({ service, changes: [], isWhole: false })),
+    options,
+  );
+
+/** Like `followServices`. Also sets exit code 1 if a service ends up with another spec than the command has asked for. */
+export const followChanged = async (
+  cli: Cli,
+  given: readonly Asked[],
   options: FollowOptions,
 ): Promise<FollowOutcome> => {
-  const services = given.filter(({ runs }) => options.includesRuns || runs === undefined);
+  const services = given.filter(({ service }) => options.includesRuns || service.runs === undefined);
   const waiting = startWaiting(cli, options);
   const display = options.quiet ? { show: () => {} } : lineDisplay(cli.out);
   const followed = services.map(
-    (service): Followed => ({ id: service.id, name: objectName(service), leftMs: 0, over: false }),
+    (asked): Followed => ({ id: asked.service.id, name: objectName(asked.service), asked, leftMs: 0, over: false }),
   );
   const [only] = followed.length === 1 ? followed : [];
   /** The help stays with one service, because that of a crash loop fails only part of the time. */
@@ -170,11 +200,13 @@ export const followServices = async (
   const hasFailed = crashing.length > 0 || followed.some((service) => service.over && failureOf(service) !== undefined);
   if (hasFailed) cli.exit(1);
   if (early === "interrupt") return "interrupted";
+  if (followed.some(({ overtaken }) => overtaken?.length)) return "overtaken";
   return hasFailed || early === "timeout" ? "failed" : "stable";
 };
 
-const verifyLine = (cli: Cli, { name, rollout, leftMs, over }: Followed): string => {
-  if (over) return rollout?.phase === RolloutPhase.ROLLOUT_ARRIVED ? `verify: Service ${name} converged` : "";
+const verifyLine = (cli: Cli, service: Followed): string => {
+  const { name, rollout, leftMs, over } = service;
+  if (over) return failureOf(service) === undefined ? `verify: Service ${name} converged` : "";
   if (rollout === undefined || !isVerifying(rollout) || leftMs === 0) return "";
   const seconds = Math.ceil(leftMs / 1_000);
   // Without a terminal, each change prints a new line. Leave out the seconds there.

@@ -1,7 +1,7 @@
 import type { Verb } from "#tsctl/cli.ts";
 import { waitForRoutes } from "#tsctl/route/urls.ts";
 import { changeService } from "#tsctl/service/change.ts";
-import { type FollowOptions, followServices } from "#tsctl/service/follow.ts";
+import { type FollowOptions, followChanged } from "#tsctl/service/follow.ts";
 import { followOptions } from "#tsctl/service/options.ts";
 import { timeoutOption } from "#tsctl/waiting.ts";
 
@@ -10,8 +10,8 @@ export const serviceRollback: Verb = (noun, cli) =>
     .description("Revert a service to its previous spec")
     .argument("<service>", "name, id or unique prefix of an id")
     .action(async (ref: string, options: FollowOptions & { detach?: true }) => {
-      const service = await changeService(cli, ref, () => "rollback");
+      const asked = await changeService(cli, ref, () => "rollback");
       cli.out.write(`${ref}\n`);
       if (options.detach) return;
-      if ((await followServices(cli, [service], options)) === "stable") await waitForRoutes(cli, [service]);
+      if ((await followChanged(cli, [asked], options)) === "stable") await waitForRoutes(cli, [asked.service]);
     });

@@ -1,11 +1,12 @@
-import { type Service, ServiceSpec } from "#proto/gen/types.ts";
+import { ServiceSpec } from "#proto/gen/types.ts";
 import { readFlags } from "#specs/flags/amounts.ts";
 import { splitPair } from "#specs/quantities.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { forEachName } from "#tsctl/output/each.ts";
 import { changeService } from "#tsctl/service/change.ts";
-import { type FollowOptions, followServices } from "#tsctl/service/follow.ts";
+import { type FollowOptions, followChanged } from "#tsctl/service/follow.ts";
 import { followOptions } from "#tsctl/service/options.ts";
+import { type Asked, changesBetween } from "#tsctl/service/overtaken.ts";
 import { timeoutOption } from "#tsctl/waiting.ts";
 
 /** Parses "web=3" items. Throws `invalid` naming every wrong one. */
@@ -26,15 +27,18 @@ export const serviceScale: Verb = (noun, cli) =>
     .description("Set the number of replicas of services")
     .argument("<service=replicas...>", 'service with its new number of replicas, such as "web=30"')
     .action(async (written: string[], options: FollowOptions & { detach?: true }) => {
-      const changed: Service[] = [];
+      const changed: Asked[] = [];
       const scales = new Map(parseScales(written));
       const scale = async (ref: string): Promise<void> => {
         const replicas = scales.get(ref)!;
-        changed.push(
-          await changeService(cli, ref, ({ spec }) => ({ spec: { ...ServiceSpec.fromPartial(spec ?? {}), replicas } })),
-        );
+        const { service } = await changeService(cli, ref, ({ spec }) => ({
+          spec: { ...ServiceSpec.fromPartial(spec ?? {}), replicas },
+        }));
+        // It asks for this number, also if the service had it before, and for nothing else.
+        const changes = changesBetween({ ...service.spec!, replicas: replicas + 1 }, service.spec!);
+        changed.push({ service, changes, isWhole: false });
         cli.out.write(`${ref} scaled to ${replicas}\n`);
       };
       await forEachName(cli, [...scales.keys()], scale, "service scale");
-      if (!options.detach && changed.length > 0) await followServices(cli, changed, options);
+      if (!options.detach && changed.length > 0) await followChanged(cli, changed, options);
     });

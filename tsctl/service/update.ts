@@ -12,7 +12,7 @@ import { warn } from "#tsctl/output/control-characters.ts";
 import { collect } from "#tsctl/output/list.ts";
 import { printUrls, waitForRoutes } from "#tsctl/route/urls.ts";
 import { changeService, type ServiceChange } from "#tsctl/service/change.ts";
-import { type FollowOptions, followServices } from "#tsctl/service/follow.ts";
+import { type FollowOptions, followChanged } from "#tsctl/service/follow.ts";
 import { updateOptions } from "#tsctl/service/options.ts";
 
 type UpdateFlags = Flags &
@@ -65,15 +65,16 @@ Examples:
         if (flags.rollback) return "rollback";
         return { spec: changedServiceSpec(spec ?? ServiceSpec.fromPartial({}), flags, context) };
       };
-      const service = await changeService(cli, ref, change, {
+      const asked = await changeService(cli, ref, change, {
         noResolveImage: !flags.resolveImage || flags.image === undefined,
         registryAuth: await registryAuth(cli, flags, await imagesOf(cli, ref, flags)),
       });
+      const { service } = asked;
       warnAboutMissing(cli, ref, missing);
       warn(cli, ...closedDirections(service, flags));
       cli.out.write(`${ref}\n`);
       if (flags.detach) return;
-      const outcome = await followServices(cli, [service], { ...flags, includesRuns: flags.force === true });
+      const outcome = await followChanged(cli, [asked], { ...flags, includesRuns: flags.force === true });
       if (outcome !== "stable") return;
       await waitForRoutes(cli, [service]);
       await printUrls(cli, [service], flags);

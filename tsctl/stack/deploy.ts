@@ -1,8 +1,8 @@
 import { type Command, Option } from "commander";
-import type { Service } from "#proto/gen/types.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { printUrls, waitForRoutes } from "#tsctl/route/urls.ts";
-import { followServices } from "#tsctl/service/follow.ts";
+import { followChanged } from "#tsctl/service/follow.ts";
+import { type Asked, askedBy } from "#tsctl/service/overtaken.ts";
 import { describeAction } from "#tsctl/stack/describe-action.ts";
 import { stackFileOptions } from "#tsctl/stack/read.ts";
 import { pruneOption, registryOptions, type StackRequestOptions, sendStack } from "#tsctl/stack/request.ts";
@@ -60,11 +60,13 @@ export const stackDeploy: Verb = (noun, cli) =>
       for (const action of actions) cli.out.write(describeAction(action));
       if (options.detach) return;
       const control = await cli.control();
-      const followed: Service[] = [];
+      const asked: Asked[] = [];
       // Also follow unchanged services. Stable ones take no time, and a deployment that failed before must fail again.
-      for (const { kind, action, id } of actions)
-        if (kind === "service" && action !== "remove") followed.push((await control.getService({ ref: id })).service!);
-      const outcome = await followServices(cli, followed, options);
+      for (const action of actions)
+        if (action.kind === "service" && action.action !== "remove")
+          asked.push(askedBy(action, (await control.getService({ ref: action.id })).service!));
+      const followed = asked.map(({ service }) => service);
+      const outcome = await followChanged(cli, asked, options);
       if (outcome === "stable") await waitForRoutes(cli, followed);
       const hasFailed = outcome === "failed" || (outcome === "stable" && !(await passesTests(cli, stack, tests)));
       if (outcome === "stable" && !hasFailed) await printUrls(cli, followed, options);

@@ -1,8 +1,11 @@
 // The calls of the Control API for nodes.
 import { fieldError } from "#base/errors.ts";
 import { keepSettings } from "#control-plane/api/lost-settings.ts";
+import { followSpecVersions } from "#control-plane/api/spec-versions.ts";
 import type { ReplicatedLog } from "#control-plane/log/log.ts";
 import * as ops from "#control-plane/operations/index.ts";
+import { giveUpVolumes } from "#control-plane/operations/lost-data.ts";
+import { evictionWarnings } from "#control-plane/operations/replacement-warnings.ts";
 import { checkManagerAddress, comesFrom } from "#control-plane/reports/node-report.ts";
 import { reservedBy } from "#control-plane/scheduler/candidate.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
@@ -22,23 +25,26 @@ const nodeView = (state: ReadTx, log: ReplicatedLog, node: Node): NodeView => {
   };
 };
 
-export const nodeHandlers = ({ read, writeAlone, current }: StateAccess, log: ReplicatedLog) =>
-  ({
+export const nodeHandlers = ({ state, read, writeAlone, current }: StateAccess, log: ReplicatedLog) => {
+  const presentVersion = followSpecVersions(state, "node");
+  return {
     listNodes: ({ filters }) =>
       read((tx) => ({ nodes: ops.selectNodes(tx, filters).map((node) => nodeView(tx, log, node)) })),
     getNode: ({ ref }) => read((tx) => ({ node: nodeView(tx, log, ops.resolveNode(tx, ref)) })),
     async updateNode(request, call) {
-      const updated = await writeAlone(call, (tx, ctx) => {
+      const { updated, warnings } = await writeAlone(call, (tx, ctx) => {
         const node = ops.resolveNode(tx, request.id);
         keepSettings(call, "NodeSpec", `node ${nodeName(node)}`, node.spec, request.spec);
-        return ops.updateNode(tx, ctx, request);
+        const updated = ops.updateNode(tx, ctx, { ...request, version: presentVersion(node.id, request.version) });
+        return { updated, warnings: evictionWarnings(tx, updated) };
       });
-      return { node: current("node", updated) };
+      return { node: current("node", updated), warnings };
     },
     async removeNode({ ref, force }, call) {
       const members = log.status().members.map(({ nodeId }) => nodeId);
-      await writeAlone(call, (tx, ctx) => ops.removeNode(tx, ctx, { ref, force, members }));
-      return {};
+      return writeAlone(call, (tx, ctx) => ({
+        warnings: giveUpVolumes(tx, ctx, ops.removeNode(tx, ctx, { ref, force, members })),
+      }));
     },
     async moveManager({ addr }, { peer }) {
       const { members } = log.status();
@@ -58,4 +64,5 @@ export const nodeHandlers = ({ read, writeAlone, current }: StateAccess, log: Re
       await log.addMember(member.nodeId, checked);
       return {};
     },
-  }) satisfies ControlHandlers;
+  } satisfies ControlHandlers;
+};

@@ -1,9 +1,11 @@
 // The calls of the Control API for services.
 
 import type { Clock } from "#base/clock.ts";
+import { sameData } from "#base/same-data.ts";
 import { keepSettings } from "#control-plane/api/lost-settings.ts";
 import { hasNewRoutes, hasPortOnAddress, refreshListeners } from "#control-plane/api/new-ports.ts";
 import type { ImageResolver } from "#control-plane/api/resolve-images.ts";
+import { followSpecVersions } from "#control-plane/api/spec-versions.ts";
 import type { Broker } from "#control-plane/dispatcher/broker.ts";
 import { allowMissingImages } from "#control-plane/operations/images.ts";
 import * as ops from "#control-plane/operations/index.ts";
@@ -38,6 +40,13 @@ export const serviceHandlers = (
   clock: Clock,
   resolve: ImageResolver,
 ) => {
+  const presentVersion = followSpecVersions(state, "service");
+  /** The client waits for the spec that it has written, also if another change has followed. */
+  const withVersion = (written: Service): Service => {
+    const stored = current("service", written);
+    return sameData(stored.spec, written.spec) ? stored : written;
+  };
+
   /** Looks up the images of a service that is created or updated. */
   const findServiceImages = async (
     call: RpcContext,
@@ -68,7 +77,7 @@ export const serviceHandlers = (
         { alone: hasPortOnAddress(spec) || hasNewRoutes(spec) },
       );
       warnings.push(...ops.serviceWarnings(state, written, answers));
-      return { service: current("service", written), warnings };
+      return { service: withVersion(written), warnings };
     },
     getService: ({ ref }) => read((tx) => ({ service: ops.resolveService(tx, ref) })),
     listServices: ({ filters }) =>
@@ -83,14 +92,19 @@ export const serviceHandlers = (
         const spec = ops.withRegistryAuth(tx, ctx, request.spec, auths);
         const service = ops.resolveService(tx, request.id);
         if (!request.rollback) keepSettings(call, "ServiceSpec", `service ${objectName(service)}`, service.spec, spec);
-        return ops.updateService(tx, ctx, { ...request, spec, answers });
+        return ops.updateService(tx, ctx, {
+          ...request,
+          version: presentVersion(service.id, request.version),
+          spec,
+          answers,
+        });
       };
       const stored = state.get("service", request.id)?.spec;
       const alone = request.rollback || hasPortOnAddress(request.spec) || hasNewRoutes(request.spec, stored);
       const written = await write(call, update, { alone });
       warnings.push(...lostOptionWarnings(stored, written.spec));
       warnings.push(...ops.serviceWarnings(state, written, answers));
-      return { service: current("service", written), warnings };
+      return { service: withVersion(written), warnings };
     },
     async removeService({ ref }, call) {
       const written = await write(call, (tx, ctx) => ops.removeService(tx, ctx, { ref }));

@@ -15,7 +15,7 @@ export const sharedFileHandlers = ({ read, write, writeAlone, writeInSteps, curr
     getFile: ({ secret, ref }) =>
       read((tx) => {
         const file = ops.resolveFile(tx, kindOf(secret), ref);
-        return { file: secret ? ops.withoutData(file) : file, services: ops.usersOf(tx, file.id).map(objectName) };
+        return { file: secret ? ops.withoutData(file) : file, services: ops.usersOf(tx, file).map(objectName) };
       }),
     listFiles: ({ secret, filters }) =>
       read((tx) => ({ files: ops.selectFiles(tx, kindOf(secret), filters).map(ops.withoutData) })),
@@ -30,6 +30,6 @@ export const sharedFileHandlers = ({ read, write, writeAlone, writeInSteps, curr
     async rotateFile({ secret, ref, data }, call) {
       const request = { kind: kindOf(secret), ref, data };
       const rotated = await writeInSteps(call, (tx, ctx) => ops.rotateFile(tx, ctx, request));
-      return { file: ops.withoutData(current("file", rotated.file)), services: rotated.services };
+      return { ...rotated, file: ops.withoutData(current("file", rotated.file)) };
     },
   }) satisfies ControlHandlers;

@@ -13,7 +13,9 @@ import { imageWarnings } from "#control-plane/operations/images.ts";
 import * as ops from "#control-plane/operations/index.ts";
 import { enforcementWarnings } from "#control-plane/operations/policy/enforceable.ts";
 import { policyWarnings, removalWarnings, restrictionsOf } from "#control-plane/operations/policy/warnings.ts";
+import { updateWarnings } from "#control-plane/operations/replacement-warnings.ts";
 import { lostOptionWarnings, routeWarnings } from "#control-plane/operations/routes/checks.ts";
+import { secretWarnings } from "#control-plane/operations/secret-warnings.ts";
 import { silenceWarnings } from "#control-plane/operations/silence-warnings.ts";
 import { volumeWarnings } from "#control-plane/operations/volume-warnings.ts";
 import type { Tx, WriteContext } from "#control-plane/state/types.ts";
@@ -52,6 +54,10 @@ export const stackHandlers = (
         const before = state.serviceByName(specName(spec))?.spec;
         for (const warning of lostOptionWarnings(before, stored)) warnings.add(warning);
         for (const warning of volumeWarnings(tx, stored)) warnings.add(warning);
+        for (const warning of updateWarnings(tx, tx.serviceByName(specName(spec))!)) warnings.add(warning);
+      });
+      yield* forEachInSteps(request.files, (file) => {
+        for (const warning of secretWarnings(tx, file)) warnings.add(warning);
       });
       const written = services.map((spec) => tx.serviceByName(specName(spec))!);
       for (const warning of silenceWarnings(

@@ -1,0 +1,50 @@
+// The removal of a node gives up its volumes. Their services then start without the data, which must not go unnoticed.
+
+import { naturalOrder } from "#base/text/natural-order.ts";
+import { volumesOfService, volumesOn } from "#control-plane/scheduler/volumes.ts";
+import type { Tx, WriteContext } from "#control-plane/state/types.ts";
+import type { Node, Service, Task } from "#proto/gen/types.ts";
+import { nodeName, objectName } from "#proto/model/object-names.ts";
+import { isGlobal } from "#proto/model/service.ts";
+import { byAge, hasEnded, isAssigned } from "#proto/model/task.ts";
+
+/** A message names at most this many volumes. */
+const MOST_NAMED = 20;
+
+const listed = (names: readonly string[]): string =>
+  names.slice(0, MOST_NAMED).join(", ") + (names.length > MOST_NAMED ? ` and ${names.length - MOST_NAMED} more` : "");
+
+/** Records in each service which of its volumes were on a node that has just been removed. Returns the warnings for the user. */
+export const giveUpVolumes = (tx: Tx, ctx: WriteContext, node: Node): string[] => {
+  const tasks = tx.tasksOfNode(node.id);
+  const volumes = new Set([
+    ...(node.description?.volumes ?? []),
+    ...tasks.filter((task) => !hasEnded(task)).flatMap(volumesOn),
+  ]);
+  if (volumes.size === 0) return [];
+  const elsewhere = new Set([...tx.all("node")].flatMap(({ description }) => description?.volumes ?? []));
+  const isLastOfSlot = ({ id, serviceId, slot }: Task): boolean =>
+    tx
+      .tasksOfService(serviceId)
+      .filter((other) => other.slot === slot && isAssigned(other))
+      .sort(byAge)[0]?.id === id;
+  const byService = Map.groupBy(tasks, ({ serviceId }) => serviceId);
+  const lostBy = (service: Service): string[] => {
+    const used = (byService.get(service.id) ?? []).filter((task) => volumesOn(task).length > 0 && isLastOfSlot(task));
+    const names = [...used.flatMap(volumesOn), ...volumesOfService(service).filter((name) => !elsewhere.has(name))];
+    return [...new Set(names)].filter((name) => volumes.has(name)).sort(naturalOrder);
+  };
+  const name = nodeName(node);
+  const warnings = [
+    `the cluster no longer uses these volumes, whose files stay on the disk of ${name}: ${listed([...volumes].sort(naturalOrder))}`,
+  ];
+  for (const service of [...tx.all("service")]) {
+    const lost = service.pendingDelete || isGlobal(service.spec) ? [] : lostBy(service);
+    if (lost.length === 0) continue;
+    tx.put("service", { ...service, lostData: { node: name, volumes: lost, at: ctx.now } });
+    warnings.push(
+      `${objectName(service)} starts without the data of volume ${listed(lost)}. To restore a backup: tsctl volume restore`,
+    );
+  }
+  return warnings;
+};

@@ -1,0 +1,27 @@
+// A secret that was rotated or removed reaches no new container. Configs are different: they belong to a release, and return with it.
+
+import type { ReadTx } from "#control-plane/state/types.ts";
+import type { FileReference, TaskSpec } from "#proto/gen/types.ts";
+
+type Files = Pick<ReadTx, "get" | "fileByName">;
+
+const isFormer = (tx: Files, { id }: FileReference): boolean => tx.get("file", id)?.retired !== false;
+
+/** The spec with the present versions of its secrets, as far as these exist. The same object if it has no former one. */
+export const withPresentSecrets = <Spec extends TaskSpec | undefined>(tx: Files, spec: Spec): Spec => {
+  const container = spec?.container;
+  if (!container?.secrets.some((secret) => isFormer(tx, secret))) return spec;
+  const secrets = container.secrets.map((secret) =>
+    isFormer(tx, secret) ? { ...secret, id: tx.fileByName("secret", secret.name)?.id ?? secret.id } : secret,
+  );
+  return { ...spec!, container: { ...container, secrets } };
+};
+
+/** The name of a secret that `spec` uses, that was removed, and that `current` does not use any more. */
+export const removedSecretOf = (tx: Files, spec?: TaskSpec, current?: TaskSpec): string | undefined =>
+  spec?.container?.secrets.find(
+    (secret) =>
+      isFormer(tx, secret) &&
+      tx.fileByName("secret", secret.name) === undefined &&
+      !current?.container?.secrets.some(({ id }) => id === secret.id),
+  )?.name;

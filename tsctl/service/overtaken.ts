@@ -1,0 +1,51 @@
+// A service can become stable with another spec than the one that a command has asked for.
+
+import type { SpecChange, StackAction } from "#proto/gen/control.ts";
+import type { Service, ServiceSpec } from "#proto/gen/types.ts";
+import { isListField, serviceChanges, withoutSecretVersions } from "#specs/spec-changes.ts";
+
+/** What a command has asked of a service. */
+export type Asked = {
+  /** The service as the command has left it. */
+  readonly service: Service;
+  /** What the command has changed. Later changes of other settings leave that true. */
+  readonly changes: readonly SpecChange[];
+  /** It has asked for the tasks of exactly this spec, as a deployment does. */
+  readonly isWhole: boolean;
+  /** Another change has replaced its tasks before the command could read the service. */
+  readonly wasMissed?: boolean;
+};
+
+/** A rotation of a secret undoes nothing that was asked of a service. */
+export const changesBetween = (before: ServiceSpec, after: ServiceSpec): SpecChange[] =>
+  serviceChanges((id) => id, withoutSecretVersions(before), withoutSecretVersions(after));
+
+export const askedWhole = (service: Service): Asked => ({ service, changes: [], isWhole: true });
+
+/** @param read the service, soon after the deployment */
+export const askedBy = ({ changes, specVersion }: StackAction, read: Service): Asked => ({
+  service: { ...read, specVersion: specVersion ?? read.specVersion },
+  changes,
+  isWhole: true,
+  wasMissed: specVersion !== undefined && specVersion !== read.specVersion && !read.rotated,
+});
+
+/** A later change replaces what an earlier one has set, or brings back what it has removed. */
+const undoes = (later: SpecChange, { field, before, after }: SpecChange): boolean => {
+  if (later.field !== field) return false;
+  if (!isListField(field)) return true;
+  if (later.before !== "") return [before, after].includes(later.before);
+  return after === "" && later.after.split("=", 1)[0] === before.split("=", 1)[0];
+};
+
+/** The settings in which the service no longer is as asked. */
+export const overtakenIn = ({ service, changes, isWhole, wasMissed }: Asked, now: Service): string[] => {
+  if (wasMissed) return ["its tasks"];
+  const later = changesBetween(service.spec!, now.spec!);
+  const hasOtherTasks = isWhole && now.specVersion !== service.specVersion;
+  const fields = later
+    .filter((one) => hasOtherTasks || changes.some((own) => undoes(one, own)))
+    .map(({ field }) => field);
+  if ((now.spec!.task?.forceUpdate ?? 0) < (service.spec!.task?.forceUpdate ?? 0)) fields.push("--force");
+  return [...new Set(fields)];
+};
