@@ -1,8 +1,8 @@
 // Secrets and configs. Their data never changes: a new version is a new object with the same name, and services refer to
 // a version by its id. So a changed file is rolled out like any other change of a service.
 
-import { createHash } from "node:crypto";
 import { fieldError, throwIfInvalid } from "#base/errors.ts";
+import { sha256 } from "#base/node/sha256.ts";
 import { sameData } from "#base/same-data.ts";
 import { isSameName } from "#base/text/same-name.ts";
 import { checkVersion } from "#control-plane/operations/references.ts";
@@ -68,19 +68,17 @@ export const usersOf = (tx: ReadTx, file: SharedFile): Service[] =>
       !pendingDelete && (usedIds(spec).includes(file.id) || referencesTo(spec, file).length > 0),
   );
 
-const digestOf = (data: Buffer): Buffer => createHash("sha256").update(data).digest();
-
 /** How many rotated values a secret remembers. */
 const MOST_DIGESTS = 16;
 
 /** Whether a rotation has replaced this value of a secret. The files of its stack may still have it. */
 export const wasRotated = ({ spec, rotatedDigests }: SharedFile, data: Buffer): boolean =>
-  !spec!.data.equals(data) && rotatedDigests.some((digest) => digest.equals(digestOf(data)));
+  !spec!.data.equals(data) && rotatedDigests.some((digest) => digest.equals(sha256(data)));
 
 /** Publishes new data of a file. A deployment of its stack does not bring the former value of a secret back. */
 export const rotateData = (tx: Tx, ctx: WriteContext, old: SharedFile, data: Buffer): SharedFile => {
   const isDeployed = old.spec!.secret && stackOf(old) !== "";
-  const rotatedDigests = isDeployed ? [...old.rotatedDigests, digestOf(old.spec!.data)].slice(-MOST_DIGESTS) : [];
+  const rotatedDigests = isDeployed ? [...old.rotatedDigests, sha256(old.spec!.data)].slice(-MOST_DIGESTS) : [];
   return replaceFile(tx, ctx, { ...old, rotatedDigests }, { ...old.spec!, data });
 };
 
