@@ -1,0 +1,51 @@
+import { expect } from "chai";
+import { finish } from "#base/steps.ts";
+import * as ops from "#control-plane/operations/index.ts";
+import { operatedCluster } from "#control-plane/operations/testing/operated-cluster.ts";
+import { RestartCondition, ServiceMode, TaskState } from "#proto/gen/types.ts";
+
+const HOUR = 3_600_000;
+
+describe("tasks that run again", () => {
+  it("of a schedule wait for their database, and their run does not end meanwhile", () => {
+    const c = operatedCluster(1);
+    c.cluster.fate = ({ serviceName }) => (serviceName === "backup" ? "complete" : "run");
+    c.create("db");
+    c.create("backup", {
+      serviceMode: ServiceMode.REPLICATED_JOB,
+      schedule: { cron: "0 * * * *" },
+      dependsOn: [{ service: "db" }],
+    });
+    c.settle(HOUR);
+    expect(c.tasks("backup")).to.have.length(1);
+    const stuck = {
+      task: { container: { env: { version: "2" } }, placement: { constraints: ["node.hostname==none"] } },
+    };
+    c.update("db", { replicas: 0 });
+    c.settle(0);
+    c.update("db", stuck);
+    c.settle(HOUR);
+    expect([c.tasks("backup").length, c.service("backup").waitsFor]).to.deep.equal([1, "db to run"]);
+    c.update("db", {});
+    c.settle();
+    expect(c.tasks("backup").map(({ status }) => status.state)).to.deep.equal(Array(2).fill(TaskState.TASK_COMPLETE));
+  });
+
+  it("after a failure are the action `resume` of the same deployment", () => {
+    const c = operatedCluster(1);
+    const services = [c.specOf("migrate", { task: { restart: { condition: RestartCondition.RESTART_NONE } } })];
+    const deploy = (fate) => {
+      c.cluster.fate = () => fate;
+      const [{ action }] = c.run((tx) =>
+        finish(ops.deployStack(tx, c.ctx, { name: "s", networks: [], services, prune: false })),
+      );
+      c.settle();
+      return `${action} ${c.tasks("migrate").map(({ status }) => status.state)}`;
+    };
+    expect(["fail", "complete", "fail"].map(deploy)).to.deep.equal([
+      `create ${TaskState.TASK_FAILED}`,
+      `resume ${TaskState.TASK_COMPLETE}`,
+      `unchanged ${TaskState.TASK_COMPLETE}`,
+    ]);
+  });
+});
