@@ -26,9 +26,14 @@ const pairs = mapping("");
 
 const fieldOf = (setting: Setting): string => setting.stack ?? setting.service ?? setting.title;
 
-/** Whether a change of this field is about one item of a list. */
-export const isListField = (field: string): boolean =>
-  DESCRIBED.find((setting) => fieldOf(setting) === field)?.type.shape !== "scalar";
+const keyIn = (key: string | undefined, text: string): string => (key === pairs.key ? text.split("=", 1)[0]! : text);
+
+/** What the texts of a change are about: the key of a mapping, the item of another list, or "" for a single value. */
+export const subjectsOf = ({ field, before, after }: SpecChange): string[] => {
+  const type = DESCRIBED.find((setting) => fieldOf(setting) === field)?.type;
+  if (type !== undefined && type.shape !== "list") return [""];
+  return [before, after].filter((text) => text !== "").map((text) => keyIn(type?.key, text));
+};
 
 /** The spec, in which secrets have only their names. */
 export const withoutSecretVersions = (spec: ServiceSpec): ServiceSpec => {
@@ -60,7 +65,7 @@ const listChanges = <Item>(
       (othersByText.get(render(item)) ?? []).some((other) => sameData(item, other));
     return moved.filter((item) => !isCommon(item)).map(render);
   };
-  const keyOf = (text: string): string => (key === pairs.key ? text.split("=", 1)[0]! : text);
+  const keyOf = (text: string): string => keyIn(key, text);
   const removed = new Map(onlyIn(before, after).map((text) => [keyOf(text), text]));
   const changes = onlyIn(after, before).map((text) => {
     const old = removed.get(keyOf(text)) ?? "";

@@ -7,6 +7,7 @@ import { sameData } from "#base/same-data.ts";
 import { isSameName } from "#base/text/same-name.ts";
 import { checkVersion } from "#control-plane/operations/references.ts";
 import { isUpdating } from "#control-plane/orchestrator/update.ts";
+import { withPresentSecrets } from "#control-plane/scheduler/present-secrets.ts";
 import { kindOfFile } from "#control-plane/state/keys.ts";
 import type { FileKind, ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import {
@@ -193,7 +194,9 @@ export const deleteRetiredFiles = (tx: Tx): void => {
     for (const id of [...usedIds(spec), ...usedIds(previousSpec)]) used.add(id);
   const unused = retired.filter(({ id }) => !used.has(id));
   if (unused.length === 0) return;
-  const tasks = [...tx.all("service")].filter(isUpdating).flatMap(({ id }) => tx.tasksOfService(id));
+  const mayLag = (service: Service): boolean =>
+    isUpdating(service) || withPresentSecrets(tx, service.spec?.task) !== service.spec?.task;
+  const tasks = [...tx.all("service")].filter(mayLag).flatMap(({ id }) => tx.tasksOfService(id));
   const has = (task: Task, id: string): boolean =>
     isLive(task) && (task.spec?.container?.secrets.some((secret) => secret.id === id) ?? false);
   for (const { id } of unused) if (!tasks.some((task) => has(task, id))) tx.delete("file", id);

@@ -12,6 +12,7 @@ import * as ops from "./index.ts";
 import { giveUpVolumes } from "./lost-data.ts";
 import { evictionWarnings, updateWarnings } from "./replacement-warnings.ts";
 import { operatedCluster } from "./testing/operated-cluster.ts";
+import { volumeWarnings } from "./volume-warnings.ts";
 
 const mount = (source, readOnly = false) => ({ type: "volume", source, target: `/${source}`, readOnly });
 const on = (node) => ({ constraints: node ? [`node.hostname==${node}`] : [] });
@@ -65,20 +66,109 @@ describe("the check before a task is replaced", () => {
     expect([ids("db"), status("db").state]).to.deep.equal([before, UpdateState.UPDATE_ROLLBACK_COMPLETED]);
   });
 
-  it("keeps a database whose node is paused, and continues when the update is repeated", () => {
+  it("keeps a database while its node is paused, and then goes on", () => {
     c.create("db", using([mount("data")], "n2"));
     c.settle();
     const before = ids("db");
     setAvailability("n2", NodeAvailability.PAUSE);
-    c.update("db", using([mount("data")]));
-    const next = { task: { container: { mounts: [mount("data")], env: { version: "2" } } } };
-    c.update("db", next);
+    c.update("db", { task: { container: { mounts: [mount("data")], env: { version: "2" } } } });
     c.settle();
-    expect([ids("db"), status("db").state]).to.deep.equal([before, UpdateState.UPDATE_PAUSED]);
+    expect(ids("db")).to.deep.equal(before);
+    expect(status("db").message).to.include("n2 not available");
     setAvailability("n2", NodeAvailability.ACTIVE);
-    c.update("db", next);
     c.settle();
     expect([nodesOf("db"), status("db").state]).to.deep.equal([["n2"], UpdateState.UPDATE_COMPLETED]);
+  });
+
+  for (const order of [UpdateOrder.STOP_FIRST, UpdateOrder.START_FIRST])
+    it(`updates a global service beside a paused node, with order ${order}`, () => {
+      const update = { order, parallelism: 1, failureAction: FailureAction.FAILURE_ROLLBACK };
+      const settings = (text) => ({ serviceMode: ServiceMode.GLOBAL, replicas: 0, update, task: version(text) });
+      c.create("a", settings("1"));
+      c.settle();
+      setAvailability("n1", NodeAvailability.PAUSE);
+      c.update("a", settings("2"));
+      c.settle();
+      expect(c.running("a").map(({ nodeId, specVersion }) => `${nodeId} ${specVersion}`)).to.have.members([
+        "n1 1",
+        "n2 2",
+        "n3 2",
+      ]);
+      expect(status("a").state).to.equal(UpdateState.UPDATE_UPDATING);
+    });
+
+  it("warns before a constraint stops all tasks of a global service", () => {
+    const settings = (node) => ({ serviceMode: ServiceMode.GLOBAL, replicas: 0, task: { placement: on(node) } });
+    c.create("a", settings(""));
+    c.settle();
+    expect(updateWarnings(c.state, c.update("a", settings("n1")))).to.deep.equal([]);
+    expect(updateWarnings(c.state, c.update("a", settings("typo"))).join()).to.include("all its tasks are stopped");
+  });
+
+  it("repairs a replica that is down although another one can't be replaced", () => {
+    const settings = (text, constraints = []) => ({
+      replicas: 2,
+      task: { container: { mounts: [mount("data")], env: { version: text } }, placement: { constraints } },
+    });
+    c.create("db", settings("1"));
+    c.settle();
+    for (const id of nodesOf("db")) report(id, ["data"]);
+    c.update("db", settings("bad"));
+    c.settle();
+    c.update("db", settings("2", [`node.hostname!=${nodesOf("db")[0]}`]));
+    c.settle();
+    expect(c.running("db").map(({ spec }) => spec.container.env.version)).to.have.members(["1", "2"]);
+    expect(status("db").state).to.equal(UpdateState.UPDATE_PAUSED);
+  });
+
+  it("gives the same room to no two services", () => {
+    for (const name of ["a", "b"]) c.create(name, { task: cpus(2, "n1") });
+    c.settle();
+    for (const name of ["a", "b"]) c.update(name, { task: cpus(5, "n1") });
+    c.settle();
+    expect(["a", "b"].flatMap(nodesOf)).to.deep.equal(["n1", "n1"]);
+    expect([status("a").state, status("b").state]).to.have.members([
+      UpdateState.UPDATE_COMPLETED,
+      UpdateState.UPDATE_PAUSED,
+    ]);
+  });
+
+  it("waits while another service shrinks slowly", () => {
+    const shrinking = (count) => ({
+      replicas: 3,
+      update: { parallelism: 1, delayMs: 10_000 },
+      task: cpus(count, "n1"),
+    });
+    c.create("a", { task: cpus(1, "n1") });
+    c.create("b", shrinking(2));
+    c.settle();
+    c.update("a", { task: cpus(5, "n1") });
+    c.update("b", shrinking(1));
+    c.settle();
+    expect(status("a").state).to.equal(UpdateState.UPDATE_COMPLETED);
+  });
+
+  it("lets two services exchange what each of them has completely", () => {
+    const reserving = (nanoCpus, memoryBytes) => ({
+      task: { reservations: { nanoCpus, memoryBytes }, placement: on("n1") },
+    });
+    c.create("a", reserving(8e9, 0));
+    c.create("b", reserving(0, 16e9));
+    c.settle();
+    c.update("a", reserving(0, 16e9));
+    c.update("b", reserving(8e9, 0));
+    c.settle();
+    expect([status("a").state, status("b").state]).to.deep.equal(Array(2).fill(UpdateState.UPDATE_COMPLETED));
+  });
+
+  it("keeps both services if each needs the room of the other, and not both fit", () => {
+    for (const name of ["a", "b"]) c.create(name, { task: cpus(3, "n1") });
+    c.settle();
+    const before = ["a", "b"].flatMap(ids);
+    for (const name of ["a", "b"]) c.update(name, { task: cpus(6, "n1") });
+    c.settle();
+    expect(["a", "b"].flatMap(ids)).to.deep.equal(before);
+    expect([status("a").state, status("b").state]).to.deep.equal(Array(2).fill(UpdateState.UPDATE_PAUSED));
   });
 
   it("updates a global service on all nodes but the full one, whose task stays", () => {
@@ -207,6 +297,27 @@ describe("tasks with several volumes", () => {
     expect(nodesOf("web")).to.deep.equal(["n2", "n2", "n2"]);
   });
 
+  it("keep their own data apart, with a warning, if they also read the volume of another service", () => {
+    c.create("certbot", using([mount("certs")], "n3"));
+    c.settle();
+    const { spec } = c.create("db", using([mount("data"), mount("certs", true)], "", { replicas: 3 }));
+    c.settle();
+    expect(nodesOf("db")).to.deep.equal(["n1", "n2", "n3"]);
+    expect(volumeWarnings(c.state, spec).join()).to.include(
+      "volume certs has files only where another service writes it",
+    );
+  });
+
+  it("don't follow another reader", () => {
+    for (const id of ["n1", "n2"]) report(id, ["data"]);
+    c.create("web", using([mount("data", true)], "n1"));
+    c.create("other", using([mount("data", true)], "n2"));
+    c.settle();
+    c.update("web", { task: { container: { mounts: [mount("data", true)], env: { version: "2" } } } });
+    c.settle();
+    expect(nodesOf("web")).to.deep.equal(["n1"]);
+  });
+
   it("follow the writer to a copy of the volume, if they only read", () => {
     report("n1", ["data"]);
     c.create("backup", using([mount("data", true)]));
@@ -286,6 +397,18 @@ describe("the deadline of an update", () => {
       state: UpdateState.UPDATE_PAUSED,
       message: "no progress for 30s, because it waits for migrate to complete",
     });
+  });
+
+  it("keeps the progress of a task that has ended since", () => {
+    c = operatedCluster(2);
+    const settings = { replicas: 2, update: update({ delayMs: 120_000 }) };
+    c.create("a", settings);
+    c.settle(200_000);
+    c.update("a", { ...settings, task: version("2") });
+    c.settle();
+    setAvailability(c.running("a").find(({ specVersion }) => specVersion === 2).nodeId, NodeAvailability.DRAIN);
+    c.settle(1_000);
+    expect(status("a").state).to.equal(UpdateState.UPDATE_UPDATING);
   });
 
   it("does not end an update that takes longer, but proceeds", () => {

@@ -4,7 +4,7 @@ import type { CodedText } from "#base/coded-text.ts";
 import { fieldError } from "#base/errors.ts";
 import { sameData } from "#base/same-data.ts";
 import { previousOnPresentNetworks } from "#control-plane/orchestrator/present-networks.ts";
-import { removedSecretOf, withPresentSecrets } from "#control-plane/orchestrator/present-secrets.ts";
+import { removedSecretOf, withPresentSecrets } from "#control-plane/scheduler/present-secrets.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { type Service, type ServiceSpec, UpdateState, UpdateStatus } from "#proto/gen/types.ts";
 import { coded } from "#proto/model/reasons.ts";

@@ -174,6 +174,36 @@ describe("a secret that was rotated or removed", () => {
       expect(seen()).to.deep.equal(["2 two"]);
     });
 
+    it("reaches no task outside of the file that has waited for a node or for its restart", () => {
+      deploy("one");
+      const { task } = release("1", ["s_key"]);
+      c.create("late", { task: { ...task, placement: { constraints: ["node.labels.a==b"] } } });
+      c.create("other", { task: { ...task, restart: { delayMs: 30_000 } } });
+      c.settle();
+      crash(c.running("other")[0]);
+      c.settle(1_000);
+      deploy("two");
+      c.changeNode("n1", (node) => ({
+        ...node,
+        spec: { ...node.spec, annotations: { name: "", labels: { a: "b" } } },
+      }));
+      c.settle();
+      expect([...seen("late"), ...seen("other")]).to.deep.equal(["1 two", "1 two"]);
+      deploy("three");
+      c.settle();
+      deploy("three", "2");
+      c.settle();
+      deploy("three", "3");
+      c.settle();
+      c.run(deleteRetiredFiles);
+      const { id, meta, spec } = c.service("other");
+      c.run((tx) =>
+        ops.updateService(tx, c.ctx, { id, version: meta.version, spec: { ...spec, replicas: 2 }, rollback: false }),
+      );
+      c.settle();
+      expect(seen("other")).to.deep.equal(["1 three", "1 two"]);
+    });
+
     it("is named for services outside of the file, whose next tasks get the new version", () => {
       deploy("one");
       c.create("other", release("1", ["s_key"]));

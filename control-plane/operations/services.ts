@@ -9,9 +9,9 @@ import { withFullPeers } from "#control-plane/operations/policy/peers.ts";
 import { policyWarnings } from "#control-plane/operations/policy/warnings.ts";
 import { checkVersion } from "#control-plane/operations/references.ts";
 import { rescheduled } from "#control-plane/orchestrator/job-runs.ts";
-import { withPresentSecrets } from "#control-plane/orchestrator/present-secrets.ts";
 import { withSharedCertificates } from "#control-plane/orchestrator/route-conflicts.ts";
 import { slotsOf } from "#control-plane/orchestrator/slot.ts";
+import { withPresentSecrets } from "#control-plane/scheduler/present-secrets.ts";
 import { checkServiceUsers } from "#control-plane/scheduler/user-namespaces.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import { contains, familyOf } from "#net/model/cidr.ts";
@@ -263,11 +263,10 @@ const storedSpec = (
     secrets: resolveReferences(tx, "secret", container.secrets),
     configs: resolveReferences(tx, "config", container.configs),
   };
-  const resolved = {
-    ...spec,
-    routes,
-    task: withPresentSecrets(tx, { ...task, networks, container: { ...container, ...files } }),
-  };
+  const named = { ...task, networks, container: { ...container, ...files } };
+  // Scaling replaces no tasks.
+  const isScaled = before !== undefined && spec.replicas !== before.spec?.replicas;
+  const resolved = { ...spec, routes, task: isScaled ? named : withPresentSecrets(tx, named) };
   const stored = withHostBinding(tx, resolved, before?.spec);
   checkOnNetworks(tx, stored);
   checkRoutable(tx, stored);

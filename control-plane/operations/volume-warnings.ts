@@ -1,10 +1,10 @@
-// Warns about a service whose tasks will write to the same volume. That may be intended, so it is accepted.
+// Warns about a service whose tasks will write to the same volume, or read an empty one. That may be intended, so it is accepted.
 
 import type { ReadTx } from "#control-plane/state/types.ts";
-import { ServiceMode, type ServiceSpec, UpdateOrder } from "#proto/gen/types.ts";
+import { type Mount, ServiceMode, type ServiceSpec, UpdateOrder } from "#proto/gen/types.ts";
 import { isDrained, isLost } from "#proto/model/node.ts";
 import { specName } from "#proto/model/object-names.ts";
-import { writtenVolumes } from "#proto/model/task.ts";
+import { isLocalVolume, writtenVolumes } from "#proto/model/task.ts";
 import { matchesPlacement } from "#specs/constraint.ts";
 
 const tooManyReplicas = (tx: ReadTx, spec: ServiceSpec): string[] => {
@@ -31,7 +31,23 @@ const startsFirst = (spec: ServiceSpec): string[] => {
   ];
 };
 
+/** Replicas that have data of their own don't all run where another service writes a volume. */
+const readsElsewhere = (tx: ReadTx, spec: ServiceSpec): string[] => {
+  if (spec.replicas < 2 || writtenVolumes(spec.task).length === 0) return [];
+  const read = spec.task!.container!.mounts.filter((mount) => isLocalVolume(mount) && mount.readOnly);
+  const isWritten = ({ source }: Mount): boolean =>
+    [...tx.all("service")].some((other) => writtenVolumes(other.spec?.task).includes(source));
+  return read
+    .filter(isWritten)
+    .map(
+      ({ source }) =>
+        `the replicas of ${specName(spec)} run on several nodes, but volume ${source} has files only where another service writes it. ` +
+        "Use a secret, a config, or a volume on NFS",
+    );
+};
+
 export const volumeWarnings = (tx: ReadTx, spec: ServiceSpec): string[] => [
   ...tooManyReplicas(tx, spec),
   ...startsFirst(spec),
+  ...readsElsewhere(tx, spec),
 ];

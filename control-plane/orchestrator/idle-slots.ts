@@ -16,12 +16,13 @@ import type { IdleKind, OmittedSlots, Pass } from "./pass.ts";
 import { isOccupied, isOutdated, type Slot, slotsOf } from "./slot.ts";
 import { leavesNode } from "./takeover.ts";
 import { isPastTrial, isUpdating, updateConfigOf } from "./update.ts";
+import { isTied } from "./update-step.ts";
 
 /** All that decisions about a slot depend on, except for its tasks, their nodes and the time. */
 const settingsOf = (tx: Tx, service: Service): unknown => ({
   spec: { ...service.spec, replicas: 0, annotations: undefined },
   version: service.specVersion,
-  update: isUpdating(service) ? { ...service.updateStatus, message: "" } : undefined,
+  update: isUpdating(service) ? { ...service.updateStatus, message: "", progressAt: 0 } : undefined,
   updateConfig: updateConfigOf(service),
   history: tx.cluster()?.spec?.taskHistory,
   ingress: tx.ingressNetwork()?.id,
@@ -35,6 +36,7 @@ const kindOf = (pass: Pass, slot: Slot, isUpToDate: boolean): IdleKind | undefin
   if (isAssigned(task) && (isGivenUp(tx, task) || leavesNode(pass, task))) return undefined;
   if (isSilent(tx.get("node", task.nodeId))) return undefined;
   if (slot.tasks.some((each) => isLeaving(each) || imageWaits?.has(each.id))) return undefined;
+  if (isTied(task) && isOutdated(slot)) return undefined;
   if (isRunning(task) && isPastTrial(pass, slot)) return isOutdated(slot) ? "outdated" : "current";
   return isUpToDate && slot.tasks.length === 1 && task.moveTo === "" ? "new" : undefined;
 };

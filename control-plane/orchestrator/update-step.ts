@@ -1,8 +1,8 @@
 // One step of an update: which outdated slots get their new tasks now.
 
 import { createRoom, type Obstacle } from "#control-plane/scheduler/replacement.ts";
+import { hasVolumes } from "#control-plane/scheduler/volumes.ts";
 import { type Task, TaskState, type UpdateConfig, UpdateOrder } from "#proto/gen/types.ts";
-import { isGlobal } from "#proto/model/service.ts";
 import { isAssigned, isLive, isRunning } from "#proto/model/task.ts";
 import { isHeld } from "./needs-patience.ts";
 import type { ImageWait, Pass } from "./pass.ts";
@@ -56,30 +56,34 @@ export const nextStep = (
   const free = Math.max(0, Math.min(batch - busy, Math.max(batch, proven) - onTrial));
   const up = outdated.filter((slot) => hasRunning(slot) && imageWaitOf(pass, slot)?.error === undefined);
   const room = createRoom(tx);
-  for (const task of slots.flatMap(({ live }) => live))
-    if (task.replacesRunning && !isAssigned(task)) room.take(service, task);
   const next: Slot[] = [];
-  let obstacle: Obstacle | undefined;
-  // A version that can run nowhere must not reach the slots that are down either.
-  const most = Math.max(free, Math.min(down.length, 1));
+  const obstacles: Obstacle[] = [];
+  const most = Math.min(Math.max(free, Math.min(down.length, 1)), MOST_CHECKED);
   for (const slot of up) {
-    if (next.length >= most || next.length >= MOST_CHECKED) break;
-    const kept = keptIn(pass, config, slot);
-    const found = room.take(service, slot.live.find(isRunning)!, { keepsOld: kept !== undefined });
-    // Beside a task that is kept, the new one can wait.
-    if (found === undefined || (kept !== undefined && found.kind !== "lasting")) next.push(slot);
-    else obstacle ??= found;
-    // Replicas have the same nodes to choose from, and are updated in order.
-    if (obstacle !== undefined && !isGlobal(service.spec)) break;
+    if (next.length >= most || obstacles.length >= MOST_CHECKED) break;
+    const old = slot.live.find(isRunning)!;
+    const keepsOld = keptIn(pass, config, slot) !== undefined;
+    const found = room.take(service, old, { keepsOld });
+    // Beside a task that is kept, the new one can wait, unless it would hold up those of other nodes.
+    if (found === undefined || (keepsOld && found.kind !== "lasting" && old.fixedNodeId === "")) next.push(slot);
+    else obstacles.push(found);
+    if (obstacles.length > 0 && !isTied(old)) break;
   }
-  const step = { next: [...down, ...next.slice(0, free)], obstacle, isStuck: false };
+  const obstacle = obstacles.find(({ kind }) => kind !== "passing") ?? obstacles[0];
+  // While old tasks serve, a version must not reach those slots that are down and for which it can have no node.
+  const canRun = (slot: Slot): boolean => room.take(service, slot.live[0] ?? slot.tasks[0]!)?.kind !== "lasting";
+  const restored = obstacle?.kind === "lasting" ? down.slice(0, MOST_CHECKED).filter(canRun) : down;
+  const step = { next: [...restored, ...next.slice(0, free)], obstacle, isStuck: false };
   if (obstacle === undefined) return step;
   pass.awaitRoom();
-  if (obstacle.kind === "passing" || next.length > 0 || busy > 0) return step;
+  if (obstacle.kind === "passing" || next.length + restored.length + busy > 0) return step;
   if (obstacle.kind === "lasting" || startedAt + ROOM_MS <= ctx.now) return { ...step, isStuck: true };
   pass.wake(startedAt + ROOM_MS);
   return step;
 };
+
+/** Its replacement has other nodes to choose from than those of other slots, so an obstacle says nothing about these. */
+export const isTied = (task: Task): boolean => task.fixedNodeId !== "" || hasVolumes(task);
 
 /** The old task that runs until the new one does. */
 const keptIn = ({ tx }: Pass, { order }: UpdateConfig, slot: Slot): Task | undefined =>

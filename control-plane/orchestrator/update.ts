@@ -2,6 +2,7 @@
 // and service.update_status, so a new leader continues where the old one stopped. It uses the leader's times from the
 // log, so a wrong clock on a node can't delay an update.
 
+import { removedSecretOf, withPresentSecrets } from "#control-plane/scheduler/present-secrets.ts";
 import {
   FailureAction,
   RestartCondition,
@@ -20,7 +21,6 @@ import { formatDuration } from "#specs/quantities.ts";
 import { isHeld, isHeldReplica } from "./needs-patience.ts";
 import type { Pass } from "./pass.ts";
 import { previousOnPresentNetworks } from "./present-networks.ts";
-import { removedSecretOf, withPresentSecrets } from "./present-secrets.ts";
 import { endedByItself } from "./restart.ts";
 import { routeConflicts, withSharedCertificates } from "./route-conflicts.ts";
 import { byNumber, isCurrent, isOccupied, isOutdated, type Slot, sameSpec, settledSince } from "./slot.ts";
@@ -36,12 +36,10 @@ export const updateConfigOf = ({ spec, updateStatus }: Service): UpdateConfig =>
 
 /** No delay or monitor time is running for the slot, and it does not count as a failure of an update. */
 export const isPastTrial = ({ service, ctx }: Pass, slot: Slot): boolean => {
-  const { delayMs, monitorMs, deadlineMs = 0 } = updateConfigOf(service);
+  const { delayMs, monitorMs } = updateConfigOf(service);
   // Moves have the delay of updates, also after a rollback.
   const trialMs = Math.max(delayMs, monitorMs, service.spec?.update?.delayMs ?? 0);
-  // The deadline counts from the end of the last trial.
-  const seenMs = trialMs + (isUpdating(service) && !isOutdated(slot) ? deadlineMs : 0);
-  if (slot.live.some((task) => changedAt(task) + seenMs > ctx.now)) return false;
+  if (slot.live.some((task) => changedAt(task) + trialMs > ctx.now)) return false;
   const startedAt = isUpdating(service) ? service.updateStatus!.startedAt : ctx.now;
   return !slot.current.some((task) => hasFailed(task, startedAt));
 };
@@ -97,11 +95,15 @@ export const update = (pass: Pass): void => {
 const failsAtDeadline = (pass: Pass, service: Service, slots: readonly Slot[]): boolean => {
   const { deadlineMs, delayMs, monitorMs } = updateConfigOf(service);
   if (!deadlineMs) return false;
-  const { startedAt, state, message } = service.updateStatus!;
+  const { startedAt, state, message, progressAt: known = 0 } = service.updateStatus!;
   const good = slots.filter(({ current }) => !current.some((task) => hasFailed(task, startedAt)));
-  const lastRun = good.reduce((last, slot) => Math.max(last, settledSince(slot) ?? 0), 0);
-  const at = Math.max(startedAt, lastRun + Math.max(delayMs, monitorMs)) + deadlineMs;
+  const arrivedAt = (slot: Slot): number =>
+    settledSince(slot) === 0 ? Math.max(...slot.current.map(changedAt)) : (settledSince(slot) ?? 0);
+  const progressAt = good.reduce((last, slot) => Math.max(last, arrivedAt(slot)), known);
+  const at = (progressAt >= startedAt ? progressAt + Math.max(delayMs, monitorMs) : startedAt) + deadlineMs;
   if (at > pass.ctx.now) {
+    if (progressAt > known)
+      pass.tx.put("service", { ...service, updateStatus: { ...service.updateStatus!, progressAt } });
     pass.wake(at);
     return false;
   }

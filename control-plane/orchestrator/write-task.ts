@@ -1,6 +1,7 @@
 // The orchestrator creates tasks and changes their desired state only here. A desired state never decreases, except that of
 // a revocable task.
 
+import { removedSecretOf, withPresentSecrets } from "#control-plane/scheduler/present-secrets.ts";
 import { getsUserNamespace } from "#control-plane/scheduler/user-namespaces.ts";
 import type { Tx, WriteContext } from "#control-plane/state/types.ts";
 import { type Service, Task, TaskState, TaskStatus } from "#proto/gen/types.ts";
@@ -8,7 +9,6 @@ import { STACK_LABEL, specName } from "#proto/model/object-names.ts";
 import { isJob } from "#proto/model/service.ts";
 import { isAssigned, observed } from "#proto/model/task.ts";
 import { withoutLiveSettings } from "#specs/policy/live-settings.ts";
-import { removedSecretOf, withPresentSecrets } from "./present-secrets.ts";
 
 /** The task starts at `startAfter` (ms) at the earliest. With `ahead` the agent prepares its container before that. */
 type StartDelay = { readonly startAfter: number; readonly ahead: boolean };

@@ -4,8 +4,9 @@
 import { isOnMesh } from "#control-plane/state/keys.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { type Node, NodeAvailability, type Service, type Task, type TaskSpec } from "#proto/gen/types.ts";
-import { isLost, isSilent } from "#proto/model/node.ts";
+import { isDrained, isGone, isLost } from "#proto/model/node.ts";
 import { objectName } from "#proto/model/object-names.ts";
+import { isInProgress } from "#proto/model/service.ts";
 import { isLeaving, isLive } from "#proto/model/task.ts";
 import { matchesPlacement, platformsText } from "#specs/constraint.ts";
 import { hostPorts } from "#specs/network/ports.ts";
@@ -19,7 +20,7 @@ import { hasVolumes } from "./volumes.ts";
 
 /**
  * From the mildest to the worst:
- *   passing  ends by itself: a node reconnects, its agent recovers, or a task there is stopping
+ *   passing  ends by itself: a node reconnects, recovers or is paused, or a task there is about to be stopped
  *   room     other tasks have the resources or ports
  *   lasting  the settings of the service or of the nodes must change
  */
@@ -46,7 +47,8 @@ const isActive = ({ spec }: Node): boolean => (spec?.availability ?? 0) <= NodeA
 
 /** Whether this filter of the scheduler will accept the node without anybody's help. `home`: the node of the old task. */
 const passes = (filter: string, node: Node, { networks }: Wanted, home: string): boolean => {
-  if (filter === "available") return isActive(node) && (!isLost(node) || (isSilent(node) && node.id === home));
+  if (filter === "available")
+    return node.id === home ? !isDrained(node) && !isGone(node) : isActive(node) && !isLost(node);
   return filter === "healthy" || (filter === "encryption" && !networks.some((network) => lacksNetwork(node, network)));
 };
 
@@ -66,53 +68,105 @@ const commonReason = (all: readonly Node[], wanted: Wanted): string | undefined 
   return lacksImages ? `no suitable node has the image ${missingImages.join(", ")}` : undefined;
 };
 
-export const createRoom = (tx: ReadTx): Room => {
-  /** The ids of the old tasks whose replacements have a node, and these replacements by node. */
-  const released = new Set<string>();
-  const planned = new Map<string, Task[]>();
+/** The ids of the old tasks whose replacements have a node, and these replacements by node. */
+type Plan = { readonly released: Set<string>; readonly planned: Map<string, readonly Task[]> };
+
+const competes = ({ reservations }: TaskSpec, ports: readonly unknown[]): boolean =>
+  ports.length + (reservations ? reservations.nanoCpus + reservations.memoryBytes + reservations.generic.length : 0) >
+  0;
+
+/** The service of a live task that an update is about to replace. */
+const updaterOf = (tx: ReadTx, task: Task): Service | undefined => {
+  const service = isLive(task) ? tx.get("service", task.serviceId) : undefined;
+  const isUpdated = service?.updateStatus !== undefined && isInProgress(service.updateStatus.state);
+  return isUpdated && task.specVersion !== service.specVersion ? service : undefined;
+};
+
+/** @param trial what another room assumes, in order to try an exchange */
+export const createRoom = (tx: ReadTx, trial?: Plan): Room => {
+  const { released, planned } = trial ?? { released: new Set<string>(), planned: new Map<string, readonly Task[]>() };
   const requirements = new Map<TaskSpec, Wanted>();
+  /** By id, for nodes other than that of the old task. */
+  const candidates = new Map<string, Candidate>();
   const inMesh = (...port: Parameters<ReadTx["serviceByPort"]>): boolean => tx.serviceByPort(...port) !== undefined;
+  let hasEarlier = trial !== undefined;
+
+  /** Updates have stopped tasks already whose replacements have no node yet. */
+  const planEarlier = (): void => {
+    hasEarlier = true;
+    for (const task of [...tx.unplacedTasks()]) {
+      const service = task.replacesRunning && isLive(task) ? tx.get("service", task.serviceId) : undefined;
+      if (service !== undefined) take(service, task, { keepsSpec: true });
+    }
+  };
 
   const take: Room["take"] = (service, old, { keepsOld = false, keepsSpec = false, to = old.fixedNodeId } = {}) => {
     const spec = (keepsSpec ? old.spec : service.spec?.task)!;
     const ports = hostPorts(service.spec?.ports ?? []);
+    if (!hasEarlier && (competes(spec, ports) || spec.placement?.maxReplicasPerNode)) planEarlier();
     const wanted =
       requirements.get(spec) ?? requirementsOf(tx, withLiveSettings(spec, service), ports, isOnMesh(service));
     requirements.set(spec, wanted);
     const task: Task = { ...old, id: "new", spec, ports, nodeId: "", expanded: undefined, genericResources: [] };
+    const isOfSlot = (other: Task): boolean => other.serviceId === old.serviceId && other.slot === old.slot;
     const isFreed = (other: Task): boolean =>
-      released.has(other.id) ||
-      (other.serviceId === old.serviceId && other.slot === old.slot && !(keepsOld && isLive(other)));
+      released.has(other.id) || (isOfSlot(other) && !(keepsOld && isLive(other)));
 
-    const candidateFor = (node: Node): Candidate => {
-      const candidate = candidateOf(node, tx.tasksOfNode(node.id), inMesh, isFreed);
+    const newCandidate = (node: Node, freed: (task: Task) => boolean): Candidate => {
+      const candidate = candidateOf(node, tx.tasksOfNode(node.id), inMesh, freed);
       for (const other of planned.get(node.id) ?? []) {
         reserve(candidate, other);
         countLive(candidate, other);
       }
+      return candidate;
+    };
+    const candidateFor = (node: Node, freed = isFreed): Candidate => {
+      const isCommon = freed === isFreed && old.nodeId !== "" && node.id !== old.nodeId;
+      if (isCommon && !candidates.has(node.id))
+        candidates.set(
+          node.id,
+          newCandidate(node, ({ id }) => released.has(id)),
+        );
+      const candidate = isCommon ? candidates.get(node.id)! : newCandidate(node, freed);
       candidate.serviceTasks = candidate.tasksByService.get(service.id) ?? 0;
       return candidate;
+    };
+    const hasRoom = (candidate: Candidate): boolean =>
+      countingFilters.every((filter) => filter.accepts(candidate, wanted));
+    const addTo = (plan: Plan, node: Node): undefined => {
+      const genericResources = candidateFor(node).generic.choose(spec.reservations?.generic ?? []);
+      plan.planned.set(node.id, [...(plan.planned.get(node.id) ?? []), { ...task, genericResources }]);
+      for (const other of tx.tasksOfNode(old.nodeId || node.id).filter(isFreed)) plan.released.add(other.id);
+      for (const id of [node.id, old.nodeId]) candidates.delete(id);
+    };
+    /** Updates that wait for each other go on if all their replacements fit afterwards, as when they exchange ports. */
+    const canExchange = (node: Node, others: readonly Task[]): boolean => {
+      if (trial !== undefined || keepsOld) return false;
+      if (!hasRoom(candidateFor(node, (other) => isFreed(other) || others.includes(other)))) return false;
+      const plan = { released: new Set([...released, ...others.map(({ id }) => id)]), planned: new Map(planned) };
+      addTo(plan, node);
+      const room = createRoom(tx, plan);
+      return others.every((other) => room.take(updaterOf(tx, other)!, other) === undefined);
     };
     const kindOn = (node: Node): Kind | undefined => {
       const candidate = candidateFor(node);
       const refusing = fixedFilters.filter((filter) => !filter.accepts(candidate, wanted));
       if (refusing.some(({ name }) => !passes(name, node, wanted, old.nodeId))) return "lasting";
-      if (countingFilters.every((filter) => filter.accepts(candidate, wanted)))
-        return refusing.length > 0 ? "passing" : undefined;
-      return tx.tasksOfNode(node.id).some((other) => isLeaving(other) && !isFreed(other)) ? "passing" : "room";
-    };
-    const plan = (node: Node): undefined => {
-      const candidate = candidateFor(node);
-      const genericResources = candidate.generic.choose(spec.reservations?.generic ?? []);
-      planned.set(node.id, [...(planned.get(node.id) ?? []), { ...task, genericResources }]);
-      for (const other of [old, ...tx.tasksOfNode(old.nodeId || node.id)].filter(isFreed)) released.add(other.id);
+      if (hasRoom(candidate)) return refusing.length > 0 ? "passing" : undefined;
+      const others = tx.tasksOfNode(node.id).filter((other) => !isFreed(other));
+      if (others.some(isLeaving)) return "passing";
+      const outdated = others.filter((other) => other.serviceId !== service.id && updaterOf(tx, other) !== undefined);
+      // An update has a message while it waits itself.
+      if (outdated.some((other) => updaterOf(tx, other)!.updateStatus!.message === "")) return "passing";
+      return refusing.length === 0 && outdated.length > 0 && canExchange(node, outdated) ? undefined : "room";
     };
 
     const group = to === "" ? nodeGroupOf(tx, service.id) : undefined;
     const isFree = to === "" && group === undefined && !hasVolumes(task);
     // This runs for each step of an update. Usually the first node is the answer, however many there are.
     const first = tx.get("node", to || old.nodeId);
-    if (first !== undefined && (isFree || to !== "") && kindOn(first) === undefined) return plan(first);
+    if (first !== undefined && (isFree || to !== "") && kindOn(first) === undefined)
+      return addTo({ released, planned }, first);
     const all = (to === "" ? [...tx.all("node")] : first ? [first] : []).map((node) => ({ node }));
     const fits = ({ node }: { node: Node }): boolean => kindOn(node) === undefined;
     const allowed: Allowed<{ node: Node }> =
@@ -120,12 +174,12 @@ export const createRoom = (tx: ReadTx): Room => {
     let kind: Kind = "lasting";
     for (const { node } of allowed.nodes) {
       const found = kindOn(node);
-      if (found === undefined) return plan(node);
+      if (found === undefined) return addTo({ released, planned }, node);
       if (KINDS.indexOf(found) < KINDS.indexOf(kind)) kind = found;
     }
     const reason = (): string => {
-      const nodes = allowed.nodes.map(({ node }) => candidateFor(node));
       const common = kind === "lasting" ? commonReason([...tx.all("node")], wanted) : undefined;
+      const nodes = allowed.nodes.map(({ node }) => candidateFor(node));
       return common ?? `no node can replace ${old.name} (${refusalText({ ...allowed, nodes }, wanted)})`;
     };
     return { kind, reason };

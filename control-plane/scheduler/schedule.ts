@@ -15,6 +15,7 @@ import { type Candidate, countForService, countLive, hash, reserve } from "./can
 import { Candidates } from "./candidates.ts";
 import { available, countingFilters, type Filter, fixedFilters, missingImages, type Wanted } from "./filters.ts";
 import { obstacleOf } from "./obstacle.ts";
+import { withPresentSecrets } from "./present-secrets.ts";
 import { waitForReturns } from "./returning-nodes.ts";
 import { type NodeGroup, nodeGroupOf, nodesOfGroup } from "./same-node.ts";
 import { spread } from "./spread.ts";
@@ -212,6 +213,8 @@ function* placeGroup(
     }
     const placed = {
       ...task,
+      // The task may have waited for a long time.
+      spec: withPresentSecrets(tx, task.spec),
       ports: target.ports.choose(first.ports, hash(task.id)) ?? first.ports,
       genericResources: target.generic.choose(spec.reservations?.generic ?? []),
     };

@@ -202,16 +202,20 @@ export const nodesWithData = <C extends Candidate>(
   const byVolume = holdersOf(tx, names, nodes, [...replicas, ...others]);
   if (byVolume.size === 0) return undefined;
   const hasData = ({ node }: C): boolean => byVolume.values().some((ids) => ids.has(node.id));
-  const writes = (name: string): boolean => mounts.some(({ source, readOnly }) => source === name && !readOnly);
+  const onlyReads = mounts.every(({ readOnly }) => readOnly);
   const isFed = (name: string): boolean =>
-    !writes(name) && sharers.some(({ spec }) => writtenVolumes(spec?.task).includes(name));
+    onlyReads && sharers.some(({ spec }) => writtenVolumes(spec?.task).includes(name));
   const needed = [...byVolume.keys()].filter((name) => hasOneSlot(service) || isFed(name));
   const hasNeeded = ({ node }: C): boolean => needed.every((name) => byVolume.get(name)!.has(node.id));
   const holders = nodes.filter(hasData);
-  const shared = nodesUsing(others, names);
-
+  const writers = nodesUsing(
+    others.filter(({ spec }) => writtenVolumes(spec).some((name) => names.has(name))),
+    names,
+  );
   // A task that only reads follows those that write.
-  const follows = shared.size > 0 && ![...names].some(writes);
+  const follows = onlyReads && writers.size > 0;
+  const shared = follows ? writers : nodesUsing(others, names);
+
   const ids = new Set(holders.map(({ node }) => node.id).filter((id) => !follows || shared.has(id)));
   const [last] = replicas.filter(({ slot, nodeId }) => slot === task.slot && ids.has(nodeId)).sort(byAge);
   const home = holders.find(({ node }) => node.id === last?.nodeId);

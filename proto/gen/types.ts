@@ -1169,6 +1169,8 @@ export interface UpdateStatus {
   completedAt: number;
   /** why it was paused or rolled back */
   message: string;
+  /** ms; when a new task has last come to run or completed. Only with a deadline */
+  progressAt?: number | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -11048,6 +11050,9 @@ export const UpdateStatus: MessageFns<UpdateStatus> = {
     if (message.message !== "") {
       writer.uint32(34).string(message.message);
     }
+    if (message.progressAt !== undefined) {
+      writer.uint32(40).uint64(message.progressAt);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -11104,6 +11109,14 @@ export const UpdateStatus: MessageFns<UpdateStatus> = {
             message.message = reader.string();
             continue;
           }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.progressAt = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -11137,6 +11150,7 @@ export const UpdateStatus: MessageFns<UpdateStatus> = {
     message.startedAt = object.startedAt ?? 0;
     message.completedAt = object.completedAt ?? 0;
     message.message = object.message ?? "";
+    message.progressAt = object.progressAt ?? undefined;
     return message;
   },
 };

@@ -2,8 +2,9 @@
 
 import { renameFields, TswarmError, undefinedIfMissing } from "#base/errors.ts";
 import { naturalOrder } from "#base/text/natural-order.ts";
-import { type Service, type SharedFile, SharedFileSpec } from "#proto/gen/types.ts";
-import { specName } from "#proto/model/object-names.ts";
+import { isSameName } from "#base/text/same-name.ts";
+import { type FileReference, type Service, type SharedFile, SharedFileSpec } from "#proto/gen/types.ts";
+import { objectName, specName } from "#proto/model/object-names.ts";
 import { labelPairs } from "#specs/flags/pairs.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { readFileOf } from "#tsctl/flags/read-file.ts";
@@ -147,16 +148,24 @@ const rotate =
         cli.out.write(`${ref}\n`);
         for (const service of services) cli.out.write(`Updating service ${service}\n`);
         if (options.detach) return;
-        const users: Service[] = [];
-        for (const id of userIds) {
-          const found = await undefinedIfMissing(control.getService({ ref: id }));
-          if (found !== undefined) users.push(found.service!);
-        }
+        const readUsers = async (): Promise<Service[]> => {
+          const users: Service[] = [];
+          for (const id of userIds) {
+            const found = await undefinedIfMissing(control.getService({ ref: id }));
+            if (found !== undefined) users.push(found.service!);
+          }
+          return users;
+        };
         // Scripts read the lines above, so the progress goes elsewhere.
-        if ((await followServices({ ...cli, out: cli.err }, users, options)) !== "stable") return;
-        const now = await undefinedIfMissing(control.getFile({ secret, ref: file!.id }));
-        if (now?.file?.retired !== false)
-          throw new TswarmError("conflict", `${kind} ${ref} was replaced or removed by another change`);
+        if ((await followServices({ ...cli, out: cli.err }, await readUsers(), options)) !== "stable") return;
+        const isOther = ({ id, name }: FileReference): boolean =>
+          isSameName(name, specName(file!.spec)) && id !== file!.id;
+        const others = (await readUsers()).filter(({ spec }) => spec!.task!.container![`${kind}s`].some(isOther));
+        if (others.length > 0)
+          throw new TswarmError(
+            "conflict",
+            `another change has given ${others.map(objectName).join(", ")} another version of ${kind} ${ref}`,
+          );
       });
 
 export const fileVerbs = (kind: FileKind): readonly Verb[] =>

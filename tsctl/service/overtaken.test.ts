@@ -26,6 +26,13 @@ describe("a change that others follow", () => {
       expect(overtakenIn(asked, service(3, container))).to.have.members(fields);
     });
 
+  it("is not overtaken by another item of a list", () => {
+    const withPorts = (version, ...targets) =>
+      service(version, {}, { ports: targets.map((target) => ({ target, published: target })) });
+    const removal = update(withPorts(1, 80), withPorts(1));
+    expect([90, 80].map((port) => overtakenIn(removal, withPorts(1, port)))).to.deep.equal([[], ["ports"]]);
+  });
+
   it("is overtaken if a rollback undoes --force", () => {
     expect(overtakenIn(askedWhole(service(2, {}, {}, { forceUpdate: 1 })), service(3, {}))).to.deep.equal(["--force"]);
   });

@@ -2,7 +2,7 @@
 
 import type { SpecChange, StackAction } from "#proto/gen/control.ts";
 import type { Service, ServiceSpec } from "#proto/gen/types.ts";
-import { isListField, serviceChanges, withoutSecretVersions } from "#specs/spec-changes.ts";
+import { serviceChanges, subjectsOf, withoutSecretVersions } from "#specs/spec-changes.ts";
 
 /** What a command has asked of a service. */
 export type Asked = {
@@ -31,12 +31,8 @@ export const askedBy = ({ changes, specVersion }: StackAction, read: Service): A
 });
 
 /** A later change replaces what an earlier one has set, or brings back what it has removed. */
-const undoes = (later: SpecChange, { field, before, after }: SpecChange): boolean => {
-  if (later.field !== field) return false;
-  if (!isListField(field)) return true;
-  if (later.before !== "") return [before, after].includes(later.before);
-  return after === "" && later.after.split("=", 1)[0] === before.split("=", 1)[0];
-};
+const undoes = (later: SpecChange, own: SpecChange): boolean =>
+  later.field === own.field && subjectsOf(later).some((subject) => subjectsOf(own).includes(subject));
 
 /** The settings in which the service no longer is as asked. */
 export const overtakenIn = ({ service, changes, isWhole, wasMissed }: Asked, now: Service): string[] => {

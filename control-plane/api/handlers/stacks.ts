@@ -18,6 +18,7 @@ import { lostOptionWarnings, routeWarnings } from "#control-plane/operations/rou
 import { secretWarnings } from "#control-plane/operations/secret-warnings.ts";
 import { silenceWarnings } from "#control-plane/operations/silence-warnings.ts";
 import { volumeWarnings } from "#control-plane/operations/volume-warnings.ts";
+import { createRoom } from "#control-plane/scheduler/replacement.ts";
 import type { Tx, WriteContext } from "#control-plane/state/types.ts";
 import { type DeployStackRequest, type DeployStackResponse, ResolveImage } from "#proto/gen/control.ts";
 import { specName } from "#proto/model/object-names.ts";
@@ -46,6 +47,7 @@ export const stackHandlers = (
       const plan = planOf(request, yield* ops.deployStack(tx, ctx, { ...request, services, answers }));
       checkPlan(request, plan);
       const warnings = new Set(removalWarnings(restrictions, restrictionsOf(tx, request)));
+      const room = createRoom(tx);
       yield* forEachInSteps(services, (spec) => {
         const stored = tx.serviceByName(specName(spec))!.spec!;
         for (const warning of imageWarnings(tx, stored.task!.container!, answers)) warnings.add(warning);
@@ -54,7 +56,7 @@ export const stackHandlers = (
         const before = state.serviceByName(specName(spec))?.spec;
         for (const warning of lostOptionWarnings(before, stored)) warnings.add(warning);
         for (const warning of volumeWarnings(tx, stored)) warnings.add(warning);
-        for (const warning of updateWarnings(tx, tx.serviceByName(specName(spec))!)) warnings.add(warning);
+        for (const warning of updateWarnings(tx, tx.serviceByName(specName(spec))!, room)) warnings.add(warning);
       });
       yield* forEachInSteps(request.files, (file) => {
         for (const warning of secretWarnings(tx, file)) warnings.add(warning);

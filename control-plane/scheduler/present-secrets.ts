@@ -7,13 +7,13 @@ type Files = Pick<ReadTx, "get" | "fileByName">;
 
 const isFormer = (tx: Files, { id }: FileReference): boolean => tx.get("file", id)?.retired !== false;
 
-/** The spec with the present versions of its secrets, as far as these exist. The same object if it has no former one. */
+/** The spec with the present versions of its secrets, as far as these exist. The same object if nothing changes. */
 export const withPresentSecrets = <Spec extends TaskSpec | undefined>(tx: Files, spec: Spec): Spec => {
   const container = spec?.container;
-  if (!container?.secrets.some((secret) => isFormer(tx, secret))) return spec;
-  const secrets = container.secrets.map((secret) =>
-    isFormer(tx, secret) ? { ...secret, id: tx.fileByName("secret", secret.name)?.id ?? secret.id } : secret,
-  );
+  const presentId = (secret: FileReference): string =>
+    (isFormer(tx, secret) && tx.fileByName("secret", secret.name)?.id) || secret.id;
+  if (!container?.secrets.some((secret) => presentId(secret) !== secret.id)) return spec;
+  const secrets = container.secrets.map((secret) => ({ ...secret, id: presentId(secret) }));
   return { ...spec!, container: { ...container, secrets } };
 };
 
