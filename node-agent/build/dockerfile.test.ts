@@ -149,6 +149,10 @@ RUN --mount=type=secret,id="one" true`;
     ["# comment", "file with no instructions"],
     ["FROM a\nNOTADOCKERFILECOMMAND", "on line 2: unknown instruction: NOTADOCKERFILECOMMAND"],
     ["RUN a", "no build stage"],
+    ["FROM a\n\nARG", "on line 3: ARG requires at least one argument"],
+    ["ARG  \nFROM a", "on line 1: ARG requires at least one argument"],
+    ["FROM a\nONBUILD ARG", "on line 2: ARG requires at least one argument"],
+    ["FROM a\nCMD\nCOPY --link", "on line 3: COPY requires at least one argument"],
   ] as const)
     it(`refuses ${JSON.stringify(wrong)}`, () => expect(() => parse(wrong)).to.throw(message));
 

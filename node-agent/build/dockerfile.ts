@@ -8,6 +8,7 @@ import {
   type Instruction,
   Keyword,
   type ModifiableInstruction,
+  type Onbuild,
 } from "dockerfile-ast";
 import { fieldError } from "#base/errors.ts";
 import { limitTime } from "#base/node/limit-time.ts";
@@ -64,6 +65,19 @@ const restoreReturns = (text: string): string => text.replaceAll("\0", "\r");
 
 const KEYWORDS: ReadonlySet<string> = new Set(Object.values(Keyword));
 
+/** Docker refuses all others without arguments. buildah ignores some of them, and crashes for `ARG`. */
+const MAY_BE_EMPTY: readonly string[] = [Keyword.CMD, Keyword.ENTRYPOINT, Keyword.RUN];
+
+const checkArguments = (instruction: Instruction): void => {
+  const keyword = instruction.getKeyword();
+  const trigger = keyword === Keyword.ONBUILD ? (instruction as Onbuild).getTriggerInstruction() : null;
+  if (trigger !== null) checkArguments(trigger);
+  if (instruction.getArguments().length > 0 || MAY_BE_EMPTY.includes(keyword)) return;
+  const line = instruction.getRange().start.line + 1;
+  const reason = `dockerfile parse error on line ${line}: ${keyword} requires at least one argument`;
+  throw fieldError("invalid", "dockerfile", reason, "Complete the instruction, or remove it");
+};
+
 const check = (dockerfile: Dockerfile, text: string): readonly Instruction[] => {
   const instructions = dockerfile.getInstructions();
   const wrong = (reason: string): Error => fieldError("invalid", "dockerfile", reason, "Correct the Dockerfile");
@@ -73,6 +87,7 @@ const check = (dockerfile: Dockerfile, text: string): readonly Instruction[] => 
     const line = instruction.getRange().start.line + 1;
     const keyword = instruction.getKeyword();
     if (!KEYWORDS.has(keyword)) throw wrong(`dockerfile parse error on line ${line}: unknown instruction: ${keyword}`);
+    checkArguments(instruction);
   }
   const first = instructions.find((instruction) => instruction.getKeyword() !== Keyword.ARG);
   if (first?.getKeyword() !== Keyword.FROM) throw wrong("no build stage in current context: it must begin with FROM");
