@@ -11,7 +11,7 @@ describe("a link of a new container", () => {
   const linksOn = async (target: string, link: string) => {
     const spec = TaskSpec.fromPartial({ container: {}, networks: [{ target }] });
     const settings = { links: { field: "Links", values: [link] }, volumesFrom: { field: "VolumesFrom", values: [] } };
-    await resolveOtherContainers(spec, settings, find);
+    await resolveOtherContainers(spec, { ...settings, isBarePath: () => false }, find);
     return spec.networks[0]!.links;
   };
 
@@ -22,5 +22,26 @@ describe("a link of a new container", () => {
   it("to a container that does not exist yet is only refused on the default network", async () => {
     expect(await linksOn("back", "later:db")).to.deep.equal({ db: "later" });
     expect(await linksOn("bridge", "later:db").catch(String)).to.contain("No such container: later");
+  });
+});
+
+describe("the volumes of a new container from others", () => {
+  const volume = (source: string, target: string) => ({ type: "volume", source, target });
+  const find = async (_field: string, ref: string): Promise<Task> =>
+    Task.fromPartial({ spec: { container: { mounts: [volume(ref, "/same"), volume(ref, `/${ref}`)] } } });
+  const mounted = async (values: string[], mounts: object[], barePaths: string[] = []) => {
+    const spec = TaskSpec.fromPartial({ container: { mounts } });
+    const settings = { links: { field: "Links", values: [] }, volumesFrom: { field: "VolumesFrom", values } };
+    await resolveOtherContainers(spec, { ...settings, isBarePath: ({ target }) => barePaths.includes(target) }, find);
+    return spec.container!.mounts.map(({ source, target }) => `${source}:${target}`);
+  };
+
+  it("are those of the last one that has the path", async () => {
+    expect(await mounted(["a", "b"], [])).to.have.members(["a:/a", "b:/same", "b:/b"]);
+  });
+
+  it("replace a volume that has only a path, but no other mount", async () => {
+    const mounts = [volume("", "/same"), volume("", "/other"), volume("own", "/a")];
+    expect(await mounted(["a"], mounts, ["/same", "/other"])).to.have.members(["a:/same", ":/other", "own:/a"]);
   });
 });

@@ -1,6 +1,6 @@
 // Gives a new container what it has from others: volumes, links and namespaces.
 import { undefinedIfMissing } from "#base/errors.ts";
-import type { Task, TaskSpec } from "#proto/gen/types.ts";
+import type { Mount, Task, TaskSpec } from "#proto/gen/types.ts";
 import { mountsFrom, parseVolumesFrom } from "#proto/model/container-volumes.ts";
 import { namespaceOwners, withNamespaceOwners } from "#proto/model/shared-namespaces.ts";
 import { parseLinks } from "#specs/container/links.ts";
@@ -8,17 +8,29 @@ import { parseLinks } from "#specs/container/links.ts";
 /** A setting as the user has named and written it. */
 type Setting = { readonly field: string; readonly values: readonly string[] };
 
+type Settings = Readonly<Record<"volumesFrom" | "links", Setting>> & {
+  /** Whether a mount only asks for some volume at its path, as `-v /data` does. That of another container then takes its place. */
+  readonly isBarePath: (mount: Mount) => boolean;
+};
+
 /** Completes the spec, and replaces its references by those that the managers know. @param find throws `not_found` */
 export const resolveOtherContainers = async (
   spec: TaskSpec,
-  { volumesFrom, links }: Readonly<Record<"volumesFrom" | "links", Setting>>,
+  { volumesFrom, links, isBarePath }: Settings,
   find: (field: string, ref: string) => Promise<Task>,
 ): Promise<void> => {
   const { mounts } = spec.container!;
-  for (const text of volumesFrom.values) {
+  const own = mounts.filter((mount) => !isBarePath(mount));
+  const taken: Mount[] = [];
+  // Of several containers with the same path, the last one counts.
+  for (const text of volumesFrom.values.toReversed()) {
     const { ref, readOnly } = parseVolumesFrom(text, volumesFrom.field);
-    mounts.push(...mountsFrom(await find(volumesFrom.field, ref), readOnly, mounts, volumesFrom.field));
+    taken.unshift(...mountsFrom(await find(volumesFrom.field, ref), readOnly, [...own, ...taken], volumesFrom.field));
   }
+  spec.container!.mounts = [
+    ...mounts.filter(({ target }) => !taken.some((other) => other.target === target)),
+    ...taken,
+  ];
   for (const [alias, ref] of Object.entries(parseLinks(links.values))) {
     const network = spec.networks[0]!;
     const found = find(links.field, ref);

@@ -26,6 +26,7 @@ export type RunFlags = Flags &
       | "networkAlias"
       | "publish"
       | "securityOpt"
+      | "volume"
       | "volumesFrom"]?: readonly string[];
   } & {
     readonly [K in "domainname" | "ip" | "ip6" | "macAddress" | "name" | "node" | "platform" | "restart"]?: string;

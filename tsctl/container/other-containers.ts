@@ -4,7 +4,7 @@
 import { fieldError } from "#base/errors.ts";
 import { resolveOtherContainers } from "#client/other-containers.ts";
 import type { RunContainerRequest } from "#proto/gen/control.ts";
-import type { Task } from "#proto/gen/types.ts";
+import type { Mount, Task } from "#proto/gen/types.ts";
 import type { RunFlags } from "#specs/flags/container.ts";
 import type { Cli } from "#tsctl/cli.ts";
 
@@ -31,7 +31,7 @@ const commonNode = async (cli: Cli, chosen: string, others: readonly Named[]): P
 export const useOtherContainers = async (
   cli: Cli,
   { spec, node }: RunContainerRequest,
-  { volumesFrom = [], link = [] }: RunFlags,
+  { volumesFrom = [], link = [], volume = [] }: RunFlags,
 ): Promise<string> => {
   const others: Named[] = [];
   const find = async (field: string, ref: string): Promise<Task> => {
@@ -41,7 +41,8 @@ export const useOtherContainers = async (
   };
   // Links on other networks than the default one may name containers of any node.
   const links = { field: "--link", values: spec!.networks[0]?.target === "bridge" ? link : [] };
-  const settings = { links, volumesFrom: { field: "--volumes-from", values: volumesFrom } };
+  const isBarePath = ({ source, target }: Mount): boolean => source === "" && volume.includes(target);
+  const settings = { links, volumesFrom: { field: "--volumes-from", values: volumesFrom }, isBarePath };
   await resolveOtherContainers(spec!, settings, find);
   return commonNode(cli, node, others);
 };

@@ -28,6 +28,7 @@ import { limitsUpdate } from "#engine-api/translate/container/docker-settings.ts
 import { filteredLabels } from "#engine-api/translate/container/filters.ts";
 import { checkConflicts } from "#engine-api/translate/container/host-config-checks.ts";
 import { createWarnings, updateWarnings } from "#engine-api/translate/container/ignored-settings.ts";
+import { cleanTarget } from "#engine-api/translate/container/mounts.ts";
 import { checkResources } from "#engine-api/translate/container/resource-checks.ts";
 import { updatedLimits } from "#engine-api/translate/container/settings.ts";
 import { checkUpdatable } from "#engine-api/translate/container/unsupported-settings.ts";
@@ -36,7 +37,7 @@ import { containerEvent, pruneEvent } from "#engine-api/translate/events.ts";
 import { type Fields, fieldsOf } from "#engine-api/translate/fields.ts";
 import { pruneFilters } from "#engine-api/translate/filters.ts";
 import { graceMsOf } from "#engine-api/translate/times.ts";
-import { RestartCondition, type Task, type TaskSpec, TaskState } from "#proto/gen/types.ts";
+import { type Mount, RestartCondition, type Task, type TaskSpec, TaskState } from "#proto/gen/types.ts";
 import { checkNotPaused, containerState, hasProcess, isAutoRemoved, isUp } from "#proto/model/container.ts";
 import { containerId } from "#proto/model/container-id.ts";
 import { namespaceOwners } from "#proto/model/shared-namespaces.ts";
@@ -79,7 +80,14 @@ const resolveOthers = (api: Api, spec: TaskSpec, hostConfig: Fields): Promise<vo
     const found = findContainer(api, ref);
     return (await (field === "Links" ? found.catch(prefixedWith(`could not get container for ${ref}`)) : found)).task;
   };
-  return resolveOtherContainers(spec, { volumesFrom: setting("VolumesFrom"), links: setting("Links") }, find);
+  const longForms = hostConfig.objects("Mounts").map((mount) => cleanTarget(mount.text("Target")));
+  const isBarePath = ({ type, source, target }: Mount): boolean =>
+    type === "volume" && source === "" && !longForms.includes(target);
+  return resolveOtherContainers(
+    spec,
+    { volumesFrom: setting("VolumesFrom"), links: setting("Links"), isBarePath },
+    find,
+  );
 };
 
 const createContainer = async (call: Call, api: Api): Promise<Answer> => {
