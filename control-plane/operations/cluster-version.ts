@@ -61,6 +61,12 @@ const sharedPorts = (known: number, { portsByAddress }: Service): Setting[] => {
   return portsByAddress && version > known ? [{ path: "one published port on several addresses", version }] : [];
 };
 
+/** Earlier managers refuse each change of such a service, and earlier agents mix its addresses with those of `NAME.NETWORK`. */
+const dottedName = (known: number, service: Service): Setting[] => {
+  const version = versionOfField("Service.nameWithDot");
+  return objectName(service).includes(".") && version > known ? [{ path: "a dot in its name", version }] : [];
+};
+
 const injectedFaults = (known: number, { injected }: Cluster): Setting[] => {
   const version = versionOfField("Cluster.injected");
   return injected && version > known ? [{ path: "injected faults", version }] : [];
@@ -71,7 +77,12 @@ const settingsOf = (known: number, { $case, value }: Stored): Setting[] => {
   if ($case === "cluster") return [...newerSettings(known, "ClusterSpec", value.spec), ...injectedFaults(known, value)];
   if ($case === "node") return newerSettings(known, "NodeSpec", value.spec);
   if ($case === "network") return newerSettings(known, "NetworkSpec", value.spec);
-  if ($case === "service") return [...newerSettings(known, "ServiceSpec", value.spec), ...sharedPorts(known, value)];
+  if ($case === "service")
+    return [
+      ...newerSettings(known, "ServiceSpec", value.spec),
+      ...sharedPorts(known, value),
+      ...dottedName(known, value),
+    ];
   if ($case === "file") return newerSettings(known, "SharedFileSpec", value.spec);
   // The tasks of a service have its settings.
   if ($case !== "task" || !isStandalone(value)) return [];

@@ -182,7 +182,7 @@ const refused: [string, string, string, (tx: Tx, state: State) => unknown][] = [
     "a service name that is not a DNS name",
     "invalid",
     "annotations.name",
-    (tx) => ops.createService(tx, ctx, { spec: service("a.b") }),
+    (tx) => ops.createService(tx, ctx, { spec: service("a..b") }),
   ],
   ["a long name", "invalid", "annotations.name", (tx) => ops.createService(tx, ctx, { spec: service("a".repeat(64)) })],
   [

@@ -88,6 +88,19 @@ const newestOfSlot = (state: ReadTx, ref: string): Task | undefined => {
   return newest;
 };
 
+/** Like `newestOfSlot`. Throws TswarmError `invalid` if a service has the task's name, as "php8.2" beside "php8". */
+const taskOfSlot = (state: ReadTx, ref: string): Task | undefined => {
+  const task = newestOfSlot(state, ref);
+  const service = task && state.serviceByName(ref);
+  if (task === undefined || service === undefined) return task;
+  throw fieldError(
+    "invalid",
+    "service or task",
+    `${JSON.stringify(ref)} is the name of a service and of a task of ${task.serviceName}`,
+    `Give the id: ${service.id} is the service, ${task.id} the task`,
+  );
+};
+
 /** A hint for users who may have named a service instead of a task. */
 const taskHint = (state: ReadTx, ref: string): string => {
   const service = state.serviceByName(ref);
@@ -134,7 +147,7 @@ const tasksByIdPrefix = (state: ReadTx, ref: string): Task[] =>
  */
 export const resolveTask = (state: ReadTx, ref: string, ownNode?: string): Task =>
   taskById(state, ref) ??
-  newestOfSlot(state, ref) ??
+  taskOfSlot(state, ref) ??
   containerByName(state, ref, ownNode) ??
   pick("task", ref, tasksByIdPrefix(state, ref), taskHint(state, ref));
 
@@ -153,8 +166,8 @@ export const resolveWriter = (
       `${JSON.stringify(ref)} is the name of a service and of a container`,
       `Give the id: ${service.id} is the service, ${container.id} the container`,
     );
+  const task = taskById(state, ref) ?? taskOfSlot(state, ref) ?? container;
   if (service !== undefined) return { service };
-  const task = taskById(state, ref) ?? newestOfSlot(state, ref) ?? container;
   if (task !== undefined) return { task };
   const services = byIdPrefix(state, "service", ref);
   const tasks = tasksByIdPrefix(state, ref);

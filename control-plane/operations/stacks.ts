@@ -5,6 +5,7 @@ import { type ErrorCode, fieldError, type Issue, TswarmError, validationError } 
 import { sameData } from "#base/same-data.ts";
 import { forEachInSteps, type Steps } from "#base/steps.ts";
 import { naturalOrder } from "#base/text/natural-order.ts";
+import { nameKey } from "#base/text/same-name.ts";
 import { retryFailed } from "#control-plane/orchestrator/retry-failed.ts";
 import { isCurrent } from "#control-plane/orchestrator/slot.ts";
 import { kindOfFile } from "#control-plane/state/keys.ts";
@@ -242,6 +243,19 @@ const deployEach = function* <T, R>(list: string, specs: readonly T[], deploy: (
   return actions;
 };
 
+/** Returns a check that refuses a name if an earlier one of the same kind differs from it only in case. */
+const sameNameCheck = (): ((kind: string, name: string) => void) => {
+  const names = new Map<string, string>();
+  return (kind, name) => {
+    const key = `${kind} ${nameKey(name)}`;
+    const earlier = names.get(key) ?? name;
+    names.set(key, earlier);
+    if (earlier === name) return;
+    const reason = `${kind}s ${earlier} and ${name} count as one, because the case of names does not matter`;
+    throw fieldError("name_conflict", "annotations.name", reason, "Rename one of them");
+  };
+};
+
 /**
  * Creates or updates the networks, secrets, configs and services of a stack. With `prune`, removes the stack's services
  * that are not in the list. Throws the errors of createNetwork, createService and updateService; the caller must then
@@ -269,6 +283,10 @@ export const deployStack = function* (
     );
   const networks = new Map([...tx.all("network")].map((network) => [network.id, network]));
   const nameOf = (id: string): string => objectName(networks.get(id) ?? tx.get("network", id) ?? { id });
+  const refuseSameName = sameNameCheck();
+  yield* deployEach("networks", input.networks, (spec) => refuseSameName("network", specName(spec)));
+  yield* deployEach("files", input.files ?? [], (spec) => refuseSameName(kindOfFile(spec), specName(spec)));
+  yield* deployEach("services", input.services, (spec) => refuseSameName("service", specName(spec)));
   const actions = yield* deployEach("networks", input.networks, (spec) => deployNetwork(tx, ctx, stack, spec));
   const formerFiles = (input.files ?? []).map((spec) => tx.fileByName(kindOfFile(spec), specName(spec)));
   actions.push(...(yield* deployEach("files", input.files ?? [], (spec) => deployFile(tx, ctx, stack, spec))));

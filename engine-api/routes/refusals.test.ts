@@ -67,7 +67,7 @@ const REFUSALS: readonly (readonly [status: number, words: string, request: Requ
     "EndpointSpec: port published with ingress mode can't be used with dnsrr mode:",
     service({ EndpointSpec: { Mode: "dnsrr", Ports } }),
   ],
-  [400, "name must be valid as a DNS name component:", service({ Name: "a.b" })],
+  [400, "name must be valid as a DNS name component:", service({ Name: "a..b" })],
   [400, "invalid name:", ["POST /secrets/create", { ...KEY, Name: "a b" }]],
   [409, "secret key already exists:", ["POST /secrets/create", KEY]],
   [409, "config key already exists:", ["POST /configs/create", KEY]],

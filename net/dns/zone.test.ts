@@ -342,3 +342,33 @@ describe("names of a container's networks", () => {
     expect([...firsts].sort()).to.deep.equal(["10.0.0.3", "10.0.0.4"]);
   });
 });
+
+describe("a service with a dot in its name", () => {
+  const ports = [{ name: "fpm", protocol: "tcp", port: 9000 }] as const;
+  const inShop = (name: string, number: number): DnsService =>
+    service(`shop_${name}`, {
+      stack: "shop",
+      vip4: `10.0.${number}.100`,
+      ports,
+      backends: [1, 2].map((slot) => backend(`${slot}`, `10.0.${number}.${slot}`, { taskId: `task${number}${slot}` })),
+    });
+  const all = [inShop("php8", 1), inShop("php8.2", 2), inShop("php8.back", 3)];
+  const shop: Zone = { stack: "shop", networks: [network("back", all)] };
+
+  for (const [name, expected] of Object.entries({
+    "php8.2": "10.0.2.100",
+    "shop_php8.2.back": "10.0.2.100",
+    "tasks.php8.2": "10.0.2.1 10.0.2.2",
+    "php8.2.1": "10.0.2.1",
+    "1.php8.2": "10.0.2.1",
+    "php8.1": "10.0.1.1",
+    "2.php8": "10.0.1.2",
+    "php8.back": "10.0.3.100",
+    "tasks.php8.back": "10.0.3.1 10.0.3.2",
+  }))
+    it(`has one meaning for ${name}`, () => expect(ask(shop, name, "A")).to.equal(expected));
+
+  it("is not the target of an SRV record of another service", () => {
+    expect(ask(shop, "_fpm._tcp.tasks.php8", "SRV")).to.equal("shop_php8.1.back:9000 task12.back:9000");
+  });
+});

@@ -92,11 +92,13 @@ const holdersOf = (zone: Zone, key: string): readonly Found[] | undefined => {
     for (const suffix of network.suffixes)
       if (key.length > suffix.length && key.endsWith(suffix) && key.at(-suffix.length - 1) === ".")
         candidates.push(network.names.find(key.slice(0, -suffix.length - 1)));
-    for (const holders of candidates) {
+    for (const [i, holders] of candidates.entries()) {
       if (!holders) continue;
       found ??= [];
+      // A service that is called `web.back` precedes the service `web` on the network `back`.
+      const order = i === 0 ? position : position + zone.networks.length;
       for (const holder of holders) {
-        const rank = nameRank(zone.stack, holder.service, holder.kind, position);
+        const rank = nameRank(zone.stack, holder.service, holder.kind, order);
         if (rank > best) continue;
         if (rank < best) found = [];
         best = rank;
@@ -176,7 +178,7 @@ const services = (found: readonly Found[], port: string, protocol: string, type:
       if (isDnsName(target)) targets.set(target, { port: offered.port, ipv4, ipv6 });
     };
     if (!holder.backends) add(service.name, { ipv4: service.vip4, ipv6: service.vip6 });
-    for (const backend of holder.backends ?? []) add(targetName(service, backend), backend);
+    for (const backend of holder.backends ?? []) add(targetName(network, service, backend), backend);
   }
   if (targets.size === 0) return { kind: "nxdomain" };
   if (type !== "SRV") return { kind: "nodata" };
@@ -192,9 +194,11 @@ const services = (found: readonly Found[], port: string, protocol: string, type:
 };
 
 /** The target of a backend's SRV record. Unlike `backendName` it is always unique. */
-const targetName = (service: DnsService, backend: DnsBackend): string => {
+const targetName = ({ names }: ZoneNetwork, service: DnsService, backend: DnsBackend): string => {
   const name = backendName(service, backend);
-  return name === service.name && backend.taskId !== "" ? backend.taskId : name;
+  // Another service may be called like the backend, as `php8.2` beside `php8`.
+  const isTaken = names.find(nameKey(name))?.some((holder) => holder.service !== service);
+  return (name === service.name || isTaken) && backend.taskId !== "" ? backend.taskId : name;
 };
 
 /** Reverse lookup. Addresses on the container's networks are never forwarded, even if they have no name. */
