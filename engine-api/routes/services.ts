@@ -18,6 +18,8 @@ import { withTaskDefaults } from "#engine-api/translate/swarm.ts";
 import { taskToDocker } from "#engine-api/translate/tasks.ts";
 import type { Network, RegistryAuthList, Service, ServiceSpec, Task } from "#proto/gen/types.ts";
 import { registryOf } from "#proto/model/image.ts";
+import { updateState } from "#proto/model/service.ts";
+import { isStandalone } from "#proto/model/task.ts";
 import { apiFilters } from "#specs/filters.ts";
 
 const TASK_FILTERS = ["desired-state", "id", "label", "name", "node", "runtime", "service", "_up-to-date"];
@@ -41,6 +43,15 @@ const findService = (api: Api, ref: string): Promise<Service> =>
     if (service!.pendingDelete) throw new TswarmError("not_found", `service ${ref} not found`);
     return service!;
   });
+
+/**
+ * Swarm clears the status of an update with each change of the service, and `docker` stops waiting as soon as it reads "completed".
+ * The managers keep the status if no task is replaced, as in scaling, so it is left out here once the service has changed again.
+ */
+const withoutFormerUpdate = (service: Service): Service => {
+  const isFormer = updateState(service) === "completed" && service.meta!.updatedAt > service.updateStatus!.completedAt;
+  return isFormer ? { ...service, updateStatus: undefined } : service;
+};
 
 /** The credentials for the registry of the service's image, if the client sends any. */
 const registryAuthOf = ({ request }: Call, { task }: ServiceSpec): { registryAuth: RegistryAuthList } => {
@@ -80,7 +91,7 @@ export const serviceRoutes: readonly Route[] = [
       const [{ services }, networks] = await Promise.all([api.control.listServices({ filters }), networksById(api)]);
       const hasStatus = flagOf(query, "status");
       return jsonList(services, (view) => ({
-        ...serviceToDocker(view.service!, networks),
+        ...serviceToDocker(withoutFormerUpdate(view.service!), networks),
         ...(hasStatus && { ServiceStatus: serviceStatusToDocker(view) }),
       }));
     },
@@ -91,7 +102,7 @@ export const serviceRoutes: readonly Route[] = [
     isPolled: true,
     async handle({ params, query }, api) {
       const [service, networks] = await Promise.all([findService(api, params.id!), networksById(api)]);
-      return { body: serviceToDocker(service, networks, flagOf(query, "insertDefaults")) };
+      return { body: serviceToDocker(withoutFormerUpdate(service), networks, flagOf(query, "insertDefaults")) };
     },
   },
   {
@@ -152,6 +163,8 @@ export const serviceRoutes: readonly Route[] = [
     path: "/tasks/{id}",
     async handle({ params }, api) {
       const { task } = await withObject("task", params.id!, () => api.control.getTask({ ref: params.id! }));
+      // `docker inspect` asks for a task if no container has the name.
+      if (isStandalone(task!)) throw new TswarmError("not_found", `task ${params.id} not found`);
       const describe = await taskDescriber(api);
       return { body: describe(task!) };
     },
