@@ -163,6 +163,19 @@ describe("the Control API for workers", () => {
     expect(error?.message).to.match(/w1|beta/);
   });
 
+  it("disconnects a stopped container of the worker from a network that was removed", async () => {
+    const { id } = (await worker.createNetwork({ spec: network("brief", { node: "w1" }) })).network!;
+    const { task } = await worker.runContainer(request("left", { noStart: true }));
+    await worker.connectNetwork({ network: id, task: "left", config: undefined });
+    await worker.removeNetwork({ ref: id });
+    expect(await outcome(other.disconnectNetwork({ network: id, task: task!.id, force: true }))).to.equal(
+      "not_found container",
+    );
+    const changed = await worker.disconnectNetwork({ network: id, task: "left", force: false });
+    expect(changed.task!.spec!.networks).to.deep.equal(task!.spec!.networks);
+    await worker.removeContainer({ ref: "left", force: true });
+  });
+
   it("connects only the worker's own containers, and only to networks of its node", async () => {
     await worker.createNetwork({ spec: network("near", { node: "w1" }) });
     await worker.runContainer(request("idle", { noStart: true }));

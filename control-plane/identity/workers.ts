@@ -6,6 +6,7 @@ import type { Clock } from "#base/clock.ts";
 import { fieldError, type TswarmError } from "#base/errors.ts";
 import { isSameName } from "#base/text/same-name.ts";
 import { createCallLimit } from "#control-plane/identity/call-limit.ts";
+import { hasRemovedNetwork } from "#control-plane/operations/container/connections.ts";
 import { linkingTo } from "#control-plane/operations/container/links.ts";
 import {
   checkAddressShare,
@@ -131,10 +132,12 @@ export const controlForWorkers = (
     await admit(request, context);
     await barrier();
     const own = context.peer!.nodeId;
+    const task = findContainer(state, request.task, own);
+    if (hasRemovedNetwork(state, task, request.network)) return { network: request.network, task };
     const network = findNetwork(state, request.network, own);
     if (network.spec!.node !== own && !isDefaultNetwork(network))
       throw refused("network", `${specName(network.spec)} is neither the default network nor one of this node`);
-    return { network: network.id, task: findContainer(state, request.task, own) };
+    return { network: network.id, task };
   };
   /** The object of a repeated removal is gone, so it can't be checked. Without a reference, only the earlier result is left. */
   const isRepeated = ({ requestId }: RpcContext): boolean => requestId !== undefined && state.hasApplied(requestId);

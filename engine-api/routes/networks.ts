@@ -19,9 +19,9 @@ import {
   networkToDocker,
 } from "#engine-api/translate/networks.ts";
 import { driverProperties } from "#net/model/drivers.ts";
-import type { Network } from "#proto/gen/types.ts";
-import { isUp } from "#proto/model/container.ts";
-import { containerId } from "#proto/model/container-id.ts";
+import type { Network, Task } from "#proto/gen/types.ts";
+import { isAtRest, isUp } from "#proto/model/container.ts";
+import { containerId, isDockerIdPrefix, isOwnIdPrefix } from "#proto/model/container-id.ts";
 import { dockerNetworkId, scopeOf } from "#proto/model/network.ts";
 import { specName } from "#proto/model/object-names.ts";
 import { isStandalone } from "#proto/model/task.ts";
@@ -56,10 +56,26 @@ const findNetwork = async (api: Api, ref: string, nodeId: string, scope = ""): P
   if (exact !== undefined) return exact;
   const own = networks.filter(({ spec }) => spec?.node !== "" && specName(spec) === ref);
   const candidates = (own.length > 0 ? own : networks).map((network) => ({
-    id: network.id.startsWith(ref) ? network.id : dockerNetworkId(network),
+    id: isOwnIdPrefix(ref, network.id) ? network.id : dockerNetworkId(network),
     network,
   }));
   return pickNamed("network", ref, candidates, ({ network }) => specName(network.spec)).network;
+};
+
+/**
+ * The id of the removed network from which a client wants to disconnect a stopped container. Its name is not known any more. So with
+ * `force`, each name that is not that of another network of the container stands for one of the removed ones.
+ */
+const removedNetworkOf = async (api: Api, task: Task, ref: string, force: boolean): Promise<string | undefined> => {
+  if (!isAtRest(task)) return undefined;
+  const ids = task.spec!.networks.map(({ target }) => target);
+  const { networks } = await api.control.listNetworks({ filters: [] });
+  const present = networks.filter(({ id }) => ids.includes(id));
+  const isMeant = (network: Network): boolean =>
+    specName(network.spec) === ref || isDockerIdPrefix(ref, network.id, dockerNetworkId(network));
+  if (present.some(isMeant)) return undefined;
+  const removed = ids.filter((id) => !present.some((network) => network.id === id));
+  return removed.find((id) => isDockerIdPrefix(ref, id)) ?? (force ? removed[0] : undefined);
 };
 
 const taken = (name: string) => new TswarmError("name_conflict", `network with name ${name} already exists`);
@@ -159,9 +175,15 @@ export const networkRoutes: readonly Route[] = [
     path: "/networks/{id}/disconnect",
     async handle(call, api) {
       const fields = fieldsOf(await call.body());
-      const network = await findNetwork(api, call.params.id!, await nodeIdOf(api));
       const { task } = await findContainer(api, fields.text("Container"));
-      const request = { network: network.id, task: task.id, force: fields.flag("Force") };
+      const force = fields.flag("Force");
+      const removed = await removedNetworkOf(api, task, call.params.id!, force);
+      if (removed !== undefined) {
+        await api.control.disconnectNetwork({ network: removed, task: task.id, force });
+        return { status: 200 };
+      }
+      const network = await findNetwork(api, call.params.id!, await nodeIdOf(api));
+      const request = { network: network.id, task: task.id, force };
       await api.control.disconnectNetwork(request).catch((error) => {
         const isConnected = !isStandalone(task) || task.spec!.networks.some(({ target }) => target === network.id);
         if (isConnected || TswarmError.from(error).code !== "conflict") throw error;

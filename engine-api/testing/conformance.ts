@@ -25,6 +25,8 @@ const KNOWN_DIFFERENCES: readonly RegExp[] = [
   /answer: status (?:409|503|504) is unknown/,
   // The cluster does not allow a setting. Docker answers like this if an authorization plugin refuses it.
   /^POST \/containers\/create answer: status 403 is unknown/,
+  // The specification writes "HealthCheck". Go ignores the case of fields.
+  /^\w+ \/(?:services|tasks)\S* \w+: .*ContainerSpec\.Healthcheck is unknown/,
   // Clients send settings of former versions, and some that the specification has never had.
   /request: body\.(?:HostConfig\.)?KernelMemory(?:TCP)? is unknown/,
   /^POST \/networks\/create request: body\.CheckDuplicate is unknown/,

@@ -46,4 +46,18 @@ describe("the feed of a node's containers", () => {
     expect(await after.next()).to.include({ done: true });
     expect(await feed.watch("t1", signal)[Symbol.asyncIterator]().next()).to.include({ done: true });
   });
+
+  it("finds a container by the beginning of the id that Docker's clients see, or by its hostname", () => {
+    const [mine, other] = ["mi".padEnd(25, "x"), "6d".padEnd(25, "y")];
+    const tasks = new Map([mine, other].map((id) => [id, Task.fromPartial({ id })]));
+    const feed = createContainerFeed(() => ({ tasks, networks: new Map() }), {
+      statusOf: () => undefined,
+      healthLog: () => undefined,
+      has: () => true,
+      pathsOf: () => ContainerPaths.fromPartial({}),
+    });
+    // "6d" is the code of "m".
+    for (const ref of ["6d", mine.slice(0, 12), mine]) expect(feed.list(ref).tasks[0]!.id, ref).to.equal(mine);
+    for (const ref of ["mi", mine.slice(0, 11)]) expect(() => feed.list(ref), ref).to.throw("there is no container");
+  });
 });

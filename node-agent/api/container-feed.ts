@@ -8,7 +8,7 @@ import type { View } from "#node-agent/session/view.ts";
 import type { TaskStatusUpdate } from "#proto/gen/dispatcher.ts";
 import type { ContainerPaths, HealthLog, ListContainersResponse, WatchContainersResponse } from "#proto/gen/node.ts";
 import type { Task } from "#proto/gen/types.ts";
-import { isIdPrefix, taskIdOf } from "#proto/model/container-id.ts";
+import { isDockerIdPrefix, taskIdOf } from "#proto/model/container-id.ts";
 
 /** A client that has not read this much is disconnected, so that it can't fill the agent's memory. */
 const MAX_UNREAD_BYTES = 16 << 20;
@@ -36,7 +36,7 @@ const findTask = (tasks: View["tasks"], ref: string): Task => {
   const named = all.filter((task) => task.name === ref);
   // The tasks of a slot share their name. The newest one is meant.
   if (named.length > 0) return named.reduce((a, b) => (b.meta!.createdAt > a.meta!.createdAt ? b : a));
-  const [task, ...others] = all.filter(({ id }) => isIdPrefix(ref, id));
+  const [task, ...others] = all.filter(({ id }) => isDockerIdPrefix(ref, id));
   if (others.length > 0)
     throw fieldError("invalid", "ref", `"${ref}" is the beginning of several ids`, "Write more of the id");
   if (task === undefined) throw new TswarmError("not_found", `there is no container ${ref} on this node`);

@@ -21,6 +21,16 @@ export const taskIdOf = (id: string): string | undefined => {
 export const isIdPrefix = (text: string, taskId: string): boolean =>
   text !== "" && (taskId.startsWith(text) || (/^[0-9a-f]+$/.test(text) && containerId(taskId).startsWith(text)));
 
+/**
+ * Whether a client of Docker means an object's own id by `text`. It only knows that id from hostnames and lists of tasks, which
+ * have at least 12 characters of it. A shorter text is more likely a name that does not exist.
+ */
+export const isOwnIdPrefix = (text: string, id: string): boolean => text.length >= SHORT && id.startsWith(text);
+
+/** Like `isIdPrefix`, for what a client of Docker has written. */
+export const isDockerIdPrefix = (text: string, id: string, shownId = containerId(id)): boolean =>
+  text !== "" && (shownId.startsWith(text) || isOwnIdPrefix(text, id));
+
 /** The id that `docker ps` shows. */
 export const shortContainerId = (taskId: string): string => containerId(taskId).slice(0, SHORT);
 

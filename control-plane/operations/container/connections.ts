@@ -224,6 +224,10 @@ export const connectNetwork = (
   return connected(nameInterfaces(tx, [...task.attachments, attachment]));
 };
 
+/** Whether a stopped container still has the network with this id, which was removed. It can't start with it. */
+export const hasRemovedNetwork = (tx: ReadTx, task: Task, id: string): boolean =>
+  isAtRest(task) && networksOf(task).includes(id) && tx.get("network", id) === undefined;
+
 /**
  * Disconnects a task from a network and quarantines its address. Throws TswarmError: not_found, conflict (not
  * connected, not running, network needed for published ports), unavailable (node down, unless `force` is set).
@@ -234,6 +238,11 @@ export const disconnectNetwork = (
   input: { readonly network: string; readonly task: string; readonly force: boolean },
 ): Task => {
   const task = connectableTask(tx, input.task);
+  const otherNetworks = (id: string) => (task.spec?.networks ?? []).filter(({ target }) => target !== id);
+  if (hasRemovedNetwork(tx, task, input.network)) {
+    const attachments = task.attachments.filter(({ networkId }) => networkId !== input.network);
+    return put(tx, task, attachments, otherNetworks(input.network));
+  }
   const network = resolveNetwork(tx, input.network, "network", task.nodeId);
   const name = objectName(network);
   if (!networksOf(task).includes(network.id))
@@ -261,8 +270,7 @@ export const disconnectNetwork = (
       "Try again when the node is back, or use --force",
     );
   const attachments = nameInterfaces(tx, task.attachments).filter((a) => a.networkId !== network.id);
-  const networks = (task.spec?.networks ?? []).filter(({ target }) => target !== network.id);
   const encrypted = isEncrypted(network) ? network.subnets.map(({ subnet }) => subnet) : [];
   const formerEncryptedSubnets = [...new Set([...task.formerEncryptedSubnets, ...encrypted])];
-  return put(tx, { ...task, formerEncryptedSubnets }, attachments, networks);
+  return put(tx, { ...task, formerEncryptedSubnets }, attachments, otherNetworks(network.id));
 };

@@ -8,19 +8,36 @@ import { limitFilter } from "#engine-api/http/limit-filter.ts";
 import { filtersOf, flagOf, integerOf } from "#engine-api/http/query.ts";
 import type { Api, Call, Route } from "#engine-api/http/route.ts";
 import { execIdsOf } from "#engine-api/routes/container/exec.ts";
-import { findContainer, readImage, readSurroundings } from "#engine-api/routes/container/find-container.ts";
+import { findContainer, readSurroundings } from "#engine-api/routes/container/find-container.ts";
 import { createSummaryCache } from "#engine-api/routes/container/summary-cache.ts";
 import { CONTAINER_FILTERS, filterContainers, isListed, newestFirst } from "#engine-api/translate/container/filters.ts";
 import { containerInspect } from "#engine-api/translate/container/inspect.ts";
 import { orNull } from "#engine-api/translate/container/parts.ts";
 import { containerSummary, linkNames } from "#engine-api/translate/container/summary.ts";
 import { containerSizes } from "#engine-api/translate/disk-usage.ts";
+import { isBuiltOn } from "#engine-api/translate/image/ancestry.ts";
+import type { ImageConfiguration } from "#engine-api/translate/image/config.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { defaultHostname } from "#proto/model/container-id.ts";
 
-/** Finds the digests of the images that the filter `ancestor` names. */
-const readAncestors = async (api: Api, images: readonly string[]): Promise<ReadonlyMap<string, string | undefined>> =>
-  new Map(await Promise.all(images.map(async (ref) => [ref, (await readImage(api, ref))?.digest] as const)));
+/** For each image that the filter `ancestor` names, the digests of itself and of the containers' images that are built on it. */
+const readFamilies = async ({ local }: Api, refs: readonly string[], tasks: readonly Task[]) => {
+  const families = new Map<string, readonly string[]>();
+  if (refs.length === 0) return families;
+  const read = async (ref: string) => {
+    const image = await undefinedIfMissing(local.inspectImage({ ref }));
+    return image && { digest: image.digest, configuration: JSON.parse(image.config) as ImageConfiguration };
+  };
+  const digests = new Set(tasks.map(({ spec }) => spec!.container!.imageDigest));
+  const used = (await Promise.all([...digests].map(read))).filter((image) => image !== undefined);
+  for (const ref of refs) {
+    const base = await read(ref);
+    if (base === undefined) continue;
+    const built = used.filter(({ configuration }) => isBuiltOn(configuration, base.configuration));
+    families.set(ref, [base.digest, ...built.map(({ digest }) => digest)]);
+  }
+  return families;
+};
 
 const readSizes = async ({ local }: Api) => {
   const [{ images }, { containers }] = await Promise.all([local.listImages({}), local.diskUsage({})]);
@@ -34,8 +51,8 @@ const listContainers = async ({ query }: Call, api: Api) => {
   const limit = integerOf(query, "limit") ?? 0;
   const { tasks, networks } = await api.local.listContainers({ ref: "" });
   const references = [...(filters.get("before") ?? []), ...(filters.get("since") ?? [])];
-  const [ancestors, surroundings, others] = await Promise.all([
-    readAncestors(api, filters.get("ancestor") ?? []),
+  const [families, surroundings, others] = await Promise.all([
+    readFamilies(api, filters.get("ancestor") ?? [], tasks),
     readSurroundings(api, tasks, networks),
     Promise.all(references.map(async (ref) => [ref, (await findContainer(api, ref)).task] as const)),
   ]);
@@ -44,7 +61,7 @@ const listContainers = async ({ query }: Call, api: Api) => {
   const context = {
     networks: surroundings.networks,
     images: surroundings.images,
-    digestOf: (image: string) => ancestors.get(image),
+    familyOf: (image: string) => families.get(image),
     find: (ref: string) => byRef.get(ref)!,
   };
   const found = limitFilter(() => filterContainers(tasks, filters, context))

@@ -9,6 +9,7 @@ import type { ListContainersResponse } from "#proto/gen/node.ts";
 import type { Network, Task } from "#proto/gen/types.ts";
 import { containerState } from "#proto/model/container.ts";
 import { containerId } from "#proto/model/container-id.ts";
+import { isStandalone } from "#proto/model/task.ts";
 
 /** The error that clients of Docker expect for a container that is not on this node. */
 export const noSuchContainer = (ref: string): TswarmError => new TswarmError("not_found", `No such container: ${ref}`);
@@ -65,6 +66,16 @@ export const readImage = async (
   }
 };
 
+/** A container may have been created with the beginning of an id, which several images have by now. */
+const digestNamed = async (api: Api, name: string): Promise<string | undefined> => {
+  try {
+    return (await readImage(api, name))?.digest;
+  } catch (error) {
+    if (error instanceof TswarmError && error.code === "invalid") return undefined;
+    throw error;
+  }
+};
+
 /** Reads the images, volumes and networks that containers use. `networks`: those that the agent knows. */
 export const readSurroundings = async (
   api: Api,
@@ -74,15 +85,18 @@ export const readSurroundings = async (
   const containers = tasks.map(({ spec }) => spec!.container!);
   const digests = [...new Set(containers.map(({ imageDigest }) => imageDigest))];
   const hasVolumes = containers.some(({ mounts }) => mounts.some(({ type, source }) => type === "volume" && source));
-  const [images, volumes, all] = await Promise.all([
+  const names = [...new Set(tasks.filter(isStandalone).map(({ spec }) => spec!.container!.image))];
+  const [images, namedImages, volumes, all] = await Promise.all([
     // An ended container does not keep its image.
     Promise.all(digests.map(async (digest) => [digest, (await readImage(api, digest))?.config ?? {}] as const)),
+    Promise.all(names.map(async (name) => [name, await digestNamed(api, name)] as const)),
     hasVolumes ? api.local.listVolumes({ filters: [], size: false }) : { volumes: [] },
     // The agent only knows the networks of containers that have not ended.
     usesUnknownNetwork(tasks, networks) ? api.control.listNetworks({ filters: [] }) : { networks },
   ]);
   return {
     images: new Map(images),
+    namedImages: new Map(namedImages),
     volumes: new Map(volumes.volumes.map(({ name, mountpoint }) => [name, mountpoint])),
     networks: new Map(all.networks.map((network) => [network.id, network])),
     now: Date.now(),

@@ -266,17 +266,32 @@ describe("containers of the Engine API", () => {
     ]);
   });
 
+  it("show the id of their image when its name means another one, or none", () => {
+    const { image, imageDigest } = web.spec!.container!;
+    const shown = (digest: string | undefined, dockerSettings: string, serviceId = ""): string => {
+      const container = { ...web.spec!.container!, dockerSettings };
+      const task = { ...web, serviceId, spec: { ...web.spec!, container } };
+      return containerSummary(task, { ...surroundings, namedImages: new Map([[image, digest]]) }).Image;
+    };
+    expect([shown("sha256:new", "{}"), shown(undefined, "{}"), shown("sha256:new", "")]).to.eql(
+      Array(3).fill(imageDigest),
+    );
+    expect([shown(imageDigest, "{}"), shown(undefined, ""), shown("sha256:new", "", "s1")]).to.eql(
+      Array(3).fill(image),
+    );
+  });
+
   it("are filtered as Docker does", () => {
     const older = Task.fromPartial({ ...web, id: "b".repeat(25), name: "older", meta: { createdAt: 1 }, ports: [] });
     const ended = withStatus({ state: TASK_FAILED, startedAt: 1, exitCode: 3 });
-    const digestOf = (image: string) => (image === "web" ? web.spec!.container!.imageDigest : undefined);
+    const familyOf = (image: string) => (image === "web" ? [web.spec!.container!.imageDigest] : undefined);
     const select = (name: string, ...values: string[]): string =>
       filterContainers([web, older, { ...ended, name: "ended" }], new Map([[name, values]]), {
         networks: surroundings.networks,
         images: new Map([
           [web.spec!.container!.imageDigest, { Labels: { vendor: "x" }, ExposedPorts: { "90/tcp": {} } }],
         ]),
-        digestOf,
+        familyOf,
         find: () => web,
       })
         .map((task) => task.name)

@@ -13,7 +13,8 @@ import {
   hasExitedWith,
   isUp,
 } from "#proto/model/container.ts";
-import { containerId, isIdPrefix } from "#proto/model/container-id.ts";
+import { containerId, isDockerIdPrefix } from "#proto/model/container-id.ts";
+import { dockerNetworkId } from "#proto/model/network.ts";
 import { createdAt } from "#proto/model/task.ts";
 import { hasLabel, isTrue } from "#specs/filters.ts";
 import { expandExposed } from "#specs/network/exposed-ports.ts";
@@ -23,8 +24,8 @@ export type FilterContext = {
   readonly networks: Networks;
   /** By digest. Containers have the labels and ports of their images too. */
   readonly images: ReadonlyMap<string, ImageConfig>;
-  /** The digest of the image that a name, or the beginning of a digest, means. Undefined if there is none. */
-  readonly digestOf: (image: string) => string | undefined;
+  /** The digests of the image that a name or id means, and of those that are built on it. Undefined if there is no such image. */
+  readonly familyOf: (image: string) => readonly string[] | undefined;
   /** The container that a name or id means. Throws `not_found`. */
   readonly find: (ref: string) => Task;
 };
@@ -61,9 +62,9 @@ const checkValue = (filter: string, value: string, known: readonly string[]): vo
 };
 
 const TESTS: Readonly<Record<string, Test>> = {
-  ancestor: ({ spec }, image, { digestOf }) => {
+  ancestor: ({ spec }, image, { familyOf }) => {
     const { imageDigest = "", image: written = "" } = spec?.container ?? {};
-    return written === image || digestOf(image) === imageDigest;
+    return familyOf(image)?.includes(imageDigest) ?? written === image;
   },
   before: (task, ref, { find }) => createdAt(task) < createdAt(find(ref)),
   since: (task, ref, { find }) => createdAt(task) > createdAt(find(ref)),
@@ -96,7 +97,12 @@ const TESTS: Readonly<Record<string, Test>> = {
   network: ({ attachments, spec }, value, { networks }) => {
     const ids =
       attachments.length > 0 ? attachments.map((a) => a.networkId) : (spec?.networks ?? []).map((n) => n.target);
-    return ids.some((id) => isIdPrefix(value, id) || networks.get(id)?.spec?.annotations?.name === value);
+    return ids.some((id) => {
+      const network = networks.get(id);
+      return (
+        isDockerIdPrefix(value, id, network && dockerNetworkId(network)) || network?.spec?.annotations?.name === value
+      );
+    });
   },
   status: (task, value) => {
     checkValue("status", value, CONTAINER_STATES);

@@ -16,6 +16,7 @@ import type { ImageConfig } from "#engine-api/translate/image/config.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { commandText, containerState } from "#proto/model/container.ts";
 import { containerId } from "#proto/model/container-id.ts";
+import { isStandalone } from "#proto/model/task.ts";
 import { defaultLinks } from "#specs/container/links.ts";
 import { protocolName } from "#specs/network/ports.ts";
 
@@ -24,6 +25,8 @@ export type Surroundings = {
   readonly networks: Networks;
   /** By digest. */
   readonly images: ReadonlyMap<string, ImageConfig>;
+  /** The digests that the image names of standalone containers mean now. Undefined for a name that no image has. */
+  readonly namedImages?: ReadonlyMap<string, string | undefined>;
   /** Paths of the named volumes on the node. */
   readonly volumes: ReadonlyMap<string, string>;
   /** Ms since the epoch. */
@@ -68,10 +71,22 @@ export const linkNames = (tasks: readonly Task[], networks: Networks): ReadonlyM
   return names;
 };
 
+/**
+ * The image as the user has named it, or its id if the name does not mean it any more. Services and `tsctl run` may have got their
+ * image from another node, without its name.
+ */
+const shownImage = (task: Task, namedImages: Surroundings["namedImages"]): string => {
+  const { image, imageDigest, dockerSettings } = task.spec!.container!;
+  if (!isStandalone(task) || imageDigest === "" || !namedImages?.has(image)) return image;
+  const digest = namedImages.get(image);
+  const isStale = digest === undefined ? dockerSettings !== "" : digest !== imageDigest;
+  return isStale ? imageDigest : image;
+};
+
 /** @param otherNames from `linkNames` */
 export const containerSummary = (
   task: Task,
-  { networks, images, volumes, now }: Surroundings,
+  { networks, images, namedImages, volumes, now }: Surroundings,
   otherNames: readonly string[] = [],
 ) => {
   const container = task.spec!.container!;
@@ -80,7 +95,7 @@ export const containerSummary = (
   return {
     Id: containerId(task.id),
     Names: [`/${containerName(task)}`, ...otherNames],
-    Image: container.image,
+    Image: shownImage(task, namedImages),
     ImageID: container.imageDigest,
     Command: commandText([...entrypoint, ...args]),
     Created: Math.floor((task.meta?.createdAt ?? 0) / 1_000),

@@ -13,7 +13,7 @@ import { unpackPackage } from "#base/testing/debian-package.ts";
 import { conformanceProblems } from "#engine-api/testing/conformance.ts";
 import { type RecordingProxy, startRecordingProxy } from "#engine-api/testing/recording-proxy.ts";
 import { COMPOSE_PACKAGES } from "#test-cluster/e2e/compose-packages.ts";
-import { eventually } from "#test-cluster/e2e/fixture.ts";
+import { eventually, tsctl } from "#test-cluster/e2e/fixture.ts";
 import { sharedCluster } from "#test-cluster/e2e/shared-cluster.ts";
 import type { TestCluster } from "#test-cluster/netns/cluster.ts";
 
@@ -109,6 +109,63 @@ describe("Docker's clients and the containers of a node", () => {
     } finally {
       await shell("docker service rm again; docker rm -f $(docker ps -aqf name=again.1)");
     }
+  });
+
+  it("waits for the new replicas of a service that was updated before", async () => {
+    const timers = "--update-monitor 100ms --rollback-monitor 100ms --stop-grace-period 1ms";
+    const health = "--health-cmd 'test -f /up' --health-interval 100ms --health-retries 1000";
+    const replicas = "docker service ls -f name=slow --format '{{.Replicas}}'";
+    const status = "docker service inspect -f '{{with .UpdateStatus}}{{.State}}{{end}}' slow";
+    try {
+      await shell(`docker service create -q --no-resolve-image --name slow ${timers} ${health} ${TOOLS} \\
+          sh -c 'sleep 1; touch /up; sleep 600'
+        docker service update -d --env-add A=1 slow`);
+      await eventually("it is updated", 20_000, async () => (await shell(status)).out === "completed\n");
+      const { out } = await shell(`set -e
+        docker service scale slow=2 >&2; ${replicas}
+        docker service update --label-add a=1 --replicas 3 slow >&2; ${replicas}
+        docker service scale slow=1 >&2
+        docker service rollback slow >&2; ${replicas}`);
+      expect(out).to.equal("2/2\n3/3\n3/3\n");
+    } finally {
+      await shell("docker service rm slow");
+      await eventually("its tasks are gone", 20_000, async () => (await shell("docker ps -aqf name=slow")).out === "");
+    }
+  });
+
+  it("starts a container again after it was disconnected from a removed network", async () => {
+    const { out, err } = await shell(`docker network create brief >&2
+      docker run --name left --network brief ${TOOLS} true
+      docker network rm brief >&2
+      docker start left; echo $?
+      docker network disconnect -f brief left && docker network connect bridge left && docker start -a left; echo $?
+      docker rm left`);
+    expect(out, err).to.equal("1\n0\nleft\n");
+  });
+
+  it("lists containers by the base of their image, and with its id after the tag has moved", async () => {
+    const build = (step: string) =>
+      `printf 'FROM localhost/busybox:1\\n${step}\\n' | DOCKER_BUILDKIT=0 docker build -q -t moving -`;
+    const list = (ancestor: string) => `echo $(docker ps -a -f ancestor=${ancestor} --no-trunc --format '{{.Image}}')`;
+    const { out, err } = await shell(`${build("RUN touch /a")}
+      docker create --name built moving >&2
+      ${list("localhost/busybox:1")}; ${list(TOOLS)}
+      ${build("ENV A=1")} >&2
+      ${list("localhost/busybox:1")}; ${list("moving")}
+      docker rm built >&2; docker rmi moving >&2`);
+    const [id = "", ...lists] = out.split("\n");
+    await shell(`docker rmi ${id}`);
+    expect(lists, err).to.deep.equal(["moving", "", id, "", ""]);
+  });
+
+  it("prefers the volumes of another container to a path, but not to --mount", async () => {
+    const read = (flags: string) => `docker run --rm --volumes-from giver ${flags} ${TOOLS} ls /data; echo $?`;
+    const { out, err } = await shell(`docker run --name giver -v /data ${TOOLS} touch /data/file
+      ${read("-v /data")}; ${read("--mount dst=/data")}`);
+    const flags = ["--rm", "--volumes-from", "giver", "-v", "/data"];
+    const byTsctl = tsctl(cluster.node("node1"), "run", ...flags, TOOLS, "ls", "/data");
+    await shell("docker rm -v giver");
+    expect([out, byTsctl.trim()], err).to.deep.equal(["file\n0\n0\n", "file"]);
   });
 
   it("runs containers with input, output, exit code and terminal", async () => {
