@@ -39,7 +39,7 @@ const pinHeldText = (tx: Tx, network: Network, address: string, holder: string):
   const text = `network ${name}: the pinned address ${address} is held by ${holderText(tx, holder)}.`;
   if (node?.status?.state !== NodeState.NODE_DOWN) return `${text} This task gets it when that one has ended.`;
   const hostname = nodeName(node);
-  return `${text} That node is down: bring it back, or remove it (tsctl node rm --force ${hostname}).`;
+  return `${text} That node is down: bring it back, or remove it (tsctl node rm --force ${hostname}). Removing it gives up its volumes.`;
 };
 
 /** Explains which pinned address is held by something else. Undefined if the task can have its pinned addresses. */

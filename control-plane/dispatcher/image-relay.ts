@@ -9,6 +9,7 @@ import type { ReadTx } from "#control-plane/state/types.ts";
 import type { FetchImageRequest, ImagePiece } from "#proto/gen/dispatcher.ts";
 import type { ContainerSpec, Node } from "#proto/gen/types.ts";
 import { isReady } from "#proto/model/node.ts";
+import { nodeName } from "#proto/model/object-names.ts";
 import { usedImages } from "#proto/model/used-images.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
 
@@ -86,9 +87,13 @@ export const createImageRelay = (
 
   const openSender = async (senders: readonly Node[], request: FetchImageRequest) => {
     let problem = new TswarmError("not_found", "no other node has the image");
-    for (const { id } of senders)
+    for (const node of senders)
       try {
-        return await broker.open(id, { $case: "image", value: { request: { $case: "send", value: request } } });
+        const stream = await broker.open(node.id, {
+          $case: "image",
+          value: { request: { $case: "send", value: request } },
+        });
+        return { stream, sender: nodeName(node) };
       } catch (error) {
         problem = TswarmError.from(error);
       }
@@ -113,7 +118,7 @@ export const createImageRelay = (
     const leave = await places.take(peer!.nodeId, signal);
     let cancel = (): void => {};
     try {
-      const stream = await openSender(senders, request);
+      const { stream, sender } = await openSender(senders, request);
       signal.addEventListener("abort", stream.close, { once: true });
       let isStill = false;
       const expectMore = (): void => {
@@ -130,7 +135,7 @@ export const createImageRelay = (
           if (isStill) break;
           expectMore();
           if (frame?.$case === "image" && frame.value.result?.$case === "data")
-            yield { data: frame.value.result.value, isPulled: isInRegistry } satisfies ImagePiece;
+            yield { data: frame.value.result.value, isPulled: isInRegistry, sender } satisfies ImagePiece;
         }
         if (isStill) throw new TswarmError("unavailable", "the transfer of the image stood still");
       } finally {

@@ -1,4 +1,5 @@
 import { expect } from "chai";
+import { rescheduled } from "#control-plane/orchestrator/job-runs.ts";
 import {
   createFakeCluster,
   type FakeCluster,
@@ -17,6 +18,7 @@ import {
   NodeAvailability,
   NodeState,
   RestartCondition,
+  ServiceMode,
   SharedFile,
   Task,
   TaskState,
@@ -69,6 +71,39 @@ describe("events of the cluster", () => {
       "task start web.1",
       "task start web.2",
     ]);
+  });
+
+  it("reports OOM kills in a task that goes on, and the first of its failing checks", () => {
+    deploy(1);
+    news();
+    const failing = (output: string) => ({
+      health: { state: HealthState.HEALTH_HEALTHY, failingSince: 1, results: [{ at: 1, exitCode: 1, output }] },
+    });
+    for (const status of [
+      { oomKills: { count: 1, lastAt: 1 } },
+      failing("a"),
+      failing("b"),
+      { oomKills: { count: 4, lastAt: 2 } },
+    ])
+      changeTask("web.1", status);
+    expect(news().map((text) => text.replace(/ on \w+/, ""))).to.deep.equal([
+      "task oom web.1: the kernel has killed a process for lack of memory (1 so far)",
+      "task health_failing web.1: a",
+      "task oom web.1: the kernel has killed a process for lack of memory (4 so far)",
+    ]);
+  });
+
+  it("reports each skipped run of a job once", () => {
+    cluster.fate = () => "run";
+    cluster.commit((tx) => {
+      const spec = makeSpec("job", 1, {}, { serviceMode: ServiceMode.REPLICATED_JOB, schedule: { cron: "0 * * * *" } });
+      setSpec(tx, "job", spec);
+      tx.put("service", rescheduled(undefined, tx.get("service", "job")!, cluster.now));
+    });
+    cluster.settle(3 * 3_600_000);
+    expect(news().filter((text) => text.startsWith("service skip"))).to.deep.equal(
+      Array(2).fill("service skip job: the previous run had not ended"),
+    );
   });
 
   it("says that a task is replaced because its node is down", () => {

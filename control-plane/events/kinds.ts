@@ -12,6 +12,7 @@ import { isDisconnected, nodeRole } from "#proto/model/node.ts";
 import { specName } from "#proto/model/object-names.ts";
 import { hasEnded, isUnhealthy, isWanted, observed } from "#proto/model/task.ts";
 import { errorInfoOf, restartInfoOf, withoutTaskPrefix } from "#proto/model/task-error.ts";
+import { checkText, failedCheck } from "#proto/model/task-progress.ts";
 import type { Change } from "./command.ts";
 import { faultsOnlyIn } from "./fault-changes.ts";
 import { heldOnlyIn } from "./floating-changes.ts";
@@ -126,6 +127,17 @@ const SERVICE: readonly EventKind<"service">[] = [
   },
   {
     type: "service",
+    action: "skip",
+    text: "A job had no run at one or more of its scheduled times.",
+    find: ({ before, after }) => {
+      const skipped = after?.runs?.skipped;
+      if (before === undefined || skipped === undefined || skipped.count === before.runs?.skipped?.count)
+        return undefined;
+      return { text: skipped.reason, info: skipped.info };
+    },
+  },
+  {
+    type: "service",
     action: "remove",
     text: "A service was removed. Its tasks are being stopped.",
     find: (change) => (isRemoved(change) ? "" : undefined),
@@ -170,6 +182,19 @@ const healthChange = ({ before, after }: Change<"task">): Reason | undefined => 
   return eventReason("unhealthy", {}, last && `unhealthy: ${last.output.trim() || `exit code ${last.exitCode}`}`);
 };
 
+/** The checks have begun to fail, and the health has not changed yet. */
+const failingCheck = ({ before, after }: Change<"task">): string | undefined => {
+  if (before === undefined || after === undefined || isUnhealthy(after) || failedCheck(before)) return undefined;
+  const failed = failedCheck(after);
+  return failed && checkText(failed);
+};
+
+const newOomKills = ({ before, after }: Change<"task">): Reason | undefined => {
+  const [known, kills] = [before?.status?.oomKills, after?.status?.oomKills];
+  if (before === undefined || kills === undefined || sameData(known, kills)) return undefined;
+  return eventReason("oom_kill", { count: kills.count });
+};
+
 const TASK: readonly EventKind<"task">[] = [
   {
     type: "task",
@@ -192,6 +217,19 @@ const TASK: readonly EventKind<"task">[] = [
     action: "health_status",
     text: "The health check of a running container fails, or succeeds again.",
     find: healthChange,
+  },
+  {
+    type: "task",
+    action: "health_failing",
+    text: "Health checks have begun to fail, but the container is not unhealthy yet. The reason is the output. Further failures in a row have no event.",
+    isRoutine: true,
+    find: failingCheck,
+  },
+  {
+    type: "task",
+    action: "oom",
+    text: "The kernel has killed a process of the container for lack of memory. The container may go on. Kills in quick succession have one event.",
+    find: newOomKills,
   },
   {
     type: "task",

@@ -350,7 +350,7 @@ describe("pinned addresses", () => {
     });
     pass(state);
     expect(state.get("task", "d2")!.status!.error).to.contain(
-      "held by task db.1 on node alpha. That node is down: bring it back, or remove it (tsctl node rm --force alpha).",
+      "held by task db.1 on node alpha. That node is down: bring it back, or remove it (tsctl node rm --force alpha). Removing it gives up its volumes.",
     );
   });
 

@@ -15,6 +15,7 @@ import {
   NodeStatus,
   type Silence,
   type Task,
+  TaskState,
   TaskStatus,
 } from "#proto/gen/types.ts";
 import { withLanAddresses } from "#proto/model/network.ts";
@@ -198,13 +199,20 @@ const isNewer = (status: TaskStatus, task: Task): boolean => {
   return status.state > known.state || (status.state === known.state && !hasEnded(task));
 };
 
+/** Later reports about a running task, such as of OOM kills, must not restart the monitor time of an update. */
+const runningSince = (status: TaskStatus, task: Task, now: number): number | undefined => {
+  if (status.state !== TaskState.TASK_RUNNING) return undefined;
+  const goesOn = task.status?.state === status.state && task.status.restarts === status.restarts;
+  return goesOn ? task.runningSince : now;
+};
+
 /**
  * Stores task statuses reported by an agent. Ignores tasks of other nodes, deleted tasks, earlier runs, and states that
  * would go backwards.
  */
 export const applyTaskStatuses = (
   tx: Tx,
-  _ctx: WriteContext,
+  ctx: WriteContext,
   nodeId: string,
   updates: readonly TaskStatusUpdate[],
 ): void => {
@@ -212,7 +220,8 @@ export const applyTaskStatuses = (
     const task = tx.get("task", taskId);
     if (task === undefined || task.nodeId !== nodeId || status === undefined) continue;
     if (!isNewer(status, task)) continue;
-    const next = { ...task, status, attachments: withLanAddresses(task.attachments, addresses) };
+    const attachments = withLanAddresses(task.attachments, addresses);
+    const next = { ...task, status, attachments, runningSince: runningSince(status, task, ctx.now) };
     if (!sameData(next, task)) tx.put("task", next);
   }
 };

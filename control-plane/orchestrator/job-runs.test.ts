@@ -107,6 +107,48 @@ describe("jobs with a schedule", () => {
     expect(runs(cluster)).to.deep.equal(["13T12:20 v1", "13T13:00 v1"]);
   });
 
+  describe("record the runs that they skip", () => {
+    const skipped = (cluster: FakeCluster) => {
+      const found = job(cluster).runs!.skipped;
+      return found && `${found.count} since ${new Date(found.since).toISOString().slice(11, 16)}: ${found.reason}`;
+    };
+
+    it("without a leader, until a run begins on time", () => {
+      const cluster = created(spec("1", HOURLY));
+      cluster.now += 3 * HOUR + 20 * MINUTE;
+      cluster.settle(MINUTE);
+      expect(skipped(cluster)).to.equal("2 since 13:00: the managers had no leader at that time");
+      cluster.settle(HOUR);
+      expect(skipped(cluster)).to.equal(undefined);
+    });
+
+    it("but not one that is only late", () => {
+      const cluster = created(spec("1", HOURLY));
+      cluster.now += HOUR + 20 * MINUTE;
+      cluster.settle(MINUTE);
+      expect([runs(cluster).length, skipped(cluster)]).to.deep.equal([1, undefined]);
+    });
+
+    it("while the previous run is active, until a user forces one", () => {
+      const cluster = created(spec("1", HOURLY));
+      cluster.fate = () => "run";
+      cluster.settle(3 * HOUR + MINUTE);
+      expect(skipped(cluster)).to.equal("2 since 14:00: the previous run had not ended");
+      const forced = spec("1", HOURLY);
+      forced.task!.forceUpdate = 1;
+      change(cluster, forced);
+      expect(skipped(cluster)).to.equal(undefined);
+    });
+
+    it("while a dependency is not ready", () => {
+      const cluster = created(spec("1", HOURLY, { dependsOn: [{ service: "db" }] }));
+      cluster.settle(HOUR + MINUTE);
+      expect(skipped(cluster)).to.equal(undefined);
+      cluster.settle(2 * HOUR);
+      expect(skipped(cluster)).to.equal("2 since 13:00: the run was still waiting for db, which does not exist");
+    });
+  });
+
   it("do not repeat a run if the clock goes back a little, and continue after a correction", () => {
     const cluster = created(spec("1", HOURLY));
     cluster.settle(HOUR);

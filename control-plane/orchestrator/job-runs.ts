@@ -1,7 +1,16 @@
 // Jobs with a schedule. A run begins with a new spec version of the service, and `scale` then replaces the tasks of the
 // last run, as after an update of a job without schedule. Everything is in `service.runs`, which changes together with the
 // time of the next run, so a new leader neither repeats nor forgets one.
-import { JobRuns, ScheduleOverlap, type Service, type ServiceSpec } from "#proto/gen/types.ts";
+import type { CodedText } from "#base/coded-text.ts";
+import {
+  JobRuns,
+  type Schedule,
+  ScheduleOverlap,
+  type Service,
+  type ServiceSpec,
+  type SkippedRuns,
+} from "#proto/gen/types.ts";
+import { eventReason } from "#proto/model/event-info.ts";
 import { isBetweenRuns } from "#proto/model/service.ts";
 import { nextRun } from "#specs/schedule.ts";
 import { wantedSlots } from "./modes.ts";
@@ -25,6 +34,7 @@ const withRun = (runs: JobRuns, specVersion: number, now: number): JobRuns => ({
   specVersion,
   startedAt: now,
   endedAt: 0,
+  skipped: undefined,
 });
 
 /**
@@ -38,7 +48,7 @@ export const rescheduled = (before: Service | undefined, after: Service, now: nu
   const needsTasks = after.specVersion !== before?.specVersion;
   if (spec?.schedule === undefined) {
     // Removing the schedule does not run the job. Like any job without schedule, it runs again after the next update.
-    const kept = runs === undefined || needsTasks ? undefined : { ...runs, nextAt: 0 };
+    const kept = runs === undefined || needsTasks ? undefined : { ...runs, nextAt: 0, skipped: undefined };
     return { ...after, runs: kept };
   }
   const old = before?.spec?.schedule;
@@ -54,6 +64,34 @@ export const rescheduled = (before: Service | undefined, after: Service, now: nu
 const isOver = ({ tx, service, slots }: Pass): boolean => {
   const occupied = [...slots().values()].filter(isOccupied);
   return occupied.every((slot) => slot.finished) && occupied.length >= wantedSlots(tx, service, occupied);
+};
+
+/** Further ones are not counted, because the leader must not be busy for long. */
+const MOST_MISSED = 100;
+
+/** How many scheduled times after `dueAt` have passed too. */
+const missedTimes = (schedule: Schedule, dueAt: number, now: number): number => {
+  let missed = 0;
+  for (let at = nextRun(schedule, dueAt); at !== 0 && at <= now && missed < MOST_MISSED; at = nextRun(schedule, at))
+    missed++;
+  return missed;
+};
+
+/** The skipped runs after the decision about a run that is due. Undefined if this decision skips none. */
+const skippedRuns = (service: Service, starts: boolean, now: number): SkippedRuns | undefined => {
+  const { skipped, nextAt, startedAt } = service.runs!;
+  const missed = missedTimes(service.spec!.schedule!, nextAt, now);
+  const add = (count: number, since: number, { text: reason, info }: CodedText): SkippedRuns => ({
+    count: (skipped?.count ?? 0) + count,
+    since: skipped?.since ?? since,
+    reason,
+    info,
+  });
+  // The run that waits and the one that is due become one.
+  if (service.waitsFor !== "" && !isBetweenRuns(service))
+    return add(missed + 1, startedAt || nextAt, eventReason("run_waited", { waitsFor: service.waitsFor }));
+  if (!starts) return add(missed + 1, nextAt, eventReason("run_active", {}));
+  return missed > 0 ? add(missed, nextAt, eventReason("no_leader", {})) : undefined;
 };
 
 /**
@@ -75,7 +113,9 @@ export const startDueRun = (pass: Pass): Service => {
     spec?.schedule?.overlap === ScheduleOverlap.OVERLAP_REPLACE || isBetweenRuns(service) || isOver(pass);
   const starts = isDue && mayStart;
   const specVersion = service.specVersion + (starts ? 1 : 0);
-  const written = { ...service, specVersion, runs: starts ? withRun(next, specVersion, ctx.now) : next };
+  const decided = starts ? withRun(next, specVersion, ctx.now) : next;
+  const skipped = isDue ? skippedRuns(service, starts, ctx.now) : runs.skipped;
+  const written = { ...service, specVersion, runs: { ...decided, skipped } };
   tx.put("service", written);
   if (next.nextAt !== 0) wake(next.nextAt);
   return written;

@@ -8,6 +8,7 @@ import { nodeName } from "#proto/model/object-names.ts";
 import { isBetweenRuns, isInProgress, isJob, isPaused, isRollback } from "#proto/model/service.ts";
 import { byAge, isLive, isRunning, isWanted, observed } from "#proto/model/task.ts";
 import { PROGRAM_ENDED } from "#proto/model/task-error.ts";
+import { progressOf } from "#proto/model/task-progress.ts";
 import { wantedSlots } from "./modes.ts";
 import { isFinal, isOccupied, isOutdated, type ServiceInState, type Slot, settledSince, slotsOf } from "./slot.ts";
 import { DEFAULT_UPDATE } from "./update.ts";
@@ -57,6 +58,7 @@ export const rolloutOf = (target: ServiceInState, tasks: readonly Task[], now: n
     rollingBack: isRollback(state) && state !== UpdateState.UPDATE_ROLLBACK_COMPLETED,
     message: service.updateStatus?.message ?? "",
     slots: described.length > MAX_SLOTS ? [] : described,
+    progress: described.find(({ progress }) => progress !== undefined)?.progress,
     failing: described.filter(({ error }) => error !== "").length,
     restarts: all.reduce((most, slot) => Math.max(most, endlessRestarts(slot)), 0),
     reasons: service.waitsFor === "" ? reasons : [{ error: `waits for ${service.waitsFor}`, slots: desired }],
@@ -110,8 +112,9 @@ const describeSlot = (slot: Slot): SlotRollout => {
   const state = shown === undefined ? TaskState.TASK_NEW : observed(shown);
   const healthy = (shown !== undefined && isRunning(shown)) || hasCompleted(slot);
   const error = healthy ? "" : current.map((task) => errorOf(task, shown)).find((text) => text !== "");
-  if (old !== undefined) return { slot: slot.number, state: observed(old), outdated: true, error: error ?? "" };
-  return { slot: slot.number, state, outdated: false, error: error ?? reasonOfEnd(slot, shown) };
+  const common = { slot: slot.number, progress: shown && progressOf(shown) };
+  if (old !== undefined) return { ...common, state: observed(old), outdated: true, error: error ?? "" };
+  return { ...common, state, outdated: false, error: error ?? reasonOfEnd(slot, shown) };
 };
 
 /** The reason for a restart is not always an error. `shown` is the newest task of the slot. */

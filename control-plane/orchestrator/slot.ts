@@ -184,7 +184,7 @@ export const isOutdated = (slot: Slot): boolean =>
 export const settledSince = (slot: Slot): number | undefined => {
   const task = slot.current.find(isLive);
   if (task === undefined) return slot.finished && !isOutdated(slot) ? 0 : undefined;
-  return isRunning(task) ? changedAt(task) : undefined;
+  return isRunning(task) ? (task.runningSince ?? changedAt(task)) : undefined;
 };
 
 /**

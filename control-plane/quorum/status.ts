@@ -97,7 +97,7 @@ export const rotationWarnings = (state: Pick<ReadTx, "cluster" | "all" | "count"
   const names = listNodes(unavailable);
   return [
     `${progress}, and the old CA remains trusted until ${names} ${isOrAre(unavailable.length)} back. ` +
-      "If they are lost for good, remove them with `tsctl node rm`.",
+      "If they are lost for good, remove them with `tsctl node rm`, which gives up their volumes.",
   ];
 };
 

@@ -197,6 +197,20 @@ describe("reports of a node about its tasks", () => {
     expect(results[0]).to.deep.equal({ at: 0, exitCode: 1, output: "a".repeat(512) });
   });
 
+  it("keeps OOM kills and the transfer of an image, with possible values", () => {
+    const transfer = {
+      image: "a".repeat(999),
+      source: "n",
+      fromNode: true,
+      receivedBytes: 2 ** 60,
+      totalBytes: 9,
+      at: 1,
+    };
+    const { status } = acceptStatuses([update({ transfer, oomKills: { count: 2, lastAt: 2 ** 53 } })])[0]!;
+    expect(status!.transfer).to.deep.equal({ ...transfer, image: "a".repeat(512), receivedBytes: 0 });
+    expect(status!.oomKills).to.deep.equal({ count: 2, lastAt: 0 });
+  });
+
   it("keeps the results of hooks, shortened", () => {
     const result = { at: 1, exitCode: 1, output: "a".repeat(9_999) };
     const [accepted] = acceptStatuses([update({ postStart: [result], preStop: Array(99).fill(result) })]);

@@ -18,6 +18,7 @@ import {
   type Health,
   HealthState,
   type HostPort,
+  type ImageTransfer,
   type NodeDescription,
   type NodeImage,
   PortProtocol,
@@ -385,9 +386,21 @@ const acceptResults = (results: readonly CommandResult[], most: number): Command
     output: printable(output, RESULT_BYTES),
   }));
 
-const acceptHealth = ({ state, results }: Health): Health => ({
+const acceptHealth = ({ state, results, failingSince }: Health): Health => ({
   state: HEALTH_STATES.has(state) ? state : HealthState.HEALTH_NONE,
   results: acceptResults(results, MOST_RESULTS),
+  ...(failingSince !== undefined && { failingSince: time(failingSince) }),
+});
+
+const amount = (given: number): number => (Number.isSafeInteger(given) ? given : 0);
+
+const acceptTransfer = (given: ImageTransfer): ImageTransfer => ({
+  image: oneLine(given.image, RESULT_BYTES),
+  source: oneLine(given.source, RESULT_BYTES),
+  fromNode: given.fromNode,
+  receivedBytes: amount(given.receivedBytes),
+  totalBytes: amount(given.totalBytes),
+  at: time(given.at),
 });
 
 /** The words that fit into STATUS_BYTES together. */
@@ -417,7 +430,7 @@ const acceptInfo = ({ code, args }: ErrorInfo): ErrorInfo => {
 const acceptStatus = (given: TaskStatus): TaskStatus | undefined => {
   if (!AGENT_STATES.has(given.state)) return undefined;
   const { state, at, exitCode, pid, containerId, health, run, restarts, startedAt, paused, postStart, preStop } = given;
-  const { nodeRestarted, attempts } = given;
+  const { nodeRestarted, attempts, oomKills, transfer } = given;
   return {
     state,
     at: time(at),
@@ -440,6 +453,8 @@ const acceptStatus = (given: TaskStatus): TaskStatus | undefined => {
     imageCommand: acceptWords(given.imageCommand),
     nodeRestarted,
     draining: given.draining,
+    oomKills: oomKills && { count: amount(oomKills.count), lastAt: time(oomKills.lastAt) },
+    transfer: transfer && acceptTransfer(transfer),
     attempts: attempts && { count: attempts.count, since: time(attempts.since) },
   };
 };
