@@ -20,8 +20,8 @@ export type Download = {
   readonly remote: Remote;
   readonly folders: ReceivingFolders;
   readonly signal: AbortSignal;
-  /** Called every second with the number of bytes received so far. */
-  readonly onProgress: (bytes: number) => void;
+  /** Called every second and at the end, with the number of bytes received so far and that of all missing layers. */
+  readonly onProgress: (bytes: number, totalBytes: number) => void;
   /** For how long the registry may send nothing. */
   readonly maxSilenceMs?: number | undefined;
 };
@@ -86,7 +86,7 @@ const fetchLayer = async (
         unwritten.push(chunk);
         received += chunk.length;
         if (received % WRITE_BYTES < chunk.length) await flush();
-        onProgress(received);
+        onProgress(received, size);
       }
       const found = `sha256:${hash.copy().digest("hex")}`;
       if (found === digest) return flush();
@@ -141,8 +141,10 @@ export const downloadLayers = async (download: Download, layers: readonly Listed
       );
     }
   };
-  const timer = setInterval(() => download.onProgress(sum(received.values())), PROGRESS_MS);
+  const report = (): void => download.onProgress(sum(received.values()), total);
+  const timer = setInterval(report, PROGRESS_MS);
   await Promise.all(Array.from({ length: PARALLEL_LAYERS }, work));
   clearInterval(timer);
   signal.throwIfAborted();
+  report();
 };

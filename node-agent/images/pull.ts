@@ -1,6 +1,6 @@
 // Adds an image of a registry to the store.
 import { TswarmError } from "#base/errors.ts";
-import type { NodeImage } from "#proto/gen/types.ts";
+import type { ImageTransfer, NodeImage } from "#proto/gen/types.ts";
 import type { Call, Client, Remote } from "./client/client.ts";
 import type { Documents } from "./client/documents.ts";
 import { naming } from "./client/failure.ts";
@@ -17,6 +17,8 @@ import { policyFor } from "./signature-policy.ts";
 import type { SkopeoCopy } from "./skopeo.ts";
 import type { ImageStore, WantedImage } from "./store.ts";
 
+export type Progress = Pick<ImageTransfer, "source" | "receivedBytes" | "totalBytes">;
+
 export type PullOptions = Pick<Call, "auth" | "signal"> & {
   /** Such as "linux/arm/v7"; default: that of this node. */
   readonly platform?: string;
@@ -25,7 +27,7 @@ export type PullOptions = Pick<Call, "auth" | "signal"> & {
   /** A name that another image has on this node stays there, if that image was not pulled from a registry. */
   readonly keepsLoaded?: boolean;
   /** Called when the registry has described the image, and every second with the number of bytes received so far. */
-  readonly onProgress?: (digest: string, receivedBytes: number) => void;
+  readonly onProgress?: (digest: string, receivedBytes: number, progress: Progress) => void;
 };
 
 export type Pulled = { readonly image: NodeImage; readonly isNew: boolean };
@@ -72,10 +74,16 @@ const checkPolicy = async (
   await skopeoCopy("src", remote.endpoint(), [...flags, ...places], { auth, signal });
 };
 
-const transferImage = (context: PullContext, transfer: Transfer, signal: AbortSignal): Promise<NodeImage> => {
+const transferImage = (
+  context: PullContext,
+  transfer: Transfer,
+  signal: AbortSignal,
+  report: (progress: Progress) => void,
+): Promise<NodeImage> => {
   const { images, maxSilenceMs } = context;
   const { name, remote, chosen, wanted } = transfer;
-  const onProgress = (bytes: number): void => transfer.onProgress?.(wanted.digest, bytes);
+  const onProgress = (receivedBytes: number, totalBytes: number): void =>
+    report({ source: remote.endpoint().host, receivedBytes, totalBytes });
   const indexes = wanted.digest === chosen.digest ? [] : chosen.indexes;
   const copy = (folders: ReceivingFolders): Promise<void> =>
     cancellable(name, signal, async () => {
@@ -92,7 +100,7 @@ export const createPull = (
   context: PullContext,
 ): ((image: string, reference: RemoteReference, pinned: string, options: PullOptions) => Promise<Pulled>) => {
   const { images, client, documents } = context;
-  const shareTransfer = createSharedWork<NodeImage>();
+  const shareTransfer = createSharedWork<NodeImage, Progress>();
   return async (image, reference, pinned, options) => {
     const { platform = "", mustRun = false, keepsLoaded = false, auth, signal } = options;
     const wantedPlatform = parsePlatform(platform);
@@ -105,7 +113,8 @@ export const createPull = (
     };
     // On this node, the digest of an index stands for the image of the node's own platform. So pull others by theirs.
     const digest = platform === "" ? found.digest : (await chooseImage(found, wantedPlatform)).digest;
-    options.onProgress?.(digest, 0);
+    const onProgress = (progress: Progress): void => options.onProgress?.(digest, progress.receivedBytes, progress);
+    onProgress({ source: remote.endpoint().host, receivedBytes: 0, totalBytes: 0 });
     const name = `${reference.repository}:${reference.tag}`;
     const holder = reference.tag === "" ? undefined : images.resolve(name);
     const isHeld = keepsLoaded && holder !== undefined && !holder.pulled.includes(name);
@@ -122,8 +131,11 @@ export const createPull = (
         chosen,
         wanted: { digest, names, isPulled: true },
       };
-      await shareTransfer(`${reference.repository}@${digest}`, signal, (ending) =>
-        transferImage(context, transfer, ending),
+      await shareTransfer(
+        `${reference.repository}@${digest}`,
+        signal,
+        (ending, report) => transferImage(context, transfer, ending, report),
+        onProgress,
       );
     }
     // The image was there before, or another caller has pulled it under another name.

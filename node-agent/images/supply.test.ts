@@ -66,6 +66,42 @@ describe("images for tasks", () => {
     expect(done).to.deep.equal(["load sha256:a", "name web:latest", "load sha256:a"]);
   });
 
+  it("tell every task that waits for them where they come from, and how much has arrived", async () => {
+    const more = Promise.withResolvers<void>();
+    const get = createImageSupply({
+      images: {
+        blobs: () => [],
+        restore: async () => false,
+        load: (source: AsyncIterable<Uint8Array>) => Array.fromAsync(source),
+      } as unknown as ImageStore,
+      logger: silentLogger,
+      async *fetch() {
+        yield { data: Buffer.from("abc"), isPulled: false, sender: "node2" };
+        await more.promise;
+        throw new TswarmError("unavailable", "cut");
+      },
+      registry: {
+        async pull(_image, _digest, options) {
+          options!.onProgress!(DIGEST, 5, { source: "mirror.test", receivedBytes: 5, totalBytes: 9 });
+          return {} as never;
+        },
+      },
+    });
+    const follow = async (): Promise<string[]> => {
+      const seen: string[] = [];
+      const spec = ContainerSpec.fromPartial({ image: "reg.test/web:1", imageDigest: DIGEST });
+      await get(spec, undefined, new AbortController().signal, (p) => seen.push(`${p.source} ${p.receivedBytes}`));
+      return seen;
+    };
+    const first = follow();
+    await new Promise(setImmediate);
+    const second = follow();
+    await new Promise(setImmediate);
+    more.resolve();
+    expect(await first).to.include.members(["node2 3", "mirror.test 5"]);
+    expect(await second).to.deep.equal(["node2 3", "reg.test 0", "mirror.test 5"]);
+  });
+
   it("are restored on this node if possible", async () => {
     const container = { image: "web:1", imageDigest: DIGEST };
     expect(await supply(container, { restored: async () => true })).to.equal("");

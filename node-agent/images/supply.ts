@@ -3,8 +3,8 @@
 import { fieldError, TswarmError } from "#base/errors.ts";
 import type { Logger } from "#base/log.ts";
 import type { FetchImageRequest, ImagePiece } from "#proto/gen/dispatcher.ts";
-import { PullPolicy } from "#proto/gen/types.ts";
-import { isLocalImage } from "#proto/model/image.ts";
+import { type ImageTransfer, PullPolicy } from "#proto/gen/types.ts";
+import { isLocalImage, registryOf } from "#proto/model/image.ts";
 import type { UsedImage } from "#proto/model/used-images.ts";
 import { digestPrefix, remoteReference } from "./reference.ts";
 import type { Registry } from "./registry.ts";
@@ -19,22 +19,37 @@ export type SupplyOptions = {
   readonly logger: Logger;
 };
 
+export type SupplyProgress = Omit<ImageTransfer, "image" | "at">;
+
+const NOTHING = { receivedBytes: 0, totalBytes: 0 };
+
 /** Adds the image of a container to the store. Rejects with the reasons why neither a node nor the registry sent it. */
 export type ImageSupply = (
   image: UsedImage,
   /** Credentials for the registry, see `PullOptions`. */
   auth: Uint8Array | undefined,
   signal: AbortSignal,
+  /** May be called for every piece of data. */
+  onProgress?: (progress: SupplyProgress) => void,
 ) => Promise<void>;
 
 export const createImageSupply = ({ images, registry, fetch, logger }: SupplyOptions): ImageSupply => {
-  const share = createSharedWork<void>();
+  const share = createSharedWork<void, SupplyProgress>();
 
-  const fetchFromNode = async (image: string, digest: string, signal: AbortSignal): Promise<void> => {
+  const fetchFromNode = async (
+    image: string,
+    digest: string,
+    signal: AbortSignal,
+    report: (progress: SupplyProgress) => void,
+  ): Promise<void> => {
     let isPulled = false;
+    let receivedBytes = 0;
+    report({ ...NOTHING, fromNode: true, source: "" });
     const bytes = async function* () {
       for await (const piece of fetch({ digest, present: [...images.blobs()] }, signal)) {
         isPulled = piece.isPulled;
+        receivedBytes += piece.data.length;
+        report({ fromNode: true, source: piece.sender ?? "", receivedBytes, totalBytes: 0 });
         yield piece.data;
       }
     };
@@ -61,12 +76,17 @@ export const createImageSupply = ({ images, registry, fetch, logger }: SupplyOpt
     }
   };
 
-  return async ({ image, imageDigest, pullPolicy }, auth, signal) => {
+  return async ({ image, imageDigest, pullPolicy }, auth, signal, onProgress) => {
     if (await restore(imageDigest || image)) return;
     let noNode = "";
     if (imageDigest !== "")
       try {
-        await share(imageDigest, signal, (ending) => fetchFromNode(image, imageDigest, ending));
+        await share(
+          imageDigest,
+          signal,
+          (ending, report) => fetchFromNode(image, imageDigest, ending, report),
+          onProgress,
+        );
         return;
       } catch (error) {
         signal.throwIfAborted();
@@ -81,7 +101,14 @@ export const createImageSupply = ({ images, registry, fetch, logger }: SupplyOpt
         "Load it on a node: tsctl image load -i FILE",
       );
     try {
-      await registry.pull(image, imageDigest, { mustRun: true, keepsLoaded: true, auth, signal });
+      onProgress?.({ ...NOTHING, fromNode: false, source: registryOf(image) });
+      await registry.pull(image, imageDigest, {
+        mustRun: true,
+        keepsLoaded: true,
+        auth,
+        signal,
+        onProgress: (_digest, _bytes, progress) => onProgress?.({ ...progress, fromNode: false }),
+      });
     } catch (thrown) {
       const error = TswarmError.from(thrown);
       if (noNode === "" || signal.aborted) throw error;

@@ -7,6 +7,7 @@ import type { createClients } from "#node-agent/reconcile/clients.ts";
 import { beginRun, type Entry } from "#node-agent/reconcile/entry.ts";
 import { createHealthChecks } from "#node-agent/reconcile/health-checks.ts";
 import { createHooks } from "#node-agent/reconcile/hooks.ts";
+import { createOomReports } from "#node-agent/reconcile/oom-reports.ts";
 import type { Preparation } from "#node-agent/reconcile/preparation.ts";
 import { createRestarts } from "#node-agent/reconcile/restarts.ts";
 import { waitForVolumes } from "#node-agent/reconcile/shared-volumes.ts";
@@ -47,6 +48,7 @@ export const createActions = (options: ActionsOptions): Actions => {
 
   const healthChecks = createHealthChecks({ ...options, imageOf: preparation.imageOf });
   const hooks = createHooks(options);
+  const oomReports = createOomReports(options);
   const { ask, withdraw, restart } = createRestarts(options);
 
   const stop = async (entry: Entry): Promise<ExitStatus> => {
@@ -72,8 +74,9 @@ export const createActions = (options: ActionsOptions): Actions => {
   const watch = (entry: Entry): void => {
     healthChecks.start(entry);
     hooks.afterStart(entry);
-    runtime.wait(entry.task.id).then(
+    runtime.wait(entry.task.id, oomReports.start(entry)).then(
       (exit) => {
+        oomReports.stop(entry);
         healthChecks.stop(entry);
         hooks.stop(entry);
         entry.container = "exited";
@@ -91,6 +94,7 @@ export const createActions = (options: ActionsOptions): Actions => {
   return {
     watch,
     close() {
+      oomReports.close();
       healthChecks.close();
       hooks.close();
     },

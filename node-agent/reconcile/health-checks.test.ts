@@ -57,6 +57,48 @@ describe("health checks", () => {
     expect(host.reports).to.have.length(reports);
   });
 
+  describe("that fail without changing the health", () => {
+    const patient = (): Task => {
+      const task = checked("a");
+      task.spec!.container!.health!.retries = 10_000;
+      return task;
+    };
+    const fail = (output: string) => host.runtime.probes.set("a", { code: 1, output });
+
+    it("are reported once if their output stays the same, but not in a normal start", async () => {
+      const { runner } = await host.agent();
+      fail("refused");
+      runner.assign(view(patient()));
+      await settle();
+      const reports = host.reports.length;
+      await pass(5);
+      expect(host.reports).to.have.length(reports);
+      await pass(60);
+      expect(host.reports).to.have.length(reports + 1);
+      expect([last("a").state, last("a").health?.results.at(-1)?.output]).to.deep.equal([TASK_STARTING, "refused"]);
+    });
+
+    it("are reported ever more rarely if their output differs, and their end at once", async () => {
+      const { runner } = await host.agent();
+      runner.assign(view(patient()));
+      await settle();
+      await pass(1);
+      const reports = host.reports.length;
+      for (let i = 1; i <= 100; i++) {
+        fail(`attempt ${i}`);
+        await pass(1);
+      }
+      const sent = host.reports.slice(reports).map(({ status }) => status!.health!);
+      expect(sent).to.have.length(4);
+      expect(new Set(sent.map(({ results }) => results.at(-1)!.output)).size).to.equal(4);
+      expect(new Set(sent.map(({ failingSince }) => failingSince)).size).to.equal(1);
+      host.runtime.probes.clear();
+      await pass(1);
+      expect(last("a").health?.failingSince).to.equal(undefined);
+      expect(host.reports).to.have.length(reports + 5);
+    });
+  });
+
   it("keeps the last five checks with their unchanged output", async () => {
     const { runner } = await host.agent();
     const output = `${"x".repeat(1_000)}\n`;

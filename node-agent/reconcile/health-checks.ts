@@ -2,12 +2,21 @@
 
 import { TswarmError } from "#base/errors.ts";
 import { createFairLimiter } from "#base/flow-control/fair-limiter.ts";
+import { createRarerReports, type RarerReports } from "#base/flow-control/rarer-reports.ts";
 import type { Entry } from "#node-agent/reconcile/entry.ts";
 import type { Preparation } from "#node-agent/reconcile/preparation.ts";
-import type { Statuses } from "#node-agent/reconcile/statuses.ts";
+import { FAULT_PAUSES, type Statuses } from "#node-agent/reconcile/statuses.ts";
 import type { TaskContext } from "#node-agent/reconcile/task-context.ts";
 import type { Probe, ProbeResult } from "#node-agent/runtime/runtime.ts";
-import { afterCheck, type Check, checkOf, delayOf, firstProgress, type Progress } from "#node-agent/task/health.ts";
+import {
+  afterCheck,
+  type Check,
+  checkOf,
+  delayOf,
+  firstProgress,
+  hasNewFailure,
+  type Progress,
+} from "#node-agent/task/health.ts";
 import type { HealthLogEntry } from "#proto/gen/node.ts";
 import type { CommandResult } from "#proto/gen/types.ts";
 import { formatDuration } from "#specs/quantities.ts";
@@ -41,6 +50,8 @@ type Checked = {
   readonly probe: Probe;
   /** Monotonic time in ms. */
   readonly startedAt: number;
+  /** For failures that don't change the state. */
+  readonly reports: RarerReports;
   progress: Progress;
   cancel: () => void;
 };
@@ -61,6 +72,16 @@ export const createHealthChecks = (options: HealthChecksOptions): HealthChecks =
   const { runtime, clock, logger, statuses, imageOf } = options;
   const limiter = createFairLimiter(MAX_CONCURRENT_CHECKS, clock, BUSY_MS);
   const running = new Map<Entry, Checked>();
+
+  const report = ({ entry, check, progress, startedAt, reports }: Checked): void => {
+    const [reported, { health }] = [entry.status.health, progress];
+    const passes = health.failingSince === undefined;
+    if (passes || health.state !== reported?.state) reports.cancel();
+    const hasRecovered = passes && reported?.failingSince !== undefined;
+    const nextCheckAt = clock.now() + delayOf(check, progress, clock.monotonic() - startedAt);
+    if (hasRecovered || health.state !== reported?.state) statuses.setResults(entry, { health });
+    else if (hasNewFailure(reported, health, nextCheckAt)) reports.request();
+  };
 
   const run = async (checked: Checked): Promise<void> => {
     const { entry, check, startedAt } = checked;
@@ -85,11 +106,10 @@ export const createHealthChecks = (options: HealthChecksOptions): HealthChecks =
     if (running.get(entry) !== checked) return;
     // A pause freezes the check too, so it may have taken too long.
     if (result !== undefined && entry.pauses === pauses) {
-      const before = checked.progress.health.state;
       checked.progress = afterCheck(check, checked.progress, resultOf(result), began - startedAt);
       const entries = [...(entry.healthLog?.entries ?? []), result].slice(-LOG_ENTRIES);
       entry.healthLog = { entries, failures: checked.progress.failures };
-      if (checked.progress.health.state !== before) statuses.setResults(entry, { health: checked.progress.health });
+      report(checked);
     }
     schedule(checked);
   };
@@ -105,6 +125,7 @@ export const createHealthChecks = (options: HealthChecksOptions): HealthChecks =
     const checked = running.get(entry);
     running.delete(entry);
     checked?.cancel();
+    checked?.reports.cancel();
     checked?.probe.close();
   };
 
@@ -121,7 +142,11 @@ export const createHealthChecks = (options: HealthChecksOptions): HealthChecks =
       const age = isAdopted ? Math.max(clock.now() - status.at, 0) : 0;
       const startedAt = clock.monotonic() - age;
       const probe = runtime.probe(task.id, check.args);
-      const checked = { entry, check, probe, startedAt, progress: firstProgress(status.health), cancel: () => {} };
+      const reports = createRarerReports(clock, FAULT_PAUSES, () =>
+        statuses.setResults(entry, { health: checked.progress.health }),
+      );
+      const progress = firstProgress(status.health);
+      const checked: Checked = { entry, check, probe, startedAt, reports, progress, cancel: () => {} };
       running.set(entry, checked);
       entry.healthLog &&= { ...entry.healthLog, failures: 0 };
       if (!isAdopted) statuses.setResults(entry, { health: checked.progress.health });

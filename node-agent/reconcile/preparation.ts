@@ -4,8 +4,11 @@
 import { mkdirSync } from "node:fs";
 import type { Clock } from "#base/clock.ts";
 import { fieldError, TswarmError } from "#base/errors.ts";
+import { createRarerReports } from "#base/flow-control/rarer-reports.ts";
+import { sameData } from "#base/same-data.ts";
 import { mergedPath } from "#node-agent/images/rootfs.ts";
 import type { ResolvedImage } from "#node-agent/images/store.ts";
+import type { SupplyProgress } from "#node-agent/images/supply.ts";
 import { connectContainer } from "#node-agent/reconcile/container-network.ts";
 import { containerSpec, imageCommand } from "#node-agent/reconcile/container-spec.ts";
 import { type Entry, isWanted, pidOf } from "#node-agent/reconcile/entry.ts";
@@ -29,7 +32,7 @@ import { hostnameProblem } from "#specs/container/hostname.ts";
 export const isDurable = (task: Task): boolean => isStandalone(task) && !isAutoRemoved(task);
 
 export type PreparationOptions = TaskContext & {
-  readonly statuses: Pick<Statuses, "set">;
+  readonly statuses: Pick<Statuses, "set" | "update">;
   readonly owners: NamespaceOwners;
   /**
    * Creates the container. May wait for others first, and returns undefined when the task should no longer run by then.
@@ -48,6 +51,33 @@ const lastCounters = async (runtime: Runtime, clock: Clock, { task, netns }: Ent
 const settle = (entry: Entry): void => {
   entry.settled?.resolve();
   entry.settled = undefined;
+};
+
+/** Each report is a write to the replicated log. */
+const TRANSFER_PAUSES = { firstPauseMs: 1_000, longestPauseMs: 15_000 };
+
+/** Reports that a task waits for an image. Its progress follows at a limited rate, so a quick transfer costs no further report. */
+const reportTransfer = ({ statuses, clock }: PreparationOptions, entry: Entry, image: string) => {
+  let latest: SupplyProgress | undefined;
+  let at = 0;
+  let isOver = false;
+  const reports = createRarerReports(clock, TRANSFER_PAUSES, () => {
+    if (latest === undefined) statuses.set(entry, entry.status.state, `pulling ${image}`);
+    else statuses.update(entry, { transfer: { ...latest, image, at } });
+  });
+  reports.request();
+  return {
+    onProgress(progress: SupplyProgress): void {
+      if (isOver || sameData(progress, latest)) return;
+      latest = progress;
+      at = clock.now();
+      reports.request();
+    },
+    end(): void {
+      isOver = true;
+      reports.cancel();
+    },
+  };
 };
 
 /** @param cleanup gets what is only needed until the container exists */
@@ -111,11 +141,11 @@ export const createPreparation = (options: PreparationOptions) => {
 
   /** Transfers an image to this node. Stops and returns undefined when the task should no longer run. */
   const transferImage = async (entry: Entry, used: UsedImage) => {
-    statuses.set(entry, entry.status.state, `pulling ${used.image}`);
+    const { onProgress, end } = reportTransfer(options, entry, used.image);
     const ending = new AbortController();
     let isOver = false;
     const auth = view().files.get(used.registryAuth?.id ?? "")?.data;
-    const transfer = supplyImage(used, auth, ending.signal).finally(() => {
+    const transfer = supplyImage(used, auth, ending.signal, onProgress).finally(() => {
       isOver = true;
       entry.changes.notify();
     });
@@ -124,11 +154,13 @@ export const createPreparation = (options: PreparationOptions) => {
       entry.changes.clear();
       await entry.changes.wait();
     }
+    end();
     if (!isOver) {
       ending.abort();
       return undefined;
     }
     await transfer;
+    if (entry.status.transfer !== undefined) statuses.update(entry, { transfer: undefined });
     const image = find(used);
     if (image !== undefined) return image;
     throw new TswarmError("internal", `${used.image} was transferred, but this node can't read its files`);

@@ -54,6 +54,7 @@ export const createRestarts = ({ preparation, statuses, managers, clock, logger 
         restarts: entry.status.restarts + 1,
         pid: 0,
         health: undefined,
+        oomKills: undefined,
         postStart: [],
         preStop: [],
       };

@@ -39,6 +39,9 @@ export type Statuses = {
   close(): void;
 };
 
+/** For faults that may repeat as long as a container runs. Each report is a write to the replicated log. */
+export const FAULT_PAUSES = { firstPauseMs: 10_000, longestPauseMs: 300_000 } as const;
+
 /** Less than a start takes, so the delay has ended before the last one. */
 const DELAY_PER_START_MS = 10;
 const MAX_DELAY_MS = 500;
@@ -146,6 +149,7 @@ export const createStatuses = (options: StatusesOptions): Statuses => {
         containerId: entry.task.id,
         paused: false,
         draining: undefined,
+        transfer: undefined,
       });
       if (!isEnded(state)) return;
       entry.ended.abort();

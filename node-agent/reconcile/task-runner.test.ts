@@ -264,6 +264,43 @@ describe("task runner", () => {
     expect([last("a").state, signal!.aborted]).to.deep.equal([TASK_SHUTDOWN, true]);
   });
 
+  it("reports the progress of a pull at a limited rate, and not while it stands still", async () => {
+    const { runner } = await host.agent();
+    let receive = (_: number): void => {};
+    const pulled = Promise.withResolvers<void>();
+    host.supply = (_container, _auth, _signal, onProgress) => {
+      receive = (receivedBytes) => onProgress!({ source: "node2", fromNode: true, receivedBytes, totalBytes: 0 });
+      return pulled.promise;
+    };
+    runner.assign(view(Task.fromPartial({ ...fakeTask("a"), spec: { container: { image: "web:1" } } })));
+    await settle();
+    const reports = host.reports.length;
+    for (let i = 1; i <= 3_000; i++) {
+      receive(Math.min(i, 500));
+      host.pass(100);
+    }
+    expect(host.reports).to.have.length(reports + 7);
+    expect(last("a").transfer).to.include({ image: "web:1", source: "node2", receivedBytes: 500 });
+    pulled.reject(new TswarmError("unavailable", "cut"));
+    await settle();
+    expect(last("a")).to.include({ state: TASK_REJECTED, transfer: undefined });
+  });
+
+  it("reports the first OOM kill at once, further ones at a limited rate, and all with the end", async () => {
+    const { runner } = await host.agent();
+    runner.assign(view(fakeTask("a")));
+    await settle();
+    const reports = host.reports.length;
+    for (let count = 1; count <= 60; count++) {
+      host.runtime.onOomKills.get("a")!(count);
+      host.pass(1_000);
+    }
+    expect(host.reports.slice(reports).map(({ status }) => status!.oomKills?.count)).to.deep.equal([1, 10, 30]);
+    host.runtime.exit("a", 3);
+    await settle();
+    expect([last("a").error, last("a").oomKills?.count]).to.deep.equal(["task: non-zero exit (3)", 60]);
+  });
+
   it("gets the images of mounts too, and rejects the task without them", async () => {
     const { runner } = await host.agent();
     const asked: string[] = [];

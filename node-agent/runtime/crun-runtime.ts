@@ -46,8 +46,9 @@ import { openExitDir, removeExitDir } from "./exit-dir.ts";
 import { ExitWatcher } from "./exit-watcher.ts";
 import { runHook } from "./hook.ts";
 import { hostFacts } from "./host-facts.ts";
+import { watchMemoryEvents } from "./memory-events.ts";
 import { cgroupPathOf, isTerm, SHARED_MEMORY } from "./oci/bundle.ts";
-import { type MemoryOfContainer, watchOomKillsOfExec } from "./out-of-memory.ts";
+import { type MemoryOfContainer, type OomWatch, watchOomKills, watchOomKillsOfExec } from "./out-of-memory.ts";
 import { createProbe } from "./probe.ts";
 import { remountSockets } from "./remount.ts";
 import type {
@@ -86,6 +87,8 @@ type Entry = ContainerRecord & {
   readonly id: string;
   readonly bundle: string;
   readonly exit: Promise<ExitStatus>;
+  /** Undefined if the container had ended before this agent started. */
+  readonly oomWatch: OomWatch | undefined;
   exited?: ExitStatus;
 };
 
@@ -220,8 +223,10 @@ export class CrunRuntime implements Runtime {
     return attachToConmon(bundle);
   }
 
-  wait(id: string): Promise<ExitStatus> {
-    return this.#entry(id).exit;
+  wait(id: string, onOomKills?: (count: number) => void): Promise<ExitStatus> {
+    const { exit, oomWatch } = this.#entry(id);
+    if (onOomKills) oomWatch?.listen(onOomKills);
+    return exit;
   }
 
   async remove(id: string): Promise<void> {
@@ -327,6 +332,7 @@ export class CrunRuntime implements Runtime {
     this.#exits.close();
     for (const rotation of this.#rotations.values()) rotation.close();
     this.#rotations.clear();
+    for (const { oomWatch } of this.#entries.values()) oomWatch?.close();
     this.#entries.clear();
   }
 
@@ -389,14 +395,24 @@ export class CrunRuntime implements Runtime {
 
   #adopt(id: string, record: ContainerRecord): Entry {
     const ended = this.#exits.exitOf(id, record, this.#memory(id, record));
-    const entry: Entry = { ...record, id, bundle: this.#bundle(id), exit: ended };
+    const oomWatch = isAlive(record.container) ? this.#watchOomKills(id, record) : undefined;
+    const entry: Entry = { ...record, id, bundle: this.#bundle(id), exit: ended, oomWatch };
     void entry.exit.then((exit) => {
+      oomWatch?.close();
       entry.exited = exit;
       this.#rotations.get(id)?.close();
     });
     this.#entries.set(id, entry);
     if (record.logLimits && isAlive(entry.conmon)) this.#rotations.set(id, this.#rotateLog(entry, record.logLimits));
     return entry;
+  }
+
+  #watchOomKills(id: string, record: ContainerRecord): OomWatch {
+    return watchOomKills(
+      this.#memory(id, record),
+      (onEvent) => watchMemoryEvents(this.#cgroups, this.#cgroup(id), onEvent),
+      (error) => this.#options.logger.warn("failed to watch for OOM kills", { container: id, error }),
+    );
   }
 
   #rotateLog({ id, logPath, bundle, conmon }: Entry, limits: LogLimits): Rotation {

@@ -44,7 +44,7 @@ export class ExitWatcher {
         const exitCode = exit?.code ?? UNKNOWN_EXIT_CODE;
         const why = killed || (exit === undefined ? this.#lostExitReason(record, wereBothGone) : "");
         let reason = why === "" ? undefined : taskError("interrupted", { reason: why, exitCode });
-        if (ranOutOfMemory(memory, exit?.code)) reason = taskError("out_of_memory", { exitCode });
+        if (ranOutOfMemory(memory, exit)) reason = taskError("out_of_memory", { exitCode });
         if (exit !== undefined) return { ...exit, reason };
         this.#logger.warn("exit code of container is unknown", { container: id, reason: why });
         return { code: exitCode, at: Date.now(), reason, nodeRestarted: wereBothGone };

@@ -2,7 +2,16 @@
 // verify-vm`.
 
 import { execFileSync } from "node:child_process";
-import { existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
+import {
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  utimesSync,
+  writeFileSync,
+} from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { expect } from "chai";
@@ -93,6 +102,38 @@ describeWithCrun("container limits", fileURLToPath(import.meta.url), () => {
     expect(await execCode(id, ALLOCATE_200M)).to.equal(137);
     await execCode(id, "touch /dev/shm/end");
     expect(await runtime.wait(id)).to.deep.include({ code: 3, reason: undefined });
+  });
+
+  it("tells of the OOM kill of a child at once, and does not explain a later end with it", async () => {
+    const untilFile = (name: string) => `until [ -e /dev/shm/${name} ]; do sleep 0.1; done`;
+    const id = await launch(`${untilFile("go")}; ${ALLOCATE_200M}; ${untilFile("end")}; exit 3`, {
+      memoryBytes: 16 << 20,
+    });
+    const [pid] = (await runtime.list()).map((container) => container.pid);
+    const killed = Promise.withResolvers<number>();
+    const exit = runtime.wait(id, killed.resolve);
+    // An exec would note the kill by itself.
+    writeFileSync(`/proc/${pid}/root/dev/shm/go`, "");
+    expect(await killed.promise).to.equal(1);
+    while (!existsSync(join(dir, "state", id, "survived-oom-kills"))) await new Promise((next) => setTimeout(next, 50));
+    writeFileSync(`/proc/${pid}/root/dev/shm/end`, "");
+    expect(await exit).to.deep.include({ code: 3, reason: undefined });
+  });
+
+  it("tells of an OOM kill before the end that follows it at once", async () => {
+    const id = await launch(`sleep 0.3; ${ALLOCATE_200M}; exit 0`, { memoryBytes: 16 << 20 });
+    const counts: number[] = [];
+    await runtime.wait(id, (count) => counts.push(count));
+    expect(counts).to.deep.equal([1]);
+  });
+
+  it("does not explain a SIGKILL with an OOM kill long before", async () => {
+    const id = await launch("sleep 1000", { memoryBytes: 16 << 20 });
+    expect(await execCode(id, ALLOCATE_200M)).to.equal(137);
+    const note = join(dir, "state", id, "survived-oom-kills");
+    while (!existsSync(note)) await new Promise((next) => setTimeout(next, 50));
+    utimesSync(note, 1, 1);
+    expect(await runtime.stop(id, 0)).to.deep.include({ code: 137, reason: undefined });
   });
 
   it("counts files in a tmpfs as memory, and reports the limit", async () => {

@@ -239,8 +239,12 @@ export type Runtime = {
   pause(id: string, isPaused: boolean): Promise<void>;
   /** Applies other limits to a running container. */
   limit(id: string, limits: Limits): Promise<void>;
-  /** Resolves when the container has exited. */
-  wait(id: string): Promise<ExitStatus>;
+  /**
+   * Resolves when the container has exited.
+   * @param onOomKills until then, gets the number of its processes that the kernel has killed for lack of memory whenever that
+   * has grown. It replaces the function of an earlier call.
+   */
+  wait(id: string, onOomKills?: (count: number) => void): Promise<ExitStatus>;
   /**
    * Kills the container's processes and removes its cgroup and state directory, but not its root filesystem, network
    * namespace and log. Idempotent.

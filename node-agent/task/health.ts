@@ -65,12 +65,26 @@ export const afterCheck = (
   if (result.exitCode === 0) return { health: { state: HEALTH_HEALTHY, results }, failures: 0 };
   const counts = health.state !== HEALTH_STARTING || sinceStartMs >= check.startPeriodMs;
   const now = failures + Number(counts);
-  return { health: { state: now >= check.retries ? HEALTH_UNHEALTHY : health.state, results }, failures: now };
+  const state = now >= check.retries ? HEALTH_UNHEALTHY : health.state;
+  return { health: { state, results, failingSince: health.failingSince ?? result.at }, failures: now };
 };
 
 /** The time from the end of a check, or the start of the container, to the next check. */
 export const delayOf = (check: Check, { health }: Progress, sinceStartMs: number): number =>
   health.state === HEALTH_STARTING && sinceStartMs < check.startPeriodMs ? check.startIntervalMs : check.intervalMs;
+
+/** Many programs fail their first checks, which is not worth a report. */
+const USUAL_FAILURE_MS = 10_000;
+
+/**
+ * Whether checks fail in a way that the managers don't know yet.
+ * @param nextCheckAt ms since the epoch
+ */
+export const hasNewFailure = (reported: Health | undefined, health: Health, nextCheckAt: number): boolean => {
+  if (health.failingSince === undefined || nextCheckAt - health.failingSince < USUAL_FAILURE_MS) return false;
+  const [known, last] = [reported?.results.at(-1), health.results.at(-1)];
+  return reported?.failingSince === undefined || known?.exitCode !== last?.exitCode || known?.output !== last?.output;
+};
 
 /** Why a task with an unhealthy container has failed. */
 export const unhealthyError = (health: Health | undefined): CodedText => {

@@ -194,7 +194,8 @@ export const createFakeHost = () => {
         const method = target[name] as (...args: unknown[]) => Promise<unknown>;
         if (["create", "start", "stop", "remove"].includes(name))
           return (...args: unknown[]) => step(() => method.apply(target, args));
-        if (name === "wait") return (id: string) => target.wait(id).then((exit) => (dead ? never : exit));
+        if (name === "wait")
+          return (...args: Parameters<Runtime["wait"]>) => target.wait(...args).then((exit) => (dead ? never : exit));
         return typeof method === "function" ? method.bind(target) : method;
       },
     }) as Runtime;

@@ -45,6 +45,8 @@ export class FakeRuntime implements Runtime {
   readonly probes = new Map<string, ProbeResult | Promise<ProbeResult>>();
   /** The exit codes of hooks, by command line. Others succeed. */
   readonly hooks = new Map<string, Promise<number>>();
+  /** Tests call these to report OOM kills, by container. */
+  readonly onOomKills = new Map<string, (count: number) => void>();
   readonly #hookRuns = new Map<string, HookRun>();
   readonly #containers = new Map<string, Container>();
   readonly #failures = new Map<string, Error>();
@@ -111,7 +113,8 @@ export class FakeRuntime implements Runtime {
     return { stdin, stdout: stdin, stderr: new PassThrough().end(), resize: () => {}, detach: () => stdin.end() };
   }
 
-  async wait(id: string): Promise<ExitStatus> {
+  async wait(id: string, onOomKills?: (count: number) => void): Promise<ExitStatus> {
+    if (onOomKills) this.onOomKills.set(id, onOomKills);
     return this.#get(id).exited.promise;
   }
 

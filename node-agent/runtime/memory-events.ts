@@ -1,0 +1,41 @@
+// Lets the kernel say when a control group runs out of memory. See `memory.events` in
+// Documentation/admin-guide/cgroup-v2.rst, and "OOM Control" in cgroup-v1/memory.rst.
+import { readSync, watch, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { closeFd, highFd, O_CLOEXEC, openFd, setUpFd } from "#base/linux/descriptors.ts";
+import { cFunction, check } from "#base/linux/glibc.ts";
+import { watchFd } from "#base/linux/poll.ts";
+import type { CgroupLayout } from "./cgroup.ts";
+
+const eventfd = cFunction("int eventfd(uint count, int flags)");
+
+const watchVersion1 = (folder: string, onEvent: () => void): (() => void) => {
+  const events = highFd(check("eventfd", eventfd(0, O_CLOEXEC)));
+  setUpFd(events, () => {
+    const control = openFd(join(folder, "memory.oom_control"));
+    try {
+      writeFileSync(join(folder, "cgroup.event_control"), `${events} ${control}`);
+    } finally {
+      closeFd(control);
+    }
+  });
+  const unwatch = watchFd(events, "readable", () => {
+    readSync(events, Buffer.alloc(8));
+    onEvent();
+  });
+  return () => {
+    unwatch();
+    closeFd(events);
+  };
+};
+
+/**
+ * Calls `onEvent` when the kernel may have killed a process of the group, or is about to. Version 2 also notifies whenever the
+ * group reaches its limit. Version 1 does not notify if the whole host is out of memory.
+ * @return a function that ends the watch. Call it only once
+ */
+export const watchMemoryEvents = ({ version, root }: CgroupLayout, path: string, onEvent: () => void): (() => void) => {
+  if (version === 1) return watchVersion1(join(root, "memory", path), onEvent);
+  const watcher = watch(join(root, path, "memory.events"), { persistent: false }, onEvent).on("error", onEvent);
+  return () => watcher.close();
+};
