@@ -17,6 +17,7 @@ import { POLICY_KINDS } from "./kinds/policy.ts";
 import { ROUTE_KINDS } from "./kinds/routes.ts";
 import { nodeDuplicated } from "./kinds/second-host.ts";
 import { SERVICE_KINDS } from "./kinds/services.ts";
+import { WAIT_KINDS } from "./kinds/waits.ts";
 
 /** The kinds that are about networks, and what passes over them. */
 export const NETWORKING_KINDS: readonly Kind[] = [
@@ -38,6 +39,7 @@ export const KINDS: readonly Kind[] = [
   FLOATING_KINDS,
   NETWORKING_KINDS,
   SERVICE_KINDS,
+  WAIT_KINDS,
   ROUTE_KINDS,
   POLICY_KINDS,
   ADVICE_KINDS,

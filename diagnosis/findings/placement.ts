@@ -12,6 +12,12 @@ export const obstacleOf = ({ nodes, services }: Cluster, { task, service }: Task
   return { filter, subject, node, isNodeReady, running };
 };
 
+/** What the remedy does besides helping, as a further sentence. Empty if there is nothing to consider. */
+export const placementCaution = ({ filter, running }: typeof OBSTACLE): string =>
+  filter === "host-address" || (filter === "host-port" && running === 0)
+    ? ". A port that is published without a mode and an address is open on all addresses of all nodes"
+    : "";
+
 export const placementRemedy = (args: typeof OBSTACLE & { readonly service: string }): string => {
   const { service, filter, subject, node, isNodeReady, running } = args;
   switch (filter) {

@@ -89,7 +89,8 @@ const statusOfService = (record: ServiceRecord, tasks: readonly Slot[]): Status 
   const isFailing = tasks.some(({ look }) => look === "failed");
   if (isFailing || record.hasFailed || record.update?.isPaused) return "wrong";
   if (record.isBetweenRuns) return "ok";
-  const isChanging = record.update?.endedAt === 0 || tasks.some(({ look }) => look === "starting");
+  const isChanging =
+    record.update?.endedAt === 0 || record.waits !== undefined || tasks.some(({ look }) => look === "starting");
   // Old tasks of a job are removed, but still counted as completed.
   return isChanging || Math.max(tasks.length, record.running + record.completed) < record.desired ? "change" : "ok";
 };

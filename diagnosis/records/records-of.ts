@@ -16,6 +16,7 @@ import type {
   UpdateRecord,
 } from "#diagnosis/records/records.ts";
 import type { RouteRecord } from "#diagnosis/records/routes.ts";
+import { waitsOf } from "#diagnosis/records/task-waits.ts";
 import { connectsContainers, overlayOptions, protectsContainers } from "#net/model/driver-options.ts";
 import { driverProperties } from "#net/model/drivers.ts";
 import { type DoctorResponse, type Event, RolloutPhase, type ServiceView } from "#proto/gen/control.ts";
@@ -42,7 +43,7 @@ import { faultEffects, faultTarget, isAtEnd } from "#proto/model/fault.ts";
 import { componentErrors, diskWarningText, isReady, nodeAvailability, nodeRole, nodeState } from "#proto/model/node.ts";
 import { nodeName, objectName, specName, stackOf } from "#proto/model/object-names.ts";
 import { routeUrl } from "#proto/model/route.ts";
-import { isBetweenRuns, isPaused, isRollback, modeName, replicaCounts } from "#proto/model/service.ts";
+import { isBetweenRuns, isJob, isPaused, isRollback, modeName, replicaCounts } from "#proto/model/service.ts";
 import { hasEnded, isAssigned, isRunning, isStandalone, isUnhealthy, observed, statusTime } from "#proto/model/task.ts";
 import { errorInfoOf, PROGRAM_ENDED, restartInfoOf, withoutTaskPrefix } from "#proto/model/task-error.ts";
 import { protocolName } from "#specs/network/ports.ts";
@@ -138,6 +139,16 @@ const restrictionsOf = ({ policy, ingressBits, egressBits }: Partial<TaskSpec> =
   ...(policy?.allowTo && { hasAllowTo: true }),
 });
 
+const runsOf = ({ spec, runs, waitsFor, blocked }: Service): Pick<ServiceRecord, "runsOnce" | "waits" | "skipped"> => {
+  const completions = spec?.dependsOn.flatMap(({ service, completed }) => (completed ? service : [])) ?? [];
+  const { count = 0, since = 0, reason = "", info } = runs?.skipped ?? {};
+  return {
+    ...((isJob(spec) || spec?.task?.restart?.condition === RestartCondition.RESTART_NONE) && { runsOnce: true }),
+    ...(waitsFor !== "" && { waits: { isBlocked: blocked, completions } }),
+    ...(count > 0 && { skipped: { count, since, reason, code: info?.code ?? "" } }),
+  };
+};
+
 export const serviceRecord = (service: Service, view: ServiceView): ServiceRecord => ({
   name: specName(service.spec),
   stack: stackOf(service),
@@ -157,6 +168,7 @@ export const serviceRecord = (service: Service, view: ServiceView): ServiceRecor
   updated: view.rollout?.updated ?? 0,
   hasFailed: FAILED_PHASES.includes(view.rollout?.phase ?? RolloutPhase.ROLLOUT_WORKING),
   isBetweenRuns: isBetweenRuns(service),
+  ...runsOf(service),
   memoryLimit: service.spec?.task?.limits?.memoryBytes ?? 0,
   reasons: view.rollout?.reasons.map(({ error }) => withoutTaskPrefix(error)) ?? [],
   update: updateRecord(service),
@@ -235,6 +247,7 @@ export const taskRecord = (task: Task): TaskRecord => {
     errorCode: (errorInfoOf(task.status) ?? restartInfoOf(task.status))?.code ?? "",
     ...(task.drainError && isRunning(task) && { drainError: task.drainError }),
     ...obstacleOf(task),
+    ...waitsOf(task),
     ...restrictionsOf(task.spec),
     isRejected: observed(task) === TaskState.TASK_REJECTED,
     ...((task.status?.nodeRestarted || observed(task) === TaskState.TASK_ORPHANED) && { endedWithNode: true }),

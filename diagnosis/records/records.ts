@@ -139,6 +139,12 @@ export type ServiceRecord = Restrictions & {
   readonly hasFailed: boolean;
   /** It is a job with a schedule, and waits for its next run. */
   readonly isBetweenRuns: boolean;
+  /** Set if its tasks are not started again after their end, as those of a migration. */
+  readonly runsOnce?: boolean;
+  /** Set while it waits for other services. `completions`: the names of those that it needs to complete. */
+  readonly waits?: { readonly isBlocked: boolean; readonly completions: readonly string[] };
+  /** Set while its latest scheduled times had no run. `since` is in ms. See proto/model/event-info.ts for the code. */
+  readonly skipped?: { readonly count: number; readonly since: number; readonly reason: string; readonly code: string };
   /** Bytes that each task may use. 0: no limit */
   readonly memoryLimit: number;
   /** Why tasks don't run, the most frequent reason first. */
@@ -164,6 +170,14 @@ export type TaskRecord = Restrictions & {
   readonly errorCode: string;
   /** What keeps it from the node that comes closest, see control-plane/scheduler/obstacle.ts. */
   readonly obstacle?: Readonly<Record<"filter" | "node" | "subject", string>>;
+  /** Set until it runs. `isBounded`: the wait ends by itself. `since` is the last progress, in ms. */
+  readonly wait?: { readonly text: string; readonly since: number; readonly isBounded: boolean };
+  /** Set while its container runs and its health checks fail. `since` is in ms. */
+  readonly failingCheck?: { readonly output: string; readonly since: number };
+  /** Its processes that the kernel has killed. `lastAt` is in ms. `memoryLimit` is in bytes, or 0. */
+  readonly oomKills?: { readonly count: number; readonly lastAt: number; readonly memoryLimit: number };
+  /** ms; set while it is being stopped: when its time to drain and its grace period are over */
+  readonly stopsBy?: number;
   /** Why it can't leave its drained node. */
   readonly drainError?: string;
   /** Its node could not create its container. */

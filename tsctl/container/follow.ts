@@ -7,6 +7,7 @@ import { readTask, untilTask } from "#client/watch.ts";
 import type { Task } from "#proto/gen/types.ts";
 import { containerState } from "#proto/model/container.ts";
 import { hasEnded } from "#proto/model/task.ts";
+import { progressOf } from "#proto/model/task-progress.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { connectTerminal, type Program } from "#tsctl/connect-terminal.ts";
 import { warn, writeLine } from "#tsctl/output/control-characters.ts";
@@ -19,7 +20,9 @@ const NOT_STARTED = 125;
  * @return 0, or Docker's exit code if the container failed to start
  */
 export const waitUntilStarted = async (cli: Cli, started: Task): Promise<number> => {
-  const last = await untilStarted(cli, started, cli.interrupt());
+  const over = new AbortController();
+  void reportWaiting(cli, started.id, over.signal, transferOf);
+  const last = await untilStarted(cli, started, cli.interrupt()).finally(() => over.abort());
   const why = last === undefined ? "" : pendingReason(last);
   if (why !== "") writeLine(cli.err, `waiting: ${why}`);
   if (last?.status?.warning) warn(cli, last.status.warning);
@@ -57,7 +60,7 @@ export const followContainer = async (cli: Cli, started: Task, options: FollowOp
     }
   };
   const attached = new AbortController();
-  void cli.sleep(PATIENCE_MS, attached.signal).then(() => reportWaiting(cli, id, attached.signal));
+  void reportWaiting(cli, id, attached.signal, (task) => pendingReason(task) || transferOf(task));
   const size = tty ? cli.terminalSize() : undefined;
   const [stdout, stderr] = [outputs.includes("stdout"), outputs.includes("stderr")];
   const onInterrupt = (): void => void stop().catch((error) => cli.err.write(`tsctl: ${error.message}\n`));
@@ -106,11 +109,20 @@ export const followContainer = async (cli: Cli, started: Task, options: FollowOp
   }
 };
 
-/** Prints why a container has no node yet, and again whenever the reason changes. */
-const reportWaiting = async (cli: Cli, id: string, signal: AbortSignal): Promise<void> => {
+const transferOf = (task: Task): string => (task.status?.transfer && progressOf(task)) ?? "";
+
+/** Prints why a container has not started yet, and again whenever the reason changes. */
+const reportWaiting = async (
+  cli: Cli,
+  id: string,
+  signal: AbortSignal,
+  reasonOf: (task: Task) => string,
+): Promise<void> => {
+  await cli.sleep(PATIENCE_MS, signal);
+  if (signal.aborted) return;
   let reported = "";
   const isOver = (task: Task): boolean => {
-    const waiting = pendingReason(task);
+    const waiting = reasonOf(task);
     if (waiting !== "" && waiting !== reported) writeLine(cli.err, `waiting: ${waiting}`);
     reported = waiting;
     return hasEnded(task);

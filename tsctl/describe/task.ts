@@ -4,6 +4,7 @@ import { HealthState, type Task, TaskState, type TaskStatus } from "#proto/gen/t
 import { isReady } from "#proto/model/node.ts";
 import { isStandalone, observed, statusTime } from "#proto/model/task.ts";
 import { withoutTaskPrefix } from "#proto/model/task-error.ts";
+import { progressOf } from "#proto/model/task-progress.ts";
 import type { Condition, Description } from "#tsctl/describe/description.ts";
 import { policyFields } from "#tsctl/describe/policy.ts";
 import { nodeNameOf } from "#tsctl/output/nodes.ts";
@@ -38,7 +39,7 @@ const running = (task: Task): Condition => {
   const { id, name, serviceId, status, desiredState } = task;
   const state = observed(task);
   const isSaidBelow = status !== undefined && status.error === status.restartReason;
-  const error = isSaidBelow ? "" : withoutTaskPrefix(status?.error);
+  const error = (isSaidBelow ? "" : withoutTaskPrefix(status?.error)) || (progressOf(task) ?? "");
   const restarts = status === undefined ? "" : restartsText(status);
   // The tasks of jobs should end by themselves.
   const isStopped = desiredState > TaskState.TASK_COMPLETE ? ", it should not run any more" : "";

@@ -23,7 +23,8 @@ const slotLine = (slot: SlotRollout | undefined, index: number, count: number): 
   const label = `${String(index + 1).padStart(String(count).length)}/${count}:`;
   if (slot === undefined) return label;
   const state = slot.outdated ? "old version running" : enumName(TaskState, slot.state);
-  const detail = slot.error === "" ? bar(state) : escapeLine(slot.error);
+  // The error may be that of the previous task.
+  const detail = escapeLine([slot.progress, slot.error].filter(Boolean).join("; ")) || bar(state);
   return `${label} ${state.padEnd(9)} ${detail}`.trimEnd();
 };
 
@@ -49,7 +50,9 @@ export const progressLines = (rollout: ServiceRollout, verify: string): string[]
   const overall = `overall progress: ${rollout.rollingBack ? "rolling back update: " : ""}${countText(rollout)}`;
   // Show a line for every slot from the start, so that the lines below don't move.
   const slots = count > MAX_SLOTS ? [] : Array.from({ length: count }, (_, i) => rollout.slots[i]);
-  return [overall, ...slots.map((slot, i) => slotLine(slot, i, count)), ...(verify === "" ? [] : [verify])];
+  const lines = slots.map((slot, i) => slotLine(slot, i, count));
+  if (count > MAX_SLOTS && rollout.progress) lines.push(`next task: ${escapeLine(rollout.progress)}`);
+  return [overall, ...lines, ...(verify === "" ? [] : [verify])];
 };
 
 export type LineDisplay = {

@@ -219,5 +219,5 @@ const severalLine = (service: Followed): string => {
   if (over) return summaryLine(name, rollout!, failureOf(service) === undefined ? "converged" : "failed");
   if (isVerifying(rollout!)) return summaryLine(name, rollout!, "verifying");
   const [reason] = rollout!.reasons;
-  return summaryLine(name, rollout!, reason === undefined ? "" : escapeLine(withoutTaskPrefix(reason.error)));
+  return summaryLine(name, rollout!, escapeLine(withoutTaskPrefix(reason?.error ?? rollout!.progress)));
 };

@@ -6,6 +6,7 @@ import type { Filter, NodeView } from "#proto/gen/control.ts";
 import { type Task, TaskState } from "#proto/gen/types.ts";
 import { healthText } from "#proto/model/container.ts";
 import { statusTime } from "#proto/model/task.ts";
+import { progressOf } from "#proto/model/task-progress.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { warn, writeLine } from "#tsctl/output/control-characters.ts";
 import { ago, capitalize } from "#tsctl/output/human.ts";
@@ -107,6 +108,12 @@ const printWaiting = (cli: Cli, tasks: readonly Task[]): void => {
     writeLine(cli.err, `${namesOf(alike)}: ${error}`);
 };
 
+/** Prints the transfers of images and the failing health checks of tasks that start. */
+const printProgress = (cli: Cli, tasks: readonly Task[]): void => {
+  for (const [progress, alike] of Map.groupBy(orderTasks(tasks), progressOf))
+    if (progress !== undefined) writeLine(cli.err, `${namesOf(alike)}: ${progress}`);
+};
+
 const printWarnings = (cli: Cli, tasks: readonly Task[]): void => {
   const warningOf = ({ drainError, status }: Task): string | undefined => drainError ?? status?.warning;
   const warned = tasks.filter((task) => warningOf(task) && task.status!.state <= TaskState.TASK_RUNNING);
@@ -124,5 +131,6 @@ export const printTasks = async (cli: Cli, filters: readonly Filter[], options: 
   const table = isTable(options.format) && !options.quiet;
   printList(cli, LAYOUT, taskRows(tasks, nodes, cli.now(), { ...options, nested: table }), options);
   if (cli.out.isTTY && table && options.trunc) printWaiting(cli, tasks);
+  if (table) printProgress(cli, tasks);
   if (table) printWarnings(cli, tasks);
 };

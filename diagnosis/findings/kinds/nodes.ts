@@ -60,7 +60,7 @@ const silenceText = (silence: string, firewall: string, isOne: boolean): string 
   const [their, hosts] = isOne ? ["Its", "the host is"] : ["Their", "the hosts are"];
   if (silence === "") return "";
   if (silence === "unproven")
-    return `. The leader may be cut off itself, so jobs and tasks with data are not replaced. If ${hosts} lost for good, use tsctl node rm`;
+    return `. The leader may be cut off itself, so jobs and tasks with data are not replaced. If ${hosts} lost for good, use tsctl node rm. That gives up ${their.toLowerCase()} volumes, and their services start with empty ones`;
   return `. ${their} containers go on, but get no changes. ${firewall || `Check the agent, and that it reaches TCP port ${MANAGER_PORT} of the managers`}`;
 };
 
@@ -147,7 +147,7 @@ const drainStuck = declareKind({
   severity: "wrong",
   example: { node: "node3", task: "web.1", error: "node2 can't get the image web:42" },
   title: ({ node, task }) => `${task} can't leave ${node}`,
-  text: ({ error }) => error,
+  text: ({ error }) => `${error.replace(/\.$/, "")}. A deadline stops it although no other task has taken over`,
   remedy: ({ node }) => commandLine`tsctl node update --availability drain --deadline 0s ${node}`,
   find: ({ nodes }) =>
     nodes.flatMap(({ id: nodeId, name, ref, tasks }) =>

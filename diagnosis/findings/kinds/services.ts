@@ -1,12 +1,16 @@
+import { isSameName } from "#base/text/same-name.ts";
 import type { Cluster, Service, Task } from "#diagnosis/records/cluster.ts";
 import { isWithoutNode, type Slot } from "#diagnosis/records/slots.ts";
 import { count, duration, shortImage, taskName } from "#diagnosis/records/text.ts";
 import { commandLine } from "../command-line.ts";
 import { declareKind, type Fault, groupsOf, type Kind, merged } from "../kind.ts";
-import { OBSTACLE, obstacleOf, placementRemedy } from "../placement.ts";
+import { OBSTACLE, obstacleOf, placementCaution, placementRemedy } from "../placement.ts";
 import { nodeDown } from "./nodes.ts";
 
 const MIB = 1 << 20;
+
+/** Twice a memory limit, as the value of a flag. */
+export const doubled = (bytes: number): string => `${Math.ceil((2 * bytes) / MIB)}m`;
 
 const FAILURE = { error: "non-zero exit (3)", errorCode: "exited", failures: 7, failingMs: 90_000, retryMs: 38_000 };
 
@@ -44,7 +48,18 @@ const ofService = <A>({ id, name, running }: Service, since: number, args: A): F
 });
 
 const updateKey = ({ id }: Service): string => `update of ${id}`;
-const canRollBack = ({ isUpdating, update }: Service): boolean => isUpdating && !update?.isRollback;
+
+/** A rollback would run the previous version of a migration, perhaps on data that the new one has changed. */
+const runsOnce = ({ services }: Cluster, { name, runsOnce }: Service): boolean =>
+  runsOnce === true || services.some(({ waits }) => waits?.completions.some((other) => isSameName(other, name)));
+
+const canRollBack = (cluster: Cluster, service: Service): boolean =>
+  service.isUpdating && !service.update?.isRollback && !service.waits && !runsOnce(cluster, service);
+
+const runAgain = (service: string): string => commandLine`tsctl service update --force ${service}`;
+
+const withRunAgain = (text: string, shouldRunAgain: boolean): string =>
+  shouldRunAgain ? `${text.replace(/\.$/, "")}. Remove the cause, then deploy again or force an update` : text;
 
 /** One fault for all services that fail for the same reason, such as a node that is missing. */
 const byReason = <A extends { service: string; error: string; failures?: number }>(faults: Fault<A>[]): Fault<A>[] =>
@@ -58,16 +73,24 @@ const othersText = (others: number): string =>
 const updatePaused = declareKind({
   code: "update_paused",
   severity: "wrong",
-  example: { service: "web", isRollback: false as boolean, error: "1 of 3 tasks failed", others: 0 },
+  example: {
+    service: "web",
+    isRollback: false as boolean,
+    error: "1 of 3 tasks failed",
+    others: 0,
+    shouldRunAgain: false as boolean,
+  },
   title: ({ service, isRollback, others }) =>
     `The ${isRollback ? "rollback" : "update"} of ${service} is paused${othersText(others)}`,
-  text: ({ error }) => error,
-  remedy: ({ service, isRollback }) => commandLine`tsctl service ${isRollback ? "update" : "rollback"} ${service}`,
-  find: ({ services }) =>
-    services.flatMap((service) => {
+  text: ({ error, shouldRunAgain }) => withRunAgain(error, shouldRunAgain),
+  remedy: ({ service, isRollback, shouldRunAgain }) =>
+    shouldRunAgain ? runAgain(service) : commandLine`tsctl service ${isRollback ? "update" : "rollback"} ${service}`,
+  find: (cluster) =>
+    cluster.services.flatMap((service) => {
       if (!service.update?.isPaused) return [];
       const { endedAt, isRollback, message } = service.update;
-      const fault = ofService(service, endedAt, { isRollback, error: message, others: 0 });
+      const shouldRunAgain = runsOnce(cluster, service);
+      const fault = ofService(service, endedAt, { isRollback, error: message, others: 0, shouldRunAgain });
       return { ...fault, breaks: [...fault.breaks!, updateKey(service)] };
     }),
   join: byReason,
@@ -76,19 +99,19 @@ const updatePaused = declareKind({
 const TASKS = { service: "web", task: "web.1", tasks: 1, others: 0, ...FAILURE, memoryLimit: 0, canRollBack: false };
 
 const failedTasks = <A>(
-  { services, now }: Cluster,
+  cluster: Cluster,
   isMeant: (task: Task) => boolean,
   moreArgs: (task: Task) => A = () => ({}) as A,
 ): Fault<typeof TASKS & A>[] =>
-  services.flatMap((service) =>
+  cluster.services.flatMap((service) =>
     service.tasks.flatMap((slot) => {
       if (slot.look !== "failed" || !isMeant(slot)) return [];
-      const settings = { memoryLimit: service.memoryLimit, canRollBack: canRollBack(service) };
+      const settings = { memoryLimit: service.memoryLimit, canRollBack: canRollBack(cluster, service) };
       const args = {
         task: slot.task.name,
         tasks: 1,
         others: 0,
-        ...failureOf(slot, now),
+        ...failureOf(slot, cluster.now),
         ...settings,
         ...moreArgs(slot),
       };
@@ -105,20 +128,28 @@ const byService = <A extends typeof TASKS>(faults: Fault<A>[]): Fault<A>[] =>
     groupsOf(faults, ({ service }) => service).map((same) => merged(same, { ...same[0]!.args, tasks: same.length })),
   );
 
+/** Nothing will start the failed task again. */
+const isGivenUp =
+  ({ records }: Cluster) =>
+  ({ service }: Task) => ({ shouldRunAgain: records.service.get(service)?.hasFailed === true });
+
 export const taskFailing = declareKind({
   code: "task_failing",
   severity: "wrong",
-  example: TASKS,
+  example: { ...TASKS, shouldRunAgain: false as boolean },
   explainedBy: [updatePaused],
   title: (args) => tasksTitle(args, "fails", "fail"),
-  text: failureText,
+  text: (args) =>
+    args.shouldRunAgain
+      ? `${failureText(args)}. To run it again, deploy again or use: ${runAgain(args.service)}`
+      : failureText(args),
   remedy({ service, errorCode, memoryLimit, canRollBack }) {
     if (canRollBack) return commandLine`tsctl service rollback ${service}`;
     if (memoryLimit > 0 && errorCode === "out_of_memory")
-      return commandLine`tsctl service update --limit-memory ${Math.ceil((2 * memoryLimit) / MIB)}m ${service}`;
+      return commandLine`tsctl service update --limit-memory ${doubled(memoryLimit)} ${service}`;
     return commandLine`tsctl service logs --tail 50 ${service}`;
   },
-  find: (cluster) => failedTasks(cluster, (slot) => !isWithoutNode(slot) && !slot.cause.isRejected),
+  find: (cluster) => failedTasks(cluster, (slot) => !isWithoutNode(slot) && !slot.cause.isRejected, isGivenUp(cluster)),
   join: byService,
 });
 
@@ -129,9 +160,9 @@ const listTasks = ({ service, canRollBack }: { service: string; canRollBack: boo
 const taskRejected = declareKind({
   ...taskFailing,
   code: "task_rejected",
-  example: { ...TASKS, error: "no such image: web:43" },
+  example: { ...taskFailing.example, error: "no such image: web:43" },
   remedy: listTasks,
-  find: (cluster) => failedTasks(cluster, (slot) => !isWithoutNode(slot) && slot.cause.isRejected),
+  find: (cluster) => failedTasks(cluster, (slot) => !isWithoutNode(slot) && slot.cause.isRejected, isGivenUp(cluster)),
 });
 
 const taskPending = declareKind({
@@ -146,7 +177,7 @@ const taskPending = declareKind({
   },
   explainedBy: [nodeDown, updatePaused],
   title: (args) => tasksTitle(args, "finds no node", "find no node"),
-  text: failureText,
+  text: (args) => `${failureText(args)}${args.canRollBack ? "" : placementCaution(args)}`,
   remedy: (args) => (args.canRollBack ? commandLine`tsctl service rollback ${args.service}` : placementRemedy(args)),
   find: (cluster) => failedTasks(cluster, isWithoutNode, (slot) => obstacleOf(cluster, slot)),
   join: byService,
@@ -160,10 +191,10 @@ const serviceStuck = declareKind({
   title: ({ service, others }) => `${service} does not run as wanted${othersText(others)}`,
   text: ({ error }) => error,
   remedy: listTasks,
-  find: ({ services }) =>
-    services.flatMap((service) => {
+  find: (cluster) =>
+    cluster.services.flatMap((service) => {
       if (!service.hasFailed || service.tasks.some(({ look }) => look === "failed")) return [];
-      const args = { error: service.error, others: 0, canRollBack: canRollBack(service) };
+      const args = { error: service.error, others: 0, canRollBack: canRollBack(cluster, service) };
       return { ...ofService(service, service.update?.startedAt ?? 0, args), needs: [updateKey(service)] };
     }),
   join: byReason,
@@ -192,7 +223,26 @@ const containerFailing = declareKind({
 
 const startingTasks = ({ tasks }: Service): Task[] => tasks.filter(({ look }) => look === "starting");
 
-const UPDATE = { service: "web", isRollback: false, from: "web:41", to: "web:42", updated: 2, desired: 3, starting: 1 };
+/** What the service waits for, or else the task that has been starting longest. */
+const waitOf = (service: Service): { reason: string } => {
+  const [first] = startingTasks(service).sort((a, b) => a.task.createdAt - b.task.createdAt);
+  const ofTask = first?.task.wait ? `${taskName(first.task.name)}: ${first.task.wait.text}` : "";
+  return { reason: service.waits ? `It ${service.reasons[0]}` : ofTask || (service.reasons[0] ?? "") };
+};
+
+const withReason = (text: string, reason: string): string => (reason === "" ? text : `${text}. ${reason}`);
+
+const WAIT = { reason: "web.3: the health check fails: connection refused" };
+const UPDATE = {
+  service: "web",
+  isRollback: false,
+  from: "web:41",
+  to: "web:42",
+  updated: 2,
+  desired: 3,
+  starting: 1,
+  ...WAIT,
+};
 
 const serviceUpdating = declareKind({
   code: "service_updating",
@@ -202,9 +252,12 @@ const serviceUpdating = declareKind({
     if (isRollback) return `${service} is rolled back`;
     return `${service} ${from === to ? "gets new settings" : `goes from ${shortImage(from)} to ${shortImage(to)}`}`;
   },
-  text({ isRollback, updated, desired, starting }) {
+  text({ isRollback, updated, desired, starting, reason }) {
     const state = `${updated === 1 ? "is" : "are"} ${isRollback ? "restored" : "new"}`;
-    return `${updated} of ${count(desired, "task")} ${state}, ${count(starting, "starts", "start")}`;
+    return withReason(
+      `${updated} of ${count(desired, "task")} ${state}, ${count(starting, "starts", "start")}`,
+      reason,
+    );
   },
   remedy: ({ service }) => commandLine`tsctl service wait ${service}`,
   find: ({ services }) =>
@@ -213,24 +266,29 @@ const serviceUpdating = declareKind({
       if (status === "ok" || update?.endedAt !== 0 || update.isPaused) return [];
       const { startedAt, isRollback, from, to } = update;
       const starting = startingTasks(service).length;
-      return ofService(service, startedAt, { isRollback, from, to, updated, desired, starting });
+      return ofService(service, startedAt, { isRollback, from, to, updated, desired, starting, ...waitOf(service) });
     }),
 });
 
 const serviceStarting = declareKind({
   code: "service_starting",
   severity: "change",
-  example: { service: "web", running: 1, completed: 0, desired: 3 },
+  example: { service: "web", running: 1, completed: 0, desired: 3, ...WAIT },
   title: ({ service }) => `${service} starts`,
-  text: ({ running, completed, desired }) =>
-    `${running} of ${count(desired, "task")} run${completed > 0 ? `, ${completed} completed` : ""}`,
+  text: ({ running, completed, desired, reason }) =>
+    withReason(`${running} of ${count(desired, "task")} run${completed > 0 ? `, ${completed} completed` : ""}`, reason),
   remedy: ({ service }) => commandLine`tsctl service wait ${service}`,
   find: ({ services }) =>
     services.flatMap((service) => {
       const { status, isUpdating, createdAt, running, completed, desired } = service;
       if (status !== "change" || isUpdating) return [];
       const times = startingTasks(service).map(({ task }) => task.createdAt);
-      return ofService(service, times.length === 0 ? createdAt : Math.min(...times), { running, completed, desired });
+      return ofService(service, times.length === 0 ? createdAt : Math.min(...times), {
+        running,
+        completed,
+        desired,
+        ...waitOf(service),
+      });
     }),
 });
 

@@ -1,0 +1,61 @@
+// What a task waits for, and what goes wrong in it while it has not ended.
+
+import { HealthState, type Task, TaskState } from "#proto/gen/types.ts";
+import { changedAt, hasEnded, isAssigned, isRevocable, observed, statusTime } from "#proto/model/task.ts";
+import { withoutTaskPrefix } from "#proto/model/task-error.ts";
+import { checkText, failedCheck, isUnpacking, progressOf } from "#proto/model/task-progress.ts";
+import type { TaskRecord } from "./records.ts";
+
+/** The default of both the time to drain and the grace period. */
+const DEFAULT_STOP_MS = 10_000;
+
+const isChecked = ({ status }: Task): boolean => status?.health?.state === HealthState.HEALTH_STARTING;
+
+const stepText = (task: Task): string => {
+  const state = observed(task);
+  if (!isAssigned(task)) return state === TaskState.TASK_NEW ? "it has no addresses yet" : "no node was chosen yet";
+  if (state === TaskState.TASK_ASSIGNED) return "its node has not accepted it yet";
+  if (state === TaskState.TASK_READY && task.desiredState === state)
+    return "it waits for its restart delay, or for the previous task to stop";
+  if (state < TaskState.TASK_STARTING) return "its node prepares its image, networks and volumes";
+  if (isChecked(task)) return "its health check has not succeeded yet";
+  const hasHooksLeft = task.status!.postStart.length < (task.spec?.container?.postStart.length ?? 0);
+  return hasHooksLeft && task.status!.pid > 0 ? "a post_start hook has not ended" : "its node starts it";
+};
+
+/** Waits that end by themselves. If the previous task does not stop, that has a finding of its own. */
+const isBounded = (task: Task): boolean => {
+  const { status, desiredState } = task;
+  const isHeldBack = status?.state === TaskState.TASK_READY && desiredState === TaskState.TASK_READY;
+  return !status?.error && (isHeldBack || isChecked(task) || isUnpacking(status?.transfer));
+};
+
+const waitOf = (task: Task): NonNullable<TaskRecord["wait"]> => {
+  // A transfer is only reported when it has made progress.
+  const progressAt = task.status?.transfer ? changedAt(task) : statusTime(task);
+  return {
+    text: withoutTaskPrefix(task.status?.error) || (progressOf(task) ?? stepText(task)),
+    since: Math.max(progressAt, task.startAfter),
+    isBounded: isBounded(task),
+  };
+};
+
+const stopsBy = (task: Task): number => {
+  const { spec, stop, status } = task;
+  const graceMs = stop?.graceMs ?? spec?.container?.stopGraceMs ?? DEFAULT_STOP_MS;
+  // An error means that the node has tried already.
+  return changedAt(task) + (status?.error ? 0 : (spec?.drainMs ?? DEFAULT_STOP_MS) + graceMs);
+};
+
+export const waitsOf = (task: Task): Pick<TaskRecord, "wait" | "failingCheck" | "oomKills" | "stopsBy"> => {
+  const { status, spec, desiredState } = task;
+  const failed = failedCheck(task);
+  const isStopping =
+    desiredState >= TaskState.TASK_SHUTDOWN && isAssigned(task) && !hasEnded(task) && !isRevocable(task);
+  return {
+    ...(observed(task) < TaskState.TASK_RUNNING && { wait: waitOf(task) }),
+    ...(failed && { failingCheck: { output: checkText(failed), since: status!.health!.failingSince! } }),
+    ...(status?.oomKills && { oomKills: { ...status.oomKills, memoryLimit: spec?.limits?.memoryBytes ?? 0 } }),
+    ...(isStopping && { stopsBy: stopsBy(task) }),
+  };
+};
