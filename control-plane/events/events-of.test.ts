@@ -23,6 +23,7 @@ import {
   Task,
   TaskState,
   type TaskStatus,
+  UpdateState,
 } from "#proto/gen/types.ts";
 import { eventsOf } from "./events-of.ts";
 
@@ -180,6 +181,24 @@ describe("events of the cluster", () => {
     cluster.state.watch((batch) => events.push(...eventsOf(cluster.state, batch)));
     deploy(2, { container: { image: "localhost/web:1", env: { PASSWORD: "secret" } } });
     expect(events[0]!.info).to.deep.equal({ code: "changed", args: { "replicas.old": "1", "replicas.new": "2" } });
+  });
+
+  it("says in an argument whether a change of settings begins a rollout", () => {
+    deploy(1);
+    const events: Event[] = [];
+    cluster.state.watch((batch) => events.push(...eventsOf(cluster.state, batch)));
+    const updateStatus = { state: UpdateState.UPDATE_UPDATING, startedAt: 1, completedAt: 0, message: "" };
+    // The first two replace tasks. The third only scales the service during their rollout.
+    for (const [replicas, specVersion] of [
+      [2, 2],
+      [3, 3],
+      [4, 3],
+    ])
+      cluster.commit((tx) => {
+        const service = tx.get("service", "web")!;
+        tx.put("service", { ...service, spec: { ...service.spec!, replicas }, specVersion, updateStatus });
+      });
+    expect(events.map(({ info }) => info?.args["updatestate.new"])).to.deep.equal(["updating", "updating", undefined]);
   });
 
   it("reports an update that fails and is rolled back", () => {

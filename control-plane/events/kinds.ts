@@ -59,6 +59,16 @@ const isUpdate = (change: Change<"service">): boolean => {
   return !isRollback(change) && !sameData(before, after);
 };
 
+/** The changed settings. If a rollout begins with them, an argument says so. */
+const updateReason = (change: Change<"service">): Reason => {
+  const { text, info } = serviceUpdateText(change.command.state, change.before!.spec!, change.after!.spec!);
+  const isNewVersion = change.before!.specVersion !== change.after!.specVersion;
+  const begins =
+    updateState(change.after) === UpdateState.UPDATE_UPDATING &&
+    (isNewVersion || updateState(change.before) !== UpdateState.UPDATE_UPDATING);
+  return { text, info: begins ? { ...info!, args: { ...info!.args, "updatestate.new": "updating" } } : info };
+};
+
 /** The removal of services and networks begins with a mark. They are deleted when their last task has ended. */
 const isRemoved = ({ before, after }: Change<"service" | "network">): boolean =>
   before !== undefined && !before.pendingDelete && (after === undefined || after.pendingDelete);
@@ -74,8 +84,7 @@ const SERVICE: readonly EventKind<"service">[] = [
     type: "service",
     action: "update",
     text: "Settings of a service were changed. If that requires new tasks, their rollout begins.",
-    find: (change) =>
-      isUpdate(change) ? serviceUpdateText(change.command.state, change.before!.spec!, change.after!.spec!) : undefined,
+    find: (change) => (isUpdate(change) ? updateReason(change) : undefined),
   },
   {
     type: "service",

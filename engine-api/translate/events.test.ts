@@ -62,6 +62,12 @@ describe("the events of the managers", () => {
     ]);
   });
 
+  it("say that an update has begun", () => {
+    const info = { code: "changed", args: { "updatestate.new": "updating" } };
+    const [event] = clusterEvents([Event.fromPartial({ type: "service", action: "update", name: "a", info })]);
+    expect(event!.Actor.Attributes).to.deep.equal({ name: "a", "updatestate.new": "updating" });
+  });
+
   it("show a network with its driver, and with the id and scope that it has in lists", () => {
     const shown = (driver: string, scope: string) => {
       const [event] = clusterEvents([
