@@ -317,11 +317,22 @@ node3-012345     node-3     Down      Active                          0.1.0
     const cluster = new FakeCluster();
     await tsctl(cluster, ["service", "create", "-q", "--name", "web", "--replicas", "2", "i"]);
     const [first, second] = [...cluster.tasks.values()];
-    const own = Task.fromPartial({ id: "own", status: { state: TaskState.TASK_RUNNING } });
+    const own = Task.fromPartial({
+      id: "own",
+      name: "box",
+      desiredState: TaskState.TASK_RUNNING,
+      status: { state: TaskState.TASK_RUNNING },
+    });
     cluster.tasks.clear();
     for (const task of [first!, second!, own]) cluster.putTask(task);
     const drain = ["node", "update", "--availability", "drain", "node-2"];
-    const told = "2 tasks leave node-2. Watch them with: tsctl node ps node-2\n";
+    const told =
+      "warning: a drain does not move containers, so these keep running on node-2: box\n" +
+      "2 tasks leave node-2. Watch them with: tsctl node ps node-2\n";
+    const overtaken = await tsctl(cluster, [...drain, "--wait"]);
+    expect(overtaken.code).to.equal(1);
+    expect(overtaken.err).to.include("was ended by another change");
+    cluster.nodes[1]!.spec!.availability = NodeAvailability.DRAIN;
     expect(await tsctl(cluster, drain)).to.deep.equal({ out: "node-2\n", err: told, code: 0 });
     const waiting = tsctl(cluster, [...drain, "--wait"]);
     for (const task of [first!, second!]) {

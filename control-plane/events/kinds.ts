@@ -147,6 +147,16 @@ const SERVICE: readonly EventKind<"service">[] = [
   },
   {
     type: "service",
+    action: "data_lost",
+    text: "The node with a volume of a service was removed, so the service starts without that data.",
+    find: ({ before, after }) => {
+      const lost = after?.lostData;
+      if (before === undefined || lost === undefined || sameData(lost, before.lostData)) return undefined;
+      return `volume ${lost.volumes.join(", ")} was on ${lost.node}`;
+    },
+  },
+  {
+    type: "service",
     action: "remove",
     text: "A service was removed. Its tasks are being stopped.",
     find: (change) => (isRemoved(change) ? "" : undefined),

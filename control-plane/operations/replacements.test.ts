@@ -1,4 +1,5 @@
 import { expect } from "chai";
+import { eventsOf } from "#control-plane/events/events-of.ts";
 import {
   FailureAction,
   NodeAvailability,
@@ -355,6 +356,8 @@ describe("the removal of a node", () => {
     c.settle();
     report("n2", ["data", "old", "unused"]);
     report("n3", ["data"]);
+    const events = [];
+    c.state.watch((batch) => events.push(...eventsOf(c.state, batch)));
     const warnings = c.run((tx) =>
       giveUpVolumes(tx, c.ctx, ops.removeNode(tx, c.ctx, { ref: "n2", force: true, members: [] })),
     );
@@ -363,6 +366,8 @@ describe("the removal of a node", () => {
       "db starts without the data of volume data",
       "stopped starts without the data of volume old",
     ]);
+    const lost = events.filter(({ action }) => action === "data_lost").map(({ name, reason }) => `${name}: ${reason}`);
+    expect(lost).to.have.members(["db: volume data was on n2", "stopped: volume old was on n2"]);
     expect(c.service("db").lostData).to.deep.include({ node: "n2", volumes: ["data"] });
     expect(c.update("db", using([mount("data")])).lostData).to.equal(undefined);
   });

@@ -119,6 +119,7 @@ const FAULTS: Readonly<Record<string, Changes>> = {
   process_killed: task({ error: "", oomKills: { count: 1, lastAt: NOW, memoryLimit: 0 } }),
   process_killed_earlier: task({ error: "", oomKills: { count: 1, lastAt: 1, memoryLimit: 0 } }),
   run_skipped: service({ skipped: { count: 1, since: 1, reason: "x", code: "run_active" } }),
+  data_lost: service({ lostData: { node: "node-4", volumes: ["data"], at: NOW } }),
   service_stuck: service({ hasFailed: true }),
   container_failing: { task: { box: sampleTask({ service: "", state: "unhealthy" }) } },
   service_updating: service({ update }),
@@ -259,6 +260,11 @@ describe("a task without a node", () => {
 });
 
 describe("the kinds of findings", () => {
+  it("advise no rollback of a rotation", () => {
+    const paused = service({ isUpdating: true, update: { ...update, endedAt: 1, isPaused: true, isRotation: true } });
+    expect(findingsOf(clusterWith(paused)).map(({ command }) => command)).to.eql(["tsctl secret rotate SECRET FILE"]);
+  });
+
   it("put advice last", () =>
     expect(codesWith(FAULTS.managers_at_risk!, FAULTS.service_starting!, FAULTS.mtu_hole!)).to.eql([
       "mtu_hole",

@@ -110,13 +110,14 @@ const policyText = ({ parallelism, order, failureAction }: UpdateConfig): string
     ON_FAILURE[failureAction],
   ].join(", ");
 
-const updateRecord = ({ spec, previousSpec, updateStatus }: Service): UpdateRecord | null => {
+const updateRecord = ({ spec, previousSpec, updateStatus, rotated }: Service): UpdateRecord | null => {
   if (!updateStatus?.startedAt) return null;
   const { state, startedAt, completedAt, message } = updateStatus;
   const config = isRollback(state) ? spec?.rollback : spec?.update;
   return {
     isRollback: isRollback(state),
-    from: isRollback(state) ? "" : (previousSpec?.task?.container?.image ?? ""),
+    ...(rotated && { isRotation: true }),
+    from: isRollback(state) ? "" : ((rotated ? spec : previousSpec)?.task?.container?.image ?? ""),
     to: spec?.task?.container?.image ?? "",
     startedAt,
     endedAt: completedAt,
@@ -169,6 +170,9 @@ export const serviceRecord = (service: Service, view: ServiceView): ServiceRecor
   hasFailed: FAILED_PHASES.includes(view.rollout?.phase ?? RolloutPhase.ROLLOUT_WORKING),
   isBetweenRuns: isBetweenRuns(service),
   ...runsOf(service),
+  ...(service.lostData && {
+    lostData: { node: service.lostData.node, volumes: service.lostData.volumes, at: service.lostData.at },
+  }),
   memoryLimit: service.spec?.task?.limits?.memoryBytes ?? 0,
   reasons: view.rollout?.reasons.map(({ error }) => withoutTaskPrefix(error)) ?? [],
   update: updateRecord(service),

@@ -96,6 +96,8 @@ export type PortRecord = { readonly published: number; readonly target: number; 
 export type UpdateRecord = {
   /** Whether it restores the settings from before an update. */
   readonly isRollback: boolean;
+  /** Set if it changes only versions of secrets, which a rollback does not undo. */
+  readonly isRotation?: boolean;
   /** The image before the update. Empty for rollbacks. */
   readonly from: string;
   readonly to: string;
@@ -145,6 +147,8 @@ export type ServiceRecord = Restrictions & {
   readonly waits?: { readonly isBlocked: boolean; readonly completions: readonly string[] };
   /** Set while its latest scheduled times had no run. `since` is in ms. See proto/model/event-info.ts for the code. */
   readonly skipped?: { readonly count: number; readonly since: number; readonly reason: string; readonly code: string };
+  /** Set if the node with these volumes was removed. `at` is in ms. */
+  readonly lostData?: { readonly node: string; readonly volumes: readonly string[]; readonly at: number };
   /** Bytes that each task may use. 0: no limit */
   readonly memoryLimit: number;
   /** Why tasks don't run, the most frequent reason first. */

@@ -40,6 +40,14 @@ describe("the events of a container", () => {
     };
     expect(actions(running, Task.fromPartial({ ...running, status }))).to.deep.equal(["oom", "die", "disconnect"]);
   });
+
+  it("report a kill for lack of memory once, when it happens", () => {
+    const oomKills = { count: 1, lastAt: 5 };
+    const killed = Task.fromPartial({ ...running, status: { ...running.status, oomKills } });
+    const status = { state: TaskState.TASK_FAILED, startedAt: 1, oomKills, errorInfo: { code: "out_of_memory" } };
+    expect(actions(running, killed)).to.deep.equal(["oom"]);
+    expect(actions(killed, Task.fromPartial({ ...running, status }))).to.deep.equal(["die", "disconnect"]);
+  });
 });
 
 describe("the events of the managers", () => {

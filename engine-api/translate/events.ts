@@ -125,8 +125,11 @@ export const changesOf = (before: Task | undefined, task: Task, at: number, netw
   const [formerPid = 0, pid = 0] = [before.status?.pid, task.status?.pid];
   // The agent may have restarted the container between two reports.
   const isRestarted = formerPid > 0 && pid > 0 && formerPid !== pid;
+  const [formerKills, kills] = [before.status?.oomKills, task.status?.oomKills];
+  if (kills !== undefined && kills.lastAt !== formerKills?.lastAt) events.push(event("oom"));
   if (hasProcess(before) && (!hasProcess(task) || isRestarted)) {
-    if (isOomKilled(task)) events.push(event("oom"));
+    // Earlier agents report only the kill that ends a container.
+    if (kills === undefined && isOomKilled(task)) events.push(event("oom"));
     events.push(...mountEvents("unmount", task, at), event("die", { exitCode: String(task.status?.exitCode ?? 0) }));
   }
   events.push(...disconnects, ...connects);
@@ -148,7 +151,7 @@ export const changesOf = (before: Task | undefined, task: Task, at: number, netw
 export const CLUSTER_TYPES: readonly string[] = ["config", "network", "node", "secret", "service"];
 
 /** Docker has no such events. `changesOf` has the connections to networks on this node. */
-const OMITTED_ACTIONS = new Set(["connect", "disconnect", "pending", "degraded", "recovered"]);
+const OMITTED_ACTIONS = new Set(["connect", "disconnect", "pending", "degraded", "recovered", "skip", "data_lost"]);
 
 /** What Docker reports as an update with these attributes. */
 const UPDATES: Readonly<Record<string, Readonly<Record<string, string>>>> = {

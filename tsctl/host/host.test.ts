@@ -8,7 +8,7 @@ import { TswarmError } from "#base/errors.ts";
 import type { Control } from "#client/connection.ts";
 import { fakeControl } from "#client/testing/fake-control.ts";
 import type { InitRequest } from "#proto/gen/node.ts";
-import { Node, NodeRole, Task, TaskState } from "#proto/gen/types.ts";
+import { Node, NodeAvailability, NodeRole, Task, TaskState } from "#proto/gen/types.ts";
 import type { NodeLocal, RemoteHost, ScriptOptions } from "#tsctl/cli.ts";
 import type { Configuration } from "#tsctl/context.ts";
 import { unreachable } from "#tsctl/output/errors.ts";
@@ -34,7 +34,7 @@ const managerOf = (name: string, id: string): Partial<Control> =>
     getNode: async () => ({
       node: { node: Node.fromPartial({ meta: {}, spec: { annotations: { labels: { rack: "a" } } } }) },
     }),
-    updateNode: async () => ({}),
+    updateNode: async () => ({ warnings: [] }),
     getJoinTokens: async () => ({ worker: "token", manager: "token", managerAddrs: ["192.0.2.9:2377"] }),
   });
 
@@ -286,7 +286,9 @@ describe("tsctl host", () => {
       const host = new FakeHost(INSTALLED);
       host.clusterId = "c1";
       const tasks = [Task.fromPartial({ id: "t", serviceId: "s", status: { state: TaskState.TASK_RUNNING } })];
-      const control = fakeControl({ ...managerOf("lab", "c1"), listTasks: async () => ({ tasks }) });
+      const node = Node.fromPartial({ spec: { availability: NodeAvailability.DRAIN } });
+      const getNode = async () => ({ node: { node } });
+      const control = fakeControl({ ...managerOf("lab", "c1"), getNode, listTasks: async () => ({ tasks }) });
       const options = { local: agentOf("c1"), control, remote: host };
       const { err, code } = await tsctl(new FakeCluster(), ["host", "remove", ...flags, HOST], options);
       expect(err).to.contain("Timed out waiting for the tasks").and.to.contain("was not removed");

@@ -9,6 +9,7 @@ import { sshHost } from "#tsctl/host/ssh-host.ts";
 import { changeNode } from "#tsctl/node/change.ts";
 import { followDrain } from "#tsctl/node/drain.ts";
 import { confirm } from "#tsctl/output/confirm.ts";
+import { warn } from "#tsctl/output/control-characters.ts";
 import { type TimeoutOption, timeoutOption } from "#tsctl/waiting.ts";
 
 type Options = { force?: true; purge?: true } & TimeoutOption;
@@ -51,7 +52,8 @@ const leaveCluster = async (
       `tsctl connects to the cluster through ${host}`,
       "Choose another node with --host or --context",
     );
-  await changeNode(cli, nodeId, (spec) => ({ ...spec, availability: NodeAvailability.DRAIN }));
+  const show = (warnings: readonly string[]): void => warn(cli, ...warnings);
+  await changeNode(cli, nodeId, (spec) => ({ ...spec, availability: NodeAvailability.DRAIN }), {}, show);
   if ((await followDrain(cli, nodeId, { wait: true, timeout })) === "timeout") {
     cli.err.write("The node is drained, but was not removed. Repeat the command, perhaps with a longer --timeout.\n");
     return false;
@@ -59,7 +61,7 @@ const leaveCluster = async (
   if (cli.interrupt().aborted) throw new TswarmError("cancelled", "interrupted. The node is still drained");
   // A manager also leaves the quorum.
   await local.leave({ force: true });
-  await (await cli.control()).removeNode({ ref: nodeId, force: true });
+  show((await (await cli.control()).removeNode({ ref: nodeId, force: true })).warnings);
   return true;
 };
 
@@ -72,7 +74,7 @@ export const hostRemove: Verb = (noun, cli) =>
     .option("--purge", "also remove the images and all other data")
     .addHelpText(
       "after",
-      `\nThe host stays in the cluster if its tasks have not left within --timeout (default: ${DRAIN_MINUTES}m).`,
+      `\nThe host stays in the cluster if its tasks have not left within --timeout (default: ${DRAIN_MINUTES}m).\nServices with volumes there then start without their data. Copy it first with tsctl volume clone.`,
     )
     .action(async (given: string, options: Options) => {
       const host = sshHost(given);

@@ -174,7 +174,13 @@ describe("objects as JSON", () => {
         errorInfo: undefined,
         restartInfo: undefined,
         draining: undefined,
-        health: { state: "unhealthy", results: [{ at: "2026-01-02T00:00:00.000Z", exitCode: 1, output: "no" }] },
+        oomKills: undefined,
+        transfer: undefined,
+        health: {
+          state: "unhealthy",
+          failingSince: undefined,
+          results: [{ at: "2026-01-02T00:00:00.000Z", exitCode: 1, output: "no" }],
+        },
       },
     }));
 });

@@ -54,7 +54,11 @@ const runsOnce = ({ services }: Cluster, { name, runsOnce }: Service): boolean =
   runsOnce === true || services.some(({ waits }) => waits?.completions.some((other) => isSameName(other, name)));
 
 const canRollBack = (cluster: Cluster, service: Service): boolean =>
-  service.isUpdating && !service.update?.isRollback && !service.waits && !runsOnce(cluster, service);
+  service.isUpdating &&
+  !service.update?.isRollback &&
+  !service.update?.isRotation &&
+  !service.waits &&
+  !runsOnce(cluster, service);
 
 const runAgain = (service: string): string => commandLine`tsctl service update --force ${service}`;
 
@@ -79,18 +83,23 @@ const updatePaused = declareKind({
     error: "1 of 3 tasks failed",
     others: 0,
     shouldRunAgain: false as boolean,
+    isRotation: false as boolean,
   },
   title: ({ service, isRollback, others }) =>
     `The ${isRollback ? "rollback" : "update"} of ${service} is paused${othersText(others)}`,
   text: ({ error, shouldRunAgain }) => withRunAgain(error, shouldRunAgain),
-  remedy: ({ service, isRollback, shouldRunAgain }) =>
-    shouldRunAgain ? runAgain(service) : commandLine`tsctl service ${isRollback ? "update" : "rollback"} ${service}`,
+  remedy({ service, isRollback, shouldRunAgain, isRotation }) {
+    if (shouldRunAgain) return runAgain(service);
+    // A rollback would keep the secret, and bring back an earlier release.
+    if (isRotation) return "tsctl secret rotate SECRET FILE";
+    return commandLine`tsctl service ${isRollback ? "update" : "rollback"} ${service}`;
+  },
   find: (cluster) =>
     cluster.services.flatMap((service) => {
       if (!service.update?.isPaused) return [];
-      const { endedAt, isRollback, message } = service.update;
+      const { endedAt, isRollback, isRotation = false, message } = service.update;
       const shouldRunAgain = runsOnce(cluster, service);
-      const fault = ofService(service, endedAt, { isRollback, error: message, others: 0, shouldRunAgain });
+      const fault = ofService(service, endedAt, { isRollback, isRotation, error: message, others: 0, shouldRunAgain });
       return { ...fault, breaks: [...fault.breaks!, updateKey(service)] };
     }),
   join: byReason,
@@ -292,6 +301,23 @@ const serviceStarting = declareKind({
     }),
 });
 
+const DAY_MS = 24 * 3_600_000;
+
+const dataLost = declareKind({
+  code: "data_lost",
+  severity: "advice",
+  example: { service: "db", node: "node2", volumes: ["data"] as readonly string[] },
+  title: ({ service, volumes }) => `${service} has lost the data of volume ${volumes.join(", ")}`,
+  text: ({ node }) => `It was on ${node}, which was removed. The files stay on the disk of that host`,
+  remedy: ({ volumes }) => commandLine`tsctl volume restore --force --node NODE --input BACKUP ${volumes[0]!}`,
+  find: ({ services, now }) =>
+    services.flatMap(({ id, name, lostData }) => {
+      if (lostData === undefined || now - lostData.at > DAY_MS) return [];
+      const { node, volumes, at } = lostData;
+      return { args: { service: name, node, volumes }, since: at, about: ["services", name], concerns: [id] };
+    }),
+});
+
 /** The reasons why a service or standalone container may not run. */
 export const SERVICE_KINDS: readonly Kind[] = [
   updatePaused,
@@ -302,4 +328,5 @@ export const SERVICE_KINDS: readonly Kind[] = [
   serviceUpdating,
   serviceStarting,
   containerFailing,
+  dataLost,
 ];
