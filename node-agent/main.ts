@@ -23,6 +23,7 @@ import {
   type SystemDescription,
 } from "#node-agent/description/describe-node.ts";
 import { watchDescription } from "#node-agent/description/description-changes.ts";
+import { withReports } from "#node-agent/description/reported-volumes.ts";
 import { createFloating, type Floating } from "#node-agent/floating/floating.ts";
 import { createDenials, type Denials } from "#node-agent/flows/denials/denials.ts";
 import { createFlowMeter, type FlowMeter } from "#node-agent/flows/flow-meter.ts";
@@ -140,16 +141,18 @@ const openAgentRuntime = (
 const openAgentVolumes = (
   { dataDir, runDir }: AgentConfig,
   logger: Logger,
-  { runner, onChange }: { readonly runner: () => TaskRunner; readonly onChange: () => void },
+  { runner, report }: { readonly runner: () => TaskRunner; readonly report: () => Promise<void> },
 ): ReturnType<typeof openVolumes> =>
-  openVolumes({
-    dir: join(dataDir, "volumes"),
-    runDir,
-    tasks: () => runner().holders(),
-    hasEnded: (taskId) => runner().get(taskId)?.ended.aborted ?? true,
-    onChange,
-    logger,
-  });
+  withReports(report, (onChange) =>
+    openVolumes({
+      dir: join(dataDir, "volumes"),
+      runDir,
+      tasks: () => runner().holders(),
+      hasEnded: (taskId) => runner().get(taskId)?.ended.aborted ?? true,
+      onChange,
+      logger,
+    }),
+  );
 
 /** Updates the containers' copies of resolv.conf when the host's changes. Returns a function that stops this. */
 const followHostResolvers = ({ dataDir }: AgentConfig, tasksDir: string, logger: Logger): (() => void) =>
@@ -339,7 +342,7 @@ const main = async (): Promise<void> => {
   const logger = jsonLogger(writeTo(process.stderr), config.logLevel).with({ process: "agent" });
   checkPackages(logger);
   const { images, registry, builder, supplyImage } = await openImages(config, logger, () => node.session()?.channel());
-  let describeAgain = (): void => {}; // replaced below, once the node exists
+  let describeAgain = async (): Promise<void> => {}; // replaced below, once the node exists
   const { supervisor, health, floating } = createSupervision(config, logger, () => describeAgain());
   const networking = startNetworking({
     runDir: config.runDir,
@@ -352,7 +355,7 @@ const main = async (): Promise<void> => {
   });
   const runtime = await openAgentRuntime(config, logger, supervisor);
   const tasksDir = join(config.dataDir, "tasks");
-  const volumes = openAgentVolumes(config, logger, { runner: () => tasks, onChange: () => describeAgain() });
+  const volumes = openAgentVolumes(config, logger, { runner: () => tasks, report: () => describeAgain() });
   const userNamespaces = await openUserNamespaces(config, tasksDir);
   const managers = managerContactFor(() => node);
   const tasks: TaskRunner = await startTaskRunner({
