@@ -199,6 +199,24 @@ describe("a service that depends on another one", () => {
       expect([cluster.tasks("web").length, waitsFor(cluster)]).to.deep.equal([2, ""]);
     });
 
+  it("waits for the other's update if it is not restarted, also while its former task still runs", () => {
+    const cluster = clusterWhere("job", "complete");
+    const restart = { condition: RestartCondition.RESTART_NONE };
+    const deployBoth = (forceUpdate: number) =>
+      cluster.commit((tx) => {
+        const dependsOn = [Dependency.fromPartial({ service: "db" })];
+        setSpec(tx, "web", makeSpec("web", 1, { restart, forceUpdate }, { dependsOn }));
+        setSpec(tx, "db", makeSpec("db", 1, { forceUpdate }));
+      });
+    deployBoth(0);
+    cluster.settle(10 * SOON_MS);
+    deployBoth(1);
+    cluster.control();
+    expect([cluster.tasks("web").map(isRunning), waitsFor(cluster)]).to.deep.equal([[true], "db to run"]);
+    cluster.settle(10 * SOON_MS);
+    expect([cluster.tasks("web").length, waitsFor(cluster)]).to.deep.equal([2, ""]);
+  });
+
   it("is updated without waiting if the job was removed after it had completed", () => {
     const cluster = clusterWhere("job", "complete");
     const spec = (forceUpdate: number) =>

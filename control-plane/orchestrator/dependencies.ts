@@ -1,9 +1,9 @@
 // Holds back the first tasks of a service, and each new run after its tasks have ended, until the services that it depends on start,
-// run or complete. An update of live tasks waits only for jobs, which may prepare what the new version needs, such as the schema
+// run or complete. An update of live tasks that are restarted waits only for jobs, which may prepare what the new version needs, such as the schema
 // of a database. Running tasks are never stopped because of a dependency that fails later.
 
 import type { ReadTx } from "#control-plane/state/types.ts";
-import { type Dependency, type Service, TaskState, UpdateState } from "#proto/gen/types.ts";
+import { type Dependency, RestartCondition, type Service, TaskState, UpdateState } from "#proto/gen/types.ts";
 import { isPaused } from "#proto/model/service.ts";
 import { isLive, isRunning, observed } from "#proto/model/task.ts";
 import { wantedSlots } from "./modes.ts";
@@ -42,7 +42,8 @@ const awaited = ({ tx, tasks }: TaskPass, service: Service): readonly Dependency
   const all = service.spec?.dependsOn ?? [];
   if (tasks().length === 0) return all;
   const present = all.filter(({ service: name }) => tx.serviceByName(name)?.pendingDelete === false);
-  const due = tasks().some(isLive) ? present.filter(({ completed }) => completed) : present;
+  const runsOnce = service.spec?.task?.restart?.condition === RestartCondition.RESTART_NONE;
+  const due = tasks().some(isLive) && !runsOnce ? present.filter(({ completed }) => completed) : present;
   const isUpdated = due.length > 0 && [...slotsOf({ tx, service }, tasks()).values()].some(isOutdated);
   return isUpdated ? due : [];
 };
