@@ -15,11 +15,13 @@ import { addressMac } from "#net/model/mac.ts";
 import type { Assignment, Endpoint } from "#proto/gen/dispatcher.ts";
 import {
   type EncryptionKey,
+  FileReference,
   HealthState,
   NodeState,
   PortConfig,
   PortMode,
   PortProtocol,
+  SharedFile,
   type Task,
   TaskState,
 } from "#proto/gen/types.ts";
@@ -153,6 +155,26 @@ describe("node view", () => {
     );
     expect(backendsOf(view("n1"), "web")).to.have.length(2);
     expect([...view("n1").keys()].filter((key) => key.startsWith("endpoint/"))).to.have.length(2);
+  });
+
+  it("loses a secret that is deleted while one of its tasks still has it", () => {
+    const { cluster } = setup();
+    const task = cluster.tasks().find(({ nodeId }) => nodeId === "n1")!;
+    const container = { ...task.spec!.container!, secrets: [FileReference.fromPartial({ id: "old" })] };
+    cluster.commit((tx) => {
+      tx.put("file", SharedFile.fromPartial({ id: "old", retired: true, spec: { secret: true } }));
+      tx.put("task", { ...task, spec: { ...task.spec!, container } });
+    });
+    const views = createNodeViews(cluster.state);
+    const view = subscribe(views, "n1");
+    expect(view.has("file/old")).to.equal(true);
+    cluster.state.watch((batch) => {
+      for (const [nodeId, changes] of views.update(batch).nodes) follow(view, views, nodeId, changes);
+    });
+    cluster.commit((tx) => tx.delete("file", "old"));
+    expect(view.has("file/old")).to.equal(false);
+    cluster.commit((tx) => tx.delete("task", task.id));
+    expect(sorted(view)).to.deep.equal(sorted(nodeView(cluster.state, "n1")));
   });
 
   it("has changes only for affected nodes", () => {

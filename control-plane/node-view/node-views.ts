@@ -250,6 +250,12 @@ export const createNodeViews = (state: ReadTx, faultRemainingMs: RemainingMs = (
       if (added.length > 0) changesFor(nodeId).put.push(...filesIn(added));
       if (removed.length > 0) changesFor(nodeId).remove.push(...removed.map(fileKey));
     }
+    // A former version of a file is deleted while tasks that are told to stop may still have it.
+    for (const { table, action, object } of batch.events) {
+      if (table !== "file" || action !== "remove") continue;
+      for (const [nodeId, { files }] of subscribed)
+        if (files.has(object.id)) changesFor(nodeId).remove.push(fileKey(object.id));
+    }
     return { nodes: result, networks };
   };
 
