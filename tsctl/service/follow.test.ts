@@ -2,7 +2,9 @@ import { expect } from "chai";
 import { TswarmError } from "#base/errors.ts";
 import { fakeControl } from "#client/testing/fake-control.ts";
 import { RolloutPhase, ServiceRollout } from "#proto/gen/control.ts";
-import { type Service, Task, TaskState, UpdateState } from "#proto/gen/types.ts";
+import { Service, Task, TaskState, UpdateState } from "#proto/gen/types.ts";
+import { followChanged } from "#tsctl/service/follow.ts";
+import { askedWhole } from "#tsctl/service/overtaken.ts";
 import { FakeCluster, NOW, tsctl } from "#tsctl/testing/fake-cluster.ts";
 
 const { TASK_COMPLETE, TASK_FAILED, TASK_PENDING, TASK_RUNNING } = TaskState;
@@ -46,6 +48,43 @@ describe("waiting for services", () => {
     expect(ran.out).to.contain("help: See `tsctl describe service web`. Ctrl-C ends only this display\n");
     const bad = await tsctl(undefined, ["service", "wait", "--timeout", "soon", "web"]);
     expect(bad.err).to.contain('--timeout: "soon" is not a duration');
+  });
+
+  it("exits with 1 if a stable service is changed while the command waits for another one", async () => {
+    const service = (id, image) =>
+      Service.fromPartial({
+        id,
+        specVersion: image.length,
+        spec: { annotations: { name: id }, task: { container: { image } } },
+      });
+    const images = { web: "v1", db: "v1" };
+    const webWasRead = Promise.withResolvers<void>();
+    const control = {
+      async *followService({ id }) {
+        if (id === "db") {
+          await webWasRead.promise;
+          images.web = "other";
+        }
+        yield ServiceRollout.fromPartial({ phase: RolloutPhase.ROLLOUT_ARRIVED });
+      },
+      async getService({ ref }) {
+        webWasRead.resolve();
+        return { service: service(ref, images[ref]) };
+      },
+    };
+    const said = [];
+    const cli = {
+      control: async () => control,
+      monotonic: () => 0,
+      sleep: async () => {},
+      interrupt: () => new AbortController().signal,
+      out: {},
+      err: { write: (text) => said.push(text) },
+      exit: (code) => said.push(code),
+    };
+    const asked = ["web", "db"].map((id) => askedWhole(service(id, "v1")));
+    expect(await followChanged(cli, asked, { quiet: true })).to.equal("overtaken");
+    expect(said.join()).to.match(/service web was replaced.*in image.*,1$/s);
   });
 
   it("gives up on a service that keeps failing", async () => {

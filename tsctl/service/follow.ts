@@ -2,7 +2,7 @@
 // services that are restarted without end (crash-loops.ts).
 
 import { TswarmError, undefinedIfMissing } from "#base/errors.ts";
-import { acrossLeaders, streamEnded } from "#client/retry.ts";
+import { acrossLeaders, retried, streamEnded } from "#client/retry.ts";
 import { RolloutPhase, type ServiceRollout } from "#proto/gen/control.ts";
 import type { Service } from "#proto/gen/types.ts";
 import { objectName } from "#proto/model/object-names.ts";
@@ -72,14 +72,16 @@ const followOne = async (cli: Cli, service: Followed, changed: () => void, signa
     void countDown(rollout, count);
   }
   if (!isFinal) return;
-  const { asked, id } = service;
-  const isUndone = service.rollout!.phase === RolloutPhase.ROLLOUT_ROLLED_BACK;
-  if (!isUndone && (asked.isWhole || asked.changes.length > 0)) {
-    const now = await undefinedIfMissing((await cli.control()).getService({ ref: id }));
-    service.overtaken = now && overtakenIn(asked, now.service!);
-  }
+  if (service.rollout!.phase !== RolloutPhase.ROLLOUT_ROLLED_BACK) await compareWithAsked(cli, service);
   service.over = true;
   changed();
+};
+
+const compareWithAsked = async (cli: Cli, service: Followed): Promise<void> => {
+  const { asked, id } = service;
+  if (!asked.isWhole && asked.changes.length === 0) return;
+  const now = await retried(cli, async () => undefinedIfMissing((await cli.control()).getService({ ref: id })));
+  service.overtaken = now && overtakenIn(asked, now.service!);
 };
 
 const reportReasons = (cli: Cli, rollout: ServiceRollout | undefined): void => {
@@ -185,6 +187,9 @@ export const followChanged = async (
   } finally {
     waiting.stop();
   }
+  // Somebody may have changed a stable service while the command waited for the others.
+  if (only === undefined && followed.every((service) => service.over && failureOf(service) === undefined))
+    await Promise.all(followed.map((service) => compareWithAsked(cli, service)));
   for (const service of followed) {
     const failure = service.over ? failureOf(service) : givenUpOn(service, crashing);
     if (service.over && failure === undefined) continue;
