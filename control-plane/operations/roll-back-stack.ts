@@ -2,6 +2,7 @@
 
 import { TswarmError } from "#base/errors.ts";
 import { forEachInSteps, type Steps } from "#base/steps.ts";
+import { openingWarnings, watchOpenings } from "#control-plane/orchestrator/openings.ts";
 import { routeConflicts, withSharedCertificates } from "#control-plane/orchestrator/route-conflicts.ts";
 import type { Tx, WriteContext } from "#control-plane/state/types.ts";
 import { type RollBackStackRequest, type RollBackStackResponse, StackAction } from "#proto/gen/control.ts";
@@ -74,6 +75,13 @@ export const rollBackStack = function* (
       warnings.push(`${kind} ${objectName(object)} was not rolled back: ${error.message}`);
     }
   };
+  const openings = watchOpenings(tx, {
+    networks: networks.flatMap((id) => tx.get("network", id) ?? []).map(objectName),
+    services: [
+      ...Object.keys(services).flatMap((id) => tx.get("service", id) ?? []),
+      ...networks.flatMap((id) => tx.servicesOfNetwork(id)),
+    ].map(objectName),
+  });
   const restored: Restored[] = [];
   for (const network of networks.map((id) => tx.get("network", id)))
     if (network?.former !== undefined && !network.pendingDelete)
@@ -102,5 +110,5 @@ export const rollBackStack = function* (
     });
     refuseLeftBehind(tx, one.network);
   }
-  return { actions, warnings };
+  return { actions, warnings: [...warnings, ...openingWarnings("rollback", openings())] };
 };

@@ -65,6 +65,32 @@ const phase = (cluster: FakeCluster): RolloutPhase =>
 
 const ROLLBACK = { update: { failureAction: FailureAction.FAILURE_ROLLBACK, parallelism: 1 } };
 
+const enforcePolicies = (cluster: FakeCluster): void =>
+  cluster.commit((tx) => {
+    for (const node of [...tx.all("node")]) {
+      const capabilities = { ...node.description!.capabilities, policy: "" };
+      tx.put("node", { ...node, description: { ...node.description!, capabilities } });
+    }
+  });
+
+describe("an automatic rollback that lifts a policy", () => {
+  for (const [oldFate, state] of [
+    ["run", UpdateState.UPDATE_ROLLBACK_COMPLETED],
+    ["fail", UpdateState.UPDATE_ROLLBACK_PAUSED],
+  ] as const)
+    it(`says so if the former tasks ${oldFate}`, () => {
+      const more = { update: { parallelism: 1, monitorMs: 5_000, failureAction: FailureAction.FAILURE_ROLLBACK } };
+      const cluster = started(more);
+      enforcePolicies(cluster);
+      cluster.fate = (task) => (task.spec?.container?.env.version === "bad" ? "fail" : oldFate);
+      const bad = spec("bad", more);
+      change(cluster, { ...bad, task: { ...bad.task!, policy: Policy.fromPartial({ allowFrom: {} }) } });
+      cluster.settle(60_000);
+      expect(web(cluster).updateStatus?.state).to.equal(state);
+      expect(web(cluster).updateStatus?.message).to.contain("tasks failed; this rollback removes allow_from of web");
+    });
+});
+
 describe("rollback", () => {
   for (const form of ["field", "label"]) {
     const allowing = (version: string, peer: string): ServiceSpec => {
@@ -76,12 +102,7 @@ describe("rollback", () => {
 
     it(`keeps a policy (${form}) that was changed by itself during the update, but none that came with new tasks`, () => {
       const cluster = started();
-      cluster.commit((tx) => {
-        for (const node of [...tx.all("node")]) {
-          const capabilities = { ...node.description!.capabilities, policy: "" };
-          tx.put("node", { ...node, description: { ...node.description!, capabilities } });
-        }
-      });
+      enforcePolicies(cluster);
       const afterRollback = (...specs: ServiceSpec[]): ServiceSpec => {
         for (const each of [...specs, undefined]) {
           change(cluster, each);

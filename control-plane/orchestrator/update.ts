@@ -19,6 +19,7 @@ import { changedAt, createdAt, isLive, isRunning, observed } from "#proto/model/
 import { withoutLiveSettings } from "#specs/policy/live-settings.ts";
 import { formatDuration } from "#specs/quantities.ts";
 import { isHeld, isHeldReplica } from "./needs-patience.ts";
+import { openingWarnings, protectionOf, serviceOpenings } from "./openings.ts";
 import type { Pass } from "./pass.ts";
 import { previousOnPresentNetworks } from "./present-networks.ts";
 import { endedByItself } from "./restart.ts";
@@ -179,8 +180,12 @@ const hasFailed = (task: Task, startedAt: number): boolean => {
 
 /** Rolls back to the previous spec if the failure action says so, its networks exist and its routes are free. Otherwise pauses. */
 const haltOrRollBack = (pass: Pass, service: Service, reason: string): void => {
-  if (isRollback(service.updateStatus?.state ?? UpdateState.UPDATE_STATE_UNSPECIFIED))
-    return void setStatus(pass, service, UpdateState.UPDATE_ROLLBACK_PAUSED, reason);
+  if (isRollback(service.updateStatus?.state ?? UpdateState.UPDATE_STATE_UNSPECIFIED)) {
+    // The message of an automatic rollback says what it has opened.
+    const { message } = service.updateStatus!;
+    const both = message === "" ? reason : `${reason}; it began because ${message}`;
+    return void setStatus(pass, service, UpdateState.UPDATE_ROLLBACK_PAUSED, both);
+  }
   const pause = (why: string): Service => setStatus(pass, service, UpdateState.UPDATE_PAUSED, why);
   const previous = previousOnPresentNetworks(pass.tx, service);
   if (updateConfigOf(service).failureAction !== FailureAction.FAILURE_ROLLBACK || previous === undefined)
@@ -193,7 +198,13 @@ const haltOrRollBack = (pass: Pass, service: Service, reason: string): void => {
   const [conflict] = routeConflicts(pass.tx, spec, own);
   if (conflict !== undefined) return void pause(`${reason}; no rollback: ${conflict.reason}`);
   const back: Service = { ...service, spec, previousSpec: undefined, specVersion: service.specVersion + 1 };
-  setStatus(pass, back, UpdateState.UPDATE_ROLLBACK_STARTED, reason);
+  const openings = serviceOpenings(protectionOf(pass.tx, service.spec!), protectionOf(pass.tx, spec));
+  setStatus(
+    pass,
+    back,
+    UpdateState.UPDATE_ROLLBACK_STARTED,
+    [reason, ...openingWarnings("rollback", openings)].join("; "),
+  );
 };
 
 /** Keeps the message, so that users can see the reason of a completed rollback. */

@@ -130,6 +130,14 @@ describe("waiting for services", () => {
     expect((await tsctl(cluster, ["service", "wait", "web"])).code).to.equal(0);
   });
 
+  it("reports an automatic rollback whose end it does not see", async () => {
+    const cluster = new FakeCluster();
+    await tsctl(cluster, [...create, "i"]);
+    set(cluster, status(UpdateState.UPDATE_ROLLBACK_STARTED, "this rollback removes allow_from of web"));
+    const { err } = await tsctl(cluster, ["service", "wait", "--timeout", "30s", "web"]);
+    expect(err).to.contain("a rollback of service web has begun: this rollback removes allow_from of web");
+  });
+
   it("explains how to continue a paused rollback", async () => {
     const cluster = new FakeCluster();
     await tsctl(cluster, [...create, "i"]);

@@ -8,7 +8,7 @@ import type { Service } from "#proto/gen/types.ts";
 import { objectName } from "#proto/model/object-names.ts";
 import { withoutTaskPrefix } from "#proto/model/task-error.ts";
 import type { Cli } from "#tsctl/cli.ts";
-import { escapeLine, writeLine } from "#tsctl/output/control-characters.ts";
+import { escapeLine, warn, writeLine } from "#tsctl/output/control-characters.ts";
 import { renderError } from "#tsctl/output/errors.ts";
 import { isVerifying, lineDisplay, progressLines, summaryLine } from "#tsctl/output/progress.ts";
 import { createCrashLoops } from "#tsctl/service/crash-loops.ts";
@@ -32,6 +32,8 @@ type Followed = {
   overtaken?: readonly string[];
   /** The last message of the leader. */
   rollout?: ServiceRollout;
+  /** The message of an automatic rollback that was seen. It says what the rollback has opened. */
+  rollbackMessage?: string;
   /** The remaining monitor time in ms, during which the new tasks must not fail. */
   leftMs: number;
   over: boolean;
@@ -69,6 +71,7 @@ const followOne = async (cli: Cli, service: Followed, changed: () => void, signa
     count.abort();
     count = new AbortController();
     service.rollout = rollout;
+    if (rollout.rollingBack && rollout.message !== "") service.rollbackMessage = rollout.message;
     void countDown(rollout, count);
   }
   if (!isFinal) return;
@@ -192,6 +195,10 @@ export const followChanged = async (
     await Promise.all(followed.map((service) => compareWithAsked(cli, service)));
   for (const service of followed) {
     const failure = service.over ? failureOf(service) : givenUpOn(service, crashing);
+    const { name, rollbackMessage, over, overtaken, rollout } = service;
+    const isInFailure = over && !overtaken?.length && rollout?.message === rollbackMessage;
+    if (rollbackMessage !== undefined && !isInFailure)
+      warn(cli, `a rollback of service ${name} has begun: ${rollbackMessage}`);
     if (service.over && failure === undefined) continue;
     if (service.rollout?.phase !== RolloutPhase.ROLLOUT_BLOCKED) reportReasons(cli, service.rollout);
     if (failure !== undefined) cli.err.write(renderError(new TswarmError("conflict", failure)));

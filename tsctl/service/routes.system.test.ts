@@ -59,7 +59,7 @@ describe("routes with a manager", () => {
     await ok(update("web", "--publish-add host=a.org,port=80,allow-from=10.0.0.1"));
     expect(service("web").specVersion).to.equal(2);
     const flags = "--publish-add a.org:81 --publish-add 81:80 --load-balancing client-ip";
-    expect(await ok(update("web", flags))).to.contain("a.org loses its allowed sources");
+    expect(await ok(update("web", flags))).to.contain("removes allow_from of route a.org");
     expect(await ok("service ls")).to.contain("*:81->80/tcp, a.org->81/https");
     expect(await ok("service inspect --pretty web")).to.match(
       /Routes:\s+a.org:81\/https\s+Load balancing:\s+client-ip/,
@@ -73,9 +73,9 @@ describe("routes with a manager", () => {
     const full = "host=x.a.org,port=80,allow-from=10.0.0.1,sticky=cookie,certificate=tls";
     await ok(create("web", `-p ${full}`));
     expect(await ok("route ls")).to.match(/ALLOW FROM.*\n.*10\.0\.0\.1/);
-    expect(await ok(update("web", `--publish-add ${full.replace("80", "81")}`))).not.to.contain("loses");
+    expect(await ok(update("web", `--publish-add ${full.replace("80", "81")}`))).not.to.match(/loses|removes/);
     expect(await ok(update("web", "--publish-add x.a.org:80"))).to.match(
-      /loses its allowed sources.*\n.*loses its certificate tls.*\n.*loses its sticky cookie/,
+      /removes allow_from of route x.a.org.*\n.*loses its certificate tls.*\n.*loses its sticky cookie/,
     );
     expect(await ok("route ls")).not.to.contain("ALLOW FROM");
   });
@@ -164,7 +164,9 @@ describe("routes with a manager", () => {
     const exchanged = { a: ["b.org:80"], b: ["a.org:80"] };
     expect((await run(`stack plan ${stack(exchanged)}`)).out).to.match(/x-ports.*b.org:80\/https/);
     await ok(deploy(exchanged));
-    expect((await rollBack("s_a", "s_b")).warnings).to.deep.equal([]);
+    expect((await rollBack("s_a", "s_b")).warnings).to.deep.equal([
+      "this rollback adds route a.org to s_a, route b.org to s_b",
+    ]);
     expect([hosts("s_a"), hosts("s_b")]).to.deep.equal([["a.org"], ["b.org"]]);
   });
 

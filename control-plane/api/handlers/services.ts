@@ -10,6 +10,7 @@ import type { Broker } from "#control-plane/dispatcher/broker.ts";
 import { allowMissingImages } from "#control-plane/operations/images.ts";
 import * as ops from "#control-plane/operations/index.ts";
 import { lostOptionWarnings } from "#control-plane/operations/routes/checks.ts";
+import { openingWarnings, watchOpenings } from "#control-plane/orchestrator/openings.ts";
 import { rolloutOf } from "#control-plane/orchestrator/rollout.ts";
 import { isSuspended } from "#control-plane/orchestrator/slot.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
@@ -92,17 +93,20 @@ export const serviceHandlers = (
         const spec = ops.withRegistryAuth(tx, ctx, request.spec, auths);
         const service = ops.resolveService(tx, request.id);
         if (!request.rollback) keepSettings(call, "ServiceSpec", `service ${objectName(service)}`, service.spec, spec);
-        return ops.updateService(tx, ctx, {
+        const openings = watchOpenings(tx, { networks: [], services: [objectName(service)] });
+        const updated = ops.updateService(tx, ctx, {
           ...request,
           version: presentVersion(service.id, request.version),
           spec,
           answers,
         });
+        // Part of the result, so that a repeated request gets them too.
+        return { ...updated, opened: openingWarnings(request.rollback ? "rollback" : "update", openings()) };
       };
       const stored = state.get("service", request.id)?.spec;
       const alone = request.rollback || hasPortOnAddress(request.spec) || hasNewRoutes(request.spec, stored);
-      const written = await write(call, update, { alone });
-      warnings.push(...lostOptionWarnings(stored, written.spec));
+      const { opened = [], ...written } = await write(call, update, { alone });
+      warnings.push(...opened, ...lostOptionWarnings(stored, written.spec));
       warnings.push(...ops.serviceWarnings(state, written, answers));
       return { service: withVersion(written), warnings };
     },

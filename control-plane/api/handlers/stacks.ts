@@ -12,12 +12,13 @@ import { openPortWarnings } from "#control-plane/operations/host-binding.ts";
 import { imageWarnings } from "#control-plane/operations/images.ts";
 import * as ops from "#control-plane/operations/index.ts";
 import { enforcementWarnings } from "#control-plane/operations/policy/enforceable.ts";
-import { policyWarnings, removalWarnings, restrictionsOf } from "#control-plane/operations/policy/warnings.ts";
+import { policyWarnings } from "#control-plane/operations/policy/warnings.ts";
 import { updateWarnings } from "#control-plane/operations/replacement-warnings.ts";
 import { lostOptionWarnings, routeWarnings } from "#control-plane/operations/routes/checks.ts";
 import { secretWarnings } from "#control-plane/operations/secret-warnings.ts";
 import { silenceWarnings } from "#control-plane/operations/silence-warnings.ts";
 import { volumeWarnings } from "#control-plane/operations/volume-warnings.ts";
+import { openingWarnings, watchOpenings } from "#control-plane/orchestrator/openings.ts";
 import { createRoom } from "#control-plane/scheduler/replacement.ts";
 import type { Tx, WriteContext } from "#control-plane/state/types.ts";
 import { type DeployStackRequest, type DeployStackResponse, ResolveImage } from "#proto/gen/control.ts";
@@ -43,10 +44,13 @@ export const stackHandlers = (
     return function* (tx: Tx, ctx: WriteContext): Steps<DeployStackResponse> {
       const services = known.map((spec) => ops.withRegistryAuth(tx, ctx, spec, auths));
       refuseLostSettings(call.clientVersion, replacedByStack(tx, { networks: request.networks, services }));
-      const restrictions = restrictionsOf(tx, request);
+      const openings = watchOpenings(tx, {
+        networks: request.networks.map(specName),
+        services: services.map(specName),
+      });
       const plan = planOf(request, yield* ops.deployStack(tx, ctx, { ...request, services, answers }));
       checkPlan(request, plan);
-      const warnings = new Set(removalWarnings(restrictions, restrictionsOf(tx, request)));
+      const warnings = new Set(openingWarnings("deployment", openings()));
       const room = createRoom(tx);
       yield* forEachInSteps(services, (spec) => {
         const stored = tx.serviceByName(specName(spec))!.spec!;

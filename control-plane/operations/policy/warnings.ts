@@ -2,12 +2,11 @@
 import { firstOf } from "#base/errors.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { PolicyRule, Workload } from "#proto/gen/policy.ts";
-import type { NetworkSpec, PortConfig, Service, ServiceSpec, Task } from "#proto/gen/types.ts";
-import { specName } from "#proto/model/object-names.ts";
+import type { PortConfig, Service, Task } from "#proto/gen/types.ts";
 import { LABEL_PREFIX } from "#specs/policy/labels.ts";
 import { mistakenPort } from "#specs/policy/mistaken-port.ts";
 import { DIRECTION_NAMES, DIRECTIONS } from "#specs/policy/rule-text.ts";
-import { deniesByDefault, type NetworkOf, workloadOfContainer, workloadOfService } from "#specs/policy/workload.ts";
+import { type NetworkOf, workloadOfContainer, workloadOfService } from "#specs/policy/workload.ts";
 import { closestName } from "#specs/stack/closest.ts";
 import { peerWarnings } from "./peers.ts";
 import { closedRouteWarnings } from "./routes.ts";
@@ -45,34 +44,4 @@ export const policyWarnings = (
   ].flatMap(({ owner, ports }) => [...portWarnings(tx, owner, ports), ...labelWarnings(owner)]);
   const ofRoutes = services.flatMap((service) => closedRouteWarnings(tx, service));
   return [...peerWarnings(tx, services, containers), ...firstOf([...ofRoutes, ...new Set(warnings)], "more warnings")];
-};
-
-/** Names the restrictions that are stored for the members of a stack. */
-export const restrictionsOf = (
-  tx: ReadTx,
-  { networks, services }: { readonly networks: readonly NetworkSpec[]; readonly services: readonly ServiceSpec[] },
-): Set<string> =>
-  new Set([
-    ...networks.map(specName).flatMap((name) => {
-      const network = tx.networkByName(name);
-      return deniesByDefault(network) && !network?.pendingDelete ? `\`default: deny\` of network ${name}` : [];
-    }),
-    ...services.map(specName).flatMap((name) => {
-      const service = tx.serviceByName(name);
-      const policy = service?.pendingDelete ? undefined : service?.spec?.task?.policy;
-      return DIRECTIONS.flatMap((direction) =>
-        policy?.[direction] ? `${DIRECTION_NAMES[direction].key} of ${name}` : [],
-      );
-    }),
-  ]);
-
-/** Policies are often in a second file, which is easy to forget. */
-export const removalWarnings = (before: ReadonlySet<string>, after: ReadonlySet<string>): string[] => {
-  const removed = firstOf(
-    [...before].filter((restriction) => !after.has(restriction)),
-    "more",
-  ).join(", ");
-  return removed === ""
-    ? []
-    : [`this deployment removes ${removed}. If the policy is in another file, deploy with -c for each file`];
 };

@@ -43,7 +43,6 @@ export const routeWarnings = (tx: ReadTx, specs: readonly (ServiceSpec | undefin
 };
 
 const lostOptions = (old: Route, next: Route): string[] => [
-  ...(old.allowFrom.length > 0 && next.allowFrom.length === 0 ? ["allowed sources, so all clients can use it"] : []),
   ...(old.certificate && !next.certificate ? [`certificate ${old.certificate}`] : []),
   ...(old.sticky && !next.sticky ? [`sticky ${old.sticky}`] : []),
 ];

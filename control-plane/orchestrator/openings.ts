@@ -1,0 +1,230 @@
+// Names what becomes more open when a spec replaces another one. Updates, deployments and all rollbacks ask here.
+
+import { firstOf } from "#base/errors.ts";
+import { getsUserNamespace } from "#control-plane/scheduler/user-namespaces.ts";
+import type { ReadTx } from "#control-plane/state/types.ts";
+import { bridgeOptions } from "#net/model/driver-options.ts";
+import { PolicyMode, type PolicyRule, type Workload } from "#proto/gen/policy.ts";
+import type { Route } from "#proto/gen/route.ts";
+import type { ContainerSpec, Network, PortConfig, ServiceSpec } from "#proto/gen/types.ts";
+import { forbidsNewPrivileges } from "#proto/model/container.ts";
+import { specName } from "#proto/model/object-names.ts";
+import { routeKey } from "#proto/model/route.ts";
+import { plainCapability } from "#specs/container/container.ts";
+import { seccompSetting } from "#specs/container/seccomp-profile.ts";
+import { isEncrypted } from "#specs/network/encrypted-network.ts";
+import { isSetByLabels } from "#specs/policy/labels.ts";
+import { DIRECTION_NAMES, DIRECTIONS, ruleText } from "#specs/policy/rule-text.ts";
+import { widerRules } from "#specs/policy/wider-rules.ts";
+import { deniesByDefault, workloadOfService } from "#specs/policy/workload.ts";
+
+/**
+ * How a spec was replaced. Each of these reports its own openings and those of the ones before it:
+ * - An update reports only side effects, since its flags name the rest.
+ * - A deployment also reports what its files lack, and wider policies. It is silent on the ports and rights that they list.
+ * - A rollback reports everything, since nobody has written down what it changes.
+ */
+const CHANGES = ["update", "deployment", "rollback"] as const;
+export type Change = (typeof CHANGES)[number];
+
+export type Opening = {
+  readonly verb: "removes" | "adds";
+  readonly what: string;
+  /** The first of `CHANGES` that reports it. */
+  readonly from: Change;
+};
+
+const removes = (what: string, from: Change): Opening => ({ verb: "removes", what, from });
+const adds = (what: string, from: Change): Opening => ({ verb: "adds", what, from });
+
+/** A spec with what protects it from outside. Read it before a transaction changes the networks. */
+export type Protection = {
+  readonly spec: ServiceSpec;
+  readonly workload: Workload;
+  readonly hasUserNamespace: boolean;
+  /** None of its networks leads outside. */
+  readonly isInternal: boolean;
+};
+
+export const protectionOf = (tx: ReadTx, spec: ServiceSpec): Protection => {
+  const networks = (spec.task?.networks ?? []).map(({ target }) => tx.get("network", target)?.spec);
+  return {
+    spec,
+    workload: workloadOfService({ id: "", spec }, (id) => tx.get("network", id)),
+    hasUserNamespace: getsUserNamespace(tx, spec.task),
+    isInternal: networks.length > 0 && networks.every((network) => network?.internal || network?.driver === "none"),
+  };
+};
+
+const missingIn = (list: readonly string[], items: readonly string[]): string[] => {
+  const known = new Set(list);
+  return items.filter((item) => !known.has(item));
+};
+
+/** The names of the settings that are on. */
+const namesOf = (settings: Readonly<Record<string, boolean>>): string[] =>
+  Object.keys(settings).filter((name) => settings[name]);
+
+const policyOpenings = (before: Protection, after: Protection): Opening[] => {
+  const { name, policy } = after.workload;
+  const former = before.workload.policy;
+  if (former === undefined || former.mode === PolicyMode.POLICY_AUDIT) return [];
+  // `docker stack deploy` sends updates, so no flag may have named a change of labels.
+  const from = isSetByLabels(before.spec) ? "update" : "deployment";
+  const ofLists = DIRECTIONS.flatMap((direction): Opening[] => {
+    const [old, next] = [former[direction], policy?.[direction]];
+    const list = `${DIRECTION_NAMES[direction].key} of ${name}`;
+    if (old === undefined) return [];
+    if (next !== undefined)
+      return widerRules(old.rules, next.rules).map((rule) => adds(`"${ruleText(rule)}" to ${list}`, from));
+    const wasOwn = before.spec.task?.policy?.[direction] !== undefined;
+    return [wasOwn ? removes(list, from) : removes(`\`default: deny\` for ${name}`, "update")];
+  });
+  const isAudited = policy?.mode === PolicyMode.POLICY_AUDIT;
+  return isAudited ? [...ofLists, adds(`\`mode: audit\` to ${name}`, from)] : ofLists;
+};
+
+/** Finds the route that gets the requests for a host and path. A wildcard only serves hosts without routes. */
+const routeFinder = (routes: readonly Route[]): ((place: Route) => Route | undefined) => {
+  const byHost = Map.groupBy(
+    routes.toSorted((a, b) => b.path.length - a.path.length),
+    ({ host }) => host,
+  );
+  return ({ host, path }) =>
+    (byHost.get(host) ?? byHost.get(host.replace(/^[^.]+/, "*")))?.find((route) =>
+      `${path}/`.startsWith(`${route.path}/`),
+    );
+};
+
+const sourcesOf = ({ allowFrom }: Route): PolicyRule[] => allowFrom.map((peer) => ({ peer, ports: [] }));
+
+/** The removal of a restricted route opens its path if a shorter path or a wildcard takes over. */
+const routeOpenings = ({ spec: before }: Protection, { spec: after }: Protection): Opening[] => {
+  const [findOld, findNext] = [routeFinder(before.routes), routeFinder(after.routes)];
+  return [...before.routes, ...after.routes].flatMap((place) => {
+    const [old, next] = [findOld(place), findNext(place)];
+    const route = `route ${routeKey(place)}`;
+    if (next === undefined) return [];
+    if (old === undefined) return [adds(`${route} to ${specName(after)}`, "rollback")];
+    const ofScheme =
+      old.scheme === "https" && next.scheme === "http" ? [removes(`HTTPS of ${route}`, "deployment")] : [];
+    if (old.allowFrom.length === 0) return ofScheme;
+    if (next.allowFrom.length === 0) return [...ofScheme, removes(`allow_from of ${route}`, "update")];
+    const wider = widerRules(sourcesOf(old), sourcesOf(next));
+    return [...ofScheme, ...wider.map(({ peer }) => adds(`${peer} to allow_from of ${route}`, "deployment"))];
+  });
+};
+
+const portOpenings = ({ spec: before }: Protection, { spec: after }: Protection): Opening[] => {
+  const keyOf = ({ target, protocol }: PortConfig): string => `${target}/${protocol}`;
+  const byTarget = Map.groupBy(before.ports, keyOf);
+  return after.ports.flatMap((port) => {
+    const former = byTarget.get(keyOf(port)) ?? [];
+    const name = specName(after);
+    const asOpen = former.filter(({ hostIp }) => hostIp === "" || hostIp === port.hostIp);
+    if (asOpen.some(({ published, mode }) => published === port.published && mode === port.mode)) return [];
+    if (port.hostIp === "" && former.length > 0 && asOpen.length === 0)
+      return [removes(`host_ip ${former[0]!.hostIp} of port ${port.target} of ${name}`, "update")];
+    return [adds(`a published port for ${port.target} to ${name}`, "rollback")];
+  });
+};
+
+const restrictionsOf = (container: ContainerSpec): string[] => [
+  ...namesOf({
+    read_only: container.readOnly,
+    "the user other than root": !/^(root|0|)(:|$)/.test(container.user),
+    "no-new-privileges": container.securityOpts.some(forbidsNewPrivileges),
+    "the AppArmor profile": container.securityOpts.some((option) => /^apparmor[:=](?!unconfined$)/.test(option)),
+  }),
+  ...container.capDrop.map((name) => `cap_drop ${plainCapability(name)}`),
+];
+
+const rightsOf = (container: ContainerSpec): string[] => [
+  ...namesOf({
+    privileged: container.privileged,
+    "`pid: host`": container.pidMode === "host",
+    "`ipc: host`": container.ipcMode === "host",
+    "`uts: host`": container.utsMode === "host",
+    "`cgroup: host`": container.cgroupMode === "host",
+    "another seccomp profile": seccompSetting(container.securityOpts) !== "builtin",
+    "a device": container.devices.length + container.deviceRules.length > 0,
+  }),
+  ...container.securityOpts.filter((option) => /^(apparmor|systempaths)[:=]unconfined$/.test(option)),
+  ...container.capAdd.map((name) => `cap_add ${plainCapability(name)}`),
+  ...container.mounts.filter(({ type }) => type === "bind").map(({ source }) => `a bind mount of ${source}`),
+];
+
+const containerOpenings = (before: Protection, after: Protection): Opening[] => {
+  const [old, next] = [before.spec.task?.container, after.spec.task?.container];
+  if (old === undefined || next === undefined) return [];
+  const { name } = after.workload;
+  const dropsAll = next.capDrop.map(plainCapability).includes("ALL");
+  const kept = restrictionsOf(dropsAll ? { ...next, capDrop: old.capDrop } : next);
+  const readOnly = new Set(old.mounts.filter((mount) => mount.readOnly).map(({ target }) => target));
+  const writable = next.mounts.filter((mount) => !mount.readOnly && readOnly.has(mount.target));
+  const lost = [
+    ...namesOf({ "the user namespace": before.hasUserNamespace && !after.hasUserNamespace }),
+    ...missingIn(kept, restrictionsOf(old)),
+    ...writable.map(({ target }) => `read_only of mount ${target}`),
+  ];
+  return [
+    ...lost.map((what) => removes(`${what} of ${name}`, "deployment")),
+    ...missingIn(rightsOf(old), rightsOf(next)).map((what) => adds(`${what} to ${name}`, "rollback")),
+  ];
+};
+
+const attachmentOpenings = (before: Protection, { workload, isInternal }: Protection): Opening[] => [
+  ...(before.isInternal && !isInternal ? [adds(`a way outside to ${workload.name}`, "deployment")] : []),
+  ...missingIn(before.workload.networks, workload.networks).map((network) =>
+    adds(`network ${network} to ${workload.name}`, "rollback"),
+  ),
+];
+
+export const serviceOpenings = (before: Protection, after: Protection): Opening[] =>
+  [policyOpenings, routeOpenings, portOpenings, attachmentOpenings, containerOpenings].flatMap((compare) =>
+    compare(before, after),
+  );
+
+const networkRestrictionsOf = (network: Network): string[] =>
+  namesOf({
+    "`default: deny`": deniesByDefault(network),
+    "`internal`": network.spec?.internal === true,
+    "the encryption": isEncrypted(network),
+    "`enable_icc: false`": !bridgeOptions(network.spec?.options ?? {}).icc,
+  });
+
+const networkOpenings = (before: Network, after: Network): Opening[] =>
+  missingIn(networkRestrictionsOf(after), networkRestrictionsOf(before)).map((what) =>
+    removes(`${what} of network ${specName(after.spec)}`, "deployment"),
+  );
+
+/**
+ * Remembers the services and networks with these names. The returned function compares them with what has their names
+ * then, so it also covers those that were recreated.
+ */
+export const watchOpenings = (
+  tx: ReadTx,
+  names: { readonly networks: readonly string[]; readonly services: readonly string[] },
+): (() => Opening[]) => {
+  const isPresent = ({ pendingDelete }: { readonly pendingDelete: boolean }): boolean => !pendingDelete;
+  const networks = names.networks.flatMap((name) => tx.networkByName(name) ?? []).filter(isPresent);
+  const services = names.services.flatMap((name) => tx.serviceByName(name) ?? []).filter(isPresent);
+  const protections = services.map(({ spec }) => protectionOf(tx, spec!));
+  return () => [
+    ...networks.flatMap((before) => networkOpenings(before, tx.networkByName(specName(before.spec))!)),
+    ...protections.flatMap((before) =>
+      serviceOpenings(before, protectionOf(tx, tx.serviceByName(before.workload.name)!.spec!)),
+    ),
+  ];
+};
+
+/** One sentence for each verb, such as "this rollback removes allow_from of db". */
+export const openingWarnings = (change: Change, openings: readonly Opening[]): string[] => {
+  const reported = openings.filter(({ from }) => CHANGES.indexOf(from) <= CHANGES.indexOf(change));
+  return [...Map.groupBy(reported, ({ verb }) => verb)].map(([verb, same]) => {
+    const list = firstOf([...new Set(same.map(({ what }) => what))], "more").join(", ");
+    // Policies are often in a second file, which is easy to forget.
+    const mayLackFile = change === "deployment" && verb === "removes";
+    return `this ${change} ${verb} ${list}${mayLackFile ? ". If that is in another file, deploy with -c for each file" : ""}`;
+  });
+};
