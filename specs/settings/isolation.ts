@@ -34,18 +34,20 @@ const mode =
     issues.check(isKnown, field, isNot(written, "a mode"), `Use ${choices.join(", ")}`);
   };
 
-/** Stack files for Podman may have other modes, such as "keep-id", and options of "auto". These are ignored with a warning. */
+const PODMAN_USERNS = /^(keep-id(:.+)?|nomap|private|(ns|container):.+)$/;
+
+/** Podman's other modes, and its options of "auto", are ignored with a warning. The check refuses the rest. */
 const userNamespace: Scalar<string> = {
   ...text("<mode>"),
   choices: USERNS_MODES,
   fromStack: (written) => {
     const mode = textOf(written);
-    if (USERNS_MODES.includes(mode)) return mode;
     if (mode.startsWith("auto:")) {
       written.found.ignored.add(`userns_mode option ${mode.slice("auto:".length)}`);
       return "auto";
     }
-    if (mode !== "") written.found.ignored.add(`userns_mode ${mode}`);
+    if (!PODMAN_USERNS.test(mode)) return mode || undefined;
+    written.found.ignored.add(`userns_mode ${mode}`);
     return undefined;
   },
 };
@@ -68,14 +70,17 @@ const securityProblem = (option: string): Problem<string | CodedText> | undefine
   return { reason: isNot(option, "supported"), remedy };
 };
 
-/** In stack files, options that are not supported, and own seccomp profiles, are ignored with a warning. */
+/** Own seccomp profiles, and options that only Docker or Podman have. */
+const IGNORED_SECURITY_OPT = /^(seccomp|credentialspec|mask|unmask|proc-opts)[:=].|^writable-cgroups([:=]|$)/;
+
+/** In stack files, some options are ignored with a warning. The check refuses unknown ones. */
 const securityOptions: List<string[], string> = {
   ...texts("<option>"),
   fromStack: (written, scope) =>
     texts("<option>")
       .fromStack(written, scope)
       .filter(({ item, at }) => {
-        if (SECURITY_OPT.test(item)) return true;
+        if (SECURITY_OPT.test(item) || !IGNORED_SECURITY_OPT.test(item)) return true;
         at!.found.ignored.add(`security_opt ${item}`);
         return false;
       }),

@@ -3,7 +3,8 @@
 import { Mount, NetworkAttachmentConfig } from "#proto/gen/types.ts";
 import { imageArchitecture } from "#proto/model/platforms.ts";
 import type { Placed } from "#specs/settings/setting.ts";
-import { count, flag, integer, text, type Value } from "#specs/stack/reader.ts";
+import { closestName } from "#specs/stack/closest.ts";
+import { addIssue, count, flag, integer, text, type Value } from "#specs/stack/reader.ts";
 import type { LookUp } from "#specs/stack/service/service-keys.ts";
 import type { StackService } from "#specs/stack/service/stack-service.ts";
 
@@ -68,6 +69,8 @@ export const withComposeKeys = (
     at("network_mode")!.found.warnings.add(
       `Containers can't use the network of others (network_mode ${mode}). They have their own connections and localhost`,
     );
+  else if (closestName(mode.toLowerCase(), ["none"]) !== undefined)
+    addIssue(at("network_mode")!, `is "${mode}"`, "Write none, or remove it");
   else if (!["", "bridge", "default"].includes(mode)) at("network_mode")!.found.ignored.add("network_mode");
   const mac = text(at("mac_address"));
   const networks = given.get(NETWORKS) as Placed<NetworkAttachmentConfig>[];

@@ -55,7 +55,9 @@ const driverOptions = (value: Value | undefined, driver: string): Record<string,
   const known = driverProperties(driver).options ?? {};
   const isForeign = (name: string): boolean =>
     !Object.hasOwn(known, name) &&
-    (name.startsWith("com.docker.") || isUnlike(name, [...Object.keys(known), ...Object.keys(SHORT_OPTIONS)]));
+    (name.startsWith("com.docker.")
+      ? !isMisspelled(name, Object.keys(known))
+      : isUnlike(name, [...Object.keys(known), ...Object.keys(SHORT_OPTIONS)]));
   const given = Object.entries(pairs(value)).filter(([name]) => name !== ENABLE_IPV6);
   for (const [name] of given) if (isForeign(name)) value!.found.ignored.add(name);
   const options = Object.fromEntries(given.filter(([name]) => !isForeign(name)));
@@ -67,6 +69,13 @@ const driverOptions = (value: Value | undefined, driver: string): Record<string,
     options[ENCRYPTED] = "true";
   }
   return options;
+};
+
+/** Docker's long names differ only in their last part. */
+const isMisspelled = (name: string, known: readonly string[]): boolean => {
+  const start = name.lastIndexOf(".") + 1;
+  const siblings = known.filter((other) => other.startsWith(name.slice(0, start))).map((other) => other.slice(start));
+  return closestName(name.slice(start), siblings) !== undefined;
 };
 
 /** "parent@alpha" is the option `parent` for one node. */
