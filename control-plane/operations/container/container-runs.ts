@@ -8,6 +8,7 @@ import { isSameName } from "#base/text/same-name.ts";
 import { allocatePorts } from "#control-plane/allocator/ports.ts";
 import { withoutUnsupported } from "#control-plane/operations/cgroup-features.ts";
 import { checkTaskEnforceable } from "#control-plane/operations/policy/enforceable.ts";
+import { refuseNameOfPeer } from "#control-plane/operations/policy/shared-names.ts";
 import { refusePrivileged } from "#control-plane/operations/privileged.ts";
 import { resolveTask } from "#control-plane/operations/references.ts";
 import { refuseProxyPorts } from "#control-plane/operations/routes/checks.ts";
@@ -242,6 +243,7 @@ export const updateContainer = (tx: Tx, _ctx: WriteContext, input: UpdateContain
   const next = { ...task, name, spec };
   if (input.policy || input.ingressBits || input.egressBits) checkTaskEnforceable(tx, next);
   if (task.byWorker) checkWorkerUpdate(next);
+  if (name !== task.name) refuseNameOfPeer(tx, next);
   if (name !== task.name) followRename(tx, task, name);
   if (!sameData(next, task)) tx.put("task", next);
   return next;

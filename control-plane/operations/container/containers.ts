@@ -8,6 +8,7 @@ import { withoutUnsupported } from "#control-plane/operations/cgroup-features.ts
 import { withHostBinding } from "#control-plane/operations/host-binding.ts";
 import { pinImage, type RegistryAnswers } from "#control-plane/operations/images.ts";
 import { checkTaskEnforceable } from "#control-plane/operations/policy/enforceable.ts";
+import { refuseNameOfPeer } from "#control-plane/operations/policy/shared-names.ts";
 import { refusePrivileged } from "#control-plane/operations/privileged.ts";
 import { resolveNode } from "#control-plane/operations/references.ts";
 import { refuseProxyPorts } from "#control-plane/operations/routes/checks.ts";
@@ -134,6 +135,7 @@ export const runContainer = (
     networkOwner,
     userNamespace: decideContainerUsers(tx, stored.task!, networkOwner) || undefined,
   };
+  refuseNameOfPeer(tx, made);
   checkTaskEnforceable(tx, { ...made, nodeId: node?.id ?? "" });
   const task = input.noStart ? made : nextRun(made, ctx, input.awaitAttach);
   if (task.byWorker) {

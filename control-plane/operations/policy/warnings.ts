@@ -10,6 +10,7 @@ import { type NetworkOf, workloadOfContainer, workloadOfService } from "#specs/p
 import { closestName } from "#specs/stack/closest.ts";
 import { peerWarnings } from "./peers.ts";
 import { closedRouteWarnings } from "./routes.ts";
+import { sharedNameWarnings } from "./shared-names.ts";
 
 const portWarnings = (tx: ReadTx, { name, stack, policy }: Workload, own: readonly PortConfig[]): string[] => {
   const portsOf = ({ peer }: PolicyRule): readonly PortConfig[] =>
@@ -41,7 +42,11 @@ export const policyWarnings = (
   const warnings = [
     ...services.map((service) => ({ owner: workloadOfService(service, networkOf), ports: service.ports })),
     ...containers.map((task) => ({ owner: workloadOfContainer(task, networkOf), ports: task.requestedPorts })),
-  ].flatMap(({ owner, ports }) => [...portWarnings(tx, owner, ports), ...labelWarnings(owner)]);
+  ].flatMap(({ owner, ports }) => [
+    ...portWarnings(tx, owner, ports),
+    ...labelWarnings(owner),
+    ...sharedNameWarnings(tx, owner),
+  ]);
   const ofRoutes = services.flatMap((service) => closedRouteWarnings(tx, service));
   return [...peerWarnings(tx, services, containers), ...firstOf([...ofRoutes, ...new Set(warnings)], "more warnings")];
 };
