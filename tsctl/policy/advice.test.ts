@@ -1,4 +1,5 @@
 import { expect } from "chai";
+import { parse } from "yaml";
 import { fakeControl } from "#client/testing/fake-control.ts";
 import { DeployStackResponse, FlowsResponse } from "#proto/gen/control.ts";
 import { Network, Node, Service, Task, TaskState } from "#proto/gen/types.ts";
@@ -17,7 +18,7 @@ x-tests:
 `;
 const CLOSED = OPEN.replaceAll("image: i", "image: i, x-policy: { allow_from: [{ from: 192.0.2.0/24, ports: [80] }] }");
 
-const run = async (deployed: string, args: string): Promise<string> => {
+const run = async (deployed: string, args: string, down: readonly string[] = []): Promise<string> => {
   const stack = parseStack(deployed, { name: "blog" });
   const services = stack.services.map((spec) =>
     Service.fromPartial({ id: spec.annotations!.name, spec, ports: spec.ports }),
@@ -32,7 +33,9 @@ const run = async (deployed: string, args: string): Promise<string> => {
     }),
     listServices: async () => ({ services: services.map((service) => ({ service })) }),
     listTasks: async () => ({
-      tasks: services.map(({ id }) => Task.fromPartial({ id: `${id}.1`, serviceId: id, status })),
+      tasks: services
+        .filter(({ id }) => !down.includes(id))
+        .map(({ id }) => Task.fromPartial({ id: `${id}.1`, serviceId: id, status })),
     }),
     getCluster: async () => ({}),
     planStack: async () => DeployStackResponse.fromPartial({ actions: [{ action: "update" }] }),
@@ -65,7 +68,35 @@ describe("advice of policy check", () => {
     it(`is given for ${ends}`, async () => expect(await run(CLOSED, `policy check ${ends}`)).to.contain(line));
 });
 
+describe("a suggestion for a service that was not running", () => {
+  const policies = async (more: string): Promise<{ text: string; db: unknown; migrate: unknown }> => {
+    const file = OPEN.replace("  db:", `  migrate: { image: i, depends_on: [db], ${more} }\n  db:`);
+    const text = (await run(file, "policy suggest --stack blog", ["blog_migrate", "blog_cron"])).split("Observing")[0]!;
+    const { services } = parse(text);
+    return { text, db: services.db["x-policy"], migrate: services.migrate["x-policy"] };
+  };
+
+  it("marks it, audits it, and lets it reach its dependencies", async () => {
+    const { text, db, migrate } = await policies("");
+    expect(text.match(/\w+(?=: # was not running)/g)).to.deep.equal(["migrate"]);
+    const ports = [22, 5_432];
+    expect(migrate).to.deep.equal({ mode: "audit", allow_from: [], allow_to: [{ to: "db", ports }] });
+    expect(db).to.deep.equal({ allow_from: ["cron", "migrate"].map((from) => ({ from, ports })), allow_to: [] });
+  });
+
+  it("does not lift the policy that it has", async () =>
+    expect((await policies("x-policy: { allow_to: [{ to: db, ports: [1] }] }")).migrate).to.deep.equal({
+      allow_from: [],
+      allow_to: [],
+    }));
+});
+
 describe("advice of stack plan", () => {
+  it("names the services that were not running", async () => {
+    expect(await run(OPEN, "stack plan -c s.yaml blog", ["blog_front"])).to.contain("were not checked: blog_front\n");
+    expect(await run(OPEN, "stack plan -c s.yaml blog")).not.to.contain("Not running");
+  });
+
   it("allows nothing that a test wants denied", async () =>
     expect(await run(OPEN, "stack plan -c s.yaml blog"))
       .to.contain("5432/tcp would be denied, as x-tests expects")

@@ -14,7 +14,7 @@ import {
 } from "#diagnosis/policy/connections.ts";
 import { legOf } from "#diagnosis/policy/legs.ts";
 import type { Flow, StackAction } from "#proto/gen/control.ts";
-import { specName } from "#proto/model/object-names.ts";
+import { objectName, specName, stackOf } from "#proto/model/object-names.ts";
 import { checkNetworkSpec } from "#specs/network/network.ts";
 import { lineToAdd } from "#specs/policy/remedy.ts";
 import { type Connection, verdictOf } from "#specs/policy/verdict.ts";
@@ -25,6 +25,7 @@ import type { Stack } from "#specs/stack/parse.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { escapeLine } from "#tsctl/output/control-characters.ts";
 import { observe } from "#tsctl/policy/observe.ts";
+import { unobservedServices } from "#tsctl/policy/unobserved.ts";
 
 export type StackSpecs = Pick<Stack, "name" | "networks" | "services" | "merged">;
 
@@ -37,7 +38,12 @@ type DeniedFlow = {
   /** By a test of the stack. */
   readonly expected?: Expected;
 };
-export type Impact = { readonly window: string; readonly flows: readonly DeniedFlow[] };
+export type Impact = {
+  readonly window: string;
+  readonly flows: readonly DeniedFlow[];
+  /** The services of the stack that were not running. */
+  readonly unobserved: readonly string[];
+};
 
 const afterDeployment = (cluster: PolicyCluster, stack: StackSpecs): PolicyCluster => {
   const planned = new Map(stack.networks.map((spec) => [specName(spec), checkNetworkSpec(spec)]));
@@ -120,7 +126,12 @@ export const impactOf = async (
   for (const test of tested)
     if (test.expected !== "reachable" && found.has(test.flow)) found.set(test.flow, { ...test, remedies: [] });
   for (const test of tested) if (test.expected === "reachable") found.set(test.flow, test);
-  return { window, flows: [...found.keys()].sort().map((key) => found.get(key)!) };
+  const unobserved = unobservedServices(before, passed).filter((service) => stackOf(service) === stack.name);
+  return {
+    window,
+    flows: [...found.keys()].sort().map((key) => found.get(key)!),
+    unobserved: unobserved.map(objectName).sort(),
+  };
 };
 
 const expectationText = (verdict: string, expected: Expected | undefined): string => {
@@ -129,11 +140,12 @@ const expectationText = (verdict: string, expected: Expected | undefined): strin
   return `, ${verdict === "denied" && expected === "reachable" ? "but" : "and"} x-tests expects ${expected}`;
 };
 
-export const describeImpact = ({ window, flows }: Impact): string => {
+export const describeImpact = ({ window, flows, unobserved }: Impact): string => {
   const lines = flows.flatMap(({ flow, verdict, certain, remedies, expected }) => [
     `${flow} would be ${verdict}${certain ? "" : ", unless a CIDR has its address"}${expectationText(verdict, expected)}`,
     ...remedies.map((remedy) => `  ${remedy}`),
   ]);
   if (lines.length === 0) lines.push("All observed flows stay allowed.");
+  if (unobserved.length > 0) lines.push(`Not running, so their connections were not checked: ${unobserved.join(", ")}`);
   return `\n${lines.map((line) => escapeLine(line)).join("\n")}\nBased on ${window}.\n`;
 };

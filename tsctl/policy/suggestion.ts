@@ -2,7 +2,7 @@
 import { naturalOrder } from "#base/text/natural-order.ts";
 import { shortName } from "#diagnosis/paths/cluster-view.ts";
 import { connectionOfFlow, connectionText, type PolicyCluster } from "#diagnosis/policy/connections.ts";
-import type { PolicyPorts, PolicyRule, Workload } from "#proto/gen/policy.ts";
+import { PolicyMode, type PolicyPorts, type PolicyRule, type Workload } from "#proto/gen/policy.ts";
 import type { Service } from "#proto/gen/types.ts";
 import { stackOf } from "#proto/model/object-names.ts";
 import { routesOf } from "#proto/model/route.ts";
@@ -13,6 +13,7 @@ import { peerProblem } from "#specs/policy/rules.ts";
 import { type Connection, type Direction, hasPort, PROXY_PARTY } from "#specs/policy/verdict.ts";
 import { escapeLine } from "#tsctl/output/control-characters.ts";
 import type { Observation } from "#tsctl/policy/observe.ts";
+import { unobservedServices } from "#tsctl/policy/unobserved.ts";
 
 export type SuggestionOptions = { readonly stack: string; readonly audit?: true; readonly keep?: true };
 
@@ -73,11 +74,22 @@ const routeConnections = (service: Service, workload: Workload): Connection[] =>
     port,
   }));
 
+/** A service that did not run probably uses its dependencies: on the ports that others use, or else on any. */
+const presumedConnections = (cluster: PolicyCluster, client: Service, seen: readonly Connection[]): Connection[] =>
+  [...cluster.workloads.values()]
+    .filter(({ name }) => client.spec!.dependsOn.some(({ service, completed }) => service === name && !completed))
+    .flatMap((workload) => {
+      const from = { kind: "workload", workload: cluster.workloads.get(client.id)! } as const;
+      const others = seen.filter(({ to }) => to.kind === "workload" && to.workload === workload);
+      if (others.length === 0) return [{ from, to: { kind: "workload", workload }, protocol: "", port: 0 }];
+      return others.map((connection): Connection => ({ ...connection, from }));
+    });
+
 const listLines = (
   service: Service,
   workload: Workload,
   direction: Direction,
-  seen: readonly Connection[],
+  { seen, presumed }: Readonly<Record<"seen" | "presumed", readonly Connection[]>>,
   { stack, keep }: SuggestionOptions,
 ): string[] => {
   const present = workload.policy?.[direction]?.rules ?? [];
@@ -89,9 +101,11 @@ const listLines = (
   const used = [...seen, ...routeConnections(service, workload)];
   const needed = onePerPeer([...rulesFor(used).filter(isPlain), ...(keep ? present : [])]);
   const published = present.length > 0 ? [] : onePerPeer(rulesFor(unusedPorts(service, workload, seen)));
+  const ofDependencies = present.length > 0 ? [] : onePerPeer(rulesFor(presumed));
   const items = [
     ...needed.map((rule) => `  - ${ruleYaml(direction, rule, stack)}`),
     ...published.map((rule) => `  - ${ruleYaml(direction, rule, stack)} # published, but not observed`),
+    ...ofDependencies.map((rule) => `  - ${ruleYaml(direction, rule, stack)} # in depends_on, but not observed`),
   ];
   return [`${DIRECTION_NAMES[direction].key}:${items.length === 0 ? " []" : ""}`, ...items];
 };
@@ -103,13 +117,21 @@ export const suggestion = (cluster: PolicyCluster, observed: Observation, option
       .flatMap((flow) => connectionOfFlow(cluster, flow) ?? [])
       .filter(({ from, to }) => [from, to].some((end) => end.kind === "workload" && end.workload.stack === stack));
   const seen = ofStack(observed.passed);
+  const unobserved = unobservedServices(cluster, observed.passed).filter((service) => stackOf(service) === stack);
+  const presumed = unobserved.flatMap((service) => presumedConnections(cluster, service, seen));
   const serviceLines = (service: Service): string[] => {
     const workload = cluster.workloads.get(service.id)!;
     if (workload.networks.includes("host"))
       return [`  # ${shortName(service)} is on the network host, which has no policy`];
-    const lists = DIRECTIONS.flatMap((direction) => listLines(service, workload, direction, seen, options));
-    const policy = [...(audit ? ["mode: audit"] : []), ...lists];
-    return [`  ${shortName(service)}:`, "    x-policy:", ...policy.map((line) => `      ${line}`)];
+    const lists = DIRECTIONS.flatMap((direction) =>
+      listLines(service, workload, direction, { seen, presumed }, options),
+    );
+    const wasDown = unobserved.includes(service);
+    // Mode audit would lift a policy that is enforced now.
+    const isEnforced = workload.policy?.mode === PolicyMode.POLICY_ENFORCE;
+    const policy = [...(audit || (wasDown && !isEnforced) ? ["mode: audit"] : []), ...lists];
+    const mark = wasDown ? " # was not running: check its rules, and those of its servers" : "";
+    return [`  ${shortName(service)}:${mark}`, "    x-policy:", ...policy.map((line) => `      ${line}`)];
   };
   const notes = [
     `Based on ${observed.window}.`,
