@@ -74,7 +74,7 @@ type ProcessStat = {
  * Returns the start time, process group, session and flags of a process: fields 22, 5, 6 and 9 of /proc/pid/stat (proc(5)).
  * Undefined when the process has ended. Throws when the file can't be read for another reason, such as EMFILE.
  */
-const processStat = (pid: number): ProcessStat | undefined => {
+export const processStat = (pid: number): ProcessStat | undefined => {
   const stat = unlessMissing(() => readFileSync(`/proc/${pid}/stat`, "latin1"), ["ENOENT", "ESRCH"]);
   if (stat === undefined) return undefined;
   // The process name is in parentheses, and may itself contain blanks and parentheses.
@@ -95,9 +95,6 @@ export const startTicks = (pid: number): number | undefined => processStat(pid)?
 
 /** A process that has ended gets an id that no other one has. */
 export const processId = (pid: number): ProcessId => ({ pid, startTicks: startTicks(pid) ?? -1 });
-
-/** The session of a process. Undefined when it has ended. */
-export const sessionOf = (pid: number): number | undefined => processStat(pid)?.session;
 
 export const isAlive = (process: ProcessId): boolean => startTicks(process.pid) === process.startTicks;
 

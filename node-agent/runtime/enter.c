@@ -6,6 +6,10 @@
 // with more rights than its own, which it could attack. This process stays, because most of the work is to prepare the
 // seccomp filter, which the kernel then does only once.
 //
+// Each run has a reaper: a child of this process that starts the program, and adopts the processes that lose their parent.
+// Otherwise they would go to the container's first process, which may never reap them. This process can't adopt them, because
+// the kernel only looks for a subreaper in their own namespace of processes.
+//
 // enter.ts passes the arguments and the files below. The environment is that of the program.
 #define _GNU_SOURCE
 #include <errno.h>
@@ -15,11 +19,13 @@
 #include <linux/filter.h>
 #include <linux/seccomp.h>
 #include <sched.h>
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/prctl.h>
 #include <sys/resource.h>
+#include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include <sys/wait.h>
@@ -32,6 +38,9 @@ enum { MAX_GROUPS = 256, CAPABILITIES = 64 };
 
 // The exit codes are those of `docker run`.
 enum { NOT_ENTERED = 125, NOT_EXECUTABLE = 126, NOT_FOUND = 127 };
+
+// What `ps` shows for this process and the reapers.
+static const char NAME[] = "tswarm-check";
 
 static void check(int ok, const char *what) {
   if (ok) return;
@@ -108,24 +117,80 @@ static void set_capabilities(unsigned long long held) {
   check(syscall(SYS_capset, &header, sets) == 0, "capset");
 }
 
-static unsigned char run(char **program) {
+// The container sees the arguments of the reapers, and a check such as `pgrep -f server` must not find itself there. Returns a
+// copy of `program`, which is the end of `argv`.
+static char **hide_arguments(int argc, char **argv, char **program) {
+  char **copy = calloc(argc, sizeof *copy);
+  check(copy != NULL, "calloc");
+  for (int i = 0; program[i]; i++) check((copy[i] = strdup(program[i])) != NULL, "strdup");
+  strncpy(argv[0], NAME, strchr(argv[argc - 1], 0) - argv[0]);
+  check(prctl(PR_SET_NAME, NAME, 0, 0, 0) == 0, "prctl");
+  return copy;
+}
+
+// For example, the container has reached its limit of processes.
+static unsigned char not_started(void) {
+  dprintf(2, "failed to start a process: %s\n", strerror(errno));
+  return NOT_ENTERED;
+}
+
+// Runs the program as a child of the reaper, and returns its exit code.
+static unsigned char run_program(char **program) {
+  sigset_t all, former;
+  sigfillset(&all);
+  sigprocmask(SIG_SETMASK, &all, &former);
+  pid_t child = vfork();
+  if (child == 0) {
+    // The agent spares the reaper's process group when it kills a check. A script may also kill its own group.
+    setpgid(0, 0);
+    sigprocmask(SIG_SETMASK, &former, NULL);
+    execvp(program[0], program);
+    int error = errno;
+    dprintf(2, "%s: %s\n", program[0], strerror(error));
+    _exit(error == ENOENT ? NOT_FOUND : NOT_EXECUTABLE);
+  }
+  if (child < 0) return not_started();
   int status;
+  for (pid_t ended = 0; ended != child;) check((ended = wait(&status)) > 0, "wait");
+  return WIFEXITED(status) ? WEXITSTATUS(status) : 128 + WTERMSIG(status);
+}
+
+// Reapers may end at any time. With SIG_IGN, their CPU time would not be added to that of this process.
+static void reap_ended(int number) {
+  (void)number;
+  int error = errno;
+  while (waitpid(-1, NULL, WNOHANG) > 0) continue;
+  errno = error;
+}
+
+static void wait_for_children(void) {
+  while (wait(NULL) > 0) continue;
+}
+
+// Writes the program's exit code to `result`, and ends after the last process that the program has started.
+static _Noreturn void be_reaper(char **program, int result) {
+  close(AGENT);
+  signal(SIGCHLD, SIG_DFL);
+  prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0);
+  unsigned char code = run_program(program);
+  int is_reported = write(result, &code, 1) == 1;
+  wait_for_children();
+  _exit(!is_reported);
+}
+
+static unsigned char run(char **program) {
+  int result[2];
+  if (pipe2(result, O_CLOEXEC) != 0) return not_started();
   // The namespace of processes applies to children only. Not vfork: then both would share their memory, and a container
   // that may trace processes could change this one, which sees all processes of the host.
-  pid_t child = fork();
-  if (child == 0) {
-    // A script that kills its process group must not kill this process.
-    setpgid(0, 0);
-    execvp(program[0], program);
-    dprintf(2, "%s: %s\n", program[0], strerror(errno));
-    _exit(errno == ENOENT ? NOT_FOUND : NOT_EXECUTABLE);
-  }
-  // For example, the container has reached its limit of processes.
-  if (child < 0 || waitpid(child, &status, 0) < 0) {
-    dprintf(2, "failed to start a process: %s\n", strerror(errno));
-    return NOT_ENTERED;
-  }
-  return WIFEXITED(status) ? WEXITSTATUS(status) : 128 + WTERMSIG(status);
+  pid_t reaper = fork();
+  if (reaper == 0) be_reaper(program, result[1]);
+  close(result[1]);
+  unsigned char code;
+  if (reaper < 0) code = not_started();
+  else if (read(result[0], &code, 1) != 1) code = 128 + SIGKILL;
+  close(result[0]);
+  return code;
 }
 
 int main(int argc, char **argv) {
@@ -162,11 +227,15 @@ int main(int argc, char **argv) {
   close(PIDFD);
   close(FILTER);
   check(fcntl(AGENT, F_SETFD, FD_CLOEXEC) == 0, "fcntl");
+  program = hide_arguments(argc, argv, program);
+  sigaction(SIGCHLD, &(struct sigaction){.sa_handler = reap_ended, .sa_flags = SA_RESTART}, NULL);
 
   // The socket is at its end when the agent has ended.
   for (unsigned char byte; read(AGENT, &byte, 1) == 1;) {
     byte = run(program);
-    if (write(AGENT, &byte, 1) != 1) break;
+    if (send(AGENT, &byte, 1, MSG_NOSIGNAL) != 1) break;
   }
+  // A container can't end while one of its processes is a zombie, so don't leave the reapers to the host's first process.
+  wait_for_children();
   return 0;
 }

@@ -67,7 +67,7 @@ describeWithCrun("probe", fileURLToPath(import.meta.url), () => {
       const id = await run(`equal${i}`, changes);
       const script = `
         id; pwd; env | grep -v ^SHLVL; umask
-        grep -E '^(Uid|Gid|Groups|Cap|NoNewPrivs|Seccomp)' /proc/self/status
+        grep -E '^(SigBlk|SigIgn|Uid|Gid|Groups|Cap|NoNewPrivs|Seccomp)' /proc/self/status
         cat /proc/self/limits /proc/self/cgroup /proc/self/oom_score_adj
         ls -l /proc/self/ns/ | grep -o '[a-z_]*:.[0-9]*.$'
         for fd in 3 4 5 6 7 8 9; do test -e /proc/self/fd/$fd && ls -l /proc/self/fd/$fd; done
@@ -129,8 +129,8 @@ describeWithCrun("probe", fileURLToPath(import.meta.url), () => {
     const id = await run("tracer", { capAdd: ["SYS_PTRACE"], appArmor: "unconfined", args: ["sh", "-c", attack] });
     const attacked = runtime.probe(id, ["true"]);
     const codes = new Set<number | undefined>();
-    // It rejects if the process of the agent was changed. The attack reaches the container's program after some attempts.
-    while (!codes.has(139)) codes.add((await attacked.run(LIMIT_MS)).code);
+    // It rejects if the process of the agent was changed. The attack reaches the reaper or the program after some attempts.
+    while (!codes.has(137) && !codes.has(139)) codes.add((await attacked.run(LIMIT_MS)).code);
     attacked.close();
     // It starts processes all the time.
     await runtime.remove(id);
@@ -173,6 +173,43 @@ describeWithCrun("probe", fileURLToPath(import.meta.url), () => {
     expect([code, output]).to.deep.equal([undefined, "begun"]);
     // The container's own process is left.
     while ((await runtime.pids(id)).length > 1) await new Promise((resolve) => setTimeout(resolve, 10));
+  });
+
+  /** Waits until a container has only its first process, and none that has ended without being reaped. */
+  const untilAlone = async (id: string): Promise<void> => {
+    while ((await runtime.pids(id)).length > 1) await new Promise((resolve) => setTimeout(resolve, 10));
+    expect(await exec(id, "ps -o stat,comm"))
+      .to.contain("sleep")
+      .and.not.match(/^Z/m);
+  };
+
+  it("leaves no zombies after a timeout, and runs no further command of the script", async () => {
+    const id = await run("reaped", { user: "web" });
+    const script = "(sleep 901 &); sleep 902 | cat; echo continued >/dev/shm/late";
+    expect((await sh(id, script, LATE_MS)).code).to.equal(undefined);
+    await untilAlone(id);
+    expect(await exec(id, "ls /dev/shm")).to.equal("");
+  });
+
+  it("leaves only a daemon of a check that has timed out", async () => {
+    const id = await run("daemon");
+    expect((await sh(id, "setsid sleep 901 & sleep 902", LATE_MS)).code).to.equal(undefined);
+    while ((await runtime.pids(id)).length > 2) await new Promise((resolve) => setTimeout(resolve, 10));
+    expect(await exec(id, "ps -o stat,args"))
+      .to.contain("sleep 901")
+      .and.not.match(/^Z/m);
+  });
+
+  it("leaves no zombies of programs that end after the check", async () => {
+    const id = await run("orphans");
+    expect((await sh(id, "sleep 0.2 & exit 3")).code).to.equal(3);
+    await untilAlone(id);
+  });
+
+  it("is not found by a check that looks for a process by its arguments", async () => {
+    const id = await run("search");
+    const { output } = await probe(id, ["busybox", "ps", "-o", "args"]);
+    expect(output.match(/-o args/g)).to.have.length(1);
   });
 
   it("runs again after a timeout, and after somebody has killed its process", async () => {

@@ -1,9 +1,10 @@
 // Runs the program of a health check in a container, and reads its output.
 import { Socket } from "node:net";
 import { setImmediate as nextTurn } from "node:timers/promises";
+import { succeeds } from "#base/attempt.ts";
 import { TswarmError } from "#base/errors.ts";
 import { closeFd, highFd, openPairs, pipe } from "#base/linux/descriptors.ts";
-import { sessionOf } from "#base/linux/pidfd.ts";
+import { processStat } from "#base/linux/pidfd.ts";
 import type { Child } from "#base/linux/spawn.ts";
 import { socketPair } from "#base/linux/unix-sockets.ts";
 import { type Entrance, enterContainer } from "./enter.ts";
@@ -15,6 +16,9 @@ export const MAX_PROBE_OUTPUT = 4_096;
 
 /** The exit code of `enter` when it can't enter the container. */
 const NOT_ENTERED = 125;
+
+/** How long `enter` may take to reap the processes of a check that was killed. */
+const REAP_LIMIT_MS = 5_000;
 
 /** Keeps the start of what a program writes. */
 const keepStart = (stream: Socket) => {
@@ -121,16 +125,30 @@ export const createProbe = (argv: readonly string[], { entrance, processes }: Pr
     runner = undefined;
   };
 
-  /** Kills `enter` and all processes that the program has started, unless they have a session of their own. */
+  /** Kills the processes in the session of `enter`, except itself and `sparedGroup`. Returns how many there were. */
+  const killOthers = ({ pid: session }: Child, sparedGroup?: number): number => {
+    const others = processes().filter((pid) => {
+      const stat = processStat(pid);
+      return pid !== session && stat?.session === session && stat.group !== sparedGroup;
+    });
+    // A process may just have ended.
+    for (const pid of others) succeeds(() => process.kill(pid, "SIGKILL"));
+    return others.length;
+  };
+
+  /**
+   * Kills all processes that the program has started, unless they have a session of their own. `enter` and its reapers, which
+   * are one process group, end when they have reaped them. If they don't, the reapers are killed, and at last `enter`.
+   */
   const kill = ({ child }: Runner): void => {
-    for (const pid of processes())
-      if (sessionOf(pid) === child.pid)
-        try {
-          process.kill(pid, "SIGKILL");
-        } catch {
-          // It has just ended.
-        }
+    killOthers(child, child.pid);
     close();
+    const killRest = (): void => {
+      if (killOthers(child) === 0) process.kill(child.pid, "SIGKILL");
+    };
+    // After an error such as EMFILE, the next round tries again.
+    const timer = setInterval(() => succeeds(killRest), REAP_LIMIT_MS).unref();
+    void child.exit.then(() => clearInterval(timer));
   };
 
   return {
