@@ -14,17 +14,14 @@ import {
   mountFilesystem,
   unmountFilesystem,
 } from "#node-agent/volumes/filesystem.ts";
+import { createFiles, fillIfEmpty } from "#node-agent/volumes/image-files.ts";
 import { ownerWarning, withOwner } from "#node-agent/volumes/owners.ts";
 import { mountSubpath, releaseSubpaths } from "#node-agent/volumes/subpath.ts";
 import {
   checkVolumeName,
-  copyFromImage,
   filesPath,
-  fillFolder,
   hasOptions,
   hasOwnFiles,
-  type ImageFolder,
-  isEmpty,
   markUsed,
   mountedFilesystems,
   ownersOf,
@@ -133,11 +130,14 @@ const warningFor = (dir: string, task: Task): string | undefined =>
 export const createTaskVolumes = (options: TaskVolumesOptions, onCreated: (name: string) => void): TaskVolumes => {
   const { dir, runDir, tasks, onChange, logger } = options;
   releaseSubpaths(dir);
-  /** By path of the files. Several tasks may need a volume at the same time, and all wait for the first one's work. */
+  /** By path of the files. Several tasks may need a volume at the same time, and each waits for the one before. */
   const opening = new Map<string, Promise<void>>();
 
-  /** Creates a volume if necessary, and returns the path of its files. */
-  const open = async (mount: Mount, task: Task, rootfs: string): Promise<string> => {
+  /**
+   * Creates a volume if necessary, and returns the path of its files.
+   * @param isRepeated the container has had this mount before
+   */
+  const open = async (mount: Mount, task: Task, rootfs: string, isRepeated: boolean): Promise<string> => {
     const { source: name, target, noCopy, subpath } = mount;
     // The name may come from a template, so the managers could not check it.
     checkVolumeName(name);
@@ -150,12 +150,16 @@ export const createTaskVolumes = (options: TaskVolumesOptions, onCreated: (name:
     const start = async () => {
       // crun would hang too, and keep other containers from being created.
       await checkFilesystem(name, path);
-      await (hasOptions(driverOpts) ? mountVolume(path, driverOpts, image) : fillFolder(folder, image, true));
+      if (!hasOptions(driverOpts) && !hasOwnFiles(folder)) return createFiles(folder, image, true);
+      const isNew = hasOptions(driverOpts) && (await mountVolume(path, driverOpts));
+      await fillIfEmpty(folder, path, isNew || !isRepeated ? image : undefined);
     };
     const isFirst = !opening.has(path);
-    const work = opening.get(path) ?? start().finally(() => opening.delete(path));
+    const work = opening.get(path)?.then(start) ?? start();
     opening.set(path, work);
-    await work;
+    await work.finally(() => {
+      if (opening.get(path) === work) opening.delete(path);
+    });
     if (existing === undefined) {
       const { stack } = task;
       const labels = stack === "" ? mount.labels : { ...mount.labels, [STACK_LABEL]: stack };
@@ -184,12 +188,16 @@ export const createTaskVolumes = (options: TaskVolumesOptions, onCreated: (name:
         for (const part of parts) part.unmount();
       };
       const source = async (mount: Mount, index: number): Promise<string> => {
+        const folder = join(taskDir, "volumes", String(index));
         if (mount.source === "") {
-          const folder = join(taskDir, "volumes", String(index));
-          await fillFolder(folder, mount.noCopy ? undefined : { rootfs, target: mount.target }, isStandalone(task));
+          const image = mount.noCopy ? undefined : { rootfs, target: mount.target };
+          if (!hasOwnFiles(folder)) await createFiles(folder, image, isStandalone(task));
           return filesPath(folder, {});
         }
-        const path = await open(mount, task, rootfs);
+        // The empty folder records the use. A restart must not fill the volume: `rootfs` then has the runtime's mount point,
+        // whose owner would replace that of the volume.
+        const path = await open(mount, task, rootfs, existsSync(folder));
+        mkdirSync(folder, { recursive: true });
         if (mount.subpath === "") return path;
         const part = await mountSubpath(dir, mount.source, path, mount.subpath);
         parts.push(part);
@@ -230,10 +238,10 @@ export const createTaskVolumes = (options: TaskVolumesOptions, onCreated: (name:
   };
 };
 
-const mountVolume = async (path: string, options: DriverOptions, image: ImageFolder | undefined): Promise<void> => {
+/** Returns false if the filesystem was mounted already. */
+const mountVolume = (path: string, options: DriverOptions): Promise<boolean> => {
   const folder = dirname(path);
   mkdirSync(folder, { recursive: true, mode: 0o755 });
   if (!existsSync(path)) mkdirSync(path, { mode: 0o755 });
-  const isNew = await mountFilesystem(path, options);
-  if (isNew && image !== undefined && (await isEmpty(path))) await copyFromImage(image, path);
+  return mountFilesystem(path, options);
 };

@@ -1,6 +1,6 @@
 // The folder of a volume on disk:
 //   _data         its files, as in Docker
-//   _new          exists until the volume has got the image's files
+//   _new, _ready  the image's files on their way into _data, see image-files.ts
 //   volume.json   its options, labels and owners
 //   mount-…       where a filesystem with driver options is mounted, one folder for each set of options
 // A filesystem may be mounted at each of these folders, also at that of the volume. If its server is down, reading it would
@@ -22,8 +22,6 @@ import {
 import { dirname, join } from "node:path";
 import { attempt } from "#base/attempt.ts";
 import { decodeOrThrow, fieldError } from "#base/errors.ts";
-import { resolveBelow, syncFilesystem } from "#base/linux/files.ts";
-import { programOutput, runProgram } from "#base/linux/program.ts";
 import { syncFolder, unlessMissing, writeFileDurably } from "#base/node/files.ts";
 import { type DriverOptions, mountPoints } from "#node-agent/volumes/filesystem.ts";
 import type { Owner } from "#node-agent/volumes/owners.ts";
@@ -40,19 +38,11 @@ export type VolumeSpec = {
   readonly owners?: readonly Owner[];
 };
 
-/** A folder of an image, whose files a new volume gets. */
-export type ImageFolder = { readonly rootfs: string; readonly target: string };
-
 /** The prefix of the folders of removed volumes, and of files that are not complete yet. It can't be that of a volume. */
 export const REMOVED = ".removed-";
 const DATA = "_data";
-const NEW = "_new";
 const SPEC = "volume.json";
 const MOUNT = "mount-";
-/** How long to wait for a network filesystem whose server may be down. */
-const ANSWER_LIMIT_MS = 10_000;
-/** Copying the files of an image may take this long. */
-export const COPY_LIMIT_MS = 600_000;
 
 export const checkVolumeName = (name: string): void => {
   if (!isVolumeName(name))
@@ -140,8 +130,7 @@ export const markUsed = (folder: string): void => {
 export const lastUse = (folder: string): number => attempt(() => Math.floor(statSync(join(folder, SPEC)).mtimeMs)) ?? 0;
 
 const writeVolume = (folder: string, spec: VolumeSpec): void => {
-  if (!hasOptions(spec.driverOpts))
-    for (const name of [NEW, DATA]) mkdirSync(join(folder, name), { recursive: true, mode: 0o755 });
+  if (!hasOptions(spec.driverOpts)) mkdirSync(join(folder, DATA), { recursive: true, mode: 0o755 });
   writeSpec(folder, spec);
 };
 
@@ -164,58 +153,4 @@ export const createVolume = (folder: string, spec: VolumeSpec): void => {
     throw error;
   }
   syncFolder(dirname(folder));
-};
-
-/** Reads a folder in which a filesystem may be mounted. */
-export const isEmpty = async (path: string): Promise<boolean> => {
-  const command = ["/usr/bin/find", path, "-mindepth", "1", "-maxdepth", "1", "-print", "-quit"];
-  return (await programOutput(`failed to read ${path}`, command, ANSWER_LIMIT_MS)).text === "";
-};
-
-/**
- * Creates the folder for the files if necessary. A new volume, or one that was never used, gets those of the image.
- * @param isDurable the volume is used again after a power loss, which must not leave it with empty files
- */
-export const fillFolder = async (folder: string, image: ImageFolder | undefined, isDurable: boolean): Promise<void> => {
-  const data = join(folder, DATA);
-  const unfinished = join(folder, NEW);
-  const entries = entriesOf(folder);
-  if (entries.includes(DATA) && !entries.includes(NEW)) return;
-  rmSync(unfinished, { recursive: true, force: true });
-  mkdirSync(unfinished, { recursive: true, mode: 0o755 });
-  if (entries.includes(DATA) && !(await isEmpty(data))) {
-    // A user has put files there.
-    rmSync(unfinished, { recursive: true });
-    return;
-  }
-  if (image !== undefined) await copyFromImage(image, unfinished);
-  if (isDurable && entriesOf(unfinished).length > 0) await syncFilesystem(unfinished);
-  renameSync(unfinished, data);
-};
-
-/**
- * Copies $1 to $2 in a namespace of mounts with nothing else that can be changed. On another node, a container may use the
- * same network filesystem at the same time. It could replace a new folder by a symbolic link to a folder of the host.
- * /sys is only a place for the new root.
- */
-const COPY = `set -e
-mount -t tmpfs tmpfs /sys
-cd /sys
-mkdir from to
-for folder in bin lib lib64 usr; do
-  if test -L /$folder; then cp -P /$folder .
-  elif test -d /$folder; then mkdir $folder; mount -o bind,ro /$folder $folder
-  fi
-done
-mount -o bind,ro "$1" from
-mount --bind "$2" to
-exec chroot . /bin/cp -a /from/. /to`;
-
-/** Copies a folder of an image. Does nothing if the image does not have it. */
-export const copyFromImage = async ({ rootfs, target }: ImageFolder, to: string): Promise<void> => {
-  // Symbolic links of the image must not lead to folders of the host.
-  const path = resolveBelow(rootfs, target);
-  if (path === undefined || !statSync(path).isDirectory()) return;
-  const command = ["/usr/bin/unshare", "--mount", "/bin/sh", "-c", COPY, "sh", path, to];
-  await runProgram("failed to copy the image's files", command, COPY_LIMIT_MS);
 };

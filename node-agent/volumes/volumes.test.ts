@@ -19,6 +19,7 @@ import {
 } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { setImmediate as nextTurn } from "node:timers/promises";
 import { expect } from "chai";
 import { silentLogger } from "#base/log.ts";
 import { unpackFiles } from "#node-agent/container-files/unpack-files.ts";
@@ -27,8 +28,9 @@ import { createChanges } from "#node-agent/volumes/changes.ts";
 import type { Volume } from "#proto/gen/control.ts";
 import { type Mount, Task } from "#proto/gen/types.ts";
 import { isMounted } from "./filesystem.ts";
+import { copyFromImage, stagingFolders } from "./image-files.ts";
 import type { PreparedMounts } from "./task-volumes.ts";
-import { copyFromImage, createVolume, filesPath, readSpec } from "./volume-folder.ts";
+import { createVolume, filesPath, readSpec } from "./volume-folder.ts";
 import { type Filling, openVolumes, type Volumes } from "./volumes.ts";
 
 const taskWith = (fields: Partial<Mount>, id = "t1"): Task =>
@@ -70,7 +72,7 @@ describe("volumes", () => {
     });
   const prepare = (task: Task): Promise<PreparedMounts> => {
     tasks.push(task);
-    return volumes.prepare(task, join(dir, "task"), rootfs);
+    return volumes.prepare(task, join(dir, "tasks", task.id), rootfs);
   };
   const release = (task: Task): Promise<void> => {
     tasks = tasks.filter((other) => other !== task);
@@ -220,6 +222,113 @@ describe("volumes", () => {
       expect(readdirSync(await sourceOf(fields))).to.deep.equal([]);
   });
 
+  for (const [kind, driverOpts] of [
+    ["in their own folder", {}],
+    ["on another filesystem", { type: "tmpfs", device: "tmpfs" }],
+  ] as const)
+    describe(`that are still empty, ${kind}`, () => {
+      const mount = { source: "db", driverOpts };
+      let path: string;
+      let staging: ReturnType<typeof stagingFolders>;
+      beforeEach(async () => {
+        path = await sourceOf({ ...mount, target: "/none" }, "running");
+        staging = stagingFolders(join(dir, "volumes/db"), path);
+      });
+      const read = (name: string): string => readFileSync(join(path, name), "utf8");
+      const put = (folder: string, files: Record<string, string>): void => {
+        mkdirSync(folder, { recursive: true });
+        for (const [name, text] of Object.entries(files)) writeFileSync(join(folder, name), text);
+      };
+      const leftovers = (): string[] => [staging.partial, staging.complete].filter(existsSync);
+      /** Resolves while the files are being copied. */
+      const startLongCopy = async () => {
+        for (let i = 0; i < 3_000; i++) writeFileSync(join(rootfs, "data", `.${i}`), "");
+        const done = sourceOf(mount);
+        while (!existsSync(staging.partial)) await nextTurn();
+        return { done };
+      };
+
+      it("get the files of the next image, in the folder that a running container has mounted", async () => {
+        const { ino } = statSync(path);
+        await sourceOf({ ...mount, noCopy: true }, "nocopy");
+        expect(readdirSync(path)).to.deep.equal([]);
+        put(join(rootfs, "data/-a b"), { file: "below" });
+        await sourceOf(mount);
+        expect([readdirSync(path), read("-a b/file"), leftovers()]).to.deep.equal([["-a b", "hello"], "below", []]);
+        expect(statSync(path)).to.include({ ino, uid: 70, gid: 71, mode: 0o40700 });
+      });
+
+      it("get the owner of an empty folder", async () => {
+        rmSync(join(rootfs, "data/hello"));
+        await sourceOf(mount);
+        expect(statSync(path)).to.include({ uid: 70, gid: 71, mode: 0o40700 });
+      });
+
+      it("are filled again for a new container, but not for one that restarts", async () => {
+        await sourceOf(mount);
+        rmSync(join(path, "hello"));
+        await sourceOf(mount);
+        expect(readdirSync(path)).to.deep.equal([]);
+        await sourceOf(mount, "t2");
+        expect(readdirSync(path)).to.deep.equal(["hello"]);
+      });
+
+      it("get the files of exactly one of the containers that start at once", async () => {
+        put(join(rootfs, "other"), { other: "" });
+        const mounts = ["/none", "/data", "/other"].map((target) => ({ ...mount, target }));
+        await Promise.all(mounts.map((each, i) => sourceOf(each, `t${i}`)));
+        expect(readdirSync(path).join()).to.be.oneOf(["hello", "other"]);
+      });
+
+      it("keep only what a container writes during the copy", async () => {
+        const { done } = await startLongCopy();
+        put(path, { hello: "written" });
+        await done;
+        expect([readdirSync(path), read("hello"), statSync(path).uid]).to.deep.equal([["hello"], "written", 0]);
+        expect(leftovers()).to.deep.equal([]);
+      });
+
+      it("get all files if the copy of a former agent still runs", async () => {
+        const { done } = await startLongCopy();
+        volumes = open();
+        await sourceOf(mount);
+        expect(readdirSync(path)).to.have.length(3_001);
+        await done;
+      });
+
+      it("get nothing of a copy that was interrupted", async () => {
+        put(staging.partial, { hello: "from the", junk: "" });
+        await sourceOf(mount);
+        expect([readdirSync(path), read("hello"), leftovers()]).to.deep.equal([["hello"], "from the image", []]);
+      });
+
+      it("get the rest of a complete copy after a crash, except what a container has written since", async () => {
+        put(staging.complete, { rest: "copied", ".both": "copied" });
+        put(path, { moved: "copied", ".both": "written" });
+        await sourceOf({ ...mount, noCopy: true });
+        expect(readdirSync(path).map(read)).to.deep.equal(["written", "copied", "copied"]);
+        expect(leftovers()).to.deep.equal([]);
+      });
+    });
+
+  it("stay empty if the image's files don't fit", async () => {
+    writeFileSync(join(rootfs, "data/large"), Buffer.alloc(1 << 20, 1));
+    const mount = { source: "db", driverOpts: { type: "tmpfs", device: "tmpfs", o: "size=64k" } };
+    const path = await sourceOf({ ...mount, noCopy: true }, "running");
+    expect((await refusal(sourceOf(mount))).message).to.match(/No space left on device.*nocopy/);
+    expect(readdirSync(path)).to.deep.equal([]);
+  });
+
+  it("are filled through a symbolic link that an administrator has made, if its folder is empty", async () => {
+    for (const name of ["empty", "used"]) {
+      for (const folder of [name, `volumes/${name}`]) mkdirSync(join(dir, folder));
+      symlinkSync(join(dir, name), join(dir, "volumes", name, "_data"));
+    }
+    writeFileSync(join(dir, "used/own"), "");
+    expect(readdirSync(await sourceOf({ source: "empty" }))).to.deep.equal(["hello"]);
+    expect(readdirSync(await sourceOf({ source: "used" }, "t2"))).to.deep.equal(["own"]);
+  });
+
   it("never get files of the host through a symbolic link of the image", async () => {
     mkdirSync(join(dir, "secret"));
     writeFileSync(join(dir, "secret/key"), "");
@@ -229,7 +338,7 @@ describe("volumes", () => {
   });
 
   it("without a name belong to their task", async () => {
-    expect(await sourceOf({})).to.equal(join(dir, "task/volumes/0/_data"));
+    expect(await sourceOf({})).to.equal(join(dir, "tasks/t1/volumes/0/_data"));
     expect(volumes.names()).to.deep.equal([]);
   });
 
@@ -242,7 +351,7 @@ describe("volumes", () => {
     const [empty, filled] = await volumes.list({ size: true });
     writeFileSync(join(filled!.mountpoint, "own"), "");
     expect(readdirSync(await sourceOf({ source: "empty" }))).to.deep.equal(["hello"]);
-    expect(readdirSync(await sourceOf({ source: "filled" }))).to.deep.equal(["own"]);
+    expect(readdirSync(await sourceOf({ source: "filled" }, "t2"))).to.deep.equal(["own"]);
     expect(empty).to.include({ name: "empty", mountpoint: join(dir, "volumes/empty/_data") });
     expect([empty!.labels, empty!.tasks, empty!.sizeBytes! > 0]).to.deep.equal([{ a: "b" }, [], true]);
     expect((await volumes.list({ size: false }))[0]).to.deep.include({ tasks: ["t1.1"], sizeBytes: undefined });

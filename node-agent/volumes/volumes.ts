@@ -15,6 +15,7 @@ import type { Logger } from "#base/log.ts";
 import { checkArchive } from "#node-agent/images/layers/tar-entries.ts";
 import { createChanges } from "#node-agent/volumes/changes.ts";
 import { checkFilesystem, isMounted, mountPoints, unmountFilesystem } from "#node-agent/volumes/filesystem.ts";
+import { isEmpty } from "#node-agent/volumes/image-files.ts";
 import { ownerName } from "#node-agent/volumes/owners.ts";
 import {
   createTaskVolumes,
@@ -27,7 +28,6 @@ import {
   createVolume,
   filesPath,
   hasOptions,
-  isEmpty,
   isVolume,
   lastUse,
   mountedFilesystems,

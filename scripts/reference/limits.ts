@@ -45,8 +45,8 @@ import { MAX_BYTES as MAX_FORWARDED_LINE } from "#node-agent/logs/forward-log.ts
 import { ANSWER_LIMIT_MS as DHCP_LIMIT_MS } from "#node-agent/networking/lan/lan-addresses.ts";
 import { MIN_INTERVAL_MS } from "#node-agent/task/health.ts";
 import { LIMIT_MS as MOUNT_LIMIT_MS } from "#node-agent/volumes/filesystem.ts";
+import { COPY_LIMIT_MS } from "#node-agent/volumes/image-files.ts";
 import { MAX_OWNERS } from "#node-agent/volumes/owners.ts";
-import { COPY_LIMIT_MS } from "#node-agent/volumes/volume-folder.ts";
 import { LIMITS as CLUSTER_TIMES } from "#proto/model/cluster-times.ts";
 import { MAX_ENDPOINTS, MAX_PREFIX_LENGTH, MAX_TLS_FILE_BYTES } from "#proto/model/datastore.ts";
 import { DENIAL_EVENTS, EARLIER_DENIALS } from "#proto/model/denials.ts";
@@ -238,7 +238,7 @@ ${HEAD}
 | build context with BuildKit's protocol | ${size(MAX_CONTEXT_BYTES)} | |
 | time to mount [another filesystem](volumes.md#other-filesystems) | ${duration(MOUNT_LIMIT_MS)} | then the task is rejected |
 | recorded [owners](volumes.md#replicas) of a volume on a node | ${count(MAX_OWNERS)} | more replicas can share it |
-| time to copy the files of an image into a new volume | ${duration(COPY_LIMIT_MS)} | \`volume-nocopy\` skips the copy |
+| time to copy the files of an image into an empty volume | ${duration(COPY_LIMIT_MS)} | \`volume-nocopy\` skips the copy |
 | images and volumes of a node that the managers know | ${count(MAX_REPORTED.images)} images and ${count(MAX_REPORTED.volumes)} volumes, fewer if their descriptions are long | the scheduler doesn't know the others. \`tsctl node inspect --pretty\` reports that under \`Not accepted\` |
 
 ## Logs and events
