@@ -12,6 +12,7 @@ import { Cluster, type Network, type Service, type Task } from "#proto/gen/types
 import type { Cli } from "#tsctl/cli.ts";
 
 export { fileToDocker } from "#engine-api/translate/files.ts";
+export { volumeToDocker } from "#engine-api/translate/volumes.ts";
 
 export const readNetworks = async (cli: Cli): Promise<ReadonlyMap<string, Network>> => {
   const { networks } = await (await cli.control()).listNetworks({ filters: [] });

@@ -2,7 +2,7 @@ import { fieldError } from "#base/errors.ts";
 import type { Verb } from "#tsctl/cli.ts";
 import { warn } from "#tsctl/output/control-characters.ts";
 import { findEach } from "#tsctl/output/each.ts";
-import { type InspectOptions, inspectOptions, printInspect } from "#tsctl/output/inspect.ts";
+import { type InspectOptions, inspectOptions, printWithDockerPaths } from "#tsctl/output/inspect.ts";
 import { plain } from "#tsctl/output/plain.ts";
 
 export const volumeInspect: Verb = (noun, cli) =>
@@ -17,8 +17,10 @@ export const volumeInspect: Verb = (noun, cli) =>
       warn(cli, ...warnings);
       const found = await findEach(cli, names, async (name) => {
         const named = volumes.filter((volume) => volume.name === name);
-        if (named.length > 0) return named.map((volume) => plain(volume));
+        if (named.length > 0) return named;
         throw fieldError("not_found", "volume", `there is no volume ${name}`, "See `tsctl volume ls`");
       });
-      printInspect(cli, found.flat(), options);
+      const all = found.flat();
+      const objects = all.map((volume) => plain(volume));
+      await printWithDockerPaths(cli, objects, options, (docker) => all.map(docker.volumeToDocker));
     });

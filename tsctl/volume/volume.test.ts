@@ -63,6 +63,11 @@ describe("tsctl volume", () => {
     expect((await run("ls -q")).out).to.equal("0f\n1f\ndb\n");
   });
 
+  it("inspect knows Docker's fields", async () => {
+    const { out } = await run("inspect db --format {{.Hostname}}:{{.Driver}}:{{.Scope}}:{{.Options|json}}");
+    expect(out).to.equal("node-2:local:local:{}\nnode-1:local:local:{}\n");
+  });
+
   it("inspect shows the volume of each node", async () => {
     expect((await run("inspect db --format {{.Hostname}}:{{.Mountpoint}}")).out).to.equal(
       "node-2:/path\nnode-1:/path\n",
