@@ -2,6 +2,7 @@ import { expect } from "chai";
 import { fieldError } from "#base/errors.ts";
 import type { Control } from "#client/connection.ts";
 import { DoctorResponse, Event, EventsResponse, type NetworkView, type NodeView } from "#proto/gen/control.ts";
+import { ListRoutesResponse, type RouteStatus } from "#proto/gen/route_status.ts";
 import {
   Network,
   Node,
@@ -126,6 +127,68 @@ describe("tsctl describe", () => {
     put(cluster, "backup", 1, { spec, runs: { nextAt: NOW + 180 * MINUTE } });
     const out = await run(cluster, ["service", "backup"]);
     expect(out).to.match(/^ {2}ok +completed +first run in 3 hours$/m);
+  });
+
+  it("calls a job ongoing while it runs, and failed when its task has failed", async () => {
+    const cluster = new FakeCluster();
+    const spec = { annotations: { name: "job" }, serviceMode: ServiceMode.REPLICATED_JOB, replicas: 1, task: {} };
+    put(cluster, "job", 1, { spec });
+    putTask(cluster, "job", 1, TaskState.TASK_RUNNING);
+    expect(await run(cluster, ["service", "job"])).to.match(/^ {2}ongoing +completed +0 of 1 task$/m);
+    putTask(cluster, "job", 1, TaskState.TASK_FAILED, "task: non-zero exit (1)");
+    expect(await run(cluster, ["service", "job"])).to.match(/^ {2}FAILED +completed /m);
+  });
+
+  it("calls a start and an update ongoing, unless a task finds no node", async () => {
+    const cluster = new FakeCluster();
+    put(cluster, "web", 1, { updateStatus: { state: UpdateState.UPDATE_UPDATING, startedAt: NOW } });
+    putTask(cluster, "web", 1, TaskState.TASK_STARTING);
+    cluster.putTask({
+      ...cluster.tasks.get("web.1-id")!,
+      status: { ...cluster.tasks.get("web.1-id")!.status!, at: NOW },
+    });
+    expect(await run(cluster, ["service", "web"])).to.match(/ongoing +running .*\n +ongoing +updated /);
+    putTask(cluster, "web", 1, TaskState.TASK_PENDING, "no suitable node");
+    expect(await run(cluster, ["service", "web"])).to.match(/FAILED +running .*\n +FAILED +updated /);
+  });
+
+  const { TASK_PENDING, TASK_READY, TASK_STARTING, TASK_RUNNING, TASK_SHUTDOWN, TASK_FAILED } = TaskState;
+  for (const [what, desiredState, state, error, marks] of [
+    ["is being placed", TASK_RUNNING, TASK_PENDING, "", "ongoing ongoing"],
+    ["finds no node", TASK_RUNNING, TASK_PENDING, "no suitable node", "FAILED FAILED"],
+    ["starts", TASK_RUNNING, TASK_STARTING, "", "ok ongoing"],
+    ["was only created", TASK_READY, TASK_READY, "", "ok off"],
+    ["was stopped", TASK_SHUTDOWN, TASK_SHUTDOWN, "", "ok off"],
+    ["has failed", TASK_SHUTDOWN, TASK_FAILED, "task: non-zero exit (1)", "ok FAILED"],
+  ] as const)
+    it(`marks the conditions of a container that ${what}: ${marks}`, async () => {
+      const cluster = new FakeCluster();
+      const nodeId = state === TASK_PENDING ? "" : cluster.nodes[0]!.id;
+      const task = Task.fromPartial({ id: "id", name: "box", nodeId, desiredState, status: { state, error, at: NOW } });
+      const out = await run(cluster, ["task", "box"], { getTask: async () => ({ task }) });
+      expect(out.match(/(?<=^ {2})\w+(?= +(placed|running) )/gm)!.join(" ")).to.equal(marks);
+    });
+
+  it("calls a route ongoing while its first task starts or its certificate is ordered", async () => {
+    const cluster = new FakeCluster();
+    const route = { host: "shop.example", port: 80 };
+    put(cluster, "web", 1, { spec: { annotations: { name: "web" }, replicas: 1, task: {}, routes: [route] } });
+    const described = (state: TaskState, status: Parameters<typeof RouteStatus.fromPartial>[0]): Promise<string> => {
+      putTask(cluster, "web", 1, state);
+      const task = cluster.tasks.get("web.1-id")!;
+      cluster.putTask({ ...task, status: { ...task.status!, at: NOW } });
+      const routes = [{ route, serviceId: "web-id", serviceName: "web", ...status }];
+      return run(cluster, ["service", "web"], { listRoutes: async () => ListRoutesResponse.fromPartial({ routes }) });
+    };
+    expect(await described(TASK_STARTING, {})).to.match(/ongoing +route .*no task gets requests/);
+    expect(await described(TASK_RUNNING, {})).to.match(/FAILED +route .*no task gets requests/);
+    expect(await described(TASK_RUNNING, { backends: 1, certificate: {} })).to.match(/ongoing +route .*no certificate/);
+  });
+
+  it("calls the removal of a network ongoing", async () => {
+    const network = Network.fromPartial({ id: "net", spec: { annotations: { name: "back" } }, pendingDelete: true });
+    const getNetwork = async () => ({ view: { network, tasks: [], services: [], usage: [] } });
+    expect(await run(new FakeCluster(), ["network", "back"], { getNetwork })).to.match(/ongoing +usable/);
   });
 
   it("finds nothing wrong with a completed task of a job", async () => {

@@ -15,6 +15,8 @@ export type Condition = {
   readonly holds: boolean;
   /** If the condition does not hold, a user has chosen that, and nothing has failed. */
   readonly isDeliberate?: boolean;
+  /** If the condition does not hold, the cluster is still working on it, and nothing has failed. */
+  readonly isOngoing?: boolean;
   /** ms since the epoch; since when it holds, or does not. Undefined or 0 if that is unknown. */
   readonly since?: number | undefined;
   readonly text: string;
@@ -39,8 +41,11 @@ const section = (title: string, text: string): string => (text === "" ? "" : `\n
 
 const indented = (text: string): string => text.replace(/^(?=.)/gm, "  ");
 
-const markOf = ({ holds, isDeliberate }: Condition): string => {
+export const isAnyWrong = (findings: readonly Finding[]): boolean => findings.some(({ kind }) => kind === "wrong");
+
+const markOf = ({ holds, isDeliberate, isOngoing }: Condition): string => {
   if (holds) return "ok";
+  if (isOngoing) return "ongoing";
   return isDeliberate ? "off" : "FAILED";
 };
 

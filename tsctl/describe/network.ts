@@ -34,6 +34,7 @@ export const describeNetwork = (
       {
         name: "usable",
         holds: !pendingDelete,
+        isOngoing: true,
         since: pendingDelete ? meta?.updatedAt : meta?.createdAt,
         text: pendingDelete ? "it is being removed, and waits until its last task has ended" : "",
       },

@@ -6,17 +6,19 @@ import type { Condition, Description } from "#tsctl/describe/description.ts";
 
 /** Adds a condition for each route of a service. */
 export const withRoutes = (description: Description, routes: readonly RouteStatus[], now: number): Description => {
+  const isStarting = description.conditions.some(({ holds, isOngoing }) => !holds && isOngoing);
   const conditions = routes.map(routeRecord).map((route): Condition => {
     const { url, port, backends, certificate } = route;
     const finding = description.findings.find(({ args }) => Array.isArray(args.urls) && args.urls.includes(url));
+    const fault = routeError(route, now);
     const error =
-      routeError(route, now)?.text ??
-      finding?.text ??
-      (certificate?.notAfter === 0 ? "it has no certificate yet" : undefined);
+      fault?.text ?? finding?.text ?? (certificate?.notAfter === 0 ? "it has no certificate yet" : undefined);
+    const waitsForTasks = isStarting && fault?.code === "route_without_backends";
     const secured = certificate ? `, certificate of ${issuerText(route)} expires ${expiryText(route, now)}` : "";
     return {
       name: "route",
       holds: error === undefined,
+      isOngoing: waitsForTasks || (fault === undefined && finding === undefined),
       text: `${url}: ${error ?? `port ${port} of ${count(backends, "task")}${secured}`}`,
     };
   });

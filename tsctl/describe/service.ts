@@ -1,13 +1,14 @@
 import { isSameName } from "#base/text/same-name.ts";
 import type { Finding } from "#diagnosis/findings/findings.ts";
+import { ROUTE_KINDS } from "#diagnosis/findings/kinds/routes.ts";
 import { count } from "#diagnosis/records/text.ts";
-import type { ServiceView } from "#proto/gen/control.ts";
+import { RolloutPhase, type ServiceView } from "#proto/gen/control.ts";
 import { type Task, TaskState } from "#proto/gen/types.ts";
 import { specName } from "#proto/model/object-names.ts";
 import { isInProgress, isJob, isPaused, replicaCounts } from "#proto/model/service.ts";
 import { isUnhealthy, isWanted, observed, statusTime } from "#proto/model/task.ts";
 import { withoutTaskPrefix } from "#proto/model/task-error.ts";
-import type { Condition, Description } from "#tsctl/describe/description.ts";
+import { type Condition, type Description, isAnyWrong } from "#tsctl/describe/description.ts";
 import { policyFields } from "#tsctl/describe/policy.ts";
 import { modeText } from "#tsctl/output/services.ts";
 import { servicePorts } from "#tsctl/service/ports.ts";
@@ -67,12 +68,12 @@ const healthy = (tasks: readonly Task[]): Condition[] => {
   return [{ name: "healthy", holds: unhealthy.length === 0, text }];
 };
 
-const updated = ({ service }: ServiceView, now: number): Condition[] => {
+const updated = ({ service }: ServiceView, now: number, isOngoing: boolean): Condition[] => {
   const text = service && describeUpdate(service, now);
   if (service === undefined || text === undefined) return [];
   const { state, startedAt, completedAt } = service.updateStatus!;
   const isOver = !isInProgress(state) && !isPaused(state);
-  return [{ name: "updated", holds: isOver, since: completedAt || startedAt, text }];
+  return [{ name: "updated", holds: isOver, isOngoing, since: completedAt || startedAt, text }];
 };
 
 /**
@@ -88,6 +89,9 @@ export const describeService = (
 ): Description => {
   const { id = "", spec, ports = [] } = view.service ?? {};
   const name = specName(spec);
+  // Routes have conditions of their own, and no backends while the first task starts.
+  const ofTasks = findings.filter(({ code }) => !ROUTE_KINDS.some((kind) => kind.code === code));
+  const isOngoing = view.rollout?.phase === RolloutPhase.ROLLOUT_WORKING && !isAnyWrong(ofTasks);
   return {
     fields: [
       ["Service", `${name} (${id})`],
@@ -97,7 +101,12 @@ export const describeService = (
       ...policyFields(spec?.task),
       ["User namespace", spec?.task?.container?.usernsMode],
     ],
-    conditions: [running(view, tasks, now), ...stable(name, findings), ...healthy(tasks), ...updated(view, now)],
+    conditions: [
+      { ...running(view, tasks, now), isOngoing },
+      ...stable(name, findings),
+      ...healthy(tasks),
+      ...updated(view, now, isOngoing),
+    ],
     findings,
     notes: services.flatMap((each) => otherReasons(each, findings)),
     next: `tsctl service logs --tail 50 ${name}`,

@@ -1,11 +1,12 @@
 import type { Finding } from "#diagnosis/findings/findings.ts";
 import type { NodeView } from "#proto/gen/control.ts";
 import { HealthState, type Task, TaskState, type TaskStatus } from "#proto/gen/types.ts";
+import { isOnlyCreated } from "#proto/model/container.ts";
 import { isReady } from "#proto/model/node.ts";
-import { isStandalone, observed, statusTime } from "#proto/model/task.ts";
+import { isLive, isStandalone, observed, statusTime } from "#proto/model/task.ts";
 import { withoutTaskPrefix } from "#proto/model/task-error.ts";
 import { progressOf } from "#proto/model/task-progress.ts";
-import type { Condition, Description } from "#tsctl/describe/description.ts";
+import { type Condition, type Description, isAnyWrong } from "#tsctl/describe/description.ts";
 import { policyFields } from "#tsctl/describe/policy.ts";
 import { nodeNameOf } from "#tsctl/output/nodes.ts";
 import { enumName } from "#tsctl/output/plain.ts";
@@ -61,9 +62,17 @@ const healthy = ({ status }: Task): Condition[] => {
   return [{ name: "healthy", holds, since: last?.at, text: holds ? "" : text }];
 };
 
+/** Why a task that has no error is not placed or does not run. */
+const excuseOf = (task: Task, findings: readonly Finding[]): Pick<Condition, "isDeliberate" | "isOngoing"> => {
+  if (task.status?.error || task.startRefusal !== undefined || isAnyWrong(findings)) return {};
+  if (isLive(task) && !isOnlyCreated(task)) return { isOngoing: true };
+  return { isDeliberate: observed(task) <= TaskState.TASK_SHUTDOWN };
+};
+
 /** @param node undefined if the task has none, or if it was removed */
 export const describeTask = (task: Task, node: NodeView | undefined, findings: readonly Finding[]): Description => {
   const addresses = task.attachments.flatMap(({ ipv4, ipv6 }) => [ipv4, ipv6]).filter((address) => address !== "");
+  const excuse = excuseOf(task, findings);
   return {
     fields: [
       [isStandalone(task) ? "Container" : "Task", `${task.name} (${task.id})`],
@@ -75,9 +84,9 @@ export const describeTask = (task: Task, node: NodeView | undefined, findings: r
       ["User namespace", task.userNamespace ? "auto" : undefined],
     ],
     conditions: [
-      placed(task, node === undefined ? task.nodeId : nodeNameOf(node)),
+      { ...placed(task, node === undefined ? task.nodeId : nodeNameOf(node)), ...excuse },
       ...nodeReady(node, task),
-      running(task),
+      { ...running(task), ...excuse },
       ...healthy(task),
     ],
     findings,
