@@ -45,7 +45,7 @@ mount -o remount,bind,ro /sys
 shift 2
 exec chroot . /bin/sh -ec "$@"`;
 
-/** $1 is the folder of the volume's files, $2 and $3 are the staging folders. $4 is empty if there is nothing to copy. */
+/** $1 is the folder of the volume's files, $2 and $3 are the staging folders. $4 is empty if there is nothing to copy, and $5 unless the volume is new. */
 const FILL = `files=$1 partial=$2 complete=$3
 is_empty() { test -z "$(find "$1" ${FIRST_ENTRY.map((word) => `'${word}'`).join(" ")})"; }
 exists() { test -e "$1" || test -L "$1"; }
@@ -55,7 +55,11 @@ trap 'rm -rf "$partial"' EXIT
 rm -rf "$partial"
 if ! exists "$complete"; then
   test -n "$4" && is_empty "$files" || exit 0
-  if is_empty /from; then copy_attributes /from; exit; fi
+  if is_empty /from; then
+    # An empty folder of any image must not take the volume away from the program that has got it.
+    if test -n "$5" || test "$(stat -L -c %u:%g:%a "$files")" = 0:0:755; then copy_attributes /from; fi
+    exit
+  fi
   cp -a /from/. "$partial"
   sync -f "$partial"
   is_empty "$files" || exit 0
@@ -137,8 +141,14 @@ export const stagingFolders = (folder: string, files: string): Readonly<Record<"
  * Gives an existing volume the files, owner and permissions of the image's folder, unless it has files when the copy begins or
  * ends. Also cleans up after an interrupted call, even without an image.
  * @param files the folder with the volume's files. If it is another filesystem, its server must have answered
+ * @param isNew it was just mounted. Otherwise an empty folder of the image changes only a volume whose owner and mode nobody has set
  */
-export const fillIfEmpty = async (folder: string, files: string, image: ImageFolder | undefined): Promise<void> => {
+export const fillIfEmpty = async (
+  folder: string,
+  files: string,
+  image: ImageFolder | undefined,
+  isNew: boolean,
+): Promise<void> => {
   const from = (image && pathOf(image)) ?? "";
   // In this order: a volume whose files are still being moved is not empty, but has a staging folder.
   const needsFiles = from !== "" && (await isEmpty(files));
@@ -147,5 +157,5 @@ export const fillIfEmpty = async (folder: string, files: string, image: ImageFol
   const root = dirname(partial);
   const inside = [relative(root, files), basename(partial), basename(complete)].map((name) => join("/to", name));
   // The copy of a former agent may still be running.
-  await runCopy(["/usr/bin/flock", folder, ...confined(from, root, FILL, ...inside, from)]);
+  await runCopy(["/usr/bin/flock", folder, ...confined(from, root, FILL, ...inside, from, isNew ? "new" : "")]);
 };

@@ -152,7 +152,7 @@ export const createTaskVolumes = (options: TaskVolumesOptions, onCreated: (name:
       await checkFilesystem(name, path);
       if (!hasOptions(driverOpts) && !hasOwnFiles(folder)) return createFiles(folder, image, true);
       const isNew = hasOptions(driverOpts) && (await mountVolume(path, driverOpts));
-      await fillIfEmpty(folder, path, isNew || !isRepeated ? image : undefined);
+      await fillIfEmpty(folder, path, isNew || !isRepeated ? image : undefined, isNew);
     };
     const isFirst = !opening.has(path);
     const work = opening.get(path)?.then(start) ?? start();
@@ -194,8 +194,7 @@ export const createTaskVolumes = (options: TaskVolumesOptions, onCreated: (name:
           if (!hasOwnFiles(folder)) await createFiles(folder, image, isStandalone(task));
           return filesPath(folder, {});
         }
-        // The empty folder records the use. A restart must not fill the volume: `rootfs` then has the runtime's mount point,
-        // whose owner would replace that of the volume.
+        // The empty folder records the use. A restart does not fill the volume.
         const path = await open(mount, task, rootfs, existsSync(folder));
         mkdirSync(folder, { recursive: true });
         if (mount.subpath === "") return path;

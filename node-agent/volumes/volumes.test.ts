@@ -258,9 +258,12 @@ describe("volumes", () => {
         expect(statSync(path)).to.include({ ino, uid: 70, gid: 71, mode: 0o40700 });
       });
 
-      it("get the owner of an empty folder", async () => {
+      it("get the owner of an empty folder, but not that of the next one", async () => {
+        chmodSync(path, 0o755);
         rmSync(join(rootfs, "data/hello"));
         await sourceOf(mount);
+        mkdirSync(join(rootfs, "mnt"));
+        await sourceOf({ ...mount, target: "/mnt", readOnly: true }, "backup");
         expect(statSync(path)).to.include({ uid: 70, gid: 71, mode: 0o40700 });
       });
 
