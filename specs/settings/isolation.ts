@@ -70,8 +70,9 @@ const securityProblem = (option: string): Problem<string | CodedText> | undefine
   return { reason: isNot(option, "supported"), remedy };
 };
 
-/** Own seccomp profiles, and options that only Docker or Podman have. */
-const IGNORED_SECURITY_OPT = /^(seccomp|credentialspec|mask|unmask|proc-opts)[:=].|^writable-cgroups([:=]|$)/;
+/** Own seccomp profiles, options that only Docker or Podman have, and what an unset variable leaves. */
+const IGNORED_SECURITY_OPT =
+  /^(seccomp|credentialspec|mask|unmask|proc-opts)[:=].|^writable-cgroups([:=]|$)|^([\w-]+[:=])?$/;
 
 /** In stack files, some options are ignored with a warning. The check refuses unknown ones. */
 const securityOptions: List<string[], string> = {

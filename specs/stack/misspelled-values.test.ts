@@ -28,6 +28,12 @@ describe("values that restrict a service", () => {
     ["security_opt: [unmask=ALL]", ""],
     ["volumes: ['/a:/b:ro,U,noexec']", ""],
     ["tmpfs: '/run:defaults,mode=700'", ""],
+    ["volumes: ['/a:/b:relatime,nofail,cache,delegate']", ""],
+    ["tmpfs: '/run:nr_inodes=1M,mode=0,lazytime,nodiratime'", ""],
+    ["security_opt: ['apparmor:', 'seccomp=']", ""],
+    ["", bridge("bridge.enable_ipv6")],
+    ["", bridge("bridge.enable_ip6_masquerade")],
+    ["", bridge("bridge.host_binding_ipv6")],
     ["network_mode: slirp4netns", ""],
     ["", bridge("driver.overlay.vxlanid_list")],
   ] as const)

@@ -71,8 +71,9 @@ const driverOptions = (value: Value | undefined, driver: string): Record<string,
   return options;
 };
 
-/** Docker's long names differ only in their last part. */
+/** Docker's long names differ only in their last part. Those that name an address family are other options. */
 const isMisspelled = (name: string, known: readonly string[]): boolean => {
+  if (/(enable_ipv[46]|enable_ip6_masquerade|host_binding_ipv6)$/.test(name)) return false;
   const start = name.lastIndexOf(".") + 1;
   const siblings = known.filter((other) => other.startsWith(name.slice(0, start))).map((other) => other.slice(start));
   return closestName(name.slice(start), siblings) !== undefined;

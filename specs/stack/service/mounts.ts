@@ -3,8 +3,15 @@
 import type { Problem } from "#base/errors.ts";
 import { Mount } from "#proto/gen/types.ts";
 import { RECURSIVE_MODES, recursiveMode } from "#specs/container/bind-mounts.ts";
-import { MOUNT_TYPES, PROPAGATIONS, parseShortMount, parseTmpfs } from "#specs/container/mount-text.ts";
+import {
+  areTmpfsOptions,
+  MOUNT_TYPES,
+  PROPAGATIONS,
+  parseShortMount,
+  parseTmpfs,
+} from "#specs/container/mount-text.ts";
 import type { Placed, StackScope } from "#specs/settings/setting.ts";
+import { closestName } from "#specs/stack/closest.ts";
 import { BIND, MOUNT, MOUNTED_IMAGE, MOUNTED_VOLUME, TMPFS } from "#specs/stack/keys.ts";
 import { lastOfEach } from "#specs/stack/lists.ts";
 import {
@@ -78,18 +85,27 @@ const shortMounts = (at: Value, read: Mount | Problem): Placed<Mount>[] => {
   return [];
 };
 
-/** Options of Podman and of mount(8). Unknown ones are refused, because they may be a misspelled `ro`. */
-const IGNORED_OF_MOUNT = /^(U|O|idmap|copy|r?bind|r?unbindable|default|(no)?(exec|suid|dev|atime))?$/;
-const IGNORED_OF_TMPFS =
-  /^((huge|mpol|(fs|def|root)?context)=.*|defaults|a?sync|dirsync|remount|noswap|inode(32|64)|(no)?(mand|tmpcopyup)|no(rel|strict)atime|r?(bind|unbindable|private|shared|slave)|U|z|Z)$/;
+/** Options that restrict a mount. Their misspellings are not ignored like other unknown options, but refused. */
+const RESTRICTING = ["readonly", "nocopy", "size", "mode"];
+
+const isMisspelled = (option: string): boolean => {
+  const name = option.split("=", 1)[0]!;
+  return (
+    /^(or|r|readonly)$/i.test(option) || (!RESTRICTING.includes(name) && closestName(name, RESTRICTING) !== undefined)
+  );
+};
+
+const isMountOption = (option: string): boolean =>
+  /^(ro|rw|nocopy|z|cached|delegated|consistent|r?(private|shared|slave))$/i.test(option);
+const isTmpfsOption = (option: string): boolean => /^(size=.*|ro|rw)$/.test(option) || areTmpfsOptions(option);
 
 /** The short syntax without options that have no effect here, such as `huge=always`. */
-const withoutIgnored = (at: Value, pattern: RegExp, ignored: RegExp): string => {
+const withoutIgnored = (at: Value, pattern: RegExp, isKnown: (option: string) => boolean): string => {
   const written = text(at);
   const [, start, options] = pattern.exec(written) ?? [];
   if (start === undefined || options === undefined) return written;
   const [known = [], others = []] = [true, false].map((wanted) =>
-    options.split(",").filter((option) => ignored.test(option) !== wanted),
+    options.split(",").filter((option) => (isKnown(option) || isMisspelled(option)) === wanted),
   );
   for (const option of others) at.found.ignored.add(`mount option ${option}`);
   return [start, ...(known.length === 0 ? [] : [known.join(",")])].join(":");
@@ -105,7 +121,7 @@ export const volumes = (value: Value | undefined, scope: StackScope): Placed<Mou
   const mounts = items(value).flatMap((at) =>
     at.node.kind === "mapping"
       ? [{ item: longMount(at), at }]
-      : shortMounts(at, parseShortMount(withoutIgnored(at, /^([^:]*:[^:]*):([A-Za-z,]+)$/, IGNORED_OF_MOUNT))),
+      : shortMounts(at, parseShortMount(withoutIgnored(at, /^([^:]*:[^:]*):([A-Za-z,]+)$/, isMountOption))),
   );
   mounts.forEach(noteRelative);
   return lastOfEach(
@@ -116,6 +132,6 @@ export const volumes = (value: Value | undefined, scope: StackScope): Placed<Mou
 
 export const tmpfsMounts = (v: Value | undefined): Placed<Mount>[] =>
   lastOfEach(
-    textOrItems(v).flatMap((at) => shortMounts(at, parseTmpfs(withoutIgnored(at, /^([^:]*):(.+)$/, IGNORED_OF_TMPFS)))),
+    textOrItems(v).flatMap((at) => shortMounts(at, parseTmpfs(withoutIgnored(at, /^([^:]*):(.+)$/, isTmpfsOption)))),
     ({ target }) => target,
   );
