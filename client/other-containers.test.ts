@@ -28,7 +28,9 @@ describe("a link of a new container", () => {
 describe("the volumes of a new container from others", () => {
   const volume = (source: string, target: string) => ({ type: "volume", source, target });
   const find = async (_field: string, ref: string): Promise<Task> =>
-    Task.fromPartial({ spec: { container: { mounts: [volume(ref, "/same"), volume(ref, `/${ref}`)] } } });
+    Task.fromPartial({
+      spec: { container: { mounts: [volume(ref === "nameless" ? "" : ref, "/same"), volume(ref, `/${ref}`)] } },
+    });
   const mounted = async (values: string[], mounts: object[], barePaths: string[] = []) => {
     const spec = TaskSpec.fromPartial({ container: { mounts } });
     const settings = { links: { field: "Links", values: [] }, volumesFrom: { field: "VolumesFrom", values } };
@@ -38,6 +40,13 @@ describe("the volumes of a new container from others", () => {
 
   it("are those of the last one that has the path", async () => {
     expect(await mounted(["a", "b"], [])).to.have.members(["a:/a", "b:/same", "b:/b"]);
+  });
+
+  it("leave a path to the container's own volume if the other's has no name", async () => {
+    expect(await mounted(["nameless"], [volume("", "/same")], ["/same"])).to.have.members([
+      ":/same",
+      "nameless:/nameless",
+    ]);
   });
 
   it("replace a volume that has only a path, but no other mount", async () => {

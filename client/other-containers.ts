@@ -25,7 +25,12 @@ export const resolveOtherContainers = async (
   // Of several containers with the same path, the last one counts.
   for (const text of volumesFrom.values.toReversed()) {
     const { ref, readOnly } = parseVolumesFrom(text, volumesFrom.field);
-    taken.unshift(...mountsFrom(await find(volumesFrom.field, ref), readOnly, [...own, ...taken], volumesFrom.field));
+    const source = await find(volumesFrom.field, ref);
+    // A volume without a name can't be shared, so the container keeps its own there.
+    const nameless =
+      source.spec?.container?.mounts.filter((mount) => mount.type === "volume" && mount.source === "") ?? [];
+    const kept = mounts.filter(({ target }) => nameless.some((other) => other.target === target));
+    taken.unshift(...mountsFrom(source, readOnly, [...own, ...kept, ...taken], volumesFrom.field));
   }
   spec.container!.mounts = [
     ...mounts.filter(({ target }) => !taken.some((other) => other.target === target)),

@@ -145,6 +145,14 @@ describe("containers of the Engine API", () => {
     expect([networksOf(""), networksOf("s1")]).to.deep.equal([["bridge"], ["bridge", "ingress"]]);
   });
 
+  it("have OOMKilled after the kill of any of their processes", () => {
+    const killed = withStatus({ state: TASK_FAILED, exitCode: 1, oomKills: { count: 1, lastAt: NOW } });
+    expect([web, killed].map((task) => containerInspect(task, surroundings).State.OOMKilled)).to.deep.equal([
+      false,
+      true,
+    ]);
+  });
+
   it("are inspected as Docker does", () => {
     const inspect = containerInspect(web, surroundings);
     expect(answerProblems("GET", "/containers/{id}/json", 200, inspect)).to.deep.equal([]);

@@ -80,7 +80,7 @@ const stateOf = (task: Task, healthLog: HealthLog | undefined) => {
     Running: isUp || state === "restarting" || isBetweenRuns(task),
     Paused: state === "paused",
     Restarting: state === "restarting",
-    OOMKilled: isOomKilled(task),
+    OOMKilled: isOomKilled(task) || task.status?.oomKills !== undefined,
     Dead: state === "dead",
     Pid: isUp ? pid : 0,
     ExitCode: isUp ? 0 : containerExitCode(task),
