@@ -25,6 +25,22 @@ describe("following a service", () => {
     expect((await rollouts.next()).done).to.equal(true);
   });
 
+  it("does not arrive while a task with a volume is being removed", async () => {
+    const cluster = createFakeCluster(1, 1);
+    const task = {
+      container: { image: "localhost/web:1", mounts: [{ type: "volume", source: "data", target: "/data" }] },
+    };
+    cluster.commit((tx) => setSpec(tx, "web", makeSpec("web", 1, task)));
+    cluster.settle();
+    cluster.commit((tx) => tx.put("service", { ...tx.get("service", "web"), spec: makeSpec("web", 0, task) }));
+    cluster.control();
+    const rollouts = followService(cluster.state, { id: "web" }, new AbortController(), () => cluster.now);
+    expect((await rollouts.next()).value.phase).to.equal(RolloutPhase.ROLLOUT_WORKING);
+    cluster.settle();
+    expect((await rollouts.next()).value.phase).to.equal(RolloutPhase.ROLLOUT_ARRIVED);
+    await rollouts.return(undefined);
+  });
+
   it("ends when the client disconnects", async () => {
     const cluster = createFakeCluster(2, 2);
     cluster.commit((tx) => setSpec(tx, "web", makeSpec("web", 2)));

@@ -1,9 +1,11 @@
 // Streams the progress of a service's rollout to clients that wait for it.
 import { createOutbox } from "#base/flow-control/outbox.ts";
+import { needsPatience } from "#control-plane/orchestrator/needs-patience.ts";
 import { rolloutOf } from "#control-plane/orchestrator/rollout.ts";
 import type { State } from "#control-plane/state/types.ts";
 import { type FollowServiceRequest, RolloutPhase, ServiceRollout } from "#proto/gen/control.ts";
-import { isSilent } from "#proto/model/node.ts";
+import { type Task, TaskState } from "#proto/gen/types.ts";
+import { isGone, isSilent } from "#proto/model/node.ts";
 import { isGlobal } from "#proto/model/service.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
 
@@ -24,7 +26,15 @@ export async function* followService(
   const currentRollout = (): ServiceRollout => {
     const service = state.get("service", id);
     if (service === undefined) return ServiceRollout.fromPartial({ phase: RolloutPhase.ROLLOUT_REMOVED });
-    return rolloutOf({ tx: state, service }, state.tasksOfService(id), now());
+    const tasks = state.tasksOfService(id);
+    const rollout = rolloutOf({ tx: state, service }, tasks, now());
+    // Users scale a database down in order to copy its files.
+    const isStopping = (task: Task): boolean =>
+      task.desiredState === TaskState.TASK_REMOVE &&
+      needsPatience(state, task) &&
+      !isGone(state.get("node", task.nodeId));
+    const isEarly = rollout.phase === RolloutPhase.ROLLOUT_ARRIVED && tasks.some(isStopping);
+    return isEarly ? { ...rollout, phase: RolloutPhase.ROLLOUT_WORKING } : rollout;
   };
   const stop = state.watch(({ events, restored }) => {
     const concerned = events.some(

@@ -42,9 +42,13 @@ export const giveUpVolumes = (tx: Tx, ctx: WriteContext, node: Node): string[] =
     const lost = service.pendingDelete || isGlobal(service.spec) ? [] : lostBy(service);
     if (lost.length === 0) continue;
     tx.put("service", { ...service, lostData: { node: name, volumes: lost, at: ctx.now } });
-    warnings.push(
-      `${objectName(service)} starts without the data of volume ${listed(lost)}. To restore a backup: tsctl volume restore`,
+    const copies = [...tx.all("node")].filter(({ description }) =>
+      lost.some((volume) => description?.volumes.includes(volume)),
     );
+    const instead =
+      copies.length === 0 ? "" : ` It may get the files on ${listed(copies.map(nodeName))} instead, which can be old.`;
+    const remedy = "To restore a backup, scale it to 0 and use tsctl volume restore";
+    warnings.push(`${objectName(service)} starts without the data of volume ${listed(lost)}.${instead} ${remedy}`);
   }
   return warnings;
 };

@@ -7,42 +7,56 @@ import { isCurrent } from "#control-plane/orchestrator/slot.ts";
 import { isStartFirst } from "#control-plane/orchestrator/takeover.ts";
 import { updateConfigOf } from "#control-plane/orchestrator/update.ts";
 import { createRoom, type Room } from "#control-plane/scheduler/replacement.ts";
-import { hasVolumes, nodesWithData } from "#control-plane/scheduler/volumes.ts";
+import {
+  hasOneSlot,
+  hasVolumes,
+  nodesWithData,
+  SAME_USE_MS,
+  volumesOfService,
+} from "#control-plane/scheduler/volumes.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { type Node, NodeAvailability, RestartCondition, type Service, Task, UpdateOrder } from "#proto/gen/types.ts";
 import { isDrained } from "#proto/model/node.ts";
 import { nodeName, objectName } from "#proto/model/object-names.ts";
 import { isGlobal, isJob } from "#proto/model/service.ts";
-import { isLive, isLocalVolume, isRunning } from "#proto/model/task.ts";
+import { isLive, isRunning, isStarted, writtenVolumes } from "#proto/model/task.ts";
 import { matchesConstraints, matchesPlacement } from "#specs/constraint.ts";
 
 /** Only so many tasks of an update are examined, because the leader does nothing else meanwhile. */
 const MOST_TASKS = 20;
 
-/** The next task of a service without any, such as a job with a schedule, needs volumes of several nodes. */
-const splitWarnings = (tx: ReadTx, service: Service): string[] => {
+/** The next task of a service without any needs volumes of several nodes, or gets an old copy of one. */
+const dataWarnings = (tx: ReadTx, service: Service): string[] => {
   const spec = service.spec?.task;
-  if (isGlobal(service.spec) || (spec?.container?.mounts.filter(isLocalVolume).length ?? 0) < 2) return [];
-  const first = { ...Task.fromPartial({ serviceId: service.id, serviceName: objectName(service), slot: 1 }), spec };
-  const data = nodesWithData(
-    tx,
-    first,
-    [...tx.all("node")].map((node) => ({ node })),
-  );
-  return data?.split === undefined ? [] : [`no node can run ${objectName(service)}: ${data.text}`];
+  if (!hasOneSlot(service) || volumesOfService(service).length === 0) return [];
+  const name = objectName(service);
+  const first = { ...Task.fromPartial({ serviceId: service.id, serviceName: name, slot: 1 }), spec };
+  const nodes = [...tx.all("node")].map((node) => ({ node }));
+  const data = nodesWithData(tx, first, nodes);
+  if (data?.nodes.length === 0) return [`no node can run ${name}: ${data.text}`];
+  if (data?.nodes.length !== 1) return [];
+  const [{ node: chosen }] = data.nodes as [{ node: Node }];
+  return writtenVolumes(spec).flatMap((volume) => {
+    const usedAt = ({ description }: Node): number => description?.volumeUses[volume] ?? 0;
+    const newer = nodes.find(({ node }) => usedAt(chosen) > 0 && usedAt(node) > usedAt(chosen) + SAME_USE_MS);
+    const text = `${name} gets volume ${volume} on ${nodeName(chosen)}, although`;
+    return newer ? `${text} the copy on ${nodeName(newer.node)} was used later, and may have newer data` : [];
+  });
 };
 
 /** Why the update of a service won't get through. The services of a deployment share a `room`. */
 export const updateWarnings = (tx: ReadTx, service: Service, room: Room = createRoom(tx)): string[] => {
   const tasks = tx.tasksOfService(service.id);
-  if (!tasks.some(isLive)) return splitWarnings(tx, service);
+  if (service.spec?.replicas === 0 && !isGlobal(service.spec)) return [];
+  if (!isGlobal(service.spec) && !tasks.some((task) => isLive(task) && isStarted(task)))
+    return dataWarnings(tx, service);
   if (isJob(service.spec)) return [];
   // A global service has no task on a node that its constraints exclude.
   const stays = ({ fixedNodeId }: Task): boolean => {
     const node = tx.get("node", fixedNodeId);
     return node === undefined || matchesPlacement(node, service.spec?.task?.placement);
   };
-  if (!tasks.some(stays) && nodesFor(tx, service).length === 0)
+  if (tasks.length > 0 && !tasks.some(stays) && nodesFor(tx, service).length === 0)
     return [`no node satisfies the constraints of ${objectName(service)}, so all its tasks are stopped`];
   const keepsOld = updateConfigOf(service).order === UpdateOrder.START_FIRST;
   const outdated = tasks

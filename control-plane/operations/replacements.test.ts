@@ -309,6 +309,36 @@ describe("tasks with several volumes", () => {
     );
   });
 
+  it("read no copy that the writer has left behind, although their other volume is there", () => {
+    for (const id of ["n2", "n3"]) report(id, id === "n2" ? ["data", "dumps"] : ["data"]);
+    c.create("db", using([mount("data")], "n3"));
+    c.settle();
+    c.create("backup", using([mount("data", true), mount("dumps")]));
+    c.settle();
+    expect(c.tasks("backup")[0].status.error).to.include("volume data is on n3, but dumps is on n2");
+  });
+
+  it("move with a copy after a paused update, and with a warning if the copy is old", () => {
+    const used = (id, at) =>
+      c.changeNode(id, (node) => ({
+        ...node,
+        description: { ...node.description, volumes: ["data"], volumeUses: { data: at } },
+      }));
+    c.create("db", using([mount("data")], "n2"));
+    c.settle();
+    used("n2", 100_000);
+    used("n3", 1_000);
+    const moved = (replicas) =>
+      updateWarnings(c.state, c.update("db", using([mount("data")], "n3", { replicas }))).join();
+    expect(moved(1)).to.include("To move a volume");
+    c.settle();
+    expect(moved(0)).to.equal("");
+    c.settle();
+    expect(moved(1)).to.include("the copy on n2 was used later");
+    c.settle();
+    expect([nodesOf("db"), status("db").state]).to.deep.equal([["n3"], UpdateState.UPDATE_COMPLETED]);
+  });
+
   it("don't follow another reader", () => {
     for (const id of ["n1", "n2"]) report(id, ["data"]);
     c.create("web", using([mount("data", true)], "n1"));
@@ -366,6 +396,7 @@ describe("the removal of a node", () => {
       "db starts without the data of volume data",
       "stopped starts without the data of volume old",
     ]);
+    expect(warnings.find((text) => text.startsWith("db"))).to.include("the files on n3 instead");
     const lost = events.filter(({ action }) => action === "data_lost").map(({ name, reason }) => `${name}: ${reason}`);
     expect(lost).to.have.members(["db: volume data was on n2", "stopped: volume old was on n2"]);
     expect(c.service("db").lostData).to.deep.include({ node: "n2", volumes: ["data"] });

@@ -99,8 +99,8 @@ export const statusAfter = (
   if (changed) return begin(UpdateState.UPDATE_UPDATING, now);
   // By changing the service, the user has accepted the automatic rollback: clear its status.
   if (stateOf(service) === UpdateState.UPDATE_ROLLBACK_COMPLETED) return undefined;
-  // Scaling a service does not resume an update that was paused because its tasks fail.
-  if (next.replicas !== service.spec?.replicas) return service.updateStatus;
+  // Scaling a service does not resume an update that was paused because its tasks fail, unless it has no former task left.
+  if (next.replicas !== service.spec?.replicas && service.spec?.replicas !== 0) return service.updateStatus;
   switch (stateOf(service)) {
     case UpdateState.UPDATE_PAUSED:
       return begin(UpdateState.UPDATE_UPDATING, now);

@@ -414,7 +414,7 @@ export const updateService = (
     imagePlatforms,
     previousSpec: input.rollback ? undefined : formerSpec(service, spec, changed),
     rotated: (!input.rollback && isRotatedAfter(service, spec, changed)) || undefined,
-    lostData: changed ? undefined : service.lostData,
+    lostData: changed || (spec.replicas === 0 && service.spec?.replicas !== 0) ? undefined : service.lostData,
     specVersion: service.specVersion + (changed ? 1 : 0),
     vips: allocateVips(tx, spec, service.vips, input.lastAddresses),
     ...allocateServicePorts(tx, spec, service.ports, service.id),

@@ -75,7 +75,7 @@ const asKnown = ({ tx }: ServiceInState, task: Task): Task => {
 
 const phaseOf = (service: Service, slots: readonly Slot[], state: UpdateState, desired: number): RolloutPhase => {
   if (service.blocked) return RolloutPhase.ROLLOUT_BLOCKED;
-  if (isPaused(state)) return RolloutPhase.ROLLOUT_PAUSED;
+  if (isPaused(state) && desired > 0) return RolloutPhase.ROLLOUT_PAUSED;
   if (isInProgress(state) || slots.some(isOutdated)) return RolloutPhase.ROLLOUT_WORKING;
   if (slots.some((slot) => slot.finished && !hasCompleted(slot))) return RolloutPhase.ROLLOUT_FAILED;
   if (isBetweenRuns(service)) return RolloutPhase.ROLLOUT_ARRIVED;

@@ -16,7 +16,7 @@ import { missingCapability } from "./capabilities.ts";
 import { countingFilters, fixedFilters, hasImages, lacksNetwork, type Wanted } from "./filters.ts";
 import { nodeGroupOf } from "./same-node.ts";
 import { type Allowed, refusalText, requirementsOf, withData, withGroup } from "./schedule.ts";
-import { hasVolumes } from "./volumes.ts";
+import { hasVolumes, MOVE_VOLUME } from "./volumes.ts";
 
 /**
  * From the mildest to the worst:
@@ -180,7 +180,11 @@ export const createRoom = (tx: ReadTx, trial?: Plan): Room => {
     const reason = (): string => {
       const common = kind === "lasting" ? commonReason([...tx.all("node")], wanted) : undefined;
       const nodes = allowed.nodes.map(({ node }) => candidateFor(node));
-      return common ?? `no node can replace ${old.name} (${refusalText({ ...allowed, nodes }, wanted)})`;
+      const needsMove = kind === "lasting" && hasVolumes(task) && allowed.because.length > 0 && nodes.length > 0;
+      return (
+        common ??
+        `no node can replace ${old.name} (${refusalText({ ...allowed, nodes }, wanted)})${needsMove ? `. ${MOVE_VOLUME}` : ""}`
+      );
     };
     return { kind, reason };
   };

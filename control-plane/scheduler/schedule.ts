@@ -21,7 +21,7 @@ import { type NodeGroup, nodeGroupOf, nodesOfGroup } from "./same-node.ts";
 import { spread } from "./spread.ts";
 import { getsUserNamespace } from "./user-namespaces.ts";
 import { nodesForSharing } from "./volume-sharing.ts";
-import { type DataPlacement, hasVolumes, nodesWithData } from "./volumes.ts";
+import { hasVolumes, nodesWithData } from "./volumes.ts";
 
 export type Scope = {
   readonly tasks: Iterable<string>;
@@ -87,7 +87,6 @@ export type Allowed<C = Candidate> = {
   readonly nodes: readonly C[];
   /** Why other nodes are excluded. */
   readonly because: readonly string[];
-  readonly split?: DataPlacement<C>["split"];
 };
 
 /** The nodes that the task's volumes allow. `fits` as in `nodesWithData`. */
@@ -98,7 +97,7 @@ export const withData = <C extends Pick<Candidate, "node">>(
   fits: (node: C) => boolean,
 ): Allowed<C> => {
   const data = nodesWithData(tx, task, nodes, fits);
-  return data === undefined ? { nodes, because: [] } : { nodes: data.nodes, because: [data.text], split: data.split };
+  return data === undefined ? { nodes, because: [] } : { nodes: data.nodes, because: [data.text] };
 };
 
 const fitsTask = (tx: ReadTx, task: Task): ((node: Candidate) => boolean) => {
@@ -276,8 +275,8 @@ export const refusalText = ({ nodes, because }: Allowed, wanted: Wanted): string
   [...because, ...(nodes.length === 0 ? [] : [reasons(nodes, wanted)])].join(": ") || "the cluster has no nodes";
 
 const noSuitableNode = (allowed: Allowed, wanted: Wanted): CodedText => {
-  const { nodes, split } = allowed;
-  const obstacle = split ? { filter: "volumes", node: split.node, subject: split.volume } : obstacleOf(nodes, wanted);
+  const isSplit = allowed.nodes.length === 0 && allowed.because.length > 0;
+  const obstacle = isSplit ? { filter: "volumes" } : obstacleOf(allowed.nodes, wanted);
   return taskError("no_suitable_node", { ...obstacle, reason: refusalText(allowed, wanted) });
 };
 

@@ -93,7 +93,7 @@ const tasksNear = (tx: ReadTx, task: Task, services: readonly Service[]): Task[]
  * Replicas of a removed service are stopped at about the same time, and all have current files. A lost node is replaced after
  * more time than this.
  */
-const SAME_USE_MS = 10_000;
+export const SAME_USE_MS = 10_000;
 
 /**
  * The nodes with the newest files: those on which other services use them now (`shared`), else those on which they were used
@@ -146,31 +146,34 @@ const claimOf = ({ node }: Candidate, task: Task, names: ReadonlySet<string>, wa
   return ofService.every(({ slot }) => slot > wanted) ? "free" : "foreign";
 };
 
+/** Those of a volume's nodes on which these tasks write it, or have written it last. Others have old copies. All if there are none. */
+const writtenCopies = (name: string, holders: Set<string>, tasks: readonly Task[]): Set<string> => {
+  const writers = tasks.filter(({ nodeId, spec }) => holders.has(nodeId) && writtenVolumes(spec).includes(name));
+  const latest = writers.some(isLive) ? writers.filter(isLive) : writers.sort(byAge).slice(0, 1);
+  return latest.length === 0 ? holders : new Set(latest.map(({ nodeId }) => nodeId));
+};
+
 export type DataPlacement<C> = {
   /** Empty if no node has all volumes that the task needs. */
   readonly nodes: readonly C[];
   /** Where the data is, for users. */
   readonly text: string;
-  /** Without nodes: a volume, and a node that has the others. */
-  readonly split?: { readonly volume: string; readonly node: string };
 };
+
+/** What users do if a volume is on the wrong node. */
+export const MOVE_VOLUME =
+  "To move a volume, scale its services to 0, copy it with tsctl volume clone, and start them with a constraint";
 
 const namesOf = (nodes: readonly Candidate[]): string => nodes.map(({ node }) => nodeName(node)).join(", ");
 
-/** @param home the node on which the task would run, but for the `needed` volumes that it lacks */
 const splitData = (
   nodes: readonly Candidate[],
   holders: ReadonlyMap<string, ReadonlySet<string>>,
-  needed: readonly string[],
-  { node: home }: Candidate,
 ): DataPlacement<never> => {
   const places = [...holders].map(
     ([name, ids]) => `${name} is on ${namesOf(nodes.filter(({ node }) => ids.has(node.id)))}`,
   );
-  const volume = needed.find((name) => !holders.get(name)!.has(home.id))!;
-  const node = nodeName(home);
-  const remedy = `copy one with tsctl volume clone --node ${node} ${volume} ${volume}, and move the services that use it`;
-  return { nodes: [], text: `volume ${places.sort().join(", but ")}: ${remedy}`, split: { volume, node } };
+  return { nodes: [], text: `volume ${places.sort().join(", but ")}. ${MOVE_VOLUME}` };
 };
 
 /**
@@ -201,28 +204,23 @@ export const nodesWithData = <C extends Candidate>(
   const replicas = isStandalone(task) ? [] : tx.tasksOfService(task.serviceId).filter(({ id }) => id !== task.id);
   const byVolume = holdersOf(tx, names, nodes, [...replicas, ...others]);
   if (byVolume.size === 0) return undefined;
+  const reads = (name: string): boolean => mounts.every(({ source, readOnly }) => source !== name || readOnly);
+  for (const [name, ids] of byVolume) if (reads(name)) byVolume.set(name, writtenCopies(name, ids, others));
   const hasData = ({ node }: C): boolean => byVolume.values().some((ids) => ids.has(node.id));
-  const onlyReads = mounts.every(({ readOnly }) => readOnly);
   const isFed = (name: string): boolean =>
-    onlyReads && sharers.some(({ spec }) => writtenVolumes(spec?.task).includes(name));
+    [...names].every(reads) && sharers.some(({ spec }) => writtenVolumes(spec?.task).includes(name));
   const needed = [...byVolume.keys()].filter((name) => hasOneSlot(service) || isFed(name));
   const hasNeeded = ({ node }: C): boolean => needed.every((name) => byVolume.get(name)!.has(node.id));
   const holders = nodes.filter(hasData);
-  const writers = nodesUsing(
-    others.filter(({ spec }) => writtenVolumes(spec).some((name) => names.has(name))),
-    names,
-  );
-  // A task that only reads follows those that write.
-  const follows = onlyReads && writers.size > 0;
-  const shared = follows ? writers : nodesUsing(others, names);
+  const shared = nodesUsing(others, names);
 
-  const ids = new Set(holders.map(({ node }) => node.id).filter((id) => !follows || shared.has(id)));
+  const ids = new Set(holders.map(({ node }) => node.id));
   const [last] = replicas.filter(({ slot, nodeId }) => slot === task.slot && ids.has(nodeId)).sort(byAge);
   const home = holders.find(({ node }) => node.id === last?.nodeId);
   if (home !== undefined && hasNeeded(home)) return only([home]);
   const complete = holders.filter(hasNeeded);
-  if (needed.length > 0 && (complete.length === 0 || (home !== undefined && !follows)))
-    return splitData(nodes, byVolume, needed, home ?? holders[0]!);
+  if (needed.length > 0 && (complete.length === 0 || (home !== undefined && ![...names].every(reads))))
+    return splitData(nodes, byVolume);
 
   const taken = nodesUsing(
     replicas.filter(({ slot }) => slot !== task.slot),

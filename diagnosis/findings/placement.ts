@@ -38,7 +38,7 @@ export const placementRemedy = (args: typeof OBSTACLE & { readonly service: stri
     case "generic-resources":
       return commandLine`tsctl service update --generic-resource-add KIND=N ${service}`;
     case "volumes":
-      return commandLine`tsctl volume clone --node ${node} ${subject} ${subject}`;
+      return "tsctl volume ls";
     case "image":
       return "tsctl image load --input FILE";
     case "max-replicas":

@@ -1251,7 +1251,7 @@ export interface Service {
   rotated?:
     | boolean
     | undefined;
-  /** until the next update that replaces its tasks */
+  /** until the next update that replaces or stops its tasks */
   lostData?: LostData | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }

@@ -33,6 +33,12 @@ export const fillVolume = async (
   const { volumes } = await control.listVolumes({ filters: [{ key: "name", values: [name] }], size: false });
   const { volume } = await control.createVolume({ name, node: place, driverOpts: {}, labels: {} });
   const { nodeId } = volume!;
+  const users = volumes.filter((known) => known.name === name && known.nodeId === nodeId).flatMap(({ tasks }) => tasks);
+  if (force && users.length > 0)
+    warn(
+      cli,
+      `${users.join(", ")} may use these files while they are overwritten, which damages a database. Stop it first`,
+    );
   const value = { path: "/", keepKinds: false, containerOwner: false, onlyEmpty: !force };
   try {
     await askFiles(cli, { volume: name, node: nodeId }, { $case: "write", value }, whole);

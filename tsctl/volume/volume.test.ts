@@ -96,6 +96,11 @@ describe("tsctl volume", () => {
     expect(removed).to.deep.equal([{ name: "new", node: "n2" }]);
   });
 
+  it("restore warns before it overwrites the files of a running task", async () => {
+    const { err } = await run("restore --force --node n2 -i file db", { files: { file: "x" } });
+    expect(err).to.include("warning: db.1, backup.1 may use these files while they are overwritten");
+  });
+
   it("restore never deletes a volume that somebody else has filled at the same time", async () => {
     filesError = fieldError("conflict", "volume", "new is not empty", "Use --force");
     expect((await run("restore --node n2 -i file new", { files: { file: "x" } })).code).to.equal(1);

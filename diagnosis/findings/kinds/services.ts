@@ -149,9 +149,7 @@ export const taskFailing = declareKind({
   explainedBy: [updatePaused],
   title: (args) => tasksTitle(args, "fails", "fail"),
   text: (args) =>
-    args.shouldRunAgain
-      ? `${failureText(args)}. To run it again, deploy again or use: ${runAgain(args.service)}`
-      : failureText(args),
+    args.shouldRunAgain ? `${failureText(args)}. To run it again: ${runAgain(args.service)}` : failureText(args),
   remedy({ service, errorCode, memoryLimit, canRollBack }) {
     if (canRollBack) return commandLine`tsctl service rollback ${service}`;
     if (memoryLimit > 0 && errorCode === "out_of_memory")
@@ -301,21 +299,36 @@ const serviceStarting = declareKind({
     }),
 });
 
-const DAY_MS = 24 * 3_600_000;
+const HOUR_MS = 3_600_000;
+
+const losses = (
+  { services, now }: Cluster,
+  fromMs: number,
+  toMs: number,
+): Fault<{ service: string; node: string; volumes: readonly string[] }>[] =>
+  services.flatMap(({ id, name, lostData }) => {
+    if (lostData === undefined || now - lostData.at < fromMs || now - lostData.at >= toMs) return [];
+    const { node, volumes, at } = lostData;
+    return { args: { service: name, node, volumes }, since: at, about: ["services", name], concerns: [id] };
+  });
 
 const dataLost = declareKind({
   code: "data_lost",
-  severity: "advice",
+  severity: "wrong",
   example: { service: "db", node: "node2", volumes: ["data"] as readonly string[] },
   title: ({ service, volumes }) => `${service} has lost the data of volume ${volumes.join(", ")}`,
-  text: ({ node }) => `It was on ${node}, which was removed. The files stay on the disk of that host`,
-  remedy: ({ volumes }) => commandLine`tsctl volume restore --force --node NODE --input BACKUP ${volumes[0]!}`,
-  find: ({ services, now }) =>
-    services.flatMap(({ id, name, lostData }) => {
-      if (lostData === undefined || now - lostData.at > DAY_MS) return [];
-      const { node, volumes, at } = lostData;
-      return { args: { service: name, node, volumes }, since: at, about: ["services", name], concerns: [id] };
-    }),
+  text: ({ node, service }) =>
+    `It was on ${node}, which was removed. The service gets a new volume, or an old copy on another node. To restore a backup, scale it to 0, ` +
+    `remove that volume, use tsctl volume restore, and scale it up. To accept the loss: ${runAgain(service)}`,
+  remedy: ({ volumes }) => commandLine`tsctl volume ls --filter ${`name=${volumes[0]}`}`,
+  find: (cluster) => losses(cluster, Number.NEGATIVE_INFINITY, HOUR_MS),
+});
+
+const dataLostEarlier = declareKind({
+  ...dataLost,
+  code: "data_lost_earlier",
+  severity: "advice",
+  find: (cluster) => losses(cluster, HOUR_MS, 24 * HOUR_MS),
 });
 
 /** The reasons why a service or standalone container may not run. */
@@ -329,4 +342,5 @@ export const SERVICE_KINDS: readonly Kind[] = [
   serviceStarting,
   containerFailing,
   dataLost,
+  dataLostEarlier,
 ];
