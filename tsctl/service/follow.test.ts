@@ -8,6 +8,7 @@ import { askedWhole } from "#tsctl/service/overtaken.ts";
 import { FakeCluster, NOW, tsctl } from "#tsctl/testing/fake-cluster.ts";
 
 const { TASK_COMPLETE, TASK_FAILED, TASK_PENDING, TASK_RUNNING } = TaskState;
+const { ROLLOUT_ARRIVED, ROLLOUT_PAUSED, ROLLOUT_ROLLED_BACK } = RolloutPhase;
 const create = ["service", "create", "--name", "web", "--replicas", "2"];
 const set = (cluster: FakeCluster, change: Partial<Service>): void => {
   const [service] = [...cluster.services.values()];
@@ -50,41 +51,53 @@ describe("waiting for services", () => {
     expect(bad.err).to.contain('--timeout: "soon" is not a duration');
   });
 
-  it("exits with 1 if a stable service is changed while the command waits for another one", async () => {
-    const service = (id, image) =>
-      Service.fromPartial({
-        id,
-        specVersion: image.length,
-        spec: { annotations: { name: id }, task: { container: { image } } },
-      });
-    const images = { web: "v1", db: "v1" };
-    const webWasRead = Promise.withResolvers<void>();
-    const control = {
-      async *followService({ id }) {
-        if (id === "db") {
-          await webWasRead.promise;
-          images.web = "other";
-        }
-        yield ServiceRollout.fromPartial({ phase: RolloutPhase.ROLLOUT_ARRIVED });
-      },
-      async getService({ ref }) {
-        webWasRead.resolve();
-        return { service: service(ref, images[ref]) };
-      },
+  describe("of a deployment", () => {
+    const service = (id, image, specVersion) =>
+      Service.fromPartial({ id, specVersion, spec: { annotations: { name: id }, task: { container: { image } } } });
+    /** `web` is stable first. It then becomes `later`, and `db` becomes stable. `phases`: how each rollout of `web` ends. */
+    const follow = async (later, phases) => {
+      const services = { web: service("web", "v1", 1), db: service("db", "v1", 1) };
+      const asked = Object.values(services).map(askedWhole);
+      const webWasRead = Promise.withResolvers<void>();
+      const control = {
+        async *followService({ id }) {
+          if (id === "db") {
+            await webWasRead.promise;
+            services.web = later;
+          }
+          yield ServiceRollout.fromPartial({ phase: id === "db" ? ROLLOUT_ARRIVED : phases.shift() });
+        },
+        async getService({ ref }) {
+          webWasRead.resolve();
+          return { service: services[ref] };
+        },
+      };
+      const said = [];
+      const cli = {
+        control: async () => control,
+        monotonic: () => 0,
+        sleep: async () => {},
+        interrupt: () => new AbortController().signal,
+        out: {},
+        err: { write: (text) => said.push(text) },
+        exit: (code) => said.push(code),
+      };
+      return [await followChanged(cli, asked, { quiet: true }), ...said].join();
     };
-    const said = [];
-    const cli = {
-      control: async () => control,
-      monotonic: () => 0,
-      sleep: async () => {},
-      interrupt: () => new AbortController().signal,
-      out: {},
-      err: { write: (text) => said.push(text) },
-      exit: (code) => said.push(code),
-    };
-    const asked = ["web", "db"].map((id) => askedWhole(service(id, "v1")));
-    expect(await followChanged(cli, asked, { quiet: true })).to.equal("overtaken");
-    expect(said.join()).to.match(/service web was replaced.*in image.*,1$/s);
+
+    it("fails if a stable one is changed while the command waits for another one", async () => {
+      const outcome = await follow(service("web", "v2", 2), [ROLLOUT_ARRIVED]);
+      expect(outcome).to.match(/^overtaken.*service web was replaced.*in image.*,1$/s);
+    });
+
+    it("waits again for one that was changed and taken back meanwhile", async () => {
+      const outcome = await follow(service("web", "v1", 3), [ROLLOUT_ARRIVED, ROLLOUT_PAUSED]);
+      expect(outcome).to.match(/^failed.*web is paused/);
+    });
+
+    it("succeeds if an earlier rollback ends with the deployed spec", async () => {
+      expect(await follow(service("web", "v1", 1), [ROLLOUT_ROLLED_BACK])).to.equal("stable");
+    });
   });
 
   it("gives up on a service that keeps failing", async () => {

@@ -30,6 +30,8 @@ type Followed = {
   readonly asked: Asked;
   /** The settings in which it was no longer as asked when its rollout was over. */
   overtaken?: readonly string[];
+  /** The version of its spec at that time. */
+  specVersion?: number | undefined;
   /** The last message of the leader. */
   rollout?: ServiceRollout;
   /** The message of an automatic rollback that was seen. It says what the rollback has opened. */
@@ -75,7 +77,7 @@ const followOne = async (cli: Cli, service: Followed, changed: () => void, signa
     void countDown(rollout, count);
   }
   if (!isFinal) return;
-  if (service.rollout!.phase !== RolloutPhase.ROLLOUT_ROLLED_BACK) await compareWithAsked(cli, service);
+  await compareWithAsked(cli, service);
   service.over = true;
   changed();
 };
@@ -84,7 +86,26 @@ const compareWithAsked = async (cli: Cli, service: Followed): Promise<void> => {
   const { asked, id } = service;
   if (!asked.isWhole && asked.changes.length === 0) return;
   const now = await retried(cli, async () => undefinedIfMissing((await cli.control()).getService({ ref: id })));
-  service.overtaken = now && overtakenIn(asked, now.service!);
+  service.specVersion = now?.service?.specVersion;
+  if (!isUndone(service)) service.overtaken = now && overtakenIn(asked, now.service!);
+};
+
+/** An automatic rollback has ended the rollout, and it did not just restore what the command has asked for. */
+const isUndone = ({ rollout, asked, specVersion }: Followed): boolean => {
+  if (rollout?.phase !== RolloutPhase.ROLLOUT_ROLLED_BACK) return false;
+  return asked.changes.length > 0 || specVersion !== asked.service.specVersion;
+};
+
+/**
+ * Somebody may have changed a stable service while the command waited for the others. Returns those that are still as asked,
+ * but get new tasks.
+ */
+const restlessOf = async (cli: Cli, followed: readonly Followed[]): Promise<Followed[]> => {
+  const areStable = (): boolean => followed.every((service) => service.over && failureOf(service) === undefined);
+  if (followed.length === 1 || !areStable()) return [];
+  const before = followed.map(({ specVersion }) => specVersion);
+  await Promise.all(followed.map((service) => compareWithAsked(cli, service)));
+  return areStable() ? followed.filter(({ specVersion }, i) => specVersion !== before[i]) : [];
 };
 
 const reportReasons = (cli: Cli, rollout: ServiceRollout | undefined): void => {
@@ -93,7 +114,8 @@ const reportReasons = (cli: Cli, rollout: ServiceRollout | undefined): void => {
 };
 
 /** Why the rollout did not succeed. Undefined if it did. */
-const failureOf = ({ name, rollout, overtaken, asked }: Followed): string | undefined => {
+const failureOf = (service: Followed): string | undefined => {
+  const { name, rollout, overtaken, asked } = service;
   if (overtaken?.length)
     return `the change of service ${name} was replaced or taken back by another one, in ${overtaken.join(", ")}. See: tsctl service inspect --pretty ${name}`;
   const why = rollout?.message ? `: ${rollout.message}` : "";
@@ -108,7 +130,7 @@ const failureOf = ({ name, rollout, overtaken, asked }: Followed): string | unde
         return `the update of service ${name} is paused${why}. ${see}. If the new secret is wrong, rotate it again`;
       return `the update of service ${name} is paused${why}. ${see}. To revert it: tsctl service rollback ${name}`;
     case RolloutPhase.ROLLOUT_ROLLED_BACK:
-      return `the update of service ${name} was rolled back${why}. ${see}`;
+      return isUndone(service) ? `the update of service ${name} was rolled back${why}. ${see}` : undefined;
     case RolloutPhase.ROLLOUT_BLOCKED:
       return `service ${name} can't start: it ${rollout.reasons[0]?.error}`;
     case RolloutPhase.ROLLOUT_REMOVED:
@@ -186,13 +208,14 @@ export const followChanged = async (
     if (crashing.length > 0) waiting.stop();
   };
   try {
-    await Promise.all(followed.map((service) => followOne(cli, service, changed, waiting.signal)));
+    for (let open = followed; open.length > 0; open = await restlessOf(cli, followed)) {
+      for (const service of open) service.over = false;
+      if (waiting.signal.aborted) break;
+      await Promise.all(open.map((service) => followOne(cli, service, changed, waiting.signal)));
+    }
   } finally {
     waiting.stop();
   }
-  // Somebody may have changed a stable service while the command waited for the others.
-  if (only === undefined && followed.every((service) => service.over && failureOf(service) === undefined))
-    await Promise.all(followed.map((service) => compareWithAsked(cli, service)));
   for (const service of followed) {
     const failure = service.over ? failureOf(service) : givenUpOn(service, crashing);
     const { name, rollbackMessage, over, overtaken, rollout } = service;
