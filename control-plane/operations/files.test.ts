@@ -2,7 +2,16 @@ import { expect } from "chai";
 import type { TswarmError } from "#base/errors.ts";
 import { finish } from "#base/steps.ts";
 import type { State, Tx } from "#control-plane/state/types.ts";
-import { FileReference, type ServiceSpec, SharedFileSpec } from "#proto/gen/types.ts";
+import {
+  FileReference,
+  type ServiceSpec,
+  SharedFile,
+  SharedFileSpec,
+  Task,
+  TaskState,
+  UpdateState,
+  UpdateStatus,
+} from "#proto/gen/types.ts";
 import { deleteRetiredFiles } from "./files.ts";
 import * as ops from "./index.ts";
 import { cluster, commit, ctx, service as networkService } from "./testing/network-fixture.ts";
@@ -100,6 +109,27 @@ describe("secrets and configs", () => {
     run((tx) => tx.put("service", { ...web(), previousSpec: undefined }));
     run(deleteRetiredFiles);
     expect(files()).to.deep.equal([file.id]);
+  });
+
+  it("stay in a former version while a task of an updating service has it", () => {
+    create(secret("key"));
+    run((tx) => ops.createService(tx, ctx, { spec: service() }));
+    const task = Task.fromPartial({
+      id: "task",
+      serviceId: web().id,
+      desiredState: TaskState.TASK_RUNNING,
+      spec: { container: { configs: [{ id: "former" }] } },
+    });
+    run((tx) => {
+      tx.put("file", SharedFile.fromPartial({ id: "former", retired: true, spec: { annotations: {} } }));
+      tx.put("service", { ...web(), updateStatus: UpdateStatus.fromPartial({ state: UpdateState.UPDATE_UPDATING }) });
+      tx.put("task", task);
+    });
+    run(deleteRetiredFiles);
+    expect(files()).to.contain("former");
+    run((tx) => tx.delete("task", task.id));
+    run(deleteRetiredFiles);
+    expect(files()).to.not.contain("former");
   });
 
   it("get a new version when the file of a stack has changed", () => {

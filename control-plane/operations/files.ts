@@ -197,8 +197,10 @@ export const deleteRetiredFiles = (tx: Tx): void => {
   const mayLag = (service: Service): boolean =>
     isUpdating(service) || withPresentSecrets(tx, service.spec?.task) !== service.spec?.task;
   const tasks = [...tx.all("service")].filter(mayLag).flatMap(({ id }) => tx.tasksOfService(id));
-  const has = (task: Task, id: string): boolean =>
-    isLive(task) && (task.spec?.container?.secrets.some((secret) => secret.id === id) ?? false);
+  const has = (task: Task, id: string): boolean => {
+    const { secrets = [], configs = [] } = task.spec?.container ?? {};
+    return isLive(task) && [...secrets, ...configs].some((file) => file.id === id);
+  };
   for (const { id } of unused) if (!tasks.some((task) => has(task, id))) tx.delete("file", id);
 };
 
