@@ -175,9 +175,15 @@ verify-mutants: install ## Check that the simulators find bugs that are planted 
 verify-raft: install ## Simulate raft with 3,000 seeds
 	@$(NODEJS) test-cluster/sim/main.ts --first 1 --seeds $(call part,3000)
 
-verify-control: install ## Simulate the control plane with 1,000 seeds
+verify-control: install ## Simulate the control plane with 1,000 seeds, and its operators with 2,000
 	@seq $(CORES) | xargs -P $(CORES) -I {} \
 		$(NODEJS) test-cluster/control-sim/main.ts --first {} --step $(CORES) --seeds $(call part,1000 / $(CORES))
+	@$(MAKE) --no-print-directory simulate-operators
+
+.PHONY: simulate-operators
+simulate-operators: install
+	@seq $(CORES) | xargs -P $(CORES) -I {} \
+		$(NODEJS) test-cluster/control-sim/operators/main.ts --first {} --step $(CORES) --seeds $(call part,2000 / $(CORES))
 
 verify-properties: install ## Run the unit tests with five times as many random cases
 	@THOROUGH=1 $(TESTS) unit

@@ -36,7 +36,7 @@ describe("simulated control plane", function () {
     expect(total("acknowledged")).greaterThan(15 * SEEDS);
     expect(total("refused")).greaterThan(10 * SEEDS);
     expect(total("starts")).greaterThan(12 * SEEDS);
-    expect(total("viewsCompared")).greaterThan(200 * SEEDS);
+    expect(total("viewsCompared")).greaterThan(50 * SEEDS);
     expect(total("roleChanges")).greaterThan(SEEDS);
   });
 

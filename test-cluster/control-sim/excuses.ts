@@ -26,6 +26,7 @@ const versionOf = (spec: TaskSpec | undefined): unknown => [
   spec?.container?.secrets,
   spec?.placement?.constraints,
   spec?.reservations?.nanoCpus,
+  spec?.forceUpdate,
 ];
 
 export class Excuses {

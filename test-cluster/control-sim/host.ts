@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { TswarmError } from "#base/errors.ts";
 import type { Random } from "#base/random.ts";
 import { createSupervisor } from "#base/supervisor.ts";
+import { withReports } from "#node-agent/description/reported-volumes.ts";
 import type { ResolvedImage } from "#node-agent/images/store.ts";
 import type { Networking } from "#node-agent/networking/networking.ts";
 import { startTaskRunner, type TaskRunner } from "#node-agent/reconcile/task-runner.ts";
@@ -28,6 +29,8 @@ import { between, chance, exponential, fork, pick } from "#test-cluster/sim-kit/
 import type { Actor } from "#test-cluster/sim-kit/event-heap.ts";
 
 export const IMAGE = "localhost/web:1";
+/** As in node-agent/description/description-changes.ts. */
+const CONFIRMATION_MS = 10_000;
 const DIGEST = "sha256:web";
 const image: ResolvedImage = {
   digest: DIGEST,
@@ -72,10 +75,12 @@ export type HostWatch = {
 
 /** The programs and volumes of a host. Without it, containers only end at random, and volumes are not reported. */
 export type Workload = {
-  volumes(): string[];
+  volumes(): Pick<NodeDescription, "volumes" | "volumeOwners" | "volumeUses">;
   writeFiles(task: Task, files: View["files"]): void;
-  /** Returns whether one was new. */
-  createVolumes(task: Task): boolean;
+  /** Called before a task starts and before it stops. Returns whether a volume or an owner is new. */
+  useVolumes(task: Task): boolean;
+  /** How long the agent takes to report a change of its volumes. */
+  readonly reportMs: number;
   run(task: Task, exit: (code: number) => void): void;
 };
 
@@ -209,6 +214,10 @@ export class SimHost {
     const random = fork(this.#random);
     const networking = this.#networking(actor);
     const managers = createManagerContact({ clock, session: () => instance.session, isOnlyManager: () => false });
+    const reportVolumes = async (): Promise<void> => {
+      await world.time.wait(this.workload!.reportMs, actor);
+      await Promise.race([instance.session?.describe(), world.time.wait(CONFIRMATION_MS, actor)]);
+    };
     const runner = await startTaskRunner({
       managers,
       onRemoved: () => {},
@@ -239,16 +248,20 @@ export class SimHost {
         has: () => true,
         remove: () => {},
       },
-      volumes: {
+      volumes: withReports(reportVolumes, (onChange) => ({
         check: async () => {},
         remove: async () => {},
-        prepare: async (task) => {
-          if (this.workload?.createVolumes(task)) void instance.session?.describe();
+        prepare: async (task: Task) => {
+          if (this.workload?.useVolumes(task)) onChange();
           return { mounts: task.spec!.container!.mounts, close: () => {} };
         },
-        stopping: () => {},
+        stopping: (task: Task) => {
+          if (this.workload === undefined || task.spec!.container!.mounts.length === 0) return;
+          this.workload.useVolumes(task);
+          onChange();
+        },
         release: async () => {},
-      },
+      })),
       rootfs: {
         create: () => {},
         mount: ({ dir }) => ({ merged: join(dir, "merged"), upper: join(dir, "upper") }),
@@ -290,7 +303,7 @@ export class SimHost {
       addr: this.address,
       managers: () => this.managerAddresses,
       dial: (address) => this.#net.dial(caller, address),
-      description: async () => ({ ...description, volumes: this.workload?.volumes() ?? [] }),
+      description: async () => ({ ...description, ...this.workload?.volumes() }),
       statuses: () => runner.statuses(),
       witness: world.mix.hasWitnesses ? new Witness(clock, simulatedProbes(clock, this.#pings)) : undefined,
       onAccepted: managers.accepted,

@@ -50,8 +50,8 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: "an assigned task is moved to another node",
     file: "control-plane/orchestrator/promote.ts",
-    from: 'else tx.put("task", { ...task, desiredState: TaskState.TASK_RUNNING });',
-    to: `else tx.put("task", { ...task, nodeId: [...tx.all("node")][0]!.id, desiredState: TaskState.TASK_RUNNING });`,
+    from: 'tx.put("task", { ...task, desiredState: TaskState.TASK_RUNNING });',
+    to: `tx.put("task", { ...task, nodeId: [...tx.all("node")][0]!.id, desiredState: TaskState.TASK_RUNNING });`,
   },
   {
     name: "a watcher misses a change",

@@ -20,13 +20,13 @@ export const NO_FAULTS = Object.fromEntries(
 );
 
 export class QuietCluster extends Simulation {
-  readonly #dir: string;
+  readonly dir: string;
 
-  constructor(faults: Partial<FaultMix> = {}) {
+  constructor(faults: Partial<FaultMix> = {}, seed = 1) {
     const dir = mkdtempSync(join(tmpdir(), "quiet-cluster-"));
     const quiet = { ...NO_FAULTS, managers: 3, workers: 3, heartbeatMs: 5_000, delayMs: 2, hasWitnesses: true };
-    super({ seed: 1, seconds: 0, faults: { ...quiet, ...faults } }, dir);
-    this.#dir = dir;
+    super({ seed, seconds: 0, faults: { ...quiet, ...faults } }, dir);
+    this.dir = dir;
   }
 
   get leader(): SimManager {
@@ -92,6 +92,6 @@ export class QuietCluster extends Simulation {
   }
 
   remove(): void {
-    rmSync(this.#dir, { recursive: true });
+    rmSync(this.dir, { recursive: true });
   }
 }

@@ -22,6 +22,8 @@ type Sent = {
   items: Map<ViewKey, Assignment>;
   /** The checksum of each item. */
   sums: Map<string, number>;
+  /** The state's index and the sequence at the last comparison. */
+  comparedAt?: string;
 };
 
 const textOf = (item: Assignment): string => Buffer.from(Assignment.encode(item).finish()).toString("latin1");
@@ -62,7 +64,7 @@ export class SentViews {
     const { kind, appliesTo, sequence } = message.value;
     const instance = this.#instanceOf(end);
     if (instance === undefined) return;
-    const known = this.#sent.get(end) ?? {
+    const known: Sent = this.#sent.get(end) ?? {
       instance,
       nodeId: end.caller.peer!.nodeId,
       sequence: 0,
@@ -102,7 +104,7 @@ export class SentViews {
       this.#world.violate("an agent's view equals the one it was sent", `${nodeId} at ${sequence}`);
   }
 
-  /** Compares all sessions that must be up to date. Returns their number. */
+  /** Compares all sessions that must be up to date, if they or the state have changed. Returns their number. */
   check(): number {
     const { time } = this.#world;
     let compared = 0;
@@ -116,8 +118,11 @@ export class SentViews {
       const calmFrom = pausedUntil === 0 ? 0 : pausedUntil + BUSY_MS;
       const busyUntil = Math.max(this.#appliedAt.get(instance) ?? 0, calmFrom) + SENT_AFTER_MS;
       if (busyUntil > time.now || instance.leadership?.leading() !== true) continue;
-      compared++;
       const { state } = instance.replicated;
+      const versions = `${state.index} ${sent.sequence}`;
+      if (sent.comparedAt === versions) continue;
+      sent.comparedAt = versions;
+      compared++;
       const wanted = nodeView(state, nodeId);
       const wrong: string[] = [];
       for (const [key, item] of wanted)

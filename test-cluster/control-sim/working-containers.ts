@@ -7,7 +7,7 @@ import type { Excuses } from "#test-cluster/control-sim/excuses.ts";
 import type { Container, SimHost } from "#test-cluster/control-sim/host.ts";
 import type { World } from "#test-cluster/control-sim/world.ts";
 
-const PROPERTY = "working containers keep working";
+export const KEEP_WORKING = "working containers keep working";
 
 /** A container that has started. */
 type Started = {
@@ -81,7 +81,8 @@ export class WorkingContainers {
   stopping(host: SimHost, taskId: string): void {
     const started = this.#started.get(taskId);
     if (started === undefined || !runs(started)) return;
-    if (this.#mustStay(started)) this.#world.violate(PROPERTY, `${host.name} stops ${taskId} (${started.task.name})`);
+    if (this.#mustStay(started))
+      this.#world.violate(KEEP_WORKING, `${host.name} stops ${taskId} (${started.task.name})`);
     // Two containers can't take over from each other, unless this one had to go anyway.
     if (!this.#excuses.isAsked(started.task)) for (const peer of started.peers) peer.peers.delete(started);
   }
@@ -98,7 +99,7 @@ export class WorkingContainers {
         // A view may arrive late: the task that has taken over in it may have been withdrawn since.
         const hasTakenOver = (id: string): boolean => started.overlapped.has(id);
         if (now?.keys().some(hasTakenOver)) continue;
-        this.#world.violate(PROPERTY, `${host.name} loses the backend ${taskId} on ${started.host.name}`);
+        this.#world.violate(KEEP_WORKING, `${host.name} loses the backend ${taskId} on ${started.host.name}`);
       }
     }
   }

@@ -1,67 +1,125 @@
 // What simulated operators do, and what each of their commands asks for.
 import type { Random } from "#base/random.ts";
 import { IMAGE, type SimHost } from "#test-cluster/control-sim/host.ts";
-import { releaseOf, SECRET, type Shop, stackFile } from "#test-cluster/control-sim/operators/shop.ts";
-import type { Typed } from "#test-cluster/control-sim/operators/terminal.ts";
-import { chance, pick } from "#test-cluster/sim-kit/draw.ts";
+import { ROTATED, releaseOf, SECRET, type Shop } from "#test-cluster/control-sim/operators/shop.ts";
+import type { Outcome, Typed } from "#test-cluster/control-sim/operators/terminal.ts";
+import { between, chance, pick } from "#test-cluster/sim-kit/draw.ts";
 
 export type Action = Typed & {
+  /** What the story says besides the command line. */
+  readonly remark?: string;
   /** Whether the containers are as the command has asked. */
   readonly isTrue?: () => boolean;
-  /** The host that it drains. */
   readonly drains?: SimHost;
-  /** The value that it gives the secret. */
-  readonly password?: string;
+  readonly removes?: SimHost;
   /** Migrations fail while it runs. */
   readonly breaksMigration?: boolean;
+  /** The release that it deploys. */
+  readonly deploys?: string;
+  /** What the same operator does next. */
+  readonly next?: (outcome: Outcome) => Action | undefined;
 };
 
-const WAIT = "--quiet --timeout 30s";
+export const WAIT = "--quiet --timeout 30s";
+const UPDATE = `service update ${WAIT}`;
 
-const runsRelease = (shop: Shop, service: string, release: string): boolean => {
-  const running = shop.running(service);
-  return running.length > 0 && running.every(({ task }) => releaseOf(task) === release);
+const runsRelease = (shop: Shop, service: string, release: string): boolean =>
+  shop.presumed(service).some(({ task }) => releaseOf(task) === release) &&
+  shop.wanted(service).every(({ task }) => releaseOf(task) === release);
+
+const usesPassword = (shop: Shop, password: string): boolean =>
+  shop.wanted().every((instance) => [undefined, password].includes(instance.password));
+
+const inTurn = (first: Action, ...rest: Action[]): Action => {
+  const [second, ...others] = rest;
+  return second === undefined ? first : { ...first, next: () => inTurn(second, ...others) };
 };
 
-export const deploy = (shop: Shop, release: string): Action => ({
-  line: `stack deploy ${WAIT} -c - shop`,
-  stdin: stackFile(release),
-  isTrue: () => runsRelease(shop, "shop_web", release) && runsRelease(shop, "shop_app", release),
+/** @param password the content of the secret's file, if the stack has one */
+export const deploy = (shop: Shop, release: string, password: string, flags = ""): Action => ({
+  line: `stack deploy ${WAIT} ${flags} -c - shop`,
+  stdin: shop.prepare(release, password),
+  remark: shop.layout.hasSecretFile ? `${release} with ${password}` : release,
+  deploys: release,
+  isTrue: () =>
+    ["shop_web", "shop_app"].every((service) => runsRelease(shop, service, release)) &&
+    (!shop.layout.hasSecretFile || usesPassword(shop, shop.passwordAfter(password))),
 });
 
 export const activate = ({ name }: SimHost): Action => ({ line: `node update --availability active ${name}` });
 
-const backupJob = (): string => {
+export const createSecret = (name: string, value: string): Action => ({
+  line: `secret create ${name} -`,
+  stdin: value,
+});
+
+const releaseWeb = (shop: Shop, release: string, flags = ""): Action => ({
+  line: `${UPDATE} ${flags} --env-add RELEASE=${release} shop_web`,
+  isTrue: () => runsRelease(shop, "shop_web", release),
+});
+
+const ROLLBACK: Action = { line: `service rollback ${WAIT} shop_web` };
+
+const rotate = (shop: Shop, password: string): Action => ({
+  line: `secret rotate ${WAIT} ${SECRET} -`,
+  stdin: password,
+  remark: password,
+  isTrue: () => usesPassword(shop, password),
+});
+
+const scale = (shop: Shop, service: string, replicas: number): Action => ({
+  line: `service scale ${WAIT} ${service}=${replicas}`,
+  isTrue: () => shop.wanted(service).length <= replicas && shop.presumed(service).length >= replicas,
+});
+
+const backupJob = (flags: string): Action => {
   const mounts = ["data", "uploads"].map((name) => `--mount type=volume,source=shop_${name},target=/${name},readonly`);
-  return `service create ${WAIT} --name backup --mode replicated-job ${mounts.join(" ")} ${IMAGE}`;
+  return { line: `service create ${WAIT} --name backup --mode replicated-job ${flags} ${mounts.join(" ")} ${IMAGE}` };
 };
 
-/** @param number makes the release or the password unique */
+/** `web` gets a further secret and loses it again. Then somebody removes the secret, and wants the former version back. */
+const removeSecret = (shop: Shop, name: string, release: string): Action =>
+  inTurn(
+    createSecret(name, name),
+    { line: `${UPDATE} --secret-add ${name} shop_web` },
+    releaseWeb(shop, release, `--secret-rm ${name}`),
+    { line: `secret rm ${name}` },
+    ROLLBACK,
+  );
+
+/** The operator presses Ctrl-C or the terminal dies, and the command is typed again. */
+const interrupted = (random: Random, action: Action): Action => {
+  const signal = { name: pick(random, ["SIGINT", "SIGKILL"] as const), afterMs: between(random, 0, 2_000) };
+  return inTurn({ ...action, signal }, action);
+};
+
+/** @param number makes releases and secrets unique */
 export const drawAction = (random: Random, shop: Shop, hosts: readonly SimHost[], number: number): Action => {
   const host = pick(random, hosts);
-  const release = `r${number}${chance(random, 0.25) ? "-bad" : ""}`;
-  const password = `p${number}`;
-  const update = `service update ${WAIT}`;
+  const goodRelease = `r${number}`;
+  const release = chance(random, 0.25) ? `${goodRelease}-bad` : goodRelease;
+  const inFile = pick(random, ["p0", `p${number}`]);
+  const withData = pick(random, ["shop_db", "shop_queue"]);
   return pick(random, [
-    deploy(shop, release),
-    { ...deploy(shop, `r${number}`), breaksMigration: true },
-    {
-      line: `${update} --env-add RELEASE=${release} shop_web`,
-      isTrue: () => runsRelease(shop, "shop_web", release),
-    },
-    { line: `service rollback ${WAIT} shop_web` },
-    { line: `${update} --allow-from-add nodes shop_web` },
-    {
-      line: `secret rotate ${SECRET} -`,
-      stdin: password,
-      password,
-      isTrue: () => shop.running().every((instance) => [undefined, password].includes(instance.password)),
-    },
-    { line: `${update} --constraint-add node.hostname==${host.name} shop_db` },
+    deploy(shop, release, inFile, pick(random, ["", "", "--rollback-on-failure"])),
+    { ...deploy(shop, goodRelease, inFile), breaksMigration: true },
+    interrupted(random, deploy(shop, goodRelease, inFile)),
+    releaseWeb(shop, release),
+    releaseWeb(shop, release, `--update-order ${pick(random, ["start-first", "stop-first"])}`),
+    releaseWeb(shop, release, "--update-deadline 5s --update-order start-first --reserve-cpu 7"),
+    ROLLBACK,
+    inTurn({ line: `${UPDATE} --allow-from-add nodes shop_web` }, pick(random, [ROLLBACK, releaseWeb(shop, release)])),
+    rotate(shop, `${ROTATED}${number}`),
+    inTurn(rotate(shop, `${ROTATED}${number}`), ROLLBACK),
+    removeSecret(shop, `token${number}`, release),
+    scale(shop, pick(random, ["shop_web", "shop_queue"]), 1 + random.int(4)),
+    { line: `${UPDATE} --constraint-add node.hostname==${host.name} ${withData}` },
+    { line: `${UPDATE} --force ${withData}` },
+    inTurn({ line: `service rm ${withData}` }, deploy(shop, goodRelease, inFile)),
     { line: `node update --availability drain --wait --timeout 30s ${host.name}`, drains: host },
     activate(host),
-    { line: backupJob() },
+    backupJob(pick(random, ["", "--schedule '* * * * *'"])),
     { line: `service create ${WAIT} --name large --reserve-cpu 7 ${IMAGE}` },
-    { line: `${update} --reserve-cpu 2 shop_monitor` },
+    { line: `${UPDATE} --reserve-cpu 2 ${pick(random, ["shop_monitor", "shop_web", withData])}` },
   ] satisfies Action[]);
 };

@@ -1,10 +1,9 @@
 import { expect } from "chai";
+import { MUTANTS } from "#test-cluster/control-sim/operators/mutants.ts";
 import { type Operated, operate } from "#test-cluster/control-sim/operators/operate.ts";
-import { OperatorRules, RULES } from "#test-cluster/control-sim/operators/rules.ts";
+import { staleEdits } from "#test-cluster/sim-kit/mutation.ts";
 
 const SEEDS = 12;
-/** The product breaks these rules. A repair removes its rule from this list. */
-const BROKEN = ["replaced", "data", "released", "rotated", "drained", "secret", "open"];
 
 describe("simulated operators", function () {
   this.timeout(600_000);
@@ -13,24 +12,24 @@ describe("simulated operators", function () {
     for (let seed = 1; seed <= SEEDS; seed++) runs.push(await operate(seed));
   });
 
-  for (const [rule, text] of Object.entries(RULES))
-    it(`${BROKEN.includes(rule) ? "find a violation" : "find no violation"} of ${text}`, () => {
-      const seeds = runs.flatMap(({ violations }, i) => (violations.has(rule) ? i + 1 : []));
-      expect(seeds.length > 0, `violated by the seeds [${seeds}]`).to.equal(BROKEN.includes(rule));
-    });
+  it(`find no violation of a guarantee in ${SEEDS} seeds`, () => {
+    for (const [i, { violations, story }] of runs.entries())
+      expect([...violations], `seed ${i + 1}:\n${story.join("\n")}\n`).to.deep.equal([]);
+  });
+
+  it("meet faults and failing commands, and follow remedies", () => {
+    const stories = runs.flatMap(({ story }) => story).join("\n");
+    for (const text of ["FAULT", "exit code 1 of stack deploy", "the remedy for"]) expect(stories).to.contain(text);
+  });
 
   it("do the same for the same seed, and something else for another one", async () => {
     expect((await operate(1)).story).to.deep.equal(runs[0].story);
     expect(new Set(runs.map(({ story }) => story.join())).size).to.equal(SEEDS);
   });
 
-  it("notice a waiting service of which status says nothing", () => {
-    const state = { all: () => [{ spec: { annotations: { name: "app" } }, waitsFor: "db to run" }] };
-    const found: string[] = [];
-    const rules = new OperatorRules(undefined, state, undefined, (rule) => found.push(rule));
-    rules.checkFindings({ out: "app waits for db to run" });
-    expect(found).to.deep.equal([]);
-    rules.checkFindings({ out: "Nothing is wrong" });
-    expect(found).to.deep.equal(["silent"]);
+  it("have a mutant for each guarantee, which fits the code", () => {
+    expect(staleEdits(MUTANTS)).to.deep.equal([]);
+    const guarantees = new Set(MUTANTS.map(({ name }) => name.split(":")[0]));
+    expect([...guarantees]).to.deep.equal(["G1", "G2", "G3", "G4", "G5", "G6", "G7"]);
   });
 });

@@ -1,108 +1,244 @@
-// One run in which two operators look after an application with tsctl. In the end they undo what keeps it from running, and
-// deploy it again. The run goes on after a violation, so that one broken guarantee does not hide the others.
-import { seededRandom } from "#base/random.ts";
-import { type Action, activate, deploy, drawAction } from "#test-cluster/control-sim/operators/actions.ts";
+// One run in which two operators look after an application with tsctl, while faults come and go. In the end they follow the
+// remedies of `status`, undo what keeps the application from running, and deploy it again. The run goes on after a violation
+// of the operators' rules, so that one broken guarantee does not hide the others.
+import { type Random, seededRandom } from "#base/random.ts";
+import {
+  type Action,
+  activate,
+  createSecret,
+  deploy,
+  drawAction,
+} from "#test-cluster/control-sim/operators/actions.ts";
+import { describeChange } from "#test-cluster/control-sim/operators/describe-change.ts";
+import { Disk } from "#test-cluster/control-sim/operators/disk.ts";
+import { drawFault, type Fault } from "#test-cluster/control-sim/operators/faults.ts";
+import { FOLLOW_REMEDY, remedyIn, STATUS } from "#test-cluster/control-sim/operators/remedies.ts";
 import { OperatorRules, type Rule } from "#test-cluster/control-sim/operators/rules.ts";
-import { SECRET, Shop } from "#test-cluster/control-sim/operators/shop.ts";
+import { drawLayout, SECRET, Shop } from "#test-cluster/control-sim/operators/shop.ts";
 import { type Outcome, typeCommand } from "#test-cluster/control-sim/operators/terminal.ts";
 import { QuietCluster } from "#test-cluster/control-sim/quiet-cluster.ts";
-import { between, pick } from "#test-cluster/sim-kit/draw.ts";
+import { KEEP_WORKING } from "#test-cluster/control-sim/working-containers.ts";
+import { between, chance, fork, pick } from "#test-cluster/sim-kit/draw.ts";
 
-const ACTIONS = 10;
+const STEPS = 10;
 const OPERATORS = 2;
 const LOOK_MS = 50;
-const COMMAND_MS = 120_000;
+/** The longest that operators may be busy with one step. */
+const BUSY_MS = 300_000;
 const START_MS = 3_000;
 const SETTLE_MS = 60_000;
 
 export type Operated = {
   /** The first violation of each rule. */
   readonly violations: ReadonlyMap<Rule, string>;
-  /** The commands with their exit codes, and the violations between them. */
+  /** The commands with their exit codes, and the faults and violations between them. */
   readonly story: readonly string[];
 };
 
-/** Rejects if a rule of the simulator itself is violated. `skipped`: the numbers of the actions that are left out. */
-export const operate = async (seed: number, skipped: ReadonlySet<number> = new Set()): Promise<Operated> => {
-  const cluster = new QuietCluster({ managers: 1, workers: 2 });
-  const { world, net, hosts, time } = cluster;
-  const violations = new Map<Rule, string>();
-  const story: string[] = [];
-  const tell = (text: string): void => void story.push(`${(time.now / 1_000).toFixed(1).padStart(6)} ${text}`);
-  const violate = (rule: Rule, detail: string): void => {
-    if (violations.has(rule)) return;
-    violations.set(rule, detail);
-    tell(`VIOLATED ${rule}: ${detail}`);
-  };
-  const rules = new OperatorRules(world, cluster.reference.state, () => shop, violate);
-  const shop: Shop = new Shop(world, rules);
-  for (const host of hosts) host.workload = shop.workloadOn(host);
-  cluster.reference.state.watch(({ events }) => rules.committed(events));
-  const look = (): void => {
-    rules.look();
-    time.after(LOOK_MS, time.world, look);
-  };
-  look();
-
-  let busy = 0;
-  const begin = (action: Action, onEnd?: (outcome: Outcome) => void): void => {
-    const running = rules.begin(action);
-    busy++;
-    shop.isMigrationBroken ||= action.breaksMigration ?? false;
-    tell(`tsctl ${action.line}${action.breaksMigration ? " (migrations fail meanwhile)" : ""}`);
-    typeCommand(world, net, cluster.leader.host, action, (outcome) => {
-      busy--;
-      if (action.breaksMigration) shop.isMigrationBroken = false;
-      tell(`exit code ${outcome.code} of ${action.line.split(" ", 2).join(" ")} ${outcome.err.split("\n", 1)[0]}`);
-      rules.end(running, outcome);
-      onEnd?.(outcome);
-    });
-  };
-  const untilFewerThan = async (commands: number): Promise<void> => {
-    for (const deadline = time.now + COMMAND_MS; busy >= commands; await cluster.pass(100))
-      if (time.now > deadline) throw new Error(`a command does not end:\n${story.join("\n")}`);
-  };
-  const complete = async (action: Action): Promise<Outcome> => {
-    const { promise, resolve } = Promise.withResolvers<Outcome>();
-    begin(action, resolve);
-    await untilFewerThan(1);
-    return promise;
-  };
-
-  try {
-    await cluster.pass(START_MS);
-    let last = deploy(shop, "r0");
-    for (const action of [{ line: `secret create ${SECRET} -`, stdin: "p0" }, last]) {
-      const { code, err } = await complete(action);
-      if (code !== 0) throw new Error(`${action.line}: ${err}`);
-    }
-    const random = seededRandom(seed);
-    for (let number = 1; number <= ACTIONS; number++) {
-      const action = drawAction(random, shop, hosts, number);
-      const pauseMs = pick(random, [0, 1, 1]) * between(random, 0, 8_000) + 100;
-      if (skipped.has(number)) continue;
-      await untilFewerThan(OPERATORS);
-      begin(action);
-      if (action.breaksMigration) last = { ...action, breaksMigration: false };
-      await cluster.pass(pauseMs);
-    }
-    await untilFewerThan(1);
-    await cluster.pass(SETTLE_MS);
-    rules.checkFindings(await complete({ line: "status" }));
-    for (const action of [...hosts.map(activate), { line: "service rm large" }]) await complete(action);
-    await complete(last);
-    const { code, err } = await complete(last);
-    if (code !== 0) violate("repeated", err.trim().split("\n").at(-1)!);
-    return { violations, story };
-  } finally {
-    cluster.remove();
-  }
+export type OperateOptions = {
+  /** The numbers of the steps that are left out. */
+  readonly skipped?: ReadonlySet<number>;
+  /** The story also has all output, and the changes of tasks and nodes. */
+  readonly isVerbose?: boolean;
 };
 
-/** Leaves out each action without which the seed still violates the rule. */
-export const shrink = async (seed: number, rule: Rule): Promise<Operated> => {
+class Operation implements Operated {
+  readonly violations = new Map<Rule, string>();
+  readonly story: string[] = [];
+  readonly #options: OperateOptions;
+  readonly #random: Random;
+  readonly #cluster: QuietCluster;
+  readonly #shop: Shop;
+  readonly #rules: OperatorRules;
+  #lastDeployment: Action;
+  #commands = 0;
+  #faults = 0;
+
+  constructor(seed: number, options: OperateOptions) {
+    const random = seededRandom(seed);
+    const managers = pick(random, [1, 1, 3]);
+    const reportMs = pick(random, [0, 0, 6_000]);
+    const layout = drawLayout(random);
+    const cluster = new QuietCluster({ managers, workers: managers === 1 ? 2 : 1 }, seed);
+    const { world, hosts, reference } = cluster;
+    const shop = new Shop(world, reference.state, cluster.dir, layout);
+    const rules = new OperatorRules(world, reference.state, shop, (rule, detail) => this.#violate(rule, detail));
+    shop.onStart = (instance) => rules.started(instance);
+    for (const host of hosts) host.workload = shop.workloadOn(host, new Disk(world, reportMs));
+    reference.state.watch(({ events }) => {
+      rules.committed(events);
+      if (options.isVerbose) for (const line of events.flatMap(describeChange)) this.#tell(`    ${line}`);
+    });
+    this.#options = options;
+    this.#random = random;
+    this.#cluster = cluster;
+    this.#shop = shop;
+    this.#rules = rules;
+    this.#lastDeployment = deploy(shop, "r0", "p0");
+    this.#tell(JSON.stringify({ managers, reportMs, ...layout }));
+    this.#look();
+  }
+
+  async run(): Promise<void> {
+    const cluster = this.#cluster;
+    const unhandled = (error: unknown): void => cluster.violate("no unhandled errors", String((error as Error).stack));
+    process.on("unhandledRejection", unhandled);
+    try {
+      await this.#install();
+      await this.#work();
+      await this.#followRemedy();
+      await this.#deployAgain();
+    } catch (error) {
+      if (cluster.violation === null) throw error;
+      const { property, detail } = cluster.violation;
+      if (property === KEEP_WORKING) this.#violate("working", detail);
+      else this.#violate("simulator", `${property}: ${detail}`);
+    } finally {
+      process.off("unhandledRejection", unhandled);
+      cluster.remove();
+    }
+  }
+
+  async #install(): Promise<void> {
+    await this.#cluster.pass(START_MS);
+    const external = this.#shop.layout.hasSecretFile ? [] : [createSecret(SECRET, "p0")];
+    for (const action of [...external, this.#lastDeployment]) {
+      const { code, err } = await this.#complete(action);
+      if (code !== 0) this.#cluster.violate("the application starts", err);
+    }
+  }
+
+  /** Each step has its own random numbers, so that it stays the same when others are left out. */
+  async #work(): Promise<void> {
+    const cluster = this.#cluster;
+    const faultRate = pick(this.#random, [0, 0.2, 0.4]);
+    for (let number = 1; number <= STEPS; number++) {
+      const random = fork(this.#random);
+      if (this.#options.skipped?.has(number)) continue;
+      if (chance(random, faultRate)) this.#inject(drawFault(random, cluster));
+      else {
+        await this.#until(() => this.#commands < OPERATORS);
+        this.#begin(chance(random, 0.1) ? FOLLOW_REMEDY : drawAction(random, this.#shop, cluster.hosts, number));
+      }
+      await cluster.pass(100 + between(random, 0, pick(random, [0, 1_000, 8_000, 8_000])));
+    }
+    await this.#until(() => this.#commands + this.#faults === 0);
+  }
+
+  async #followRemedy(): Promise<void> {
+    await this.#cluster.pass(SETTLE_MS);
+    const status = await this.#complete(STATUS);
+    this.#rules.checkFindings(status);
+    const remedy = remedyIn(status);
+    if (remedy === undefined) return;
+    let refusal = await this.#refusalOf(remedy);
+    const missing = /tsctl secret create (\w+)/.exec(refusal ?? "")?.[1];
+    if (missing !== undefined) {
+      await this.#complete(createSecret(missing, `new ${missing}`));
+      refusal = await this.#refusalOf(remedy);
+    }
+    if (refusal !== undefined) this.#violate("remedy", `${remedy.line}: ${refusal}`);
+  }
+
+  /** Runs a command, and returns its error if it has failed without a change. */
+  async #refusalOf(action: Action): Promise<string | undefined> {
+    const { state } = this.#cluster.reference;
+    const before = state.index;
+    const { code, err } = await this.#complete(action);
+    return code !== 0 && state.index === before ? err.trim() : undefined;
+  }
+
+  async #deployAgain(): Promise<void> {
+    const repairs = [...this.#cluster.hosts.map(activate), { line: "service rm large" }];
+    for (const action of repairs) await this.#complete(action);
+    // Later commands mostly replace a failed migration, so some runs end with one.
+    if (chance(this.#random, 0.25))
+      await this.#complete({ ...deploy(this.#shop, "last", "p0"), breaksMigration: true });
+    const { line, stdin, remark, isTrue } = this.#lastDeployment;
+    const { code, err } = await this.#complete({ line, stdin, remark, isTrue } as Action);
+    if (code !== 0) this.#violate("repeated", err.trim().split("\n").at(-1)!);
+  }
+
+  #inject({ text, ms, begin, reaction }: Fault): void {
+    const { time } = this.#cluster;
+    this.#faults++;
+    this.#tell(`FAULT for ${(ms / 1_000).toFixed(1)} s: ${text}`);
+    const repair = begin();
+    const end = (): void => {
+      repair();
+      this.#faults--;
+    };
+    const react = (action: Action): void =>
+      this.#begin(action, ({ code }) => {
+        const isMember = this.#cluster.reference.state.get("node", action.removes!.nodeId) !== undefined;
+        if (code !== 0 && isMember) time.after(5_000, time.world, () => react(action));
+        else end();
+      });
+    time.after(ms, time.world, () => (reaction?.removes?.poweredOff ? react(reaction) : end()));
+  }
+
+  #begin(action: Action, onEnd?: (outcome: Outcome) => void): void {
+    const { world, net } = this.#cluster;
+    const { line, remark, signal, breaksMigration } = action;
+    const running = this.#rules.begin(action);
+    this.#commands++;
+    if (breaksMigration) this.#shop.isMigrationBroken = true;
+    if (action.deploys?.endsWith("-bad") === false) this.#lastDeployment = action;
+    const remarks = [remark, signal?.name, breaksMigration && "migrations fail meanwhile"].filter(Boolean);
+    this.#tell(`tsctl ${line.replace(/ +/g, " ")}${remarks.length > 0 ? `  # ${remarks.join(", ")}` : ""}`);
+    typeCommand(world, net, "m1", action, (outcome) => {
+      const { code, out, err } = outcome;
+      this.#commands--;
+      if (breaksMigration) this.#shop.isMigrationBroken = false;
+      const output = this.#options.isVerbose ? `\n${out}${err}`.trimEnd() : err.trim().split("\n").at(-1);
+      this.#tell(`exit code ${code} of ${line.split(" ", 2).join(" ")} ${output}`);
+      this.#rules.end(running, outcome);
+      onEnd?.(outcome);
+      const next = action.next?.(outcome);
+      if (next !== undefined) this.#begin(next);
+    });
+  }
+
+  async #complete(action: Action): Promise<Outcome> {
+    const { promise, resolve } = Promise.withResolvers<Outcome>();
+    this.#begin(action, resolve);
+    await this.#until(() => this.#commands === 0);
+    return promise;
+  }
+
+  async #until(isReached: () => boolean): Promise<void> {
+    const cluster = this.#cluster;
+    for (const deadline = cluster.time.now + BUSY_MS; !isReached(); await cluster.pass(100))
+      if (cluster.time.now > deadline) cluster.violate("commands end", `${this.#commands} still run`);
+  }
+
+  #look(): void {
+    const { time } = this.#cluster;
+    this.#rules.look();
+    time.after(LOOK_MS, time.world, () => this.#look());
+  }
+
+  #tell(text: string): void {
+    this.story.push(`${(this.#cluster.time.now / 1_000).toFixed(1).padStart(6)} ${text}`);
+  }
+
+  #violate(rule: Rule, detail: string): void {
+    if (this.violations.has(rule)) return;
+    this.violations.set(rule, detail);
+    this.#tell(`VIOLATED ${rule}: ${detail}`);
+  }
+}
+
+export const operate = async (seed: number, options: OperateOptions = {}): Promise<Operated> => {
+  const operation = new Operation(seed, options);
+  await operation.run();
+  return { violations: operation.violations, story: operation.story };
+};
+
+/** Returns the steps without which the seed still violates the rule. */
+export const shrink = async (seed: number, rule: Rule): Promise<Set<number>> => {
   const skipped = new Set<number>();
-  for (let number = ACTIONS; number > 0; number--)
-    if ((await operate(seed, new Set([...skipped, number]))).violations.has(rule)) skipped.add(number);
-  return operate(seed, skipped);
+  for (let number = STEPS; number > 0; number--)
+    if ((await operate(seed, { skipped: new Set([...skipped, number]) })).violations.has(rule)) skipped.add(number);
+  return skipped;
 };

@@ -1,24 +1,29 @@
 // One rule for each guarantee that operators depend on. They judge by the simulated containers and disks, by what commands
 // print, and by plain fields of the state. They call no code of the control plane.
 import type { State, StateEvent } from "#control-plane/state/types.ts";
-import { NodeAvailability, type Service, type Task, TaskState } from "#proto/gen/types.ts";
+import { NodeAvailability, NodeState, type Service, type Task, TaskState, UpdateState } from "#proto/gen/types.ts";
 import type { SimHost } from "#test-cluster/control-sim/host.ts";
 import type { Action } from "#test-cluster/control-sim/operators/actions.ts";
-import { type Instance, type Shop, volumesOf } from "#test-cluster/control-sim/operators/shop.ts";
+import { mountsOf } from "#test-cluster/control-sim/operators/disk.ts";
+import { type Instance, releaseOf, type Shop } from "#test-cluster/control-sim/operators/shop.ts";
 import type { Outcome } from "#test-cluster/control-sim/operators/terminal.ts";
 import type { World } from "#test-cluster/control-sim/world.ts";
 
 export const RULES = {
+  working: "G1: working containers keep working",
   replaced: "G1: an update stops no task whose replacement can't run",
-  data: "G2: no task gets a new volume while another node has its data",
-  released: "G3: exit code 0 means that the release runs",
-  rotated: "G3: exit code 0 means that the secret is in use",
+  data: "G2: no task starts without its data while a node has that",
+  named: "G2: the removal of a node names the volumes that it gives up",
+  done: "G3: exit code 0 means that the containers are as the command has asked",
   drained: "G3: a drain empties the node, and names what stays down",
-  secret: "G4: a replaced secret reaches no new container",
+  secret: "G4: a replaced or removed secret reaches no new container",
   open: "G5: a policy is not lifted without a warning",
   migration: "G6: a migration starts when its database runs",
   repeated: "G6: repeating a deployment repairs",
   silent: "G7: what has waited for a minute has a finding",
+  deadline: "G7: an update ends at its deadline",
+  remedy: "G7: the remedy of a finding is not refused",
+  simulator: "the other rules of the simulator",
 } as const;
 
 export type Rule = keyof typeof RULES;
@@ -28,30 +33,44 @@ const PLACEMENT_MS = 15_000;
 /** A task that is created so soon after a rotation may have been planned before it. */
 const IN_FLIGHT_MS = 1_000;
 
+const WARNING = /allow[-_]from/;
+
 /** A command that has not ended. */
 export type Running = {
   readonly action: Action;
   /** The containers on the host that it drains. */
   readonly leaving: readonly Instance[];
+  /** The data on the node that it removes. */
+  readonly lost: readonly Home[];
   wasTrue: boolean;
 };
 
 /** A policy was lifted while these commands ran, and none of them has warned of it. */
-type Opening = { readonly service: string; readonly suspects: Set<Running> };
+type Opening = { readonly service: string; readonly release: string; readonly suspects: Set<Running> };
+
+type Home = { readonly volume: string; readonly task: Task; readonly host: SimHost };
+
+const isServing = ({ desiredState, status }: Task): boolean =>
+  desiredState === TaskState.TASK_RUNNING && status?.state === TaskState.TASK_RUNNING;
 
 export class OperatorRules {
   readonly #world: World;
   readonly #state: State;
-  readonly #shop: () => Shop;
+  readonly #shop: Shop;
   readonly #violate: (rule: Rule, detail: string) => void;
   readonly #commands = new Set<Running>();
   readonly #openings = new Set<Opening>();
-  /** When each former value of the secret was replaced, and when each task was created. */
+  /** The releases whose deployment has ended without an answer. It may take effect, and can't show a warning. */
+  readonly #unanswered = new Set<string>();
+  /** When each former value of a secret was replaced or removed, and when each task was created. */
   readonly #replacedAt = new Map<string, number>();
   readonly #createdAt = new Map<string, number>();
-  #lastDrainAt = Number.NEGATIVE_INFINITY;
+  /** Where the data of each volume is. Replicas of `queue` each have their own, also under one name. */
+  readonly #homes = new Map<string, Home>();
+  /** When a node last stopped taking tasks. */
+  #nodeLeftAt = Number.NEGATIVE_INFINITY;
 
-  constructor(world: World, state: State, shop: () => Shop, violate: (rule: Rule, detail: string) => void) {
+  constructor(world: World, state: State, shop: Shop, violate: (rule: Rule, detail: string) => void) {
     this.#world = world;
     this.#state = state;
     this.#shop = shop;
@@ -61,36 +80,31 @@ export class OperatorRules {
   committed(events: readonly StateEvent[]): void {
     const { now } = this.#world.time;
     for (const { table, action, object, previous } of events) {
+      if (table === "node" && (action === "remove" || !this.#takesTasks(object.id))) this.#nodeLeftAt = now;
+      if (table === "file") this.#secretChanged(object.spec!.data.toString());
       if (action === "remove") continue;
-      if (table === "file" && object.retired && !previous?.retired)
-        this.#replacedAt.set(object.spec!.data.toString(), now);
-      if (table === "node" && object.spec?.availability === NodeAvailability.DRAIN) this.#lastDrainAt = now;
       if (table === "service" && previous !== undefined) this.#serviceChanged(object, previous);
-      if (table === "task" && previous === undefined) this.#createdAt.set(object.id, now);
+      if (table === "task" && previous === undefined) this.#taskCreated(object);
       if (table === "task" && previous !== undefined) this.#taskChanged(object, previous);
     }
   }
 
-  volumeCreated(host: SimHost, name: string, task: Task): void {
-    for (const [other, disk] of this.#shop().disks)
-      if (disk.get(name))
-        this.#violate("data", `${task.name} gets ${name} on ${host.name}, but it is on ${other.name}`);
-  }
-
-  started({ task, password }: Instance): void {
-    const replacedAt = this.#replacedAt.get(password ?? "") ?? Number.POSITIVE_INFINITY;
-    if (this.#createdAt.get(task.id)! > replacedAt + IN_FLIGHT_MS)
-      this.#violate("secret", `${task.name} starts with ${password}`);
-    const databases = this.#shop().running("shop_db");
-    if (task.serviceName === "shop_migrate" && !databases.some((db) => db.password === password))
-      this.#violate("migration", `${task.name} starts, but no database has its password`);
+  started(instance: Instance): void {
+    const { task, secrets } = instance;
+    // A removed host that has not learned of that restarts its tasks after a loss of power. It is no part of the cluster.
+    if (this.#state.get("node", task.nodeId) === undefined) return;
+    this.#checkData(instance);
+    for (const value of secrets) {
+      const replacedAt = this.#replacedAt.get(value) ?? Number.POSITIVE_INFINITY;
+      if (this.#createdAt.get(task.id)! > replacedAt + IN_FLIGHT_MS)
+        this.#violate("secret", `${task.name} starts with ${value}`);
+    }
   }
 
   begin(action: Action): Running {
-    const leaving = this.#shop()
-      .running()
-      .filter(({ host }) => host === action.drains);
-    const running = { action, leaving, wasTrue: false };
+    const leaving = this.#shop.running().filter(({ host }) => host === action.drains);
+    const lost = [...this.#homes.values()].filter((home) => home.host === action.removes && this.#exists(home));
+    const running = { action, leaving, lost, wasTrue: false };
     this.#commands.add(running);
     return running;
   }
@@ -103,23 +117,68 @@ export class OperatorRules {
   end(running: Running, { code, out, err }: Outcome): void {
     this.look();
     this.#commands.delete(running);
-    const { line, drains, password } = running.action;
-    if (code === 0 && !running.wasTrue) this.#violate(password === undefined ? "released" : "rotated", line);
+    const { line, drains, deploys } = running.action;
+    if (deploys !== undefined && code !== 0 && out === "") this.#unanswered.add(deploys);
+    if (code === 0 && !running.wasTrue) this.#violate("done", line);
+    for (const { volume } of code === 0 ? running.lost : [])
+      if (!(out + err).includes(volume)) this.#violate("named", `${line} does not name ${volume}`);
     if (code === 0 && drains !== undefined) this.#checkDrain(running, out + err);
     for (const opening of this.#openings) {
       if (!opening.suspects.delete(running)) continue;
-      if (/allow[-_]from/.test(err)) this.#openings.delete(opening);
+      if (WARNING.test(err)) this.#openings.delete(opening);
       else this.#judge(opening);
     }
   }
 
   /** Call this with the output of `tsctl status` after a minute without commands. */
   checkFindings({ out }: Outcome): void {
-    for (const { id, spec, waitsFor } of this.#state.all("service")) {
-      const { name } = spec!.annotations!;
-      const waits = waitsFor !== "" || this.#state.tasksOfService(id).some(({ nodeId }) => nodeId === "");
-      if (waits && !out.includes(name)) this.#violate("silent", `status says nothing of ${name}`);
+    for (const service of this.#state.all("service")) {
+      const { name } = service.spec!.annotations!;
+      const isMentioned = out.includes(name) || out.includes(service.id);
+      if (this.#isStuck(service) && !isMentioned) this.#violate("silent", `status says nothing of ${name}`);
+      if (service.spec!.update?.deadlineMs && service.updateStatus?.state === UpdateState.UPDATE_UPDATING)
+        this.#violate("deadline", `${name} is still being updated`);
     }
+  }
+
+  #isStuck({ id, spec, waitsFor }: Service): boolean {
+    const isPending = ({ nodeId, desiredState }: Task): boolean =>
+      nodeId === "" && desiredState <= TaskState.TASK_RUNNING;
+    if (waitsFor !== "" || this.#state.tasksOfService(id).some(isPending)) return true;
+    const { name } = spec!.annotations!;
+    if (["backup", "shop_migrate"].includes(name)) return false;
+    const running = this.#shop.running(name);
+    const isOutdated = ({ task }: Instance): boolean => releaseOf(task) !== spec!.task!.container!.env.RELEASE;
+    return running.length < spec!.replicas || running.some(isOutdated);
+  }
+
+  #takesTasks(nodeId: string): boolean {
+    const node = this.#state.get("node", nodeId);
+    return node?.status?.state === NodeState.NODE_READY && node.spec?.availability !== NodeAvailability.DRAIN;
+  }
+
+  /** The removal of a node gives its data up. */
+  #exists({ task }: Home): boolean {
+    return this.#state.get("node", task.nodeId) !== undefined;
+  }
+
+  #checkData({ host, task }: Instance): void {
+    for (const { source: volume, readOnly } of mountsOf(task)) {
+      const key = task.serviceName === "shop_queue" ? `${volume} of slot ${task.slot}` : volume;
+      const home = this.#homes.get(key);
+      if (home !== undefined && home.host !== host && this.#exists(home))
+        this.#violate("data", `${task.name} starts on ${host.name}, but ${key} is on ${home.host.name}`);
+      if (!readOnly) this.#homes.set(key, { volume, task, host });
+    }
+  }
+
+  /** A user who gives a secret a former value again names that version, unless it is only left over in a file after a rotation. */
+  #secretChanged(value: string): void {
+    const isCurrent = [...this.#state.all("file")].some(
+      ({ retired, spec }) => !retired && String(spec!.data) === value,
+    );
+    if (isCurrent && !this.#shop.leaked.has(value)) this.#replacedAt.delete(value);
+    else if (!this.#replacedAt.has(value)) this.#replacedAt.set(value, this.#world.time.now);
   }
 
   #checkDrain({ action, leaving }: Running, output: string): void {
@@ -127,14 +186,18 @@ export class OperatorRules {
     if (this.#state.get("node", nodeId)?.spec?.availability !== NodeAvailability.DRAIN) return;
     for (const { host, task } of leaving) {
       if (host.runs(task.id)) this.#violate("drained", `${task.name} still runs on ${name}`);
-      const staysDown = volumesOf(task).length > 0 && !task.serviceTraits?.isJob;
+      const staysDown = mountsOf(task).length > 0 && !task.serviceTraits?.isJob;
       if (staysDown && !output.includes(task.name)) this.#violate("drained", `${task.name} can't leave ${name}`);
     }
   }
 
-  #serviceChanged({ spec }: Service, previous: Service): void {
+  #serviceChanged({ spec, updateStatus }: Service, previous: Service): void {
     if (!previous.spec?.task?.policy?.allowFrom || spec?.task?.policy?.allowFrom) return;
-    const opening = { service: spec!.annotations!.name, suspects: new Set(this.#commands) };
+    // An automatic rollback has no command that could warn.
+    const isAutomatic = updateStatus?.state === UpdateState.UPDATE_ROLLBACK_STARTED;
+    if (isAutomatic && WARNING.test(updateStatus.message)) return;
+    const release = spec!.task!.container!.env.RELEASE!;
+    const opening = { service: spec!.annotations!.name, release, suspects: new Set(this.#commands) };
     this.#openings.add(opening);
     this.#judge(opening);
   }
@@ -142,19 +205,31 @@ export class OperatorRules {
   #judge(opening: Opening): void {
     if (opening.suspects.size > 0) return;
     this.#openings.delete(opening);
-    this.#violate("open", `${opening.service} has lost allow_from`);
+    if (!this.#unanswered.has(opening.release)) this.#violate("open", `${opening.service} has lost allow_from`);
+  }
+
+  /** The managers can only know what nodes have reported, so this rule judges by the state. */
+  #taskCreated(task: Task): void {
+    this.#createdAt.set(task.id, this.#world.time.now);
+    if (task.serviceName !== "shop_migrate") return;
+    const passwordOf = ({ spec }: Task): string => spec!.container!.secrets[0]!.id;
+    const serves = (db: Task): boolean => isServing(db) && passwordOf(db) === passwordOf(task);
+    // The leader may have planned the task before it learned that the database's node is gone.
+    if (this.#world.time.now <= this.#nodeLeftAt + IN_FLIGHT_MS) return;
+    const database = this.#state.serviceByName("shop_db");
+    if (database !== undefined && !database.pendingDelete && !this.#state.tasksOfService(database.id).some(serves))
+      this.#violate("migration", `${task.name} starts, but no database has its password`);
   }
 
   #taskChanged(task: Task, previous: Task): void {
-    const wasServing =
-      previous.desiredState === TaskState.TASK_RUNNING && task.status?.state === TaskState.TASK_RUNNING;
+    const wasServing = isServing({ ...task, desiredState: previous.desiredState });
     if (!wasServing || task.desiredState !== TaskState.TASK_SHUTDOWN) return;
-    if (this.#state.get("node", task.nodeId)?.spec?.availability === NodeAvailability.DRAIN) return;
+    if (!this.#takesTasks(task.nodeId)) return;
     const { time } = this.#world;
     const stoppedAt = time.now;
     time.after(PLACEMENT_MS, time.world, () => {
-      // An operator who drains a node may take the room of the replacement away.
-      if (this.#lastDrainAt >= stoppedAt) return;
+      // A node that is drained or lost may take the room of the replacement away.
+      if (this.#nodeLeftAt >= stoppedAt) return;
       const waiting = this.#state
         .tasksOfService(task.serviceId)
         .find(({ id, slot, nodeId }) => slot === task.slot && nodeId === "" && this.#createdAt.get(id) === stoppedAt);

@@ -1,26 +1,50 @@
-// The application that simulated operators run: its stack file, what its programs do, and its data on the hosts.
-import type { Task } from "#proto/gen/types.ts";
+// The application that simulated operators run: its stack file, and what its programs do.
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import type { Random } from "#base/random.ts";
+import type { State } from "#control-plane/state/types.ts";
+import { type Task, TaskState } from "#proto/gen/types.ts";
 import { IMAGE, type SimHost, type Workload } from "#test-cluster/control-sim/host.ts";
+import type { Disk } from "#test-cluster/control-sim/operators/disk.ts";
 import type { World } from "#test-cluster/control-sim/world.ts";
+import { chance, pick } from "#test-cluster/sim-kit/draw.ts";
 
 export const SECRET = "password";
+/** The values of rotations begin with this. */
+export const ROTATED = "rotated";
 const CRASH_MS = 300;
 const WORK_MS = 400;
 
-/** The programs of such a release crash. */
-export const isBad = (release: string | undefined): boolean => release?.endsWith("-bad") ?? false;
+/** The parts of the stack file that differ between seeds. */
+export type Layout = {
+  /** Of `web`. */
+  readonly order: "stop-first" | "start-first";
+  readonly failureAction: "rollback" | "pause";
+  /** `web` publishes a port in mode host, if its order is stop-first. Commands may change the order later. */
+  readonly hasHostPort: boolean;
+  /** The stack creates its secret from a file. Otherwise the secret is external. */
+  readonly hasSecretFile: boolean;
+  /** The volumes of `queue` have the slot in their names. Otherwise only their owners tell them apart. */
+  readonly hasSlotNames: boolean;
+};
+
+export const drawLayout = (random: Random): Layout => ({
+  order: pick(random, ["stop-first", "start-first"] as const),
+  failureAction: pick(random, ["rollback", "pause"] as const),
+  hasHostPort: chance(random, 0.6),
+  hasSecretFile: chance(random, 0.5),
+  hasSlotNames: chance(random, 0.5),
+});
 
 export const releaseOf = (task: Task): string | undefined => task.spec?.container?.env.RELEASE;
 
-export const volumesOf = (task: Task): string[] => task.spec?.container?.mounts.map(({ source }) => source) ?? [];
-
 /** JSON is YAML too. */
-export const stackFile = (release: string): string => {
-  const update_config = { monitor: "1s", failure_action: "rollback" };
-  const base = { image: IMAGE, secrets: [SECRET], stop_grace_period: "1s" };
-  const released = { ...base, environment: { RELEASE: release } };
+const stackFile = (layout: Layout, release: string, secretFile: string): string => {
+  const update_config = { monitor: "1s", failure_action: layout.failureAction };
+  const plain = { image: IMAGE, stop_grace_period: "1s" };
+  const released = { ...plain, secrets: [SECRET], environment: { RELEASE: release } };
   const services = {
-    db: { ...base, volumes: ["data:/data"], deploy: { update_config } },
+    db: { ...plain, secrets: [SECRET], volumes: ["data:/data"], deploy: { update_config } },
     migrate: { ...released, restart: "no", depends_on: { db: { condition: "service_healthy" } } },
     app: {
       ...released,
@@ -28,32 +52,64 @@ export const stackFile = (release: string): string => {
       depends_on: { migrate: { condition: "service_completed_successfully" } },
       deploy: { update_config },
     },
-    web: { ...released, deploy: { replicas: 3, update_config } },
-    monitor: { image: IMAGE, stop_grace_period: "1s", deploy: { mode: "global", update_config } },
+    web: {
+      ...released,
+      ports: layout.hasHostPort && layout.order === "stop-first" ? [{ target: 80, published: 8080, mode: "host" }] : [],
+      deploy: { replicas: 2, update_config: { ...update_config, order: layout.order } },
+    },
+    queue: { ...plain, volumes: ["queue:/queue"], deploy: { replicas: 2, update_config } },
+    monitor: { ...plain, deploy: { mode: "global", update_config } },
   };
-  return JSON.stringify({ services, volumes: { data: {}, uploads: {} }, secrets: { [SECRET]: { external: true } } });
+  const volumes = { data: {}, uploads: {}, queue: layout.hasSlotNames ? { name: "shop_queue-{{.Task.Slot}}" } : {} };
+  const secret = layout.hasSecretFile ? { name: SECRET, file: secretFile } : { external: true };
+  return JSON.stringify({ services, volumes, secrets: { [SECRET]: secret } });
 };
 
 /** A container that has started. */
-export type Instance = { readonly host: SimHost; readonly task: Task; readonly password: string | undefined };
-
-export type ShopWatch = {
-  volumeCreated(host: SimHost, name: string, task: Task): void;
-  started(instance: Instance): void;
+export type Instance = {
+  readonly host: SimHost;
+  readonly task: Task;
+  /** The contents of its secrets. */
+  readonly secrets: readonly string[];
+  /** The first of them. */
+  readonly password: string | undefined;
 };
 
 export class Shop {
+  readonly layout: Layout;
   /** A cause outside of the cluster makes migrations fail. */
   isMigrationBroken = false;
-  /** For each host, its volumes and whether a program has written to them. They survive everything. */
-  readonly disks = new Map<SimHost, Map<string, boolean>>();
+  /** The values of the secret that a rotation has replaced. */
+  readonly leaked = new Set<string>();
+  onStart: (instance: Instance) => void = () => {};
   readonly #world: World;
-  readonly #watch: ShopWatch;
+  readonly #state: State;
+  readonly #dir: string;
   readonly #instances = new Map<string, Instance>();
+  #password = "";
 
-  constructor(world: World, watch: ShopWatch) {
+  constructor(world: World, state: State, dir: string, layout: Layout) {
+    this.#dir = dir;
     this.#world = world;
-    this.#watch = watch;
+    this.#state = state;
+    this.layout = layout;
+    state.watch(() => {
+      const password = String(state.fileByName("secret", SECRET)?.spec?.data);
+      if (password !== this.#password && password.startsWith(ROTATED)) this.leaked.add(this.#password);
+      this.#password = password;
+    });
+  }
+
+  /** The password that a deployment with this value in its file asks for. It does not undo a rotation. */
+  passwordAfter(inFile: string): string {
+    return this.leaked.has(inFile) ? this.#password : inFile;
+  }
+
+  /** Writes the secret's file, which tsctl reads from the real disk, and returns the text of the stack file. */
+  prepare(release: string, password: string): string {
+    const secretFile = join(this.#dir, `${password}.txt`);
+    writeFileSync(secretFile, password);
+    return stackFile(this.layout, release, secretFile);
   }
 
   /** The containers that really run. */
@@ -63,29 +119,36 @@ export class Shop {
     );
   }
 
-  workloadOn(host: SimHost): Workload {
-    const disk = new Map<string, boolean>();
-    this.disks.set(host, disk);
-    const passwords = new Map<string, string | undefined>();
+  /** The same with those that have lost their power, if the managers have not noticed that yet. */
+  presumed(service: string): Instance[] {
+    const isUnnoticed = ({ host, task }: Instance): boolean =>
+      !host.containers.has(task.id) && this.#state.get("task", task.id)?.status?.state === TaskState.TASK_RUNNING;
+    const ofService = [...this.#instances.values()].filter(({ task }) => task.serviceName === service);
+    return [...this.running(service), ...ofService.filter(isUnnoticed)];
+  }
+
+  /** The running containers without those that the managers have told to stop. These may still drain, or be on a node that is silent. */
+  wanted(service?: string): Instance[] {
+    const isWanted = ({ task }: Instance): boolean =>
+      this.#state.get("task", task.id)?.desiredState === TaskState.TASK_RUNNING;
+    return this.running(service).filter(isWanted);
+  }
+
+  workloadOn(host: SimHost, disk: Disk): Workload {
+    const written = new Map<string, string[]>();
     return {
-      volumes: () => [...disk.keys()],
+      volumes: disk.describe,
+      useVolumes: disk.use,
+      reportMs: disk.reportMs,
       writeFiles: (task, files) => {
-        const [secret] = task.spec!.container!.secrets;
-        passwords.set(task.id, files.get(secret?.id ?? "")?.data.toString());
-      },
-      createVolumes: (task) => {
-        const missing = volumesOf(task).filter((name) => !disk.has(name));
-        for (const name of missing) {
-          this.#watch.volumeCreated(host, name, task);
-          disk.set(name, false);
-        }
-        return missing.length > 0;
+        const contents = task.spec!.container!.secrets.map(({ id }) => String(files.get(id)?.data));
+        written.set(task.id, contents);
       },
       run: (task, exit) => {
-        const instance = { host, task, password: passwords.get(task.id) };
-        for (const { source, readOnly } of task.spec!.container!.mounts) if (!readOnly) disk.set(source, true);
+        const secrets = written.get(task.id) ?? [];
+        const instance = { host, task, secrets, password: secrets[0] };
         this.#instances.set(task.id, instance);
-        this.#watch.started(instance);
+        this.onStart(instance);
         this.#runProgram(instance, exit);
       },
     };
@@ -98,6 +161,6 @@ export class Shop {
       const code = hasDatabase && !this.isMigrationBroken ? 0 : 1;
       time.after(WORK_MS, time.world, () => exit(code));
     } else if (task.serviceName === "backup") time.after(WORK_MS, time.world, () => exit(0));
-    else if (isBad(releaseOf(task))) time.after(CRASH_MS, time.world, () => exit(1));
+    else if (releaseOf(task)?.endsWith("-bad")) time.after(CRASH_MS, time.world, () => exit(1));
   }
 }

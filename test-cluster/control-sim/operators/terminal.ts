@@ -1,5 +1,6 @@
 // Runs the real code of tsctl against the simulated managers, on simulated time.
 import { sleepWith } from "#base/sleep.ts";
+import { repeatChanges } from "#client/repeat-changes.ts";
 import { ControlDefinition } from "#proto/gen/control.ts";
 import { QuorumDefinition } from "#proto/gen/quorum.ts";
 import { createClient } from "#proto/rpc/client.ts";
@@ -18,10 +19,16 @@ import "#tsctl/flags/field-names.ts";
 import "#tsctl/program.ts";
 
 export type Typed = {
-  /** The arguments of tsctl. They contain no spaces. */
+  /** The arguments of tsctl. One that contains spaces is in single quotes. */
   readonly line: string;
   readonly stdin?: string;
+  readonly signal?: { readonly name: "SIGINT" | "SIGKILL"; readonly afterMs: number };
 };
+
+const EXIT_CODES = { SIGINT: 130, SIGKILL: 137 };
+
+const argumentsOf = (line: string): string[] =>
+  [...line.matchAll(/'([^']*)'|\S+/g)].map(([word, quoted]) => quoted ?? word);
 
 export type Outcome = { code: number; out: string; err: string };
 
@@ -30,7 +37,7 @@ export const typeCommand = (
   world: World,
   net: SimNet,
   host: string,
-  { line, stdin = "" }: Typed,
+  { line, stdin = "", signal }: Typed,
   onEnd: (outcome: Outcome) => void,
 ): void => {
   const actor = newActor(`${host}/tsctl`);
@@ -46,16 +53,21 @@ export const typeCommand = (
     columns: Number.MAX_SAFE_INTEGER,
   });
   const channel = net.dial({ host, actor, peer: undefined, version: CLUSTER_VERSION }, localAddress(host));
+  const timers = { monotonic: clock.monotonic, sleep: sleepWith(clock) };
+  const control = repeatChanges(createClient(ControlDefinition, channel), () => true, timers);
+  let interruption: AbortController | undefined;
   const cli: Partial<Cli> = {
     out: output("out"),
     err: output("err"),
     env: {},
     now: clock.now,
-    monotonic: clock.monotonic,
-    sleep: sleepWith(clock),
-    control: async () => createClient(ControlDefinition, channel),
+    ...timers,
+    control: async () => control,
     quorum: async () => createClient(QuorumDefinition, channel),
-    interrupt: () => new AbortController().signal,
+    interrupt: () => {
+      interruption ??= new AbortController();
+      return interruption.signal;
+    },
     read: async () => Buffer.from(stdin),
     exit: (code) => {
       outcome.code = code;
@@ -63,12 +75,19 @@ export const typeCommand = (
   };
   const { time } = world;
   const end = (): void => {
+    if (actor.dead) return;
     actor.dead = true;
     net.died(actor);
     onEnd(outcome);
   };
+  if (signal !== undefined)
+    time.after(signal.afterMs, actor, () => {
+      if (signal.name === "SIGINT" && interruption !== undefined) return interruption.abort(signal.name);
+      outcome.code = EXIT_CODES[signal.name];
+      end();
+    });
   time.after(0, actor, () => {
-    run(line.split(" "), () => cli as Cli).then(
+    run(argumentsOf(line), () => cli as Cli).then(
       () => time.after(0, time.world, end),
       (error: Error) => world.violate("tsctl does not crash", `${line}: ${error.stack}`),
     );

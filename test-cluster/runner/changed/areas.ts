@@ -197,6 +197,7 @@ const CLIENTS = [
     "proto/model/** proto/v1/** tsctl/* tsctl/{container,file,flags,network,node,output,service,system}/** base/template/**",
     "upgrade:format-3",
   ),
+  area("tsctl/{file,node,service,stack}/** tsctl/{status,waiting}.ts diagnosis/findings/** client/*", "operators"),
   area("tsctl/{connection,context,start}/**", "e2e/{kept-ssh,remote-clients}.long"),
   area("tsctl/cluster/**", "e2e/{recovery,autolock,ca-rotation}.long install/cluster-upgrade"),
 ];
@@ -225,7 +226,7 @@ const TEST_CODE = [
   area("docs/guides/policy.md", "e2e/policy-guide.long"),
   area("docs/guides/firewalls.md", "hosts/firewall-doctor"),
   area("test-cluster/{sim,sim-kit}/**", "raft mutation-gate/raft"),
-  area("test-cluster/{control-sim,sim-kit}/**", "control mutation-gate/control-plane"),
+  area("test-cluster/{control-sim,sim-kit}/**", "control mutation-gate/{control-plane,operators}"),
   area("test-cluster/{nemesis,linearizability}/**", "nemesis/{nemesis,agents}"),
   area("test-cluster/upgrade/**", "upgrade:*"),
   area("test-cluster/planted/**", "e2e/planted-*.long"),

@@ -27,7 +27,8 @@ const make = (name: string, minutes: number, line: string, target = line.split("
 /** Those that repeat something are shorter than in `make verify`. */
 const COMMANDS: readonly LongTest[] = [
   make("raft", 5, "verify-raft PERCENT=20"),
-  make("control", 3, "verify-control PERCENT=20"),
+  make("control", 6, "verify-control PERCENT=20"),
+  make("operators", 2, "simulate-operators PERCENT=10", "verify-control"),
   make("properties", 5, "verify-properties"),
   make("network", 5, "verify-network PERCENT=20"),
   make("interruptions", 8, "verify-interruptions PERCENT=20"),

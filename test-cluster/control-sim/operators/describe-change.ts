@@ -1,0 +1,29 @@
+// The lines of a verbose story that say what the cluster did.
+import type { StateEvent } from "#control-plane/state/types.ts";
+import { NodeState, TaskState, UpdateState } from "#proto/gen/types.ts";
+import { releaseOf } from "#test-cluster/control-sim/operators/shop.ts";
+
+const nameIn = (values: object, value = 0): string =>
+  Object.entries(values).find(([, known]) => known === value)?.[0] ?? String(value);
+
+const summary = ({ table, object }: StateEvent): string | undefined => {
+  if (table === "node")
+    return `${object.id} ${nameIn(NodeState, object.status?.state)} [${object.description?.volumes}]`;
+  if (table === "service") {
+    const { spec, updateStatus, waitsFor } = object;
+    const update = `${nameIn(UpdateState, updateStatus?.state)} ${updateStatus?.message ?? ""}`;
+    return `${spec!.annotations!.name} ${spec!.task!.container!.env.RELEASE ?? ""} ${update} ${waitsFor}`;
+  }
+  if (table !== "task") return undefined;
+  const { id, name, nodeId, status, desiredState } = object;
+  const states = `${nameIn(TaskState, status?.state)}, wanted ${nameIn(TaskState, desiredState)}`;
+  return `${name} ${id.slice(0, 4)} ${releaseOf(object) ?? ""} ${nodeId} ${states} ${status?.error ?? ""}`;
+};
+
+export const describeChange = (event: StateEvent): string[] => {
+  const text = summary(event);
+  if (text === undefined) return [];
+  if (event.action === "remove") return [`removed ${text}`];
+  const before = event.previous && summary({ ...event, object: event.previous } as StateEvent);
+  return text === before ? [] : [text];
+};

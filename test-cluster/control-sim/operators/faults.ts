@@ -1,0 +1,68 @@
+// The faults that simulated operators meet. All but the loss of a host spare the data path.
+import type { Random } from "#base/random.ts";
+import { closePort, freeze, hangDisk, type Repair } from "#test-cluster/control-sim/control-faults.ts";
+import type { SimHost } from "#test-cluster/control-sim/host.ts";
+import type { SimManager } from "#test-cluster/control-sim/manager.ts";
+import type { Action } from "#test-cluster/control-sim/operators/actions.ts";
+import type { QuietCluster } from "#test-cluster/control-sim/quiet-cluster.ts";
+import { between, pick } from "#test-cluster/sim-kit/draw.ts";
+
+export type Fault = {
+  readonly text: string;
+  readonly ms: number;
+  begin(): Repair;
+  /** What an operator does about it after `ms`. The repair follows when that has ended. */
+  readonly reaction?: Action;
+};
+
+const NO_REPAIR: Repair = () => {};
+
+export const drawFault = (random: Random, cluster: QuietCluster): Fault => {
+  const { world, net, hosts, managers, nemesis } = cluster;
+  const servers = managers.map(({ host }) => host);
+  const workers = hosts.filter(({ name }) => !servers.includes(name));
+  const host = pick(random, hosts);
+  const worker = pick(random, workers);
+  const clients = pick(random, [[worker], workers]).map(({ name }) => name);
+  const directions = pick(random, ["both", "requests", "answers"] as const);
+  const ms = pick(random, [between(random, 500, 5_000), between(random, 15_000, 50_000)]);
+  const leader = (): SimManager => cluster.leader ?? managers[0]!;
+  const kill = (target: SimHost | SimManager): Repair => {
+    target.crash("crashes");
+    return () => nemesis.startLater(target, 0);
+  };
+  const powerOff = (): Repair => (worker.alive ? cluster.powerOff(worker.name) : NO_REPAIR);
+  const reaction = { line: `node rm --force ${worker.name}`, removes: worker };
+  const rejoin = {
+    text: `${worker.name} has no power, and joins again after its removal`,
+    ms,
+    begin: powerOff,
+    reaction,
+  };
+  // The application needs two nodes.
+  const mayStayOff = worker === workers[0];
+  const loseForGood = (): Repair => {
+    powerOff();
+    return NO_REPAIR;
+  };
+  const resetCommands = (): Repair => {
+    net.reset(({ caller }) => caller.peer === undefined);
+    return NO_REPAIR;
+  };
+  return pick(random, [
+    {
+      text: `the managers' port is closed for ${clients} (${directions})`,
+      ms,
+      begin: () => closePort(world, clients, servers, directions),
+    },
+    { text: `the agent of ${host.name} is frozen`, ms, begin: () => freeze(world, [host]) },
+    { text: `the agent of ${host.name} is killed`, ms, begin: () => kill(host) },
+    { text: "the leader is frozen", ms, begin: () => freeze(world, [leader()]) },
+    { text: "the leader is killed", ms, begin: () => kill(leader()) },
+    { text: "the leader's disk hangs", ms, begin: () => hangDisk(world, leader()) },
+    { text: "the connections of tsctl are reset", ms: 0, begin: resetCommands },
+    { text: `${worker.name} has no power`, ms, begin: powerOff },
+    rejoin,
+    mayStayOff ? { text: `${worker.name} is lost for good`, ms, begin: loseForGood, reaction } : rejoin,
+  ] satisfies Fault[]);
+};

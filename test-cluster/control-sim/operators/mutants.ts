@@ -1,0 +1,68 @@
+// Deliberate bugs that each break a guarantee. The rules of the simulated operators must detect them.
+import type { Edit } from "#test-cluster/sim-kit/mutation.ts";
+
+export type OperatorMutant = Edit & {
+  /** Begins with the guarantee that it breaks. */
+  readonly name: string;
+  /** A seed that detects it. `main.ts --mutant NAME` finds others. */
+  readonly seed: number;
+};
+
+export const MUTANTS: readonly OperatorMutant[] = [
+  {
+    name: "G1: an update stops a task without a node for its replacement",
+    file: "control-plane/orchestrator/update-step.ts",
+    from: "if (found === undefined ||",
+    to: "if (true ||",
+    seed: 2,
+  },
+  {
+    name: "G2: a task starts before its new volume is reported",
+    file: "node-agent/description/reported-volumes.ts",
+    from: "await reported;",
+    to: "void reported;",
+    seed: 15,
+  },
+  {
+    name: "G2: a task runs on a node that has only one of its volumes",
+    file: "control-plane/scheduler/volumes.ts",
+    from: "needed.every((name) => byVolume",
+    to: "needed.length === 0 || needed.some((name) => byVolume",
+    seed: 36,
+  },
+  {
+    name: "G3: a command does not notice that it was overtaken",
+    file: "tsctl/service/overtaken.ts",
+    from: "return [...new Set(fields)];",
+    to: "return [];",
+    seed: 5,
+  },
+  {
+    name: "G4: new tasks keep the former version of a secret",
+    file: "control-plane/scheduler/present-secrets.ts",
+    from: 'tx.get("file", id)?.retired !== false;',
+    to: "false;",
+    seed: 2,
+  },
+  {
+    name: "G5: a rollback lifts a policy without a warning",
+    file: "control-plane/orchestrator/openings.ts",
+    from: "CHANGES.indexOf(from) <= CHANGES.indexOf(change));",
+    to: 'CHANGES.indexOf(from) <= CHANGES.indexOf(change) && change !== "rollback");',
+    seed: 13,
+  },
+  {
+    name: "G6: a deployment does not repeat a failed migration",
+    file: "control-plane/orchestrator/retry-failed.ts",
+    from: "if (service.runs !== undefined) return false;",
+    to: "return false;",
+    seed: 4,
+  },
+  {
+    name: "G7: a task without a node has no finding",
+    file: "diagnosis/findings/kinds/services.ts",
+    from: "failedTasks(cluster, isWithoutNode,",
+    to: "failedTasks(cluster, () => false,",
+    seed: 13,
+  },
+];
