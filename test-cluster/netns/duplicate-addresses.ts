@@ -1,6 +1,7 @@
 // Monitors the addresses of all containers in a cluster. Two containers with the same address at the same time are
 // always an error.
-import { existsSync } from "node:fs";
+import { existsSync, readFileSync } from "node:fs";
+import { unlessMissing } from "#base/node/files.ts";
 import type { TestCluster } from "#test-cluster/netns/cluster.ts";
 import { addressesOf, type LiveContainer, liveContainers } from "#test-cluster/netns/containers.ts";
 import { sleep } from "#test-cluster/netns/system.ts";
@@ -19,15 +20,28 @@ const addressesNow = (live: LiveContainer): readonly string[] => {
   }
 };
 
+/** A text that changes with the container's addresses. Reading it is much cheaper than running `ip`. */
+const kernelTables = ({ pid }: LiveContainer): string =>
+  ["fib_trie", "if_inet6"]
+    .map((name) => unlessMissing(() => readFileSync(`/proc/${pid}/net/${name}`, "utf8"), ["ENOENT", "ESRCH", "EINVAL"]))
+    .join();
+
 /** Starts monitoring. The returned function stops it and resolves to the result. */
 export const watchAddresses = (cluster: TestCluster): (() => Promise<DuplicateAddresses>) => {
   const problems = new Set<string>();
   let samples = 0;
   let isStopped = false;
+  const known = new Map<string, { readonly tables: string; readonly addresses: readonly string[] }>();
+  const currentAddresses = (live: LiveContainer): readonly string[] => {
+    const key = `${live.pid} ${live.startedAt}`;
+    const tables = kernelTables(live);
+    if (known.get(key)?.tables !== tables) known.set(key, { tables, addresses: addressesNow(live) });
+    return known.get(key)!.addresses;
+  };
   const takeSample = (): void => {
     const users = new Map<string, string>();
     for (const live of liveContainers(cluster))
-      for (const address of addressesNow(live)) {
+      for (const address of currentAddresses(live)) {
         const user = `${live.taskId} on ${live.node}`;
         const other = users.get(address);
         if (other !== undefined) problems.add(`${address}: ${other} and ${user}`);
