@@ -1,13 +1,16 @@
 // Injects random faults into the agents of real workers while services change: full disks, exhausted file descriptors,
 // killed agents, and clients that don't read their output. No address may be used twice at any time. Afterwards every
-// node must work and run exactly the tasks that the cluster has assigned to it.
+// node must work and run exactly the tasks that the cluster has assigned to it. Meanwhile operators look after an
+// application with data, and the guarantees must hold for it (operators/).
 import { type ChildProcess, execFile, spawn } from "node:child_process";
-import { readdirSync, readFileSync } from "node:fs";
+import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { type Random, seededRandom } from "#base/random.ts";
 import { ensureImages } from "#test-cluster/images/images.ts";
 import { emptyDisk, fillDisk, restart, smallDisk } from "#test-cluster/nemesis/inflict.ts";
+import { startOperators } from "#test-cluster/nemesis/operators/operate.ts";
+import { judge } from "#test-cluster/nemesis/operators/rules.ts";
 import { createCluster, ROOT, type TestCluster, tsctl } from "#test-cluster/netns/cluster.ts";
 import { liveContainers } from "#test-cluster/netns/containers.ts";
 import { watchAddresses } from "#test-cluster/netns/duplicate-addresses.ts";
@@ -25,6 +28,9 @@ const IMAGES = ["localhost/web:1", "localhost/busybox:1"];
 const RECOVER_MS = 90_000;
 /** The memory limit for agents and managers. They must not buffer logs that a client does not read. */
 const MAX_MEMORY_BYTES = 600 << 20;
+
+/** The file in the cluster's folder that gets all that the rules of the operators have judged. */
+export const EVIDENCE = "evidence.json";
 
 const KINDS = ["full-disk", "no-files", "few-files", "kill-agent", "slow-reader"] as const;
 type Kind = (typeof KINDS)[number];
@@ -192,11 +198,14 @@ const waitForRecovery = async (cluster: TestCluster): Promise<string[]> => {
 /** Runs random faults for `seconds`. Resolves to the problems found and the number of faults. */
 export const runAgentNemesis = async (
   cluster: TestCluster,
-  { seed, seconds, print }: AgentNemesisOptions,
+  { seed, seconds, print: printLine }: AgentNemesisOptions,
 ): Promise<{ readonly problems: readonly string[]; readonly faults: number }> => {
+  const print = (line: string): void => printLine(`${new Date().toISOString().slice(11, 23)} ${line}`);
   const random = seededRandom(seed);
   const workers = cluster.layout.nodes.map(({ name }) => name).filter((name) => name !== MANAGER);
   const faults = drawFaults(random, workers, seconds);
+  const options = { manager: MANAGER, seed: seed + 2, seconds, recoverMs: RECOVER_MS, print };
+  const finishOperating = await startOperators(cluster, options);
   const stopWatching = watchAddresses(cluster);
   const stopChanges = startChanges(cluster, seededRandom(seed + 1));
   for (const fault of faults) {
@@ -209,7 +218,11 @@ export const runAgentNemesis = async (
     await restart(cluster, fault.node);
   }
   await stopChanges();
+  const evidence = await finishOperating();
+  writeFileSync(join(cluster.layout.dir, EVIDENCE), JSON.stringify(evidence));
+  const { problems: violations, cases } = judge(evidence);
+  print(`cases for each rule: ${JSON.stringify(cases)}`);
   const left = await waitForRecovery(cluster);
   const { problems } = await stopWatching();
-  return { problems: [...problems, ...left], faults: faults.length };
+  return { problems: [...problems, ...left, ...violations], faults: faults.length };
 };

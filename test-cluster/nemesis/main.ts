@@ -4,10 +4,10 @@
 //
 // All nodes are managers. With --agents there is one manager, and the faults hit the agents of the workers.
 // DATASTORE=etcd in the environment keeps the state in etcd.
-import { mkdirSync, rmSync } from "node:fs";
+import { copyFileSync, mkdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
-import { agentNemesisCluster, runAgentNemesis } from "#test-cluster/nemesis/agents.ts";
+import { agentNemesisCluster, EVIDENCE, runAgentNemesis } from "#test-cluster/nemesis/agents.ts";
 import { nemesisCluster, runNemesis } from "#test-cluster/nemesis/nemesis.ts";
 import { findCluster, keepLogs, ROOT } from "#test-cluster/netns/cluster.ts";
 import { datastoreFromEnvironment } from "#test-cluster/netns/datastore.ts";
@@ -50,6 +50,7 @@ try {
     rmSync(kept, { recursive: true, force: true });
     mkdirSync(kept, { recursive: true });
     keepLogs(cluster.layout, kept);
+    if (values.agents) copyFileSync(join(cluster.layout.dir, EVIDENCE), join(kept, EVIDENCE));
     print(`saved the logs in ${kept}`);
   } else print("no problems found");
 } finally {

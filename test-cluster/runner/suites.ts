@@ -46,6 +46,7 @@ const RULES: readonly (readonly [pattern: string, home: Home])[] = [
   ["test-cluster/mutation-gate/**", "mutants"],
   ["test-cluster/fuzz/**", "fuzz"],
   ["test-cluster/scale/**", "scale"],
+  ["test-cluster/nemesis/operators/**", "unit"],
   ["test-cluster/nemesis/**", "faults"],
   ["test-cluster/hosts/**", "hosts"],
   ["test-cluster/install/**", "install"],
