@@ -1,6 +1,6 @@
 import { expect } from "chai";
 import { finish } from "#base/steps.ts";
-import { FailureAction, SharedFileSpec, TaskState, UpdateState } from "#proto/gen/types.ts";
+import { FailureAction, RestartCondition, SharedFileSpec, TaskState, UpdateState } from "#proto/gen/types.ts";
 import { deleteRetiredFiles } from "./files.ts";
 import * as ops from "./index.ts";
 import { secretWarnings } from "./secret-warnings.ts";
@@ -82,6 +82,25 @@ describe("a secret that was rotated or removed", () => {
     expect(c.rotate("key", "three").services).to.deep.equal(["web"]);
     c.settle();
     expect([seen(), state()]).to.deep.equal([["2 three", "2 three"], UpdateState.UPDATE_COMPLETED]);
+  });
+
+  it("reaches no migration while its database can't get it", () => {
+    const db = (...constraints) => ({ task: { ...release("1").task, placement: { constraints } } });
+    const { task } = release("1");
+    c.cluster.fate = ({ serviceName }) => (serviceName === "migrate" ? "complete" : "run");
+    c.create("db", db());
+    c.create("migrate", {
+      task: { ...task, restart: { condition: RestartCondition.RESTART_NONE } },
+      dependsOn: [{ service: "db" }],
+    });
+    c.settle();
+    c.update("db", db("node.hostname==none"));
+    c.rotate("key", "two");
+    c.settle();
+    expect([c.tasks("migrate").map(secretOf), c.service("migrate").blocked]).to.deep.equal([["one"], true]);
+    c.update("db", db());
+    c.settle();
+    expect(c.tasks("migrate").map(secretOf)).to.have.members(["one", "two"]);
   });
 
   it("reaches no restarted task of a paused update", () => {

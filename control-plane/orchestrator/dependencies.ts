@@ -3,7 +3,14 @@
 // of a database. Running tasks are never stopped because of a dependency that fails later.
 
 import type { ReadTx } from "#control-plane/state/types.ts";
-import { type Dependency, RestartCondition, type Service, TaskState, UpdateState } from "#proto/gen/types.ts";
+import {
+  type Dependency,
+  RestartCondition,
+  type Service,
+  type Task,
+  TaskState,
+  UpdateState,
+} from "#proto/gen/types.ts";
 import { isPaused } from "#proto/model/service.ts";
 import { isLive, isRunning, observed } from "#proto/model/task.ts";
 import { wantedSlots } from "./modes.ts";
@@ -19,20 +26,32 @@ export const hasFailed = (slot: Slot): boolean => slot.finished && !isOutdated(s
 type Obstacle = { readonly text: string; readonly isFinal: boolean };
 
 /** Why the tasks can't start yet, such as "db to run". Undefined if there is no need to wait. */
-const obstacleOf = (tx: ReadTx, { service: name, completed, started, optional }: Dependency): Obstacle | undefined => {
+const obstacleOf = (
+  tx: ReadTx,
+  dependent: Service,
+  { service: name, completed, started, optional }: Dependency,
+): Obstacle | undefined => {
   const failure = (text: string): Obstacle | undefined => (optional ? undefined : { text, isFinal: true });
   const service = tx.serviceByName(name);
   if (service === undefined || service.pendingDelete) return failure(`${name}, which does not exist`);
   const slots = [...slotsOf({ tx, service }, tx.tasksOfService(service.id)).values()];
   // An outdated task is about to be stopped, unless its update does not proceed.
-  const keepsOutdated =
-    service.waitsFor !== "" || isPaused(service.updateStatus?.state ?? UpdateState.UPDATE_STATE_UNSPECIFIED);
-  const runs = (slot: Slot): boolean => (keepsOutdated ? slot.live : slot.current).some(isRunning);
+  const paused = isPaused(service.updateStatus?.state ?? UpdateState.UPDATE_STATE_UNSPECIFIED);
+  const keepsOutdated = service.waitsFor !== "" || paused;
+  // A database with the former password would refuse the new tasks.
+  const secrets = dependent.spec?.task?.container?.secrets ?? [];
+  const hasOtherSecret = ({ spec }: Task): boolean =>
+    spec?.container?.secrets.some((own) => secrets.some(({ id, name }) => name === own.name && id !== own.id)) ?? false;
+  const runs = (slot: Slot): boolean =>
+    slot.current.some(isRunning) ||
+    (keepsOutdated && slot.live.some((task) => isRunning(task) && !hasOtherSecret(task)));
   const ready = slots.filter(
     (slot) => hasSucceeded(slot) || (started && hasStarted(slot)) || (!completed && runs(slot)),
   );
   if (ready.length >= wantedSlots(tx, service, slots)) return undefined;
   if (slots.some(hasFailed)) return failure(`${name}, which has failed`);
+  if (paused && slots.some(({ live }) => live.some(hasOtherSecret)))
+    return failure(`${name}, whose update to a new secret is paused`);
   if (service.blocked) return failure(`${name}, which can't start`);
   return { text: `${name} to ${completed ? "complete" : "run"}`, isFinal: false };
 };
@@ -44,7 +63,9 @@ const awaited = ({ tx, tasks }: TaskPass, service: Service): readonly Dependency
   const present = all.filter(({ service: name }) => tx.serviceByName(name)?.pendingDelete === false);
   const runsOnce = service.spec?.task?.restart?.condition === RestartCondition.RESTART_NONE;
   const due = tasks().some(isLive) && !runsOnce ? present.filter(({ completed }) => completed) : present;
-  const isUpdated = due.length > 0 && [...slotsOf({ tx, service }, tasks()).values()].some(isOutdated);
+  // A slot whose task was stopped, as by a drain, is empty for the next version.
+  const isDue = (slot: Slot): boolean => isOutdated(slot) || (slot.current.length === 0 && !tasks().some(isLive));
+  const isUpdated = due.length > 0 && [...slotsOf({ tx, service }, tasks()).values()].some(isDue);
   return isUpdated ? due : [];
 };
 
@@ -55,7 +76,9 @@ const awaited = ({ tx, tasks }: TaskPass, service: Service): readonly Dependency
 export const awaitDependencies = (pass: TaskPass, service: Service): Service => {
   const { tx } = pass;
   const dependencies = awaited(pass, service);
-  const obstacles = dependencies.map((dependency) => obstacleOf(tx, dependency)).filter((found) => found !== undefined);
+  const obstacles = dependencies
+    .map((dependency) => obstacleOf(tx, service, dependency))
+    .filter((found) => found !== undefined);
   const waitsFor = obstacles.map(({ text }) => text).join(", ");
   const blocked = obstacles.some(({ isFinal }) => isFinal);
   const isKnown = waitsFor === service.waitsFor && blocked === service.blocked;

@@ -2,7 +2,7 @@ import { expect } from "chai";
 import { finish } from "#base/steps.ts";
 import * as ops from "#control-plane/operations/index.ts";
 import { operatedCluster } from "#control-plane/operations/testing/operated-cluster.ts";
-import { RestartCondition, ServiceMode, TaskState } from "#proto/gen/types.ts";
+import { NodeAvailability, RestartCondition, ServiceMode, TaskState } from "#proto/gen/types.ts";
 
 const HOUR = 3_600_000;
 
@@ -29,6 +29,26 @@ describe("tasks that run again", () => {
     c.update("db", {});
     c.settle();
     expect(c.tasks("backup").map(({ status }) => status.state)).to.deep.equal(Array(2).fill(TaskState.TASK_COMPLETE));
+  });
+
+  it("after a drain has stopped them wait for their database", () => {
+    const c = operatedCluster(2);
+    const migration = (version) => ({
+      task: { container: { env: { version } }, restart: { condition: RestartCondition.RESTART_NONE } },
+      dependsOn: [{ service: "db" }],
+    });
+    c.create("db");
+    c.create("migrate", migration("1"));
+    c.settle();
+    const drained = c.running("migrate")[0].nodeId;
+    c.changeNode(drained, (node) => ({ ...node, spec: { ...node.spec, availability: NodeAvailability.DRAIN } }));
+    c.settle();
+    c.update("db", { task: { container: { env: { version: "2" } } } });
+    c.update("migrate", migration("2"));
+    c.cluster.control();
+    expect(c.live("migrate")).to.deep.equal([]);
+    c.settle();
+    expect(c.running("migrate").map(({ specVersion }) => specVersion)).to.deep.equal([2]);
   });
 
   it("after a failure are the action `resume` of the same deployment", () => {

@@ -18,6 +18,9 @@ export const scale = (pass: Pass): void => {
   else scaleReplicated(pass);
 };
 
+const getsNoTasks = ({ service, tasks }: Pass): boolean =>
+  isBetweenRuns(service) || (service.waitsFor !== "" && !tasks().some(isLive));
+
 const scaleReplicated = (pass: Pass): void => {
   const { tx, ctx, service, omitted, isFull } = pass;
   const wanted = (service.spec?.replicas ?? 0) - omitted.size;
@@ -27,7 +30,7 @@ const scaleReplicated = (pass: Pass): void => {
     if (isFull()) return;
     for (const task of slot.tasks) endTask(tx, task, TaskState.TASK_REMOVE);
   }
-  if (isBetweenRuns(service)) return;
+  if (getsNoTasks(pass)) return;
   const taken = new Set(occupied.map((slot) => slot.number));
   const version = versionOfNew(pass);
   let free = (service.spec?.maxConcurrent || wanted) - occupied.filter((slot) => slot.live.length > 0).length;
@@ -67,7 +70,7 @@ const scaleGlobal = (pass: Pass): void => {
       for (const task of slot.tasks) endTask(tx, task, TaskState.TASK_REMOVE);
     else if (isOccupied(slot)) served.add(nodeId);
   }
-  if (isBetweenRuns(service)) return;
+  if (getsNoTasks(pass)) return;
   const taken = new Set(pass.tasks().map((task) => task.slot));
   let next = 1;
   const newNumber = (): number => {
