@@ -243,9 +243,11 @@ export class SimHost {
       sharedFiles: {
         write: (task, files) => {
           this.workload?.writeFiles(task, files);
+          this.#withFiles.add(task.id);
           return [];
         },
-        has: () => true,
+        has: ({ id, spec }, files) =>
+          this.#withFiles.has(id) || spec!.container!.secrets.every((file) => files.has(file.id)),
         remove: () => {},
       },
       volumes: withReports(reportVolumes, (onChange) => ({
@@ -341,6 +343,9 @@ export class SimHost {
     this.hasLeft = true;
     this.#onLeft(this);
   }
+
+  /** The ids of the tasks whose secrets are in memory. */
+  readonly #withFiles = new Set<string>();
 
   readonly #pings = (addr: string): boolean =>
     !this.blockedProbes.has(addr) && this.reaches(this.#hosts().find(({ address }) => address === addr)!);
@@ -509,6 +514,7 @@ export class SimHost {
   losePower(): void {
     this.crash("loses power");
     this.containers.clear();
+    this.#withFiles.clear();
     this.attachedTasks.clear();
     this.kernelView = emptyView;
   }

@@ -164,8 +164,10 @@ class Operation implements Operated {
     this.#faults++;
     this.#tell(`FAULT for ${(ms / 1_000).toFixed(1)} s: ${text}`);
     const repair = begin();
+    const healed = this.#rules.faultBegan();
     const end = (): void => {
       repair();
+      healed();
       this.#faults--;
     };
     const react = (action: Action): void =>

@@ -69,6 +69,8 @@ export class OperatorRules {
   readonly #homes = new Map<string, Home>();
   /** When a node last stopped taking tasks. */
   #nodeLeftAt = Number.NEGATIVE_INFINITY;
+  #faults = 0;
+  #healedAt = Number.NEGATIVE_INFINITY;
 
   constructor(world: World, state: State, shop: Shop, violate: (rule: Rule, detail: string) => void) {
     this.#world = world;
@@ -87,6 +89,15 @@ export class OperatorRules {
       if (table === "task" && previous === undefined) this.#taskCreated(object);
       if (table === "task" && previous !== undefined) this.#taskChanged(object, previous);
     }
+  }
+
+  /** Call the result when the fault has ended. */
+  faultBegan(): () => void {
+    this.#faults++;
+    return () => {
+      this.#faults--;
+      this.#healedAt = this.#world.time.now;
+    };
   }
 
   started(instance: Instance): void {
@@ -227,13 +238,17 @@ export class OperatorRules {
     if (!this.#takesTasks(task.nodeId)) return;
     const { time } = this.#world;
     const stoppedAt = time.now;
-    time.after(PLACEMENT_MS, time.world, () => {
+    const check = (): void => {
+      // Frozen managers and agents place and stop nothing.
+      if (this.#faults > 0 || time.now < this.#healedAt + PLACEMENT_MS)
+        return void time.after(1_000, time.world, check);
       // A node that is drained or lost may take the room of the replacement away.
       if (this.#nodeLeftAt >= stoppedAt) return;
       const waiting = this.#state
         .tasksOfService(task.serviceId)
         .find(({ id, slot, nodeId }) => slot === task.slot && nodeId === "" && this.#createdAt.get(id) === stoppedAt);
       if (waiting !== undefined) this.#violate("replaced", `${task.name} was stopped: ${waiting.status?.error}`);
-    });
+    };
+    time.after(PLACEMENT_MS, time.world, check);
   }
 }
