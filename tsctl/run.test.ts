@@ -391,6 +391,7 @@ node3-012345     node-3     Down      Active                          0.1.0
     expect(request).to.deep.equal({
       id: cluster.nodes[1]!.id,
       version: 2,
+      drainDeadlineMs: undefined,
       spec: { annotations: { name: "", labels: { dc: "x" } }, role: 2, availability: 3 },
     });
     expect((await tsctl(cluster, ["node", "promote", "node-2"])).out).to.contain("is already a manager");

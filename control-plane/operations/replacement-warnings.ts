@@ -75,6 +75,18 @@ export const updateWarnings = (tx: ReadTx, service: Service, room: Room = create
   return [];
 };
 
+/** The slots that a drain has stopped already, and whose next task has no node. */
+const stoppedWarnings = (tx: ReadTx, node: Node): string[] => {
+  const slotOf = ({ serviceId, slot }: Task): string => `${serviceId}/${slot}`;
+  const tasks = tx.tasksOfNode(node.id);
+  const stopped = new Set(tasks.map(slotOf));
+  for (const task of tasks.filter(isLive)) stopped.delete(slotOf(task));
+  const waiting = tx
+    .unplacedTasks()
+    .filter((task) => task.serviceId !== "" && stopped.has(slotOf(task)) && task.status?.error);
+  return waiting.map(({ name, status }) => `${name} stays down: ${status!.error}`).sort(naturalOrder);
+};
+
 /** The tasks that must leave a node after its change, and that no other node can take. */
 export const evictionWarnings = (tx: ReadTx, node: Node): string[] => {
   if (node.spec?.availability === NodeAvailability.PAUSE) return [];
@@ -84,7 +96,7 @@ export const evictionWarnings = (tx: ReadTx, node: Node): string[] => {
   const tasks = tx.tasksOfNode(node.id).filter(leaves);
   /** The ids of the services for which the other nodes have no more room. Each search for it looks at all nodes. */
   const refused = new Set<string>();
-  return tasks
+  const warnings = tasks
     .sort((a, b) => naturalOrder(a.name, b.name))
     .flatMap((task) => {
       const service = tx.get("service", task.serviceId);
@@ -99,4 +111,5 @@ export const evictionWarnings = (tx: ReadTx, node: Node): string[] => {
       const outcome = isKept ? `keeps running on ${nodeName(node)}` : "is stopped, and stays down";
       return `${task.name} ${outcome}${obstacle ? `: ${obstacle.reason()}` : ""}`;
     });
+  return [...warnings, ...(isDrained(node) ? stoppedWarnings(tx, node) : [])];
 };

@@ -250,6 +250,7 @@ describe("the check before a task is replaced", () => {
     ]);
     c.settle();
     expect(["db", "first", "once", "web"].map((name) => nodesOf(name).length)).to.deep.equal([0, 1, 0, 6]);
+    expect(evictionWarnings(c.state, c.state.get("node", home)).join()).to.include("db.1 stays down");
   });
 });
 

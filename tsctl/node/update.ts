@@ -77,7 +77,8 @@ export const nodeUpdate: Verb = (noun, cli) =>
       };
       const { deadline, acceptHost } = options;
       const further = {
-        ...(deadline !== undefined && { drainDeadlineMs: deadline }),
+        // A repeated drain is sent too, for its warnings.
+        ...(options.availability === "drain" && { drainDeadlineMs: deadline }),
         ...(acceptHost !== undefined && { acceptHost }),
       };
       const changed = await changeNode(cli, ref, change, further, (warnings) => warn(cli, ...warnings));
