@@ -132,9 +132,11 @@ class Operation implements Operated {
     const remedy = remedyIn(status);
     if (remedy === undefined) return;
     let refusal = await this.#refusalOf(remedy);
-    const missing = /tsctl secret create (\w+)/.exec(refusal ?? "")?.[1];
-    if (missing !== undefined) {
-      await this.#complete(createSecret(missing, `new ${missing}`));
+    const missingIn = (text = ""): string | undefined => /tsctl secret create (\w+)/.exec(text)?.[1];
+    const created = new Set<string>();
+    for (let name = missingIn(refusal); name !== undefined && !created.has(name); name = missingIn(refusal)) {
+      created.add(name);
+      await this.#complete(createSecret(name, `new ${name}`));
       refusal = await this.#refusalOf(remedy);
     }
     if (refusal !== undefined) this.#violate("remedy", `${remedy.line}: ${refusal}`);
