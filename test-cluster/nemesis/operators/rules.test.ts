@@ -150,8 +150,12 @@ describe("the rules for operators of a real cluster", () => {
     ["it fails again", { commands: [{ ...repair, code: 1, err: "paused" }] }, "paused"],
   ]);
 
+  const merged = (error) =>
+    command("status", 80, 81, { out: `a.1, and 2 other services fail for the same reason\n${error}` });
   describeRule("silent", { samples: pending(), commands: [command("status", 80, 81)] }, [
     ["status names the service", { commands: [command("status", 80, 81, { out: "shop_db.1 finds no node" })] }],
+    ["status names another service with its reason", { commands: [merged(unplaced[0].error)] }],
+    ["status names other services with another reason", { commands: [merged("no image")] }, "nothing of shop_db"],
     ["status omits a pending task", {}, "nothing of shop_db"],
     ["status omits a waiting service", { samples: samples(() => ({ waiting: ["shop_app"] })) }, "nothing of shop_app"],
     ["the task has waited for less than a minute", { commands: [command("status", 60, 61)] }],

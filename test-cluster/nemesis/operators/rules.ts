@@ -199,8 +199,16 @@ const silent: Check = ({ commands, samples }) =>
         others.every(({ unplaced }) => unplaced.some((t) => t.id === id)),
       );
       const dependents = first.waiting.filter((service) => others.every(({ waiting }) => waiting.includes(service)));
+      // One finding stands for all services that fail for the same reason, and names only the first.
+      const sharesFinding = (service: string): boolean =>
+        status.out.includes("for the same reason") &&
+        [first, ...others].some(({ unplaced }) =>
+          unplaced.some((task) => task.service === service && task.error !== "" && status.out.includes(task.error)),
+        );
       return [...tasks.map(({ service }) => service), ...dependents].map((service) =>
-        status.out.includes(service) ? undefined : `${quote(status)} says nothing of ${service}`,
+        status.out.includes(service) || sharesFinding(service)
+          ? undefined
+          : `${quote(status)} says nothing of ${service}`,
       );
     });
 
