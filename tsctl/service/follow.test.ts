@@ -34,6 +34,14 @@ describe("waiting for services", () => {
     }
   });
 
+  it("advises no rollback of a migration", async () => {
+    const cluster = new FakeCluster();
+    await tsctl(cluster, [...create, "-d", "--restart-condition", "none", "i"]);
+    set(cluster, status(UpdateState.UPDATE_PAUSED, "1 of 2 tasks failed"));
+    const { err } = await tsctl(cluster, ["service", "wait", "web"]);
+    expect(err).to.include("tsctl service update --force web").and.not.include("rollback");
+  });
+
   it("exits with 124 after --timeout, and reports what it waited for", async () => {
     const cluster = new FakeCluster();
     cluster.onTask = () => [{ state: TASK_PENDING, error: "no suitable node" }];

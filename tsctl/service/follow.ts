@@ -4,7 +4,7 @@
 import { TswarmError, undefinedIfMissing } from "#base/errors.ts";
 import { acrossLeaders, retried, streamEnded } from "#client/retry.ts";
 import { RolloutPhase, type ServiceRollout } from "#proto/gen/control.ts";
-import type { Service } from "#proto/gen/types.ts";
+import { RestartCondition, type Service } from "#proto/gen/types.ts";
 import { objectName } from "#proto/model/object-names.ts";
 import { withoutTaskPrefix } from "#proto/model/task-error.ts";
 import type { Cli } from "#tsctl/cli.ts";
@@ -126,6 +126,9 @@ const failureOf = (service: Followed): string | undefined => {
     case RolloutPhase.ROLLOUT_PAUSED:
       if (rollout.rollingBack)
         return `the rollback of service ${name} is paused${why}. ${see}. To continue it: tsctl service update ${name}`;
+      // A rollback would run the previous version of a migration.
+      if (asked.service.spec?.task?.restart?.condition === RestartCondition.RESTART_NONE)
+        return `the update of service ${name} is paused${why}. ${see}. To run it again: tsctl service update --force ${name}`;
       if (asked.service.rotated)
         return `the update of service ${name} is paused${why}. ${see}. If the new secret is wrong, rotate it again`;
       return `the update of service ${name} is paused${why}. ${see}. To revert it: tsctl service rollback ${name}`;
