@@ -323,8 +323,9 @@ export class Simulation {
   }
 
   async #checkWatchers(): Promise<void> {
-    await this.time.run(this.time.now + CHECK_MS, this.#step);
+    // A commit during the wait may still be on its way.
     const last = Math.max(...this.reference.history.keys());
+    await this.time.run(this.time.now + CHECK_MS, this.#step);
     for (const watcher of this.watchers)
       if (this.violation === null && watcher.seen() < last)
         this.violate("a watcher catches up", `up to ${watcher.seen()} of ${last}`);
