@@ -48,8 +48,11 @@ const NOT_COMMITTED = new Set([
 ]);
 const PATIENCE_MS = 20_000;
 const SERVICES = 6;
-/** The tasks of these two services must not run twice. */
-const WITH_VOLUME = "s4";
+/** The tasks of these services must not run twice. A volume also ties its task to a node, and a bind mount does not. */
+const MOUNTS = new Map([
+  ["s3", [{ type: "bind", source: "/srv/data", target: "/data" }]],
+  ["s4", [{ type: "volume", source: "data", target: "/data" }]],
+]);
 const JOB = "s5";
 const NETWORKS = 3;
 const CONTAINERS = 4;
@@ -247,7 +250,7 @@ export class Users {
   #spec(name: string, mark: string): ServiceSpec {
     if (name === JOB) return this.#jobSpec(mark);
     const { random } = this.#options;
-    const mounts = name === WITH_VOLUME ? [{ type: "volume", source: "data", target: "/data" }] : [];
+    const mounts = MOUNTS.get(name) ?? [];
     const order = pick(random, [
       UpdateOrder.STOP_FIRST,
       mounts.length > 0 ? UpdateOrder.STOP_FIRST : UpdateOrder.START_FIRST,
