@@ -385,7 +385,7 @@ function suite() {
       mkdir ${group} && rmdir ${group} && echo cgroups
       test -w /proc/sys/kernel/hostname && test -n "$(ls /sys/firmware)" && echo files
       mkdir -p /tmp/mounted && busybox mount -t tmpfs x /tmp/mounted && echo mounts`;
-    const { lines } = await outputOf(sh(script), { privileged: true });
+    const { lines } = await outputOf(sh(script), { privileged: true, appArmor: "unconfined" });
     const [held, seccomp, ...rest] = lines;
     expect(capabilitiesOfMask(held!.split("\t")[1]!)).to.deep.equal(hostFacts("x").capabilities);
     expect([seccomp, ...rest]).to.deep.equal([
