@@ -117,7 +117,7 @@ const gatherAsWritten = async (
     const examineCause = async (evidence: Evidence, index: number): Promise<void> => {
       const { problem, warned } = pathVerdict(evidence);
       const [upstream] = await Promise.all([
-        index === 0 && failingUpstream(exam, evidence.path, problem),
+        index === 0 && failingUpstream(exam, evidence, problem),
         readLog(exam, evidence, problem ?? warned, startedAt),
       ]);
       const depth = { thorough: false, measured: 0, isFirst: false, mayTrace: () => true };

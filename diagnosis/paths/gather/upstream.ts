@@ -4,6 +4,7 @@ import { TswarmError } from "#base/errors.ts";
 import { httpError } from "#diagnosis/paths/causes/server/replies.ts";
 import type { Examination } from "#diagnosis/paths/gather/examination.ts";
 import { findEnd } from "#diagnosis/paths/model/ends.ts";
+import type { Evidence } from "#diagnosis/paths/model/evidence.ts";
 import type { Server } from "#diagnosis/paths/model/parties.ts";
 import { type Path, pathOf } from "#diagnosis/paths/model/path.ts";
 import { dialogueWith } from "#diagnosis/paths/model/probes.ts";
@@ -25,12 +26,13 @@ const pathOfFlow = ({ cluster }: Path, { name, task, node }: Server, flow: Flow)
   return pathOf({ cluster, client: { name, task, node }, to, end: findEnd(cluster, host, task!.stack, task) });
 };
 
-/** Repeats the request while the server's node counts. Undefined if nothing fails, or if the cluster can't count. */
+/** Repeats the request while the server's node counts. Undefined if nothing fails, or with a note if the node can't count. */
 export const failingUpstream = async (
   exam: Examination,
-  path: Path,
+  evidence: Evidence,
   problem: Problem | undefined,
 ): Promise<Path | undefined> => {
+  const { path } = evidence;
   const server = path.servers.find(({ task }) => task && task.name === problem?.place?.task);
   if (!httpError.is(problem) || server?.task === undefined) return undefined;
   const over = new AbortController();
@@ -38,10 +40,11 @@ export const failingUpstream = async (
   const request = FlowsRequest.fromPartial({ from: server.task.serviceId || server.name, failed: true });
   let isAsked = false;
   try {
-    for await (const { nodeId, flows, recent } of exam.control.flows(request, {
+    for await (const { nodeId, error, flows, recent } of exam.control.flows(request, {
       signal: AbortSignal.any([exam.signal, over.signal]),
     })) {
       if (nodeId !== server.task.nodeId) continue;
+      if (error) throw new TswarmError("unavailable", error);
       // The flows say what matters, also if this probe fails.
       if (!isAsked) exam.ask(dialogueWith(path, server)).catch(() => {});
       isAsked = true;
@@ -49,7 +52,8 @@ export const failingUpstream = async (
       if (found[0]) return found[0];
     }
   } catch (error) {
-    if (!over.signal.aborted && !exam.signal.aborted && TswarmError.from(error).code === "internal") throw error;
+    const note = `The connections of ${server.name} itself were not examined: ${TswarmError.from(error).message}`;
+    if (!over.signal.aborted && !exam.signal.aborted) evidence.notes = [...(evidence.notes ?? []), note];
   } finally {
     clearTimeout(timer);
     over.abort();

@@ -98,8 +98,9 @@ const answer: Test<Judged> = (judged) => {
   const error = statusesOf(judged).find((status) => status >= 400);
   // Tests follow no redirects, and pass with any status below 500.
   if (judged.redirects && wrong === undefined && (error === 400 || error === 421)) {
-    const reason = `${route.serviceName} serves the request directly, but answers it with HTTP status ${error} as the proxies send it, with the names of headers in lower case`;
-    return httpError.report({ subject: route.url, reason, remedy: "Let the program ignore the case of these names" });
+    const reason = `${route.serviceName} serves the request directly, but answers it with HTTP status ${error} as the proxies send it`;
+    const remedy = `${seeLogs(judged)}. One difference is that the proxies send the names of headers in lower case`;
+    return httpError.report({ subject: route.url, reason, remedy });
   }
   const failing = answers.find(({ result }) => result.httpStatus === 0 || result.httpStatus >= 500);
   if (failing === undefined) {
