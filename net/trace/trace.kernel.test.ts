@@ -33,7 +33,7 @@ describe("a trace", function () {
     socket?.resetAndDestroy();
   };
   const udp = (address: string, port: number, sourcePort: number, bytes = 10) =>
-    probeUdp(client.path, address, port, SHORT_MS, { sourcePort, question: Buffer.alloc(bytes, "secret") });
+    probeUdp(client.path, address, port, SHORT_MS, { sourcePort, once: true, question: Buffer.alloc(bytes, "secret") });
   const ping = async (address: string, id: number, bytes = 84, count = 1) => {
     const socket = openEchoSocket(
       client.path,
