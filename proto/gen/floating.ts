@@ -14,7 +14,10 @@ export const protobufFileName = "floating.proto";
 /** The addresses of the cluster on its LAN, which one node holds at a time. */
 
 export interface FloatingAddresses {
+  /** without prefix lengths */
   addresses: string[];
+  /** absolute path of a program that a node runs when it takes an address */
+  hook?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -113,6 +116,9 @@ export const FloatingAddresses: MessageFns<FloatingAddresses> = {
     for (const v of message.addresses) {
       writer.uint32(10).string(v!);
     }
+    if (message.hook !== undefined) {
+      writer.uint32(18).string(message.hook);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -145,6 +151,14 @@ export const FloatingAddresses: MessageFns<FloatingAddresses> = {
             message.addresses.push(reader.string());
             continue;
           }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.hook = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -175,6 +189,7 @@ export const FloatingAddresses: MessageFns<FloatingAddresses> = {
   fromPartial(object: DeepPartial<FloatingAddresses>): FloatingAddresses {
     const message = createBaseFloatingAddresses();
     message.addresses = object.addresses?.map((e) => e) || [];
+    message.hook = object.hook ?? undefined;
     return message;
   },
 };

@@ -21,7 +21,7 @@ export interface Route {
   path: string;
   /** in the container */
   port: number;
-  /** towards clients: "https" or "http" */
+  /** towards clients: "https", "http", or "tls", which is passed through */
   scheme: string;
   /** prefixes of clients; empty: all */
   allowFrom: string[];
@@ -31,6 +31,37 @@ export interface Route {
   certificate: string;
   /** set by the managers: the version of that secret */
   certificateId: string;
+  /** a host to which all requests are redirected; the route then has no port */
+  redirect?:
+    | string
+    | undefined;
+  /** tasks get requests without `path` */
+  stripPath?:
+    | boolean
+    | undefined;
+  /** towards tasks: "https" or "h2c"; absent: "http" */
+  backend?:
+    | string
+    | undefined;
+  /** name of a secret in the format of htpasswd */
+  basicAuth?:
+    | string
+    | undefined;
+  /** set by the managers: the version of that secret */
+  basicAuthId?:
+    | string
+    | undefined;
+  /** "local": the local CA issues the certificate, also if there is an ACME authority */
+  issuer?: string | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** CDNs and load balancers in front of the nodes, whose word on a client's address is believed. */
+export interface TrustedProxies {
+  /** prefixes */
+  sources: string[];
+  /** they begin their connections with the PROXY protocol */
+  proxyProtocol: boolean;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -41,6 +72,16 @@ export interface AcmeConfig {
   directory: string;
   /** trusted for connections to the directory; empty: the system's CAs */
   caPem: string;
+  /** sets the records of DNS-01 challenges; absent: only HTTP-01 */
+  dnsProvider?:
+    | string
+    | undefined;
+  /** name of a secret with the settings and credentials of that provider */
+  dnsSecret?:
+    | string
+    | undefined;
+  /** name of a secret with the key id and the key for external account binding */
+  eabSecret?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -73,6 +114,24 @@ export const Route: MessageFns<Route> = {
     }
     if (message.certificateId !== "") {
       writer.uint32(66).string(message.certificateId);
+    }
+    if (message.redirect !== undefined) {
+      writer.uint32(74).string(message.redirect);
+    }
+    if (message.stripPath !== undefined) {
+      writer.uint32(80).bool(message.stripPath);
+    }
+    if (message.backend !== undefined) {
+      writer.uint32(90).string(message.backend);
+    }
+    if (message.basicAuth !== undefined) {
+      writer.uint32(98).string(message.basicAuth);
+    }
+    if (message.basicAuthId !== undefined) {
+      writer.uint32(106).string(message.basicAuthId);
+    }
+    if (message.issuer !== undefined) {
+      writer.uint32(114).string(message.issuer);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -162,6 +221,54 @@ export const Route: MessageFns<Route> = {
             message.certificateId = reader.string();
             continue;
           }
+          case 9: {
+            if (tag !== 74) {
+              break;
+            }
+
+            message.redirect = reader.string();
+            continue;
+          }
+          case 10: {
+            if (tag !== 80) {
+              break;
+            }
+
+            message.stripPath = reader.bool();
+            continue;
+          }
+          case 11: {
+            if (tag !== 90) {
+              break;
+            }
+
+            message.backend = reader.string();
+            continue;
+          }
+          case 12: {
+            if (tag !== 98) {
+              break;
+            }
+
+            message.basicAuth = reader.string();
+            continue;
+          }
+          case 13: {
+            if (tag !== 106) {
+              break;
+            }
+
+            message.basicAuthId = reader.string();
+            continue;
+          }
+          case 14: {
+            if (tag !== 114) {
+              break;
+            }
+
+            message.issuer = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -199,6 +306,99 @@ export const Route: MessageFns<Route> = {
     message.sticky = object.sticky ?? "";
     message.certificate = object.certificate ?? "";
     message.certificateId = object.certificateId ?? "";
+    message.redirect = object.redirect ?? undefined;
+    message.stripPath = object.stripPath ?? undefined;
+    message.backend = object.backend ?? undefined;
+    message.basicAuth = object.basicAuth ?? undefined;
+    message.basicAuthId = object.basicAuthId ?? undefined;
+    message.issuer = object.issuer ?? undefined;
+    return message;
+  },
+};
+
+function createBaseTrustedProxies(): TrustedProxies {
+  return { sources: [], proxyProtocol: false };
+}
+
+export const TrustedProxies: MessageFns<TrustedProxies> = {
+  encode(message: TrustedProxies, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.sources) {
+      writer.uint32(10).string(v!);
+    }
+    if (message.proxyProtocol !== false) {
+      writer.uint32(16).bool(message.proxyProtocol);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): TrustedProxies {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseTrustedProxies();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.sources.push(reader.string());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.proxyProtocol = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<TrustedProxies>): TrustedProxies {
+    return TrustedProxies.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<TrustedProxies>): TrustedProxies {
+    const message = createBaseTrustedProxies();
+    message.sources = object.sources?.map((e) => e) || [];
+    message.proxyProtocol = object.proxyProtocol ?? false;
     return message;
   },
 };
@@ -217,6 +417,15 @@ export const AcmeConfig: MessageFns<AcmeConfig> = {
     }
     if (message.caPem !== "") {
       writer.uint32(26).string(message.caPem);
+    }
+    if (message.dnsProvider !== undefined) {
+      writer.uint32(34).string(message.dnsProvider);
+    }
+    if (message.dnsSecret !== undefined) {
+      writer.uint32(42).string(message.dnsSecret);
+    }
+    if (message.eabSecret !== undefined) {
+      writer.uint32(50).string(message.eabSecret);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -266,6 +475,30 @@ export const AcmeConfig: MessageFns<AcmeConfig> = {
             message.caPem = reader.string();
             continue;
           }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.dnsProvider = reader.string();
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.dnsSecret = reader.string();
+            continue;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.eabSecret = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -298,6 +531,9 @@ export const AcmeConfig: MessageFns<AcmeConfig> = {
     message.email = object.email ?? "";
     message.directory = object.directory ?? "";
     message.caPem = object.caPem ?? "";
+    message.dnsProvider = object.dnsProvider ?? undefined;
+    message.dnsSecret = object.dnsSecret ?? undefined;
+    message.eabSecret = object.eabSecret ?? undefined;
     return message;
   },
 };

@@ -11,7 +11,7 @@ import { RecordedDenials } from "./denial.ts";
 import { Faults } from "./fault.ts";
 import { FloatingAddresses, FloatingStatus } from "./floating.ts";
 import { Policy } from "./policy.ts";
-import { AcmeConfig, Route } from "./route.ts";
+import { AcmeConfig, Route, TrustedProxies } from "./route.ts";
 
 export const protobufPackage = "tswarm.v1";
 
@@ -1576,6 +1576,7 @@ export interface ClusterSpec {
   ingressSubnets: string[];
   acme?: AcmeConfig | undefined;
   floating?: FloatingAddresses | undefined;
+  trustedProxies?: TrustedProxies | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -14029,6 +14030,9 @@ export const ClusterSpec: MessageFns<ClusterSpec> = {
     if (message.floating !== undefined) {
       FloatingAddresses.encode(message.floating, writer.uint32(138).fork()).join();
     }
+    if (message.trustedProxies !== undefined) {
+      TrustedProxies.encode(message.trustedProxies, writer.uint32(146).fork()).join();
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -14189,6 +14193,14 @@ export const ClusterSpec: MessageFns<ClusterSpec> = {
             message.floating = FloatingAddresses.decode(reader, reader.uint32());
             continue;
           }
+          case 18: {
+            if (tag !== 146) {
+              break;
+            }
+
+            message.trustedProxies = TrustedProxies.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -14240,6 +14252,9 @@ export const ClusterSpec: MessageFns<ClusterSpec> = {
       : undefined;
     message.floating = (object.floating !== undefined && object.floating !== null)
       ? FloatingAddresses.fromPartial(object.floating)
+      : undefined;
+    message.trustedProxies = (object.trustedProxies !== undefined && object.trustedProxies !== null)
+      ? TrustedProxies.fromPartial(object.trustedProxies)
       : undefined;
     return message;
   },

@@ -10,8 +10,12 @@ import { warn } from "#tsctl/output/control-characters.ts";
 export type RouteFlags = {
   readonly acmeCa?: string;
   readonly acmeDirectory?: string;
+  readonly acmeDns?: string;
+  readonly acmeDnsSecret?: string;
+  readonly acmeEabSecret?: string;
   readonly acmeEmail?: string;
   readonly floatingAddress?: readonly string[];
+  readonly floatingAddressHook?: string;
 };
 
 const NONE = "none";
@@ -22,11 +26,14 @@ const settingOf = (flag: string, given: string): string => {
   return given === NONE ? "" : given;
 };
 
+/** A setting that is absent when it is removed. */
+const changed = (flag: string, given: string | undefined, before: string | undefined): string | undefined =>
+  given === undefined ? before : settingOf(flag, given) || undefined;
+
 const readCa = async (cli: Cli, path: string): Promise<string> =>
   settingOf("--acme-ca", path) && settingOf("--acme-ca", await readTextOf(cli, "--acme-ca", path));
 
-const readAddresses = (given: readonly string[]): string[] => {
-  const flag = "--floating-address";
+const readAddresses = (flag: string, given: readonly string[]): string[] => {
   const addresses = given.flatMap((list) => list.split(",")).map((address) => settingOf(flag, address.trim()));
   if (!addresses.includes("")) return addresses;
   if (addresses.length === 1) return [];
@@ -40,7 +47,7 @@ const readAddresses = (given: readonly string[]): string[] => {
 
 /** That is no error, because a node on that LAN may join later. */
 export const warnOfAddressesOffLan = async (cli: Cli, flags: RouteFlags): Promise<void> => {
-  const addresses = readAddresses(flags.floatingAddress ?? []);
+  const addresses = readAddresses("--floating-address", flags.floatingAddress ?? []);
   if (addresses.length === 0) return;
   const { nodes } = await (await cli.control()).listNodes({ filters: [] });
   for (const address of addresses)
@@ -58,14 +65,23 @@ export const readRouteFlags = async (cli: Cli, flags: RouteFlags): Promise<(spec
     ...(flags.acmeDirectory !== undefined && { directory: settingOf("--acme-directory", flags.acmeDirectory) }),
     ...(flags.acmeCa !== undefined && { caPem: await readCa(cli, flags.acmeCa) }),
   };
-  const addresses = flags.floatingAddress && readAddresses(flags.floatingAddress);
+  const addresses = flags.floatingAddress && readAddresses("--floating-address", flags.floatingAddress);
   return (spec) => {
-    const acme = AcmeConfig.fromPartial({ ...spec.acme, ...changes });
-    const floating = addresses === undefined ? spec.floating : { addresses };
+    const acme = AcmeConfig.fromPartial({
+      ...spec.acme,
+      ...changes,
+      dnsProvider: changed("--acme-dns", flags.acmeDns, spec.acme?.dnsProvider),
+      dnsSecret: changed("--acme-dns-secret", flags.acmeDnsSecret, spec.acme?.dnsSecret),
+      eabSecret: changed("--acme-eab-secret", flags.acmeEabSecret, spec.acme?.eabSecret),
+    });
+    const floating = {
+      addresses: addresses ?? spec.floating?.addresses ?? [],
+      hook: changed("--floating-address-hook", flags.floatingAddressHook, spec.floating?.hook),
+    };
     return {
       ...spec,
       acme: Object.values(acme).some(Boolean) ? acme : undefined,
-      floating: floating?.addresses.length ? floating : undefined,
+      floating: floating.addresses.length > 0 || floating.hook ? floating : undefined,
     };
   };
 };

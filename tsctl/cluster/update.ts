@@ -82,6 +82,9 @@ export const clusterUpdate: Verb = (noun, cli) =>
       'CA certificates for connections to the ACME directory. "none" trusts those of the system',
     )
     .option("--acme-directory <url>", `ACME directory of the certificate authority. "none" selects Let's Encrypt`)
+    .option("--acme-dns <provider>", 'prove control of names by DNS records, which allows wildcards. "none" ends it')
+    .option("--acme-dns-secret <secret>", "secret with the settings and credentials of the DNS provider")
+    .option("--acme-eab-secret <secret>", "secret with the key id and key for external account binding")
     .option(
       "--acme-email <address>",
       `order certificates for routes with this contact, and accept the authority's terms. "none" ends it`,
@@ -103,6 +106,10 @@ export const clusterUpdate: Verb = (noun, cli) =>
       "--floating-address <address>",
       'address on the LAN that one healthy node holds; replaces the former ones. "none" removes all (repeatable)',
       collect,
+    )
+    .option(
+      "--floating-address-hook <file>",
+      'program on the nodes that the new holder of a floating address runs. "none" removes it',
     )
     .option("--task-history-limit <n>", "number of ended tasks to keep for each slot")
     .option("--userns <auto|host>", "default for new containers: their own range of user ids, or those of the node")
