@@ -383,6 +383,7 @@ const main = async (): Promise<void> => {
     logger,
     tasks,
     kept,
+    announce: () => network.proxy.beginShutdown(),
     describe: descriptionChanges.publish,
     moveTasks: (signal) => requestMoves(membership.session(), signal),
   });

@@ -1,6 +1,6 @@
 import { expect } from "chai";
 import { createManualClock } from "#base/testing/manual-clock.ts";
-import { NodeDescription } from "#proto/gen/types.ts";
+import { Network, NodeDescription } from "#proto/gen/types.ts";
 import { isClusterAddress } from "./nodes.ts";
 import { httpsRoute, startLeader, type TestLeader } from "./testing/leader.ts";
 import { untilServed } from "./until-served.ts";
@@ -29,6 +29,19 @@ describe("with a leader that issues nothing yet", () => {
     await leader.configure({ email: "a@a.test", directory: "https://127.0.0.1:1/dir", caPem: "" });
     expect(await wait(async () => true)).to.deep.equal([]);
   });
+
+  it("it asks the nodes only when their proxies have addresses", async () => {
+    await leader.configure({ email: "a@a.test", directory: "https://127.0.0.1:1/dir", caPem: "" });
+    await leader.write((tx) => tx.put("network", Network.fromPartial({ id: "in", spec: { ingress: true } })));
+    const hadAddress: boolean[] = [];
+    const waiting = wait(async (id) => hadAddress.push(!!leader.state.get("node", id)?.proxy) > 0);
+    for (const [i, { id }] of [...leader.state.all("node")].entries()) {
+      const proxy = { networkId: "in", ipv4: `10.0.0.${i + 1}`, ipv6: "" };
+      await leader.write((tx) => tx.put("node", { ...tx.get("node", id), proxy }));
+    }
+    await waiting;
+    expect(hadAddress).to.deep.equal([true, true, true]);
+  }).timeout(20_000);
 
   it("it has a limit, and names late nodes", async () => {
     const waiting = wait(async (id) => id !== "n2");

@@ -4,6 +4,7 @@ import type { Dispatcher } from "#control-plane/dispatcher/dispatcher.ts";
 import type { ReplicatedState } from "#control-plane/replicated/replicated-state.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { Route } from "#proto/gen/route.ts";
+import { isReady } from "#proto/model/node.ts";
 import { untilNodesCaughtUp } from "./nodes.ts";
 import { routeCertificate } from "./route-certificate.ts";
 
@@ -15,7 +16,12 @@ const awaitsLocalCa = (tx: ReadTx, route: Route): boolean => {
   return certificate?.source === "local" && certificate.ordering;
 };
 
-/** Waits for certificates of the local CA, but for no authority, and then for the proxies. Returns the names of late nodes. */
+const lacksProxy = (tx: ReadTx, nodeId: string): boolean => {
+  const node = tx.get("node", nodeId);
+  return isReady(node) && node?.proxy === undefined;
+};
+
+/** Waits for the proxies' addresses and for certificates of the local CA, but for no authority, and then for the proxies. Returns the names of late nodes. */
 export const untilServed = async (
   state: ReplicatedState["state"],
   routes: readonly Route[],
@@ -24,10 +30,12 @@ export const untilServed = async (
   signal: AbortSignal,
 ): Promise<string[]> => {
   const pending = [...routes];
+  const unaddressed = routes.length > 0 && state.ingressNetwork() ? [...state.all("node")].map(({ id }) => id) : [];
   const { promise, resolve } = Promise.withResolvers<void>();
   const check = (): void => {
     while (pending.length > 0 && !awaitsLocalCa(state, pending.at(-1)!)) pending.pop();
-    if (pending.length === 0 || signal.aborted) resolve();
+    while (unaddressed.length > 0 && !lacksProxy(state, unaddressed.at(-1)!)) unaddressed.pop();
+    if (pending.length + unaddressed.length === 0 || signal.aborted) resolve();
   };
   check();
   const stops = [state.watch(check), clock.after(LIMIT_MS, resolve)];

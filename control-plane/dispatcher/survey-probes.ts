@@ -6,7 +6,7 @@ import type { ReadTx } from "#control-plane/state/types.ts";
 import { driverProperties } from "#net/model/drivers.ts";
 import { Probe, ProbeKind } from "#proto/gen/control.ts";
 import { type DeepPartial, type Node, PortProtocol, type Task } from "#proto/gen/types.ts";
-import { routesOf } from "#proto/model/route.ts";
+import { routedPorts, routesOf } from "#proto/model/route.ts";
 import { byAge, changedAt, createdAt, hasEnded, isReplica, isRunning } from "#proto/model/task.ts";
 import { type Party, verdictOf } from "#specs/policy/verdict.ts";
 import { type NetworkOf, workloadOfContainer, workloadOfService } from "#specs/policy/workload.ts";
@@ -28,7 +28,7 @@ const portsOf = (state: ReadTx, task: Task): number[] => {
   const service = state.get("service", task.serviceId);
   if (service?.specVersion !== task.specVersion) return [];
   const published = meshPorts(service).filter(({ protocol }) => protocol === PortProtocol.TCP);
-  const ports = new Set([...published.map(({ target }) => target), ...routesOf(service).map(({ port }) => port)]);
+  const ports = new Set([...published.map(({ target }) => target), ...routedPorts(routesOf(service))]);
   return ports.size > MOST_PORTS ? [] : [...ports];
 };
 

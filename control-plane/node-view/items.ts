@@ -25,7 +25,7 @@ import {
   isStandalone,
   observed,
 } from "#proto/model/task.ts";
-import { ENCRYPTION_KEY, FLOATING_KEY, fileKey, taskKey, type ViewItem } from "#proto/node-view/keys.ts";
+import { ENCRYPTION_KEY, FLOATING_KEY, fileKey, TRUSTED_KEY, taskKey, type ViewItem } from "#proto/node-view/keys.ts";
 import { usualMac } from "#proto/node-view/network-items.ts";
 import { encryptionObstacle, isEncrypted } from "#specs/network/encrypted-network.ts";
 
@@ -163,9 +163,14 @@ const floatingItem = (state: ReadTx): ViewItem | undefined => {
   return value?.addresses.length ? { key: FLOATING_KEY, item: { $case: "floating", value } } : undefined;
 };
 
+const trustedItem = (state: ReadTx): ViewItem | undefined => {
+  const value = state.cluster()?.spec?.trustedProxies;
+  return value && { key: TRUSTED_KEY, item: { $case: "trusted", value } };
+};
+
 /** The items that all nodes get from the cluster object. */
 export const clusterItems = (state: ReadTx): ViewItem[] =>
-  [encryptionItem(state), floatingItem(state)].filter((item) => item !== undefined);
+  [encryptionItem(state), floatingItem(state), trustedItem(state)].filter((item) => item !== undefined);
 
 /** The public keys of a node on an encrypted network: one that has tasks there, or forwards to published ports. */
 export const peerItem = (state: ReadTx, networkId: string, nodeId: string): Assignment | undefined => {

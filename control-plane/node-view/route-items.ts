@@ -5,9 +5,10 @@ import type { ReadTx } from "#control-plane/state/types.ts";
 import { deriveMac } from "#net/model/mac.ts";
 import type { Assignment } from "#proto/gen/dispatcher.ts";
 import type { ServedCertificate } from "#proto/gen/route_view.ts";
-import type { Service } from "#proto/gen/types.ts";
+import { NodeAvailability, type Service } from "#proto/gen/types.ts";
 import { specName } from "#proto/model/object-names.ts";
 import { certificateIdOf, isRouted, proxyIdOf, routesOf } from "#proto/model/route.ts";
+import { readUsers } from "#specs/route/htpasswd.ts";
 import { memberItem, shared } from "./items.ts";
 
 const isIngress = (state: ReadTx, networkId: string): boolean => state.ingressNetwork()?.id === networkId;
@@ -18,15 +19,18 @@ export const routesItem = (state: ReadTx, networkId: string, serviceId: string):
   return shared({ $case: "routes", value: { serviceId, name: specName(service.spec), routes: service.spec.routes } });
 };
 
-/** The ids of the certificates that the routes of a service need. */
+/** The ids of the certificates and lists of users that the routes of a service need. */
 export const certificatesOf = (service: Service | undefined): string[] =>
-  routesOf(service).flatMap((route) => certificateIdOf(route) || []);
+  routesOf(service).flatMap((route) => [certificateIdOf(route), route.basicAuthId].flatMap((id) => id || []));
 
 const servedCertificate = (state: ReadTx, id: string): ServedCertificate | undefined => {
   // The index decides, because a host may look like the id of any secret.
-  if (state.isCertificateSecret(id)) {
+  if (state.isRouteSecret(id)) {
     const data = state.get("file", id)?.spec?.data;
-    return data && { id, pem: servedPem(data), challenges: [] };
+    if (data === undefined) return undefined;
+    // No secret is valid in both formats.
+    const users = readUsers(data);
+    return { id, challenges: [], ...("reason" in users ? { pem: servedPem(data) } : { pem: "", users: { users } }) };
   }
   const stored = state.needsCertificate(id) ? state.get("certificate", id) : undefined;
   if (stored === undefined) return undefined;
@@ -43,12 +47,13 @@ export const certificateItem = (state: ReadTx, networkId: string, id: string): A
 
 /** The endpoint of a node's proxy, which is like that of a task. It exists only while the node has its own endpoint. */
 export const proxyItem = (state: ReadTx, networkId: string, nodeId: string): Assignment | undefined => {
-  const address = state.get("node", nodeId)?.proxy;
+  const { proxy: address, spec } = state.get("node", nodeId) ?? {};
   if (address?.networkId !== networkId) return undefined;
   const member = memberItem(state, networkId, nodeId)?.item;
   if (member?.$case !== "endpoint") return undefined;
   const { ipv4, ipv6 } = address;
   const taskId = proxyIdOf(nodeId);
   const mac = ipv4 === "" ? deriveMac(`${taskId} ${networkId}`) : "";
-  return shared({ $case: "endpoint", value: { ...member.value, taskId, nodeId: "", ipv4, ipv6, mac } });
+  const drained = spec?.availability === NodeAvailability.DRAIN && { drained: true };
+  return shared({ $case: "endpoint", value: { ...member.value, taskId, nodeId: "", ipv4, ipv6, mac, ...drained } });
 };

@@ -14,6 +14,7 @@ import { ingressSubnetIssues } from "#specs/network/address-ranges.ts";
 import { retireFile } from "./files.ts";
 import { checkFloating } from "./floating-addresses.ts";
 import { checkAcme } from "./routes/acme.ts";
+import { checkTrustedProxies } from "./routes/trusted-proxies.ts";
 import { removeService } from "./services.ts";
 
 export type InitCluster = {
@@ -60,10 +61,15 @@ const checkUsernsMode = ({ usernsMode }: ClusterSpec): void => {
     throw fieldError("invalid", "usernsMode", `${JSON.stringify(usernsMode)} is not a mode`, "Use auto or host");
 };
 
-/** The spec with its ACME settings and floating addresses as they are stored. Throws TswarmError `invalid`. */
+/** The spec with its settings for routes as they are stored. Throws TswarmError `invalid`. */
 const withRouteSettings = (tx: Tx, spec: ClusterSpec): ClusterSpec => {
   const issues = new Issues();
-  const checked = { ...spec, acme: checkAcme(issues, spec.acme), floating: checkFloating(issues, tx, spec.floating) };
+  const checked = {
+    ...spec,
+    acme: checkAcme(issues, spec.acme),
+    floating: checkFloating(issues, tx, spec.floating),
+    trustedProxies: checkTrustedProxies(issues, spec.trustedProxies),
+  };
   throwIfInvalid("The cluster", issues.list);
   return checked;
 };
@@ -168,7 +174,7 @@ export const closeCluster = (
   tx.put("cluster", {
     ...cluster,
     private: true,
-    spec: { ...cluster.spec!, autolock: false, acme: undefined, floating: undefined },
+    spec: { ...cluster.spec!, autolock: false, acme: undefined, floating: undefined, trustedProxies: undefined },
     joinTokenWorker: tokens.worker,
     joinTokenManager: tokens.manager,
     ...lockFor(cluster, ""),
@@ -187,6 +193,7 @@ const CHANGEABLE = [
   "dockerSettings",
   "acme",
   "floating",
+  "trustedProxies",
 ] as const;
 
 /**

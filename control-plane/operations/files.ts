@@ -21,11 +21,12 @@ import {
 } from "#proto/gen/types.ts";
 import { objectName, STACK_LABEL, specName, stackOf } from "#proto/model/object-names.ts";
 import { coded, noSuch } from "#proto/model/reasons.ts";
+import { secretIdsOf } from "#proto/model/route.ts";
 import { isLive } from "#proto/model/task.ts";
 import { Issues } from "#specs/issues.ts";
 import { checkName } from "#specs/names.ts";
 import { byIdPrefix, pick } from "./references.ts";
-import { moveCertificates } from "./routes/certificates.ts";
+import { moveRouteSecrets } from "./routes/certificates.ts";
 
 /** Docker's limits. */
 export const MOST_BYTES: Readonly<Record<FileKind, number>> = { secret: 500 << 10, config: 1000 << 10 };
@@ -54,7 +55,7 @@ export const referencesOf = (spec: ServiceSpec | undefined): readonly FileRefere
 
 const usedIds = (spec: ServiceSpec | undefined): string[] => [
   ...referencesOf(spec).map(({ id }) => id),
-  ...(spec?.routes ?? []).flatMap(({ certificateId }) => certificateId || []),
+  ...(spec?.routes ?? []).flatMap(secretIdsOf),
 ];
 
 /** The references of a spec's containers to any version of a secret or config. */
@@ -136,7 +137,7 @@ export const updateFile = (tx: Tx, ctx: WriteContext, input: UpdateFileRequest):
   if (isChanged) {
     const version = replaceFile(tx, ctx, file, spec);
     // Docker's clients don't know routes.
-    moveCertificates(tx, file.id, version, ctx.now);
+    moveRouteSecrets(tx, file.id, version, ctx.now);
     return version;
   }
   return store(tx, "file", { ...file, spec });

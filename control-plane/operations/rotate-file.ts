@@ -5,7 +5,7 @@ import { objectName } from "#proto/model/object-names.ts";
 import { isLive } from "#proto/model/task.ts";
 import { referencesTo, resolveFile, rotateData, usersOf } from "./files.ts";
 import { isPaused } from "./rollback.ts";
-import { moveCertificates } from "./routes/certificates.ts";
+import { moveRouteSecrets } from "./routes/certificates.ts";
 import { updateService } from "./services.ts";
 
 const withVersion = (spec: ServiceSpec, file: SharedFile): ServiceSpec => {
@@ -30,7 +30,7 @@ export const rotateFile = function* (
 ): Steps<{ readonly file: SharedFile; readonly services: string[]; readonly userIds: string[] }> {
   const old = resolveFile(tx, input.kind, input.ref);
   const file = old.spec!.data.equals(input.data) ? old : rotateData(tx, ctx, old, input.data);
-  const routed = file === old ? [] : moveCertificates(tx, old.id, file, ctx.now);
+  const routed = file === old ? [] : moveRouteSecrets(tx, old.id, file, ctx.now);
   const users = usersOf(tx, file).filter(({ spec }) => referencesTo(spec, file).length > 0);
   const hasFormer = (spec: ServiceSpec): boolean => referencesTo(spec, file).some(({ id }) => id !== file.id);
   const isBehind = (service: Service): boolean =>

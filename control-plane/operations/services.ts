@@ -51,6 +51,7 @@ import { updateWarnings } from "./replacement-warnings.ts";
 import { begin, formerSpec, isRotatedAfter, specToRestore, statusAfter } from "./rollback.ts";
 import { resolveCertificates } from "./routes/certificates.ts";
 import { checkRoutable, refuseRouteConflicts, routeWarnings } from "./routes/checks.ts";
+import { resolveUsers } from "./routes/users.ts";
 import { type PinnedSpec, pinImages } from "./service-images.ts";
 import { silenceWarnings } from "./silence-warnings.ts";
 import { volumeWarnings } from "./volume-warnings.ts";
@@ -258,7 +259,8 @@ const storedSpec = (
   const container = task.container!;
   const hasOnlyIngress = task.networks.length === 0 && spec.routes.length > 0;
   const networks = hasOnlyIngress ? [] : resolveNetworks(tx, task.networks, spec.ports);
-  const routes = resolveCertificates(tx, spec.routes, before?.spec?.routes ?? [], now);
+  const formerRoutes = before?.spec?.routes ?? [];
+  const routes = resolveUsers(tx, resolveCertificates(tx, spec.routes, formerRoutes, now), formerRoutes);
   const files = {
     secrets: resolveReferences(tx, "secret", container.secrets),
     configs: resolveReferences(tx, "config", container.configs),

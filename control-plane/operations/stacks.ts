@@ -40,7 +40,7 @@ import {
   updateNetwork,
 } from "./networks.ts";
 import { isPaused } from "./rollback.ts";
-import { moveCertificates } from "./routes/certificates.ts";
+import { moveRouteSecrets } from "./routes/certificates.ts";
 import { refuseRouteConflicts } from "./routes/checks.ts";
 import { createService, removeService, type ServiceInput, updateService } from "./services.ts";
 import { foreignVolumesCheck } from "./stack-volumes.ts";
@@ -117,11 +117,11 @@ const deployFile = (tx: Tx, ctx: WriteContext, stack: string, given: SharedFileS
   return actionOf(kind, replaceFile(tx, ctx, existing, spec), "update");
 };
 
-/** Routes of services that are not in the file get the new version of a certificate too. */
+/** Routes of services that are not in the file get the new version of a secret too. */
 const renewOtherRoutes = (tx: Tx, ctx: WriteContext, former: SharedFile | undefined): void => {
   if (!former?.spec?.secret) return;
   const present = tx.fileByName("secret", specName(former.spec))!;
-  if (present.id !== former.id) moveCertificates(tx, former.id, present, ctx.now);
+  if (present.id !== former.id) moveRouteSecrets(tx, former.id, present, ctx.now);
 };
 
 /** The live tasks that don't match the service's spec. */

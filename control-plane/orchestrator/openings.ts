@@ -104,14 +104,17 @@ const routeOpenings = ({ spec: before }: Protection, { spec: after }: Protection
   return [...before.routes, ...after.routes].flatMap((place) => {
     const [old, next] = [findOld(place), findNext(place)];
     const route = `route ${routeKey(place)}`;
-    if (next === undefined) return [];
-    if (old === undefined) return [adds(`${route} to ${specName(after)}`, "rollback")];
-    const ofScheme =
-      old.scheme === "https" && next.scheme === "http" ? [removes(`HTTPS of ${route}`, "deployment")] : [];
-    if (old.allowFrom.length === 0) return ofScheme;
-    if (next.allowFrom.length === 0) return [...ofScheme, removes(`allow_from of ${route}`, "update")];
+    if (next === undefined || next.redirect) return [];
+    if (old === undefined || old.redirect) return [adds(`${route} to ${specName(after)}`, "rollback")];
+    const ofOptions = [
+      old.scheme !== "http" && next.scheme === "http" && removes(`HTTPS of ${route}`, "deployment"),
+      Boolean(old.basicAuth) && !next.basicAuth && removes(`basic_auth of ${route}`, "update"),
+      !old.stripPath && Boolean(next.stripPath) && adds(`strip_path to ${route}`, "rollback"),
+    ].filter((opening) => opening !== false);
+    if (old.allowFrom.length === 0) return ofOptions;
+    if (next.allowFrom.length === 0) return [...ofOptions, removes(`allow_from of ${route}`, "update")];
     const wider = widerRules(sourcesOf(old), sourcesOf(next));
-    return [...ofScheme, ...wider.map(({ peer }) => adds(`${peer} to allow_from of ${route}`, "deployment"))];
+    return [...ofOptions, ...wider.map(({ peer }) => adds(`${peer} to allow_from of ${route}`, "deployment"))];
   });
 };
 

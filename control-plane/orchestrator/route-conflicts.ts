@@ -7,14 +7,14 @@ import { type PortConfig, PortProtocol, type Service, type ServiceSpec } from "#
 import { objectName, specName } from "#proto/model/object-names.ts";
 import { coded } from "#proto/model/reasons.ts";
 import { PROXY_PORTS, routeKey, routesOf } from "#proto/model/route.ts";
-import { isProxyPort } from "#specs/route/check.ts";
+import { hostConflict, isProxyPort } from "#specs/route/check.ts";
 
 /** The ids of the services whose stored specs don't count: the one that changes, and those that change with it. */
 type Changing = ReadonlySet<string>;
 
 type Claimed = { readonly route: Route; readonly service: Service };
 
-/** The routes of other services on the hosts of a spec: by their keys, and one with HTTPS for each host. */
+/** The routes of other services on the hosts of a spec: by their keys, and one on port 443 for each host. */
 const claimsNear = (tx: ReadTx, { routes }: ServiceSpec, changing: Changing) => {
   const hosts = [...new Set(routes.map(({ host }) => host))];
   const services = new Set(hosts.flatMap((host) => tx.servicesByHost(host)).filter(({ id }) => !changing.has(id)));
@@ -22,7 +22,7 @@ const claimsNear = (tx: ReadTx, { routes }: ServiceSpec, changing: Changing) => 
   for (const service of services)
     for (const route of routesOf(service)) {
       byKey.set(routeKey(route), { route, service });
-      if (route.scheme === "https") secured.set(route.host, { route, service });
+      if (route.scheme !== "http") secured.set(route.host, { route, service });
     }
   return { byKey, secured };
 };
@@ -55,8 +55,14 @@ const claimIssues = (tx: ReadTx, spec: ServiceSpec, changing: Changing): Issue[]
         `services ${objectName(holder)} and ${specName(spec)} both claim the route ${routeKey(route)}`,
         "Use another host or path, or remove the route from one of them",
       );
-    const other = route.scheme === "https" ? secured.get(route.host) : undefined;
-    if (other === undefined || other.route.certificateId === route.certificateId) return [];
+    const other = route.scheme === "http" ? undefined : secured.get(route.host);
+    if (other === undefined) return [];
+    const conflict = hostConflict(route, other.route);
+    if (conflict) {
+      const reason = `${conflict.reason} (see service ${objectName(other.service)})`;
+      return issueOf(`routes[${i}].${conflict.field}`, reason, conflict.remedy);
+    }
+    if (other.route.certificateId === route.certificateId) return [];
     return certificateIssue(`routes[${i}].certificate`, specName(spec), route, other);
   });
 };
@@ -97,12 +103,14 @@ export const routeConflicts = (tx: ReadTx, spec: ServiceSpec, changing: Changing
   return [...claimIssues(tx, spec, changing), ...publisherIssues(tx, spec, changing)];
 };
 
-/** A previous spec for a rollback. Hosts that it shares with other services keep their version of the secret. */
+/** A previous spec for a rollback. Hosts that it shares with other services keep their version of the secret, and former passwords don't return. */
 export const withSharedCertificates = (tx: ReadTx, spec: ServiceSpec, changing: Changing): ServiceSpec => {
   const { secured } = claimsNear(tx, spec, changing);
   const routes = spec.routes.map((route) => {
     const other = secured.get(route.host)?.route;
-    return other?.certificate === route.certificate ? { ...route, certificateId: other.certificateId } : route;
+    const { certificateId } = other?.certificate === route.certificate ? other : route;
+    const users = route.basicAuth && tx.fileByName("secret", route.basicAuth);
+    return { ...route, certificateId, ...(users && { basicAuthId: users.id }) };
   });
   return { ...spec, routes };
 };

@@ -15,7 +15,7 @@ import {
   TaskState,
 } from "#proto/gen/types.ts";
 import { specName } from "#proto/model/object-names.ts";
-import { isRouted, routeKey, routesOf } from "#proto/model/route.ts";
+import { isRouted, routeKey, routesOf, secretIdsOf } from "#proto/model/route.ts";
 import { hasEnded, isStandalone, isUnplaced, needsDrain, observed } from "#proto/model/task.ts";
 import type { FileKind, TableName, Tables } from "./types.ts";
 
@@ -43,7 +43,7 @@ export const groupKey = {
     `services//host-port/${portKey(protocol, port)}`,
   routedServices: "services//routed",
   servicesByHost: (host: string): string => `services//host/${host}`,
-  servicesByCertificate: (secretId: string): string => `services//certificate/${secretId}`,
+  servicesByRouteSecret: (secretId: string): string => `services//certificate/${secretId}`,
   /** The services that need the cluster's own certificate for a host. */
   servicesByIssuedHost: (host: string): string => `services//issued/${host}`,
   tasksByPort: (protocol: PortProtocol, port: number): string => `port/${portKey(protocol, port)}`,
@@ -219,10 +219,9 @@ const serviceGroups = (service: Service): string[] => {
   for (const { protocol, published } of portsOnAddresses(service))
     keys.push(groupKey.servicesByPort(protocol, published));
   if (isRouted(service)) keys.push(groupKey.routedServices);
-  for (const { host, scheme, certificateId } of routesOf(service)) {
-    keys.push(groupKey.servicesByHost(host));
-    if (scheme !== "https") continue;
-    keys.push(certificateId ? groupKey.servicesByCertificate(certificateId) : groupKey.servicesByIssuedHost(host));
+  for (const route of routesOf(service)) {
+    keys.push(groupKey.servicesByHost(route.host), ...secretIdsOf(route).map(groupKey.servicesByRouteSecret));
+    if (route.scheme === "https" && !route.certificateId) keys.push(groupKey.servicesByIssuedHost(route.host));
   }
   for (const { mode, protocol, published } of service.ports)
     if (mode === PortMode.HOST) keys.push(groupKey.servicesByHostPort(protocol, published));

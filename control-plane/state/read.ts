@@ -83,12 +83,12 @@ export class TableReader implements ReadTx {
     return this.group<Service>(groupKey.servicesByHost(host));
   }
 
-  servicesByCertificate(secretId: string): readonly Service[] {
-    return this.group<Service>(groupKey.servicesByCertificate(secretId));
+  servicesByRouteSecret(secretId: string): readonly Service[] {
+    return this.group<Service>(groupKey.servicesByRouteSecret(secretId));
   }
 
-  isCertificateSecret(secretId: string): boolean {
-    return this.hasMembers(groupKey.servicesByCertificate(secretId));
+  isRouteSecret(secretId: string): boolean {
+    return this.hasMembers(groupKey.servicesByRouteSecret(secretId));
   }
 
   needsCertificate(host: string): boolean {

@@ -61,8 +61,8 @@ export interface ReadTx {
   hasRoutes(): boolean;
   servicesByHost(host: string): readonly Service[];
   /** The services with a route whose certificate is in this secret. */
-  servicesByCertificate(secretId: string): readonly Service[];
-  isCertificateSecret(secretId: string): boolean;
+  servicesByRouteSecret(secretId: string): readonly Service[];
+  isRouteSecret(secretId: string): boolean;
   /** Whether the host has an HTTPS route without a secret, so that the cluster must get a certificate. */
   needsCertificate(host: string): boolean;
   /** Whether any service has ports in mode ingress or routes. */

@@ -1,10 +1,12 @@
 // Lists volumes, secrets, configs and images, without their contents, options and labels.
+
 import { fieldError } from "#base/errors.ts";
 import { naturalOrder } from "#base/text/natural-order.ts";
 import type { Control } from "#client/connection.ts";
 import type { Inventory, Item } from "#dashboard/model/answers.ts";
 import type { ContainerSpec, ServiceSpec } from "#proto/gen/types.ts";
 import { objectName } from "#proto/model/object-names.ts";
+import { secretIdsOf } from "#proto/model/route.ts";
 
 const ALL = { filters: [] };
 
@@ -40,9 +42,7 @@ const readVolumes: Read = async (control, signal) => {
 };
 
 const fileIds = ({ secrets, configs, registryAuth }: ContainerSpec, { routes }: ServiceSpec): string[] =>
-  [...secrets, ...configs, registryAuth]
-    .flatMap((file) => file?.id ?? [])
-    .concat(routes.map(({ certificateId }) => certificateId));
+  [...secrets, ...configs, registryAuth].flatMap((file) => file?.id ?? []).concat(routes.flatMap(secretIdsOf));
 
 const readFiles =
   (secret: boolean): Read =>

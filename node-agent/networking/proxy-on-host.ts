@@ -5,6 +5,8 @@ import type { Doctor } from "#node-agent/networking/doctor.ts";
 import type { HostReconciler } from "#node-agent/networking/host-reconciler.ts";
 import { proxyTaskOf } from "#node-agent/proxy/attachment.ts";
 import { NodeProxy } from "#node-agent/proxy/node-proxy.ts";
+import { transitAliases } from "#node-agent/proxy/own-clients.ts";
+import { ingressOf } from "#node-agent/session/view.ts";
 import { type PortConfig, PortProtocol, type ProxyStatus } from "#proto/gen/types.ts";
 import { PROXY_PORTS } from "#proto/model/route.ts";
 import { isWanted } from "#proto/model/task.ts";
@@ -29,6 +31,7 @@ export const proxyOn = (
       await applyFor(task);
       return netnsPath(task.id);
     },
+    aliases: () => transitAliases(ingressOf(inputs.view)?.vni ?? 0, inputs.self.vtep),
     onProcess() {
       inputs.proxy = proxy.process();
       if (proxy.isWanted()) applyView();
@@ -70,6 +73,7 @@ export const proxyReports = (proxy: NodeProxy, host: HostReconciler, logger: Log
       routeErrors: Object.fromEntries(Object.entries(status.routeErrors).slice(0, MOST_ROUTE_ERRORS)),
     };
   },
+  beginShutdown: (): void => proxy.beginShutdown(),
   /** By the names of services. Empty if the proxy does not answer. */
   async counts(): Promise<Record<"requests" | "serverErrors", Record<string, number>>> {
     const all = await proxy.counters().catch((error) => logger.warn("failed to read the proxy's counters", { error }));

@@ -1,8 +1,11 @@
 // Finds what the proxy must be told after the node view has changed. Pure.
-import type { ProxiedService, ProxyChanges } from "#node-agent/proxy/haproxy/types.ts";
+
+import { attempt } from "#base/attempt.ts";
+import { contains, familyOf } from "#net/model/cidr.ts";
+import type { ProxiedService, ProxyChanges, ProxySettings } from "#node-agent/proxy/haproxy/types.ts";
 import { backendsKey, type View } from "#node-agent/session/view.ts";
 import type { RoutedService } from "#proto/gen/route_view.ts";
-import { fullKey, routesKey } from "#proto/node-view/keys.ts";
+import { fullKey, routesKey, TRUSTED_KEY } from "#proto/node-view/keys.ts";
 
 /** Views share what has not changed, so references are compared. */
 const changedKeys = <K>(before: ReadonlyMap<K, unknown>, after: ReadonlyMap<K, unknown>): K[] => {
@@ -15,7 +18,22 @@ const changedKeys = <K>(before: ReadonlyMap<K, unknown>, after: ReadonlyMap<K, u
 
 const NONE: ReadonlyMap<never, never> = new Map<never, never>();
 
-const proxied = (view: View, networkId: string, { serviceId, name, routes }: RoutedService): ProxiedService => {
+/** Clients with the `address` of this node reach its own proxy from `alias`. */
+export type Alias = { readonly address: string; readonly alias: string };
+
+const withAliases = (prefixes: readonly string[], aliases: readonly Alias[]): string[] => {
+  const listed = aliases.filter(({ address }) => prefixes.some((prefix) => attempt(() => contains(prefix, address))));
+  return [...prefixes, ...listed.map(({ alias }) => `${alias}/${familyOf(alias) === 4 ? 32 : 128}`)];
+};
+
+export const proxySettings = (view: View, aliases: readonly Alias[], isLeaving: boolean): ProxySettings => {
+  const { sources = [], proxyProtocol = false } = view.trusted.get(TRUSTED_KEY) ?? {};
+  return { trusted: withAliases(sources, aliases), proxyProtocol, isLeaving };
+};
+
+const proxied = (view: View, networkId: string, routed: RoutedService, aliases: readonly Alias[]): ProxiedService => {
+  const { serviceId, name } = routed;
+  const routes = routed.routes.map((route) => ({ ...route, allowFrom: withAliases(route.allowFrom, aliases) }));
   const backends = [...(view.backends.get(backendsKey(networkId, serviceId)) ?? NONE).values()];
   return { name, routes, backends: backends.map(({ taskId, ipv4, ipv6 }) => ({ taskId, address: ipv4 || ipv6 })) };
 };
@@ -25,18 +43,23 @@ const proxied = (view: View, networkId: string, { serviceId, name, routes }: Rou
  * @param before undefined: the result has everything
  * @param networkId of the ingress network
  */
-export const proxyChanges = (before: View | undefined, after: View, networkId: string): ProxyChanges | undefined => {
+export const proxyChanges = (
+  before: View | undefined,
+  after: View,
+  networkId: string,
+  aliases: readonly Alias[] = [],
+): ProxyChanges | undefined => {
   const services = new Map<string, ProxiedService | undefined>();
   const routedOf = (id: string): RoutedService | undefined => after.routes.get(fullKey(networkId, routesKey(id)));
   for (const key of changedKeys(before?.routes ?? NONE, after.routes)) {
     const { serviceId } = (after.routes.get(key) ?? before?.routes.get(key))!;
     const routed = routedOf(serviceId);
-    services.set(serviceId, routed && proxied(after, networkId, routed));
+    services.set(serviceId, routed && proxied(after, networkId, routed, aliases));
   }
   const prefix = backendsKey(networkId, "");
   for (const key of changedKeys((before ?? after).backends, after.backends)) {
     const routed = key.startsWith(prefix) && routedOf(key.slice(prefix.length));
-    if (routed) services.set(routed.serviceId, proxied(after, networkId, routed));
+    if (routed) services.set(routed.serviceId, proxied(after, networkId, routed, aliases));
   }
   const ids = changedKeys(before?.certificates ?? NONE, after.certificates);
   // A saved view lacks the certificates, and the proxy must keep those that it has.

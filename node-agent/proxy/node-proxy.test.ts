@@ -45,6 +45,22 @@ describe("the changes for a proxy", () => {
     expect(isSameBesidesServices(VIEW, changed(VIEW, [], ["a", "b"].map(routesKey)), [])).to.equal(false);
   });
 
+  it("admit the node's own containers wherever its address is listed", () => {
+    const aliases = [
+      { address: "192.0.2.1", alias: "249.116.32.0" },
+      { address: "fd00::1", alias: "fd74::2000" },
+    ];
+    const lists = [["192.0.2.0/24"], ["192.0.2.2/32", "fd00::/64"], ["198.51.100.0/24"], []];
+    const view = changed(VIEW, [item("routes", { serviceId: "a", routes: lists.map((allowFrom) => ({ allowFrom })) })]);
+    const { routes } = proxyChanges(VIEW, view, "in", aliases)!.services!.get("a")!;
+    expect(routes.map(({ allowFrom }, i) => allowFrom.slice(lists[i]!.length))).to.deep.equal([
+      ["249.116.32.0/32"],
+      ["fd74::2000/128"],
+      [],
+      [],
+    ]);
+  });
+
   it("leave certificates alone until managers have sent them", () => {
     expect(proxyChanges(undefined, SAVED, "in")).to.have.all.keys("services");
     expect(proxyChanges(SAVED, VIEW, "in")!.certificates).to.have.all.keys("a.test");
@@ -66,13 +82,15 @@ describe("the proxy of a node", () => {
   let dir: string;
   let calls: string[];
   let updates: PromiseWithResolvers<void>[];
+  let leaving: boolean[];
   let startError: Error | undefined;
   let proxy: NodeProxy;
   const driver: ProxyDriver = {
     async openProxy() {
       if (startError) throw startError;
       calls.push("open");
-      const update = (): Promise<void> => {
+      const update = ({ settings }): Promise<void> => {
+        if (settings) leaving.push(settings.isLeaving);
         updates.push(Promise.withResolvers<void>());
         return updates.at(-1)!.promise;
       };
@@ -95,6 +113,7 @@ describe("the proxy of a node", () => {
       logger: silentLogger,
       loadDriver: async () => driver,
       attach: async () => "",
+      aliases: () => [],
       onProcess() {},
       onStatus() {},
     });
@@ -110,7 +129,7 @@ describe("the proxy of a node", () => {
 
   beforeEach(() => {
     dir = mkdtempSync(join(tmpdir(), "tswarm-proxy-"));
-    [calls, updates, startError] = [[], [], undefined];
+    [calls, updates, leaving, startError] = [[], [], [], undefined];
     proxy = create();
   });
   afterEach(async () => {
@@ -125,11 +144,27 @@ describe("the proxy of a node", () => {
     expect(proxy.status()).to.equal(undefined);
   });
 
-  it("stops saying that it has no address as soon as it has one", () => {
+  it("says that it has no address only if the leader assigns none, and only until it has one", async () => {
     proxy.update(VIEW, "n3");
+    expect(proxy.status()).to.equal(undefined);
+    await clock.pass(5_000);
+    proxy.update(changed(VIEW, [routed("c")]), "n3");
     expect(proxy.status()?.error).to.contain("no address");
     proxy.update(VIEW, "n1");
     expect(proxy.status()).to.equal(undefined);
+  });
+
+  it("tells the process when the node is drained, and when it shuts down", async () => {
+    const own = VIEW.endpoints.values().find(({ taskId }) => taskId === proxyIdOf("n1"));
+    await show(VIEW, "first");
+    for (const view of [changed(VIEW, [item("endpoint", { ...own, drained: true })]), VIEW]) {
+      await show(view, "next");
+      updates.at(-1)!.resolve();
+    }
+    await clock.pass(0);
+    proxy.beginShutdown();
+    await clock.pass(0);
+    expect(leaving).to.deep.equal([true, false, true]);
   });
 
   it("acknowledges a view only when the process has it, also after a failed update", async () => {

@@ -7,8 +7,14 @@ import { TswarmError } from "#base/errors.ts";
 import type { Logger } from "#base/log.ts";
 import { createSupervisor, type Supervised } from "#base/supervisor.ts";
 import { type ProxyProcess, proxyEndpointOf } from "#node-agent/proxy/attachment.ts";
-import { proxyChanges } from "#node-agent/proxy/changes.ts";
-import type { ProxyChanges, ProxyOptions, RunningProxy, ServiceCounters } from "#node-agent/proxy/haproxy/types.ts";
+import { type Alias, proxyChanges, proxySettings } from "#node-agent/proxy/changes.ts";
+import type {
+  ProxyChanges,
+  ProxyOptions,
+  ProxySettings,
+  RunningProxy,
+  ServiceCounters,
+} from "#node-agent/proxy/haproxy/types.ts";
 import { emptyView, type View } from "#node-agent/session/view.ts";
 import type { FailingRequests } from "#proto/gen/control.ts";
 import type { Endpoint } from "#proto/gen/dispatcher.ts";
@@ -28,6 +34,8 @@ export type NodeProxyOptions = {
   readonly loadDriver: () => Promise<ProxyDriver>;
   /** Connects the proxy to the ingress network. Resolves with the path of its namespace. */
   readonly attach: () => Promise<string>;
+  /** Only after `attach`. */
+  readonly aliases: () => readonly Alias[];
   /** Called when the result of `process` has changed. */
   readonly onProcess: () => void;
   /** Called when the result of `status` has changed. */
@@ -36,6 +44,8 @@ export type NodeProxyOptions = {
 
 const HTTP_PORT = 80;
 const NO_ADDRESS = "the proxy has no address on the ingress network. Check that this network has free addresses";
+/** The leader assigns the address right after the first route, or after the node has joined. */
+const ADDRESS_PATIENCE_MS = 5_000;
 const NO_PROCESS: ProxyProcess = { pid: 0, ports: [] };
 
 export class NodeProxy {
@@ -48,6 +58,9 @@ export class NodeProxy {
   #endpoint: Endpoint | undefined;
   /** The last view that the proxy has. */
   #applied: View | undefined;
+  #aliases: readonly Alias[] = [];
+  #isShuttingDown = false;
+  #cancelNoAddress: (() => void) | undefined;
   #supervised: Supervised | undefined;
   #running: RunningProxy | undefined;
   #removal: Promise<void> = Promise.resolve();
@@ -95,9 +108,10 @@ export class NodeProxy {
     this.#view = view;
     this.#endpoint = proxyEndpointOf(view, nodeId);
     const { clock, logger } = this.#options;
+    this.#awaitAddress(this.#endpoint === undefined && view.routes.size > 0);
     if (this.#endpoint === undefined) {
       this.#end().catch((error) => logger.error("failed to stop the proxy", { error }));
-      this.#setStatus(view.routes.size > 0 ? { error: NO_ADDRESS, routeErrors: {} } : undefined);
+      if (view.routes.size === 0 || this.#status?.error !== NO_ADDRESS) this.#setStatus(undefined);
       return;
     }
     if (this.#status?.error === NO_ADDRESS) this.#setStatus(undefined);
@@ -115,8 +129,15 @@ export class NodeProxy {
     if (this.#endpoint === undefined || this.#isDown || this.#applied === this.#view) this.#release();
   }
 
+  /** Lets the checks of load balancers fail. The proxy keeps serving. */
+  beginShutdown(): void {
+    this.#isShuttingDown = true;
+    this.#wake();
+  }
+
   /** Ends the proxy, and deletes its keys. */
   remove(): Promise<void> {
+    this.#awaitAddress(false);
     this.#endpoint = undefined;
     this.#setStatus(undefined);
     return this.#end();
@@ -124,8 +145,22 @@ export class NodeProxy {
 
   /** The proxy keeps serving. */
   async stop(): Promise<void> {
+    this.#awaitAddress(false);
     await this.#supervised?.stop();
     await this.#removal;
+  }
+
+  #awaitAddress(isMissing: boolean): void {
+    const report = (): void => this.#setStatus({ error: NO_ADDRESS, routeErrors: {} });
+    if (isMissing) this.#cancelNoAddress ??= this.#options.clock.after(ADDRESS_PATIENCE_MS, report);
+    else {
+      this.#cancelNoAddress?.();
+      this.#cancelNoAddress = undefined;
+    }
+  }
+
+  #settings(view: View): ProxySettings {
+    return proxySettings(view, this.#aliases, this.#isShuttingDown || this.#endpoint?.drained === true);
   }
 
   #end(): Promise<void> {
@@ -151,10 +186,12 @@ export class NodeProxy {
       if (signal.aborted) return;
       mkdirSync(folder, { recursive: true, mode: 0o700 });
       const view = this.#view;
-      const all = proxyChanges(undefined, view, this.#endpoint!.networkId)!;
+      this.#aliases = this.#options.aliases();
+      const settings = this.#settings(view);
+      const all = { ...proxyChanges(undefined, view, this.#endpoint!.networkId, this.#aliases), settings };
       this.#running = await openProxy({ namespace, folder: this.#driverFolder, logger }, all);
       this.#isDown = false;
-      await this.#follow(this.#running, view, signal);
+      await this.#follow(this.#running, view, settings, signal);
     } catch (error) {
       if (signal.aborted) return;
       // After a failed update, the process may still use removed backends. The next start corrects that.
@@ -170,7 +207,8 @@ export class NodeProxy {
   }
 
   /** Views that arrive during an update are combined in the next one. */
-  async #follow(running: RunningProxy, first: View, signal: AbortSignal): Promise<void> {
+  async #follow(running: RunningProxy, first: View, firstSettings: ProxySettings, signal: AbortSignal): Promise<void> {
+    let settings = firstSettings;
     let ended: Error | undefined;
     void running.ended.then((reason) => {
       ended = reason;
@@ -187,16 +225,18 @@ export class NodeProxy {
       if (hasChanged) this.#report(running, this.#applied);
       hasChanged = false;
       const view = this.#view;
-      if (view === this.#applied) {
+      const hasSameSettings = isDeepStrictEqual(settings, this.#settings(view));
+      if (view === this.#applied && hasSameSettings) {
         const woken = new Promise<void>((resolve) => (this.#wake = resolve));
         this.#release();
         await woken;
         continue;
       }
       const included = this.#acknowledge;
-      const changes = proxyChanges(this.#applied, view, this.#endpoint!.networkId);
-      if (changes !== undefined) await running.update(changes);
-      hasChanged = changes !== undefined;
+      const changes = proxyChanges(this.#applied, view, this.#endpoint!.networkId, this.#aliases);
+      settings = this.#settings(view);
+      hasChanged = changes !== undefined || !hasSameSettings;
+      if (hasChanged) await running.update(hasSameSettings ? changes! : { ...changes, settings });
       this.#applied = view;
       if (included === this.#acknowledge) this.#release();
       else if (!signal.aborted) included?.();

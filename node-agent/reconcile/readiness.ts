@@ -6,6 +6,7 @@ import type { ContainerSockets } from "#node-agent/reconcile/container-sockets.t
 import type { View } from "#node-agent/session/view.ts";
 import { publishedOf, routedOf } from "#node-agent/task/drain.ts";
 import { PortProtocol, type Task } from "#proto/gen/types.ts";
+import { routedPorts } from "#proto/model/route.ts";
 import { isStandalone } from "#proto/model/task.ts";
 
 /** The longest wait. An image may expose ports on which the command doesn't listen. */
@@ -26,7 +27,7 @@ export const servedPorts = (
   const targets = [...(publishedOf(task, published)?.ports ?? []), ...task.ports]
     .filter((port) => port.protocol === PortProtocol.TCP)
     .map((port) => port.target)
-    .concat(routedOf(task, routes)?.routes.map(({ port }) => port) ?? []);
+    .concat(routedPorts(routedOf(task, routes)?.routes ?? []));
   const { command = [], args = [] } = task.spec?.container ?? {};
   if (command.length > 0 || args.length > 0) return new Set(targets);
   const tcp = exposed.filter((port) => !/\/(udp|sctp)$/.test(port)).map((port) => Number.parseInt(port, 10));

@@ -20,6 +20,7 @@ import type { AssignedFault } from "#proto/gen/fault.ts";
 import type { FloatingAddresses } from "#proto/gen/floating.ts";
 import type { Workload } from "#proto/gen/policy.ts";
 import type { AddressOwner, GuardedNetwork, NodeAddresses, PortOwner } from "#proto/gen/policy_view.ts";
+import type { TrustedProxies } from "#proto/gen/route.ts";
 import type { RoutedService, ServedCertificate } from "#proto/gen/route_view.ts";
 import type { Network, Task } from "#proto/gen/types.ts";
 import type { ViewKey } from "#proto/node-view/keys.ts";
@@ -64,6 +65,8 @@ export type View = {
   readonly certificates: ReadonlyMap<string, ServedCertificate>;
   /** Has one item at most. */
   readonly floating: ReadonlyMap<ViewKey<"floating">, FloatingAddresses>;
+  /** Has one item at most. */
+  readonly trusted: ReadonlyMap<ViewKey<"trusted">, TrustedProxies>;
   /** Sequence number of the last message. */
   readonly sequence: number;
   /** The view is from the agent's previous process, and no manager has confirmed it. */
@@ -91,6 +94,7 @@ export const emptyView: View = {
   routes: new Map(),
   certificates: new Map(),
   floating: new Map(),
+  trusted: new Map(),
   sequence: 0,
 };
 
@@ -196,6 +200,7 @@ const PARTS = {
   routes: "routes",
   certificate: "certificates",
   floating: "floating",
+  trusted: "trusted",
 } as const;
 
 const keyIn = (key: string, item: Item): string => {

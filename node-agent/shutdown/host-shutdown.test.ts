@@ -13,6 +13,7 @@ describe("the shutdown of a host", () => {
       logger: silentLogger,
       tasks: { running: () => 1, shutDown: async () => void steps.push("stop") },
       kept: { freeze: () => steps.push("freeze") },
+      announce: () => void steps.push("announce"),
       describe: async (): Promise<void> => void steps.push(...shutdown.errors()),
       moveTasks(signal) {
         steps.push("move");
@@ -24,6 +25,7 @@ describe("the shutdown of a host", () => {
     return steps;
   };
   const withMoves = (count: number): string[] => [
+    "announce",
     "host: it is shutting down",
     ...Array(count).fill("move"),
     "freeze",

@@ -21,6 +21,8 @@ export type HostShutdownOptions = {
   readonly logger: Logger;
   readonly tasks: Pick<TaskRunner, "shutDown" | "running">;
   readonly kept: Pick<ViewStore, "freeze">;
+  /** Tells load balancers to send no more requests. */
+  readonly announce: () => void;
   /** Resolves when the managers have the node's new description, or can't be told. */
   readonly describe: () => Promise<void>;
   /** Resolves when the tasks have moved. Rejects with a retryable error if there is no leader. */
@@ -44,7 +46,7 @@ export const requestMoves = async (session: Session | undefined, signal: AbortSi
 };
 
 export const createHostShutdown = (options: HostShutdownOptions) => {
-  const { clock, logger, tasks, kept, describe, moveTasks } = options;
+  const { clock, logger, tasks, kept, announce, describe, moveTasks } = options;
   const sleep = sleepWith(clock);
   let hasBegun = false;
 
@@ -67,6 +69,7 @@ export const createHostShutdown = (options: HostShutdownOptions) => {
     async run(): Promise<void> {
       hasBegun = true;
       logger.info("host is shutting down", { containers: tasks.running() });
+      announce();
       await describe();
       const limit = new AbortController();
       const cancel = clock.after(MOVE_LIMIT_MS, () => limit.abort());

@@ -38,6 +38,7 @@ import { AssignedFault, ConfirmFaultRequest } from "./fault.ts";
 import { FloatingAddresses } from "./floating.ts";
 import { Workload } from "./policy.ts";
 import { AddressOwner, GuardedNetwork, NodeAddresses, PortOwner } from "./policy_view.ts";
+import { TrustedProxies } from "./route.ts";
 import { RoutedService, ServedCertificate } from "./route_view.ts";
 import {
   AgentCaptureRequest,
@@ -314,6 +315,9 @@ export interface Assignment {
     | //
     /** "floating" */
     { $case: "floating"; value: FloatingAddresses }
+    | //
+    /** "trusted" */
+    { $case: "trusted"; value: TrustedProxies }
     | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -381,6 +385,8 @@ export interface Endpoint {
   serviceId: string;
   slot: number;
   taskName: string;
+  /** of a proxy: its node is drained */
+  drained?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -2714,6 +2720,9 @@ export const Assignment: MessageFns<Assignment> = {
       case "floating":
         FloatingAddresses.encode(message.item.value, writer.uint32(162).fork()).join();
         break;
+      case "trusted":
+        TrustedProxies.encode(message.item.value, writer.uint32(170).fork()).join();
+        break;
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -2891,6 +2900,14 @@ export const Assignment: MessageFns<Assignment> = {
             message.item = { $case: "floating", value: FloatingAddresses.decode(reader, reader.uint32()) };
             continue;
           }
+          case 21: {
+            if (tag !== 170) {
+              break;
+            }
+
+            message.item = { $case: "trusted", value: TrustedProxies.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3027,6 +3044,12 @@ export const Assignment: MessageFns<Assignment> = {
       case "floating": {
         if (object.item?.value !== undefined && object.item?.value !== null) {
           message.item = { $case: "floating", value: FloatingAddresses.fromPartial(object.item.value) };
+        }
+        break;
+      }
+      case "trusted": {
+        if (object.item?.value !== undefined && object.item?.value !== null) {
+          message.item = { $case: "trusted", value: TrustedProxies.fromPartial(object.item.value) };
         }
         break;
       }
@@ -3613,6 +3636,9 @@ export const Endpoint: MessageFns<Endpoint> = {
     if (message.taskName !== "") {
       writer.uint32(82).string(message.taskName);
     }
+    if (message.drained !== undefined) {
+      writer.uint32(88).bool(message.drained);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -3717,6 +3743,14 @@ export const Endpoint: MessageFns<Endpoint> = {
             message.taskName = reader.string();
             continue;
           }
+          case 11: {
+            if (tag !== 88) {
+              break;
+            }
+
+            message.drained = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3756,6 +3790,7 @@ export const Endpoint: MessageFns<Endpoint> = {
     message.serviceId = object.serviceId ?? "";
     message.slot = object.slot ?? 0;
     message.taskName = object.taskName ?? "";
+    message.drained = object.drained ?? undefined;
     return message;
   },
 };

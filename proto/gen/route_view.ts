@@ -23,12 +23,25 @@ export interface RoutedService {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
+/** What nodes keep only in memory: a certificate, or else the users of basic authentication. */
 export interface ServedCertificate {
-  /** the host, or the `certificate_id` of routes */
+  /** the host, or the `certificate_id` or `basic_auth_id` of routes */
   id: string;
   /** key and chain; empty until it is issued */
   pem: string;
   challenges: Challenge[];
+  users?: RouteUsers | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface RouteUsers {
+  users: RouteUser[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface RouteUser {
+  name: string;
+  hash: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -146,6 +159,9 @@ export const ServedCertificate: MessageFns<ServedCertificate> = {
     for (const v of message.challenges) {
       Challenge.encode(v!, writer.uint32(26).fork()).join();
     }
+    if (message.users !== undefined) {
+      RouteUsers.encode(message.users, writer.uint32(34).fork()).join();
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -194,6 +210,14 @@ export const ServedCertificate: MessageFns<ServedCertificate> = {
             message.challenges.push(Challenge.decode(reader, reader.uint32()));
             continue;
           }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.users = RouteUsers.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -226,6 +250,171 @@ export const ServedCertificate: MessageFns<ServedCertificate> = {
     message.id = object.id ?? "";
     message.pem = object.pem ?? "";
     message.challenges = object.challenges?.map((e) => Challenge.fromPartial(e)) || [];
+    message.users = (object.users !== undefined && object.users !== null)
+      ? RouteUsers.fromPartial(object.users)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseRouteUsers(): RouteUsers {
+  return { users: [] };
+}
+
+export const RouteUsers: MessageFns<RouteUsers> = {
+  encode(message: RouteUsers, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.users) {
+      RouteUser.encode(v!, writer.uint32(10).fork()).join();
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RouteUsers {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRouteUsers();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.users.push(RouteUser.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RouteUsers>): RouteUsers {
+    return RouteUsers.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RouteUsers>): RouteUsers {
+    const message = createBaseRouteUsers();
+    message.users = object.users?.map((e) => RouteUser.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseRouteUser(): RouteUser {
+  return { name: "", hash: "" };
+}
+
+export const RouteUser: MessageFns<RouteUser> = {
+  encode(message: RouteUser, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.name !== "") {
+      writer.uint32(10).string(message.name);
+    }
+    if (message.hash !== "") {
+      writer.uint32(18).string(message.hash);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RouteUser {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRouteUser();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.name = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.hash = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RouteUser>): RouteUser {
+    return RouteUser.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RouteUser>): RouteUser {
+    const message = createBaseRouteUser();
+    message.name = object.name ?? "";
+    message.hash = object.hash ?? "";
     return message;
   },
 };

@@ -20,6 +20,16 @@ export const routeKey = ({ host, path }: Pick<Route, "host" | "path">): string =
 export const certificateIdOf = ({ scheme, certificateId, host }: Route): string =>
   scheme === "https" ? certificateId || host : "";
 
+/** The ids of the secrets that the proxies need for a route. */
+export const secretIdsOf = ({ certificateId, basicAuthId }: Route): string[] =>
+  [certificateId, basicAuthId].flatMap((id) => id || []);
+
+/** The ports of containers to which the routes lead. A redirect has none. */
+export const routedPorts = (routes: readonly Route[]): number[] => routes.flatMap(({ port }) => port || []);
+
+/** The proxies answer it on port 80, for load balancers. */
+export const READY_PATH = "/.tswarm/ready";
+
 /** The routes that nodes serve for a service. They become free when its removal begins. */
 export const routesOf = (service: Service | undefined): readonly Route[] =>
   service?.pendingDelete ? [] : (service?.spec?.routes ?? []);

@@ -24,6 +24,7 @@ export const fileKey = idKey("file");
 export const drainedKey = idKey("drained");
 export const ENCRYPTION_KEY = "encryption" as ViewKey<"encryption">;
 export const FLOATING_KEY = "floating" as ViewKey<"floating">;
+export const TRUSTED_KEY = "trusted" as ViewKey<"trusted">;
 /** The key under which a leader of format 1 sends the ports of a service. @param id of the service */
 export const format1PublishKey = idKey("publish");
 

@@ -51,6 +51,7 @@ import { LIMITS as CLUSTER_TIMES } from "#proto/model/cluster-times.ts";
 import { MAX_ENDPOINTS, MAX_PREFIX_LENGTH, MAX_TLS_FILE_BYTES } from "#proto/model/datastore.ts";
 import { DENIAL_EVENTS, EARLIER_DENIALS } from "#proto/model/denials.ts";
 import { MAX_FLOWS } from "#proto/model/flow-sums.ts";
+import { MAX_BCRYPT_COST } from "#proto/model/password-hash.ts";
 import { TRACE_LIMITS } from "#proto/model/trace-limits.ts";
 import { MAX_RESPONSE_BYTES } from "#proto/rpc/client.ts";
 import { MAX_REQUEST_BYTES } from "#proto/rpc/request.ts";
@@ -68,6 +69,7 @@ import { PREFIX_LENGTHS } from "#specs/network/subnet.ts";
 import { MAX_PEER_LENGTH, MAX_POLICY_PORTS } from "#specs/policy/rules.ts";
 import { MAX_PATH_LENGTH, MAX_ROUTE_SOURCES } from "#specs/route/check.ts";
 import { MAX_HOST_LENGTH } from "#specs/route/defaults.ts";
+import { MAX_ROUTE_USERS } from "#specs/route/htpasswd.ts";
 import { MAX_LENGTH as MAX_SCHEDULE } from "#specs/schedule.ts";
 import { MAX_TASKS_BYTES } from "#specs/service.ts";
 import { DAY_MS, MAX_REPLICAS, MIN_MEMORY } from "#specs/settings/table.ts";
@@ -151,6 +153,8 @@ ${HEAD}
 | [routes](routes.md) of a service | ${count(MAX_ENTRIES)} | each has a host of at most ${MAX_HOST_LENGTH} characters, a path of ${MAX_PATH_LENGTH}, and ${MAX_ROUTE_SOURCES} allowed sources |
 | certificates in the secret of a route | ${MAX_CHAIN_LENGTH} | with the key at most ${count(MAX_PEM_BYTES)} bytes |
 | CA certificates for the ACME directory | ${count(ACME_LIMITS.caPem)} characters | its URL has at most ${count(ACME_LIMITS.directory)}, the email address ${ACME_LIMITS.email} |
+| users of a route | ${count(MAX_ROUTE_USERS)} | bcrypt may have a cost of ${MAX_BCRYPT_COST} |
+| trusted proxies | ${MAX_ROUTE_SOURCES} | |
 | floating addresses | ${MAX_FLOATING_ADDRESSES} | |
 | interfaces under a network policy, on one node | ${count(MOST_LINKS)} | [connections and other limits](../design/policy-program.md#limits) |
 | addresses that DNS names open for one container | ${count(MOST_ADDRESSES_PER_CONTAINER)} | the oldest make room |

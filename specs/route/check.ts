@@ -60,7 +60,7 @@ const pathProblem = (path: string): Problem | undefined => {
   return { reason: `the cluster answers ${CHALLENGES} itself`, remedy: "Use another path" };
 };
 
-const checkSources = (issues: Issues, field: string, sources: readonly string[]): void => {
+export const checkSources = (issues: Issues, field: string, sources: readonly string[]): void => {
   const most = MAX_ROUTE_SOURCES;
   if (!issues.check(sources.length <= most, field, `it has ${sources.length} sources`, `Use at most ${most}`)) return;
   for (const [i, source] of sources.entries()) {
@@ -72,16 +72,59 @@ const checkSources = (issues: Issues, field: string, sources: readonly string[])
   }
 };
 
+const redirectProblem = ({ redirect, ...route }: Route): Problem | undefined => {
+  if (redirect === undefined) return undefined;
+  if (/[:/*]/.test(redirect))
+    return {
+      reason: `${JSON.stringify(redirect)} is not a host name`,
+      remedy: "Write only the host: requests keep their path and query",
+    };
+  if (redirect === route.host) return { reason: `${redirect} would redirect to itself`, remedy: "Name another host" };
+  return hostProblem({ ...route, host: redirect });
+};
+
+/** The fields that a kind of route has no use for. */
+const UNUSED: readonly (readonly [isKind: (route: Route) => boolean, kind: string, fields: (keyof Route)[]])[] = [
+  [
+    ({ scheme }) => scheme === "tls",
+    "protocol tls, which the proxy does not decrypt",
+    ["path", "sticky", "certificate", "redirect", "stripPath", "backend", "basicAuth", "issuer"],
+  ],
+  [
+    ({ redirect }) => Boolean(redirect),
+    "a redirect",
+    ["port", "allowFrom", "sticky", "stripPath", "backend", "basicAuth"],
+  ],
+  [({ scheme }) => scheme === "http", "protocol http", ["issuer"]],
+  [({ certificate }) => certificate !== "", "a certificate from a secret", ["issuer"]],
+  [({ path }) => path === "", "no path", ["stripPath"]],
+];
+
+const checkOptions = (issues: Issues, at: string, route: Route): void => {
+  const { backend, issuer } = route;
+  if (backend && !["https", "h2c"].includes(backend))
+    issues.add(`${at}.backend`, isNot(backend, "a protocol of backends"), "Use http, https or h2c");
+  if (issuer && issuer !== "local")
+    issues.add(`${at}.issuer`, isNot(issuer, "an issuer"), "Use local, or leave it out");
+  for (const [field, value] of Object.entries(route)) {
+    const isSet = Array.isArray(value) ? value.length > 0 : Boolean(value);
+    const [, kind] = UNUSED.find(([isKind, , fields]) => isKind(route) && fields.some((each) => each === field)) ?? [];
+    if (isSet && kind) issues.add(`${at}.${field}`, `it has no meaning in a route with ${kind}`, "Leave it out");
+  }
+};
+
 const checkRoute = (issues: Issues, at: string, route: Route): void => {
-  const { port, scheme, sticky, certificate } = route;
-  for (const [name, problem] of Object.entries({ host: hostProblem(route), path: pathProblem(route.path) }))
+  const { port, scheme, sticky, certificate, redirect } = route;
+  const problems = { host: hostProblem(route), path: pathProblem(route.path), redirect: redirectProblem(route) };
+  for (const [name, problem] of Object.entries(problems))
     if (problem !== undefined) issues.add(`${at}.${name}`, problem.reason, problem.remedy);
-  issues.check(port >= 1 && port <= 65_535, `${at}.port`, `${port} is not a valid port`, "Use 1 to 65535");
+  if (!redirect)
+    issues.check(port >= 1 && port <= 65_535, `${at}.port`, `${port} is not a valid port`, "Use 1 to 65535");
   issues.check(
     Object.hasOwn(SCHEME_PORTS, scheme),
     `${at}.scheme`,
     isNot(scheme, "a protocol of routes"),
-    "Use https or http, or publish a port without a host name",
+    "Use https, http or tls, or publish a port without a host name",
   );
   issues.check(["", "cookie"].includes(sticky), `${at}.sticky`, isNot(sticky, "a method"), "Use cookie or none");
   issues.check(
@@ -91,6 +134,20 @@ const checkRoute = (issues: Issues, at: string, route: Route): void => {
     "Use https, or leave it out",
   );
   checkSources(issues, `${at}.allowFrom`, route.allowFrom);
+  checkOptions(issues, at, route);
+};
+
+/** Why two routes of one host can't both use port 443. Their certificates are compared elsewhere. */
+export const hostConflict = (route: Route, other: Route): (Problem & { readonly field: string }) | undefined => {
+  if (route.scheme !== other.scheme)
+    return {
+      field: "scheme",
+      reason: `${route.host} has routes with https and with tls, but the proxy can't see paths without decrypting`,
+      remedy: "Give one of them another host",
+    };
+  if (route.issuer === other.issuer) return undefined;
+  const reason = `only some routes of ${route.host} have issuer local`;
+  return { field: "issuer", reason, remedy: "Write it in all of them, or in none" };
 };
 
 /** Validates routes after `routeDefaults`: each one, and conflicts within the service. */
@@ -98,24 +155,30 @@ export const checkRoutes = (issues: Issues, spec: ServiceSpec): void => {
   if (spec.routes.length === 0) return;
   issues.check(!isJob(spec), "routes", "a job can't have routes", "Use mode replicated or global");
   const schemes = new Map<string, string>();
-  const certificates = new Map<string, string>();
+  const secured = new Map<string, Route>();
   for (const [i, route] of spec.routes.entries()) {
     const { host, scheme, certificate } = route;
     const [at, key, found] = [`routes[${i}]`, routeKey(route), issues.list.length];
     checkRoute(issues, at, route);
     if (issues.list.length > found) continue;
     const remedy =
-      schemes.get(key) === scheme ? "Keep one, or give them different paths" : "Keep one: https redirects http";
+      schemes.get(key) === scheme || [scheme, schemes.get(key)].includes("tls")
+        ? "Keep one, or give them different paths"
+        : "Keep one: https redirects http";
     issues.check(!schemes.has(key), at, `${key} has two routes`, remedy);
     schemes.set(key, scheme);
-    if (scheme !== "https") continue;
-    if (!certificates.has(host)) certificates.set(host, certificate);
-    issues.check(
-      certificates.get(host) === certificate,
-      `${at}.certificate`,
-      `the routes of ${host} have different certificates`,
-      "Name the same secret in all of them",
-    );
+    if (scheme === "http" || issues.list.length > found) continue;
+    const first = secured.get(host) ?? route;
+    secured.set(host, first);
+    const conflict = hostConflict(route, first);
+    if (conflict) issues.add(`${at}.${conflict.field}`, conflict.reason, conflict.remedy);
+    else
+      issues.check(
+        first.certificate === certificate,
+        `${at}.certificate`,
+        `the routes of ${host} have different certificates`,
+        "Name the same secret in all of them",
+      );
   }
   for (const [i, port] of spec.ports.entries())
     if (isProxyPort(port))

@@ -15,16 +15,27 @@ const plainHost = (host: string): string => {
   return (ascii ?? host).toLowerCase().replace(/(?<=[^.])\.$/, "");
 };
 
-const plainSource = (source: string): string => {
+export const plainSource = (source: string): string => {
   if (isAddress(source)) return canonicalPrefix(`${source}/${familyOf(source) === 4 ? 32 : 128}`);
   return readBlock(source) === undefined || hasHostBits(source) ? source : canonicalPrefix(source);
 };
 
-export const routeDefaults = (route: Route): Route => ({
+/** Options that say what is the default anyway are absent, so that they need no later cluster version. */
+const setOptions = (options: Partial<Route>): Partial<Route> =>
+  Object.fromEntries(Object.entries(options).filter(([, value]) => value));
+
+export const routeDefaults = ({ redirect, stripPath, backend, basicAuth, issuer, ...route }: Route): Route => ({
   ...route,
   host: plainHost(route.host),
   path: route.path.replace(/(?<!\/)\/$/, ""),
   scheme: route.scheme.toLowerCase() || "https",
   allowFrom: route.allowFrom.map(plainSource),
   sticky: route.sticky.toLowerCase().replace(/^none$/, ""),
+  ...setOptions({
+    redirect: redirect && plainHost(redirect),
+    stripPath,
+    backend: backend?.toLowerCase().replace(/^http$/, ""),
+    basicAuth,
+    issuer: issuer?.toLowerCase(),
+  }),
 });

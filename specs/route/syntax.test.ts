@@ -29,6 +29,11 @@ describe("routes in flags", () => {
     "wiki:80/https": "wiki:80/https",
     "port=80,host=a.org,allow_from=2001:DB8::1,allow-from=10.0.0.0/8,sticky=cookie":
       "host=a.org,port=80,protocol=https,sticky=cookie,allow-from=2001:db8::1/128,allow-from=10.0.0.0/8",
+    "host=www.a.org,redirect=A.org.": "host=www.a.org,protocol=https,redirect=a.org",
+    "mail.a.org:8443/tls": "mail.a.org:8443/tls",
+    "host=a.org,port=80,backend=HTTP,strip-path=false": "a.org:80/https",
+    "host=a.org,path=/a,port=80,strip_path=true,backend=h2c,basic-auth=users,issuer=local":
+      "host=a.org,path=/a,port=80,protocol=https,strip-path=true,backend=h2c,basic-auth=users,issuer=local",
     "127.0.0.1:81:80": "published=81,target=80,protocol=tcp,mode=ingress,host_ip=127.0.0.1",
     "fd00::1:81:80": "published=81,target=80,protocol=tcp,mode=ingress,host_ip=fd00::1",
   }))
@@ -59,6 +64,10 @@ describe("routes in flags", () => {
     "a.org:80 A.org/:81": "two routes",
     "a.org:80 a.org:80/http": "https redirects http",
     "a.org/a:80 host=a.org,port=80,certificate=c": "different certificates",
+    "host=a.org,redirect=a.org": "to itself",
+    "host=a.org,path=/a,port=80,strip-path=yes": "strip-path=true",
+    "a.org/a:80 a.org:81/tls": "with https and with tls",
+    "a.org/a:80 host=a.org,port=80,issuer=local": "only some routes",
     "a.org:80 443:443": "need tcp port 443",
   }))
     it(`refuses ${written}`, () => expect(() => create(...written.split(" "))).to.throw(message));
@@ -117,6 +126,15 @@ describe("x-ports", () => {
     "{ host: a.org, port: 1, allow_from: [] }": /is empty/,
     "{ host: a.org, port: 1, allow-from: [] }": /Write allow_from/,
     "{ host: a.org, port: 1, certificate: tls }": /certificate, line 5, column 33: "tls" is not defined/,
+    "{ host: a.org, redirect: https://b.org }": /redirect, line 5, column 24: .* only the host/s,
+    "{ host: a.org, redirect: b c }": /redirect, line 5, column 24: .* not a host name/,
+    "{ host: a.org, port: 1, redirect: b.org }": /port, line 5, column 24: .* with a redirect/,
+    "{ host: a.org, port: 1, strip_path: true }": /strip_path, line 5, column 33: .* with no path/,
+    "{ host: a.org, port: 1, strip_path: /a }": /strip_path, line 5, column 33: .* not true or false/,
+    "{ host: a.org, port: 1, backend: grpc }": /backend, line 5, column 33: .* h2c/s,
+    "{ host: a.org, port: 1, issuer: acme }": /issuer, line 5, column 33/,
+    "{ host: a.org, port: 1, basic_auth: u }": /basic_auth, line 5, column 33: "u" is not defined/,
+    "{ host: a.org, port: 1, path: /a, protocol: tls }": /path, line 5, column 33: .* does not decrypt/,
   }))
     it(`refuses ${written}`, () => expect(() => stack(written)).to.throw(message));
 

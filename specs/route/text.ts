@@ -5,10 +5,25 @@ import { joinFields, splitFields } from "#specs/flags/csv.ts";
 import { splitPair } from "#specs/quantities.ts";
 import { routeDefaults } from "./defaults.ts";
 
-export const SCHEME_PORTS: Readonly<Record<string, number>> = { https: 443, http: 80 };
+export const SCHEME_PORTS: Readonly<Record<string, number>> = { https: 443, http: 80, tls: 443 };
 
 const REMEDY = 'Write it like "shop.example.com:8000/https" or "shop.example.com/api:9000/http"';
-const KEYS = ["host", "path", "port", "protocol", "allow-from", "sticky", "certificate"];
+/** As in stack files. Flags have dashes. */
+export const ROUTE_KEYS = [
+  "host",
+  "path",
+  "port",
+  "protocol",
+  "allow_from",
+  "sticky",
+  "certificate",
+  "redirect",
+  "strip_path",
+  "backend",
+  "basic_auth",
+  "issuer",
+] as const;
+const KEYS = ROUTE_KEYS.map((key) => key.replace("_", "-"));
 /** HOST[/PATH][[:PUBLISHED]:PORT[/PROTOCOL]] */
 const SHORT = /^([^:/]*)(\/[^:]*)?(?:(?::(\d{1,5}))?:(\d{1,5})(?:\/(\w+))?)?$/;
 
@@ -16,9 +31,9 @@ const isLong = (text: string): boolean => /^"?[\w-]+=/.test(text);
 
 /** Tells routes from published ports. Without a protocol, a host needs a dot, so that a mistyped port is no route. */
 export const isRouteText = (text: string): boolean => {
-  if (isLong(text)) return splitFields(text).some((field) => /^(host=|protocol=https?$)/.test(field));
+  if (isLong(text)) return splitFields(text).some((field) => /^(host=|protocol=(https?|tls)$)/.test(field));
   const [first = ""] = text.split(/[:/]/, 1);
-  return /^https?:\/\/|\/https?$/i.test(text) || (first.includes(".") && /\p{L}/u.test(first));
+  return /^https?:\/\/|\/(https?|tls)$/i.test(text) || (first.includes(".") && /\p{L}/u.test(first));
 };
 
 const problem = (text: string, what: string, remedy: string = REMEDY): Problem => ({
@@ -29,7 +44,7 @@ const problem = (text: string, what: string, remedy: string = REMEDY): Problem =
 /** Corrects "a.org:80/api", which has the order of a URL. Undefined if no path follows the port. */
 const withPathFirst = (text: string): string | undefined => {
   const [, host, port, rest] = /^([^:/]+)(:\d+)(\/[^:]+)$/.exec(text) ?? [];
-  if (rest === undefined || /^\/(https?|tcp|udp|sctp)$/i.test(rest)) return undefined;
+  if (rest === undefined || /^\/(https?|tls|tcp|udp|sctp)$/i.test(rest)) return undefined;
   const scheme = /^\/https?(?=\/)|\/https?$/;
   return `${host}${rest.replace(scheme, "")}${port}${scheme.exec(rest)?.[0] ?? ""}`;
 };
@@ -45,7 +60,7 @@ const parseShort = (text: string): Route | Problem => {
   if (/^\d*$/.test(host)) return problem(text, "has no host, and the cluster has no domain of its own");
   const route = routeDefaults(Route.fromPartial({ host, path, port: Number(port), scheme }));
   if (published === undefined || Number(published) === SCHEME_PORTS[route.scheme]) return route;
-  const why = `asks for port ${published}, but routes use 443 for https and 80 for http`;
+  const why = `asks for port ${published}, but routes use 443 for https and tls, and 80 for http`;
   return problem(text, why, `Remove ":${published}"`);
 };
 
@@ -62,6 +77,8 @@ const parseLong = (text: string): Route | Problem => {
   const all = (key: string): string[] => (given.get(key) ?? []).map(([, value]) => value);
   const one = (key: string): string => all(key)[0] ?? "";
   if (!/^\d{0,5}$/.test(one("port"))) return problem(one("port"), "is not a port", "Write it like port=8000");
+  if (!/^(true|false|)$/.test(one("strip-path")))
+    return problem(one("strip-path"), "is no value of strip-path", "Write strip-path=true or strip-path=false");
   return routeDefaults({
     host: one("host"),
     path: one("path"),
@@ -71,6 +88,11 @@ const parseLong = (text: string): Route | Problem => {
     sticky: one("sticky"),
     certificate: one("certificate"),
     certificateId: "",
+    redirect: one("redirect"),
+    stripPath: one("strip-path") === "true",
+    backend: one("backend"),
+    basicAuth: one("basic-auth"),
+    issuer: one("issuer"),
   });
 };
 
@@ -80,7 +102,7 @@ export const parseRoutePattern = (text: string): Route | Problem => (isLong(text
 /** Parses "shop.example.com/api:9000/https" or "host=shop.example.com,port=9000,sticky=cookie". */
 export const parseRoute = (text: string): Route | Problem => {
   const route = parseRoutePattern(text);
-  if ("reason" in route || route.port !== 0) return route;
+  if ("reason" in route || route.port !== 0 || route.redirect) return route;
   return problem(text, "has no port of the container", isLong(text) ? "Add it like port=8000" : REMEDY);
 };
 
@@ -89,9 +111,18 @@ const shortRoute = ({ host, path, port, scheme }: Route): string => `${host}${pa
 
 /** The inverse of `parseRoute`. */
 export const renderRoute = (route: Route): string => {
-  const { host, path, port, scheme, allowFrom, sticky, certificate } = route;
-  if (allowFrom.length === 0 && sticky === "" && certificate === "") return shortRoute(route);
-  const given = Object.entries({ host, path, port, protocol: scheme, sticky, certificate });
-  const fields = given.filter(([, value]) => value !== "").map((pair) => pair.join("="));
+  const { host, path, port, scheme, allowFrom, sticky, certificate, redirect, backend, issuer } = route;
+  const options = {
+    sticky,
+    certificate,
+    redirect,
+    "strip-path": route.stripPath,
+    backend,
+    "basic-auth": route.basicAuth,
+    issuer,
+  };
+  if (allowFrom.length === 0 && !Object.values(options).some(Boolean)) return shortRoute(route);
+  const given = Object.entries({ host, path, port, protocol: scheme, ...options });
+  const fields = given.filter(([, value]) => value).map((pair) => pair.join("="));
   return joinFields([...fields, ...allowFrom.map((source) => `allow-from=${source}`)]);
 };

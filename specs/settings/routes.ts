@@ -34,7 +34,7 @@ export const routing: readonly Setting[] = [
     stack: "x-ports",
     title: "Routes",
     text: "a route",
-    hint: '"example.com/api:8000/https" or "host=example.com,port=8000,allow-from=CIDR,sticky=cookie,certificate=SECRET"',
+    hint: '"example.com/api:8000/https" or "host=example.com,port=8000,allow-from=CIDR,sticky=cookie,certificate=SECRET", with the further keys redirect=HOST, strip-path=true, backend=https|h2c, protocol=tls, basic-auth=SECRET and issuer=local',
     example: "shop.example.com/api:8000/https",
     docker: "not available in Docker",
     check: (issues, _, __, spec) => checkRoutes(issues, spec),

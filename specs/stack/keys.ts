@@ -1,6 +1,7 @@
 // The keys of a stack file, except those of a service (`service-keys.ts`): supported keys, keys that are ignored as in
 // Docker, and refused keys with their remedy. They are documented in docs/reference/stack-files.md, which a test
 // compares with these tables.
+import { ROUTE_KEYS } from "#specs/route/text.ts";
 import { keys } from "#specs/stack/key-set.ts";
 
 export const FILE = keys(
@@ -62,7 +63,7 @@ export const PORT = keys("ports", ["target", "published", "protocol", "mode", "h
   ignored: ["app_protocol"],
 });
 
-export const ROUTE = keys("x-ports", ["host", "path", "port", "protocol", "allow_from", "sticky", "certificate"]);
+export const ROUTE = keys("x-ports", ROUTE_KEYS);
 
 export const ATTACHMENT = keys(
   "networks of a service",

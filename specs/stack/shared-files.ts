@@ -108,6 +108,7 @@ export const secretsOnlyOfBuilds = (services: readonly Value[]): ReadonlySet<str
   const keysIn = (user: Value | undefined): string[] =>
     items(valueAt(user, "secrets")).map((at) => text(at.node.kind === "mapping" ? valueAt(at, "source") : at));
   const routes = services.flatMap((service) => items(valueAt(service, "x-ports")));
-  const used = new Set([...services.flatMap(keysIn), ...routes.map((at) => text(valueAt(at, "certificate")))]);
+  const ofRoutes = routes.flatMap((at) => ["certificate", "basic_auth"].map((key) => text(valueAt(at, key))));
+  const used = new Set([...services.flatMap(keysIn), ...ofRoutes]);
   return new Set(services.flatMap((service) => keysIn(valueAt(service, "build"))).filter((key) => !used.has(key)));
 };

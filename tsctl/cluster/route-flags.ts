@@ -1,8 +1,10 @@
-// The flags of `cluster update` for certificates and floating addresses.
+// The flags of `cluster update` for certificates, trusted proxies and floating addresses.
 import { fieldError } from "#base/errors.ts";
 import { AcmeConfig } from "#proto/gen/route.ts";
 import type { ClusterSpec } from "#proto/gen/types.ts";
+import { type FlagReader, readFlags } from "#specs/flags/amounts.ts";
 import { mayBeOnLan } from "#specs/network/node-lan.ts";
+import { wideTrustWarnings } from "#specs/route/wide-trust.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { readTextOf } from "#tsctl/flags/read-file.ts";
 import { warn } from "#tsctl/output/control-characters.ts";
@@ -16,9 +18,14 @@ export type RouteFlags = {
   readonly acmeEmail?: string;
   readonly floatingAddress?: readonly string[];
   readonly floatingAddressHook?: string;
+  readonly proxyProtocol?: string | true;
+  readonly trustedProxy?: readonly string[];
 };
 
 const NONE = "none";
+
+export const readSwitch = (read: FlagReader, flag: string, given: string | true | undefined): boolean | undefined =>
+  read.choice(flag, given === true ? "true" : given, { true: true, false: false });
 
 /** An empty value is usually a variable that is not set. It must not switch the cluster to another authority. */
 const settingOf = (flag: string, given: string): string => {
@@ -58,6 +65,15 @@ export const warnOfAddressesOffLan = async (cli: Cli, flags: RouteFlags): Promis
       );
 };
 
+export const warnOfWideTrust = async (cli: Cli, flags: RouteFlags): Promise<void> => {
+  if ((flags.trustedProxy ?? flags.proxyProtocol) === undefined) return;
+  const control = await cli.control();
+  const [{ view }, { nodes }] = await Promise.all([control.getCluster({}), control.listNodes({ filters: [] })]);
+  const trusted = view?.cluster?.spec?.trustedProxies;
+  const all = nodes.flatMap(({ node }) => node ?? []);
+  for (const warning of trusted ? wideTrustWarnings(trusted, all) : []) warn(cli, warning);
+};
+
 /** Returns a function that applies the flags to a spec. Flags that are not given keep their setting. */
 export const readRouteFlags = async (cli: Cli, flags: RouteFlags): Promise<(spec: ClusterSpec) => ClusterSpec> => {
   const changes: Partial<AcmeConfig> = {
@@ -66,7 +82,13 @@ export const readRouteFlags = async (cli: Cli, flags: RouteFlags): Promise<(spec
     ...(flags.acmeCa !== undefined && { caPem: await readCa(cli, flags.acmeCa) }),
   };
   const addresses = flags.floatingAddress && readAddresses("--floating-address", flags.floatingAddress);
+  const sources = flags.trustedProxy && readAddresses("--trusted-proxy", flags.trustedProxy);
+  const proxyProtocol = readFlags((read) => readSwitch(read, "--proxy-protocol", flags.proxyProtocol));
   return (spec) => {
+    const trusted = {
+      sources: sources ?? spec.trustedProxies?.sources ?? [],
+      proxyProtocol: proxyProtocol ?? (sources?.length !== 0 && spec.trustedProxies?.proxyProtocol === true),
+    };
     const acme = AcmeConfig.fromPartial({
       ...spec.acme,
       ...changes,
@@ -81,6 +103,7 @@ export const readRouteFlags = async (cli: Cli, flags: RouteFlags): Promise<(spec
     return {
       ...spec,
       acme: Object.values(acme).some(Boolean) ? acme : undefined,
+      trustedProxies: trusted.sources.length > 0 || trusted.proxyProtocol ? trusted : undefined,
       floating: floating.addresses.length > 0 || floating.hook ? floating : undefined,
     };
   };

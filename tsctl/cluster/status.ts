@@ -129,6 +129,8 @@ export const clusterStatus: Verb = (noun, cli) =>
         ["Event bus", busText(spec?.eventBus, leader)],
         ...status.floating.map((holder): [string, string] => ["Floating address", floatingText(holder)]),
         ["Floating address hook", spec?.floating?.hook],
+        ["Trusted proxies", spec?.trustedProxies?.sources.join(", ")],
+        ["PROXY protocol", spec?.trustedProxies && (spec.trustedProxies.proxyProtocol ? "on" : "off")],
         ["ACME email", spec?.acme?.email],
         ["ACME directory", spec?.acme && (spec.acme.directory || "Let's Encrypt")],
         ["ACME CA", spec?.acme?.caPem && "from --acme-ca"],

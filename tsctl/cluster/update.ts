@@ -1,7 +1,7 @@
 import { fieldError } from "#base/errors.ts";
 import { retryConflicts } from "#client/retry.ts";
 import { ClusterSpec, type EventBus } from "#proto/gen/types.ts";
-import { type FlagReader, readFlags } from "#specs/flags/amounts.ts";
+import { readFlags } from "#specs/flags/amounts.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
 import {
   type DatastoreFlags,
@@ -10,7 +10,13 @@ import {
   readDatastoreChange,
 } from "#tsctl/cluster/datastore-flags.ts";
 import { unlockHelp } from "#tsctl/cluster/help-texts.ts";
-import { type RouteFlags, readRouteFlags, warnOfAddressesOffLan } from "#tsctl/cluster/route-flags.ts";
+import {
+  type RouteFlags,
+  readRouteFlags,
+  readSwitch,
+  warnOfAddressesOffLan,
+  warnOfWideTrust,
+} from "#tsctl/cluster/route-flags.ts";
 import type { InitFlags } from "#tsctl/cluster/spec.ts";
 import { collect } from "#tsctl/output/list.ts";
 
@@ -41,9 +47,6 @@ const changedBus = (before: EventBus | undefined, flags: Flags): EventBus | unde
     ca: flags.eventBusCa ?? before?.ca ?? "",
   };
 };
-
-const readSwitch = (read: FlagReader, flag: string, given: Switch | undefined): boolean | undefined =>
-  read.choice(flag, given === true ? "true" : given, { true: true, false: false });
 
 /** The fields of the spec that the flags change. Throws `invalid` naming every wrong flag. */
 const changesOf = (flags: Flags): Partial<ClusterSpec> => {
@@ -111,7 +114,16 @@ export const clusterUpdate: Verb = (noun, cli) =>
       "--floating-address-hook <file>",
       'program on the nodes that the new holder of a floating address runs. "none" removes it',
     )
+    .option(
+      "--proxy-protocol [true|false]",
+      "expect the PROXY protocol from trusted proxies, as load balancers send it",
+    )
     .option("--task-history-limit <n>", "number of ended tasks to keep for each slot")
+    .option(
+      "--trusted-proxy <cidr>",
+      'believe this CDN or load balancer about the clients of routes; replaces the former ones. "none" removes all (repeatable)',
+      collect,
+    )
     .option("--userns <auto|host>", "default for new containers: their own range of user ids, or those of the node")
     .action(async (flags: Flags) => {
       if (Object.keys(flags).some(isDatastoreFlag)) return updateDatastore(cli, flags);
@@ -127,4 +139,5 @@ export const clusterUpdate: Verb = (noun, cli) =>
       cli.out.write("Cluster updated.\n");
       if (unlockKey !== "") cli.out.write(`\n${unlockHelp(unlockKey)}`);
       await warnOfAddressesOffLan(cli, flags);
+      await warnOfWideTrust(cli, flags);
     });

@@ -99,6 +99,8 @@ const COMMANDS: Readonly<Record<string, Names>> = {
     "acme.dnsProvider": "--acme-dns",
     "acme.dnsSecret": "--acme-dns-secret",
     "acme.eabSecret": "--acme-eab-secret",
+    "trustedProxies.sources": "--trusted-proxy",
+    "trustedProxies.proxyProtocol": "--proxy-protocol",
     "floating.hook": "--floating-address-hook",
     floating: "--floating-address",
     "eventBus.servers": "--event-bus",

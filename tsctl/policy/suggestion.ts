@@ -5,7 +5,7 @@ import { connectionOfFlow, connectionText, type PolicyCluster } from "#diagnosis
 import { PolicyMode, type PolicyPorts, type PolicyRule, type Workload } from "#proto/gen/policy.ts";
 import type { Service } from "#proto/gen/types.ts";
 import { stackOf } from "#proto/model/object-names.ts";
-import { routesOf } from "#proto/model/route.ts";
+import { routedPorts, routesOf } from "#proto/model/route.ts";
 import { protocolName } from "#specs/network/ports.ts";
 import { peerOf } from "#specs/policy/peer.ts";
 import { DIRECTION_NAMES, DIRECTIONS, PORT_PROTOCOLS, ruleFor, ruleYaml } from "#specs/policy/rule-text.ts";
@@ -67,7 +67,7 @@ const unusedPorts = ({ ports }: Service, workload: Workload, seen: readonly Conn
 
 /** A route needs its rule, also if no request came in this time. */
 const routeConnections = (service: Service, workload: Workload): Connection[] =>
-  routesOf(service).map(({ port }) => ({
+  routedPorts(routesOf(service)).map((port) => ({
     from: PROXY_PARTY,
     to: { kind: "workload", workload },
     protocol: "tcp",

@@ -42,7 +42,7 @@ const SHOWN_ROUTES = 3;
 export const routeList = (routes: readonly Route[], { trunc }: { readonly trunc: boolean }): string => {
   const shown = trunc ? routes.slice(0, SHOWN_ROUTES) : routes;
   const more = shown.length < routes.length ? ` and ${routes.length - shown.length} more` : "";
-  return shown.map((route) => `${routeKey(route)}->${route.port}/${route.scheme}`).join(", ") + more;
+  return shown.map((route) => `${routeKey(route)}->${route.redirect ?? route.port}/${route.scheme}`).join(", ") + more;
 };
 
 /** The ports of a task in mode host, which only its own node accepts. */

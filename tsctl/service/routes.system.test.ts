@@ -80,6 +80,49 @@ describe("routes with a manager", () => {
     expect(await ok("route ls")).not.to.contain("ALLOW FROM");
   });
 
+  it("keeps the users of a route valid and present, through rotations and rollbacks", async () => {
+    for (const name of ["ann", "bob", "eve"]) files[name] = `${name}:$2y$05$${"a".repeat(53)}\n`;
+    const LOCKED = "host=a.org,port=80,basic-auth=users";
+    const usersOf = () => String(state().get("file", service("web").spec.routes[0].basicAuthId).spec.data);
+    await refused(create("web", `-p ${LOCKED}`), /htpasswd -nB USER/);
+    await ok("secret create tls one");
+    await refused(create("web", "-p host=a.org,port=80,basic-auth=tls"), /secret tls is no file of htpasswd: line 1/);
+    await ok("secret create users ann");
+    await ok(create("web", `-p ${LOCKED}`));
+    await refused("secret rm users", /web/);
+    await refused("secret rotate users one", /uses the secret for the users of a.org/);
+    await ok("secret rotate -d users bob");
+    expect([usersOf(), service("web").specVersion]).to.deep.equal([files.bob, 1]);
+    expect(await ok(update("web", "--publish-add a.org:80"))).to.contain("removes basic_auth of route a.org");
+    await ok("secret rotate -d users eve");
+    await ok("service rollback -d web");
+    expect(usersOf()).to.equal(files.eve);
+  });
+
+  it("refuses routes of other services that need port 443 of a host differently", async () => {
+    await ok(create("mail", "-p mail.a.org:8443/tls -p host=nas.a.org,port=80,issuer=local"));
+    await refused(create("web", "-p mail.a.org/web:80"), /with https and with tls.*service mail/);
+    await refused(create("web", "-p nas.a.org/web:80"), /only some routes of nas.a.org have issuer local/);
+    await ok(create("web", "-p mail.a.org/web:80/http"));
+  });
+
+  it("stores trusted proxies, and warns of a range that has more than proxies", async () => {
+    const trusted = () => state().cluster().spec.trustedProxies;
+    await refused("cluster update --proxy-protocol", /--proxy-protocol.*--trusted-proxy CIDR/s);
+    await refused("cluster update --trusted-proxy 192.0.2.1/24", /--trusted-proxy.*Write 192.0.2.0\/24/s);
+    expect(await ok("cluster update --trusted-proxy 198.51.100.1,2001:DB8::/32 --proxy-protocol")).not.to.contain(
+      "warn",
+    );
+    expect(trusted()).to.deep.equal({ sources: ["198.51.100.1/32", "2001:db8::/32"], proxyProtocol: true });
+    const node = state().get("node", "m1");
+    await manager.replicated.write((tx) => tx.put("node", { ...node, status: { ...node.status, addr: "10.1.1.1" } }));
+    expect(await ok("cluster update --trusted-proxy 10.1.0.0/16 --trusted-proxy ::/0")).to.match(
+      /10.1.0.0\/16 includes .* containers can claim any address, and must use the PROXY.*\n.*::\/0 includes all clients/,
+    );
+    await ok("cluster update --trusted-proxy none");
+    expect(trusted()).to.equal(undefined);
+  });
+
   it("corrects a path after the port", async () => {
     for (const [given, meant] of Object.entries({
       "x.test:80/api": "x.test/api:80",

@@ -64,7 +64,7 @@ export const listRoutes = (tx: ReadTx, { serviceIds }: ListRoutesRequest): ListR
       backends,
       certificate: routeCertificate(tx, route),
       rejections: rejections.get(routeKey(route))?.map(({ node, error }) => failureOf(node, error)) ?? [],
-      denial: denialOf(tx, nodes, service, route),
+      denial: route.redirect ? undefined : denialOf(tx, nodes, service, route),
     }));
   };
   const services =

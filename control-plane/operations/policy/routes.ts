@@ -18,7 +18,8 @@ const anyProxy = (tx: ReadTx): Party => {
 export const closedRouteWarnings = (tx: ReadTx, service: Pick<Service, "id" | "spec">): string[] => {
   if (!service.spec?.routes.length) return [];
   const workload = workloadOfService(service, (id) => tx.get("network", id));
-  return [...Map.groupBy(service.spec.routes, ({ port }) => port)].flatMap(([port, [route]]) => {
+  const forwarding = service.spec.routes.filter(({ redirect }) => !redirect);
+  return [...Map.groupBy(forwarding, ({ port }) => port)].flatMap(([port, [route]]) => {
     const connection: Connection = { from: anyProxy(tx), to: { kind: "workload", workload }, protocol: "tcp", port };
     const verdict = verdictOf(connection);
     if (verdict.outcome === "allowed") return [];

@@ -6,6 +6,7 @@ import type { Route } from "#proto/gen/route.ts";
 import type { Service, ServiceSpec, SharedFile } from "#proto/gen/types.ts";
 import { objectName } from "#proto/model/object-names.ts";
 import { noSuch } from "#proto/model/reasons.ts";
+import { withNextUsers } from "./users.ts";
 
 const SHOWN_NAMES = 5;
 
@@ -64,15 +65,15 @@ export const resolveCertificates = (
  * Moves routes to the next version of a secret, and returns their services. That is no update: the previous specs move too,
  * so that a rollback does not undo a renewal. Throws TswarmError `invalid` if the version does not fit a route.
  */
-export const moveCertificates = (tx: Tx, oldId: string, next: SharedFile, now: number): readonly Service[] => {
+export const moveRouteSecrets = (tx: Tx, oldId: string, next: SharedFile, now: number): readonly Service[] => {
   const moves = ({ certificateId, host }: Route): boolean => certificateId === oldId && !problemOf(next, host, now);
   const moved = (spec: ServiceSpec): ServiceSpec => ({
     ...spec,
     routes: spec.routes.map((route) => (moves(route) ? { ...route, certificateId: next.id } : route)),
   });
-  const services = [...tx.servicesByCertificate(oldId)];
+  const services = [...tx.servicesByRouteSecret(oldId)];
   for (const service of services) {
-    const spec = moved(service.spec!);
+    const spec = moved(withNextUsers(service, oldId, next));
     const left = spec.routes.find(({ certificateId }) => certificateId === oldId);
     if (left !== undefined) {
       const { reason, remedy } = problemOf(next, left.host, now)!;

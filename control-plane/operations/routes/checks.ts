@@ -45,6 +45,9 @@ export const routeWarnings = (tx: ReadTx, specs: readonly (ServiceSpec | undefin
 const lostOptions = (old: Route, next: Route): string[] => [
   ...(old.certificate && !next.certificate ? [`certificate ${old.certificate}`] : []),
   ...(old.sticky && !next.sticky ? [`sticky ${old.sticky}`] : []),
+  ...(old.stripPath && !next.stripPath ? ["strip_path"] : []),
+  ...(old.backend && !next.backend ? [`backend ${old.backend}`] : []),
+  ...(old.issuer && !next.issuer ? [`issuer ${old.issuer}`] : []),
 ];
 
 /** A route is replaced as a whole, so it is easy to lose its options by accident. */

@@ -4,10 +4,11 @@ import { readdirSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { cleanMessage } from "#base/linux/program.ts";
 import { MAX_PEM_BYTES } from "#base/node/key-and-chain.ts";
-import { CERTIFICATE_LIST, inFolder } from "./config.ts";
+import { CERTIFICATE_LIST } from "./config.ts";
 import { digest } from "./entries.ts";
 import { type Folder, writeShared } from "./folder.ts";
 import { type Ask, run } from "./runtime-api.ts";
+import { inFolder } from "./syntax.ts";
 
 const LIST = inFolder(CERTIFICATE_LIST);
 const FIRST = "first.crt";

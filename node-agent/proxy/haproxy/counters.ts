@@ -1,5 +1,5 @@
 // Adds up HAProxy's counters for each service.
-import { backendsOf, poolOf, REJECTIONS } from "./config.ts";
+import { backendsOf, isPassedThrough, poolOf, REJECTIONS } from "./config.ts";
 import type { Pool } from "./desired.ts";
 import type { Ask } from "./runtime-api.ts";
 import type { ServiceCounters } from "./types.ts";
@@ -30,7 +30,7 @@ export class Counters {
     const sums = new Map<string, number[]>();
     for (const [backend, counts] of await this.#read(ALL)) {
       const id = pools.get(poolOf(backend))?.serviceId;
-      if (id === undefined) continue;
+      if (id === undefined || isPassedThrough(backend)) continue;
       const [sum, earlier] = [sums.get(id), this.#earlier.get(backend)];
       sums.set(
         id,

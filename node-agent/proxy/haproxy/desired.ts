@@ -4,9 +4,9 @@ import { sameData } from "#base/same-data.ts";
 import { withPort } from "#base/text/host-port.ts";
 import { isAddress } from "#net/model/cidr.ts";
 import type { Route } from "#proto/gen/route.ts";
-import type { ServedCertificate } from "#proto/gen/route_view.ts";
+import type { RouteUser, ServedCertificate } from "#proto/gen/route_view.ts";
 import { certificateIdOf, routeKey } from "#proto/model/route.ts";
-import { MAPS, type MapName } from "./config.ts";
+import type { Features, PoolProtocol } from "./config.ts";
 import {
   challengeEntry,
   digest,
@@ -16,10 +16,13 @@ import {
   isValidChallenge,
   type PlacedRoute,
   poolKey,
+  protocolOf,
   routeEntries,
   routeProblem,
+  settingsEntries,
 } from "./entries.ts";
-import type { ProxiedService, ProxyChanges } from "./types.ts";
+import { MAPS, type MapName } from "./syntax.ts";
+import type { ProxiedService, ProxyChanges, ProxySettings } from "./types.ts";
 
 export const perMap = <T>(create: () => T): Record<MapName, T> =>
   Object.fromEntries(MAPS.map((map) => [map, create()])) as Record<MapName, T>;
@@ -37,16 +40,22 @@ const assign = <K, V>(map: Map<K, V>, key: K, value: V | undefined): void =>
   void (value === undefined ? map.delete(key) : map.set(key, value));
 
 /** `servers` has addresses with ports, by name. */
-export type Pool = { readonly serviceId: string; readonly port: number; readonly servers: ReadonlyMap<string, string> };
+export type Pool = {
+  readonly serviceId: string;
+  readonly port: number;
+  readonly protocol: PoolProtocol;
+  readonly servers: ReadonlyMap<string, string>;
+};
 
 /** A server's name is the value of sticky cookies. It is the same on all nodes, and the task's random id hides the address. */
-const serversOf = ({ backends }: ProxiedService, port: number): Pool["servers"] => {
+const poolFor = (serviceId: string, { backends }: ProxiedService, route: Route): Pool => {
+  const [port, protocol] = [route.port, protocolOf(route)];
   const servers = new Map<string, string>();
   for (const { taskId, address } of backends.filter((backend) => isAddress(backend.address))) {
     const target = withPort(address, port);
-    servers.set(digest(`${taskId} ${target}`), target);
+    servers.set(digest(`${taskId} ${target}${protocol === "http" ? "" : ` ${protocol}`}`), target);
   }
-  return servers;
+  return { serviceId, port, protocol, servers };
 };
 
 export class Desired {
@@ -59,6 +68,10 @@ export class Desired {
 
   readonly #services = new Map<string, ProxiedService>();
   readonly #certificates = new Map<string, ServedCertificate>();
+  readonly #userLists = new Map<string, readonly RouteUser[]>();
+  /** The numbers of the pools with protocol tls. */
+  readonly #passedThrough = new Set<number>();
+  #settings: ProxySettings | undefined;
   readonly #numbers: Map<string, number>;
   readonly #free: number[];
   /** Keys of pools that may have lost their routes. */
@@ -83,7 +96,8 @@ export class Desired {
     this.#free = [...Array(this.poolCount).keys()].filter((pool) => !used.has(pool));
   }
 
-  change({ services, certificates }: ProxyChanges): void {
+  change({ settings, services, certificates }: ProxyChanges): void {
+    if (settings) this.#setEntries("settings", settingsEntries((this.#settings = settings)));
     const hosts = new Set<string>();
     for (const [id, service] of services ?? []) this.#setService(id, service, hosts);
     for (const host of hosts) {
@@ -100,6 +114,15 @@ export class Desired {
       this.#free.push(pool);
     }
     this.#released.clear();
+  }
+
+  features(): Features {
+    return {
+      hasTrusted: Boolean(this.#settings?.trusted.length),
+      proxyProtocol: this.#settings?.proxyProtocol ?? false,
+      passesThrough: this.#passedThrough.size > 0,
+      userLists: Object.fromEntries([...this.#userLists].sort(([a], [b]) => (a < b ? -1 : 1))),
+    };
   }
 
   valueAt(map: MapName, key: string): string | undefined {
@@ -142,9 +165,10 @@ export class Desired {
     const [oldRoutes, routes] = [before?.routes ?? [], service?.routes ?? []];
     const oldValid = oldRoutes.filter((route) => !routeProblem(route));
     const valid = routes.filter((route) => !routeProblem(route));
-    for (const port of new Set(oldValid.map((route) => route.port))) this.#setPool(id, port, undefined);
-    const ports = new Set(valid.map((route) => route.port));
-    const pools = new Map([...ports].map((port) => [port, this.#setPool(id, port, service)]));
+    const byPool = (all: readonly Route[]): Map<string, Route> =>
+      new Map(all.filter(({ redirect }) => !redirect).map((route) => [poolKey(id, route), route]));
+    for (const key of byPool(oldValid).keys()) this.#setPool(key, undefined);
+    for (const [key, route] of byPool(valid)) this.#setPool(key, poolFor(id, service!, route));
     if (sameData(oldRoutes, routes)) return;
 
     this.#problems.delete(id);
@@ -155,18 +179,21 @@ export class Desired {
     }
     for (const route of oldValid) put(this.#claims, routeKey(route), id, undefined);
     for (const route of valid)
-      put(this.#claims, routeKey(route), id, { route, serviceId: id, pool: pools.get(route.port)! });
+      put(this.#claims, routeKey(route), id, {
+        route,
+        serviceId: id,
+        pool: route.redirect ? undefined : this.#numbers.get(poolKey(id, route)),
+      });
     for (const route of [...oldValid, ...valid]) if (this.#serve(route.host, routeKey(route))) hosts.add(route.host);
   }
 
-  #setPool(serviceId: string, port: number, service: ProxiedService | undefined): number {
-    const key = poolKey(serviceId, port);
-    const pool = this.#numbers.get(key) ?? this.#free.shift() ?? this.poolCount++;
-    this.#numbers.set(key, pool);
-    assign(this.pools, pool, service && { serviceId, port, servers: serversOf(service, port) });
-    if (service === undefined) this.#released.add(key);
-    this.changed.pools.add(pool);
-    return pool;
+  #setPool(key: string, pool: Pool | undefined): void {
+    const number = this.#numbers.get(key) ?? this.#free.shift() ?? this.poolCount++;
+    this.#numbers.set(key, number);
+    assign(this.pools, number, pool);
+    this.#passedThrough[pool?.protocol === "tls" ? "add" : "delete"](number);
+    if (pool === undefined) this.#released.add(key);
+    this.changed.pools.add(number);
   }
 
   /** Returns whether the route has changed. */
@@ -184,6 +211,7 @@ export class Desired {
   #setCertificate(id: string, certificate: ServedCertificate | undefined): void {
     if (sameData(this.#certificates.get(id), certificate)) return;
     assign(this.#certificates, id, certificate);
+    assign(this.#userLists, digest(id), certificate?.users?.users);
     const owner = `certificate ${id}`;
     const challenges = certificate?.challenges ?? [];
     this.#setEntries(owner, challenges.filter(isValidChallenge).map(challengeEntry));

@@ -1,18 +1,23 @@
 // Runs HAProxy for the routes of a node. Changes go through its runtime API. The process is replaced only when it has no spare
-// pool left, or after an upgrade. See docs/design/https.md.
+// pool left, when it needs other rules, or after an upgrade. See docs/design/https.md.
 import { existsSync, rmSync, statSync } from "node:fs";
 import { availableParallelism } from "node:os";
+import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { TswarmError } from "#base/errors.ts";
 import { Mutex } from "#base/flow-control/mutex.ts";
 import { type ProcessWatch, watchProcess } from "#base/linux/pidfd.ts";
+import { readTextIfExists } from "#base/node/files.ts";
+import { withPort } from "#base/text/host-port.ts";
+import { endConnections } from "#node-agent/proxy/end-connections.ts";
 import type { FailingRequests } from "#proto/gen/control.ts";
 import { routeKey } from "#proto/model/route.ts";
+import { APR1_FILE, APR1_SCRIPT, type UserLists } from "./basic-auth.ts";
 import { Certificates } from "./certificates.ts";
-import { backendConfig, backendsOf, commonConfig, MAPS, mapFile } from "./config.ts";
+import { commonConfig, type Features, NO_FEATURES, poolConfig } from "./config.ts";
 import { Counters } from "./counters.ts";
 import { Desired } from "./desired.ts";
-import { digest, poolIn } from "./entries.ts";
+import { digest, poolsIn } from "./entries.ts";
 import { RequestWatch } from "./failing-requests.ts";
 import { createFolder, type Folder, findHaproxy, writeShared } from "./folder.ts";
 import { emptyMaps, mapText, readMap, takeMapChanges, updateMaps } from "./maps.ts";
@@ -28,13 +33,17 @@ import {
 } from "./processes.ts";
 import { type Ask, askAt } from "./runtime-api.ts";
 import { Servers } from "./servers.ts";
+import { MAPS, mapFile } from "./syntax.ts";
 import type { ProxyChanges, ProxyOptions, RunningProxy, ServiceCounters } from "./types.ts";
 
+const USERS_FILE = "users.json";
 const MIN_POOLS = 64;
 /** Each server needs memory for each thread. */
 const MAX_THREADS = 16;
 /** HAProxy does not report when a disabled server has become unused. */
 const DELETE_DELAY_MS = 30_000;
+/** Nor does it report the end of the last request to a removed task, which waits for its connections to end. */
+const DRAIN_CHECK_MS = 250;
 const SAMPLE_MS = 10_000;
 /** The answers of new tasks only count from the next reading on, so it follows a change soon. */
 const SAMPLE_SOON_MS = 1_000;
@@ -47,13 +56,8 @@ class Haproxy implements RunningProxy {
     this.#checkOpen();
     return askAt(this.#folder.path, this.#process!, command);
   };
-  readonly #config = commonConfig({
-    threads: Math.min(availableParallelism(), MAX_THREADS),
-    ipv6: existsSync("/proc/net/if_inet6"),
-  });
-  readonly #version = digest(
-    `${statSync(findHaproxy()).mtimeMs} ${this.#config} ${backendsOf(0).map((name) => backendConfig(name, new Map()))}`,
-  );
+  readonly #host = { threads: Math.min(availableParallelism(), MAX_THREADS), ipv6: existsSync("/proc/net/if_inet6") };
+  readonly #version = digest(`${statSync(findHaproxy()).mtimeMs} ${APR1_SCRIPT} ${this.#configFor(NO_FEATURES, 1)}`);
   readonly #options: ProxyOptions;
   readonly #folder: Folder;
   readonly #output: Output;
@@ -67,9 +71,12 @@ class Haproxy implements RunningProxy {
   #reading: Promise<void> | undefined;
   #counters = new Counters(this.#ask);
   #desired = new Desired();
+  /** The last features, and the digest of their configuration. */
+  #variant = { key: "", digest: "" };
   #process: ProxyProcess | undefined;
   #watch: ProcessWatch | undefined;
   #deletion: NodeJS.Timeout | undefined;
+  #drainCheck: NodeJS.Timeout | undefined;
   #isClosed = false;
 
   constructor(options: ProxyOptions) {
@@ -89,12 +96,12 @@ class Haproxy implements RunningProxy {
     if (this.#process === undefined) return;
     const isCurrent = this.#process.version === this.#version;
     for (const map of MAPS) if (isCurrent || map === "challenges") this.#maps[map] = await readMap(this.#ask, map);
-    this.#desired = new Desired(new Map(this.#maps.routes.values().map(poolIn)));
+    this.#desired = new Desired(poolsIn(this.#maps.routes.values()));
     for (const map of MAPS) for (const key of this.#maps[map].keys()) this.#desired.changed.keys[map].add(key);
     if (!isCurrent) return;
     await this.#read();
     // Another service may get a pool that an interrupted change has left with servers.
-    const used = new Set(this.#maps.routes.values().map((value) => poolIn(value)[1]));
+    const used = new Set(poolsIn(this.#maps.routes.values()).values());
     for (const pool of this.#desired.changed.pools)
       if (!used.has(pool)) await this.#servers.disableOthers(pool, undefined);
     await this.#counters.reset();
@@ -104,10 +111,13 @@ class Haproxy implements RunningProxy {
   update(changes: ProxyChanges): Promise<void> {
     return this.#mutex.run(async () => {
       this.#desired.change(changes);
-      if (this.#process?.version !== this.#version || this.#desired.poolCount > this.#process.capacity)
-        await this.#replace();
+      const features = this.#features();
+      const { version, variant, capacity = 0 } = this.#process ?? {};
+      if (variant !== this.#variantOf(features) || version !== this.#version || this.#desired.poolCount > capacity)
+        await this.#replace(features);
       await this.#apply();
       this.#deleteServersLater();
+      this.#endIdleConnectionsLater();
       this.#earlySample ??= setTimeout(() => {
         this.#earlySample = undefined;
         void this.#sample();
@@ -138,6 +148,7 @@ class Haproxy implements RunningProxy {
   close(): void {
     this.#isClosed = true;
     clearTimeout(this.#deletion);
+    clearTimeout(this.#drainCheck);
     clearInterval(this.#sampling);
     clearTimeout(this.#earlySample);
     this.#watch?.close();
@@ -191,14 +202,33 @@ class Haproxy implements RunningProxy {
     for (const host of await this.#certificates.read()) this.#desired.changed.hosts.add(host);
   }
 
+  /** Until managers have sent the users, those of the previous agent stay. */
+  #features(): Features {
+    const features = this.#desired.features();
+    if (this.#desired.knowsCertificates) return features;
+    const userLists: UserLists = JSON.parse(readTextIfExists(join(this.#folder.path, USERS_FILE)) ?? "{}");
+    return { ...features, userLists };
+  }
+
+  #configFor(features: Features, capacity: number, pools?: Desired["pools"]): string {
+    const backends = [...Array(capacity).keys()].map((pool) => poolConfig(pool, features, pools?.get(pool)));
+    return commonConfig({ ...this.#host, ...features }) + backends.join("");
+  }
+
+  /** A list of users never changes, so its id stands for it. */
+  #variantOf(features: Features): string {
+    const key = JSON.stringify({ ...features, userLists: Object.keys(features.userLists) });
+    if (this.#variant.key !== key) this.#variant = { key, digest: digest(this.#configFor(features, 1)) };
+    return this.#variant.digest;
+  }
+
   /** Starts a process that has all routes. Its predecessor serves until then, and also if that fails. */
-  async #replace(): Promise<void> {
+  async #replace(features: Features): Promise<void> {
     this.#checkOpen();
     const capacity = Math.max(MIN_POOLS, Math.ceil(this.#desired.poolCount * 1.5));
-    const backends = [...Array(capacity).keys()].flatMap((pool) =>
-      backendsOf(pool).map((name) => backendConfig(name, this.#desired.pools.get(pool)?.servers ?? new Map())),
-    );
-    writeShared(this.#folder, CONFIG_FILE, this.#config + backends.join(""));
+    writeShared(this.#folder, CONFIG_FILE, this.#configFor(features, capacity, this.#desired.pools));
+    writeShared(this.#folder, USERS_FILE, JSON.stringify(features.userLists));
+    writeShared(this.#folder, APR1_FILE, APR1_SCRIPT);
     takeMapChanges(this.#maps, this.#desired);
     for (const map of MAPS) writeShared(this.#folder, mapFile(map), mapText(this.#maps[map]));
     const saved = this.#certificates.saved();
@@ -225,6 +255,7 @@ class Haproxy implements RunningProxy {
       capacity,
       predecessor,
       version: this.#version,
+      variant: this.#variant.digest,
       stderr: this.#output.fd,
     });
     if (!(await this.#isServing(process))) {
@@ -255,6 +286,23 @@ class Haproxy implements RunningProxy {
       else this.#certificates.errors.delete(host);
     }
     changed.hosts.clear();
+  }
+
+  #endIdleConnectionsLater(): void {
+    if (this.#isClosed || !this.#servers.isDraining) return;
+    const end = async (): Promise<void> => {
+      const idle = await this.#servers.takeIdle();
+      // A replaced process may still have a request there.
+      if (idle.size > 0 && findProcesses(this.#folder.path).length === 1)
+        await endConnections(this.#options.namespace, ({ peer, peerPort }) => idle.has(withPort(peer, peerPort)));
+    };
+    this.#drainCheck ??= setTimeout(async () => {
+      await this.#mutex
+        .run(end)
+        .catch((error) => this.#options.logger.debug("failed to end idle connections", { error }));
+      this.#drainCheck = undefined;
+      this.#endIdleConnectionsLater();
+    }, DRAIN_CHECK_MS);
   }
 
   #deleteServersLater(): void {

@@ -1,7 +1,8 @@
 // Keeps HAProxy's maps equal to the desired entries.
-import { MAPS, type MapName, mapPath } from "./config.ts";
+
 import { type Desired, perMap } from "./desired.ts";
 import { type Ask, run } from "./runtime-api.ts";
+import { MAPS, type MapName, mapPath } from "./syntax.ts";
 
 /** The entries that the process has. */
 export type Maps = Record<MapName, Map<string, string>>;

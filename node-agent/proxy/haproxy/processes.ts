@@ -9,9 +9,9 @@ import { PROGRAM_ENV, spawn } from "#base/linux/spawn.ts";
 import { unixListener } from "#base/linux/unix-sockets.ts";
 import { readTextIfExists } from "#base/node/files.ts";
 import { writeSysctl } from "#net/kernel/sysctl.ts";
-import { inFolder } from "./config.ts";
 import { type Folder, findHaproxy, share, writeShared } from "./folder.ts";
 import { withShortPath } from "./runtime-api.ts";
+import { inFolder } from "./syntax.ts";
 
 export const CONFIG_FILE = "haproxy.cfg";
 const RECORDS = "processes.json";
@@ -23,6 +23,8 @@ export type ProxyProcess = ProcessId & {
   readonly namespace: number;
   /** Differs if the program or the common configuration does. */
   readonly version: string;
+  /** Differs if the `Features` do. Earlier versions have none. */
+  readonly variant?: string;
   /** How many pools it has. */
   readonly capacity: number;
 };
@@ -31,7 +33,7 @@ export type ProxyProcess = ProcessId & {
 export const findProcesses = (folder: string): ProxyProcess[] =>
   (JSON.parse(readTextIfExists(join(folder, RECORDS)) ?? "[]") as ProxyProcess[]).filter(isAlive);
 
-export type StartOptions = Pick<ProxyProcess, "version" | "capacity"> & {
+export type StartOptions = Pick<ProxyProcess, "version" | "variant" | "capacity"> & {
   readonly namespace: string;
   readonly stderr: number;
   /** The new process shares its listening sockets, so no waiting connection is lost. */
@@ -43,7 +45,7 @@ export const startProcess = (
   folder: Folder,
   options: StartOptions,
 ): { process: ProxyProcess; exit: Promise<number> } => {
-  const { namespace, version, capacity, predecessor } = options;
+  const { namespace, version, variant, capacity, predecessor } = options;
   const others = findProcesses(folder.path);
   for (const name of readdirSync(folder.path))
     if (name.endsWith(".sock") && name !== predecessor?.socket) rmSync(join(folder.path, name));
@@ -71,7 +73,7 @@ export const startProcess = (
   share(folder, socket, 0o660);
   const inode = statSync(namespace).ino;
   const { pid, exit } = spawn(argv, ["null", "null", options.stderr, listener, directory], PROGRAM_ENV);
-  const process = { ...processId(pid), socket, namespace: inode, version, capacity };
+  const process = { ...processId(pid), socket, namespace: inode, version, variant, capacity };
   try {
     writeShared(folder, RECORDS, JSON.stringify([process, ...others]));
   } catch (error) {

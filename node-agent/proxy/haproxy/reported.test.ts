@@ -1,9 +1,14 @@
 // What users of other proxies have run into.
+
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import type { ServerResponse } from "node:http";
-import { certificate, type Echo, Site, service, until } from "./testing/site.ts";
+import { connect } from "node:http2";
+import { text } from "node:stream/consumers";
+import { setTimeout as sleep } from "node:timers/promises";
+import { findProcesses } from "./processes.ts";
+import { certificate, GRPC_PORT, Site, service, until } from "./testing/site.ts";
 
 const VERSIONS = ["--http1.1", "--http2"];
 
@@ -57,8 +62,14 @@ describe("HAProxy between real clients and programs", () => {
     assert.equal(await site.reach("http://plain.test", "--http2"), 2);
     for (const protocols of ["h2c", "other, H2C", "h2"]) {
       const flags = ["--http1.1", "-H", "Connection: upgrade", "-H", `Upgrade: ${protocols}`];
-      assert.equal(await site.reach("https://a.test", ...flags), 2);
+      // From 3.0.11 on, HAProxy removes only h2c from a list, and the task then sees an upgrade that it does not know.
+      const { status, task } = await site.curl("https://a.test", ...flags);
+      assert.ok(task === 2 || (protocols.includes("other") && status === 400), `${protocols}: ${status}`);
     }
+    assert.deepEqual(
+      site.upgrades.filter((protocols) => /h2/i.test(protocols)),
+      [],
+    );
   });
 
   it("refuses CONNECT, which any status 200 would turn into a tunnel", async () => {
@@ -86,9 +97,81 @@ describe("HAProxy between real clients and programs", () => {
     }
   });
 
-  it("removes the header that CGI reads as X-Real-IP", async () => {
-    const { headers }: Echo = JSON.parse((await site.curl("https://a.test", "-H", "X_Real_IP: forged")).body);
-    assert.equal(headers.x_real_ip, undefined);
+  it("removes the headers that CGI reads as X-Real-IP and X-Forwarded-For, in any spelling", async () => {
+    const names = [
+      "X_Real_IP",
+      "X-Real_IP",
+      "X.Real.IP",
+      "X~Forwarded-For",
+      "X-Forwarded_For",
+      "Forwarded",
+      "X-Real-IP",
+    ];
+    const { headers } = await site.echo(
+      "https://a.test",
+      ...[...names, "X-Really"].flatMap((name) => ["-H", `${name}: forged`]),
+    );
+    assert.deepEqual(
+      Object.keys(headers).filter((name) => headers[name] === "forged"),
+      ["x-really"],
+    );
+  });
+
+  describe("with gRPC", () => {
+    const clients = [];
+    const open = async () => {
+      const socket = await site.connectTls("a.test", "h2");
+      clients.push(connect("https://a.test", { createConnection: () => socket }).on("error", () => {}));
+      return clients.at(-1);
+    };
+    const call = (client, path) =>
+      client.request({ ":method": "POST", ":path": path, "content-type": "application/grpc" });
+    const routes = ["/large", "/echo"].map((path) => ({ path, port: GRPC_PORT }));
+    // HAProxy 2.6 only reuses HTTP/2 connections to the servers that it had at its start.
+    beforeEach(async () => {
+      await site.update({ grpc: service([6], ...routes) });
+      await site.configure({ trusted: ["192.0.2.1/32"] });
+    });
+    afterEach(async () => {
+      for (const client of clients.splice(0)) client.destroy();
+      await site.update({ grpc: undefined });
+      await site.configure({});
+      await until(() => findProcesses(site.folder).length === 1);
+    });
+
+    it("serves other clients while one does not read its stream", async () => {
+      await once(
+        call(await open(), "/large")
+          .on("error", () => {})
+          .end(),
+        "response",
+      );
+      // New connections take turns among the threads.
+      for (let i = 0; i < 40; i++) assert.equal(await text(call(await open(), "/echo").end("hello")), "hello");
+    });
+
+    it("uses one connection for the calls of a client", async () => {
+      const client = await open();
+      const ports = async () => {
+        await text(call(client, "/echo").end());
+        return site.netns.exec("ss", "-Htn", "dst", "127.0.0.6");
+      };
+      const first = await ports();
+      assert.match(first, /^ESTAB.*\n$/);
+      assert.equal(await ports(), first);
+    });
+
+    it("keeps a silent stream to a removed task, and then closes the connection although the client stays", async () => {
+      const client = await open();
+      const stream = call(client, "/echo");
+      stream.write("first ");
+      await once(stream, "response");
+      await site.update({ grpc: service([7], ...routes) });
+      await sleep(600);
+      assert.equal(await text(stream.end("second")), "first second");
+      await until(() => !site.isConnected(6));
+      assert.equal(await text(call(client, "/echo").end("next")), "next");
+    });
   });
 
   it("passes the large cookies of single sign-on, and many headers", async () => {

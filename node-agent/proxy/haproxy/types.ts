@@ -11,10 +11,19 @@ export type ProxiedService = {
   readonly backends: readonly { readonly taskId: string; readonly address: string }[];
 };
 
+export type ProxySettings = {
+  /** The prefixes of CDNs and load balancers. */
+  readonly trusted: readonly string[];
+  readonly proxyProtocol: boolean;
+  /** The node is drained, or shuts down. */
+  readonly isLeaving: boolean;
+};
+
 /** Items by their ids. Undefined removes one. An item that has not changed costs only a comparison. */
 export type ProxyChanges = {
+  readonly settings?: ProxySettings;
   readonly services?: ReadonlyMap<string, ProxiedService | undefined>;
-  /** An adopted proxy keeps its certificates and challenges until this is present for the first time, with all of them. */
+  /** An adopted proxy keeps its certificates, challenges and users until this is present for the first time, with all of them. */
   readonly certificates?: ReadonlyMap<string, ServedCertificate | undefined>;
 };
 

@@ -11,6 +11,7 @@ import {
   addIssue,
   count,
   fields,
+  flag,
   items,
   missing,
   placedItem,
@@ -34,7 +35,8 @@ const secretName = (at: Value | undefined, scope: StackScope): string => {
 const longRoute = (at: Value, scope: StackScope): Route => {
   const given = fields(at, ROUTE);
   if (text(given.host) === "") addIssue(missing(at, "host"), "is missing", "Specify the name that clients use");
-  if (text(given.port) === "") addIssue(missing(at, "port"), "is missing", "Specify the port in the container");
+  if (text(given.port) === "" && text(given.redirect) === "")
+    addIssue(missing(at, "port"), "is missing", "Specify the port in the container");
   const allowFrom = textOrList(given.allow_from);
   // In a policy, an empty list allows nothing. Here it would allow all.
   if (given.allow_from !== undefined && allowFrom.length === 0)
@@ -48,6 +50,11 @@ const longRoute = (at: Value, scope: StackScope): Route => {
     sticky: text(given.sticky),
     certificate: secretName(given.certificate, scope),
     certificateId: "",
+    redirect: text(given.redirect),
+    stripPath: flag(given.strip_path),
+    backend: text(given.backend),
+    basicAuth: secretName(given.basic_auth, scope),
+    issuer: text(given.issuer),
   });
 };
 

@@ -84,7 +84,7 @@ const FEATURES = [
   ),
   area(
     "node-agent/proxy/** node-agent/networking/proxy-on-host.ts specs/route/** tsctl/route/** control-plane/node-view/route-items.ts",
-    "e2e/{routes,haproxy}.long e2e/route-{failures,policy,stacks}.long e2e/acme.long e2e/route-faults.long hosts/routes upgrade:format-3",
+    "e2e/{routes,haproxy,behind-proxies}.long e2e/route-{failures,policy,stacks}.long e2e/acme.long e2e/route-faults.long hosts/routes upgrade:format-3",
   ),
   area(
     "{control-plane,node-agent}/floating/** control-plane/operations/floating-addresses.ts",

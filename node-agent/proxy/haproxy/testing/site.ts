@@ -19,7 +19,7 @@ import type { ServedCertificate } from "#proto/gen/route_view.ts";
 import { openProxy, stopProxy } from "../haproxy.ts";
 import { findProcesses } from "../processes.ts";
 import { askAt } from "../runtime-api.ts";
-import type { ProxiedService, ProxyChanges, RunningProxy } from "../types.ts";
+import type { ProxiedService, ProxyChanges, ProxySettings, RunningProxy } from "../types.ts";
 
 export const GRPC_PORT = 9000;
 export type Echo = { url: string; headers: IncomingHttpHeaders; bytes: number };
@@ -57,6 +57,8 @@ export class Site {
   readonly warnings: string[] = [];
   /** The answers to /hold, which the test ends. */
   readonly held: ServerResponse[] = [];
+  /** The header Upgrade of each request that has asked for one. */
+  readonly upgrades: string[] = [];
   proxy!: RunningProxy;
   connections = 0;
 
@@ -68,14 +70,16 @@ export class Site {
     request.on("end", () => (echo.url === "/hold" ? this.held.push(response) : response.end(JSON.stringify(echo))));
   }).on("connection", () => this.connections++);
 
-  readonly #grpc = createHttp2Server().on("stream", (stream) => {
+  readonly #grpc = createHttp2Server().on("stream", (stream, { ":path": path }) => {
     stream.respond({ ":status": 200, "content-type": "application/grpc" }, { waitForTrailers: true });
     stream.on("wantTrailers", () => stream.sendTrailers({ "grpc-status": "0" })).on("error", () => stream.destroy());
-    stream.pipe(stream);
+    if (path === "/large") stream.end(Buffer.alloc(32 << 20));
+    else stream.pipe(stream);
   });
 
   constructor() {
     this.netns.ip("link", "set", "lo", "up");
+    this.#http.on("upgrade", ({ headers }) => this.upgrades.push(headers.upgrade!));
     new WebSocketServer({ server: this.#http }).on("connection", (client) => {
       client.on("message", (data) => client.send(String(data))).on("error", () => client.terminate());
     });
@@ -93,6 +97,16 @@ export class Site {
 
   update(services: Items<ProxiedService>, certificates?: Items<ServedCertificate>): Promise<void> {
     return this.proxy.update(changesOf(services, certificates));
+  }
+
+  configure(settings: Partial<ProxySettings>): Promise<void> {
+    return this.proxy.update({ settings: { trusted: [], proxyProtocol: false, isLeaving: false, ...settings } });
+  }
+
+  async echo(url: string, ...flags: string[]): Promise<Echo> {
+    const { body, status } = await this.curl(url, ...flags);
+    assert.equal(status, 200, body);
+    return JSON.parse(body);
   }
 
   ask(command: string): Promise<string> {
