@@ -1,7 +1,7 @@
 const LONGEST_TEXT = 300;
 
 /** One short line of a text that a server has chosen. */
-export const printable = (text: string = ""): string => {
+export const printable = (text: string = "", longest: number = LONGEST_TEXT): string => {
   const line = text.replaceAll("\n", ", ").replace(/\p{C}/gu, "?");
-  return line.length > LONGEST_TEXT ? `${line.slice(0, LONGEST_TEXT)}…` : line;
+  return line.length > longest ? `${line.slice(0, longest)}…` : line;
 };

@@ -77,6 +77,7 @@ export const createActions = (options: CertificateOptions, ended: AbortSignal): 
             signal,
             nodesCaughtUp: () => untilNodesCaughtUp(state, dispatcher, clock, signal),
             isOwn: (address) => isClusterAddress(state, address),
+            resolve: () => reach.resolve(host).catch(() => []),
             selfCheck: (challenge) =>
               checkChallenge(host, challenge, reach, (address) => isClusterAddress(state, address)),
           }),

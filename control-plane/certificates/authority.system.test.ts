@@ -10,7 +10,8 @@ import { createThread } from "#base/node/thread.ts";
 import { createServerCertificate } from "#base/node/x509.ts";
 import type { AcmeConfig } from "#proto/gen/route.ts";
 import type * as Requests from "./acme/requests.ts";
-import { startLeader, type TestLeader } from "./testing/leader.ts";
+import { renewalTime } from "./plan.ts";
+import { httpsRoute, startLeader, type TestLeader } from "./testing/leader.ts";
 
 const HOST = "shop.example.com";
 type Reply = (answer: ServerResponse, base: string) => unknown;
@@ -105,9 +106,16 @@ describe("an authority", function () {
   const caa = challenge({ status: "invalid", error: { type: "urn:ietf:params:acme:error:caa" } });
   const unreachable = challenge({
     status: "invalid",
-    error: { type: "urn:ietf:params:acme:error:connection" },
+    error: { type: "urn:ietf:params:acme:error:connection", detail: "Timeout during connect" },
     validationRecord: [{ addressUsed: "2001:db8::7" }, { addressUsed: "203.0.113.7" }],
   });
+  const invalid = (type: string, detail: string): Reply =>
+    challenge({ status: "invalid", error: { type: `urn:ietf:params:acme:error:${type}`, detail } });
+  const blocked = invalid("connection", "During secondary validation: 203.0.113.7: Timeout during connect");
+  const paused: Reply = (answer, base) => {
+    const detail = `Your account is temporarily prevented. Please visit: ${base}/sfe/v1/unpause?jwt=${"j".repeat(700)}`;
+    answer.writeHead(429).end(JSON.stringify({ type: "urn:ietf:params:acme:error:rateLimited", detail }));
+  };
   const slow: Reply = (answer, base) => order("processing")(answer.setHeader("retry-after", "900"), base);
   const CASES: readonly (readonly [
     what: string,
@@ -123,7 +131,14 @@ describe("an authority", function () {
     ["has lost the order", { "/order": problem(404, "malformed") }, /could not be issued/, false],
     ["finds a CAA record", { "/order": order("invalid"), "/authz": caa }, /CAA/, false],
     ["finds a CAA record at the end", { "/order": order("ready"), "/finalize": problem(403, "caa") }, /CAA/, false],
-    ["connects to another address", { "/authz": unreachable }, /203.0.113.7, which is not an address.*NAT/, false],
+    [
+      "connects to another address",
+      { "/authz": unreachable },
+      /Timeout during.*203.0.113.7, which is not an address.*NAT/,
+      false,
+    ],
+    ["is blocked in some countries", { "/authz": blocked }, /port 80 is closed.*Timeout.*by country/, false],
+    ["has paused the name", { "/new": paused }, /has paused.*<https:.*jwt=j{700}>$/, false],
     ["refuses the address", { "/sign-up": problem(400, "invalidContact") }, /refuses the account/, false],
     ["sends a token with a line break", { "/authz": challenge({ token: "a\nb" }) }, /no usable HTTP-01/, false],
     ["sends no certificate", { "/order": order("valid") }, /has no certificate/, false],
@@ -142,6 +157,55 @@ describe("an authority", function () {
       expect((await leader.failed(HOST)).message).to.match(message);
       expect(leader.state.get("certificate", HOST)!.order !== undefined).to.equal(keepsOrder);
     });
+
+  it("that is validating already keeps its order", async () => {
+    replies["/authz"] = (answer, base) => challenge({ url: `${base}/start` })(answer, base);
+    replies["/start"] = (answer, base) => {
+      replies["/order"] = slow;
+      problem(409, "conflict")(answer, base);
+    };
+    await leader.route(HOST);
+    expect((await leader.failed(HOST)).message).to.contain("not finished");
+    expect(leader.state.get("certificate", HOST)!.order!.challenges).to.have.length(1);
+  });
+
+  it("that has never delivered leaves the host with the local CA", async () => {
+    replies["/new"] = problem(403, "caa");
+    await leader.configure(undefined);
+    await leader.route(HOST);
+    const first = await leader.issued(HOST);
+    await leader.configure(acme);
+    await leader.failed(HOST);
+    leader.skipTo(renewalTime(first));
+    expect((await leader.issued(HOST, first)).issuer).to.equal(first.issuer);
+  });
+
+  it("that ignores a private address is replaced by the local CA", async () => {
+    leader.stop();
+    leader = await startLeader({ reach: { port, resolve: async () => ["127.0.0.1"] } });
+    replies["/authz"] = invalid("dns", "no valid A records found");
+    await leader.configure(acme);
+    await leader.route(HOST);
+    expect((await leader.failed(HOST)).message).to.match(/only private.*no valid A records.*127.0.0.1/);
+    expect((await leader.issued(HOST)).directory).to.equal("");
+  });
+
+  it("is not asked while a route has the issuer local", async () => {
+    replies["/new"] = problem(403, "caa");
+    const local = { ...httpsRoute(HOST), issuer: "local" };
+    await leader.route(local);
+    const first = await leader.issued(HOST);
+    expect(orders).to.equal(0);
+    await leader.route(HOST);
+    await leader.failed(HOST);
+    await leader.write((tx) => {
+      const issued = { ...first, directory: acme.directory };
+      tx.put("certificate", { ...tx.get("certificate", HOST)!, issued });
+    });
+    await leader.route(local);
+    expect((await leader.issued(HOST, first)).directory).to.equal("");
+    expect([orders, leader.state.get("certificate", HOST)!.failure]).to.deep.equal([1, undefined]);
+  });
 
   it("needs a trusted certificate. A local name gets one of the local CA meanwhile", async () => {
     await leader.configure({ ...acme, caPem: "" });

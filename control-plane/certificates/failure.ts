@@ -11,6 +11,8 @@ const MINUTE_MS = 60_000;
 const HOUR_MS = 60 * MINUTE_MS;
 /** The longest window of Let's Encrypt's limits. */
 const LONGEST_RETRY_AFTER_MS = 7 * 24 * HOUR_MS;
+/** An authority's text may end in a link with a long token. */
+const LONGEST_DETAIL = 2_000;
 
 export type Failure = {
   readonly code: CertificateFailureCode;
@@ -22,6 +24,10 @@ export type Failure = {
   readonly isAccountLost?: boolean;
   /** The address at which the authority has looked for the challenge. */
   readonly addressUsed?: string | undefined;
+  /** The authority has succeeded from its main location, and failed from others. */
+  readonly isSecondary?: boolean;
+  /** The authority is already doing what it was asked for. */
+  readonly isInProgress?: boolean;
   /** What the self-check has found, if it has failed. */
   readonly selfCheck?: CertificateFailureCode | undefined;
 };
@@ -36,7 +42,7 @@ export class AttemptError extends Error {
 }
 
 export const failureMessage = ({ code, detail }: Failure): string =>
-  `${CERTIFICATE_FAILURES[code].summary}: ${printable(detail)}`;
+  `${CERTIFICATE_FAILURES[code].summary}: ${printable(detail, LONGEST_DETAIL)}`;
 
 export const failureOf = (thrown: unknown): Failure =>
   thrown instanceof AttemptError ? thrown.failure : { code: "failed", detail: TswarmError.from(thrown).message };

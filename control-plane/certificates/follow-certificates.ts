@@ -22,7 +22,8 @@ const followHosts = (options: CertificateOptions): Following => {
   const ended = new AbortController();
   const act = createActions(options, ended.signal);
   const sleep = sleepWith(clock);
-  const used = new Set<string>();
+  /** The hosts that need a certificate, and whether their routes have chosen the local CA. */
+  const used = new Map<string, boolean>();
   /** For each host that is followed: interrupts its wait or its step. */
   const interrupts = new Map<string, AbortController>();
   const acting = new Set<string>();
@@ -30,8 +31,9 @@ const followHosts = (options: CertificateOptions): Following => {
   const follow = async (host: string): Promise<void> => {
     while (!ended.signal.aborted) {
       const stored = state.get("certificate", host);
-      const authority = authorityFor(host, state.cluster()?.spec?.acme);
-      const step = used.has(host) ? stepForUsed(host, stored, authority) : stepForUnused(stored);
+      const hasLocalIssuer = used.get(host) ?? false;
+      const authority = hasLocalIssuer ? undefined : authorityFor(host, state.cluster()?.spec?.acme);
+      const step = used.has(host) ? stepForUsed(host, stored, { authority, hasLocalIssuer }) : stepForUnused(stored);
       if (step === undefined) break;
       const interrupt = new AbortController();
       const { signal } = interrupt;
@@ -58,8 +60,10 @@ const followHosts = (options: CertificateOptions): Following => {
 
   const reviewRoutes = (service: Service | undefined): void => {
     for (const { host } of routesOf(service)) {
-      if (state.needsCertificate(host) === used.has(host)) continue;
-      if (!used.delete(host)) used.add(host);
+      const use = state.needsCertificate(host) ? state.hasLocalIssuer(host) : undefined;
+      if (use === used.get(host)) continue;
+      if (use === undefined) used.delete(host);
+      else used.set(host, use);
       review(host);
     }
   };

@@ -10,6 +10,7 @@ import { createOrder, finalizeOrder, readOrder, requestValidation } from "./acme
 import { acceptChain } from "./chain.ts";
 import { AttemptError, type Failure, failureOf } from "./failure.ts";
 import type { Issuers } from "./issuers.ts";
+import { explainRejection } from "./rejection.ts";
 import type { Store } from "./store.ts";
 
 export const ATTEMPT_LIMIT_MS = 180_000;
@@ -26,6 +27,7 @@ export type Attempt = {
   readonly signal: AbortSignal;
   nodesCaughtUp(): Promise<unknown>;
   isOwn(address: string): boolean;
+  resolve(): Promise<readonly string[]>;
   selfCheck(challenge: Challenge): Promise<Failure | undefined>;
 };
 
@@ -47,17 +49,6 @@ const checkFirst = async (attempt: Attempt, challenge: Challenge): Promise<Failu
   }
   attempt.signal.throwIfAborted();
   return failure;
-};
-
-/** An authority that can't connect does not know that the address is not the cluster's. */
-const explainRejection = ({ isOwn }: Attempt, rejection: Failure, own: Failure | undefined): Failure => {
-  const { code, addressUsed } = rejection;
-  if (code === "port_80_closed" && addressUsed !== undefined && !isOwn(addressUsed)) {
-    const detail = `the authority can't connect to ${addressUsed}, which is not an address of the cluster (it may be NAT)`;
-    return { ...rejection, code: "name_points_elsewhere", detail, selfCheck: own?.code };
-  }
-  const knowsMore = code === "port_80_closed" && addressUsed === undefined && own?.code === "name_points_elsewhere";
-  return { ...rejection, ...(knowsMore && own), selfCheck: own?.code };
 };
 
 const accept = (
@@ -92,10 +83,14 @@ const completeOrder = async (attempt: Attempt, login: Login, order: CertificateO
     signal.throwIfAborted();
     const state = await readOrder(login, order.url);
     if (state.needs === "nothing") return accept(attempt, order, state.chainPem);
-    if (state.needs === "replacement") throw new AttemptError(explainRejection(attempt, state.failure, ownFailure));
+    if (state.needs === "replacement") {
+      const observed = { addresses: await attempt.resolve(), selfCheck: ownFailure, isOwn: attempt.isOwn };
+      throw new AttemptError(explainRejection(state.failure, observed));
+    }
     if (state.needs !== "time" && !done.has(state.needs)) {
       done.add(state.needs);
       await advance(state).catch(async (error) => {
+        if (failureOf(error).isInProgress) return;
         // The authority refuses a step that a former leader has taken just before its end.
         const isOvertaken = failureOf(error).isRejection && (await readOrder(login, order.url)).needs !== state.needs;
         if (!isOvertaken) throw error;

@@ -33,7 +33,7 @@ describe("orders at pebble", function () {
       "closed.example.com": "port_80_closed",
       "stranger.example.com": "name_points_elsewhere",
       "unused.example.com": "name_points_elsewhere",
-      "nat.example.com": "name_points_elsewhere",
+      "nat.example.com": "port_80_closed",
       "blocked.example.com": "name_refused",
     };
     for (const name of ["closed", "stranger", "unused"] as const)

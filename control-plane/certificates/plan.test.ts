@@ -17,9 +17,9 @@ describe("the plan for a certificate", () => {
     HostCertificate.fromPartial({ issued: { directory, notBefore: 0, notAfter: 900, receivedAt } });
 
   it("asks only an own authority for local names", () => {
-    const hosts = [HOST, "a.contest", "a.test", "a.home.arpa", "nas", "a.localhost", "*.a.test"];
+    const hosts = [HOST, "a.contest", "a.test", "a.home.arpa", "nas.lan", "nas", "a.localhost", "*.a.test"];
     const ordered = (settings: object): string[] => hosts.filter((host) => authorityFor(host, { ...OWN, ...settings }));
-    expect(ordered({})).to.deep.equal(hosts.slice(0, 5));
+    expect(ordered({})).to.deep.equal(hosts.slice(0, 6));
     expect(ordered({ directory: "" })).to.deep.equal(hosts.slice(0, 2));
     expect(ordered({ email: "" })).to.deep.equal([]);
   });
@@ -31,7 +31,7 @@ describe("the plan for a certificate", () => {
     ["replaces that of another authority at once", issuedBy("https://other.invalid"), OWN, "order", 0],
     ["uses up a trusted one without an authority", issuedBy(OWN.directory), undefined, "issue-locally", 891],
   ] as const)
-    it(what, () => expect(stepForUsed(HOST, stored, authority)).to.deep.equal({ action, at }));
+    it(what, () => expect(stepForUsed(HOST, stored, { authority })).to.deep.equal({ action, at }));
 
   it("keeps an unused one for a while", () => {
     const unused = { ...issuedBy(OWN.directory), unusedSince: 5 };

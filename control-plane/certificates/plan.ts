@@ -1,5 +1,5 @@
 // Decides what must happen next to the certificate of a host, and when. Pure.
-import type { IssuedCertificate } from "#proto/gen/certificate.ts";
+import type { CertificateFailure, IssuedCertificate } from "#proto/gen/certificate.ts";
 import type { AcmeConfig } from "#proto/gen/route.ts";
 import type { HostCertificate } from "#proto/gen/types.ts";
 import { isLocalName } from "#proto/model/certificate.ts";
@@ -25,6 +25,13 @@ const localIssueTime = (issued: IssuedCertificate | undefined): number => {
   return issued.directory === "" ? renewalTime(issued) : atShare(issued.notBefore, issued.notAfter, 0.99);
 };
 
+/** No repair of the cluster or its firewalls helps against these. */
+const LASTING_FAILURES = ["name_refused", "private_address"];
+
+/** Whether the local CA serves a host for which the authority has not delivered. It never lets its own certificate expire. */
+const needsStandIn = (host: string, issued?: IssuedCertificate, failure?: CertificateFailure): boolean =>
+  issued?.directory === "" || (failure !== undefined && (isLocalName(host) || LASTING_FAILURES.includes(failure.code)));
+
 export const stepForUnused = (stored: HostCertificate | undefined): Step | undefined => {
   if (stored === undefined) return undefined;
   const { issued, order, failure, unusedSince } = stored;
@@ -34,20 +41,25 @@ export const stepForUnused = (stored: HostCertificate | undefined): Step | undef
   return { action: "delete", at: unusedSince + KEEP_UNUSED_MS };
 };
 
-export const stepForUsed = (
-  host: string,
-  stored: HostCertificate | undefined,
-  authority: AcmeConfig | undefined,
-): Step => {
+/** Who should issue the certificate of a host. */
+export type Source = {
+  /** Undefined for the local CA. */
+  readonly authority: AcmeConfig | undefined;
+  /** Its routes have chosen the local CA. */
+  readonly hasLocalIssuer?: boolean;
+};
+
+export const stepForUsed = (host: string, stored: HostCertificate | undefined, source: Source): Step => {
+  const { authority, hasLocalIssuer } = source;
   const { issued, order, unusedSince } = stored ?? {};
   const failure = failureWith(authority, stored?.failure);
   const hasLeftovers = failure !== stored?.failure || (order !== undefined && order.directory !== authority?.directory);
   if (unusedSince !== undefined || hasLeftovers) return { action: "mark-used", at: 0 };
   const retryAt = failure?.retryAt ?? 0;
-  const localAt = localIssueTime(issued);
+  const localAt = hasLocalIssuer && issued?.directory ? 0 : localIssueTime(issued);
   if (authority === undefined) return { action: "issue-locally", at: Math.max(retryAt, localAt) };
   const at = Math.max(retryAt, issued?.directory === authority.directory ? renewalTime(issued) : 0);
-  if (failure !== undefined && isLocalName(host) && localAt < at) return { action: "stand-in", at: localAt };
+  if (needsStandIn(host, issued, failure) && localAt < at) return { action: "stand-in", at: localAt };
   return { action: "order", at };
 };
 

@@ -22,8 +22,10 @@ export const routeCertificate = (tx: Pick<ReadTx, "get" | "cluster">, route: Rou
   if (route.scheme !== "https") return undefined;
   if (route.certificate !== "") return ofSecret(route.certificate, tx.get("file", route.certificateId));
   const { issued, order, failure } = tx.get("certificate", route.host) ?? {};
-  const authority = authorityFor(route.host, tx.cluster()?.spec?.acme);
-  const isDue = issued === undefined || (authority !== undefined && issued.directory !== authority.directory);
+  const hasLocalIssuer = route.issuer === "local";
+  const authority = hasLocalIssuer ? undefined : authorityFor(route.host, tx.cluster()?.spec?.acme);
+  const directory = hasLocalIssuer ? "" : authority?.directory;
+  const isDue = issued === undefined || (directory !== undefined && issued.directory !== directory);
   const details = issued && { issuer: issued.issuer, notBefore: issued.notBefore, notAfter: issued.notAfter };
   const ordering = failure === undefined && (isDue || order !== undefined);
   return RouteCertificate.fromPartial({ source: authority ? "acme" : "local", ...details, ordering, failure });

@@ -66,7 +66,7 @@ const withRouteSettings = (tx: Tx, spec: ClusterSpec): ClusterSpec => {
   const issues = new Issues();
   const checked = {
     ...spec,
-    acme: checkAcme(issues, spec.acme),
+    acme: checkAcme(issues, tx, spec.acme),
     floating: checkFloating(issues, tx, spec.floating),
     trustedProxies: checkTrustedProxies(issues, spec.trustedProxies),
   };

@@ -46,6 +46,7 @@ export const groupKey = {
   servicesByRouteSecret: (secretId: string): string => `services//certificate/${secretId}`,
   /** The services that need the cluster's own certificate for a host. */
   servicesByIssuedHost: (host: string): string => `services//issued/${host}`,
+  servicesWithLocalIssuer: (host: string): string => `services//local-issuer/${host}`,
   tasksByPort: (protocol: PortProtocol, port: number): string => `port/${portKey(protocol, port)}`,
   newTasks: "new",
   unplacedTasks: "unplaced",
@@ -222,6 +223,7 @@ const serviceGroups = (service: Service): string[] => {
   for (const route of routesOf(service)) {
     keys.push(groupKey.servicesByHost(route.host), ...secretIdsOf(route).map(groupKey.servicesByRouteSecret));
     if (route.scheme === "https" && !route.certificateId) keys.push(groupKey.servicesByIssuedHost(route.host));
+    if (route.issuer === "local") keys.push(groupKey.servicesWithLocalIssuer(route.host));
   }
   for (const { mode, protocol, published } of service.ports)
     if (mode === PortMode.HOST) keys.push(groupKey.servicesByHostPort(protocol, published));

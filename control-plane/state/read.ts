@@ -95,6 +95,10 @@ export class TableReader implements ReadTx {
     return this.hasMembers(groupKey.servicesByIssuedHost(host));
   }
 
+  hasLocalIssuer(host: string): boolean {
+    return this.hasMembers(groupKey.servicesWithLocalIssuer(host));
+  }
+
   usesMesh(): boolean {
     return this.hasMembers(groupKey.publishedServices) || this.hasRoutes();
   }

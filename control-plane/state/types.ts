@@ -65,6 +65,8 @@ export interface ReadTx {
   isRouteSecret(secretId: string): boolean;
   /** Whether the host has an HTTPS route without a secret, so that the cluster must get a certificate. */
   needsCertificate(host: string): boolean;
+  /** Whether a route of the host has `issuer: local`. */
+  hasLocalIssuer(host: string): boolean;
   /** Whether any service has ports in mode ingress or routes. */
   usesMesh(): boolean;
   /** The network of published ports; a cluster has at most one. */

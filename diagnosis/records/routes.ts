@@ -21,9 +21,9 @@ export const isExpiring = ({ certificate }: RouteRecord, now: number): boolean =
   return notAfter > now && notAfter - now < Math.min(EXPIRING_MS, (notAfter - notBefore) / 6);
 };
 
-/** A public name has the local CA, and no authority is being asked for a better certificate. */
-export const isPublicOnLocalCa = ({ isLocal, certificate }: RouteRecord): boolean =>
-  certificate?.source === "local" && !certificate.ordering && !certificate.failure && !isLocal;
+/** A public name has the local CA, which its route has not chosen, and no authority is being asked for a better certificate. */
+export const isPublicOnLocalCa = ({ isLocal, issuer, certificate }: RouteRecord): boolean =>
+  certificate?.source === "local" && !certificate.ordering && !certificate.failure && !isLocal && issuer !== "local";
 
 /** Empty for plain HTTP. */
 export const issuerText = ({ certificate }: RouteRecord): string => {

@@ -3,9 +3,15 @@ import type { AcmeConfig } from "#proto/gen/route.ts";
 
 const LETS_ENCRYPT = "https://acme-v02.api.letsencrypt.org/directory";
 
+/** Reserved names, and those that private networks commonly use (RFC 6762 appendix G). */
+const LOCAL_SUFFIX = /(^|\.)(test|internal|localhost|local|home\.arpa|lan|home|corp|intranet|private|localdomain)$/;
+
 /** Whether no public authority issues certificates for the name. */
-export const isLocalName = (host: string): boolean =>
-  !host.includes(".") || /(^|\.)(test|internal|localhost|local|home\.arpa)$/.test(host);
+export const isLocalName = (host: string): boolean => !host.includes(".") || LOCAL_SUFFIX.test(host);
+
+/** Its staging server counts too. */
+export const isLetsEncrypt = ({ directory }: AcmeConfig): boolean =>
+  URL.parse(directory || LETS_ENCRYPT)?.hostname.endsWith(".letsencrypt.org") ?? false;
 
 /**
  * The authority for a host, with its directory filled in. Undefined for the local CA. An own authority is also asked for the
@@ -15,8 +21,7 @@ export const authorityFor = (host: string, acme: AcmeConfig | undefined): AcmeCo
   if (!acme?.email) return undefined;
   const authority = { ...acme, directory: acme.directory || LETS_ENCRYPT };
   if (!isLocalName(host)) return authority;
-  const isPublic = URL.parse(authority.directory)?.hostname.endsWith(".letsencrypt.org");
-  return isPublic || /^\*|(^|\.)localhost$/.test(host) ? undefined : authority;
+  return isLetsEncrypt(acme) || /^\*|(^|\.)localhost$/.test(host) ? undefined : authority;
 };
 
 /** By `CertificateFailure.code`. Its message is the summary with details. */
@@ -29,6 +34,10 @@ export const CERTIFICATE_FAILURES = {
     summary: "the name does not point here",
     remedy: "Make all its A and AAAA records lead to the nodes. Behind NAT, open port 80 and forward it to them",
   },
+  private_address: {
+    summary: "the name has only private addresses, which the authority can't use",
+    remedy: "Give the route `issuer: local`, or give the name a public address",
+  },
   port_80_closed: {
     summary: "port 80 is closed",
     remedy: "Open port 80 to everybody in all firewalls in front of the nodes",
@@ -37,13 +46,17 @@ export const CERTIFICATE_FAILURES = {
     summary: "the authority's rate limit is reached",
     remedy: "Wait: the cluster tries again when the authority allows it",
   },
+  paused: {
+    summary: "the authority has paused orders for the name, because too many have failed",
+    remedy: "Repair the cause of those failures, and open the authority's link",
+  },
   caa: {
     summary: "a CAA record forbids this authority",
     remedy: "Add the authority to the CAA records of the domain",
   },
   name_refused: {
     summary: "the authority refuses the name",
-    remedy: "Use a domain that you own, or give the route a certificate from a secret",
+    remedy: "Use a domain that you own, or give the route `issuer: local` or a certificate from a secret",
   },
   account_refused: {
     summary: "the authority refuses the account",

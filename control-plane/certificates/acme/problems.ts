@@ -23,6 +23,10 @@ const CODES: Readonly<Record<string, CertificateFailureCode>> = {
   userActionRequired: "account_refused",
 };
 
+/** Let's Encrypt has no types for these two, so only its texts tell. */
+const SECONDARY_VALIDATION = /^During secondary validation/;
+const UNPAUSE_LINK = /https:\/\/\S{1,200}\/unpause\?\S+/;
+
 export const typeOf = (problem: unknown): string =>
   String((problem as Problem)?.type).replace("urn:ietf:params:acme:error:", "");
 
@@ -41,13 +45,18 @@ export const validationFailure = (problem: unknown, challenge?: unknown): Failur
   const type = typeOf(problem);
   const code = type === "unauthorized" ? "name_points_elsewhere" : (ownValue(CODES, type) ?? "failed");
   const detail = detailOf(problem, "the order is invalid or has expired");
-  return { code, detail, isRejection: true, addressUsed: addressUsedFor(challenge, detail) };
+  const isSecondary = SECONDARY_VALIDATION.test(detail);
+  return { code, detail, isRejection: true, isSecondary, addressUsed: addressUsedFor(challenge, detail) };
 };
 
 /** For an answer with an error status. */
 export const requestFailure = (status: number, problem: unknown): Failure => {
   const type = typeOf(problem);
   const detail = detailOf(problem, `the authority answers with HTTP status ${status}`);
+  // The brackets keep the punctuation of our messages out of the link.
+  if (UNPAUSE_LINK.test(detail))
+    return { code: "paused", detail: detail.replace(UNPAUSE_LINK, "<$&>"), isRejection: true };
+  if (status === 409) return { code: "failed", detail, isInProgress: true };
   if (status === 429 || type === "rateLimited") return { code: "rate_limited", detail };
   if (status >= 500 || status === 408) return { code: "authority_down", detail };
   if (type === "accountDoesNotExist") return { code: "account_refused", detail, isAccountLost: true };
