@@ -13,7 +13,7 @@ CROSS_PACKAGES_amd64 := gcc-x86-64-linux-gnu libc6-dev-amd64-cross
 CROSS_PACKAGES_arm64 := gcc-aarch64-linux-gnu libc6-dev-arm64-cross
 OWN_ARCH = $(shell dpkg --print-architecture)
 # ufw, firewalld, dockerd and network managers are only unpacked (test-cluster/hosts/programs.ts). The second line has what they need.
-TEST_PACKAGES := apache2-utils chromium tshark pebble nghttp2-client libnss3-tools musl-tools socat strace \
+TEST_PACKAGES := apache2-utils chromium tshark pebble lexicon python3-dnspython publicsuffix liblmdb0 libedit2 nghttp2-client libnss3-tools musl-tools socat strace \
 	iptables dbus-daemon dbus-bin python3-dbus python3-gi gir1.2-glib-2.0 python3-nftables libdevmapper1.02.1 libcurl3-gnutls libreadline8
 VM_PACKAGES := qemu-system-x86 nbdkit socat openssh-client erofs-utils e2fsprogs mmdebstrap
 # From conda-forge, because Debian has no such packages, or old ones

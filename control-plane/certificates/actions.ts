@@ -5,13 +5,15 @@ import type { Logger } from "#base/log.ts";
 import type { Dispatcher } from "#control-plane/dispatcher/dispatcher.ts";
 import type { ReplicatedState } from "#control-plane/replicated/replicated-state.ts";
 import type { IssuedCertificate } from "#proto/gen/certificate.ts";
-import type { AcmeConfig } from "#proto/gen/route.ts";
+import { wildcardOf } from "#proto/model/certificate.ts";
+import { createRecords } from "./dns/records.ts";
 import { failureOf, recordFailure } from "./failure.ts";
 import { createIssuers } from "./issuers.ts";
 import { isClusterAddress, untilNodesCaughtUp } from "./nodes.ts";
 import { ATTEMPT_LIMIT_MS, orderCertificate } from "./order.ts";
 import { type Action, markedUsed } from "./plan.ts";
 import { checkChallenge, type Reach, SYSTEM_REACH } from "./self-check.ts";
+import type { Authority } from "./settings.ts";
 import { openStore } from "./store.ts";
 
 export const CONCURRENT_ORDERS = 5;
@@ -25,7 +27,7 @@ export type CertificateOptions = {
   readonly reach?: Reach;
 };
 
-type Job = { readonly host: string; readonly authority: AcmeConfig | undefined; readonly signal: AbortSignal };
+type Job = { readonly host: string; readonly authority: Authority | undefined; readonly signal: AbortSignal };
 
 /** Rejects if the job was cancelled, or if its result could not be stored. */
 export type Act = (action: Action, job: Job) => Promise<void>;
@@ -35,6 +37,7 @@ export const createActions = (options: CertificateOptions, ended: AbortSignal): 
   const { replicated, dispatcher, clock, logger, reach = SYSTEM_REACH } = options;
   const { state } = replicated;
   const issuers = createIssuers(openStore(replicated, ended), clock);
+  const records = createRecords(clock, logger);
   const orders = createFairLimiter(CONCURRENT_ORDERS, clock, 2 * ATTEMPT_LIMIT_MS);
   const others = createFairLimiter(CONCURRENT_OTHERS, clock);
 
@@ -62,6 +65,12 @@ export const createActions = (options: CertificateOptions, ended: AbortSignal): 
         return store.update(host, { unusedSince: clock.now() });
       case "mark-used":
         return store.update(host, markedUsed(store.get(host)!, authority));
+      case "remove-records":
+        return records.remove({ host, store, signal });
+      case "share": {
+        const issued = store.get(wildcardOf(host)!)?.issued;
+        return issued && store.update(host, { issued, order: undefined, failure: undefined });
+      }
       case "stand-in":
         return store.update(host, { issued: await issuers.issueLocally(host) });
       case "issue-locally":
@@ -77,6 +86,7 @@ export const createActions = (options: CertificateOptions, ended: AbortSignal): 
             signal,
             nodesCaughtUp: () => untilNodesCaughtUp(state, dispatcher, clock, signal),
             isOwn: (address) => isClusterAddress(state, address),
+            publishRecord: (value) => records.publish({ host, store, signal }, authority!, value),
             resolve: () => reach.resolve(host).catch(() => []),
             selfCheck: (challenge) =>
               checkChallenge(host, challenge, reach, (address) => isClusterAddress(state, address)),

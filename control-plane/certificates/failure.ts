@@ -4,8 +4,8 @@ import { backoffMs } from "#base/backoff.ts";
 import { TswarmError } from "#base/errors.ts";
 import { printable } from "#base/text/printable.ts";
 import type { CertificateFailure } from "#proto/gen/certificate.ts";
-import type { AcmeConfig } from "#proto/gen/route.ts";
 import { CERTIFICATE_FAILURES, type CertificateFailureCode } from "#proto/model/certificate.ts";
+import type { Authority } from "./settings.ts";
 
 const MINUTE_MS = 60_000;
 const HOUR_MS = 60 * MINUTE_MS;
@@ -47,14 +47,16 @@ export const failureMessage = ({ code, detail }: Failure): string =>
 export const failureOf = (thrown: unknown): Failure =>
   thrown instanceof AttemptError ? thrown.failure : { code: "failed", detail: TswarmError.from(thrown).message };
 
-export const settingsDigest = (authority: AcmeConfig | undefined): string =>
-  createHash("sha256")
-    .update(JSON.stringify([authority?.directory, authority?.email, authority?.caPem]))
-    .digest("base64url");
+export const settingsDigest = (authority: Authority | undefined): string => {
+  const { directory, email, caPem, dnsProvider, secretIds = [] } = authority ?? {};
+  // Earlier versions have stored digests of the first three.
+  const settings = [directory, email, caPem, ...(dnsProvider ? [dnsProvider] : []), ...secretIds];
+  return createHash("sha256").update(JSON.stringify(settings)).digest("base64url");
+};
 
 /** A failure with other settings says nothing about the next attempt. */
 export const failureWith = (
-  authority: AcmeConfig | undefined,
+  authority: Authority | undefined,
   failure: CertificateFailure | undefined,
 ): CertificateFailure | undefined => (failure && failure.settings === settingsDigest(authority) ? failure : undefined);
 
@@ -68,7 +70,7 @@ const longDelayMs = (count: number): number =>
 export const recordFailure = (
   last: CertificateFailure | undefined,
   failure: Failure,
-  authority: AcmeConfig | undefined,
+  authority: Authority | undefined,
   now: number,
 ): CertificateFailure => {
   const { isRejection, selfCheck, retryAfterMs } = failure;

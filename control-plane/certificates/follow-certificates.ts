@@ -4,10 +4,11 @@ import { sleepWith } from "#base/sleep.ts";
 import type { LeaderComponent } from "#control-plane/replicated/leadership.ts";
 import type { StateBatch, StateEvent } from "#control-plane/state/types.ts";
 import type { Service } from "#proto/gen/types.ts";
-import { authorityFor } from "#proto/model/certificate.ts";
 import { routesOf } from "#proto/model/route.ts";
 import { type CertificateOptions, createActions } from "./actions.ts";
+import { Demand } from "./demand.ts";
 import { stepForUnused, stepForUsed } from "./plan.ts";
+import { type Authority, acmeSettings } from "./settings.ts";
 
 const RETRY_MS = 5_000;
 /** Certificates expire by the wall clock, and timers don't notice when that is set or the machine is suspended. */
@@ -15,15 +16,13 @@ const LONGEST_SLEEP_MS = 3_600_000;
 
 type Following = { update(events: readonly StateEvent[]): void; stop(): void };
 
-/** Works with the present ACME settings. */
-const followHosts = (options: CertificateOptions): Following => {
+const followHosts = (options: CertificateOptions, settings: Authority | undefined): Following => {
   const { clock, logger } = options;
   const { state } = options.replicated;
   const ended = new AbortController();
   const act = createActions(options, ended.signal);
   const sleep = sleepWith(clock);
-  /** The hosts that need a certificate, and whether their routes have chosen the local CA. */
-  const used = new Map<string, boolean>();
+  const demand = new Demand(state, settings);
   /** For each host that is followed: interrupts its wait or its step. */
   const interrupts = new Map<string, AbortController>();
   const acting = new Set<string>();
@@ -31,9 +30,8 @@ const followHosts = (options: CertificateOptions): Following => {
   const follow = async (host: string): Promise<void> => {
     while (!ended.signal.aborted) {
       const stored = state.get("certificate", host);
-      const hasLocalIssuer = used.get(host) ?? false;
-      const authority = hasLocalIssuer ? undefined : authorityFor(host, state.cluster()?.spec?.acme);
-      const step = used.has(host) ? stepForUsed(host, stored, { authority, hasLocalIssuer }) : stepForUnused(stored);
+      const source = demand.sourceOf(host);
+      const step = source ? stepForUsed(host, stored, source, clock.now()) : stepForUnused(stored);
       if (step === undefined) break;
       const interrupt = new AbortController();
       const { signal } = interrupt;
@@ -42,9 +40,9 @@ const followHosts = (options: CertificateOptions): Following => {
         // Even a step that is due waits for a turn of its own, because this may run while a command is applied.
         const waitMs = Math.max(0, step.at - clock.now());
         await sleep(Math.min(waitMs, LONGEST_SLEEP_MS), signal);
-        if (waitMs > 0) continue;
+        if (waitMs > 0 || signal.aborted) continue;
         acting.add(host);
-        await act(step.action, { host, authority, signal }).finally(() => acting.delete(host));
+        await act(step.action, { host, authority: source?.authority, signal }).finally(() => acting.delete(host));
       } catch (error) {
         if (!signal.aborted) logger.warn("failed to update a certificate, retrying", { host, error });
         await sleep(RETRY_MS, signal);
@@ -59,24 +57,19 @@ const followHosts = (options: CertificateOptions): Following => {
   };
 
   const reviewRoutes = (service: Service | undefined): void => {
-    for (const { host } of routesOf(service)) {
-      const use = state.needsCertificate(host) ? state.hasLocalIssuer(host) : undefined;
-      if (use === used.get(host)) continue;
-      if (use === undefined) used.delete(host);
-      else used.set(host, use);
-      review(host);
-    }
+    for (const { host } of routesOf(service)) for (const name of demand.update(host)) review(name);
   };
 
   for (const service of state.routedServices()) reviewRoutes(service);
-  for (const { id } of state.all("certificate")) if (!used.has(id)) review(id);
+  for (const { id } of state.all("certificate")) if (!interrupts.has(id)) review(id);
 
   return {
     update(events) {
       for (const { table, object, previous } of events) {
         if (table === "service") for (const service of [previous, object]) reviewRoutes(service);
-        // A write for former settings may be committed late.
-        if (table === "certificate" && !acting.has(object.id)) review(object.id);
+        if (table !== "certificate") continue;
+        // A write for former settings may be committed late. A host that is acting plans again afterwards.
+        for (const host of [object.id, ...demand.coveredBy(object.id)]) if (!acting.has(host)) review(host);
       }
     },
     stop() {
@@ -86,17 +79,19 @@ const followHosts = (options: CertificateOptions): Following => {
   };
 };
 
-const changesSettings = ({ table, object, previous }: StateEvent): boolean =>
-  table === "cluster" && !sameData(object.spec?.acme, previous?.spec?.acme);
-
 export const followCertificates = (options: CertificateOptions): LeaderComponent => {
   let following: Following | undefined;
+  let settings: Authority | undefined;
   let unwatch = (): void => {};
 
   const restart = (): void => {
     following?.stop();
-    following = followHosts(options);
+    settings = acmeSettings(options.replicated.state);
+    following = followHosts(options, settings);
   };
+
+  const changesSettings = ({ table }: StateEvent): boolean =>
+    (table === "cluster" || table === "file") && !sameData(settings, acmeSettings(options.replicated.state));
 
   const onBatch = ({ events, restored }: StateBatch): void => {
     if (restored || events.some(changesSettings)) restart();

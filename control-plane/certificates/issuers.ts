@@ -2,10 +2,12 @@
 import { X509Certificate } from "node:crypto";
 import type { Clock } from "#base/clock.ts";
 import { createLocalCa, issueHostCertificate } from "#base/node/x509-thread.ts";
+import { type ExternalAccount, readExternalAccount } from "#control-plane/operations/routes/acme-secrets.ts";
 import type { AcmeAccount, IssuedCertificate, LocalCa } from "#proto/gen/certificate.ts";
 import type { AcmeConfig } from "#proto/gen/route.ts";
 import { registerAccount } from "./acme/thread.ts";
 import { acceptChain, detailsOf } from "./chain.ts";
+import { AttemptError } from "./failure.ts";
 import type { Store } from "./store.ts";
 
 const LOCAL_VALIDITY_MS = 90 * 24 * 3_600_000;
@@ -28,6 +30,15 @@ const shared = <Args extends unknown[], T>(work: (...args: Args) => Promise<T>):
   };
 };
 
+const externalAccountOf = (store: Store, { eabSecret }: AcmeConfig): ExternalAccount | undefined => {
+  if (eabSecret === undefined) return undefined;
+  const data = store.secret(eabSecret);
+  const read = data ? readExternalAccount(data) : { reason: "does not exist" };
+  if ("reason" in read)
+    throw new AttemptError({ code: "account_refused", detail: `secret ${eabSecret} ${read.reason}` });
+  return read;
+};
+
 export const createIssuers = (store: Store, clock: Clock): Issuers => {
   const localCa = shared(async (): Promise<LocalCa> => {
     const known = store.issuers().localCa;
@@ -47,9 +58,13 @@ export const createIssuers = (store: Store, clock: Clock): Issuers => {
     },
     account: shared(async (authority) => {
       const stored = store.issuers().account;
-      const known = stored?.directory === authority.directory ? stored : undefined;
+      const external = externalAccountOf(store, authority);
+      // An account is bound when it is created, and for good.
+      const isBound = external === undefined || external.kid === stored?.eabKeyId;
+      const known = isBound && stored?.directory === authority.directory ? stored : undefined;
       if (known?.email === authority.email) return known;
-      const account = await registerAccount(authority, known?.keyPem);
+      const registered = await registerAccount(authority, known?.keyPem, external);
+      const account = { ...registered, eabKeyId: external?.kid ?? known?.eabKeyId };
       await store.updateIssuers({ account });
       return account;
     }),

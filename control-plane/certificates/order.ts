@@ -5,10 +5,11 @@ import { sameData } from "#base/same-data.ts";
 import { sleepWith } from "#base/sleep.ts";
 import type { CertificateOrder, Challenge, IssuedCertificate } from "#proto/gen/certificate.ts";
 import type { AcmeConfig } from "#proto/gen/route.ts";
-import type { Login, OrderState } from "./acme/requests.ts";
+import { isWildcard } from "#proto/model/certificate.ts";
+import type { Login, Offers, OrderState } from "./acme/requests.ts";
 import { createOrder, finalizeOrder, readOrder, requestValidation } from "./acme/thread.ts";
 import { acceptChain } from "./chain.ts";
-import { AttemptError, type Failure, failureOf } from "./failure.ts";
+import { AttemptError, type Failure, failureMessage, failureOf } from "./failure.ts";
 import type { Issuers } from "./issuers.ts";
 import { explainRejection } from "./rejection.ts";
 import type { Store } from "./store.ts";
@@ -29,6 +30,8 @@ export type Attempt = {
   isOwn(address: string): boolean;
   resolve(): Promise<readonly string[]>;
   selfCheck(challenge: Challenge): Promise<Failure | undefined>;
+  /** Resolves when DNS has the TXT record. */
+  publishRecord(value: string): Promise<void>;
 };
 
 const isAfterRejection = ({ host, store, clock }: Attempt): boolean =>
@@ -63,20 +66,67 @@ const accept = (
   }
 };
 
-const completeOrder = async (attempt: Attempt, login: Login, order: CertificateOrder): Promise<IssuedCertificate> => {
-  const { host, store, clock, signal } = attempt;
-  const end = clock.monotonic() + ATTEMPT_LIMIT_MS;
+/** What has gone wrong in an attempt without ending it. */
+type Setbacks = { dns?: Failure; selfCheck?: Failure | undefined };
+
+/**
+ * Puts a challenge in place, and returns its URL. DNS-01 comes first, because it does not depend on the way to the nodes.
+ * HTTP-01 remains for the domains that the provider does not have.
+ */
+const prepareChallenge = async (
+  attempt: Attempt,
+  order: CertificateOrder,
+  { http, dns }: Offers,
+  setbacks: Setbacks,
+): Promise<string> => {
+  const { host, authority, store } = attempt;
+  if (authority.dnsProvider && dns)
+    try {
+      await attempt.publishRecord(dns.value);
+      return dns.url;
+    } catch (error) {
+      if (http === undefined || isWildcard(host) || !(error instanceof AttemptError)) throw error;
+      setbacks.dns = error.failure;
+    }
+  if (http === undefined) {
+    const detail = `the authority offers no usable ${authority.dnsProvider ? "DNS-01 or " : ""}HTTP-01 challenge`;
+    throw new AttemptError({ code: "failed", detail, isRejection: true });
+  }
+  const challenges = [http.challenge];
+  if (!sameData(challenges, order.challenges)) await store.update(host, { order: { ...order, challenges } });
+  setbacks.selfCheck = await checkFirst(attempt, http.challenge);
+  return http.url;
+};
+
+/** If both kinds of challenge have failed, only the user knows which one should work. */
+const withDnsFailure = (error: unknown, dns: Failure | undefined): unknown => {
+  const http = failureOf(error);
+  if (dns === undefined || !(http.isRejection || http.selfCheck)) return error;
+  return new AttemptError({
+    ...http,
+    code: dns.code,
+    detail: `${dns.detail}. HTTP-01 has failed too: ${failureMessage(http)}`,
+  });
+};
+
+const completeOrder = async (
+  attempt: Attempt,
+  login: Login,
+  order: CertificateOrder,
+  setbacks: Setbacks,
+): Promise<IssuedCertificate> => {
+  const { host, clock, signal } = attempt;
+  let end = clock.monotonic() + ATTEMPT_LIMIT_MS;
   /** Some authorities show no progress until they have finished a step. */
   const done = new Set<OrderState["needs"]>();
-  let ownFailure: Failure | undefined;
 
   const advance = async (state: OrderState): Promise<void> => {
     if (state.needs === "request") await finalizeOrder(login, state.url, host, order.keyPem);
     if (state.needs !== "validation") return;
-    const challenges = [state.challenge];
-    if (!sameData(challenges, order.challenges)) await store.update(host, { order: { ...order, challenges } });
-    ownFailure = await checkFirst(attempt, state.challenge);
-    await requestValidation(login, state.url);
+    const url = await prepareChallenge(attempt, order, state, setbacks);
+    // The wait for DNS has its own limit.
+    end = clock.monotonic() + ATTEMPT_LIMIT_MS;
+    await requestValidation(login, url);
   };
 
   for (;;) {
@@ -84,7 +134,7 @@ const completeOrder = async (attempt: Attempt, login: Login, order: CertificateO
     const state = await readOrder(login, order.url);
     if (state.needs === "nothing") return accept(attempt, order, state.chainPem);
     if (state.needs === "replacement") {
-      const observed = { addresses: await attempt.resolve(), selfCheck: ownFailure, isOwn: attempt.isOwn };
+      const observed = { addresses: await attempt.resolve(), selfCheck: setbacks.selfCheck, isOwn: attempt.isOwn };
       throw new AttemptError(explainRejection(state.failure, observed));
     }
     if (state.needs !== "time" && !done.has(state.needs)) {
@@ -107,10 +157,12 @@ const completeOrder = async (attempt: Attempt, login: Login, order: CertificateO
 /** Throws AttemptError, or the error of a write. */
 export const orderCertificate = async (attempt: Attempt): Promise<IssuedCertificate> => {
   const { host, authority, store, issuers, signal } = attempt;
-  if (host.startsWith("*"))
+  if (isWildcard(host) && !authority.dnsProvider)
     throw new AttemptError({ code: "wildcard", detail: "they need a challenge in DNS", isRejection: true });
   let order = store.get(host)?.order;
-  if (order?.challenges[0] && isAfterRejection(attempt)) await checkFirst(attempt, order.challenges[0]);
+  if (!authority.dnsProvider && order?.challenges[0] && isAfterRejection(attempt))
+    await checkFirst(attempt, order.challenges[0]);
+  const setbacks: Setbacks = {};
   let account = store.issuers().account;
   try {
     account = await issuers.account(authority);
@@ -119,12 +171,12 @@ export const orderCertificate = async (attempt: Attempt): Promise<IssuedCertific
       order = await createOrder({ authority, account }, host);
       await store.update(host, { order });
     }
-    return await completeOrder(attempt, { authority, account }, order);
+    return await completeOrder(attempt, { authority, account }, order, setbacks);
   } catch (error) {
     const { isAccountLost, isRejection } = failureOf(error);
     // `unauthorized` may concern only this order. If not, the next new order gets it too.
     const isAboutOrder = isRejection && order?.account === account?.url;
     if (account && isAccountLost && !isAboutOrder) await issuers.forget(account);
-    throw error;
+    throw withDnsFailure(error, setbacks.dns);
   }
 };

@@ -31,7 +31,7 @@ describe("the plan for a certificate", () => {
     ["replaces that of another authority at once", issuedBy("https://other.invalid"), OWN, "order", 0],
     ["uses up a trusted one without an authority", issuedBy(OWN.directory), undefined, "issue-locally", 891],
   ] as const)
-    it(what, () => expect(stepForUsed(HOST, stored, { authority })).to.deep.equal({ action, at }));
+    it(what, () => expect(stepForUsed(HOST, stored, { authority }, 0)).to.deep.equal({ action, at }));
 
   it("keeps an unused one for a while", () => {
     const unused = { ...issuedBy(OWN.directory), unusedSince: 5 };

@@ -8,6 +8,8 @@ export type Store = {
   get(host: string): HostCertificate | undefined;
   update(host: string, fields: Partial<HostCertificate>): Promise<void>;
   delete(host: string): Promise<void>;
+  /** The data of its present version. */
+  secret(name: string): Buffer | undefined;
   issuers(): Issuers;
   updateIssuers(fields: Partial<Issuers>): Promise<void>;
 };
@@ -29,6 +31,7 @@ export const openStore = (replicated: Pick<ReplicatedState, "state" | "write">, 
         tx.put("certificate", { ...stored, ...fields });
       }),
     delete: (host) => write((tx) => tx.delete("certificate", host)),
+    secret: (name) => state.fileByName("secret", name)?.spec?.data,
     issuers: () => state.cluster()?.issuers ?? Issuers.fromPartial({}),
     updateIssuers: (fields) =>
       write((tx) => {

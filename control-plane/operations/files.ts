@@ -26,6 +26,7 @@ import { isLive } from "#proto/model/task.ts";
 import { Issues } from "#specs/issues.ts";
 import { checkName } from "#specs/names.ts";
 import { byIdPrefix, pick } from "./references.ts";
+import { checkAcmeRotation, refuseAcmeSecret } from "./routes/acme.ts";
 import { moveRouteSecrets } from "./routes/certificates.ts";
 
 /** Docker's limits. */
@@ -152,6 +153,7 @@ export const retireFile = (tx: Tx, file: SharedFile): void => {
 /** Publishes new data under the name of a file. Returns the new version. */
 export const replaceFile = (tx: Tx, ctx: WriteContext, old: SharedFile, spec: SharedFileSpec): SharedFile => {
   const checked = checkSpec(spec);
+  checkAcmeRotation(tx, old, checked.data);
   retireFile(tx, old);
   return store(
     tx,
@@ -160,7 +162,7 @@ export const replaceFile = (tx: Tx, ctx: WriteContext, old: SharedFile, spec: Sh
   );
 };
 
-/** Removes a secret or config. Throws TswarmError: not_found, conflict (a service uses it). */
+/** Removes a secret or config. Throws TswarmError: not_found, conflict (it is in use). */
 export const removeFile = (tx: Tx, input: { readonly kind: FileKind; readonly ref: string }): void => {
   const file = resolveFile(tx, input.kind, input.ref);
   const users = usersOf(tx, file).map(objectName);
@@ -171,6 +173,7 @@ export const removeFile = (tx: Tx, input: { readonly kind: FileKind; readonly re
       coded("file_in_use", { name: objectName(file), services: users.join(", ") }),
       "Remove the services, or update them so that they don't use it",
     );
+  refuseAcmeSecret(tx, file);
   retireFile(tx, file);
 };
 

@@ -49,6 +49,7 @@ import { refusePrivileged } from "./privileged.ts";
 import { resolveNetwork, resolveService } from "./references.ts";
 import { updateWarnings } from "./replacement-warnings.ts";
 import { begin, formerSpec, isRotatedAfter, specToRestore, statusAfter } from "./rollback.ts";
+import { checkWildcards } from "./routes/acme.ts";
 import { resolveCertificates } from "./routes/certificates.ts";
 import { checkRoutable, refuseRouteConflicts, routeWarnings } from "./routes/checks.ts";
 import { resolveUsers } from "./routes/users.ts";
@@ -272,6 +273,7 @@ const storedSpec = (
   const stored = withHostBinding(tx, resolved, before?.spec);
   checkOnNetworks(tx, stored);
   checkRoutable(tx, stored);
+  checkWildcards(tx, stored.routes, before?.spec?.routes ?? []);
   checkServiceUsers(tx, stored.task!, before?.spec?.task);
   return { spec: stored, imagePlatforms };
 };

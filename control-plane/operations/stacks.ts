@@ -40,6 +40,7 @@ import {
   updateNetwork,
 } from "./networks.ts";
 import { isPaused } from "./rollback.ts";
+import { refuseAcmeSecret } from "./routes/acme.ts";
 import { moveRouteSecrets } from "./routes/certificates.ts";
 import { refuseRouteConflicts } from "./routes/checks.ts";
 import { createService, removeService, type ServiceInput, updateService } from "./services.ts";
@@ -335,9 +336,10 @@ export const removeStack = function* (
   const networks = networksOf(tx, input.name);
   if (services.length + networks.length === 0)
     throw fieldError("not_found", "stack", `there is no stack ${JSON.stringify(input.name)}`, "See `tsctl stack ls`");
+  const files = [...tx.all("file")].filter((file) => stackOf(file) === input.name && !file.retired);
+  for (const file of files) refuseAcmeSecret(tx, file);
   yield* forEachInSteps(services, ({ id }) => void removeService(tx, ctx, { ref: id }));
   yield* forEachInSteps(networks, (network) => retireNetwork(tx, network));
-  const files = [...tx.all("file")].filter((file) => stackOf(file) === input.name && !file.retired);
   yield* forEachInSteps(files, (file) => retireFile(tx, file));
   // Services and networks without a name gave it up for newer ones: they belong to a previous deployment.
   const isNamed = ({ spec }: Service | Network): boolean => specName(spec) !== "";

@@ -45,6 +45,21 @@ export interface CertificateOrder {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
+/** The TXT record of a DNS-01 challenge. It is stored before it is created, and until it has been removed. */
+export interface ChallengeRecord {
+  /** after CNAMEs, without the last dot */
+  name: string;
+  zone: string;
+  value: string;
+  provider: string;
+  /** name of the secret with the provider's settings */
+  secret: string;
+  failedRemovals: number;
+  /** of the removal */
+  retryAt: number;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
 /** Why the last attempt to get a certificate has failed. */
 export interface CertificateFailure {
   code: string;
@@ -76,6 +91,8 @@ export interface AcmeAccount {
   email: string;
   url: string;
   keyPem: string;
+  /** of the external account to which it is bound */
+  eabKeyId?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -448,6 +465,153 @@ export const CertificateOrder: MessageFns<CertificateOrder> = {
   },
 };
 
+function createBaseChallengeRecord(): ChallengeRecord {
+  return { name: "", zone: "", value: "", provider: "", secret: "", failedRemovals: 0, retryAt: 0 };
+}
+
+export const ChallengeRecord: MessageFns<ChallengeRecord> = {
+  encode(message: ChallengeRecord, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.name !== "") {
+      writer.uint32(10).string(message.name);
+    }
+    if (message.zone !== "") {
+      writer.uint32(18).string(message.zone);
+    }
+    if (message.value !== "") {
+      writer.uint32(26).string(message.value);
+    }
+    if (message.provider !== "") {
+      writer.uint32(34).string(message.provider);
+    }
+    if (message.secret !== "") {
+      writer.uint32(42).string(message.secret);
+    }
+    if (message.failedRemovals !== 0) {
+      writer.uint32(48).uint32(message.failedRemovals);
+    }
+    if (message.retryAt !== 0) {
+      writer.uint32(56).uint64(message.retryAt);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ChallengeRecord {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseChallengeRecord();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.name = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.zone = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.value = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.provider = reader.string();
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.secret = reader.string();
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.failedRemovals = reader.uint32();
+            continue;
+          }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.retryAt = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ChallengeRecord>): ChallengeRecord {
+    return ChallengeRecord.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ChallengeRecord>): ChallengeRecord {
+    const message = createBaseChallengeRecord();
+    message.name = object.name ?? "";
+    message.zone = object.zone ?? "";
+    message.value = object.value ?? "";
+    message.provider = object.provider ?? "";
+    message.secret = object.secret ?? "";
+    message.failedRemovals = object.failedRemovals ?? 0;
+    message.retryAt = object.retryAt ?? 0;
+    return message;
+  },
+};
+
 function createBaseCertificateFailure(): CertificateFailure {
   return { code: "", message: "", attempts: 0, since: 0, retryAt: 0 };
 }
@@ -738,6 +902,9 @@ export const AcmeAccount: MessageFns<AcmeAccount> = {
     if (message.keyPem !== "") {
       writer.uint32(34).string(message.keyPem);
     }
+    if (message.eabKeyId !== undefined) {
+      writer.uint32(42).string(message.eabKeyId);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -794,6 +961,14 @@ export const AcmeAccount: MessageFns<AcmeAccount> = {
             message.keyPem = reader.string();
             continue;
           }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.eabKeyId = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -827,6 +1002,7 @@ export const AcmeAccount: MessageFns<AcmeAccount> = {
     message.email = object.email ?? "";
     message.url = object.url ?? "";
     message.keyPem = object.keyPem ?? "";
+    message.eabKeyId = object.eabKeyId ?? undefined;
     return message;
   },
 };

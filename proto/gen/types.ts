@@ -6,7 +6,7 @@
 
 /* eslint-disable */
 import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
-import { CertificateFailure, CertificateOrder, IssuedCertificate, Issuers } from "./certificate.ts";
+import { CertificateFailure, CertificateOrder, ChallengeRecord, IssuedCertificate, Issuers } from "./certificate.ts";
 import { RecordedDenials } from "./denial.ts";
 import { Faults } from "./fault.ts";
 import { FloatingAddresses, FloatingStatus } from "./floating.ts";
@@ -1741,7 +1741,7 @@ export interface FileReference {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
-/** The certificate that the cluster gets for a host of its routes. id = the host. */
+/** The certificate that the cluster gets for a host of its routes, or for a wildcard that covers hosts. id = that name. */
 export interface HostCertificate {
   id: string;
   meta: Meta | undefined;
@@ -1752,6 +1752,7 @@ export interface HostCertificate {
     | undefined;
   /** ms; it is kept for a route that comes back */
   unusedSince?: number | undefined;
+  records: ChallengeRecord[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -15713,7 +15714,7 @@ export const FileReference: MessageFns<FileReference> = {
 };
 
 function createBaseHostCertificate(): HostCertificate {
-  return { id: "", meta: undefined };
+  return { id: "", meta: undefined, records: [] };
 }
 
 export const HostCertificate: MessageFns<HostCertificate> = {
@@ -15735,6 +15736,9 @@ export const HostCertificate: MessageFns<HostCertificate> = {
     }
     if (message.unusedSince !== undefined) {
       writer.uint32(48).uint64(message.unusedSince);
+    }
+    for (const v of message.records) {
+      ChallengeRecord.encode(v!, writer.uint32(58).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -15808,6 +15812,14 @@ export const HostCertificate: MessageFns<HostCertificate> = {
             message.unusedSince = longToNumber(reader.uint64());
             continue;
           }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.records.push(ChallengeRecord.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -15849,6 +15861,7 @@ export const HostCertificate: MessageFns<HostCertificate> = {
       ? CertificateFailure.fromPartial(object.failure)
       : undefined;
     message.unusedSince = object.unusedSince ?? undefined;
+    message.records = object.records?.map((e) => ChallengeRecord.fromPartial(e)) || [];
     return message;
   },
 };

@@ -9,6 +9,12 @@ const LOCAL_SUFFIX = /(^|\.)(test|internal|localhost|local|home\.arpa|lan|home|c
 /** Whether no public authority issues certificates for the name. */
 export const isLocalName = (host: string): boolean => !host.includes(".") || LOCAL_SUFFIX.test(host);
 
+export const isWildcard = (host: string): boolean => host.startsWith("*");
+
+/** The wildcard that covers a host. Undefined for a wildcard, and directly below a top-level domain. */
+export const wildcardOf = (host: string): string | undefined =>
+  isWildcard(host) || host.split(".").length < 3 ? undefined : host.replace(/^[^.]+/, "*");
+
 /** Its staging server counts too. */
 export const isLetsEncrypt = ({ directory }: AcmeConfig): boolean =>
   URL.parse(directory || LETS_ENCRYPT)?.hostname.endsWith(".letsencrypt.org") ?? false;
@@ -17,11 +23,12 @@ export const isLetsEncrypt = ({ directory }: AcmeConfig): boolean =>
  * The authority for a host, with its directory filled in. Undefined for the local CA. An own authority is also asked for the
  * local names that it could validate, because those are the reason to run one.
  */
-export const authorityFor = (host: string, acme: AcmeConfig | undefined): AcmeConfig | undefined => {
+export const authorityFor = <T extends AcmeConfig>(host: string, acme: T | undefined): T | undefined => {
   if (!acme?.email) return undefined;
   const authority = { ...acme, directory: acme.directory || LETS_ENCRYPT };
   if (!isLocalName(host)) return authority;
-  return isLetsEncrypt(acme) || /^\*|(^|\.)localhost$/.test(host) ? undefined : authority;
+  if (isLetsEncrypt(acme) || /(^|\.)localhost$/.test(host)) return undefined;
+  return isWildcard(host) && !acme.dnsProvider ? undefined : authority;
 };
 
 /** By `CertificateFailure.code`. Its message is the summary with details. */
@@ -36,7 +43,7 @@ export const CERTIFICATE_FAILURES = {
   },
   private_address: {
     summary: "the name has only private addresses, which the authority can't use",
-    remedy: "Give the route `issuer: local`, or give the name a public address",
+    remedy: "Give the route `issuer: local`, or let the cluster prove the name with `tsctl cluster update --acme-dns`",
   },
   port_80_closed: {
     summary: "port 80 is closed",
@@ -44,7 +51,8 @@ export const CERTIFICATE_FAILURES = {
   },
   rate_limited: {
     summary: "the authority's rate limit is reached",
-    remedy: "Wait: the cluster tries again when the authority allows it",
+    remedy:
+      "Wait: the cluster tries again when the authority allows it. Many hosts of one domain need a wildcard: see `tsctl cluster update --acme-dns`",
   },
   paused: {
     summary: "the authority has paused orders for the name, because too many have failed",
@@ -60,7 +68,7 @@ export const CERTIFICATE_FAILURES = {
   },
   account_refused: {
     summary: "the authority refuses the account",
-    remedy: "Check --acme-email and --acme-directory of `tsctl cluster update`",
+    remedy: "Check --acme-email, --acme-directory and --acme-eab-secret of `tsctl cluster update`",
   },
   authority_down: {
     summary: "the authority is down or unreachable",
@@ -72,7 +80,16 @@ export const CERTIFICATE_FAILURES = {
   },
   wildcard: {
     summary: "the cluster can't order wildcard certificates",
-    remedy: "Give the route a certificate from a secret",
+    remedy: "Set --acme-dns of `tsctl cluster update`, or give the route a certificate from a secret",
+  },
+  dns_provider_failed: {
+    summary: "the DNS provider has not created the record of the challenge",
+    remedy: "Check --acme-dns of `tsctl cluster update`, the settings in its secret, and its program on all managers",
+  },
+  dns_record_missing: {
+    summary: "DNS does not have the record of the challenge",
+    remedy:
+      "Check that the secret of --acme-dns may change this zone. For a slow provider, raise TSWARM_DNS_WAIT in it",
   },
   bad_secret: {
     summary: "the secret has no usable certificate",

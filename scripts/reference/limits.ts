@@ -15,6 +15,7 @@ import { MOST_BYTES as MAX_FILE_SIZES } from "#control-plane/operations/files.ts
 import { MAX_FLOATING_ADDRESSES } from "#control-plane/operations/floating-addresses.ts";
 import { MAX_DRAIN_MS } from "#control-plane/operations/nodes.ts";
 import { ACME_LIMITS } from "#control-plane/operations/routes/acme.ts";
+import { ACME_SECRET_LIMITS } from "#control-plane/operations/routes/acme-secrets.ts";
 import { WORKER_LIMITS } from "#control-plane/operations/worker-limits.ts";
 import { MAX_BACKOFF_MS, ORPHAN_AFTER_MS } from "#control-plane/orchestrator/restart.ts";
 import { MAX_REPORTED, MOST_NODE_ADDRESSES } from "#control-plane/reports/node-report.ts";
@@ -153,6 +154,7 @@ ${HEAD}
 | [routes](routes.md) of a service | ${count(MAX_ENTRIES)} | each has a host of at most ${MAX_HOST_LENGTH} characters, a path of ${MAX_PATH_LENGTH}, and ${MAX_ROUTE_SOURCES} allowed sources |
 | certificates in the secret of a route | ${MAX_CHAIN_LENGTH} | with the key at most ${count(MAX_PEM_BYTES)} bytes |
 | CA certificates for the ACME directory | ${count(ACME_LIMITS.caPem)} characters | its URL has at most ${count(ACME_LIMITS.directory)}, the email address ${ACME_LIMITS.email} |
+| secret of a DNS provider or an external account | ${count(ACME_SECRET_LIMITS.bytes)} bytes | with up to ${ACME_SECRET_LIMITS.resolvers} resolvers, and a wait of ${count(ACME_SECRET_LIMITS.waitSeconds)} s |
 | users of a route | ${count(MAX_ROUTE_USERS)} | bcrypt may have a cost of ${MAX_BCRYPT_COST} |
 | trusted proxies | ${MAX_ROUTE_SOURCES} | |
 | floating addresses | ${MAX_FLOATING_ADDRESSES} | |

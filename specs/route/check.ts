@@ -4,7 +4,6 @@ import { canonicalPrefix, readBlock } from "#net/ipam/prefix.ts";
 import { isAddress } from "#net/model/cidr.ts";
 import type { Route } from "#proto/gen/route.ts";
 import { type PortConfig, PortProtocol, type ServiceSpec } from "#proto/gen/types.ts";
-import { isLocalName } from "#proto/model/certificate.ts";
 import { isNot } from "#proto/model/reasons.ts";
 import { PROXY_PORTS, routeKey } from "#proto/model/route.ts";
 import { isJob } from "#proto/model/service.ts";
@@ -27,7 +26,7 @@ const tooLong = (text: string, most: number): Problem => ({
   remedy: `Use at most ${most}`,
 });
 
-const hostProblem = ({ host, scheme, certificate }: Route): Problem | undefined => {
+const hostProblem = ({ host, scheme }: Route): Problem | undefined => {
   if (host.length > MAX_HOST_LENGTH) return tooLong(host, MAX_HOST_LENGTH);
   const reason = `${JSON.stringify(host)} is not a host name`;
   const name = host.replace(/^\*\./, "");
@@ -38,14 +37,8 @@ const hostProblem = ({ host, scheme, certificate }: Route): Problem | undefined 
   if (/[:/]/.test(name)) return { reason, remedy: "Give the protocol, the path and the port separately" };
   if (!labels.every((label) => LABEL.test(label)))
     return { reason, remedy: 'Use up to 63 letters, digits and inner "-" between dots, like "shop.example.com"' };
-  if (name === host || scheme !== "https") return undefined;
-  if (labels.length === 1)
-    return { reason: `clients accept no certificate for ${host}`, remedy: `Add a label, like "*.apps.${name}"` };
-  if (certificate !== "" || isLocalName(host)) return undefined;
-  return {
-    reason: `the cluster can't order a certificate for the wildcard ${host}`,
-    remedy: "Name a secret as the route's certificate, or list the hosts",
-  };
+  if (name === host || scheme !== "https" || labels.length > 1) return undefined;
+  return { reason: `clients accept no certificate for ${host}`, remedy: `Add a label, like "*.apps.${name}"` };
 };
 
 const pathProblem = (path: string): Problem | undefined => {

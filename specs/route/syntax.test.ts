@@ -52,7 +52,6 @@ describe("routes in flags", () => {
     "a_b.org:80": "not a host name",
     "ü@a.org:80": "not a host name",
     "a.*.org:80": "first label",
-    "*.a.org:80": "can't order a certificate",
     "*.test:80": "Add a label",
     "a.org/api/*:80": 'Leave out the "*"',
     "a.org/a/../b:80": "not a valid path",

@@ -39,10 +39,10 @@ describe("an order", function () {
       if (state === "created") return;
       const pending = await readOrder(login, order.url);
       if (pending.needs !== "validation") throw new Error(`a new order needs ${pending.needs}`);
-      await store.update(host, { order: { ...order, challenges: [pending.challenge] } });
+      await store.update(host, { order: { ...order, challenges: [pending.http!.challenge] } });
       if (state === "published") return;
       await site.caughtUp("n1");
-      await requestValidation(login, pending.url);
+      await requestValidation(login, pending.http!.url);
       if (state === "validating") return;
       const url = await eventually("the order is ready", 10_000, async () => {
         const next = await readOrder(login, order.url);
@@ -93,6 +93,30 @@ describe("an order", function () {
     for (const attempts of [1, 2]) leader.skipTo((await leader.failed(HOST, attempts)).retryAt);
     expect((await leader.issued(HOST, first)).keyPem).not.to.equal(first.keyPem);
     expect(leader.state.get("certificate", HOST)!.failure).to.equal(undefined);
+  });
+
+  it("binds its account to an external one, and follows a rotation of that secret", async () => {
+    await site.stop();
+    const [first, second] = ["a", "b"].map((letter) => Buffer.alloc(32, `${letter}\xff`).toString("base64url"));
+    site = await startSite({ externalAccounts: { first: first!, second: second! } });
+    ({ leader, pebble } = site);
+    await leader.route(HOST);
+    expect((await leader.failed(HOST)).code).to.equal("account_refused");
+    await leader.setSecret("eab", `EAB_KID=first\nEAB_HMAC_KEY=${second}`);
+    await leader.configure({ ...pebble.acme, eabSecret: "eab" });
+    await leader.until(HOST, (stored) => stored?.failure === undefined);
+    const { code, message } = await leader.failed(HOST);
+    expect(code, message).to.equal("account_refused");
+    await leader.setSecret("eab", `EAB_KID=first\nEAB_HMAC_KEY=${first}`);
+    await leader.issued(HOST);
+    await leader.configure({ ...pebble.acme, eabSecret: "eab", email: "new@example.com" });
+    await leader.route(HOST, "a.example.com");
+    await leader.issued("a.example.com");
+    expect(pebble.count("accounts")).to.equal(1);
+    await leader.setSecret("eab", `EAB_KID=second\nEAB_HMAC_KEY=${second}`);
+    await leader.route(HOST, "b.example.com");
+    await leader.issued("b.example.com");
+    expect([pebble.count("accounts"), pebble.count("orders")]).to.deep.equal([2, 3]);
   });
 
   it("is repeated for another directory, but not for another email or a route that comes back", async () => {

@@ -93,7 +93,11 @@ export const readRouteFlags = async (cli: Cli, flags: RouteFlags): Promise<(spec
       ...spec.acme,
       ...changes,
       dnsProvider: changed("--acme-dns", flags.acmeDns, spec.acme?.dnsProvider),
-      dnsSecret: changed("--acme-dns-secret", flags.acmeDnsSecret, spec.acme?.dnsSecret),
+      dnsSecret: changed(
+        "--acme-dns-secret",
+        flags.acmeDnsSecret,
+        flags.acmeDns === NONE ? undefined : spec.acme?.dnsSecret,
+      ),
       eabSecret: changed("--acme-eab-secret", flags.acmeEabSecret, spec.acme?.eabSecret),
     });
     const floating = {

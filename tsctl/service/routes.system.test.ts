@@ -272,6 +272,32 @@ describe("routes with a manager", () => {
     expect([pemOf("s_a"), pemOf("api")]).to.deep.equal([two, two]);
   });
 
+  it("accepts a public wildcard only with a DNS provider, whose secret stays usable", async () => {
+    Object.assign(files, { dns: "EXEC_PATH=/bin/false\n", eab: "EAB_KID=k\nEAB_HMAC_KEY=a2V5\n" });
+    const wildcard = create("wild", "-p *.b.org:80/https");
+    await refused(wildcard, /wildcard \*.b.org without a DNS provider.*--acme-dns/s);
+    for (const name of ["dns", "eab"]) await ok(`secret create ${name} ${name}`);
+    for (const [flags, message] of Object.entries({
+      "--acme-dns exec": /--acme-dns: it needs its settings/,
+      "--acme-dns=--help --acme-dns-secret dns": /--acme-dns: .* not a provider/,
+      "--acme-dns-secret dns": /--acme-dns-secret: there is no DNS provider/,
+      "--acme-dns exec --acme-dns-secret lost": /--acme-dns-secret: .*lost/,
+      "--acme-dns exec --acme-dns-secret eab": /--acme-dns-secret: secret eab has no absolute path/,
+      "--acme-eab-secret dns": /--acme-eab-secret: secret dns has no EAB_KID/,
+      "--acme-email ops@example.com": /Let's Encrypt refuses addresses at example.com/,
+    }))
+      await refused(`cluster update ${flags}`, message);
+    await ok("cluster update --acme-directory https://127.0.0.1:1/ --acme-email a@a.test --acme-eab-secret eab");
+    await ok("cluster update --acme-dns exec --acme-dns-secret dns");
+    await ok(wildcard);
+    for (const name of ["dns", "eab"]) await refused(`secret rm ${name}`, /is the cluster's --acme-\w+-secret/);
+    await refused("secret rotate dns eab", /the new version has no absolute path/);
+    await refused("cluster update --acme-dns none", /\*.b.org can't be renewed/);
+    await ok("cluster update --acme-dns none --acme-email none --acme-directory none --acme-eab-secret none");
+    await ok(update("wild", "--replicas 2"));
+    await ok("secret rm dns eab");
+  });
+
   it("sets, keeps and removes the settings of the cluster", async () => {
     const directory = "https://127.0.0.1:1/dir";
     await ok(`cluster update --acme-directory ${directory} --acme-ca ca`);

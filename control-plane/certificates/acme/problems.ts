@@ -43,7 +43,9 @@ const addressUsedFor = (challenge: unknown, detail: string): string | undefined 
 /** For the error in an invalid order or challenge. */
 export const validationFailure = (problem: unknown, challenge?: unknown): Failure => {
   const type = typeOf(problem);
-  const code = type === "unauthorized" ? "name_points_elsewhere" : (ownValue(CODES, type) ?? "failed");
+  const isByDns = (challenge as Problem)?.type === "dns-01";
+  const byHttp = type === "unauthorized" ? "name_points_elsewhere" : (ownValue(CODES, type) ?? "failed");
+  const code = isByDns && ["unauthorized", "dns", "incorrectResponse"].includes(type) ? "dns_record_missing" : byHttp;
   const detail = detailOf(problem, "the order is invalid or has expired");
   const isSecondary = SECONDARY_VALIDATION.test(detail);
   return { code, detail, isRejection: true, isSecondary, addressUsed: addressUsedFor(challenge, detail) };

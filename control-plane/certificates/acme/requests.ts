@@ -1,8 +1,9 @@
 // The steps of RFC 8555. They run in a thread that can end between any two of them, so they keep no state.
 import "reflect-metadata"; // must be loaded before the @peculiar/x509 of acme-client
-import { Client, type Order } from "acme-client";
+import { type Authorization, Client, type Order } from "acme-client";
 import { createHostRequest, createKey } from "#base/node/x509.ts";
 import type { Failure } from "#control-plane/certificates/failure.ts";
+import type { ExternalAccount } from "#control-plane/operations/routes/acme-secrets.ts";
 import type { AcmeAccount, CertificateOrder, Challenge } from "#proto/gen/certificate.ts";
 import type { AcmeConfig } from "#proto/gen/route.ts";
 import { lastRetryAfterMs, type Outcome, withAuthority } from "./http.ts";
@@ -10,9 +11,15 @@ import { validationFailure } from "./problems.ts";
 
 export type Login = { readonly authority: AcmeConfig; readonly account: AcmeAccount };
 
+/** The ways to prove a name that the authority offers. A request to `url` starts the validation. */
+export type Offers = {
+  readonly http?: { readonly url: string; readonly challenge: Challenge } | undefined;
+  readonly dns?: { readonly url: string; readonly value: string } | undefined;
+};
+
 /** What an order needs next. */
 export type OrderState =
-  | { readonly needs: "validation"; readonly url: string; readonly challenge: Challenge; readonly retryAfterMs: number }
+  | ({ readonly needs: "validation"; readonly retryAfterMs: number } & Offers)
   | { readonly needs: "time"; readonly retryAfterMs: number }
   | { readonly needs: "request"; readonly url: string }
   | { readonly needs: "nothing"; readonly chainPem: string }
@@ -35,11 +42,16 @@ const withClient = <T>({ authority, account }: Login, work: (client: Client) => 
 export const registerAccount = (
   authority: AcmeConfig,
   knownKeyPem: string | undefined,
+  external?: ExternalAccount,
 ): Promise<Outcome<AcmeAccount>> =>
   withAuthority(authority, async () => {
     const { directory, email } = authority;
     const keyPem = knownKeyPem ?? (await createKey());
-    const client = new Client({ directoryUrl: directory, accountKey: keyPem });
+    const client = new Client({
+      directoryUrl: directory,
+      accountKey: keyPem,
+      ...(external && { externalAccountBinding: external }),
+    });
     await client.createAccount({ termsOfServiceAgreed: true, contact: [`mailto:${email}`] });
     return { directory, email, keyPem, url: client.getAccountUrl() };
   });
@@ -56,6 +68,18 @@ const rejected = (problem: unknown, challenge?: unknown): OrderState => ({
   failure: validationFailure(problem, challenge),
 });
 
+const offersIn = async (client: Client, challenges: Authorization["challenges"]): Promise<Offers> => {
+  const usable = challenges.filter(({ token }) => typeof token === "string" && TOKEN.test(token));
+  const [http, dns] = ["http-01", "dns-01"].map((wanted) => usable.find(({ type }) => type === wanted));
+  return {
+    http: http && {
+      url: http.url,
+      challenge: { token: http.token, keyAuthorization: await client.getChallengeKeyAuthorization(http) },
+    },
+    dns: dns && { url: dns.url, value: await client.getChallengeKeyAuthorization(dns) },
+  };
+};
+
 export const readOrder = (login: Login, url: string): Promise<Outcome<OrderState>> =>
   withClient(login, async (client): Promise<OrderState> => {
     const order = await client.getOrder({ url } as Order);
@@ -67,22 +91,14 @@ export const readOrder = (login: Login, url: string): Promise<Outcome<OrderState
       authorizations: order.authorizations.slice(0, 1),
     });
     const retryAfterMs = lastRetryAfterMs();
-    const challenge = authorization?.challenges.find(({ type }) => type === "http-01");
-    if (order.status !== "pending" || challenge?.status === "invalid")
-      return rejected(challenge?.error ?? order.error, challenge);
-    if (authorization?.status === "valid") return { needs: "time", retryAfterMs };
-    if (typeof challenge?.token !== "string" || !TOKEN.test(challenge.token))
-      return rejected({ detail: "the authority offers no usable HTTP-01 challenge" });
+    const challenges = authorization?.challenges ?? [];
     // An authority that repeats a failed validation reports the error in the meantime (section 8.2).
-    if (challenge.error !== undefined) return rejected(challenge.error, challenge);
-    if (challenge.status !== "pending") return { needs: "time", retryAfterMs };
-    const keyAuthorization = await client.getChallengeKeyAuthorization(challenge);
-    return {
-      needs: "validation",
-      url: challenge.url,
-      challenge: { token: challenge.token, keyAuthorization },
-      retryAfterMs,
-    };
+    const failed = challenges.find(({ status, error }) => status === "invalid" || error !== undefined);
+    if (order.status !== "pending") return rejected(failed?.error ?? order.error, failed);
+    if (authorization?.status === "valid") return { needs: "time", retryAfterMs };
+    if (failed !== undefined) return rejected(failed.error ?? order.error, failed);
+    if (challenges.some(({ status }) => status !== "pending")) return { needs: "time", retryAfterMs };
+    return { needs: "validation", retryAfterMs, ...(await offersIn(client, challenges)) };
   });
 
 export const requestValidation = (login: Login, url: string): Promise<Outcome<void>> =>

@@ -5,18 +5,21 @@ import { realClock, systemRandom } from "#base/node/system.ts";
 import type { CertificateOptions } from "#control-plane/certificates/actions.ts";
 import { followCertificates } from "#control-plane/certificates/follow-certificates.ts";
 import { createMemoryLog } from "#control-plane/log/testing/memory-log.ts";
+import { createFile, rotateData } from "#control-plane/operations/files.ts";
 import type { LeaderComponent } from "#control-plane/replicated/leadership.ts";
 import { createReplicatedState, type ReplicatedState } from "#control-plane/replicated/replicated-state.ts";
 import { createState } from "#control-plane/state/state.ts";
 import type { CertificateFailure, IssuedCertificate } from "#proto/gen/certificate.ts";
 import { type AcmeConfig, Route } from "#proto/gen/route.ts";
-import { Cluster, type HostCertificate, Node, NodeState, Service } from "#proto/gen/types.ts";
+import { Cluster, type HostCertificate, Node, NodeState, Service, SharedFileSpec } from "#proto/gen/types.ts";
 
 export type TestLeader = Pick<ReplicatedState, "state" | "write"> & {
   readonly clock: Clock;
   /** Replaces the routes. */
   route(...routes: (string | Route)[]): Promise<unknown>;
   configure(acme: AcmeConfig | undefined): Promise<unknown>;
+  /** Creates or rotates it. */
+  setSecret(name: string, text: string): Promise<unknown>;
   /** Resolves with the first result that is neither undefined nor false. */
   until<T>(host: string, read: (stored: HostCertificate | undefined) => T | undefined | false): Promise<T>;
   issued(host: string, otherThan?: IssuedCertificate): Promise<IssuedCertificate>;
@@ -97,6 +100,12 @@ export const startLeader = async (options: Partial<CertificateOptions> = {}): Pr
       return write((tx) => tx.put("service", Service.fromPartial({ ...tx.get("service", "web"), id: "web", spec })));
     },
     configure: (acme) => write((tx) => tx.put("cluster", { ...tx.cluster()!, spec: { ...tx.cluster()!.spec!, acme } })),
+    setSecret: (name, text) =>
+      write((tx, ctx) => {
+        const [old, data] = [tx.fileByName("secret", name), Buffer.from(text)];
+        const spec = SharedFileSpec.fromPartial({ annotations: { name }, secret: true, data });
+        return old ? rotateData(tx, ctx, old, data) : createFile(tx, ctx, { spec });
+      }),
     issued: (host, otherThan) =>
       until(host, (stored) => stored?.issued?.chainPem !== otherThan?.chainPem && stored?.issued),
     failed: (host, attempts = 1) =>

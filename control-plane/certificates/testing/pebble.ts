@@ -18,6 +18,10 @@ export type PebbleOptions = {
   readonly httpPort: number;
   readonly lifetimeSeconds?: number;
   readonly longestDelaySeconds: number;
+  /** The address of a DNS server that it asks in place of its own. */
+  readonly resolver?: string;
+  /** Keys in base64url, by their ids. With these, each account must be bound to one. */
+  readonly externalAccounts?: Readonly<Record<string, string>>;
 };
 
 export type Pebble = {
@@ -47,7 +51,7 @@ const end = async (child: ChildProcess | undefined): Promise<void> => {
 };
 
 export const startPebble = async (options: PebbleOptions): Promise<Pebble> => {
-  const { address, netns, httpPort, lifetimeSeconds = 90 * 86_400, longestDelaySeconds } = options;
+  const { address, netns, httpPort, lifetimeSeconds = 90 * 86_400, longestDelaySeconds, resolver } = options;
   const folder = mkdtempSync(join(tmpdir(), "pebble-"));
   const file = (name: string, text: string): string => {
     writeFileSync(join(folder, name), text);
@@ -55,7 +59,7 @@ export const startPebble = async (options: PebbleOptions): Promise<Pebble> => {
   };
   const endpoint = async (): Promise<string> => `${address}:${await freePort()}`;
   const [listenAddress, managementListenAddress, dnsControl] = [await endpoint(), await endpoint(), await endpoint()];
-  const dnsAddress = netns ? `${address}:53` : await endpoint();
+  const dnsAddress = netns && !resolver ? `${address}:53` : await endpoint();
   const directory = `https://${listenAddress}/dir`;
   const { keyPem, certificatePem } = await createServerCertificate([address], Date.now(), 86_400_000);
   const caFile = file("ca.pem", certificatePem);
@@ -67,6 +71,8 @@ export const startPebble = async (options: PebbleOptions): Promise<Pebble> => {
     privateKey: file("key.pem", keyPem),
     certificateValidityPeriod: lifetimeSeconds,
     domainBlocklist: ["blocked.example.com"],
+    externalAccountBindingRequired: options.externalAccounts !== undefined,
+    externalAccountMACKeys: options.externalAccounts,
   };
   const config = file("config.json", JSON.stringify({ pebble }));
   const log = openSync(join(folder, "log"), "a");
@@ -87,7 +93,7 @@ export const startPebble = async (options: PebbleOptions): Promise<Pebble> => {
   const dns = launch("pebble-challtestsrv", ...onlyDns, `-dns01=${dnsAddress}`, `-management=${dnsControl}`);
   let authority: ChildProcess | undefined;
   const start = async (): Promise<void> => {
-    authority = launch("pebble", "-strict", "-config", config, "-dnsserver", dnsAddress);
+    authority = launch("pebble", "-strict", "-config", config, "-dnsserver", resolver ? `${resolver}:53` : dnsAddress);
     await curl(directory);
   };
   await start();

@@ -5,7 +5,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { freePort } from "#base/testing/free-port.ts";
 import type { Challenge } from "#proto/gen/certificate.ts";
 import { startLeader, type TestLeader } from "./leader.ts";
-import { type Pebble, startPebble } from "./pebble.ts";
+import { type Pebble, type PebbleOptions, startPebble } from "./pebble.ts";
 
 /** `slow` gets challenges later than `node`. `closed` is a node without a server, `stranger` a server that is no node. */
 export const ADDRESSES = {
@@ -28,7 +28,7 @@ export type Site = {
   stop(): Promise<void>;
 };
 
-export const startSite = async (): Promise<Site> => {
+export const startSite = async (options: Partial<PebbleOptions> = {}): Promise<Site> => {
   const port = await freePort();
   const names = new Map<string, readonly string[]>();
   const applied = new Map<string, readonly Challenge[]>();
@@ -45,7 +45,7 @@ export const startSite = async (): Promise<Site> => {
     }).listen(port, address),
   );
   await Promise.all(servers.map((server) => once(server, "listening")));
-  const pebble = await startPebble({ address: ADDRESSES.node, httpPort: port, longestDelaySeconds: 1 });
+  const pebble = await startPebble({ address: ADDRESSES.node, httpPort: port, longestDelaySeconds: 1, ...options });
   const reach = { port, resolve: async (host: string) => names.get(host) ?? [ADDRESSES.node] };
   const leader: TestLeader = await startLeader({ dispatcher: { caughtUp }, reach });
   await leader.configure(pebble.acme);

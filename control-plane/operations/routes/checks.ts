@@ -9,6 +9,7 @@ import type { Route } from "#proto/gen/route.ts";
 import { PortConfig, PortProtocol, type Service, type ServiceSpec } from "#proto/gen/types.ts";
 import { specName } from "#proto/model/object-names.ts";
 import { PROXY_PORTS, routeKey } from "#proto/model/route.ts";
+import { rateLimitWarnings } from "./acme.ts";
 
 const proxyListeners = (tx: ReadTx) =>
   PROXY_PORTS.map((published) => PortConfig.fromPartial({ protocol: PortProtocol.TCP, published })).flatMap(
@@ -39,7 +40,11 @@ export const checkRoutable = (tx: ReadTx, spec: ServiceSpec): void => {
 
 export const routeWarnings = (tx: ReadTx, specs: readonly (ServiceSpec | undefined)[]): string[] => {
   if (!specs.some((spec) => spec?.routes.length)) return [];
-  return proxyListeners(tx).map(({ text }) => `${text}, so that node serves no routes on this port`);
+  const routes = specs.flatMap((spec) => spec?.routes ?? []);
+  return [
+    ...proxyListeners(tx).map(({ text }) => `${text}, so that node serves no routes on this port`),
+    ...rateLimitWarnings(tx, routes),
+  ];
 };
 
 const lostOptions = (old: Route, next: Route): string[] => [

@@ -80,7 +80,7 @@ const CONTROL_PLANE = [
 const FEATURES = [
   area(
     "control-plane/certificates/** control-plane/operations/routes/**",
-    "e2e/acme-orders.long e2e/acme.long e2e/route-stacks.long",
+    "e2e/acme-{orders,dns,wildcard}.long e2e/acme.long e2e/route-stacks.long",
   ),
   area(
     "node-agent/proxy/** node-agent/networking/proxy-on-host.ts specs/route/** tsctl/route/** control-plane/node-view/route-items.ts",
