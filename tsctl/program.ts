@@ -101,6 +101,7 @@ import { portForward } from "#tsctl/port-forward.ts";
 import { rootCommand } from "#tsctl/root-command.ts";
 import { routeCa } from "#tsctl/route/ca.ts";
 import { routeLs } from "#tsctl/route/ls.ts";
+import { routeRenew } from "#tsctl/route/renew.ts";
 import { serviceCreate } from "#tsctl/service/create.ts";
 import { serviceInspect } from "#tsctl/service/inspect.ts";
 import { serviceLogs } from "#tsctl/service/logs.ts";
@@ -239,7 +240,7 @@ export const NOUNS: readonly Noun[] = [
     name: "route",
     text: "Show the HTTP routes of services, and their certificates",
     group: "Networks and images:",
-    verbs: [routeLs, routeCa],
+    verbs: [routeLs, routeCa, routeRenew],
   },
   {
     name: "policy",

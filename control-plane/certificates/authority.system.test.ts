@@ -159,11 +159,9 @@ describe("an authority", function () {
     });
 
   it("that is validating already keeps its order", async () => {
-    replies["/authz"] = (answer, base) => challenge({ url: `${base}/start` })(answer, base);
-    replies["/start"] = (answer, base) => {
-      replies["/order"] = slow;
-      problem(409, "conflict")(answer, base);
-    };
+    replies["/authz"] = (answer, base) =>
+      challenge({ url: `${base}/start` })(answer.setHeader("retry-after", "900"), base);
+    replies["/start"] = problem(409, "conflict");
     await leader.route(HOST);
     expect((await leader.failed(HOST)).message).to.contain("not finished");
     expect(leader.state.get("certificate", HOST)!.order!.challenges).to.have.length(1);
@@ -177,7 +175,10 @@ describe("an authority", function () {
     await leader.configure(acme);
     await leader.failed(HOST);
     leader.skipTo(renewalTime(first));
-    expect((await leader.issued(HOST, first)).issuer).to.equal(first.issuer);
+    const second = await leader.issued(HOST, first);
+    expect(second.issuer).to.equal(first.issuer);
+    await leader.renew(HOST);
+    expect((await leader.issued(HOST, second)).keyPem).not.to.equal(second.keyPem);
   });
 
   it("that ignores a private address is replaced by the local CA", async () => {

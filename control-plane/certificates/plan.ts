@@ -30,8 +30,13 @@ export type Step = { readonly action: Action; readonly at: number };
 const atShare = (from: number, to: number, share: number): number => Math.round(from + (to - from) * share);
 
 /** The second bound prevents endless orders if a certificate is backdated by most of its lifetime. */
-export const renewalTime = ({ notBefore, notAfter, receivedAt = notBefore }: IssuedCertificate): number =>
-  Math.max(atShare(notBefore, notAfter, 2 / 3), atShare(receivedAt, notAfter, 1 / 2));
+export const renewalTime = ({
+  notBefore,
+  notAfter,
+  receivedAt = notBefore,
+  renewalRequested,
+}: IssuedCertificate): number =>
+  renewalRequested ? 0 : Math.max(atShare(notBefore, notAfter, 2 / 3), atShare(receivedAt, notAfter, 1 / 2));
 
 /** Clients trust the certificate of an authority, so the local CA replaces it only just before its end. */
 const localIssueTime = (issued: IssuedCertificate | undefined): number => {
@@ -75,7 +80,8 @@ const ifFrom = ({ directory }: Authority, issued: IssuedCertificate | undefined)
   issued?.directory === directory ? issued : undefined;
 
 /** After this, the renewal of a certificate is overdue. */
-const overdueTime = (issued: IssuedCertificate): number => atShare(renewalTime(issued), issued.notAfter, 1 / 4);
+const overdueTime = (issued: IssuedCertificate): number =>
+  issued.renewalRequested ? 0 : atShare(renewalTime(issued), issued.notAfter, 1 / 4);
 
 const isWorthSharing = (
   shared: IssuedCertificate | undefined,
@@ -98,7 +104,7 @@ const orderTime = (authority: Authority, own: IssuedCertificate | undefined, wil
   if (failure === undefined) return Number.POSITIVE_INFINITY;
   // The wildcard has never worked, as in a domain that the DNS provider does not have.
   if (own && !ifFrom(authority, wildcard.issued)) return renewalTime(own);
-  if (!own && AUTHORITY_FAILURES.includes(failure.code)) return Number.POSITIVE_INFINITY;
+  if ((!own || own.renewalRequested) && AUTHORITY_FAILURES.includes(failure.code)) return Number.POSITIVE_INFINITY;
   const patienceMs = WILDCARD_REFUSALS.includes(failure.code) ? 0 : WILDCARD_PATIENCE_MS;
   return Math.max(failure.since + patienceMs, own ? overdueTime(own) : 0);
 };
@@ -110,13 +116,14 @@ const certificateStep = (host: string, stored: HostCertificate | undefined, sour
   const hasLeftovers = failure !== stored?.failure || (order !== undefined && order.directory !== authority?.directory);
   if (unusedSince !== undefined || hasLeftovers) return { action: "mark-used", at: 0 };
   const retryAt = failure?.retryAt ?? 0;
-  const localAt = hasLocalIssuer && issued?.directory ? 0 : localIssueTime(issued);
+  const isUnwanted = authority === undefined && (issued?.renewalRequested || (hasLocalIssuer && issued?.directory));
+  const localAt = isUnwanted ? 0 : localIssueTime(issued);
   if (authority === undefined) return { action: "issue-locally", at: Math.max(retryAt, localAt) };
   const own = ifFrom(authority, issued);
   if (isWorthSharing(ifFrom(authority, wildcard?.issued), own, now)) return { action: "share", at: 0 };
   const at = Math.max(retryAt, orderTime(authority, own, wildcard));
   const obstacle = failure ?? (isLocalName(host) ? wildcard?.failure : undefined);
-  if (needsStandIn(host, issued, obstacle) && localAt < at) return { action: "stand-in", at: localAt };
+  if (needsStandIn(host, issued, obstacle) && localAt <= at) return { action: "stand-in", at: localAt };
   return { action: "order", at };
 };
 

@@ -40,8 +40,17 @@ export const routeCertificate = (tx: Pick<ReadTx, "get" | "cluster">, route: Rou
   const isDue = issued === undefined || (directory !== undefined && issued.directory !== directory);
   const details = issued && { issuer: issued.issuer, notBefore: issued.notBefore, notAfter: issued.notAfter };
   const wildcard = coveringWildcard(tx, route);
-  const dependsOnWildcard = isDue || issued?.chainPem === wildcard?.issued?.chainPem;
+  const isShared = issued !== undefined && issued.chainPem === wildcard?.issued?.chainPem;
+  // A copy may have been on its way when the renewal of the wildcard was requested.
+  const renewing = issued?.renewalRequested || (isShared && wildcard.issued?.renewalRequested) || undefined;
+  const dependsOnWildcard = isDue || isShared || (renewing && wildcard?.issued?.directory === directory);
   const failure = ownFailure ?? (dependsOnWildcard ? wildcard?.failure : undefined);
-  const ordering = failure === undefined && (isDue || order !== undefined);
-  return RouteCertificate.fromPartial({ source: authority ? "acme" : "local", ...details, ordering, failure });
+  const ordering = failure === undefined && (isDue || renewing || order !== undefined);
+  return RouteCertificate.fromPartial({
+    source: authority ? "acme" : "local",
+    ...details,
+    ordering,
+    failure,
+    renewing,
+  });
 };

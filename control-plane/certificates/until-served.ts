@@ -4,15 +4,17 @@ import type { Dispatcher } from "#control-plane/dispatcher/dispatcher.ts";
 import type { ReplicatedState } from "#control-plane/replicated/replicated-state.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { Route } from "#proto/gen/route.ts";
+import { isOutstanding } from "#proto/model/certificate.ts";
 import { isReady } from "#proto/model/node.ts";
 import { untilNodesCaughtUp } from "./nodes.ts";
 import { routeCertificate } from "./route-certificate.ts";
 
-/** For the local CA, and again for the nodes. */
+/** For certificates, and again for the nodes. */
 const LIMIT_MS = 10_000;
 
-const awaitsLocalCa = (tx: ReadTx, route: Route): boolean => {
+const isAwaited = (tx: ReadTx, route: Route, hosts: ReadonlySet<string>): boolean => {
   const certificate = routeCertificate(tx, route);
+  if (hosts.has(route.host)) return isOutstanding(certificate) && !certificate!.failure;
   return certificate?.source === "local" && certificate.ordering;
 };
 
@@ -21,19 +23,23 @@ const lacksProxy = (tx: ReadTx, nodeId: string): boolean => {
   return isReady(node) && node?.proxy === undefined;
 };
 
-/** Waits for the proxies' addresses and for certificates of the local CA, but for no authority, and then for the proxies. Returns the names of late nodes. */
+/**
+ * Waits for the proxies' addresses and for certificates of the local CA, and then for the proxies. Returns the names of late nodes.
+ * @param awaitedHosts the only hosts for which it waits for an authority too
+ */
 export const untilServed = async (
   state: ReplicatedState["state"],
   routes: readonly Route[],
   dispatcher: Pick<Dispatcher, "caughtUp">,
   clock: Clock,
   signal: AbortSignal,
+  awaitedHosts: ReadonlySet<string> = new Set(),
 ): Promise<string[]> => {
   const pending = [...routes];
   const unaddressed = routes.length > 0 && state.ingressNetwork() ? [...state.all("node")].map(({ id }) => id) : [];
   const { promise, resolve } = Promise.withResolvers<void>();
   const check = (): void => {
-    while (pending.length > 0 && !awaitsLocalCa(state, pending.at(-1)!)) pending.pop();
+    while (pending.length > 0 && !isAwaited(state, pending.at(-1)!, awaitedHosts)) pending.pop();
     while (unaddressed.length > 0 && !lacksProxy(state, unaddressed.at(-1)!)) unaddressed.pop();
     if (pending.length + unaddressed.length === 0 || signal.aborted) resolve();
   };

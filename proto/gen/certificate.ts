@@ -23,7 +23,11 @@ export interface IssuedCertificate {
   issuer: string;
   notBefore: number;
   notAfter: number;
-  receivedAt?: number | undefined;
+  receivedAt?:
+    | number
+    | undefined;
+  /** it is served only until the next one is there */
+  renewalRequested?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -135,6 +139,9 @@ export const IssuedCertificate: MessageFns<IssuedCertificate> = {
     if (message.receivedAt !== undefined) {
       writer.uint32(56).uint64(message.receivedAt);
     }
+    if (message.renewalRequested !== undefined) {
+      writer.uint32(64).bool(message.renewalRequested);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -215,6 +222,14 @@ export const IssuedCertificate: MessageFns<IssuedCertificate> = {
             message.receivedAt = longToNumber(reader.uint64());
             continue;
           }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.renewalRequested = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -251,6 +266,7 @@ export const IssuedCertificate: MessageFns<IssuedCertificate> = {
     message.notBefore = object.notBefore ?? 0;
     message.notAfter = object.notAfter ?? 0;
     message.receivedAt = object.receivedAt ?? undefined;
+    message.renewalRequested = object.renewalRequested ?? undefined;
     return message;
   },
 };

@@ -11,7 +11,12 @@ import { FlowPolicy } from "./denial.ts";
 import { ClientReport, Dialogue, HttpPage, ServerReport } from "./ends.ts";
 import { AddFaultRequest, Fault, Faults, ListFaultsRequest, RemoveFaultRequest, RemoveFaultResponse } from "./fault.ts";
 import { Policy } from "./policy.ts";
-import { ListRoutesRequest, ListRoutesResponse } from "./route_status.ts";
+import {
+  ListRoutesRequest,
+  ListRoutesResponse,
+  RenewCertificatesRequest,
+  RenewCertificatesResponse,
+} from "./route_status.ts";
 import { Arrival, Series, SeriesResult } from "./series.ts";
 import { StationQuery, StationState } from "./station.ts";
 import { CaptureInput, CaptureOutput, DebugRequest, DebugResponse, TunnelInput, TunnelOutput } from "./tools.ts";
@@ -22940,6 +22945,14 @@ export const ControlDefinition = {
       requestType: ListRoutesRequest as typeof ListRoutesRequest,
       requestStream: false,
       responseType: ListRoutesResponse as typeof ListRoutesResponse,
+      responseStream: false,
+      options: {},
+    },
+    renewCertificates: {
+      name: "RenewCertificates",
+      requestType: RenewCertificatesRequest as typeof RenewCertificatesRequest,
+      requestStream: false,
+      responseType: RenewCertificatesResponse as typeof RenewCertificatesResponse,
       responseStream: false,
       options: {},
     },

@@ -23,7 +23,11 @@ export interface RouteCertificate {
   notAfter: number;
   ordering: boolean;
   failure?: CertificateFailure | undefined;
-  notBefore?: number | undefined;
+  notBefore?:
+    | number
+    | undefined;
+  /** a renewal was requested, and this is still the former certificate */
+  renewing?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -59,11 +63,20 @@ export interface RouteStatus {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
+export interface AwaitedHosts {
+  hosts: string[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
 export interface ListRoutesRequest {
   /** empty: all */
   serviceIds: string[];
   /** Answer when the proxies have the routes of `service_ids` and their certificates of the local CA, or after 20 s. */
-  wait?: boolean | undefined;
+  wait?:
+    | boolean
+    | undefined;
+  /** with `wait`: also wait for their orders and requested renewals */
+  awaited?: AwaitedHosts | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -76,6 +89,24 @@ export interface ListRoutesResponse {
   failedProxies: ProxyFailure[];
   /** with `wait`: the names of ready nodes that have not confirmed in time */
   lateNodes: string[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** Begins to replace keys and certificates. ListRoutes shows the progress. */
+export interface RenewCertificatesRequest {
+  hosts: string[];
+  /** instead of `hosts` */
+  all: boolean;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface RenewCertificatesResponse {
+  /** with those that share a key with the requested ones */
+  hosts: string[];
+  /** of their routes */
+  serviceIds: string[];
+  /** with `all`: the names of secrets with certificates, which only their owner can renew */
+  secrets: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -102,6 +133,9 @@ export const RouteCertificate: MessageFns<RouteCertificate> = {
     }
     if (message.notBefore !== undefined) {
       writer.uint32(48).uint64(message.notBefore);
+    }
+    if (message.renewing !== undefined) {
+      writer.uint32(56).bool(message.renewing);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -175,6 +209,14 @@ export const RouteCertificate: MessageFns<RouteCertificate> = {
             message.notBefore = longToNumber(reader.uint64());
             continue;
           }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.renewing = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -212,6 +254,7 @@ export const RouteCertificate: MessageFns<RouteCertificate> = {
       ? CertificateFailure.fromPartial(object.failure)
       : undefined;
     message.notBefore = object.notBefore ?? undefined;
+    message.renewing = object.renewing ?? undefined;
     return message;
   },
 };
@@ -565,6 +608,81 @@ export const RouteStatus: MessageFns<RouteStatus> = {
   },
 };
 
+function createBaseAwaitedHosts(): AwaitedHosts {
+  return { hosts: [] };
+}
+
+export const AwaitedHosts: MessageFns<AwaitedHosts> = {
+  encode(message: AwaitedHosts, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.hosts) {
+      writer.uint32(10).string(v!);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): AwaitedHosts {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseAwaitedHosts();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.hosts.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<AwaitedHosts>): AwaitedHosts {
+    return AwaitedHosts.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<AwaitedHosts>): AwaitedHosts {
+    const message = createBaseAwaitedHosts();
+    message.hosts = object.hosts?.map((e) => e) || [];
+    return message;
+  },
+};
+
 function createBaseListRoutesRequest(): ListRoutesRequest {
   return { serviceIds: [] };
 }
@@ -576,6 +694,9 @@ export const ListRoutesRequest: MessageFns<ListRoutesRequest> = {
     }
     if (message.wait !== undefined) {
       writer.uint32(16).bool(message.wait);
+    }
+    if (message.awaited !== undefined) {
+      AwaitedHosts.encode(message.awaited, writer.uint32(26).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -617,6 +738,14 @@ export const ListRoutesRequest: MessageFns<ListRoutesRequest> = {
             message.wait = reader.bool();
             continue;
           }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.awaited = AwaitedHosts.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -648,6 +777,9 @@ export const ListRoutesRequest: MessageFns<ListRoutesRequest> = {
     const message = createBaseListRoutesRequest();
     message.serviceIds = object.serviceIds?.map((e) => e) || [];
     message.wait = object.wait ?? undefined;
+    message.awaited = (object.awaited !== undefined && object.awaited !== null)
+      ? AwaitedHosts.fromPartial(object.awaited)
+      : undefined;
     return message;
   },
 };
@@ -759,6 +891,192 @@ export const ListRoutesResponse: MessageFns<ListRoutesResponse> = {
     message.localCaPem = object.localCaPem ?? "";
     message.failedProxies = object.failedProxies?.map((e) => ProxyFailure.fromPartial(e)) || [];
     message.lateNodes = object.lateNodes?.map((e) => e) || [];
+    return message;
+  },
+};
+
+function createBaseRenewCertificatesRequest(): RenewCertificatesRequest {
+  return { hosts: [], all: false };
+}
+
+export const RenewCertificatesRequest: MessageFns<RenewCertificatesRequest> = {
+  encode(message: RenewCertificatesRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.hosts) {
+      writer.uint32(10).string(v!);
+    }
+    if (message.all !== false) {
+      writer.uint32(16).bool(message.all);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RenewCertificatesRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRenewCertificatesRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.hosts.push(reader.string());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.all = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RenewCertificatesRequest>): RenewCertificatesRequest {
+    return RenewCertificatesRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RenewCertificatesRequest>): RenewCertificatesRequest {
+    const message = createBaseRenewCertificatesRequest();
+    message.hosts = object.hosts?.map((e) => e) || [];
+    message.all = object.all ?? false;
+    return message;
+  },
+};
+
+function createBaseRenewCertificatesResponse(): RenewCertificatesResponse {
+  return { hosts: [], serviceIds: [], secrets: [] };
+}
+
+export const RenewCertificatesResponse: MessageFns<RenewCertificatesResponse> = {
+  encode(message: RenewCertificatesResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.hosts) {
+      writer.uint32(10).string(v!);
+    }
+    for (const v of message.serviceIds) {
+      writer.uint32(18).string(v!);
+    }
+    for (const v of message.secrets) {
+      writer.uint32(26).string(v!);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RenewCertificatesResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRenewCertificatesResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.hosts.push(reader.string());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.serviceIds.push(reader.string());
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.secrets.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RenewCertificatesResponse>): RenewCertificatesResponse {
+    return RenewCertificatesResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RenewCertificatesResponse>): RenewCertificatesResponse {
+    const message = createBaseRenewCertificatesResponse();
+    message.hosts = object.hosts?.map((e) => e) || [];
+    message.serviceIds = object.serviceIds?.map((e) => e) || [];
+    message.secrets = object.secrets?.map((e) => e) || [];
     return message;
   },
 };

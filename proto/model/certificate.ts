@@ -1,5 +1,6 @@
 // Who issues the certificate of a host, and why that can fail.
 import type { AcmeConfig } from "#proto/gen/route.ts";
+import type { RouteCertificate } from "#proto/gen/route_status.ts";
 
 const LETS_ENCRYPT = "https://acme-v02.api.letsencrypt.org/directory";
 
@@ -31,6 +32,10 @@ export const authorityFor = <T extends AcmeConfig>(host: string, acme: T | undef
   return isWildcard(host) && !acme.dnsProvider ? undefined : authority;
 };
 
+/** Whether the first certificate of a route, or one that a user has asked for, is still missing. */
+export const isOutstanding = (certificate: RouteCertificate | undefined): boolean =>
+  certificate !== undefined && (certificate.renewing === true || certificate.notAfter === 0);
+
 /** By `CertificateFailure.code`. Its message is the summary with details. */
 export const CERTIFICATE_FAILURES = {
   name_not_found: {
@@ -56,7 +61,7 @@ export const CERTIFICATE_FAILURES = {
   },
   paused: {
     summary: "the authority has paused orders for the name, because too many have failed",
-    remedy: "Repair the cause of those failures, and open the authority's link",
+    remedy: "Repair the cause of those failures, open the authority's link, and run `tsctl route renew HOST`",
   },
   caa: {
     summary: "a CAA record forbids this authority",

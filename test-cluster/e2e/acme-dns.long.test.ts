@@ -78,6 +78,21 @@ describe("a challenge in DNS", function () {
       expect(pebble.count("orders")).to.equal(2);
     });
 
+  it("renews a shared key for all its hosts on request, and drops it where no route is left", async () => {
+    const hosts = [...hostsOf("example.com", 2), WILDCARD];
+    await useDns("exec");
+    await leader.route(...hosts, "gone.example.com");
+    const first = await leader.issued("gone.example.com");
+    await leader.route(...hosts, "other.localhost");
+    await leader.until("gone.example.com", (stored) => stored?.unusedSince);
+    await leader.issued("other.localhost");
+    expect(await leader.renew(hosts[0]!)).to.have.members(hosts);
+    const second = await leader.issued(WILDCARD, first);
+    for (const host of hosts) expect(await leader.issued(host, first)).to.deep.equal(second);
+    expect(JSON.stringify([...leader.state.all("certificate")])).not.to.contain(JSON.stringify(first.keyPem));
+    expect(pebble.count("orders")).to.equal(2);
+  });
+
   it("follows a delegation, and proves a domain and its wildcard at once", async () => {
     const hosts = [
       "*.shop.example.com",

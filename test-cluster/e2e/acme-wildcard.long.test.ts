@@ -63,4 +63,20 @@ describe("a wildcard certificate", function () {
     await untilNoRecords();
     expect(pebble.count("orders")).to.equal(1);
   });
+
+  it("has a new key on all nodes when `route renew` ends", async () => {
+    const before = keysOf(...SAMPLES, "shop.localhost");
+    expect(at("route", "renew", "--all")).to.contain("h79.example.com has a new key");
+    const after = keysOf(...SAMPLES, "shop.localhost");
+    expect(new Set([...before, ...after]).size).to.equal(4);
+    await untilNoRecords();
+    expect(pebble.count("orders")).to.equal(2);
+  });
+
+  it("stays in use if the renewal fails, and the command fails too", async () => {
+    const before = keysOf(...SAMPLES);
+    await pebble.stop();
+    expect(() => at("route", "renew", HOSTS[0]!)).to.throw(/h0.example.com: the authority is down/);
+    expect(keysOf(...SAMPLES)).to.deep.equal(before);
+  });
 });

@@ -298,6 +298,15 @@ describe("routes with a manager", () => {
     await ok("secret rm dns eab");
   });
 
+  it("renews no certificate of a secret, and says what to do", async () => {
+    expect(await ok("route renew --all")).to.contain("No route has a certificate");
+    await ok("secret create tls one");
+    await ok(create("web", "-p host=x.a.org,port=80,certificate=tls -p plain.a.org:80/http"));
+    for (const target of ["X.a.org", "--all"]) await refused(`route renew ${target}`, /tsctl secret rotate tls FILE/);
+    await refused("route renew plain.a.org", /no route with HTTPS/);
+    for (const line of ["route renew", "route renew --all x.a.org"]) await refused(line, /either hosts or --all/);
+  });
+
   it("sets, keeps and removes the settings of the cluster", async () => {
     const directory = "https://127.0.0.1:1/dir";
     await ok(`cluster update --acme-directory ${directory} --acme-ca ca`);

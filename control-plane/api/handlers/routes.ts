@@ -1,6 +1,7 @@
-// The call of the Control API that lists routes with their state. Viewers may call it, so it returns no keys.
+// The calls of the Control API for routes. Viewers may list them, so the list has no keys.
 import type { Clock } from "#base/clock.ts";
 import { naturalOrder } from "#base/text/natural-order.ts";
+import { requestRenewal } from "#control-plane/certificates/renew.ts";
 import { routeCertificate } from "#control-plane/certificates/route-certificate.ts";
 import { untilServed } from "#control-plane/certificates/until-served.ts";
 import type { Dispatcher } from "#control-plane/dispatcher/dispatcher.ts";
@@ -81,7 +82,11 @@ export const listRoutes = (tx: ReadTx, { serviceIds }: ListRoutesRequest): ListR
   };
 };
 
-export const routeHandlers = ({ read, state }: StateAccess, dispatcher: Pick<Dispatcher, "caughtUp">, clock: Clock) =>
+export const routeHandlers = (
+  { read, state, writeInSteps }: StateAccess,
+  dispatcher: Pick<Dispatcher, "caughtUp">,
+  clock: Clock,
+) =>
   ({
     async listRoutes(request, { signal }) {
       const list = (): Promise<ListRoutesResponse> => read((tx) => listRoutes(tx, request));
@@ -89,7 +94,9 @@ export const routeHandlers = ({ read, state }: StateAccess, dispatcher: Pick<Dis
       const routes = await read((tx) =>
         [...new Set(request.serviceIds)].flatMap((id) => routesOf(tx.get("service", id))),
       );
-      const lateNodes = await untilServed(state, routes, dispatcher, clock, signal);
+      const lateNodes = await untilServed(state, routes, dispatcher, clock, signal, new Set(request.awaited?.hosts));
       return { ...(await list()), lateNodes };
     },
+    renewCertificates: (request, call) =>
+      writeInSteps(call, (tx) => requestRenewal(tx, request), { isDivisible: true }),
   }) satisfies ControlHandlers;

@@ -4,6 +4,7 @@ import { silentLogger } from "#base/log.ts";
 import { realClock, systemRandom } from "#base/node/system.ts";
 import type { CertificateOptions } from "#control-plane/certificates/actions.ts";
 import { followCertificates } from "#control-plane/certificates/follow-certificates.ts";
+import { requestRenewal } from "#control-plane/certificates/renew.ts";
 import { createMemoryLog } from "#control-plane/log/testing/memory-log.ts";
 import { createFile, rotateData } from "#control-plane/operations/files.ts";
 import type { LeaderComponent } from "#control-plane/replicated/leadership.ts";
@@ -18,6 +19,8 @@ export type TestLeader = Pick<ReplicatedState, "state" | "write"> & {
   /** Replaces the routes. */
   route(...routes: (string | Route)[]): Promise<unknown>;
   configure(acme: AcmeConfig | undefined): Promise<unknown>;
+  /** Without hosts, all. Resolves with those that are renewed. */
+  renew(...hosts: string[]): Promise<readonly string[]>;
   /** Creates or rotates it. */
   setSecret(name: string, text: string): Promise<unknown>;
   /** Resolves with the first result that is neither undefined nor false. */
@@ -100,6 +103,8 @@ export const startLeader = async (options: Partial<CertificateOptions> = {}): Pr
       return write((tx) => tx.put("service", Service.fromPartial({ ...tx.get("service", "web"), id: "web", spec })));
     },
     configure: (acme) => write((tx) => tx.put("cluster", { ...tx.cluster()!, spec: { ...tx.cluster()!.spec!, acme } })),
+    renew: async (...hosts) =>
+      (await replicated.writeInSteps((tx) => requestRenewal(tx, { hosts, all: hosts.length === 0 }))).value.hosts,
     setSecret: (name, text) =>
       write((tx, ctx) => {
         const [old, data] = [tx.fileByName("secret", name), Buffer.from(text)];
