@@ -1,11 +1,14 @@
 // Compares routes with the same HAProxy configured by hand and with Traefik, in short interleaved rounds. A second HAProxy by hand shows
-// the noise. Then it measures how soon a new route is served, alternating between a cluster with 10 routes and one with 1,000.
+// the noise. Two more clusters have the routes of an earlier commit, and routes beside trusted proxies and passed TLS.
+// Then it measures how soon a new route is served, alternating between a cluster with 10 routes and one with 1,000.
 // It needs h2load (nghttp2-client) and `make docker-clients`.
-// Usage, as root: node bench/https.ts [seconds for each protocol = 30] [number of the first of two clusters = 81]
+// Usage, as root: node bench/https.ts [seconds for each protocol = 30] [number of the first of three clusters = 81] [commit = 57c607c2]
 
 import { setTimeout as sleep } from "node:timers/promises";
 import { seededRandom } from "#base/random.ts";
 import type { Route } from "#proto/gen/route.ts";
+import { tsctl } from "#test-cluster/netns/cluster.ts";
+import { buildCommit, FORMAT_3 } from "#test-cluster/upgrade/builds.ts";
 import { withCluster } from "./measure/cluster.ts";
 import { mediansOfParts, printFigures } from "./measure/figures.ts";
 import { startOtherProxies } from "./measure/https/other-proxies.ts";
@@ -15,6 +18,7 @@ import { createSite, HOST, HOST_WITH_PATH, type HttpsProxy, type Site, untilAnsw
 
 const REQUEST_SECONDS = Number(process.argv[2] ?? 30);
 const NUMBER = Number(process.argv[3] ?? 81);
+const COMMIT = process.argv[4] ?? FORMAT_3;
 const CHANGE_SECONDS = 10;
 const random = seededRandom(1);
 
@@ -41,16 +45,24 @@ const compare = (what: string, unit: string, names: readonly string[], [base, ..
     printFigures(`  ${names[i + 1]}`, mediansOfParts(values.map((value, round) => value / base![round]!)), "×", 3);
 };
 
-const measureRequests = async (site: Site): Promise<void> => {
-  const proxies: HttpsProxy[] = [
-    ...(await startOtherProxies(site)),
-    { name: "a route", host: HOST, port: 443, ca: site.ca },
-    { name: "a route with a path", host: HOST_WITH_PATH, port: 443, ca: site.ca },
+const routesOf = (site: Site, suffix = ""): [Site, HttpsProxy][] => [
+  [site, { name: `a route${suffix}`, host: HOST, port: 443, ca: site.ca }],
+  [site, { name: `a route with a path${suffix}`, host: HOST_WITH_PATH, port: 443, ca: site.ca }],
+];
+
+const measureRequests = async (site: Site, earlier: Site, featured: Site): Promise<void> => {
+  tsctl(featured.node, "cluster", "update", "--trusted-proxy=192.0.2.0/24");
+  tsctl(featured.node, "service", "update", "--publish-add=mail.test:80/tls", "web");
+  const proxies = [
+    ...(await startOtherProxies(site)).map((proxy): [Site, HttpsProxy] => [site, proxy]),
+    ...routesOf(site),
+    ...routesOf(earlier, ` of ${COMMIT}`),
+    ...routesOf(featured, " beside trusted proxies and passed TLS").slice(0, 1),
   ];
-  for (const proxy of proxies) await untilAnswering(site, proxy, `${site.clientAddress} https ${proxy.host}`);
-  const names = proxies.map(({ name }) => name);
+  for (const [at, proxy] of proxies) await untilAnswering(at, proxy, `${at.clientAddress} https ${proxy.host}`);
+  const names = proxies.map(([, { name }]) => name);
   for (const [protocol, flags] of Object.entries(PROTOCOLS)) {
-    const results = await interleaved(proxies, REQUEST_SECONDS, (proxy) => sendRequests(site, proxy, flags));
+    const results = await interleaved(proxies, REQUEST_SECONDS, ([at, proxy]) => sendRequests(at, proxy, flags));
     compare(
       `${protocol} requests`,
       "/ms",
@@ -85,11 +97,16 @@ const measureChanges = async (small: Site, large: Site): Promise<void> => {
   }
 };
 
-const withSite = (number: number, bench: (site: Site) => Promise<void>): Promise<void> =>
-  withCluster(1, async (cluster, control) => bench(await createSite(cluster, control)), {
-    name: `tswhttps${number}`,
-    number,
-  });
+const withSite = (number: number, bench: (site: Site) => Promise<void>, root?: string): Promise<void> =>
+  withCluster(
+    1,
+    async (cluster, control) => bench(await createSite(cluster, control)),
+    { name: `tswhttps${number}`, number },
+    root,
+  );
 
-await withSite(NUMBER, measureRequests);
+const { root } = buildCommit(COMMIT);
+await withSite(NUMBER, (site) =>
+  withSite(NUMBER + 1, (featured) => withSite(NUMBER + 2, (earlier) => measureRequests(site, earlier, featured), root)),
+);
 await withSite(NUMBER, (small) => withSite(NUMBER + 1, (large) => measureChanges(small, large)));

@@ -79,16 +79,20 @@ const loadBenchImages = async (cluster: TestCluster): Promise<void> => {
   );
 };
 
-/** Runs `bench` with a new cluster and a client that is connected to its first node, and removes the cluster. */
+/**
+ * Runs `bench` with a new cluster and a client that is connected to its first node, and removes the cluster.
+ * @param root the checkout whose agents and managers run
+ */
 export const withCluster = (
   nodes: number,
   bench: (cluster: TestCluster, control: Control) => Promise<void>,
   identity = DEFAULT_IDENTITY,
+  root = ROOT,
 ): Promise<void> =>
   withHosts(
     nodes,
     async (cluster) => {
-      await formCluster(cluster, nodes);
+      await formCluster({ ...cluster, startAgent: (name) => cluster.startAgentOf(root, name) }, nodes);
       await loadBenchImages(cluster);
       const channel = openChannel(`unix:${cluster.layout.nodes[0]!.socket}`);
       try {
