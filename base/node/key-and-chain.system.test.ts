@@ -32,7 +32,6 @@ describe("PEM files of users", () => {
     ["has a damaged private key", () => key.replace(/\n.*\n/, "\n") + leaf],
     ["has a damaged certificate (number 2)", () => plain.slice(0, -100)],
     ["has a key and a chain of more than 15000 bytes", () => selfSigned(Array(800).fill("a.example.com"))],
-    ["has a weak key or signature", () => selfSigned(["a.example.com"], "rsa:1024")],
   ];
   for (const [reason, text] of problems)
     it(`are refused: ${reason}`, () => expect(readKeyAndChain(Buffer.from(text()))).to.include({ reason }));

@@ -1,7 +1,6 @@
 // Reads the PEM files of users: a private key with its certificate chain, or CA certificates. The results depend only on the
 // input, and never quote it.
 import { createPrivateKey, type KeyObject, X509Certificate } from "node:crypto";
-import { createSecureContext } from "node:tls";
 import { attempt } from "#base/attempt.ts";
 import type { Problem } from "#base/errors.ts";
 import { decodeText } from "#base/text/decode-text.ts";
@@ -10,8 +9,13 @@ export const MAX_CHAIN_LENGTH = 10;
 /** Key and chain reach HAProxy in one command, which must fit into one of its buffers. */
 export const MAX_PEM_BYTES = 15_000;
 
-/** `pem` has the key in PKCS#8, its certificate, and the other certificates. */
-export type KeyAndChain = { readonly pem: string; readonly leaf: X509Certificate };
+/** `pem` has the key in PKCS#8, its certificate `leaf`, and the other certificates `chain`. */
+export type KeyAndChain = {
+  readonly pem: string;
+  readonly key: KeyObject;
+  readonly leaf: X509Certificate;
+  readonly chain: readonly X509Certificate[];
+};
 
 const BLOCK = /-----BEGIN ([A-Z\d ]{1,40})-----([^-]*)(-----END \1-----)?/g;
 const JOIN = "Join the key and the chain in PEM format: cat privkey.pem fullchain.pem";
@@ -42,10 +46,6 @@ const readKey = (text: string): KeyObject | Problem => {
   return attempt(() => createPrivateKey(block)) ?? { reason: "has a damaged private key", remedy: COPY };
 };
 
-/** Debian's OpenSSL, which the proxy uses, has security level 2. */
-const isStrongEnough = (pem: string): boolean =>
-  attempt(() => createSecureContext({ key: pem, cert: pem, ciphers: "DEFAULT:@SECLEVEL=2" })) !== undefined;
-
 const parse = (data: Buffer): KeyAndChain | Problem => {
   // Comments between the blocks may have any encoding.
   const text = attempt(() => decodeText(data)) ?? data.toString("latin1");
@@ -67,8 +67,7 @@ const parse = (data: Buffer): KeyAndChain | Problem => {
     const remedy = "Leave out the root certificate, or use one with fewer names";
     return { reason: `has a key and a chain of more than ${MAX_PEM_BYTES} bytes`, remedy };
   }
-  if (isStrongEnough(pem)) return { pem, leaf };
-  return { reason: "has a weak key or signature", remedy: "Use ECDSA or RSA with at least 2048 bits, and SHA-256" };
+  return { pem, key, leaf, chain };
 };
 
 const known = new WeakMap<Buffer, KeyAndChain | Problem>();

@@ -1,6 +1,7 @@
 // Commands with routes against a real manager in this process.
 import { setTimeout as delay } from "node:timers/promises";
 import { expect } from "chai";
+import { createServerCertificate } from "#base/node/x509.ts";
 import { selfSigned } from "#base/testing/openssl-certificate.ts";
 import type { Control } from "#client/connection.ts";
 import { startTestManager, type TestManager } from "#control-plane/manager/testing/manager.ts";
@@ -252,6 +253,27 @@ describe("routes with a manager", () => {
     const [{ routes }, later] = [service("web").spec, Date.now() + 2 * 86_400_000];
     expect(resolveCertificates(state(), routes, routes, later)).to.deep.equal(routes);
     expect(() => resolveCertificates(state(), routes, [], later)).to.throw("expired");
+  });
+
+  it("refuses a certificate that clients would refuse, by every way in", async () => {
+    const { keyPem, certificatePem } = await createServerCertificate(["x.a.org"], Date.UTC(2100, 0, 2), 1_000);
+    files.early = `${keyPem}\n${certificatePem}`;
+    const early = /certificate that is not valid before 2100-01-01T00:00:00/;
+    const route = (secret: string): string => `host=x.a.org,port=80,certificate=${secret}`;
+    await ok("secret create early early");
+    await ok("secret create tls one");
+    const ports = { a: [{ host: "x.a.org", port: 80, certificate: "early" }] };
+    for (const command of ["plan", "deploy -d"])
+      await refused(`stack ${command} ${stack(ports, { secrets: { early: { external: true } } })}`, early);
+    await refused(create("web", `-p ${route("early")}`), early);
+    await ok(create("web", `-p ${route("tls")}`));
+    await refused(update("web", `--publish-add ${route("early")}`), early);
+    await refused("secret rotate tls early", early);
+    expect(pemOf("web")).to.equal(one);
+
+    files.odd = selfSigned(["x.a.org"], "ec -pkeyopt ec_paramgen_curve:secp256k1");
+    await ok("secret create odd odd");
+    await refused(update("web", `--publish-add ${route("odd")}`), /a key with which a TLS handshake fails/);
   });
 
   it("gives a host one version of a stack's secret", async () => {

@@ -6,6 +6,7 @@ import type { Route } from "#proto/gen/route.ts";
 import type { Service, ServiceSpec, SharedFile } from "#proto/gen/types.ts";
 import { objectName } from "#proto/model/object-names.ts";
 import { noSuch } from "#proto/model/reasons.ts";
+import { clientProblem } from "./client-verdict.ts";
 import { withNextUsers } from "./users.ts";
 
 const SHOWN_NAMES = 5;
@@ -22,9 +23,12 @@ const problemOf = (secret: SharedFile, host: string, now: number): Problem | und
       remedy: "Use one with the host among its subject alternative names",
     };
   }
-  const end = new Date(read.leaf.validTo);
-  if (!(end.getTime() <= now)) return undefined;
-  return { reason: `has a certificate that expired at ${end.toISOString()}`, remedy: "Renew it" };
+  if (host.split(".").length < 3 && (host.startsWith("*") || !names.includes(host)))
+    return {
+      reason: "has a wildcard for a whole top-level domain, which clients refuse",
+      remedy: "Use a certificate and a route that name the host",
+    };
+  return clientProblem(read, now);
 };
 
 const useOf = ({ host, certificate, certificateId }: Route): string => `${host} ${certificate} ${certificateId}`;

@@ -79,6 +79,10 @@ const CONTROL_PLANE = [
 
 const FEATURES = [
   area(
+    "base/node/{handshake,key-and-chain}.ts control-plane/operations/routes/{certificates,client-verdict}.ts",
+    "e2e/own-certificates.long",
+  ),
+  area(
     "control-plane/certificates/** control-plane/operations/routes/**",
     "e2e/acme-{orders,dns,wildcard}.long e2e/acme.long e2e/route-stacks.long",
   ),
