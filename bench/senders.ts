@@ -8,6 +8,7 @@ import { netnsPathOf } from "#net/exec/kernel.ts";
 import { Reconciler } from "#net/exec/reconciler.ts";
 import { scratchHost } from "#net/exec/testing/scratch-host.ts";
 import { runNft } from "#net/kernel/nft.ts";
+import { renderInterimElements } from "#net/plan/nat/ruleset.ts";
 import { planHost } from "#net/plan/plan-host.ts";
 import { attach, container, emptyHost, host, overlayNetwork } from "#net/plan/testing/testdata.ts";
 import { sleep } from "#test-cluster/netns/system.ts";
@@ -46,7 +47,7 @@ const desired = host({
   containers: [2, 3].map((n) => container(`t${n}`, attach(network, n))),
 });
 const ruleset = planHost(desired, emptyHost()).flatMap((op) =>
-  op.op === "nft-set" && op.ns === "o-4097" ? [op.ruleset] : [],
+  op.op === "nft-set" && op.ns === "o-4097" ? [op.ruleset + renderInterimElements(new Map(), op.senders)] : [],
 );
 const rules = ruleset[0]!.slice(ruleset[0]!.indexOf("table bridge"));
 const overlay = netnsPathOf(scratch.place.runDir, "o-4097");

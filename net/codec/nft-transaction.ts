@@ -1,6 +1,6 @@
 // Encodes changes of an nftables table as one nfnetlink transaction: maps, their elements, and chains with a new
 // rule. References: linux/netfilter/nf_tables.h, nfnetlink.h. Integers in nfnetlink attributes are big-endian.
-import { attributeList, type MessageWriter, message, NESTED, NLM_F } from "./nlmsg.ts";
+import { attributeList, type MessageWriter, message, NESTED, NLM_F, nested, readString, readU32be } from "./nlmsg.ts";
 
 const NFNL_MSG_BATCH_BEGIN = 16;
 const NFNL_MSG_BATCH_END = 17;
@@ -19,6 +19,7 @@ const NFT_MSG = {
   getSet: type(10),
   delSet: type(11),
   addElement: type(12),
+  getElement: type(13),
   delElement: type(14),
 } as const;
 const LIST = { TABLE: 1, SET: 2, ELEMENTS: 3 } as const;
@@ -60,6 +61,7 @@ export type NftChange =
   | { readonly op: "add-rule"; readonly chain: string; readonly rule: readonly NftExpression[] }
   | { readonly op: "add-elements"; readonly map: string; readonly elements: readonly NftElement[] }
   | { readonly op: "del-elements"; readonly map: string; readonly keys: readonly Uint8Array[] }
+  | { readonly op: "flush-elements"; readonly map: string }
   /** Replaces all rules of the chain by this one. */
   | { readonly op: "set-rule"; readonly chain: string; readonly rule: readonly NftExpression[] };
 
@@ -78,10 +80,27 @@ type TableName = { readonly family: TableFamily; readonly table: string };
 const header = (w: MessageWriter, family: number, resource: number): MessageWriter =>
   w.u8(family).u8(0).u16be(resource);
 
+const aboutElements = (w: MessageWriter, { family, table }: TableName, map: string): MessageWriter =>
+  header(w, NFPROTO[family], 0).attrString(LIST.TABLE, table).attrString(LIST.SET, map);
+
+export const elementsRequest = (table: TableName, map: string): Uint8Array =>
+  message(NFT_MSG.getElement, NLM_F.REQUEST | NLM_F.DUMP, (w) => aboutElements(w, table, map));
+
+/** Reads one message of the answer to `elementsRequest`. A catch-all element has an empty key. */
+export const decodeElements = (payload: Uint8Array): NftElement[] =>
+  attributeList(nested(payload.subarray(4), LIST.ELEMENTS) ?? new Uint8Array()).map(([, element]) => {
+    const key = nested(element, ELEM.KEY, DATA_VALUE) ?? new Uint8Array();
+    const data = nested(element, ELEM.DATA, DATA_VALUE);
+    if (data !== undefined) return { key, data };
+    const verdict = (attribute: number) => nested(element, ELEM.DATA, DATA_VERDICT, attribute);
+    const isGoto = readU32be(verdict(VERDICT.CODE)) === VERDICT.GOTO >>> 0;
+    return isGoto ? { key, goto: readString(verdict(VERDICT.CHAIN)) ?? "" } : { key };
+  });
+
 const elementMessages = (
   kind: number,
   flags: number,
-  { family, table }: TableName,
+  table: TableName,
   map: string,
   elements: readonly NftElement[],
 ): Uint8Array[] => {
@@ -99,12 +118,7 @@ const elementMessages = (
       }
     };
     messages.push(
-      message(kind, NLM_F.REQUEST | flags, (w) =>
-        header(w, NFPROTO[family], 0)
-          .attrString(LIST.TABLE, table)
-          .attrString(LIST.SET, map)
-          .nest(LIST.ELEMENTS, list, NESTED),
-      ),
+      message(kind, NLM_F.REQUEST | flags, (w) => aboutElements(w, table, map).nest(LIST.ELEMENTS, list, NESTED)),
     );
   }
   return messages;
@@ -197,6 +211,8 @@ const encodeChange = (table: TableName, change: NftChange): Uint8Array[] => {
         change.map,
         change.keys.map((key) => ({ key })),
       );
+    case "flush-elements":
+      return [message(NFT_MSG.delElement, NLM_F.REQUEST, (w) => aboutElements(w, table, change.map))];
     case "set-rule":
       return [
         message(NFT_MSG.delRule, NLM_F.REQUEST, (w) => inChain(w, table, change.chain)),

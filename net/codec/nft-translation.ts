@@ -2,7 +2,7 @@
 // linux/netfilter/nf_tables.h.
 import { type Family, familyNumber } from "./address.ts";
 import { type NftExpression, u32be, writeValue } from "./nft-transaction.ts";
-import type { MessageWriter } from "./nlmsg.ts";
+import { type MessageWriter, readU32 } from "./nlmsg.ts";
 
 const REG_1 = 1;
 const REG_2 = 2;
@@ -60,6 +60,9 @@ export const translation = ({ family, map, modulus, port }: Translation): NftExp
 
 /** The key of an element in the map: an index in the host's byte order, as numgen writes it. */
 export const indexKey = (index: number): Uint8Array => new Uint8Array(Uint32Array.of(index).buffer);
+
+/** The inverse of `indexKey`. Undefined for a key of another length. */
+export const indexOfKey = (key: Uint8Array): number | undefined => (key.length === 4 ? readU32(key) : undefined);
 
 const number = (w: MessageWriter, attribute: number, value: number): void => void w.attr(attribute, u32be(value));
 

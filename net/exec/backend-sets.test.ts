@@ -12,6 +12,7 @@ import { runNft } from "#net/kernel/nft.ts";
 import { scratchNetns } from "#net/kernel/testing/scratch-netns.ts";
 import type { HostNetworks, PublishedPort, VirtualService } from "#net/model/host-networks.ts";
 import { renderDifference } from "#net/plan/differences.ts";
+import type { Op } from "#net/plan/op.ts";
 import { planHost } from "#net/plan/plan-host.ts";
 import {
   attach,
@@ -53,6 +54,16 @@ const withServices = (...services: readonly VirtualService[]): HostNetworks =>
 
 type Shown = { readonly nftables: readonly Record<string, { elem?: [number, string][]; handle?: number }>[] };
 
+/** Some versions of nft show an index with its bytes swapped. */
+const swapped = (key: number): number => Buffer.from(Uint32Array.of(key).buffer).readUint32BE();
+
+/** The whole table for nft, with its backends. */
+const asText = ({ ruleset, backends }: Op<"nft-set">): string =>
+  ruleset +
+  [...backends]
+    .flatMap(([name, own]) => own.map((backend, i) => `add element inet tswarm ${name} { ${i} : ${backend} }\n`))
+    .join("");
+
 /**
  * The table as nft shows it, without handles and with sorted backends. Checks that the indexes of each map are 0 to n -
  * 1.
@@ -65,7 +76,9 @@ const shown = (json: string): unknown[] =>
         [string, { handle?: number; elem?: [number, string][] }],
       ];
       if (kind !== "map" || ("map" in content && content.map === "verdict")) return { [kind]: content };
-      const elements = (content.elem ?? []).toSorted(([a], [b]) => a - b);
+      const elements = (content.elem ?? [])
+        .map(([key, backend]) => [Math.min(key, swapped(key)), backend] as const)
+        .toSorted(([a], [b]) => a - b);
       expect(elements.map(([index]) => index)).to.deep.equal([...elements.keys()]);
       return { map: { ...content, elem: elements.map(([, backend]) => backend).toSorted() } };
     });
@@ -122,7 +135,7 @@ describe("backends that come and go", () => {
         if (op.op !== "nft-set" || op.ns === "o-4097") continue;
         const fresh = scratchNetns();
         try {
-          runNft(fresh.path, op.ruleset);
+          runNft(fresh.path, asText(op));
           expect(table(op.ns), after).to.deep.equal(shown(fresh.exec(...LIST)));
         } finally {
           fresh.remove();
@@ -160,7 +173,7 @@ describe("backends that come and go", () => {
       const fresh = scratchNetns();
       try {
         for (const op of planHost(desired, emptyHost()))
-          if (op.op === "nft-set" && op.ns === "c-b") runNft(fresh.path, op.ruleset);
+          if (op.op === "nft-set" && op.ns === "c-b") runNft(fresh.path, asText(op));
         expect(byName(table("c-b"))).to.deep.equal(byName(shown(fresh.exec(...LIST))));
         // What nft saves, it can load again.
         runNft(fresh.path, `flush ruleset\n${scratch.inside("c-b", "nft", "list", "ruleset")}`);
@@ -186,6 +199,8 @@ describe("backends that come and go", () => {
       `${unlink}; add element inet tswarm services4 { 10.1.0.101 : goto vip_10_1_0_100 }`,
       `${unlink}; ${unlist}; delete chain inet tswarm vip_10_1_0_101`,
       `${unlink}; ${unlist}; delete chain inet tswarm vip_10_1_0_101; delete map inet tswarm vip_10_1_0_101`,
+      `${unlink}; add element inet tswarm services4 { 10.1.0.101 : jump vip_10_1_0_101 }`,
+      "add element inet tswarm vip_10_1_0_101 { * : 10.1.0.2 }",
       "add element inet tswarm vips6 { fd00:1::2 }",
       "add chain inet tswarm vip_other",
       "flush chain inet tswarm vip_10_1_0_101; add rule inet tswarm vip_10_1_0_101 dnat ip to numgen random mod 1 map @vip_10_1_0_100",
@@ -218,12 +233,27 @@ describe("backends that come and go", () => {
     expect(table("c-b")).to.deep.equal(present);
   });
 
+  it("keeps a table that an earlier version has written as text, unless its indexes are swapped", () => {
+    const desired = wanted([2, 20, 21], []);
+    apply(desired);
+    const op = planHost(desired, emptyHost()).find(({ op, ns }) => op === "nft-set" && ns === "c-b");
+    const rewrite = (text: string): number => {
+      scratch.inside("c-b", "nft", `flush ruleset\n${text}`);
+      reconciler = new PatientReconciler(scratch.place);
+      return apply(desired);
+    };
+    const texts = [asText(op), asText(op).replace(/(?<=\{ )\d+(?= : )/g, (key) => swapped(Number(key)))];
+    // Which of them is right depends on the version of nft.
+    expect(texts.map(rewrite)).to.have.members([0, 1]);
+    expect(differences(desired)).to.deep.equal([]);
+  });
+
   it("says which backends differ", () => {
     apply(wanted([2, 20], []));
     const nft = (text: string) => scratch.inside("c-b", "nft", text);
-    nft("delete element inet tswarm vip_10_1_0_100 { 1 }; add element inet tswarm vip_10_1_0_100 { 1 : 10.1.0.66 }");
+    nft("delete element inet tswarm vip_10_1_0_100 { 0 }; add element inet tswarm vip_10_1_0_100 { 0 : 10.1.0.66 }");
     expect(differences(wanted([2, 20], []))).to.deep.equal([
-      "c-b: nftables backends in table inet tswarm: 10.1.0.66 in vip_10_1_0_100 instead of 10.1.0.20 in vip_10_1_0_100",
+      "c-b: nftables backends in table inet tswarm: 10.1.0.66 in vip_10_1_0_100 instead of 10.1.0.2 in vip_10_1_0_100",
     ]);
     nft("delete element inet tswarm vip_10_1_0_100 { 0 }");
     expect(differences(wanted([2, 20], []))[0]).to.match(/^c-b: nftables table inet tswarm: something else instead of/);
@@ -243,7 +273,7 @@ describe("backends that come and go", () => {
     apply(wanted([2, 21], []));
     const before = [table("c-a"), table("c-b")];
     expect(reconciler.repair(wanted([2, 21], [])).drift).to.deep.equal([]);
-    scratch.inside("c-b", "nft", "delete element inet tswarm vip_10_1_0_100 { 1 }");
+    scratch.inside("c-b", "nft", "delete element inet tswarm vip_10_1_0_100 { 0 }");
     expect(reconciler.repair(wanted([2, 21], [])).drift.map(({ namespace }) => namespace)).to.deep.equal(["c-b"]);
     scratch.inside("c-a", "nft", "add table inet mine");
     scratch.inside("c-a", "nft", "flush map inet tswarm vip_10_1_0_100");

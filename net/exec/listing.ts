@@ -1,9 +1,14 @@
 // Reads our tables from the kernel: the comments with digests, the backends, the senders, and a digest of everything
-// else.
+// else. Elements are read by netlink. Of nft's JSON, only names and comments are interpreted.
 
 import { isIP } from "node:net";
+import { addressBytes } from "#net/codec/address.ts";
+import type { NftElement, TableFamily } from "#net/codec/nft-transaction.ts";
+import { backendsIn, senderElementText, TABLE } from "#net/exec/elements.ts";
 import { listTable } from "#net/kernel/nft.ts";
-import { canonicalAddress, familyOf, formatIpv6 } from "#net/model/cidr.ts";
+import type { NftSocket } from "#net/kernel/nft-socket.ts";
+import { unlessErrno } from "#net/kernel/unless-errno.ts";
+import { familyOf } from "#net/model/cidr.ts";
 import { digestHex } from "#net/model/digest.ts";
 import type { BackendsBySet, IndexedBackends, Senders } from "#net/model/host-state.ts";
 import { isContainerNs } from "#net/model/ifname.ts";
@@ -22,20 +27,21 @@ export type Listing = {
   readonly digest: string;
 };
 
+type NamedSet = { readonly family: TableFamily; readonly name: string };
 type TableObject = {
   readonly chain?: { readonly name: string; readonly hook?: string };
   readonly rule?: { readonly chain: string; readonly comment?: string; readonly expr: readonly unknown[] };
-  readonly map?: { readonly name: string; readonly elem?: readonly unknown[] };
-  readonly set?: { readonly name: string; readonly elem?: readonly unknown[] };
+  readonly map?: NamedSet;
+  readonly set?: NamedSet;
 };
 
 /**
- * Lists our tables in the namespace at `path`. `ns` is its name; containers have no bridge table. Undefined when there
- * is no table of ours.
+ * Lists our tables in the namespace at `path`, in which `socket` is. `ns` is its name; containers have no bridge table.
+ * Undefined when there is no table of ours.
  */
-export const listOurTables = (path: string | null, ns: string): Listing | undefined => {
+export const listOurTables = (path: string | null, ns: string, socket: NftSocket): Listing | undefined => {
   const tables = (isContainerNs(ns) ? (["inet"] as const) : (["inet", "bridge"] as const)).flatMap(
-    (family) => listTable(path, family, "tswarm") ?? [],
+    (family) => listTable(path, family, TABLE) ?? [],
   );
   const objects = tables as readonly TableObject[];
   if (objects.length === 0) return undefined;
@@ -47,30 +53,28 @@ export const listOurTables = (path: string | null, ns: string): Listing | undefi
     if (chain?.hook !== undefined) baseChains.push(chain.name);
     if (rule?.comment !== undefined) comments.push(rule.comment);
   }
+  // Somebody may have deleted the set since it was listed.
+  const elementsIn = ({ family, name }: NamedSet): NftElement[] =>
+    unlessErrno(() => socket.elements(family, TABLE, name), ["ENOENT"]) ?? [];
   const backendSets = new Map<string, IndexedBackends>();
   let sound = true;
   for (const { map } of objects) {
     if (map === undefined || !(chains.has(map.name) || isBucketMap(map.name))) continue;
-    const backends = backendsByIndex(map.elem ?? []);
+    const backends = backendsIn(elementsIn(map));
     sound &&= backends !== undefined && (isBucketMap(map.name) || new Set(backends).size === backends.length);
     backendSets.set(map.name, backends ?? []);
   }
-  const elements: string[] = [];
-  sound &&= isIndexed(objects, [...backendSets.keys()].filter(isVipSet));
-  const contentOf = ({ map, rule, set, ...other }: TableObject): unknown => {
-    const index = map ?? set;
-    if (index !== undefined && INDEX_NAMES.has(index.name)) return { ...index, elem: [] };
-    if (set !== undefined) {
-      const { family } = SENDER_SETS.find(({ name }) => name === set.name) ?? {};
-      if (family === undefined) return { set };
-      for (const element of set.elem ?? []) elements.push(elementText(element, family));
-      return { set: { ...set, elem: [] } };
-    }
-    if (map !== undefined && backendSets.has(map.name)) return { map: { ...map, elem: [] } };
+  const index = objects.flatMap(({ map, set }) => map ?? set ?? []).filter(({ name }) => INDEX_NAMES.has(name));
+  const indexed = index.flatMap((set) => elementsIn(set).map((element) => indexEntry(set.name, element)));
+  sound &&= isIndexed(indexed, [...backendSets.keys()].filter(isVipSet));
+  const elements = objects.flatMap(({ set }) => {
+    const { family } = SENDER_SETS.find(({ name }) => name === set?.name) ?? {};
+    return family === undefined ? [] : elementsIn(set!).map((element) => senderElementText(element, family));
+  });
+  const contentOf = (object: TableObject): unknown => {
+    const { rule } = object;
     const backends = rule && backendSets.get(rule.chain);
-    return rule === undefined
-      ? { map, ...other }
-      : { rule: backends === undefined ? rule : withoutModulus(rule, backends) };
+    return rule === undefined || backends === undefined ? object : { rule: withoutModulus(rule, backends) };
   };
   // The objects of all virtual IPs of a family differ only in their name, so each form counts once, in any order.
   const forms = [...Map.groupBy(objects, vipSetOf)].map(([name, own]) => {
@@ -78,7 +82,7 @@ export const listOurTables = (path: string | null, ns: string): Listing | undefi
     return name === undefined ? form : form.replaceAll(name, `vip ${familyOf(vipOfSet(name))}`);
   });
   const text = [...new Set(forms)].sort().join("\n");
-  const senders = sendersWith(elements);
+  const senders = elements.every((element) => element !== undefined) ? sendersWith(elements) : undefined;
   return { baseChains, comments, backendSets: sound ? backendSets : undefined, senders, digest: digestHex(text) };
 };
 
@@ -90,38 +94,19 @@ const vipSetOf = ({ map, chain, rule }: TableObject): string | undefined => {
   return isVipSet(name) ? name : undefined;
 };
 
-/** Whether the maps and sets of virtual IPs have exactly the elements for these backend sets. */
-const isIndexed = (objects: readonly TableObject[], vipSets: readonly string[]): boolean => {
-  const found = objects.flatMap(({ map, set }) => {
-    const { name = "", elem = [] } = map ?? set ?? {};
-    return INDEX_NAMES.has(name) ? elem : [];
-  });
-  const elements = vipSets.flatMap((target) => [vipOfSet(target), [vipOfSet(target), { goto: { target } }]]);
-  const expected = new Set(elements.map((element) => JSON.stringify(element)));
-  return found.length === expected.size && found.every((element) => expected.has(JSON.stringify(element)));
-};
+const indexEntry = (set: string, { key, goto = "" }: NftElement): string => `${set} ${key.join()} ${goto}`;
 
-/**
- * An element of a sender set as "port MAC address". nft shows IPv6 addresses as numbers there, because raw bytes are
- * compared.
- */
-const elementText = (element: unknown, family: 4 | 6): string => {
-  const { concat = [] } = element as { readonly concat?: readonly unknown[] };
-  const [port, mac, address = ""] = concat.map(String);
-  return `${port} ${mac} ${family === 6 ? formatIpv6(BigInt(address)) : address}`;
-};
-
-/**
- * The backends in the elements of a map; undefined unless the keys are 0 to n - 1 and the values addresses.
- */
-const backendsByIndex = (elements: readonly unknown[]): IndexedBackends | undefined => {
-  const backends: string[] = [];
-  for (const element of elements) {
-    const [index, backend] = Array.isArray(element) ? element : [];
-    if (!Number.isInteger(index) || index >= elements.length || isIP(backend) === 0) return undefined;
-    backends[index] = canonicalAddress(backend);
-  }
-  return backends.length === elements.length && !backends.includes(undefined as never) ? backends : undefined;
+/** Whether the maps and sets of virtual IPs have exactly the entries for these backend sets. */
+const isIndexed = (entries: readonly string[], vipSets: readonly string[]): boolean => {
+  const found = new Set(entries);
+  const isFound = (name: string): boolean => {
+    const vip = vipOfSet(name);
+    if (isIP(vip) === 0) return false;
+    const { map, set } = VIP_INDEX[familyOf(vip)];
+    const key = addressBytes(vip);
+    return found.has(indexEntry(map, { key, goto: name })) && found.has(indexEntry(set, { key }));
+  };
+  return found.size === 2 * vipSets.length && vipSets.every(isFound);
 };
 
 /**

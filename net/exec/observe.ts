@@ -408,7 +408,7 @@ const observeTable = (kernel: Kernel, ns: string): SeenTable => {
   const generation = kernel.nftSocket(ns).generation();
   const known = kernel.tables.get(ns);
   if (known?.generation === generation && known.inode === inode) return known.seen;
-  const listing = listOurTables(path, ns);
+  const listing = listOurTables(path, ns, kernel.nftSocket(ns));
   const seen = listing === undefined ? NO_TABLE : seenTable(listing);
   kernel.tables.set(ns, { inode, generation, seen });
   return seen;

@@ -5,9 +5,11 @@
 // that differ only in virtual IPs, backends or senders. The planner compares those itself.
 
 import { BoundedMap } from "#base/bounded-map.ts";
+import { addElements } from "#net/exec/elements.ts";
 import { listOurTables } from "#net/exec/listing.ts";
 import { withFreshNetns } from "#net/kernel/netns.ts";
 import { runNft } from "#net/kernel/nft.ts";
+import { NftSocket } from "#net/kernel/nft-socket.ts";
 import type { HostState } from "#net/model/host-state.ts";
 import type { Ruleset, Target } from "#net/plan/target.ts";
 
@@ -29,12 +31,19 @@ export class Rulesets {
     }
   }
 
-  #listingOf(ns: string, { digest, text }: Ruleset): string {
+  #listingOf(ns: string, ruleset: Ruleset): string {
+    const { digest, text } = ruleset;
     const known = this.#known.get(digest);
     if (known !== undefined) return known;
     const listing = withFreshNetns(() => {
       runNft(null, text);
-      return listOurTables(null, ns)!.digest;
+      const socket = NftSocket.open(null);
+      try {
+        socket.run(addElements(ruleset), "elements of a sample");
+        return listOurTables(null, ns, socket)!.digest;
+      } finally {
+        socket.close();
+      }
     });
     this.#known.set(digest, listing);
     return listing;

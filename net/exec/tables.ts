@@ -1,4 +1,4 @@
-// Writes our tables. Whole rulesets go through libnftables. Changes of virtual IPs, backends and senders are nfnetlink
+// Writes our tables. Chains and rules go through libnftables. Backends, senders and changes of virtual IPs are nfnetlink
 // transactions that we encode ourselves, once for all namespaces with the same change.
 //
 // After a table has been written or listed, it need not be listed again until somebody changes the rulesets of its
@@ -6,19 +6,17 @@
 
 import { statSync } from "node:fs";
 import { errnoOf } from "#base/linux/errno.ts";
-import { addressBytes, macBytes } from "#net/codec/address.ts";
 import { encodeChanges, type NftChange } from "#net/codec/nft-transaction.ts";
 import { indexKey, translation } from "#net/codec/nft-translation.ts";
+import { addElements, backendElement, replaceElements, senderKeys, TABLE } from "#net/exec/elements.ts";
 import type { Kernel, SeenTable } from "#net/exec/kernel.ts";
 import { addVip, removeVip } from "#net/exec/vip-changes.ts";
 import type { IndexedBackends } from "#net/model/host-state.ts";
 import { type BackendSetChange, isBucketMap, modulusOf } from "#net/plan/nat/backend-sets.ts";
-import { deleteTables } from "#net/plan/nat/ruleset.ts";
-import { elementsOf, SENDER_SETS } from "#net/plan/nat/senders.ts";
+import { deleteTables, renderInterimElements } from "#net/plan/nat/ruleset.ts";
+import { SENDER_SETS } from "#net/plan/nat/senders.ts";
 import { NUMBERS } from "#net/plan/nat/stale-flows.ts";
 import type { Op } from "#net/plan/op.ts";
-
-const TABLE = "tswarm";
 
 const written = new WeakMap<readonly BackendSetChange[], Uint8Array>();
 
@@ -35,12 +33,13 @@ const encoded = (changes: readonly BackendSetChange[]): Uint8Array => {
 export const namespaceInode = (path: string | null): number => statSync(path ?? "/proc/thread-self/ns/net").ino;
 
 /** Replaces our tables in a namespace by a whole ruleset. */
-export const writeTables = (
-  { ns, digest, ruleset, backends, senders, replaces }: Op<"nft-set">,
-  kernel: Kernel,
-): void => {
-  const text = replaces ? deleteTables(ns) + ruleset : ruleset;
+export const writeTables = (op: Op<"nft-set">, kernel: Kernel): void => {
+  const { ns, digest, ruleset, backends, senders, replaces } = op;
+  // libnftables can't add our messages to its transaction, so the elements follow in a second one.
+  const text = replaces ? deleteTables(ns) + ruleset + renderInterimElements(backends, senders) : ruleset;
+  const elements = replaces ? replaceElements(op) : addElements(op);
   run(kernel, ns, text, { nftDigest: digest, nftBackends: backends, nftSenders: senders, nftListing: "" });
+  if (elements.length > 0) change(kernel, ns, "backends and senders", elements, {});
 };
 
 /** What is known of a namespace without tables of ours. */
@@ -69,32 +68,11 @@ export const changeBackends = ({ ns, changes, after }: Op<"nft-backends">, kerne
 
 /** Changes only the addresses that containers may send from. */
 export const changeSenders = ({ ns, added, removed, after }: Op<"nft-senders">, kernel: Kernel): void => {
-  const keysIn = (senders: readonly string[], family: 4 | 6): Uint8Array[] =>
-    senders
-      .flatMap(elementsOf)
-      .map(elementKey)
-      .filter((key) => key.length === ELEMENT_KEY_BYTES[family]);
   const changes = SENDER_SETS.flatMap(({ name, family }): NftChange[] => [
-    { op: "del-elements", map: name, keys: keysIn(removed, family) },
-    { op: "add-elements", map: name, elements: keysIn(added, family).map((key) => ({ key })) },
+    { op: "del-elements", map: name, keys: senderKeys(removed, family) },
+    { op: "add-elements", map: name, elements: senderKeys(added, family).map((key) => ({ key })) },
   ]);
   change(kernel, ns, "senders", encodeChanges(TABLE, changes, "bridge"), { nftSenders: after });
-};
-
-/**
- * Length of an element's key by address family. The parts of a concatenation are aligned to 4 bytes: an interface name
- * of 16, a MAC of 6 and an address of 4 or 16 bytes.
- */
-const ELEMENT_KEY_BYTES = { 4: 28, 6: 40 } as const;
-
-const elementKey = (element: string): Uint8Array => {
-  const [port, mac, ip] = element.split(" ") as [string, string, string];
-  const address = addressBytes(ip);
-  const key = new Uint8Array(24 + address.length);
-  key.set(new TextEncoder().encode(port));
-  key.set(macBytes(mac), 16);
-  key.set(address, 24);
-  return key;
 };
 
 /**
@@ -132,7 +110,7 @@ const nftChanges = ({ set, from, to, vip }: BackendSetChange): NftChange[] => {
     {
       op: "add-elements",
       map: set.name,
-      elements: coming.map((i) => ({ key: indexKey(i), data: addressBytes(to[i]!) })),
+      elements: coming.map((i) => backendElement(i, to[i]!)),
     },
   ];
   if (vip === "added" || (!isBucketMap(set.name) && modulusOf(from) !== modulusOf(to)))

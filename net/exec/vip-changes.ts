@@ -15,7 +15,7 @@ const mapTypes: Partial<Record<Family, MapType>> = {};
 /** nft stores a map's `typeof` in a private format, and needs it to list the map. So the installed version makes a sample. */
 const sampleMapType = (family: Family): MapType =>
   withFreshNetns(() => {
-    runNft(null, `table inet sample {\n${renderMap({ name: "backends", family, backends: [] })}}\n`);
+    runNft(null, `table inet sample {\n${renderMap({ name: "backends", family })}}\n`);
     const socket = NftSocket.open(null);
     try {
       return socket.mapType("sample", "backends");

@@ -132,6 +132,8 @@ export class NetlinkSocket {
    * answer.
    */
   exchangeRaw(bytes: Uint8Array, what: string, each: (datagram: Uint8Array) => void): void {
+    // A datagram must fit into the send buffer.
+    if (bytes.length > SOCKET_BUFFER_BYTES) c.setOption(this.fd, c.SOL_SOCKET, SO_SNDBUFFORCE, bytes.length);
     this.#send(bytes, what);
     for (let d = this.tryReceive(what); d !== undefined; d = this.tryReceive(what)) each(d);
   }

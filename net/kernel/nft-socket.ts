@@ -3,7 +3,16 @@
 
 import { systemError } from "#base/linux/errno.ts";
 import { nftGenerationOf } from "#net/codec/nft-event.ts";
-import { decodeMapType, type MapType, mapRequest, transaction } from "#net/codec/nft-transaction.ts";
+import {
+  decodeElements,
+  decodeMapType,
+  elementsRequest,
+  type MapType,
+  mapRequest,
+  type NftElement,
+  type TableFamily,
+  transaction,
+} from "#net/codec/nft-transaction.ts";
 import { type Acknowledgement, message, messagesOf, NLM_F, NLMSG, parseAcknowledgement } from "#net/codec/nlmsg.ts";
 import { NETLINK_NETFILTER, NetlinkSocket } from "./netlink-socket.ts";
 
@@ -58,6 +67,12 @@ export class NftSocket {
   mapType(table: string, map: string): MapType {
     const [reply] = this.#socket.request(mapRequest({ family: "inet", table }, map), `type of the map ${map}`);
     return decodeMapType(reply!.payload);
+  }
+
+  /** The elements of a set or map, in any order. Throws ENOENT if it does not exist. */
+  elements(family: TableFamily, table: string, set: string): NftElement[] {
+    const replies = this.#socket.dump(elementsRequest({ family, table }, set), `elements of ${set}`);
+    return replies.flatMap(({ payload }) => decodeElements(payload));
   }
 
   close(): void {

@@ -27,6 +27,15 @@ describe("nftables in process, observed by nft", () => {
     expect(listTable(ns.path, "inet", "other")).to.equal(undefined);
   });
 
+  it("lists the elements in rules, but not those of named sets", () => {
+    const set = "set s { type ipv4_addr; elements = { 10.0.0.1 }; }";
+    runNft(ns.path, `table inet t { ${set}\n chain c { ip saddr @s ip daddr { 10.0.0.2, 10.0.0.4 } drop; }\n}`);
+    expect(JSON.stringify(listTable(ns.path, "inet", "t")).match(/10\.0\.0\.\d/g)).to.have.members([
+      "10.0.0.2",
+      "10.0.0.4",
+    ]);
+  });
+
   it("does all of a text or nothing, and tells why", () => {
     runNft(ns.path, "add table inet t");
     expect(() => runNft(ns.path, "add chain inet t ok; add rule inet t missing accept")).to.throw(

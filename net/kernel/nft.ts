@@ -14,6 +14,7 @@ import { NETLINK_NETFILTER } from "./netlink-socket.ts";
 import { withNetns } from "./netns.ts";
 
 const NFT_CTX_OUTPUT_JSON = 1 << 4;
+const NFT_CTX_OUTPUT_TERSE = 1 << 11;
 
 type Context = { readonly __context: unique symbol };
 type Library = {
@@ -159,15 +160,15 @@ export const runNft = (netnsPath: string | null, text: string): void => {
 export type NftObject = Readonly<Record<string, unknown>>;
 
 /** The output of a `list …` command as JSON objects, without the metainfo. */
-export const nftJson = (netnsPath: string | null, command: string): NftObject[] => {
-  const parsed = JSON.parse(run(netnsPath, command, NFT_CTX_OUTPUT_JSON)) as { nftables: NftObject[] };
+export const nftJson = (netnsPath: string | null, command: string, flags = 0): NftObject[] => {
+  const parsed = JSON.parse(run(netnsPath, command, NFT_CTX_OUTPUT_JSON | flags)) as { nftables: NftObject[] };
   return parsed.nftables.filter((o) => !("metainfo" in o));
 };
 
-/** The chains, sets, maps and rules of a table as nft's JSON; undefined when there is no such table. */
+/** A table as nft's JSON, without the elements of named sets and maps; undefined when there is no such table. */
 export const listTable = (netnsPath: string | null, family: string, name: string): NftObject[] | undefined => {
   try {
-    return nftJson(netnsPath, `list table ${family} ${name}`);
+    return nftJson(netnsPath, `list table ${family} ${name}`, NFT_CTX_OUTPUT_TERSE);
   } catch (error) {
     if (error instanceof TswarmError && error.code === "not_found") return undefined;
     throw error;

@@ -1,6 +1,7 @@
 import { expect } from "chai";
 import type { HostNetworks } from "#net/model/host-networks.ts";
 import { withoutInvalid } from "#net/model/valid-networks.ts";
+import { renderInterimElements } from "#net/plan/nat/ruleset.ts";
 import { planHost } from "#net/plan/plan-host.ts";
 import { renderPlan } from "#net/plan/render.ts";
 import { EXAMPLES } from "#net/plan/testing/example-hosts.ts";
@@ -66,7 +67,10 @@ const without = (desired: HostNetworks, path: Path): HostNetworks => {
 
 const planned = (desired: HostNetworks): string => {
   const ops = planHost(withoutInvalid(desired).valid, emptyHost());
-  return renderPlan(ops) + ops.map((op) => (op.op === "nft-set" ? op.ruleset : "")).join("");
+  return (
+    renderPlan(ops) +
+    ops.map((op) => (op.op === "nft-set" ? op.ruleset + renderInterimElements(op.backends, op.senders) : "")).join("")
+  );
 };
 
 describe("what a host's plan is made from", () => {

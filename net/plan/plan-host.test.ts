@@ -3,6 +3,7 @@ import { expect } from "chai";
 import { CIPHERS, POLICY_PRIORITY } from "#net/model/encryption.ts";
 import { INGRESS_ROUTES, MASKED_RULE_PROTOCOL, ROUTE_PROTOCOL } from "#net/model/host-state.ts";
 import { LINK_GROUP } from "#net/model/ifname.ts";
+import type { Op } from "#net/plan/op.ts";
 import { planHost } from "#net/plan/plan-host.ts";
 import { renderPlan } from "#net/plan/render.ts";
 import { EXAMPLES, type Example } from "#net/plan/testing/example-hosts.ts";
@@ -33,6 +34,7 @@ The agent recognises its objects, restores them when somebody changes them, and 
 The digest does not cover what changes all the time. When backends change, the agent changes the elements of
 their map and the \`mod\` of its rule. When containers start or stop, it changes the elements of \`senders4\` and
 \`senders6\`. A new service adds a map and a chain \`vip_…\`, and elements of \`services4\` and \`vips4\`, or of those for IPv6.
+Backends and senders are written by netlink, so this page shows them in comments after the rules.
 
 The tests write this page (\`UPDATE_GOLDENS=1 npx mocha net/plan/plan-host.test.ts\`) and fail when it is out of
 date.
@@ -40,10 +42,18 @@ date.
 
 const block = (language: string, text: string): string => `\`\`\`${language}\n${text.trimEnd()}\n\`\`\`\n`;
 
+const elementsText = ({ backends, senders }: Op<"nft-set">): string =>
+  [
+    ...[...backends].map(([name, own]) => `# backends in ${name}: ${own.join(", ") || "none"}\n`),
+    ...[...senders].map((sender) => `# sender: ${sender}\n`),
+  ].join("");
+
 const written = ({ title, about, desired, limits }: Example): string => {
   const ops = planHost(desired, emptyHost(), limits);
   const rulesets = ops.flatMap((op) =>
-    op.op === "nft-set" ? [`Rules of ${op.ns === "" ? "the host" : op.ns}:\n\n${block("", op.ruleset)}`] : [],
+    op.op === "nft-set"
+      ? [`Rules of ${op.ns === "" ? "the host" : op.ns}:\n\n${block("", op.ruleset + elementsText(op))}`]
+      : [],
   );
   const plan = ops.length === 0 ? "Nothing.\n" : block("", renderPlan(ops));
   return `\n${[`## ${title}\n`, `${about}\n`, plan, ...rulesets].join("\n")}`;

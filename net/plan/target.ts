@@ -92,7 +92,7 @@ export type TargetNamespace = {
 export type Ruleset = {
   /** Digest of everything except virtual IPs, backends and senders. */
   readonly digest: string;
-  /** The whole ruleset in nft's syntax. */
+  /** The ruleset in nft's syntax, without backends and senders. */
   readonly text: string;
   readonly backendSets: readonly BackendSet[];
   /** The backends of `backendSets`, by name of the set. */

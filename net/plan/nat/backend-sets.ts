@@ -58,12 +58,16 @@ export const assignIndexes = (have: IndexedBackends, backends: readonly string[]
  */
 export const modulusOf = (backends: IndexedBackends): number => Math.max(backends.length, 1);
 
-/** The map of a set in nft's syntax. */
-export const renderMap = ({ name, family, backends }: BackendSet): string => {
-  const lines = [`typeof numgen random mod 1 : ${ip(family)} daddr`];
-  if (backends.length > 0) lines.push(`elements = { ${backends.map((backend, i) => `${i} : ${backend}`).join(", ")} }`);
-  return `  map ${name} {\n${lines.map((line) => `    ${line}\n`).join("")}  }\n`;
-};
+/** The map of a set in nft's syntax, without elements. */
+export const renderMap = ({ name, family }: BackendSetSpec): string =>
+  `  map ${name} {\n    typeof numgen random mod 1 : ${ip(family)} daddr\n  }\n`;
+
+const swapped = (index: number): number =>
+  ((index << 24) | ((index & 0xff00) << 8) | ((index >>> 8) & 0xff00) | (index >>> 24)) >>> 0;
+
+/** The elements of a map in nft's syntax. Each index is there in both byte orders, so it is right whichever nft stores. */
+export const interimBackends = (backends: IndexedBackends): string[] =>
+  backends.flatMap((backend, i) => [...new Set([i, swapped(i)])].map((key) => `${key} : ${backend}`));
 
 /** The rule that translates a connection to a random backend of the set, in nft's syntax. */
 export const backendSetRule = ({ name, family, port, backends }: BackendSet): string => {

@@ -9,10 +9,10 @@
 import { fieldError } from "#base/errors.ts";
 import { familyOf } from "#net/model/cidr.ts";
 import { digestHex } from "#net/model/digest.ts";
-import type { Senders } from "#net/model/host-state.ts";
+import type { BackendsBySet, Senders } from "#net/model/host-state.ts";
 import { isContainerNs, isNameForRules } from "#net/model/ifname.ts";
-import { backendSetRule, isBucketMap, renderMap } from "#net/plan/nat/backend-sets.ts";
-import { renderSenders, senderRules } from "#net/plan/nat/senders.ts";
+import { backendSetRule, interimBackends, isBucketMap, renderMap } from "#net/plan/nat/backend-sets.ts";
+import { interimSenders, renderSenderSets, SENDER_SETS, senderRules } from "#net/plan/nat/senders.ts";
 import { isVipSet, renderVipIndex } from "#net/plan/nat/vip-index.ts";
 import type { BackendSet, Ruleset } from "#net/plan/target.ts";
 
@@ -64,7 +64,7 @@ export const makeRuleset = (
       withBackends,
       // Rendered on first use: most plans change at most backends or senders, and never need the text.
       get text() {
-        text ??= renderTables(chains, guard, sets, senders, digest);
+        text ??= renderTables(chains, guard, sets, digest);
         return text;
       },
     };
@@ -76,7 +76,6 @@ const renderTables = (
   chains: readonly Chain[],
   guard: readonly Chain[],
   backendSets: readonly BackendSet[],
-  senders: Senders,
   digest: string,
 ): string => {
   const setChains = backendSets
@@ -90,7 +89,20 @@ const renderTables = (
   const table = `table ${TABLE} {\n${body}}\n`;
   if (guard.length === 0) return table;
   const guarding = guard.map((chain) => renderChain(chain, digest)).join("");
-  return `${table}table ${BRIDGE_TABLE} {\n${renderSenders(senders)}${guarding}}\n`;
+  return `${table}table ${BRIDGE_TABLE} {\n${renderSenderSets()}${guarding}}\n`;
+};
+
+/**
+ * The nft commands that fill the sets and maps of a ruleset's text. They serve the packets that arrive between the transaction
+ * that replaces a table and the one that writes its elements by netlink.
+ */
+export const renderInterimElements = (backends: BackendsBySet, senders: Senders): string => {
+  const add = (table: string, name: string, elements: readonly string[]): string =>
+    elements.length === 0 ? "" : `add element ${table} ${name} ${anyOf(elements)}\n`;
+  return [
+    ...[...backends].map(([name, own]) => add(TABLE, name, interimBackends(own))),
+    ...SENDER_SETS.map(({ name, family }) => add(BRIDGE_TABLE, name, interimSenders(senders, family))),
+  ].join("");
 };
 
 /** Deletes a table whether it exists or not: adding an existing one is no error. */

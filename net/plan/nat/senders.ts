@@ -80,16 +80,16 @@ const linkLocalOf = (mac: string): string => {
   return `fe80::${(first === 0 ? rest : [first, ...rest]).map((group) => group.toString(16)).join(":")}`;
 };
 
-/** The two sets with their elements, in nft's syntax. */
-export const renderSenders = (senders: Senders): string => {
-  const elements = Map.groupBy([...senders].flatMap(elementsOf), (element) => familyOf(element.split(" ")[2]!));
-  return SENDER_SETS.map(({ name, type, family }) => {
-    const lines = [`typeof ${type}`];
-    const own = elements.get(family) ?? [];
-    if (own.length > 0) lines.push(`elements = { ${own.map(renderElement).join(", ")} }`);
-    return `  set ${name} {\n${lines.map((line) => `    ${line}\n`).join("")}  }\n`;
-  }).join("");
-};
+/** The two sets in nft's syntax, without elements. */
+export const renderSenderSets = (): string =>
+  SENDER_SETS.map(({ name, type }) => `  set ${name} {\n    typeof ${type}\n  }\n`).join("");
+
+/** The elements of one of the sets in nft's syntax. */
+export const interimSenders = (senders: Senders, family: 4 | 6): string[] =>
+  [...senders]
+    .flatMap(elementsOf)
+    .filter((element) => familyOf(element.split(" ")[2]!) === family)
+    .map(renderElement);
 
 /** IPv6 addresses are written as numbers: nft accepts nothing else where raw bytes (`@nh`) are compared. */
 const renderElement = (element: string): string => {
