@@ -161,7 +161,7 @@ part = $(shell expr \( $(1) \* $(PERCENT) + 99 \) / 100)
 
 CORES = $(shell nproc)
 
-VERIFY := $(addprefix verify-,mutants raft control properties fuzz network scale faults interruptions clusters etcd hosts install upgrade vm)
+VERIFY := $(addprefix verify-,mutants raft control properties fuzz network nftables scale faults interruptions clusters etcd hosts install upgrade vm)
 .PHONY: $(VERIFY)
 
 verify: root ## Run all targets verify-*. PERCENT (100) shortens those that repeat something
@@ -196,6 +196,11 @@ verify-fuzz: install ## Fuzz all decoders
 
 verify-network: root build ## Damage the kernel's networking at random, and check its repair
 	@ROUNDS=$(call part,100) STRIDE=1 $(TESTS) --long net/exec/random-damage.test.ts net/exec/backend-sets.test.ts
+
+NFTABLES_TESTS = $(filter-out %.vm.test.ts,$(wildcard net/exec/*.test.ts net/kernel/nft*.test.ts))
+verify-nftables: test-packages ## Run the tests of net/exec with nftables of other releases of Debian: RELEASES (trixie)
+	@$(call apt_install,mmdebstrap)
+	@for release in $(or $(RELEASES),trixie); do test-cluster/hosts/with-debian.sh $$release $(TESTS) $(NFTABLES_TESTS) || exit; done
 
 verify-scale: test-packages ## Test large services, many nodes and large streams
 	@$(TESTS) scale

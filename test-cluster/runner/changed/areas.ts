@@ -120,6 +120,10 @@ const FEATURES = [
 
 const NETWORKING = [
   area(
+    "net/plan/nat/** net/exec/{elements,listing,rulesets,tables,vip-changes}.ts net/{codec,kernel}/nft* test-cluster/hosts/with-debian.sh",
+    "nftables",
+  ),
+  area(
     "net/{plan,exec}/** net/model/!(dns.ts)",
     "network e2e/{load-balancing,policy-fail-closed}.long hosts/{port-addresses,reported-*} upgrade:format-3 hosts/profiles properties vm:net/exec",
   ),

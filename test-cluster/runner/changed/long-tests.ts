@@ -31,6 +31,7 @@ const COMMANDS: readonly LongTest[] = [
   make("operators", 2, "simulate-operators PERCENT=10", "verify-control"),
   make("properties", 5, "verify-properties"),
   make("network", 5, "verify-network PERCENT=20"),
+  make("nftables", 4, "verify-nftables"),
   make("interruptions", 8, "verify-interruptions PERCENT=20"),
   make("nemesis", 4, "nemesis MINUTES=3", "verify-faults"),
   make("nemesis:agents", 4, "nemesis-agents MINUTES=3", "verify-faults"),
