@@ -10,6 +10,7 @@ import { contains } from "#net/model/cidr.ts";
 import {
   type Network,
   type NetworkAttachment,
+  type NetworkSpec,
   NodeState,
   type Service,
   type Task,
@@ -51,6 +52,17 @@ const heldPin = (tx: Tx, network: Network, pin: Pair, task: Task): string | unde
   return undefined;
 };
 
+/** Explains why the default bridge or the ingress network waits for its subnets. */
+const whyNoSubnet = (tx: Tx, spec: NetworkSpec): string => {
+  try {
+    allocateSubnets(tx, spec);
+    return "no node is ready";
+  } catch (error) {
+    if (!(error instanceof TswarmError)) throw error;
+    return error.issues.map(({ reason, remedy }) => `${reason}. ${remedy}.`).join(" ");
+  }
+};
+
 /** All attachments of a task, or the reason why it must wait. A task never gets only some of its attachments. */
 const attachmentsOf = (tx: Tx, ctx: WriteContext, task: Task, lookups: Lookups): NetworkAttachment[] | string => {
   const attachments: NetworkAttachment[] = [];
@@ -63,7 +75,7 @@ const attachmentsOf = (tx: Tx, ctx: WriteContext, task: Task, lookups: Lookups):
     if (network?.spec === undefined) return `network ${target} no longer exists`;
     const name = specName(network.spec);
     if (needsSubnet(network.spec) && network.subnets.length === 0)
-      return `network ${name} has no subnet yet: no node is ready, or the address pools are exhausted`;
+      return `network ${name} has no subnet yet: ${whyNoSubnet(tx, network.spec)}`;
     const leaving = leavingClient(tx, network, task, config);
     if (leaving !== undefined) return `network ${name}: task ${leaving.name} still has the address for this task`;
     const pin = pinOf(config, task.slot);

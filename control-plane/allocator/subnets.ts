@@ -4,7 +4,7 @@ import { fieldError, TswarmError } from "#base/errors.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { firstAddress } from "#net/ipam/addresses.ts";
 import { freeSubnet, uniqueLocalPool } from "#net/ipam/pools.ts";
-import { blockOf, canonicalPrefix } from "#net/ipam/prefix.ts";
+import { blockOf, canonicalPrefix, readBlock } from "#net/ipam/prefix.ts";
 import { canonicalAddress, type Family } from "#net/model/cidr.ts";
 import { isRoutedByParent, overlayOptions } from "#net/model/driver-options.ts";
 import { driverProperties } from "#net/model/drivers.ts";
@@ -13,13 +13,24 @@ import { TRANSIT_PAIRS } from "#net/model/own-prefixes.ts";
 import type { IpamConfig, NetworkSpec, Subnet } from "#proto/gen/types.ts";
 import { specName } from "#proto/model/object-names.ts";
 import { coded } from "#proto/model/reasons.ts";
+import {
+  DEFAULT_POOLS,
+  freePoolText,
+  overlapText,
+  type Pools,
+  poolsOf,
+  SPARE_POOLS,
+} from "#specs/network/address-pools.ts";
 import { usesLanAddresses } from "#specs/network/network.ts";
-import { avoidedPrefixes, findOnNodes, findOverlap, type Taken, takenPrefixes } from "./taken.ts";
-
-/** Like Swarm, IPv4 networks get a /24 of 10.0.0.0/8. IPv6 networks get a /64 of a unique local prefix (RFC 4193). */
-export const DEFAULT_POOLS = { v4: ["10.0.0.0/8"], v4Length: 24, v6Length: 64 } as const;
-
-type Pool = { readonly pools: readonly string[]; readonly length: number };
+import {
+  avoidedPrefixes,
+  findOnNodes,
+  findOverlap,
+  isWideRouteAround,
+  nodeAddresses,
+  type Taken,
+  takenPrefixes,
+} from "./taken.ts";
 
 /**
  * As in Docker, the default bridge and the networks of single nodes don't use the cluster's pools. The default bridge has
@@ -27,14 +38,14 @@ type Pool = { readonly pools: readonly string[]; readonly length: number };
  */
 const BRIDGE_FIRST = "172.17.0.0/16";
 const BRIDGE_POOLS = ["172.16.0.0/12", "192.168.0.0/16"] as const;
-const LOCAL_POOLS: readonly Pool[] = [16, 20].map((length) => ({ pools: BRIDGE_POOLS, length }));
+const LOCAL_POOLS: readonly Pools[] = [16, 20].map((length) => ({ pools: BRIDGE_POOLS, length }));
 
 /**
  * Every node and every task with a published port has an address on the ingress network, so a /24 would be too small.
  * These tasks can't reach others who use its addresses. So it is not in the cluster's pools, but in the range for benchmarks
  * (RFC 2544), or else in the reserved 240.0.0.0/4. Some proxies use 198.18.0.0/16 for made-up addresses.
  */
-const INGRESS_POOL: Pool = { pools: ["198.19.0.0/16", "198.18.0.0/16", "249.117.0.0/16"], length: 16 };
+const INGRESS_POOL: Pools = { pools: ["198.19.0.0/16", "198.18.0.0/16", "249.117.0.0/16"], length: 16 };
 
 /** 10.0.0.0/8 without 10.0.0.0/16, which many offices, VPNs and clouds have behind a gateway, where nodes can't see it. */
 const LESS_USED_DEFAULT_POOLS = [16, 15, 14, 13, 12, 11, 10, 9].map(
@@ -74,8 +85,9 @@ const requestedSubnet = (
 ): Subnet => {
   const config = spec.ipam[at]!;
   const block = blockOf(config.subnet);
-  const other = findOverlap(taken, block) ?? (onParent ? undefined : findOnNodes(tx, spec.node, block));
-  if (other === undefined) return subnetOf(spec, config);
+  const subnet = subnetOf(spec, config);
+  const other = findOverlap(taken, block) ?? (onParent ? undefined : findOnNodes(tx, spec.node, subnet));
+  if (other === undefined) return subnet;
   const text = `${config.subnet} overlaps ${other.prefix} of ${other.owner}`;
   const reason = other.isNetwork ? coded("subnet_taken", { subnet: config.subnet, other: other.prefix }, text) : text;
   throw fieldError(
@@ -86,39 +98,81 @@ const requestedSubnet = (
   );
 };
 
-/** The pools for the network's subnet, in order of preference. */
-const poolsFor = (tx: ReadTx, spec: NetworkSpec, family: Family): Pool[] => {
-  if (family === 4 && spec.driver === "bridge" && specName(spec) === "bridge")
-    return [{ pools: [BRIDGE_FIRST], length: 16 }, ...LOCAL_POOLS];
+/** Leaves out malformed pools, which earlier versions have accepted. */
+const clusterPools = (tx: ReadTx, family: Family): Pools => {
   const cluster = tx.cluster();
-  const given = (family === 4 ? cluster?.spec?.poolsV4 : cluster?.spec?.poolsV6) ?? [];
-  const standard = family === 4 ? DEFAULT_POOLS.v4 : [uniqueLocalPool(cluster?.id ?? "")];
-  const pools = given.length > 0 ? given : standard;
-  const length =
-    (family === 4 ? cluster?.spec?.poolV4Prefix : cluster?.spec?.poolV6Prefix) ||
-    (family === 4 ? DEFAULT_POOLS.v4Length : DEFAULT_POOLS.v6Length);
-  if (family === 4 && spec.node !== "") return [...LOCAL_POOLS, { pools, length }];
-  if (family === 4 && spec.ingress) return [INGRESS_POOL, { pools, length }];
-  const isDefault = pools.length === 1 && pools[0] === DEFAULT_POOLS.v4[0];
-  return [...(isDefault ? [{ pools: LESS_USED_DEFAULT_POOLS, length }] : []), { pools, length }];
+  const { pools, length } = poolsOf(cluster?.spec, family);
+  const valid = pools.filter((pool) => readBlock(pool)?.family === family);
+  if (valid.length > 0) return { pools: valid, length };
+  return { pools: family === 4 ? DEFAULT_POOLS.v4 : [uniqueLocalPool(cluster?.id ?? "")], length };
+};
+
+const isDefaultPool = (pool: string): boolean => pool === DEFAULT_POOLS.v4[0];
+
+/** The pools for the network's subnet, in order of preference. */
+const poolsFor = (spec: NetworkSpec, family: Family, { pools, length }: Pools): Pools[] => {
+  const ordered = pools.flatMap((pool) => (isDefaultPool(pool) ? [...LESS_USED_DEFAULT_POOLS, pool] : [pool]));
+  const ofCluster = { pools: ordered, length };
+  if (family === 6) return [ofCluster];
+  if (spec.driver === "bridge" && specName(spec) === "bridge")
+    return [{ pools: [BRIDGE_FIRST], length: 16 }, ...LOCAL_POOLS, ofCluster];
+  if (spec.node !== "") return [...LOCAL_POOLS, ofCluster];
+  return spec.ingress ? [INGRESS_POOL, ofCluster] : [ofCluster];
+};
+
+/** Where to look for a free subnet, and which prefixes of nodes to avoid there. */
+type Search = { readonly choices: readonly Pools[]; readonly avoided: readonly Taken[] };
+
+/** The searches for a subnet, from the best to the last resort. */
+function* searchesFor(tx: ReadTx, spec: NetworkSpec, family: Family): Generator<Search> {
+  const { pools, length } = clusterPools(tx, family);
+  const { all, decisive } = avoidedPrefixes(tx, spec.node);
+  const choices = poolsFor(spec, family, { pools, length });
+  yield { choices, avoided: all };
+  yield { choices, avoided: decisive };
+  // The route may be newer than the cluster, or an earlier version has created the cluster without looking at routes.
+  if (pools.every(isDefaultPool)) {
+    const spare = [{ pools: SPARE_POOLS, length }];
+    yield { choices: spare, avoided: all };
+    yield { choices: spare, avoided: decisive };
+  }
+  const addresses = nodeAddresses(tx, spec.node);
+  for (const pool of pools) {
+    const narrow = decisive.filter((used) => !isWideRouteAround(used, blockOf(pool)));
+    yield { choices: [{ pools: [pool], length }], avoided: [...narrow, ...addresses] };
+  }
+}
+
+/** The error for a network that gets no subnet from the pools. It names what the nodes have there. */
+const exhausted = (tx: ReadTx, spec: NetworkSpec, family: Family, taken: readonly Taken[]): TswarmError => {
+  const { pools, length } = clusterPools(tx, family);
+  const { decisive } = avoidedPrefixes(tx, spec.node);
+  const onNodes = overlapText(pools, decisive);
+  const reason = `no free /${length} is left in the IPv${family} pools ${pools.join(", ")}`;
+  const hasNetworks =
+    overlapText(
+      pools,
+      taken.filter(({ isNetwork }) => isNetwork),
+    ) !== "";
+  const free = freePoolText(pools, length, [...taken, ...decisive]);
+  return fieldError(
+    "exhausted",
+    "ipam.subnet",
+    onNodes === "" ? reason : `${reason}, which overlap ${onNodes}`,
+    `${hasNetworks ? "Remove unused networks, name" : "Name"} a subnet (--subnet), or add a pool ` +
+      `(tsctl cluster update --default-addr-pool CIDR). Use ${free}`,
+  );
 };
 
 const fromPool = (tx: ReadTx, spec: NetworkSpec, family: Family, taken: readonly Taken[]): Subnet => {
-  const choices = poolsFor(tx, spec, family);
-  for (const avoided of avoidedPrefixes(tx, spec.node)) {
+  for (const { choices, avoided } of searchesFor(tx, spec, family)) {
     const blocks = [...taken, ...avoided].map((t) => t.block);
     for (const { pools, length } of choices) {
       const subnet = freeSubnet(pools, length, blocks);
       if (subnet !== undefined) return subnetOf(spec, { subnet, range: "", gateway: "", reserved: {} });
     }
   }
-  const { pools, length } = choices.at(-1)!;
-  throw fieldError(
-    "exhausted",
-    "ipam.subnet",
-    `no free /${length} is left in the IPv${family} pools ${pools.join(", ")}`,
-    "Remove unused networks, or name a subnet (--subnet)",
-  );
+  throw exhausted(tx, spec, family, taken);
 };
 
 /**

@@ -55,7 +55,7 @@ describe("cluster settings", () => {
 
   it("refuses updates of fixed settings, zero durations and updates of an old version", () => {
     const state = cluster();
-    for (const changes of [{ dataPathPort: 1 }, { poolsV4: ["10.0.0.0/8", "11.0.0.0/8"] }])
+    for (const changes of [{ dataPathPort: 1 }, { ingressSubnets: ["172.30.0.0/20"] }])
       expect(() => update(state, changes)).to.throw(TswarmError, "can't be changed after the cluster was initialised");
     for (const changes of [{ heartbeatMs: 0 }, { certValidityMs: 0 }])
       expect(() => update(state, changes)).to.throw(TswarmError, "it must not be 0");

@@ -1,5 +1,5 @@
 import { fieldError, throwIfInvalid } from "#base/errors.ts";
-import { allocateSubnets, allocateVni, DEFAULT_POOLS } from "#control-plane/allocator/subnets.ts";
+import { allocateSubnets, allocateVni } from "#control-plane/allocator/subnets.ts";
 import { endPrivileged } from "#control-plane/operations/privileged.ts";
 import { checkVersion, existingCluster, store } from "#control-plane/operations/references.ts";
 import type { Tx, WriteContext } from "#control-plane/state/types.ts";
@@ -10,7 +10,9 @@ import { clusterTimeIssues } from "#proto/model/cluster-times.ts";
 import { USERNS_MODES } from "#specs/container/user-namespace.ts";
 import { eventBusIssues } from "#specs/event-bus.ts";
 import { Issues } from "#specs/issues.ts";
+import { DEFAULT_POOLS } from "#specs/network/address-pools.ts";
 import { ingressSubnetIssues } from "#specs/network/address-ranges.ts";
+import { checkChangedPools, withFirstPools } from "./address-pools.ts";
 import { retireFile } from "./files.ts";
 import { checkFloating } from "./floating-addresses.ts";
 import { checkAcme } from "./routes/acme.ts";
@@ -127,7 +129,8 @@ export const openCluster = (
   const cluster = existingCluster(tx);
   if (!cluster.private)
     throw fieldError("conflict", "cluster", "it is open already", "Add nodes with `tsctl cluster join-token`");
-  const spec = withRouteSettings(tx, withDefaults(input.spec ?? ClusterSpec.fromPartial({}), cluster.id));
+  const given = withFirstPools(tx, input.spec ?? ClusterSpec.fromPartial({}));
+  const spec = withRouteSettings(tx, withDefaults(given, cluster.id));
   spec.usernsMode ??= cluster.spec?.usernsMode;
   checkUsernsMode(spec);
   throwIfInvalid("The cluster", [...clusterTimeIssues(spec), ...eventBusIssues(spec.eventBus)]);
@@ -183,6 +186,10 @@ export const closeCluster = (
 
 const CHANGEABLE = [
   "name",
+  "poolsV4",
+  "poolV4Prefix",
+  "poolsV6",
+  "poolV6Prefix",
   "heartbeatMs",
   "taskHistory",
   "certValidityMs",
@@ -216,13 +223,14 @@ export const updateCluster = (
     throw fieldError(
       "invalid",
       "spec",
-      "ingress subnets, address pools and data path port can't be changed after the cluster was initialised",
-      "Change only name, heartbeat, task history, certificate validity, autolock, allow-privileged, userns, ACME, floating addresses and the event bus",
+      "ingress subnets and data path port can't be changed after the cluster was initialised",
+      "Change only name, address pools, heartbeat, task history, certificate validity, autolock, allow-privileged, userns, ACME, floating addresses and the event bus",
     );
   for (const field of ["heartbeatMs", "certValidityMs"] as const)
     if (spec[field] === 0) throw fieldError("invalid", field, "it must not be 0", "Give a longer time");
   throwIfInvalid("The cluster", [...clusterTimeIssues(spec), ...eventBusIssues(spec.eventBus)]);
   checkUsernsMode(spec);
+  checkChangedPools(tx, before, spec);
   const lock = spec.autolock === before.autolock ? {} : lockFor(cluster, spec.autolock ? input.freshKey : "");
   if (before.allowPrivileged && !spec.allowPrivileged) endPrivileged(tx);
   return store(tx, "cluster", { ...cluster, spec, ...lock });

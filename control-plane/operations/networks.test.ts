@@ -44,7 +44,7 @@ describe("networks of a new cluster", () => {
     expect(named(beside, "bridge").subnets[0]!.subnet).to.equal("172.16.0.0/16");
     expect(beside.ingressNetwork()!.subnets[0]!.subnet).to.equal("198.18.0.0/16");
     const full = cluster(["198.18.0.0/15", "240.0.0.0/4"]);
-    expect(full.ingressNetwork()!.subnets[0]!.subnet).to.equal("10.0.0.0/24");
+    expect(full.ingressNetwork()!.subnets[0]!.subnet).to.equal("10.1.0.0/24");
   });
 
   it("get their subnets when the first node is ready", () => {

@@ -9,6 +9,7 @@ import { writeFileDurably } from "#base/node/files.ts";
 import { certificateDigest } from "#base/node/pki.ts";
 import { createCa, createKeyAndRequest, issueCertificate } from "#base/node/x509-thread.ts";
 import { newUnlockKey } from "#base/unlock-key.ts";
+import { blockOf } from "#net/ipam/prefix.ts";
 import { hostRoutes } from "#node-agent/description/host-routes.ts";
 import { hostOf } from "#node-agent/membership/advertise-address.ts";
 import { chooseAddresses, enterCluster } from "#node-agent/membership/enter-cluster.ts";
@@ -16,9 +17,11 @@ import { startFirstManager } from "#node-agent/membership/first-manager.ts";
 import { identityOf } from "#node-agent/membership/identity.ts";
 import type { NodeParts } from "#node-agent/membership/node-parts.ts";
 import type { InitRequest, InitResponse } from "#proto/gen/node.ts";
+import { ClusterSpec } from "#proto/gen/types.ts";
 import { clusterTimeIssues } from "#proto/model/cluster-times.ts";
 import { recoverySecretOf } from "#proto/model/datastore.ts";
 import { newJoinToken } from "#proto/model/join-token.ts";
+import { withCheckedPools } from "#specs/network/address-pools.ts";
 import { ingressSubnetIssues } from "#specs/network/address-ranges.ts";
 
 /** The same as the control plane's default for the certificates of other nodes. */
@@ -37,31 +40,37 @@ const createIdentity = async ({ clock, random }: NodeParts, validityMs: number) 
 /** Only this host can reach the manager of a private cluster. */
 const PRIVATE_ADDRESS = `127.0.0.1:${MANAGER_PORT}`;
 
+/** The manager creates the cluster before this node has reported its routes, so they are compared here. */
+const checkedSpec = (spec: ClusterSpec): ClusterSpec => {
+  // The node has no links of its own yet.
+  const routes = hostRoutes(null, () => false);
+  throwIfInvalid("The cluster", [
+    ...clusterTimeIssues(spec),
+    ...ingressSubnetIssues("ingressSubnets", spec.ingressSubnets, routes),
+  ]);
+  const used = routes.map((prefix) => ({ block: blockOf(prefix), prefix, owner: "a route of this host" }));
+  return withCheckedPools(spec, used);
+};
+
 export const createCluster = (
   parts: NodeParts,
-  { spec, name, datastore, ...given }: InitRequest,
+  { spec: requested, name, datastore, ...given }: InitRequest,
 ): Promise<InitResponse> =>
   enterCluster(parts, async () => {
     const { random, paths, manager } = parts;
-    // The manager creates the ingress network before this node has reported its routes. The node has no links of its own yet.
-    const routes = spec?.ingressSubnets.length ? hostRoutes(null, () => false) : [];
-    if (spec)
-      throwIfInvalid("The cluster", [
-        ...clusterTimeIssues(spec),
-        ...ingressSubnetIssues("ingressSubnets", spec.ingressSubnets, routes),
-      ]);
+    const spec = checkedSpec(requested ?? ClusterSpec.fromPartial({}));
     const chosen = given.private
       ? { advertise: PRIVATE_ADDRESS, listen: PRIVATE_ADDRESS }
       : chooseAddresses(parts, given);
     const { advertise } = chosen;
     const addresses = { ...chosen, managers: [advertise] };
     manager.prepare(addresses);
-    const { ca, identity } = await createIdentity(parts, spec?.certValidityMs || DEFAULT_VALIDITY_MS);
+    const { ca, identity } = await createIdentity(parts, spec.certValidityMs || DEFAULT_VALIDITY_MS);
     const { nodeId, clusterId } = identity;
     const digest = certificateDigest(ca.certificatePem);
     const joinTokenWorker = newJoinToken(digest, random);
     const joinTokenManager = newJoinToken(digest, random);
-    const unlockKey = spec?.autolock ? newUnlockKey(random) : "";
+    const unlockKey = spec.autolock ? newUnlockKey(random) : "";
     const bootstrap = {
       clusterId,
       nodeId,
@@ -72,7 +81,7 @@ export const createCluster = (
       joinTokenWorker,
       joinTokenManager,
       unlockKey,
-      spec: { ...spec, name: name || spec?.name || "default" },
+      spec: { ...spec, name: name || spec.name || "default" },
       private: given.private,
     };
     mkdirSync(paths.managerDir, { recursive: true, mode: 0o700 });

@@ -64,6 +64,7 @@ import { DEFAULT_LIMITS as LOG_LIMITS } from "#specs/container/logging.ts";
 import { MAX_PATTERNS } from "#specs/dockerignore.ts";
 import { MOST_UNITS } from "#specs/generic-resources.ts";
 import { MAX_LENGTHS } from "#specs/names.ts";
+import { MAX_ADDRESS_POOLS } from "#specs/network/address-pools.ts";
 import { MAX_ADDRESSES } from "#specs/network/attachment-text.ts";
 import { MOST_LINK_LOCAL } from "#specs/network/attachments.ts";
 import { PREFIX_LENGTHS } from "#specs/network/subnet.ts";
@@ -158,6 +159,7 @@ ${HEAD}
 | users of a route | ${count(MAX_ROUTE_USERS)} | bcrypt may have a cost of ${MAX_BCRYPT_COST} |
 | trusted proxies | ${MAX_ROUTE_SOURCES} | |
 | floating addresses | ${MAX_FLOATING_ADDRESSES} | |
+| [address pools](networks.md#address-pools) of each family | ${MAX_ADDRESS_POOLS} | |
 | interfaces under a network policy, on one node | ${count(MOST_LINKS)} | [connections and other limits](../design/policy-program.md#limits) |
 | addresses that DNS names open for one container | ${count(MOST_ADDRESSES_PER_CONTAINER)} | the oldest make room |
 | entries of a list, such as variables, labels, mounts or ports | ${count(MAX_ENTRIES)} | each port of a range is an entry |

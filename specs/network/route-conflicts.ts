@@ -1,4 +1,4 @@
-import { blockOf, formatBlock, overlap, readBlock } from "#net/ipam/prefix.ts";
+import { type Block, blockOf, formatBlock, overlap, readBlock, within } from "#net/ipam/prefix.ts";
 import { bridgeOptions } from "#net/model/driver-options.ts";
 import { driverProperties } from "#net/model/drivers.ts";
 import type { Network, Node } from "#proto/gen/types.ts";
@@ -16,8 +16,21 @@ const isOnParent = (network: Network): boolean => driverProperties(network.spec?
 const isItsOwn = (network: Network, subnet: string, route: string): boolean =>
   subnet === route && bridgeOptions(network.spec?.options ?? {}).name !== "";
 
-export const conflictText = ({ hostname, route, subnet }: RouteConflict): string =>
-  `node ${hostname} has its own route to ${route}, which overlaps ${subnet}: it can reach only one of them`;
+/**
+ * Whether `part` is a smaller part of a route that stands for a whole site, such as 10.0.0.0/8 of a cloud or a VPN. Most addresses
+ * of such a route are unused, and only the operator knows which.
+ */
+export const isInWideRoute = (route: Block, part: Block): boolean => {
+  const isWide = route.length < (route.family === 4 ? 16 : 48) || formatBlock(route) === "192.168.0.0/16";
+  return isWide && part.length > route.length && within(route, part);
+};
+
+export const conflictText = ({ hostname, route, subnet }: RouteConflict): string => {
+  const effect = isInWideRoute(blockOf(route), blockOf(subnet))
+    ? "the network hides other machines that have addresses in this subnet"
+    : "it can reach only one of them";
+  return `node ${hostname} has its own route to ${route}, which overlaps ${subnet}: ${effect}`;
+};
 
 /** The prefixes to which a node has routes of its own. @param networks those that belong to the node */
 const prefixesOf = ({ description }: Node, networks: readonly Network[] = []): string[] => {

@@ -55,4 +55,27 @@ describe("address ranges of a cluster", () => {
     expect(refused(cluster, "node2", ...init, "192.168.160.0/24")).to.include("a route of this host");
     tsctl(node2, ...init, "172.29.0.0/20");
   });
+
+  it("chooses other pools on a host that routes 10.0.0.0/8, and accepts a part of that route later", () => {
+    const [node1, node2] = [cluster.node("node1"), cluster.node("node2")];
+    const subnetOfNew = (name: string): string => {
+      tsctl(node2, "network", "create", name);
+      return tsctl(node2, "network", "inspect", name);
+    };
+    tsctl(node2, "cluster", "leave", "--force");
+    cluster.onHost("node2", "ip", "route", "add", "10.0.0.0/8", "via", node1.ipv4);
+    const init = ["cluster", "init", "--advertise-addr", node2.ipv4];
+    expect(refused(cluster, "node2", ...init, "--default-addr-pool", "10.0.0.0/8")).to.include(
+      "--default-addr-pool: no /24 is free in 10.0.0.0/8, which overlaps 10.0.0.0/8 of a route of this host",
+    );
+    tsctl(node2, ...init);
+    expect(subnetOfNew("first")).to.include("172.24.0.0/24");
+    const spare = ["172.24.0.0/14", "192.168.128.0/17", "198.18.0.0/16"].flatMap((pool) => [
+      "--default-addr-pool-rm",
+      pool,
+    ]);
+    tsctl(node2, "cluster", "update", "--default-addr-pool", "10.200.0.0/16", ...spare);
+    expect(subnetOfNew("second")).to.include("10.200.0.0/24");
+    expect(tsctl(node2, "network", "inspect", "first")).to.include("172.24.0.0/24");
+  });
 });

@@ -10,6 +10,7 @@ import {
   readDatastoreChange,
 } from "#tsctl/cluster/datastore-flags.ts";
 import { unlockHelp } from "#tsctl/cluster/help-texts.ts";
+import { type PoolFlags, withPoolFlags } from "#tsctl/cluster/pool-flags.ts";
 import {
   type RouteFlags,
   readRouteFlags,
@@ -25,6 +26,7 @@ type Switch = string | true;
 
 type Flags = RouteFlags &
   DatastoreFlags &
+  PoolFlags &
   Pick<InitFlags, "certExpiry" | "dispatcherHeartbeat" | "taskHistoryLimit" | "userns"> & {
     readonly allowPrivileged?: Switch;
     readonly autolock?: Switch;
@@ -95,6 +97,17 @@ export const clusterUpdate: Verb = (noun, cli) =>
     .option("--allow-privileged [true|false]", "allow privileged containers, and containers with devices of their node")
     .option("--autolock [true|false]", "lock managers after a restart until the unlock key is entered")
     .option("--cert-expiry <duration>", "validity period of node certificates")
+    .option(
+      "--default-addr-pool <cidr>",
+      "add an address pool, which new networks then use first (repeatable)",
+      collect,
+    )
+    .option("--default-addr-pool-mask-length <n>", "prefix length of the IPv4 subnets of new networks")
+    .option(
+      "--default-addr-pool-rm <cidr>",
+      "remove an address pool; networks keep their subnets (repeatable)",
+      collect,
+    )
     .option("--dispatcher-heartbeat <duration>", "interval between heartbeats of a node, at least 10ms for each node")
     .option(
       "--event-bus <address,...>",
@@ -134,7 +147,7 @@ export const clusterUpdate: Verb = (noun, cli) =>
         const { view } = await control.getCluster({});
         const { meta, spec } = view!.cluster!;
         const next = ClusterSpec.fromPartial({ ...spec, ...changes, eventBus: changedBus(spec?.eventBus, flags) });
-        return control.updateCluster({ version: meta?.version ?? 0, spec: withRouteFlags(next) });
+        return control.updateCluster({ version: meta?.version ?? 0, spec: withRouteFlags(withPoolFlags(next, flags)) });
       });
       cli.out.write("Cluster updated.\n");
       if (unlockKey !== "") cli.out.write(`\n${unlockHelp(unlockKey)}`);

@@ -35,6 +35,12 @@ const FILE: Names = {
   templateDriver: "--template-driver",
 };
 
+const POOLS: Names = {
+  poolsV4: "--default-addr-pool",
+  poolsV6: "--default-addr-pool",
+  poolV4Prefix: "--default-addr-pool-mask-length",
+};
+
 const NEW_POLICY: Names = { "task.policy": "--allow-from, --allow-to" };
 const CHANGED_POLICY: Names = {
   "task.policy": "--allow-from-add, --allow-to-add",
@@ -91,7 +97,9 @@ const COMMANDS: Readonly<Record<string, Names>> = {
   ),
   "net flows": { from: "--from", to: "--to", stack: "--stack" },
   "stack deploy": { planId: "--plan-id" },
+  "cluster init": POOLS,
   "cluster update": {
+    ...POOLS,
     allowPrivileged: "--allow-privileged",
     "acme.email": "--acme-email",
     "acme.directory": "--acme-directory",

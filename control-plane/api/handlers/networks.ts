@@ -2,7 +2,7 @@
 
 import { keepSettings } from "#control-plane/api/lost-settings.ts";
 import * as ops from "#control-plane/operations/index.ts";
-import type { ReadTx } from "#control-plane/state/types.ts";
+import type { ReadTx, Tx } from "#control-plane/state/types.ts";
 import type { Network } from "#proto/gen/types.ts";
 import { objectName } from "#proto/model/object-names.ts";
 import { conflictText, routeConflicts } from "#specs/network/route-conflicts.ts";
@@ -10,6 +10,13 @@ import type { ControlHandlers, StateAccess } from "./state-access.ts";
 
 const routeWarnings = (state: ReadTx, network: Network): string[] =>
   routeConflicts(network, state.all("node"), state.all("network")).map(conflictText);
+
+/** The same warnings for the networks that got subnets in this transaction. */
+export const newSubnetWarnings = (tx: Tx): string[] =>
+  [...tx.written("network")].flatMap(({ before, after }) => {
+    if (after === undefined || after.subnets.length === before?.subnets.length) return [];
+    return routeWarnings(tx, after).map((warning) => `network ${objectName(after)}: ${warning}`);
+  });
 
 export const networkHandlers = ({ state, read, write, writeAlone, current }: StateAccess) =>
   ({

@@ -24,6 +24,7 @@ import type { Tx, WriteContext } from "#control-plane/state/types.ts";
 import { type DeployStackRequest, type DeployStackResponse, ResolveImage } from "#proto/gen/control.ts";
 import { specName } from "#proto/model/object-names.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
+import { newSubnetWarnings } from "./networks.ts";
 import type { ControlHandlers, StateAccess } from "./state-access.ts";
 
 export const stackHandlers = (
@@ -52,7 +53,7 @@ export const stackHandlers = (
       checkPlan(request, plan);
       const written = services.map((spec) => tx.serviceByName(specName(spec))!);
       const specs = written.map(({ spec }) => spec!);
-      const warnings = [...openingWarnings("deployment", openings())];
+      const warnings = [...openingWarnings("deployment", openings()), ...newSubnetWarnings(tx)];
       const room = createRoom(tx);
       yield* forEachInSteps(specs, (spec, i) => {
         warnings.push(
