@@ -70,10 +70,7 @@ describe("address ranges of a cluster", () => {
     );
     tsctl(node2, ...init);
     expect(subnetOfNew("first")).to.include("172.24.0.0/24");
-    const spare = ["172.24.0.0/14", "192.168.128.0/17", "198.18.0.0/16"].flatMap((pool) => [
-      "--default-addr-pool-rm",
-      pool,
-    ]);
+    const spare = ["172.24.0.0/14", "198.18.0.0/16"].flatMap((pool) => ["--default-addr-pool-rm", pool]);
     tsctl(node2, "cluster", "update", "--default-addr-pool", "10.200.0.0/16", ...spare);
     expect(subnetOfNew("second")).to.include("10.200.0.0/24");
     expect(tsctl(node2, "network", "inspect", "first")).to.include("172.24.0.0/24");
