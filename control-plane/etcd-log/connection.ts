@@ -4,7 +4,7 @@ import { checkServerIdentity, createSecureContext } from "node:tls";
 import { type Client, connectivityState, credentials, Metadata, type ServiceError } from "@grpc/grpc-js";
 import { afterResponsiveTime } from "#base/node/timer.ts";
 import type { Datastore } from "#proto/gen/datastore.ts";
-import { type KeyRange, WatchDefinition, type WatchResponse } from "#proto/gen/etcd.ts";
+import { type KeyRange, KVDefinition, WatchDefinition, type WatchResponse } from "#proto/gen/etcd.ts";
 import { openChannel } from "#proto/rpc/client.ts";
 import {
   type MethodDefinition,
@@ -14,7 +14,8 @@ import {
   type RpcDefinition,
 } from "#proto/rpc/definition.ts";
 import { encodeMessage } from "#proto/rpc/encode.ts";
-import { EtcdError, etcdError } from "./errors.ts";
+import { EtcdError, etcdError, failureOf, fullText } from "./errors.ts";
+import { Layout } from "./layout.ts";
 
 const ANSWER_MS = 2_000;
 /** Longer than a lookup takes if the first name server is down. */
@@ -60,11 +61,13 @@ const open = ({ tls, caPem, certPem, keyPem }: Datastore, endpoint: string): Cli
 export class Connection {
   readonly endpoint: string;
   readonly #channel: Client;
+  readonly #prefix: string;
   readonly #watches = new Set<() => void>();
   readonly #openedAt = performance.now();
 
   constructor(datastore: Datastore, endpoint: string) {
     this.endpoint = endpoint;
+    this.#prefix = datastore.prefix;
     this.#channel = open(datastore, endpoint);
   }
 
@@ -105,7 +108,16 @@ export class Connection {
       reject(new EtcdError("unanswered", "there was no answer in time"));
       call.cancel();
     });
-    return promise.finally(cancelTimer);
+    return promise.finally(cancelTimer).catch(async (error: EtcdError) => {
+      if (failureOf(error) !== "full" || name === "range") throw error;
+      throw new EtcdError("full", fullText(await this.#revision()), error.cause);
+    });
+  }
+
+  /** A full etcd still answers reads. The key is one that this client may read. */
+  async #revision(): Promise<number | undefined> {
+    const answer = await this.call(KVDefinition, "range", { key: new Layout(this.#prefix).tip }).catch(() => undefined);
+    return answer?.header?.revision;
   }
 
   /**

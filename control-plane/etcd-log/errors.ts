@@ -16,9 +16,13 @@ export type Failure =
   | "too large"
   | "refused";
 
-const FULL =
-  "etcd is full: its database has reached the quota. Run `etcdctl compact` and `etcdctl defrag`, or raise " +
-  "--quota-backend-bytes. Then run `etcdctl alarm disarm`";
+/**
+ * The commands that free space. `--physical` waits until the compaction is done, because defrag would otherwise find nothing to free.
+ * @param revision etcd's present one, if it is known
+ */
+export const fullText = (revision: number | undefined): string =>
+  `etcd is full: its database has reached the quota. Run \`etcdctl compact --physical ${revision ?? "REVISION"}\` and ` +
+  "`etcdctl defrag --cluster --command-timeout=5m`, or raise --quota-backend-bytes. Then run `etcdctl alarm disarm`";
 
 export class EtcdError extends TswarmError {
   readonly failure: Failure;
@@ -71,7 +75,7 @@ const reasonOf = (error: ServiceError): string => {
 export const etcdError = (error: ServiceError): EtcdError => {
   const known = BY_TEXT.find(([pattern]) => pattern.test(error.details))?.[1];
   const failure = known ?? (REFUSALS.includes(error.code) ? "refused" : "unanswered");
-  return new EtcdError(failure, failure === "full" ? FULL : reasonOf(error), error);
+  return new EtcdError(failure, reasonOf(error), error);
 };
 
 /** The data in etcd does not continue what this process has read. Only a new start can tell what it holds. */

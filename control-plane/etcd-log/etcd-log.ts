@@ -15,6 +15,8 @@ export type EtcdLog = Omit<ReplicatedLog, "addMember"> & {
   /** Throws as `propose` does on a manager that does not lead. */
   requireLeader(): void;
   logBytes(): number;
+  /** The time that etcd has granted for this manager's lease. Undefined before the first one. */
+  leaseMs(): number | undefined;
   /** Stops like a crash. */
   abandon(): void;
 };
@@ -83,6 +85,7 @@ export const openEtcdLog = (options: ParticipantOptions): EtcdLog => {
     requireLeader,
     health: () => healthOf(participant, heard),
     logBytes: () => participant.replica.logBytes,
+    leaseMs: () => participant.leaseMs,
     onStatus(listener) {
       listeners.add(listener);
       listener(status());

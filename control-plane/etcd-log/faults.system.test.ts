@@ -112,7 +112,8 @@ describe("the log in an etcd with faults", function () {
 
   it("refuses changes while etcd is full, serves reads, and continues in a new term", async () => {
     await start({ flags: [`--quota-backend-bytes=${2 * MIB}`] });
-    for (let i = 0; i < 10; i++) await etcd.ctl("put", "other", "x".repeat(100_000));
+    // History that a compaction frees. On a busy machine, etcd reuses its pages so late that this already fills it.
+    for (let i = 0; i < 10; i++) await etcd.ctl("put", "other", "x".repeat(100_000)).catch(() => {});
     const { term } = first.log.status();
     let acknowledged = 1;
     const fill = async () => {
@@ -122,13 +123,16 @@ describe("the log in an etcd with faults", function () {
     expect(`${code}: ${message}`).to.match(/^unavailable: etcd is full.*alarm disarm/);
     for (const manager of managers.members) expect(await read(manager)).to.have.length(acknowledged);
     expect((await inspectDatastore(managers.datastore)).members[0].error).to.include("NOSPACE");
-    await compact();
-    await etcd.ctl("defrag");
-    await etcd.ctl("alarm", "disarm");
+    for (const [, command] of message.matchAll(/`etcdctl ([^`]+)`/g)) await etcd.ctl(...command.split(" "));
     const leader = await recovered();
     await write(leader, ["after"]);
     expect(leader.log.status().term).to.be.above(term);
     expect(await read(second)).to.have.length(acknowledged + 1);
+  });
+
+  it("knows how long a lease lasts if etcd grants more than it asks for", async () => {
+    await start({ flags: ["--election-timeout=5000", "--heartbeat-interval=250"] });
+    expect(first.log.leaseMs()).to.equal(8_000);
   });
 
   it("works without one member of three, and says why it does not without two", async () => {
@@ -158,7 +162,7 @@ describe("the log in an etcd with faults", function () {
     expect(first.fatal).to.equal(undefined);
     await etcd.kill(0);
     rmSync(join(etcd.dir, "e0"), { recursive: true });
-    await etcd.ctl("snapshot", "restore", "backup", "--data-dir=e0");
+    etcd.restore("backup", "e0");
     await etcd.start();
     await waitFor("both to end", () => managers.members.every(({ fatal }) => fatal));
     expect(String(first.fatal)).to.include("restored from a backup");

@@ -15,13 +15,17 @@ export type Holder = { readonly raftId: number; readonly lease: string };
 export const revokeLease = (client: EtcdClient, id: string): Promise<unknown> =>
   client.call(LeaseDefinition, "leaseRevoke", { id }, QUICKLY).catch(ignoring("no such lease"));
 
-export const acquireLease = async (client: EtcdClient, raftId: number): Promise<string> => {
-  const { id } = await client.call(LeaseDefinition, "leaseGrant", { ttl: TTL_SECONDS });
+/** etcd grants at least 1.5 of its election timeouts, so `leaseMs` can be longer than requested. */
+export const acquireLease = async (
+  client: EtcdClient,
+  raftId: number,
+): Promise<{ readonly lease: string; readonly leaseMs: number }> => {
+  const { id, ttl } = await client.call(LeaseDefinition, "leaseGrant", { ttl: TTL_SECONDS });
   await client.txn({
     compare: [],
     success: [{ put: { key: client.layout.alive(raftId), value: Buffer.alloc(0), lease: id } }],
   });
-  return id;
+  return { lease: id, leaseMs: ttl * 1_000 };
 };
 
 /** Resolves when `signal` is aborted. Rejects when the lease is lost, or can't be renewed for longer than it lasts. */

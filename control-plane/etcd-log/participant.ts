@@ -46,6 +46,8 @@ export class Participant {
   /** Why nothing can be written. */
   problem: TswarmError | undefined;
   isRemoved = false;
+  /** How long the latest lease lasts without a renewal. */
+  leaseMs: number | undefined;
   /** Catches up with etcd, and acts on what it finds. */
   readonly refresh: () => Promise<void>;
   readonly #options: ParticipantOptions;
@@ -130,7 +132,9 @@ export class Participant {
     // After a crash of the leader's process, this also spares the others the wait for its lease.
     const former = this.replica.view!.leases.get(raftId);
     if (former !== undefined) await revokeLease(client, former);
-    const session = { lease: await acquireLease(client, raftId), controller: new AbortController() };
+    const { lease, leaseMs } = await acquireLease(client, raftId);
+    this.leaseMs = leaseMs;
+    const session = { lease, controller: new AbortController() };
     if (this.#stopping.signal.aborted) return;
     this.#session = session;
     this.#setProblem(undefined);

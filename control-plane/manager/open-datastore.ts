@@ -99,6 +99,10 @@ export const openDatastoreLog = async (options: OpenLog, isRestarted: boolean): 
     client.reconnect(datastore);
     return { datastore, others: members.filter(({ raftId }) => raftId !== member.raftId) };
   };
+  const status: DatastoreAccess["status"] = async () => ({
+    ...(await inspectDatastore(member.datastore)),
+    leaseMs: log.leaseMs(),
+  });
   const { state } = replicated;
   const secret = followRecoverySecret(state, log, logger);
   return {
@@ -107,6 +111,6 @@ export const openDatastoreLog = async (options: OpenLog, isRestarted: boolean): 
     logBytes: log.logBytes,
     leaderComponents: (dispatcher) => [secret, yieldWhenIsolated({ log, state, dispatcher, clock, logger })],
     aroundCommit: secret.aroundCommit,
-    datastore: { status: () => inspectDatastore(member.datastore), update },
+    datastore: { status, update },
   };
 };

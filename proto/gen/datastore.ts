@@ -35,6 +35,8 @@ export interface DatastoreStatus {
   certificateExpiresAt: number;
   /** the managers may not compact etcd, and nobody else has done it */
   lacksCompaction: boolean;
+  /** as granted by etcd; the others wait this long for a lost leader */
+  leaseMs?: number | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -226,6 +228,9 @@ export const DatastoreStatus: MessageFns<DatastoreStatus> = {
     if (message.lacksCompaction !== false) {
       writer.uint32(48).bool(message.lacksCompaction);
     }
+    if (message.leaseMs !== undefined) {
+      writer.uint32(56).uint64(message.leaseMs);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -298,6 +303,14 @@ export const DatastoreStatus: MessageFns<DatastoreStatus> = {
             message.lacksCompaction = reader.bool();
             continue;
           }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.leaseMs = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -333,6 +346,7 @@ export const DatastoreStatus: MessageFns<DatastoreStatus> = {
     message.members = object.members?.map((e) => DatastoreMember.fromPartial(e)) || [];
     message.certificateExpiresAt = object.certificateExpiresAt ?? 0;
     message.lacksCompaction = object.lacksCompaction ?? false;
+    message.leaseMs = object.leaseMs ?? undefined;
     return message;
   },
 };

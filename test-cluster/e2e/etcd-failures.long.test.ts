@@ -89,12 +89,12 @@ describe("failures of a cluster in etcd", () => {
   it("answers reads while etcd is full", async () => {
     const fits = () => site.etcd.ctl("put", "other", "x".repeat(120_000)).catch(() => false);
     await eventually("etcd is full", 20_000, async () => !(await fits()));
-    expect(refusal("node1", "service", "scale", "web=3")).to.include("etcd is full");
+    const message = refusal("node1", "service", "scale", "web=3");
+    expect(message).to.include("etcd is full");
     expect(list(site.cluster, "node2", "service", "ls")[0].Replicas).to.equal("2/2");
     await statusSays("node1", "etcdctl alarm disarm");
-    const { header } = JSON.parse(await site.etcd.ctl("get", "none", "-w", "json"));
-    for (const line of [`compact --physical ${header.revision}`, "defrag", "alarm disarm"])
-      await site.etcd.ctl(...line.split(" "));
+    await statusSays("node1", ", lease 3s");
+    for (const [, command] of message.matchAll(/`etcdctl ([^`]+)`/g)) await site.etcd.ctl(...command.split(" "));
     await recovered();
   });
 

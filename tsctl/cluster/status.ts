@@ -1,4 +1,4 @@
-import type { DatastoreMember } from "#proto/gen/datastore.ts";
+import type { DatastoreMember, DatastoreStatus } from "#proto/gen/datastore.ts";
 import type { FloatingHolder } from "#proto/gen/floating.ts";
 import type { QuorumManager, QuorumStatusResponse } from "#proto/gen/quorum.ts";
 import type { EventBus } from "#proto/gen/types.ts";
@@ -70,6 +70,9 @@ const refusalRows = (members: readonly QuorumManager[], now: number): string[][]
     .map(({ sender, address, reason, count, at }) => [sender, address, String(count), ago(at, now), reason]);
 
 /** The heartbeat period, which is longer than the configured one in a large cluster. */
+const datastoreText = ({ tls, prefix, leaseMs }: DatastoreStatus): string =>
+  `etcd ${tls ? "with" : "without"} TLS, prefix ${prefix}${leaseMs ? `, lease ${formatDuration(leaseMs)}` : ""}`;
+
 const heartbeatText = ({ cluster, heartbeatMs, nodes }: QuorumStatusResponse): string | undefined => {
   const configured = cluster?.spec?.heartbeatMs ?? 0;
   if (configured === 0) return undefined;
@@ -120,7 +123,7 @@ export const clusterStatus: Verb = (noun, cli) =>
         ["Cluster version", versionText(status)],
         ["Quorum", quorumText(status)],
         ["Leader", leader ? leader.name || leaderNodeId : "none"],
-        ["Datastore", datastore && `etcd ${datastore.tls ? "with" : "without"} TLS, prefix ${datastore.prefix}`],
+        ["Datastore", datastore && datastoreText(datastore)],
         [datastore ? "Log" : "Raft", `term ${status.term}, commit ${status.commit}, applied ${status.applied} here`],
         ["Heartbeat", heartbeatText(status)],
         ["Autolock", spec && (spec.autolock ? "on" : "off")],

@@ -1,8 +1,8 @@
 // Runs real members of etcd on the loopback interface.
 import { type ChildProcess, execFile, execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdtempSync, readFileSync, rmSync } from "node:fs";
-import { join } from "node:path";
+import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { dirname, join } from "node:path";
 import { setTimeout } from "node:timers/promises";
 import { promisify } from "node:util";
 import { unpackPackage } from "#base/testing/debian-package.ts";
@@ -118,6 +118,13 @@ export class TestEtcd {
     const flags = [`--endpoints=${this.endpoints}`, ...(this.#options.tls ? CLIENT_TLS : [])];
     const options = { cwd: this.dir, env: {}, maxBuffer: 256 << 20 };
     return (await promisify(execFile)(etcdProgram("etcdctl"), [...flags, ...args], options)).stdout;
+  }
+
+  /** etcd has etcdutl since 3.5, and etcdctl can't do this since 3.6. */
+  restore(snapshot: string, dataDir: string): void {
+    const etcdctl = etcdProgram("etcdctl");
+    const program = [join(dirname(etcdctl), "etcdutl")].find(existsSync) ?? etcdctl;
+    execFileSync(program, ["snapshot", "restore", snapshot, `--data-dir=${dataDir}`], { cwd: this.dir, stdio: "pipe" });
   }
 
   async kill(i: number): Promise<void> {
