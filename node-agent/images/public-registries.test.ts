@@ -103,6 +103,8 @@ describe("a registry with the habits of Docker Hub", () => {
     [/manifests/, hangUp, /^unavailable .*was closed/, 4],
     [/manifests/, refuse(404, "NAME_UNKNOWN"), /^not_found .*name unknown/, 0],
     [/manifests/, refuse(403), /^forbidden .*403 Forbidden/, 0],
+    [/manifests/, refuse(412, "DENIED", "3 vulnerabilities"), /^forbidden .*412 .*3 vulnerabilities\. Ask the/, 0],
+    [/blobs/, refuse(451), /^forbidden .*451/, 0],
     [/manifests/, page, /^unavailable .*not a manifest/, 0],
     [/manifests/, (response) => response.end('{"schemaVersion":1}'), /^invalid .*obsolete schema 1/, 0],
     [/manifests/, (response) => response.end(Buffer.alloc(9 << 20)), /^invalid .*more than 8388608 bytes/, 0],
@@ -123,6 +125,26 @@ describe("a registry with the habits of Docker Hub", () => {
       expect(await node.pull(name)).to.match(error);
       expect(node.pauses.map((ms) => Math.floor(Math.log2(ms / 500)))).to.deep.equal([0, 1, 2, 3].slice(0, pauses));
     });
+
+  it("may answer late, like a cache that copies the image first. Only a pull waits for that", async () => {
+    const impatient = await startNode({}, { answerLimitMs: 300 });
+    const manifest = hub.content.get("latest")!;
+    hub.fail(/manifests/, (response) => setTimeout(() => response.end(manifest), 900));
+    expect(await impatient.pull(name)).to.equal("web");
+    expect(await impatient.registry.resolve(name).catch(errorText)).to.match(/^unavailable .*within.*image pull/);
+  });
+
+  it("may refuse a request for other reasons than the password", async () => {
+    await node.registry.login(hub.host, "joe", hub.password);
+    hub.fail(/manifests/, refuse(412, "PROJECTPOLICYVIOLATION"));
+    expect(await node.pull(name)).to.match(/^forbidden .*412/);
+    expect(manifestRequests()).to.deep.equal(["HEAD", "GET"]);
+    hub.fail(/v2\/$/, refuse(405));
+    expect(await node.registry.login(hub.host, "joe", hub.password).catch(errorText)).to.match(
+      /registry: .*405.*address/,
+    );
+    expect(await node.registry.credentialsFor([hub.host])).to.have.lengthOf(1);
+  });
 
   it("may end a token early", async () => {
     hub.fail(

@@ -7,7 +7,7 @@ import { naming } from "./client/failure.ts";
 import { fullRepository, pullEndpoints } from "./client/registries-conf.ts";
 import { MAX_RETRY_AFTER_MS } from "./client/retry.ts";
 import { ANSWER_LIMIT_MS } from "./client/transport.ts";
-import { addDocument, type Download, downloadLayers } from "./download.ts";
+import { addDocument, type Download, downloadLayers, MAX_SILENCE_MS } from "./download.ts";
 import { type ReceivingFolders, setLayoutImage } from "./layout.ts";
 import { ANY_ARCHITECTURE, parsePlatform } from "./platform.ts";
 import type { RemoteReference } from "./reference.ts";
@@ -105,7 +105,8 @@ export const createPull = (
     const { platform = "", mustRun = false, keepsLoaded = false, auth, signal } = options;
     const wantedPlatform = parsePlatform(platform);
     const endpoints = pullEndpoints(client.conf(), { ...reference, digest: pinned || reference.digest });
-    const remote = client.open(endpoints, { auth, signal, budgetMs: MAX_RETRY_AFTER_MS + ANSWER_LIMIT_MS });
+    const budgetMs = MAX_RETRY_AFTER_MS + ANSWER_LIMIT_MS;
+    const remote = client.open(endpoints, { auth, signal, budgetMs, patientLimitMs: MAX_SILENCE_MS });
     const found: RemoteImage = {
       name: image,
       digest: await documents.resolve(remote),

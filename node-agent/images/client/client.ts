@@ -20,11 +20,18 @@ export type ClientOptions = {
   readonly credentials: string;
   readonly host: HostConfig;
   readonly sleep: Sleep;
+  /** For a request to a repository. Default: `ANSWER_LIMIT_MS`. */
+  readonly answerLimitMs?: number;
 };
 
 export type Call = Pick<RetryOptions, "signal" | "budgetMs"> & {
   /** See `RegistryAuth`. The node's own credentials are tried after it. */
   readonly auth?: Uint8Array | undefined;
+  /**
+   * The time limit of requests to an endpoint that was late once. A cache such as zot answers only when it has copied the image.
+   * The first request has the usual limit, so that a mirror that hangs does not keep the node from the next endpoint.
+   */
+  readonly patientLimitMs?: number;
 };
 
 /** A repository at one endpoint. `resource` follows its path: "manifests/1". */
@@ -111,15 +118,19 @@ export const createClient = (options: ClientOptions): Client => {
       yield* storedCredentials({ files, helpers: conf().helpers, env: host.env }, name, onProblem);
     };
 
-  const repositoryAt = (endpoint: Endpoint, { auth, signal }: Call): Repository => {
+  const repositoryAt = (endpoint: Endpoint, { auth, signal, patientLimitMs }: Call): Repository => {
     const keyring = createKeyring(credentialsOf(`${endpoint.host}/${endpoint.path}`, auth));
     const scope = `repository:${endpoint.path}:pull`;
+    let limitMs = options.answerLimitMs;
     return {
       ...endpoint,
       request: (resource, request) =>
         keyring((credential) =>
-          connect(endpoint)(`/v2/${endpoint.path}/${resource}`, { signal, ...request }, { scope, credential }),
-        ),
+          connect(endpoint)(`/v2/${endpoint.path}/${resource}`, { signal, limitMs, ...request }, { scope, credential }),
+        ).catch((error) => {
+          if (error instanceof RegistryFailure && error.details.isLate) limitMs = patientLimitMs ?? limitMs;
+          throw error;
+        }),
     };
   };
 

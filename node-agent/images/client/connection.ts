@@ -117,8 +117,9 @@ export const createConnection = (send: Transport, endpoint: Endpoint): Connectio
 
   return (path, request, access) =>
     authenticated(path, request, access).catch((error) => {
-      // The registry may come back with other settings.
-      if (error instanceof RegistryFailure && error.code === "unavailable") known = undefined;
+      // The registry may come back with other settings. One that has turned on TLS answers 400.
+      if (error instanceof RegistryFailure && (error.code === "unavailable" || error.details.isRejected))
+        known = undefined;
       throw error;
     });
 };

@@ -22,6 +22,8 @@ const headers = {
   ].join(", "),
 };
 
+const remedyIfLate = REMEDIES.slowCache;
+
 export type Documents = {
   /** Asks the registry for the digest of an image, also if its name has one. */
   resolve(remote: Remote): Promise<string>;
@@ -52,7 +54,7 @@ export const createDocuments = (stored: (digest: string, maxBytes: number) => Bu
   const share = createSharedWork<Buffer>();
 
   const get = async ({ request }: Repository, kind: string, version: string): Promise<Buffer> => {
-    const answer = await request(`${kind}/${version}`, { headers });
+    const answer = await request(`${kind}/${version}`, { headers, remedyIfLate });
     const bytes = await readBody(answer, MAX_DOCUMENT_BYTES);
     if (kind === "manifests") requireManifest(bytes, answer);
     const digest = digestOf(bytes);
@@ -68,7 +70,7 @@ export const createDocuments = (stored: (digest: string, maxBytes: number) => Bu
   const resolveByHead = async (repository: Repository): Promise<string> => {
     const { version, request } = repository;
     try {
-      const answer = await request(`manifests/${version}`, { method: "HEAD", headers });
+      const answer = await request(`manifests/${version}`, { method: "HEAD", headers, remedyIfLate });
       answer.discard();
       const digest = String(answer.headers["docker-content-digest"]);
       if (isDigest(version) ? digest === version : isDigest(digest)) return digest;

@@ -13,6 +13,10 @@ type Details = {
   readonly status?: number | undefined;
   /** The answer refuses the repository, and not the password. */
   readonly isDenied?: boolean | undefined;
+  /** The registry refuses the request itself, so other credentials would not help. */
+  readonly isRejected?: boolean | undefined;
+  /** The time limit of the request has ended. */
+  readonly isLate?: boolean | undefined;
 };
 
 /** Does not name the image: `naming` adds that. */
@@ -28,6 +32,10 @@ export class RegistryFailure extends Error {
     this.details = details;
   }
 }
+
+/** Whether other credentials may get another answer. */
+export const refusesLogin = (error: unknown): error is RegistryFailure =>
+  error instanceof RegistryFailure && error.code === "forbidden" && !error.details.isRejected;
 
 /** Runs `work`, and converts its failure to an error about the image. */
 export const naming = async <T>(image: string, work: () => Promise<T>): Promise<T> => {
@@ -46,6 +54,9 @@ export const REMEDIES = {
   name: "Check the name and the tag",
   network: "Check the address, and the node's network and DNS",
   later: "Try again later, or check the registry",
+  rejected: "Ask the registry's administrator why it refuses this, or use another image",
+  slowCache:
+    "Check the registry and the node's network. If it is a cache that copies the image first, run `tsctl image pull`, which waits longer",
   wrongData: "The registry has sent wrong data. Push the image again, or use another registry",
   space: "Free space on the node, for example with `tsctl system prune`",
   blocked: "Use another registry, or change /etc/containers/registries.conf on the node",
@@ -121,6 +132,9 @@ export const statusFailure = (host: string, { status, headers, body }: Refusal, 
   if (status === 404 && other === undefined) return new RegistryFailure("not_found", answer, REMEDIES.name, final);
   if (status === 407) return new RegistryFailure("unavailable", answer, "Check the agent's proxy variables");
   const isTransient = status === 408 || (status >= 500 && status !== 501);
+  // Harbor, for example, answers 412 for an image with vulnerabilities.
+  if (!isTransient && status >= 400 && status < 500 && other === undefined)
+    return new RegistryFailure("forbidden", answer, REMEDIES.rejected, { status, isRejected: true });
   return new RegistryFailure("unavailable", answer, REMEDIES.later, isTransient ? transient : final);
 };
 

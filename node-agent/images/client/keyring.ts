@@ -1,6 +1,6 @@
 // Tries the credentials for a repository in turn, until the registry accepts one.
 import type { Credential } from "#base/registry-credentials.ts";
-import { oneLine, RegistryFailure } from "./failure.ts";
+import { oneLine, RegistryFailure, refusesLogin } from "./failure.ts";
 
 /** A helper may make a new credential each time. */
 const MAX_CREDENTIALS = 5;
@@ -32,7 +32,7 @@ export const createKeyring = (source: CredentialSource): Keyring => {
           return used;
         });
       } catch (error) {
-        if (!(error instanceof RegistryFailure) || error.code !== "forbidden") throw error;
+        if (!refusesLogin(error)) throw error;
         refused.push(JSON.stringify(used));
         const next = used && refused.length < MAX_CREDENTIALS ? await firstExcept(refused) : undefined;
         if (next === undefined) {

@@ -16,7 +16,7 @@ import type { LoginRequest } from "#proto/gen/node.ts";
 import type { RegistryAuth } from "#proto/gen/types.ts";
 import type { Client } from "./client.ts";
 import type { Connection } from "./connection.ts";
-import { REMEDIES, RegistryFailure } from "./failure.ts";
+import { REMEDIES, RegistryFailure, refusesLogin } from "./failure.ts";
 import { directEndpoint } from "./registries-conf.ts";
 import { withRetries } from "./retry.ts";
 import { ANSWER_LIMIT_MS } from "./transport.ts";
@@ -52,7 +52,7 @@ export const logIn = async (
     await withRetries({ sleep: client.sleep, budgetMs: ANSWER_LIMIT_MS }, () => check(connection, credential));
   } catch (error) {
     if (!(error instanceof RegistryFailure)) throw error;
-    if (error.code === "forbidden" && wasAsked) {
+    if (wasAsked && error.code === "forbidden" && !error.details.isRejected) {
       const reason = `unauthorized: ${registry} does not accept it for the user ${username}`;
       throw fieldError("unauthenticated", "password", reason, "Check the user name and the password", error);
     }
@@ -60,7 +60,7 @@ export const logIn = async (
       error.code,
       "registry",
       error.message,
-      error.code === "not_found" ? REMEDIES.network : error.remedy,
+      error.code === "not_found" || error.details.isRejected ? REMEDIES.network : error.remedy,
       error,
     );
   }
@@ -96,7 +96,7 @@ const isOutdated = async (client: Client, registry: string, credential: Credenti
     await check(client.connect(directEndpoint(client.conf(), registry)), credential, AbortSignal.timeout(CHECK_MS));
     return false;
   } catch (error) {
-    return error instanceof RegistryFailure && error.code === "forbidden";
+    return refusesLogin(error);
   }
 };
 

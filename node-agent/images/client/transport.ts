@@ -20,7 +20,9 @@ export type Request = {
   readonly body?: string;
   readonly signal?: AbortSignal | undefined;
   /** For the whole answer. Default: `ANSWER_LIMIT_MS`. */
-  readonly limitMs?: number;
+  readonly limitMs?: number | undefined;
+  /** Replaces the usual remedy when `limitMs` has ended. */
+  readonly remedyIfLate?: string;
   /** Replaces `limitMs` for long answers: for how long the server may send nothing. */
   readonly maxSilenceMs?: number;
 };
@@ -59,13 +61,22 @@ const createAgent = async (host: HostConfig, url: URL, proxy: URL | undefined): 
   return agentFor(url, proxy, { keepAlive: true, timeout: ANSWER_LIMIT_MS });
 };
 
-const timeoutFailure = (host: string, { limitMs = ANSWER_LIMIT_MS, maxSilenceMs }: Request): RegistryFailure => {
+const timeoutFailure = (
+  host: string,
+  { limitMs = ANSWER_LIMIT_MS, maxSilenceMs, remedyIfLate }: Request,
+): RegistryFailure => {
   const remedy = "Check the registry and the node's network, and try again";
   if (maxSilenceMs !== undefined)
     return new RegistryFailure("unavailable", `${host} has sent nothing for ${maxSilenceMs / 1_000} s`, remedy);
-  return new RegistryFailure("unavailable", `${host} did not answer within ${limitMs / 1_000} s`, remedy, {
-    retry: "always",
-  });
+  return new RegistryFailure(
+    "unavailable",
+    `${host} did not answer within ${limitMs / 1_000} s`,
+    remedyIfLate ?? remedy,
+    {
+      retry: "always",
+      isLate: true,
+    },
+  );
 };
 
 const exchange = (url: URL, request: Request, options: https.RequestOptions, proxy: URL | undefined): Promise<Answer> =>

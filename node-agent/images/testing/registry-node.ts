@@ -5,7 +5,7 @@ import { dirname, join } from "node:path";
 import { TswarmError } from "#base/errors.ts";
 import { silentLogger } from "#base/log.ts";
 import type { PullOptions } from "../pull.ts";
-import { createRegistry, type Registry } from "../registry.ts";
+import { createRegistry, type Registry, type RegistryOptions } from "../registry.ts";
 import { type ImageStore, openImageStore } from "../store.ts";
 import { type Habits, MockRegistry } from "./mock-registry.ts";
 
@@ -38,12 +38,16 @@ export const startMock = (habits: Habits): Promise<MockRegistry> => {
   return mock.start();
 };
 
-export const startNode = async (variables: Record<string, string> = {}): Promise<RegistryNode> => {
+export const startNode = async (
+  variables: Record<string, string> = {},
+  options: Pick<RegistryOptions, "answerLimitMs"> = {},
+): Promise<RegistryNode> => {
   const root = mkdtempSync(join(tmpdir(), "tswarm-registry-node-"));
   cleanups.push(() => rmSync(root, { recursive: true, force: true }));
   const images = await openImageStore({ dir: join(root, "images"), logger: silentLogger });
   const pauses: number[] = [];
   const registry = createRegistry({
+    ...options,
     images,
     credentials: join(root, "logins.json"),
     runDir: root,
