@@ -19,6 +19,7 @@ import { createBuilder } from "#node-agent/build/build-image.ts";
 import { type AgentConfig, parseAgentConfig } from "#node-agent/config.ts";
 import { describeNode } from "#node-agent/description/describe-node.ts";
 import { watchDescription } from "#node-agent/description/description-changes.ts";
+import { watchLargeRoutes } from "#node-agent/description/host-routes.ts";
 import { withReports } from "#node-agent/description/reported-volumes.ts";
 import { createFloating, type Floating } from "#node-agent/floating/floating.ts";
 import { createDenials } from "#node-agent/flows/denials/denials.ts";
@@ -420,6 +421,7 @@ const main = async (): Promise<void> => {
   if (config.removeContainers)
     return removeTasks(core, tasks, networking).then(() => runtime.teardown().then(() => process.exit(0)));
   descriptionChanges.subscribe(described.changed);
+  const stopWatchingRoutes = watchLargeRoutes(null, described.changed);
   let imagesReported = Promise.resolve();
   images.onChange(() => (imagesReported = described.changed()));
   supervisor.keep("usage history", meter.keepHistory);
@@ -451,7 +453,7 @@ const main = async (): Promise<void> => {
   logger.info("agent ready", { socket: config.socket, pid: process.pid });
 
   stopOnSignals(realClock, logger, shutdown.run, async () => {
-    for (const stop of [stopServing, described.stop, health.stop, stopFollowing]) stop();
+    for (const stop of [stopServing, described.stop, stopWatchingRoutes, health.stop, stopFollowing]) stop();
     await floating.stop();
     await node.stop();
     tasks.close();

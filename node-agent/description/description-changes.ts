@@ -1,4 +1,4 @@
-// Reports changes of the node's description. Listening programs and routes of the host change without a notification,
+// Reports changes of the node's description. Listening programs and small routes of the host change without a notification,
 // so the description is compared with the last one every minute.
 //
 // Without a free file descriptor, for example, the system can't be described. The errors of the agent's components are

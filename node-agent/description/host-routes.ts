@@ -1,5 +1,6 @@
 // The routes of this host. Managers don't choose subnets for networks that overlap with them, because the containers
 // and the host could no longer reach those destinations.
+import { watchNetns } from "#net/kernel/events.ts";
 import { Rtnl } from "#net/kernel/rtnl.ts";
 import { isLinkLocal6, splitPrefix } from "#net/model/cidr.ts";
 import { MAIN_TABLE, ROUTE_PROTOCOL } from "#net/model/host-state.ts";
@@ -26,3 +27,13 @@ export const hostRoutes = (netnsPath: string | null, isOwn: (ifname: string) => 
   }
   return [...found].sort();
 };
+
+/** Longer prefixes take little of a pool, and routing daemons change them all the time. They wait for the periodic description. */
+const LONGEST_WATCHED_PREFIX = 16;
+
+/** Calls back when a large route comes or goes, as when a VPN starts. Returns a function that stops watching. */
+export const watchLargeRoutes = (netnsPath: string | null, onChange: () => void): (() => void) =>
+  watchNetns(netnsPath, ["route"], (event) => {
+    if (event.topic !== "route" || event.route.table !== MAIN_TABLE || event.route.destination === "default") return;
+    if (splitPrefix(event.route.destination).length <= LONGEST_WATCHED_PREFIX) onChange();
+  }).close;

@@ -56,6 +56,13 @@ describe("address ranges of a cluster", () => {
     tsctl(node2, ...init, "172.29.0.0/20");
   });
 
+  it("uses a spare pool soon after a manager gets a route to 10.0.0.0/8", async () => {
+    cluster.onHost("node1", "ip", "route", "add", "10.0.0.0/8", "via", cluster.node("node2").ipv4);
+    await eventually("the report", 2_000, () => run("node", "inspect", "node1").includes("10.0.0.0/8"));
+    run("network", "create", "late");
+    expect(run("network", "inspect", "late")).to.include("172.24.0.0/24");
+  });
+
   it("chooses other pools on a host that routes 10.0.0.0/8, and accepts a part of that route later", () => {
     const [node1, node2] = [cluster.node("node1"), cluster.node("node2")];
     const subnetOfNew = (name: string): string => {
