@@ -17,12 +17,12 @@ const reports = (state: State, routes: string[], addresses: string[] = []): void
   });
 
 /** A cluster whose pools were chosen without regard to the routes of its manager, as earlier versions did. */
-const cluster = (routes: string[], spec: Partial<ClusterSpec> = {}, isPrivate = false): State => {
+const cluster = (routes: string[], spec: Partial<ClusterSpec> = {}): State => {
   const state = createState();
   const pem = Buffer.from("pem");
   const secrets = { caCertificatePem: pem, caKeyPem: pem, joinTokenWorker: "w", joinTokenManager: "m" };
   commit(state, (tx) => {
-    ops.initCluster(tx, ctx, { id: "c1", spec: ClusterSpec.fromPartial(spec), private: isPrivate, ...secrets });
+    ops.initCluster(tx, ctx, { id: "c1", spec: ClusterSpec.fromPartial(spec), ...secrets });
     ops.registerNode(tx, ctx, { id: "m1", hostname: "boss", role: NodeRole.MANAGER, addr: "10.0.1.2" });
   });
   reports(state, routes);
@@ -42,31 +42,6 @@ const update = (state: State, changes: Partial<ClusterSpec>): void => {
 };
 
 describe("address pools", () => {
-  describe("of a private cluster that is opened", () => {
-    const opened = (routes: string[], spec: Partial<ClusterSpec> = {}): string[] => {
-      const input = { spec: ClusterSpec.fromPartial(spec), freshKey: "" };
-      return commit(cluster(routes, {}, true), (tx) => ops.openCluster(tx, ctx, input)).spec!.poolsV4;
-    };
-
-    it("are those that the routes leave free", () => {
-      expect(opened(["10.0.0.0/9"])).to.deep.equal(["10.0.0.0/8"]);
-      expect(opened(WIDE)).to.deep.equal(["172.24.0.0/14", "192.168.128.0/17", "198.18.0.0/16"]);
-      expect(opened(["10.0.0.0/9", "10.128.0.0/9", "172.16.0.0/12"])).to.deep.equal([
-        "192.168.128.0/17",
-        "198.18.0.0/16",
-      ]);
-      expect(opened(ALL_PRIVATE)).to.deep.equal(["198.18.0.0/16"]);
-      expect(opened([...ALL_PRIVATE, "198.18.0.0/15"])).to.deep.equal(["10.0.0.0/8"]);
-    });
-
-    it("are the requested ones, unless a route covers them", () => {
-      expect(opened(WIDE, { poolsV4: ["10.200.0.0/16"] })).to.deep.equal(["10.200.0.0/16"]);
-      expect(() => opened(WIDE, { poolsV4: WIDE })).to.throw(
-        /10\.0\.0\.0\/8 of a route of node boss.*172\.24\.0\.0\/14/,
-      );
-    });
-  });
-
   describe("under routes", () => {
     it("give way to spare pools while a manager routes the default one", () => {
       const state = cluster([]);

@@ -7,11 +7,7 @@ import { decisiveRoutes } from "#control-plane/allocator/taken.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { Family } from "#net/model/cidr.ts";
 import type { ClusterSpec } from "#proto/gen/types.ts";
-import { addressPoolIssues, poolsOf, withCheckedPools } from "#specs/network/address-pools.ts";
-
-/** The spec with which a private cluster is opened. Throws TswarmError `invalid`. */
-export const withFirstPools = (tx: ReadTx, spec: ClusterSpec): ClusterSpec =>
-  withCheckedPools(spec, decisiveRoutes(tx));
+import { addressPoolIssues, poolsOf } from "#specs/network/address-pools.ts";
 
 /** Throws TswarmError `invalid`. Pools of a family that stay as they are pass, because earlier versions did not check them. */
 export const checkChangedPools = (tx: ReadTx, before: ClusterSpec, after: ClusterSpec): void => {

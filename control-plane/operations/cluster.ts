@@ -12,7 +12,7 @@ import { eventBusIssues } from "#specs/event-bus.ts";
 import { Issues } from "#specs/issues.ts";
 import { DEFAULT_POOLS } from "#specs/network/address-pools.ts";
 import { ingressSubnetIssues } from "#specs/network/address-ranges.ts";
-import { checkChangedPools, withFirstPools } from "./address-pools.ts";
+import { checkChangedPools } from "./address-pools.ts";
 import { retireFile } from "./files.ts";
 import { checkFloating } from "./floating-addresses.ts";
 import { checkAcme } from "./routes/acme.ts";
@@ -129,8 +129,7 @@ export const openCluster = (
   const cluster = existingCluster(tx);
   if (!cluster.private)
     throw fieldError("conflict", "cluster", "it is open already", "Add nodes with `tsctl cluster join-token`");
-  const given = withFirstPools(tx, input.spec ?? ClusterSpec.fromPartial({}));
-  const spec = withRouteSettings(tx, withDefaults(given, cluster.id));
+  const spec = withRouteSettings(tx, withDefaults(input.spec ?? ClusterSpec.fromPartial({}), cluster.id));
   spec.usernsMode ??= cluster.spec?.usernsMode;
   checkUsernsMode(spec);
   throwIfInvalid("The cluster", [...clusterTimeIssues(spec), ...eventBusIssues(spec.eventBus)]);

@@ -40,9 +40,12 @@ const createIdentity = async ({ clock, random }: NodeParts, validityMs: number) 
 /** Only this host can reach the manager of a private cluster. */
 const PRIVATE_ADDRESS = `127.0.0.1:${MANAGER_PORT}`;
 
-/** The manager creates the cluster before this node has reported its routes, so they are compared here. */
-const checkedSpec = (spec: ClusterSpec): ClusterSpec => {
-  // The node has no links of its own yet.
+/**
+ * The settings of a new cluster, with pools that this host's routes leave free. The manager can't do this: it creates the cluster
+ * before the node has reported its routes. Throws TswarmError `invalid`.
+ */
+export const checkedSpec = (spec: ClusterSpec): ClusterSpec => {
+  // Only a private cluster has links of its own. The subnets of its bridges are not free either.
   const routes = hostRoutes(null, () => false);
   throwIfInvalid("The cluster", [
     ...clusterTimeIssues(spec),

@@ -5,7 +5,7 @@ import { isDeepStrictEqual } from "node:util";
 import type { Client } from "@grpc/grpc-js";
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { chooseAddresses } from "#node-agent/membership/enter-cluster.ts";
-import { createCluster } from "#node-agent/membership/init.ts";
+import { checkedSpec, createCluster } from "#node-agent/membership/init.ts";
 import { joinCluster } from "#node-agent/membership/join.ts";
 import { leaveCluster } from "#node-agent/membership/leave.ts";
 import { type NodeParts, startMember } from "#node-agent/membership/node-parts.ts";
@@ -66,7 +66,8 @@ const moveTo = async (parts: NodeParts, request: InitRequest): Promise<void> => 
 };
 
 const open = async (parts: NodeParts, connect: Connect, request: InitRequest): Promise<InitResponse> => {
-  const spec = ClusterSpec.fromPartial({ ...request.spec, name: request.name || request.spec?.name || "" });
+  const name = request.name || request.spec?.name || "";
+  const spec = checkedSpec(ClusterSpec.fromPartial({ ...request.spec, name }));
   if (!advertisesLoopback(request)) await runExclusively(parts.store, "changing address", () => moveTo(parts, request));
   const { unlockKey } = await whenLeading(parts, async () =>
     createClient(ControlDefinition, await connect()).openCluster({ spec }),
