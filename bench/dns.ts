@@ -12,7 +12,8 @@ import { DnsServer } from "#net/dns/server.ts";
 import { flood } from "#net/dns/testing/flood.ts";
 import { createNetns, deleteNetns } from "#net/kernel/netns.ts";
 import { Rtnl } from "#net/kernel/rtnl.ts";
-import { tcpListenerIn, udpSocketIn } from "#net/kernel/sockets.ts";
+import { rawSenderIn, tcpListenerIn, udpSocketIn } from "#net/kernel/sockets.ts";
+import { DNS_SOCKET_PORT } from "#net/model/dns.ts";
 import { printFigures, spread } from "./measure/figures.ts";
 
 const ROUNDS = 5;
@@ -61,14 +62,16 @@ const stops: (() => void)[] = [];
 try {
   const rtnl = Rtnl.open(netnsPath);
   rtnl.linkSet("lo", { up: true });
+  rtnl.dnsFilterSet();
   rtnl.close();
   const names = new NetworkNames();
   names.update([
     { name: "web", stack: "", aliases: [], mode: "vip", vip4: "10.0.0.2", vip6: "", backends: [], ports: [] },
   ]);
   const server = await DnsServer.start({
-    udpFd: udpSocketIn(netnsPath, OURS, 53),
-    tcpFd: tcpListenerIn(netnsPath, OURS, 53),
+    udpFd: udpSocketIn(netnsPath, OURS, DNS_SOCKET_PORT),
+    tcpFd: tcpListenerIn(netnsPath, OURS, DNS_SOCKET_PORT),
+    rawFd: rawSenderIn(netnsPath),
     zone: { stack: "", networks: [{ name: "n", suffixes: ["n"], internal: true, subnets: [], names }] },
     outside: { forwarder, always: false, singleLabels: true },
     random: systemRandom,

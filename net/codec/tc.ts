@@ -253,3 +253,17 @@ export const encodeStampDump = (linkIndex: number): Uint8Array =>
 /** Undefined for filters with other priorities. */
 export const decodeStamp = (payload: Uint8Array): { readonly linkIndex: number } | undefined =>
   u32At(payload, 16) >>> 16 === STAMP.priority ? { linkIndex: u32At(payload, 4) } : undefined;
+
+/** The filter on a container's loopback link that passes DNS queries to the agent (net/kernel/dns-program.ts). */
+const DNS_FILTER = { priority: STAMP.priority - 1, name: "tswarm-dns" } as const;
+/** The same in every namespace. */
+export const LOOPBACK_INDEX = 1;
+
+export const encodeDnsFilterSet = (programFd: number): Uint8Array =>
+  encodeProgramSet({ linkIndex: LOOPBACK_INDEX, ...INGRESS }, DNS_FILTER.priority, programFd, DNS_FILTER.name);
+
+export const encodeDnsFilterDump = (): Uint8Array =>
+  encodeFiltersDump({ linkIndex: LOOPBACK_INDEX, ...INGRESS }, DNS_FILTER.priority);
+
+export const isDnsFilter = (payload: Uint8Array): boolean =>
+  u32At(payload, 4) === LOOPBACK_INDEX && u32At(payload, 16) >>> 16 === DNS_FILTER.priority;

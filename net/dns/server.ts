@@ -53,6 +53,8 @@ export type DnsOutcome = (typeof DNS_OUTCOMES)[number];
 export type DnsServerOptions = {
   readonly udpFd: number;
   readonly tcpFd: number;
+  /** A raw socket for the answers over UDP, if `udpFd` may not be bound to the port that clients ask. */
+  readonly rawFd?: number;
   /** Queries may have piled up in the sockets, because they are those of an earlier server. */
   readonly hasBacklog?: boolean;
   readonly zone: Zone;
@@ -97,7 +99,9 @@ export class DnsServer {
     this.#onForwarded = options.onForwarded;
     this.#zone = options.zone;
     this.#backlogUntilMs = options.hasBacklog ? performance.now() + BACKLOG_MS : 0;
-    this.#udp = new UdpListener(options.udpFd, (bytes, length, client) => this.#serveUdp(bytes, length, client));
+    this.#udp = new UdpListener(options.udpFd, options.rawFd, (bytes, length, client) =>
+      this.#serveUdp(bytes, length, client),
+    );
     this.#tcp = new TcpListener(options.tcpFd, (socket) => this.#serveTcp(socket));
   }
 

@@ -148,6 +148,7 @@ const EXECUTORS: Executors = {
     kernel.rtnl(ns).linkSet(link, { group: LINK_GROUP });
     kernel.rtnl(ns).stampDel(link);
   },
+  "dns-filter-set": ({ ns }, kernel) => kernel.rtnl(ns).dnsFilterSet(),
   "addr-add": ({ ns, link, address }, kernel) => kernel.rtnl(ns).addrAdd({ link, cidr: address }),
   "addr-del": ({ ns, link, address }, kernel) => kernel.rtnl(ns).addrDel({ link, cidr: address }),
   "route-restore": (op, kernel) => kernel.rtnl(op.ns).routeAppend(kernelRouteOf(op)),

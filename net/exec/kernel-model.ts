@@ -77,6 +77,9 @@ export class KernelModel {
         this.#ns(op).links.set(op.link, { ...link, inGroup: true, ...(op.op === "stamp-set" && { stamp: "whole" }) });
         return;
       }
+      case "dns-filter-set":
+        this.#ns(op).links.set(op.link, { ...this.#link(op, op.link), hasDnsFilter: true });
+        return;
       case "policer-set":
       case "policer-del": {
         const { policedBits: _, ...link } = this.#link(op, op.link);

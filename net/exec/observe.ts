@@ -95,6 +95,7 @@ const observeNamespace = (kernel: Kernel, ns: string, namesOnHost: () => Names):
   const rtnl = kernel.rtnl(ns);
   const { links, names } = observeLinks(rtnl, ns === "" ? undefined : namesOnHost);
   if (!isContainerNs(ns)) observeLimits(rtnl, ns, links, names);
+  else if (rtnl.hasDnsFilter()) observeDnsFilter(links);
   const hasVxlan = links.values().some((link) => link.kind === "vxlan");
   const hasPorts = links.values().some((link) => link.master !== "");
   const addresses = observeAddresses(rtnl, names);
@@ -173,6 +174,11 @@ const observeLimits = (rtnl: Rtnl, ns: string, links: NamespaceState["links"], n
       ...(rtnl.hasStamp(linkIndex) && { stamp: link.stamp ? "whole" : "partial" }),
     });
   }
+};
+
+const observeDnsFilter = (links: NamespaceState["links"]): void => {
+  const loopback = links.get("lo");
+  if (loopback !== undefined) links.set("lo", { ...loopback, hasDnsFilter: true });
 };
 
 const ipvlanMode = ({ ipvlanMode: mode, ipvlanFlag: flag }: Link): string | undefined =>

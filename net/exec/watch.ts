@@ -241,7 +241,7 @@ export class Watch {
         return state.links.get(this.#nameOf(ns, event.linkIndex))?.policedBits !== event.rateBits;
       case "filters": {
         const link = state.links.get(this.#nameOf(ns, event.linkIndex));
-        return link !== undefined && isOurs(ns, link);
+        return link !== undefined && (isOurs(ns, link) || link.hasDnsFilter === true);
       }
       case "addr": {
         const link = this.#nameOf(ns, event.address.linkIndex);

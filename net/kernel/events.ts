@@ -24,6 +24,8 @@ import {
   decodeQdisc,
   decodeRedirect,
   decodeStamp,
+  isDnsFilter,
+  LOOPBACK_INDEX,
   type ReportedQdisc,
   RTM_FILTER,
   RTM_QDISC,
@@ -90,6 +92,7 @@ export const eventOf = (m: NetlinkMessage): KernelEvent | undefined => {
         return { topic: "filters", linkIndex: guard.linkIndex };
       const stamp = m.type === RTM_FILTER.DEL && decodeStamp(m.payload);
       if (stamp) return { topic: "filters", ...stamp };
+      if (m.type === RTM_FILTER.DEL && isDnsFilter(m.payload)) return { topic: "filters", linkIndex: LOOPBACK_INDEX };
       const policer = decodePolicer(m.payload);
       if (policer) return { topic: "policer", ...policer, ...(m.type === RTM_FILTER.DEL && { rateBits: undefined }) };
       const redirect = decodeRedirect(m.payload);

@@ -11,6 +11,7 @@
 //   queueSet(name, Bucket) queueDel(name) qdiscDump() redirectAdd(name, to) redirectDel(name) redirectOf(index)
 //   guardClose(name) guardDel(name) stampAdd(name) stampDel(name) hasStamp(index)
 //   policerSet(name, Policer) policerDel(name) policedBits(index)
+//   dnsFilterSet() hasDnsFilter()
 //   neighDump() fdbDump()
 //   neighBatch(ops)                                            many neighbour and fdb changes in one send
 import { TswarmError } from "#base/errors.ts";
@@ -23,6 +24,7 @@ import * as route from "#net/codec/route.ts";
 import * as rule from "#net/codec/rule.ts";
 import * as tc from "#net/codec/tc.ts";
 import type { Policer } from "#net/model/token-bucket.ts";
+import { withDnsProgram } from "./dns-program.ts";
 import { NETLINK_ROUTE, NetlinkSocket } from "./netlink-socket.ts";
 import { withPolicerProgram } from "./policer-program.ts";
 import { withStampProgram } from "./stamp-program.ts";
@@ -307,6 +309,18 @@ export class Rtnl {
   }
   hasStamp(linkIndex: number): boolean {
     return this.#socket.dump(tc.encodeStampDump(linkIndex), "filter dump").length > 0;
+  }
+
+  dnsFilterSet(): void {
+    // EINVAL: the container has added a qdisc of the kind "ingress", which holds the filter just as well.
+    unlessErrno(
+      () => this.#socket.request(tc.encodeClsactAdd(tc.LOOPBACK_INDEX), "qdisc add dev lo clsact"),
+      ["EINVAL"],
+    );
+    withDnsProgram((fd) => this.#socket.request(tc.encodeDnsFilterSet(fd), "filter add dev lo bpf"));
+  }
+  hasDnsFilter(): boolean {
+    return this.#socket.dump(tc.encodeDnsFilterDump(), "filter dump").length > 0;
   }
 
   neighDump(): neigh.ReportedNeighbour[] {

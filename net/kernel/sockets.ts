@@ -103,7 +103,26 @@ export const tcpListenerIn = (netnsPath: string | null, address: string, port: n
   return setUpFd(fd, () => call(what, libc.listen(fd, backlog)));
 };
 
+const IPPROTO_RAW = 255;
+
+/** Opens a socket that sends whole IPv4 packets. It occupies no port. */
+export const rawSenderIn = (netnsPath: string | null): number =>
+  withNetns(netnsPath, () => highFd(call("open a raw socket", c.socket(c.AF_INET, c.SOCK_RAW, IPPROTO_RAW))));
+
+const IPPROTO_IP = 0;
+const IP_TRANSPARENT = 19;
+
+/** Lets a socket keep the packets that a filter has assigned to it, also if their source was translated (nf_nat_ipv4_local_in). */
+export const makeTransparent = (fd: number): void =>
+  void call("set IP_TRANSPARENT", c.setOption(fd, IPPROTO_IP, IP_TRANSPARENT, 1));
+
 const IPPROTO_TCP = 6;
+const TCP_LINGER2 = 8;
+
+/** The kernel forgets a closed connection of this listener as soon as the client has acknowledged all data and the FIN. */
+export const avoidTimeWait = (listener: number): void =>
+  void call("set TCP_LINGER2", c.setOption(listener, IPPROTO_TCP, TCP_LINGER2, -1));
+
 const TCP_INFO = 11;
 /** The size of struct tcp_info up to tcpi_notsent_bytes (linux/tcp.h). */
 const TCP_INFO_BYTES = 148;

@@ -1,4 +1,4 @@
-// The services on a network whose names containers can resolve. Built from the node's view.
+// The services on a network whose names containers can resolve. Built from the node's view. And where containers ask for them.
 
 export type DnsService = {
   /**
@@ -39,3 +39,12 @@ export type DnsBackend = {
   /** The id that `docker ps` shows. */
   readonly containerId?: string;
 };
+
+/** Where containers send their queries. */
+export const DNS_ADDRESS = "127.0.0.11";
+export const DNS_PORT = 53;
+/**
+ * The port of the agent's sockets in a container with the DNS filter (net/kernel/dns-program.ts). The container can't bind it on all
+ * addresses. IANA reserves it, and neither the kernel nor bindresvport(3) chooses a port this low.
+ */
+export const DNS_SOCKET_PORT = 253;

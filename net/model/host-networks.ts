@@ -138,6 +138,8 @@ export type LocalContainer = {
   /** Bits per second that it may receive and send on each veth. Absent or 0: no limit. */
   readonly ingressBits?: number | undefined;
   readonly egressBits?: number | undefined;
+  /** Whether its queries for port 53 are passed to the agent's sockets on `DNS_SOCKET_PORT`. */
+  readonly hasDnsFilter?: boolean;
 };
 
 export type Attachment = {

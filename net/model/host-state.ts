@@ -130,6 +130,8 @@ export type LinkState = {
   readonly redirect?: string;
   /** See stamp.ts. "partial": it has only the filter or only the group. */
   readonly stamp?: "whole" | "partial";
+  /** Only on the loopback link of a container. See net/kernel/dns-program.ts. */
+  readonly hasDnsFilter?: true;
 } & PortFlags;
 
 export type QueueState = { readonly bytesPerSecond: number; readonly limitBytes: number };

@@ -29,6 +29,7 @@ export const planContainer = (
   target: Target,
 ): void => {
   const ns = targetNamespace(target, container.netns);
+  if (container.hasDnsFilter) ns.hasDnsFilter = true;
   const hasIpv6 = container.attachments.some((a) => a.ipv6 !== "" || a.lan?.hasIpv6);
   ns.sysctls.set("net/ipv6/conf/all/disable_ipv6", hasIpv6 ? "0" : "1");
   // The managers give out every address only once. Duplicate address detection would only delay the start.

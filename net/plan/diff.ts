@@ -92,6 +92,7 @@ const diffNamespace = (pass: Pass): void => {
   diffRules(pass);
   diffLimits(pass, stays);
   diffPolicers(pass, stays);
+  if (want.hasDnsFilter && !have.links.get("lo")?.hasDnsFilter) ops.push({ op: "dns-filter-set", ns, link: "lo" });
   diffEsp(pass);
   diffEntries(pass, stays, keeps, moved);
   if (want.ruleset === undefined) {

@@ -84,8 +84,8 @@ export const renderDifference = ({ kind, namespace, object, problem, expected, f
 /** How many objects a target consists of. */
 export const countObjects = (target: Target): number => {
   let count = 0;
-  for (const { ruleset, senders: _, ...objects } of target.values()) {
-    count += 1 + (ruleset === undefined ? 0 : 1);
+  for (const { ruleset, hasDnsFilter, senders: _, ...objects } of target.values()) {
+    count += 1 + (ruleset === undefined ? 0 : 1) + (hasDnsFilter ? 1 : 0);
     for (const { size } of Object.values(objects)) count += size;
   }
   return count;
@@ -154,6 +154,8 @@ const differenceOf = (op: NetOp, target: Target, observed: HostState): Found | u
     }
     case "stamp-set":
       return have?.links.has(op.link) ? missing("link", `stamp filter of ${op.link}`) : undefined;
+    case "dns-filter-set":
+      return missing("link", `DNS filter of ${op.link}`);
     case "stamp-del":
       return unexpected("link", `stamp filter of ${op.link}`);
     case "policer-set":

@@ -42,6 +42,7 @@ const RANK: { readonly [K in OpName]: number } = {
   "link-add": 16, // to 18, see NEW_LINK_RANK: bridges before their ports
   "link-set": 19,
   "stamp-set": 19,
+  "dns-filter-set": 19,
   "queue-set": 19,
   "policer-set": 19,
   "addr-add": 20,

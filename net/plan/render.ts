@@ -36,6 +36,8 @@ export const render = (op: NetOp): string => {
       return `${where}: policer set dev ${op.link} ${op.policer.rateBits}bit`;
     case "redirect-add":
       return `${where}: redirect add dev ${op.link} to ${op.to}`;
+    case "dns-filter-set":
+      return `${where}: DNS filter set dev ${op.link}`;
     case "stamp-set":
     case "stamp-del":
     case "queue-del":

@@ -87,6 +87,8 @@ export type TargetNamespace = {
   readonly espPorts: Map<string, EspPort>;
   /** undefined: the namespace has no tables of ours. */
   ruleset: Ruleset | undefined;
+  /** Without it, a DNS filter that exists stays until the namespace is deleted. */
+  hasDnsFilter?: true;
 };
 
 export type Ruleset = {

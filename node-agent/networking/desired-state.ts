@@ -49,6 +49,8 @@ export type DesiredStateOptions = {
   /** Returns the first process of a task's container, or 0. */
   readonly pidOf: (taskId: string) => number;
   readonly idleBridge: Pick<IdleBridge, "addTo">;
+  /** Whether containers get the DNS filter. */
+  readonly canFilterDns?: boolean | undefined;
   readonly logger: Logger;
   readonly onPortErrors: () => void;
 };
@@ -60,6 +62,7 @@ export const createDesiredState = ({
   encryption,
   pidOf,
   idleBridge,
+  canFilterDns = false,
   logger,
   onPortErrors,
 }: DesiredStateOptions): DesiredState => {
@@ -111,7 +114,11 @@ export const createDesiredState = ({
       const { valid, invalid: items } = withoutInvalid(wanted);
       setInvalid(items);
       const processOf = (id: string): number => (id === proxy?.id ? (inputs.proxy?.pid ?? 0) : pidOf(id));
-      const containers = valid.containers.map((container) => ({ ...container, pid: processOf(container.taskId) }));
+      const containers = valid.containers.map((container) => ({
+        ...container,
+        pid: processOf(container.taskId),
+        hasDnsFilter: canFilterDns && container.taskId !== proxy?.id && container.attachments.length > 0,
+      }));
       last = { ...valid, containers, published: publish(valid.published) };
       return last;
     },

@@ -9,9 +9,10 @@ import { Forwarder } from "#net/dns/forwarder.ts";
 import { type Outlet, outletIn } from "#net/dns/outlet.ts";
 import { DNS_OUTCOMES, type DnsOutcome, DnsServer, type Outside } from "#net/dns/server.ts";
 import { UPSTREAM_TIMEOUT_MS } from "#net/dns/upstream.ts";
+import { DNS_PORT, DNS_SOCKET_PORT } from "#net/model/dns.ts";
 import { createFailedLookups, type FailedLookup } from "#node-agent/flows/failed-lookups.ts";
 import { createResolvedNames, type ResolvedNames } from "#node-agent/flows/resolved-names.ts";
-import { DNS_PORT, DnsSockets } from "#node-agent/networking/dns-sockets.ts";
+import { DnsSockets } from "#node-agent/networking/dns-sockets.ts";
 import { HANDOVER_MS, type Sockets } from "#node-agent/networking/handover.ts";
 import type { Keeper } from "#node-agent/networking/keeper.ts";
 import {
@@ -68,6 +69,8 @@ export type DnsServersOptions = TaskNamesOptions & {
   readonly view: ZoneView & NamePolicyView;
   /** The `sockets` of an earlier agent, with the queries that have arrived since. Unused ones are closed. */
   readonly inherited?: Sockets;
+  /** Whether the namespaces have the DNS filter. Without it, the servers occupy port 53. */
+  readonly hasDnsFilters?: boolean;
   /** Gets copies of all open sockets. */
   readonly keeper?: Keeper;
   /** Gets the names that each task has resolved, by its id, as long as the task is served. */
@@ -134,7 +137,7 @@ export const createDnsServers = (given: DnsServersOptions): DnsServers => {
   const queries = Object.fromEntries(DNS_OUTCOMES.map((outcome) => [outcome, 0])) as Record<DnsOutcome, number>;
   const failedLookups = createFailedLookups(() => realClock.monotonic());
   const onAnswer = (outcome: DnsOutcome): void => void queries[outcome]++;
-  const sockets = new DnsSockets(inherited, given.keeper);
+  const sockets = new DnsSockets(inherited, given.keeper, given.hasDnsFilters ? DNS_SOCKET_PORT : DNS_PORT);
   const cancelClosing = realClock.after(HANDOVER_MS, () => void sockets.closeUnused());
 
   const start = ({ task, resolved }: Served, outside: Outside): Promise<DnsServer> => {

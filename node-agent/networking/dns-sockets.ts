@@ -1,12 +1,12 @@
 // Provides the sockets of the containers' DNS servers. They are inherited from the previous agent if possible, and the keeper has
 // copies of all that are open.
 import { closeFd } from "#base/linux/descriptors.ts";
-import { tcpListenerIn, udpSocketIn } from "#net/kernel/sockets.ts";
+import type { DnsServerOptions } from "#net/dns/server.ts";
+import { avoidTimeWait, makeTransparent, rawSenderIn, tcpListenerIn, udpSocketIn } from "#net/kernel/sockets.ts";
+import { DNS_ADDRESS, DNS_PORT } from "#net/model/dns.ts";
 import { listenerName, type Sockets } from "#node-agent/networking/handover.ts";
 import type { Keeper } from "#node-agent/networking/keeper.ts";
 
-export const DNS_ADDRESS = "127.0.0.11";
-export const DNS_PORT = 53;
 /** Holds about 5,000 queries while the agent is busy. */
 const RECEIVE_BYTES = 4 * 1024 * 1024;
 const WAITING_CONNECTIONS = 1024;
@@ -18,8 +18,11 @@ export class DnsSockets {
   readonly #unused: Sockets;
   readonly #used: Sockets = new Map();
   readonly #keeper: Keeper | undefined;
+  readonly #port: number;
 
-  constructor(inherited: Sockets, keeper: Keeper | undefined) {
+  /** @param port for new sockets. Inherited ones keep theirs */
+  constructor(inherited: Sockets, keeper: Keeper | undefined, port: number) {
+    this.#port = port;
     this.#unused = inherited;
     this.#keeper = keeper;
     for (const [name, fd] of inherited) void keeper?.keep(name, fd);
@@ -34,19 +37,22 @@ export class DnsSockets {
   }
 
   /** The caller must close the sockets, after `release`. */
-  open(taskId: string, netns: string): { readonly udpFd: number; readonly tcpFd: number } {
-    const inheritedUdp = this.#unused.get(taskId);
-    const udpFd = inheritedUdp ?? udpSocketIn(netns, DNS_ADDRESS, DNS_PORT, RECEIVE_BYTES);
-    let tcpFd = this.#unused.get(listenerName(taskId));
-    try {
-      tcpFd ??= tcpListenerIn(netns, DNS_ADDRESS, DNS_PORT, WAITING_CONNECTIONS);
-    } catch (error) {
-      if (inheritedUdp === undefined) closeFd(udpFd);
-      throw error;
-    }
+  open(taskId: string, netns: string): Pick<DnsServerOptions, "udpFd" | "tcpFd" | "rawFd"> {
+    using onError = new DisposableStack();
+    const opened = (fd: number): number => onError.adopt(fd, closeFd);
+    // Only earlier versions leave a UDP socket without a listener. Their containers may not have the DNS filter yet.
+    const port = this.#unused.has(taskId) ? DNS_PORT : this.#port;
+    const udpFd = this.#unused.get(taskId) ?? opened(udpSocketIn(netns, DNS_ADDRESS, port, RECEIVE_BYTES));
+    const tcpFd =
+      this.#unused.get(listenerName(taskId)) ?? opened(tcpListenerIn(netns, DNS_ADDRESS, port, WAITING_CONNECTIONS));
+    const raw = this.#port === DNS_PORT ? {} : { rawFd: opened(rawSenderIn(netns)) };
+    for (const fd of [udpFd, tcpFd]) makeTransparent(fd);
+    // Accepted connections have port 53. Their remains would make a bind without SO_REUSEADDR fail for a minute.
+    avoidTimeWait(tcpFd);
+    onError.move();
     this.#use(taskId, udpFd);
     this.#use(listenerName(taskId), tcpFd);
-    return { udpFd, tcpFd };
+    return { udpFd, tcpFd, ...raw };
   }
 
   /** Resolves when no other process has the sockets from `open`. */

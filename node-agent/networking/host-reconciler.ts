@@ -57,6 +57,8 @@ export type HostReconcilerOptions = {
   readonly supervisor: Supervisor;
   /** Whether the kernel has ESP. */
   readonly canEncrypt: boolean;
+  /** Whether the kernel can run the DNS filter of containers. */
+  readonly canFilterDns?: boolean;
   /** Called when the errors of `ports`, the result of `addresses` or the published keys of `encryption` have changed. */
   readonly onChange: () => void;
 };
@@ -152,7 +154,7 @@ export const startHostReconciler = (options: HostReconcilerOptions): HostReconci
   const ports = createPublishedPorts(place.hostNetns ?? null, addresses.current);
   const encryption = encryptionFor(options);
   const idleBridge = createIdleBridge(realClock, () => applyView());
-  const desiredState = createDesiredState({ inputs, ports, lan, encryption, pidOf, idleBridge, logger, onPortErrors });
+  const desiredState = createDesiredState({ ...options, inputs, ports, encryption, idleBridge, onPortErrors });
   const acknowledgements = createAcknowledgements();
   const isMember = (): boolean => inputs.self.vtep !== "";
   const isWired = (): boolean =>

@@ -6,9 +6,9 @@ import { closeFd } from "#base/linux/descriptors.ts";
 import { pidfdGetFd, pidfdOpen } from "#base/linux/pidfd.ts";
 import { netnsPathOf } from "#net/exec/kernel.ts";
 import { socketFdsOf, udpSocketInode } from "#net/kernel/listeners.ts";
+import { DNS_ADDRESS, DNS_PORT } from "#net/model/dns.ts";
 import { taskOfContainerNs } from "#net/model/ifname.ts";
 import { dnsHandoverPath } from "#node-agent/networking/dns-servers.ts";
-import { DNS_ADDRESS, DNS_PORT } from "#node-agent/networking/dns-sockets.ts";
 import { handOver, type Sockets } from "#node-agent/networking/handover.ts";
 
 /** The agent keeps using the sockets until it stops. */

@@ -48,8 +48,9 @@ export const startNetworkParts = (options: Options) => {
   const netnsPath = (taskId: string): string => join(runDir, "netns", containerNs(taskId));
   const lan = createLanAddresses({ dir: join(runDir, "leases"), netnsPath, clock, random: systemRandom, logger });
   const policy = { obstacle: capabilities.policy, onKernel: denials.follow, beforeUnguard: denials.read };
-  const canEncrypt = capabilities.esp === "";
-  const host = startHostReconciler({ runDir, logger, supervisor, pidOf, lan, policy, canEncrypt, onChange });
+  // The DNS filter needs a part of what the filters of policies need.
+  const kernel = { canEncrypt: capabilities.esp === "", canFilterDns: capabilities.policy === "" };
+  const host = startHostReconciler({ runDir, logger, supervisor, pidOf, lan, policy, ...kernel, onChange });
   const { inputs } = host;
   const peerWatch = createPeerWatch(createHostPings(runDir, clock, logger), clock, logger);
   const paths = startPathProbes({
@@ -66,6 +67,7 @@ export const startNetworkParts = (options: Options) => {
     logger,
     view: inputs.view,
     resolvedNames,
+    hasDnsFilters: kernel.canFilterDns,
     policyKernel: () => host.enforcer.kernel(),
     onDeniedName: denials.addLookup,
   });

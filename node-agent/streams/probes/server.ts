@@ -4,9 +4,9 @@
 // client has closed them. With TCP_DEFER_ACCEPT, closing is what puts them there. So a queue that does not move after a probe's
 // connection shows that the program does not accept.
 import { setTimeout as sleep } from "node:timers/promises";
+import { DNS_ADDRESS } from "#net/model/dns.ts";
 import { type DiagSocket, deviceAddresses, deviceName, listSockets, STATE } from "#net/probe/socket-diag.ts";
 import { type OpenSocket, openSockets, TABLES } from "#net/probe/socket-tables.ts";
-import { DNS_ADDRESS } from "#node-agent/networking/dns-sockets.ts";
 import { cpuDetails, oomKills, restraints } from "#node-agent/runtime/cgroup.ts";
 import { readIfThere } from "#node-agent/streams/probes/files.ts";
 import type { Place, Result } from "#node-agent/streams/probes/place.ts";

@@ -132,8 +132,8 @@ const NETWORKING = [
     "network e2e/{floating-address,policy-fail-closed}.long fuzz/decoders vm:net/kernel vm:hosts/profiles.vm",
   ),
   area(
-    "net/dns/** net/model/dns.ts node-agent/networking/{*dns*,keeper.*,zones.ts}",
-    "e2e/dns-restarts.long e2e/policy-names.long",
+    "net/dns/** net/model/dns.ts net/kernel/dns-program.ts node-agent/networking/{*dns*,keeper.*,zones.ts}",
+    "e2e/dns-{restarts,in-containers}.long e2e/policy-names.long vm:node-agent/networking",
   ),
   area("net/dhcp/** node-agent/networking/lan/**", "fuzz/decoders vm:node-agent/networking/lan"),
   area(

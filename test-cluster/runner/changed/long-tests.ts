@@ -62,6 +62,7 @@ const MINUTES: Readonly<Record<string, number>> = {
   "e2e/copied-disk.long": 2,
   "e2e/control-plane-faults.long": 4,
   "e2e/dashboard.long": 2,
+  "e2e/dns-in-containers.long": 2,
   "e2e/etcd-failures.long": 2,
   "e2e/example-stacks.long": 3,
   "e2e/findings.long": 4,
