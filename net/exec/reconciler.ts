@@ -36,7 +36,7 @@ import { overlayNs } from "#net/model/ifname.ts";
 import { networkMtus } from "#net/model/network-mtus.ts";
 import { countObjects, type Difference, differencesOf, linkOf } from "#net/plan/differences.ts";
 import { olderFlows } from "#net/plan/nat/older-flows.ts";
-import { type FlowTargets, flowTargets, staleFlows } from "#net/plan/nat/stale-flows.ts";
+import { type FlowTargets, flowsToLostAddresses, flowTargets, staleFlows } from "#net/plan/nat/stale-flows.ts";
 import type { NetOp } from "#net/plan/op.ts";
 import { linkWithVtep } from "#net/plan/overlay/mtu.ts";
 import { LIMITS, type Limits, planTarget, targetOf } from "#net/plan/plan-host.ts";
@@ -116,6 +116,8 @@ export class Reconciler {
   #flowTargets: FlowTargets | undefined;
   /** As of the last deletion of older flows. */
   #restricted: HostNetworks["restricted"];
+  /** As of the last deletion of the flows to lost addresses. */
+  #hostAddresses: HostNetworks["hostAddresses"];
   readonly #lostEspStates = new LostEspStates();
   readonly #raised: string[] = [];
 
@@ -300,7 +302,19 @@ export class Reconciler {
       errors.push(...errorsIn(namespace, drop));
     }
     this.#flowTargets = errors.length === 0 ? targets : undefined;
-    return [...errors, ...this.#dropOlderFlows(desired)];
+    return [...errors, ...this.#dropFlowsToLostAddresses(desired), ...this.#dropOlderFlows(desired)];
+  }
+
+  #dropFlowsToLostAddresses(desired: HostNetworks): string[] {
+    const isStale = flowsToLostAddresses(desired, this.#hostAddresses);
+    const drop = (): unknown =>
+      isStale &&
+      deleteFlows(this.#kernel.path(""), ({ original, reply, isAnswered }) =>
+        isStale({ ...original, target: reply.source, isAnswered }),
+      );
+    const errors = errorsIn("", drop);
+    if (errors.length === 0) this.#hostAddresses = desired.hostAddresses;
+    return errors;
   }
 
   #dropOlderFlows(desired: HostNetworks): string[] {
@@ -321,7 +335,7 @@ export class Reconciler {
     return new Set(
       this.#kernel
         .rtnl("")
-        .addrDump()
+        .addrDump({ withFloating: true })
         .map(({ cidr }) => splitPrefix(cidr).address),
     );
   }

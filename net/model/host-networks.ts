@@ -18,6 +18,8 @@ export type HostNetworks = {
   /** Absent: none. */
   readonly shortcuts?: readonly ShortcutGroup[];
   readonly restricted?: RestrictedPorts | undefined;
+  /** The addresses that the host has now, as prefixes. They only decide which flows are stale. Absent: unknown. */
+  readonly hostAddresses?: readonly string[] | undefined;
 };
 
 /** The published ports of servers with `allow_from`, on all nodes. */

@@ -29,7 +29,7 @@ describe("the desired state of a node's networking", () => {
     };
     const desired = createDesiredState({
       inputs,
-      ports: { errors: () => [], claim: () => [] },
+      ports: { errors: () => [], claim: () => [], addresses: () => [] },
       lan: { of: () => [] },
       encryption: { keysFor: () => undefined },
       idleBridge: { addTo: (used: unknown) => used },

@@ -119,7 +119,7 @@ export const createDesiredState = ({
         pid: processOf(container.taskId),
         hasDnsFilter: canFilterDns && container.taskId !== proxy?.id && container.attachments.length > 0,
       }));
-      last = { ...valid, containers, published: publish(valid.published) };
+      last = { ...valid, containers, published: publish(valid.published), hostAddresses: ports.addresses() };
       return last;
     },
     last: () => last,

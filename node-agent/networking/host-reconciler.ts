@@ -148,7 +148,7 @@ export const startHostReconciler = (options: HostReconcilerOptions): HostReconci
   const inputs: NetworkingInputs = { view: emptyView, self: NOT_MEMBER, tasks: new Map(), disconnected: new Set() };
   const onChange = (): void => {
     options.onChange();
-    if (isMember() && ports.dependsOnAddresses()) applyView();
+    if (isMember() && (ports.dependsOnAddresses() || (applyRunner.hasApplied() && isWired()))) applyView();
   };
   const addresses = watchHostAddresses({ netnsPath: place.hostNetns ?? null, clock: realClock, logger, onChange });
   const ports = createPublishedPorts(place.hostNetns ?? null, addresses.current);

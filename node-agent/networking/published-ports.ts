@@ -24,6 +24,8 @@ export type PublishedPorts = {
   problems(): readonly PortProblem[];
   /** Whether another `claim` may have another result after the addresses of the host have changed. */
   dependsOnAddresses(): boolean;
+  /** The prefixes on which the host can publish ports. */
+  readonly addresses: () => readonly string[];
   releaseAll(): void;
 };
 
@@ -81,6 +83,7 @@ export const createPublishedPorts = (
       for (const key of [...held.keys()]) if (!keys.has(key)) release(key);
       return wanted.filter(bind);
     },
+    addresses,
     errorFor: (port) => (unavailable.get(keyOf(port)) ?? waiting.get(keyOf(port)))?.error,
     dependsOnAddresses: () => unavailable.size + waiting.size > 0,
     counts: () => ({ available: held.size, unavailable: unavailable.size }),

@@ -60,6 +60,16 @@ describe("stale flows of shortcuts", () => {
     expect([staleOf(UDP), staleOf(TCP)]).to.deep.equal([[8, 9], [9]]);
   });
 
+  it("are UDP flows to an address that the shortcut gains or loses", () => {
+    const MOVING = "192.0.2.50";
+    const at = (...addresses: string[]): HostNetworks => {
+      const ports = [{ addresses, protocol: "udp", port: 80, target: 8, backends: ["10.1.0.7"] } as const];
+      return desired([3], { shortcuts: [{ taskIds: ["a"], ports }] });
+    };
+    expect(staleSince(at(NODE), at(NODE, MOVING)).get("c-a")?.(flow(UDP, MOVING, MOVING))).to.equal(true);
+    expect(staleSince(at(NODE, MOVING), at(NODE)).get("c-a")?.(flow(UDP, "10.1.0.7", MOVING))).to.equal(true);
+  });
+
   it("are UDP flows whose shortcut is gone", () => {
     const isStale = staleSince(leadingTo("10.1.0.7"), desired([3])).get("c-a")!;
     expect([UDP, TCP].map((protocol) => isStale(flow(protocol, "10.1.0.7", NODE)))).to.deep.equal([true, false]);

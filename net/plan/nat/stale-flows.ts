@@ -8,6 +8,8 @@
 //   once.
 // - UDP flows to a port of the host that began before the port was published still lead to the host itself, so they are
 //   stale when the port becomes published. The same holds in a container that gets or loses a shortcut to it.
+// - The host translates and routes a flow by whether it has the destination's address. So when it gains an address, the flows
+//   to published ports there are stale. When it loses one, all flows to it are, except for answered connections.
 //
 // The age of a flow does not matter. This module is pure.
 
@@ -39,7 +41,7 @@ type ValidTargets = {
    * flows may be stale.
    */
   readonly known: ReadonlySet<string>;
-  /** Published UDP ports. When one of them was not published before, flows to it may be stale. */
+  /** Published UDP ports, and the addresses that they are on. When one of them is new, flows to it may be stale. */
   readonly datagramPorts: ReadonlySet<string>;
   /** Whether one of these shortcuts is for the flow's destination. */
   readonly hasShortcut?: (flow: KnownFlow) => boolean;
@@ -88,7 +90,11 @@ export const flowTargets = (desired: HostNetworks, before?: FlowTargets): FlowTa
   const relays = new Set(ingress?.mesh?.others.flatMap(({ ipv4, ipv6 }) => [ipv4, ipv6]));
   const ofHost = publishedTargets(desired.published, subnets, alive.get(ingress?.id ?? "") ?? new Set());
   // The other node chooses the backend of a relayed flow.
-  targets.set("", { ...ofHost, isStale: (flow) => !relays.has(flow.target) && ofHost.isStale(flow) });
+  targets.set("", {
+    ...ofHost,
+    datagramPorts: new Set([...ofHost.datagramPorts, ...(desired.hostAddresses ?? [])]),
+    isStale: (flow) => !relays.has(flow.target) && ofHost.isStale(flow),
+  });
   for (const { taskIds, ports } of desired.shortcuts ?? []) {
     const shared = shortcutTargets(ports, (address) => alive.values().some((addresses) => addresses.has(address)));
     for (const taskId of taskIds) targets.set(taskId, shared);
@@ -105,7 +111,11 @@ const shortcutTargets = (shortcuts: readonly Shortcut[], isAlive: (address: stri
   const name = ({ addresses, port, protocol }: Shortcut): string => `${addresses[0]}:${port}/${protocol}`;
   return {
     known: new Set(shortcuts.flatMap((each) => each.backends.map((backend) => pair(name(each), backend)))),
-    datagramPorts: new Set(shortcuts.filter((each) => each.protocol === "udp" && each.backends.length > 0).map(name)),
+    datagramPorts: new Set(
+      shortcuts
+        .filter((each) => each.protocol === "udp" && each.backends.length > 0)
+        .map(({ addresses, port }) => `${addresses.join()}:${port}`),
+    ),
     hasShortcut: (flow) => shortcutOf(flow) !== undefined,
     isStale(flow) {
       const backends = shortcutOf(flow)?.backends;
@@ -180,6 +190,17 @@ export const staleFlows = (
   }
   if (changed.has("") && desired.published.length > 0) found.set("", targets.get("")!.isStale);
   return found;
+};
+
+/** Recognises the host's flows to the addresses that it has lost since `before`. Undefined if it has lost none. */
+export const flowsToLostAddresses = (
+  { hostAddresses }: HostNetworks,
+  before: HostNetworks["hostAddresses"] = [],
+): IsStale | undefined => {
+  const present = new Set(hostAddresses ?? before);
+  const lost = before.filter((prefix) => !present.has(prefix));
+  if (lost.length === 0) return undefined;
+  return (flow) => !isConnected(flow) && lost.some((prefix) => contains(prefix, flow.destination));
 };
 
 const includes = (all: ReadonlySet<string>, some: ReadonlySet<string>): boolean => {
