@@ -3,6 +3,7 @@
 
 import { type ChildProcess, execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
+import { text } from "node:stream/consumers";
 import { expect } from "chai";
 import type { ApplyReport, Reconciler } from "#net/exec/reconciler.ts";
 import { PatientReconciler } from "#net/exec/testing/patient-reconciler.ts";
@@ -10,6 +11,7 @@ import { type ScratchHost, scratchHost } from "#net/exec/testing/scratch-host.ts
 import { releasePort, takePort } from "#net/kernel/listeners.ts";
 import { type ScratchNetns, scratchNetns } from "#net/kernel/testing/scratch-netns.ts";
 import type { HostNetwork, HostNetworks, MeshMember, PublishedPort } from "#net/model/host-networks.ts";
+import { overlayNs } from "#net/model/ifname.ts";
 import { deriveMac } from "#net/model/mac.ts";
 import { attach, bridgeNetwork, container, overlayNetwork, remote } from "#net/plan/testing/testdata.ts";
 
@@ -301,6 +303,75 @@ describe("published ports on two hosts", () => {
       expect(execFileSync("nsenter", command, { encoding: "utf8" }).trim()).to.equal("one two three four");
     }
     for (const side of [0, 1] as const) done(hosts[side]!.reconciler.apply(desired(side)));
+  });
+
+  describe("hop limits", () => {
+    /** Gives the segment's packets this hop limit while `action` runs. Neighbour discovery needs its own. */
+    const withHopLimit = async <T>(limit: number, action: () => Promise<T>): Promise<T> => {
+      const rules = `meta l4proto icmpv6 accept; ip ttl set ${limit}; ip6 hoplimit set ${limit};`;
+      segment!.exec("nft", `table inet hops { chain output { type filter hook output priority 0; ${rules} }; }`);
+      return action().finally(() => segment!.exec("nft", "delete table inet hops"));
+    };
+    /** The hop limit of the answer to a ping; 0 without one. */
+    const ping = async (task: string, address: string, limit = 64): Promise<number> => {
+      const child = hosts[0]!.spawn(`c-${task}`, "ping", "-n", "-c1", "-W1", `-t${limit}`, address);
+      return Number(/ttl=(\d+)/.exec(await text(child.stdout))?.[1] ?? 0);
+    };
+
+    before(async () => {
+      const server = spawn("nsenter", [`--net=${segment!.path}`, process.execPath, "-e", SERVER, "outside", "::"]);
+      children.push(server);
+      await once(server.stdout, "data");
+    });
+
+    for (const [address, node] of [
+      [CLIENT, VTEPS[0]],
+      [CLIENT6, ADDRESSES6[0]],
+    ] as const) {
+      it(`answers of ${address} reach containers with 2, and not with 1`, async () => {
+        const ask = (waitMs?: number): Promise<string[]> =>
+          Promise.all(["c9", "t2"].map((task) => fromContainer(task, TCP_CLIENT, address, 8000, waitMs)));
+        expect(await withHopLimit(2, () => ask(10_000))).to.deep.equal([`outside ${node}`, `outside ${node}`]);
+        expect(await withHopLimit(1, () => ask(300))).to.deep.equal(["timeout", "timeout"]);
+      });
+
+      it(`a published port of ${node} costs one hop, and another one for a task on another host`, async () => {
+        const ask = (limit: number, to: number, waitMs = 10_000): Promise<string> =>
+          withHopLimit(limit, () => fromClient(TCP_CLIENT, node, to, waitMs));
+        expect(await ask(2, 8081)).to.equal(`t2 ${address}`);
+        expect(await ask(3, 8082)).to.equal(`t3 ${address}`);
+        expect(await ask(1, 8081, 300)).to.be.oneOf(["EHOSTUNREACH", "timeout"]);
+      });
+
+      it(`packets for ${address} lose one hop`, async () => {
+        const field = address === CLIENT ? "ip ttl" : "ip6 hoplimit";
+        for (const limit of [2, 3, 30]) {
+          const rule = `${field} != ${limit - 1} meta l4proto { icmp, icmpv6 } @th,0,8 { 8, 128 } drop;`;
+          segment!.exec("nft", `table inet hops { chain input { type filter hook input priority 0; ${rule} }; }`);
+          const answer = await ping("c9", address, limit).finally(() => segment!.exec("nft", "delete table inet hops"));
+          expect(answer, `sent with ${limit}`).to.be.above(0);
+        }
+        expect(await ping("c9", address, 1)).to.equal(0);
+      });
+    }
+
+    it("ends a loop between a host and its overlay", async () => {
+      const { netns } = hosts[0]!;
+      const inOverlay = (...command: string[]): string => hosts[0]!.inside(overlayNs(app.vni), ...command);
+      const { local } = JSON.parse(inOverlay("ip", "-4", "-j", "addr", "show", "up0"))[0].addr_info[0];
+      // The packet returns with the overlay's own address as its source.
+      inOverlay("sysctl", "-qw", "net.ipv4.conf.up0.accept_local=1");
+      netns.exec("ip", "route", "add", "198.51.100.1", "via", local);
+      const rule = "ip daddr 198.51.100.1 counter name passes;";
+      netns.exec(
+        "nft",
+        `table ip loop { counter passes {}; chain count { type filter hook forward priority 1; ${rule} }; }`,
+      );
+      await ping("c9", "198.51.100.1", 20);
+      const { counter } = JSON.parse(netns.exec("nft", "-j", "list counter ip loop passes")).nftables[1];
+      netns.exec("sh", "-ec", "ip route del 198.51.100.1; nft delete table ip loop");
+      expect(counter.packets).to.be.within(10, 20);
+    });
   });
 
   it("keeps a connection that was opened before its backend left", async () => {

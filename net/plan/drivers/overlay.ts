@@ -195,5 +195,5 @@ const wantTransit = (
     prefixes.map(({ prefix }) => prefix),
   );
   wantForwarding(ns, subnets);
-  return { link, prefixes, internal: false };
+  return { link, prefixes, internal: false, isTransit: true };
 };

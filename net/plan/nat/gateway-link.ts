@@ -14,6 +14,7 @@ export type GatewayLink = {
   readonly link: string;
   readonly prefixes: readonly GatewayPrefix[];
   readonly internal: boolean;
+  readonly isTransit?: true;
   /** Ports of a bridge that are isolated by rules, and not by their flag (isolated-backends.ts). */
   readonly portsToIsolate?: readonly string[];
 };

@@ -4,9 +4,10 @@
 import { familyOf } from "#net/model/cidr.ts";
 import { overlayPorts } from "#net/model/encryption.ts";
 import type { NodeDataPath } from "#net/model/host-networks.ts";
-import { OVERLAY_UPLINK } from "#net/model/ifname.ts";
+import { OVERLAY_BRIDGE, OVERLAY_UPLINK } from "#net/model/ifname.ts";
 import type { Placement } from "#net/plan/nat/backend-sets.ts";
 import type { GatewayLink } from "#net/plan/nat/gateway-link.ts";
+import { INBOUND_HOPS, OUTBOUND_HOPS, returnHop } from "#net/plan/nat/hop-limits.ts";
 import { STRAY_RESETS } from "#net/plan/nat/invalid-packets.ts";
 import { isolateBackends } from "#net/plan/nat/isolated-backends.ts";
 import { type ArrivingPort, publishRules } from "#net/plan/nat/publish.ts";
@@ -33,6 +34,7 @@ export const overlayRuleset = (
     hook: "nat hook postrouting priority 100",
     rules: [`oifname "${OVERLAY_UPLINK}" masquerade`],
   };
+  const hops = returnHop(`iifname "${OVERLAY_BRIDGE}" oifname "${OVERLAY_UPLINK}"`, OUTBOUND_HOPS);
   const forward: Chain = {
     name: "forward",
     hook: "filter hook forward priority 0",
@@ -41,9 +43,10 @@ export const overlayRuleset = (
       `${IS_SYN} meta nfproto ipv4 tcp option maxseg size set ${pathMtuBytes - IPV4_TCP_HEADER_BYTES}`,
       // These packets are not translated, and would leave with the address of their container.
       `ct state invalid oifname "${OVERLAY_UPLINK}" drop`,
+      ...hops.forward,
     ],
   };
-  const chains = leadsOut ? [...mesh, forward, STRAY_RESETS, postrouting] : mesh;
+  const chains = leadsOut ? [...mesh, ...hops.chains, forward, STRAY_RESETS, postrouting] : mesh;
   return makeRuleset([...chains, ...stampChains(ns, "input")], [], ns.senders, [], stampRules(ns));
 };
 
@@ -77,7 +80,10 @@ export const hostRuleset = (
         .map(({ prefix }) => `${ipOf(prefix)} saddr ${prefix} oifname != ${quotedLink(link)}`),
     );
   const isolation = isolateBackends(gatewayLinks);
+  const transits = gatewayLinks.filter(({ isTransit }) => isTransit).map(({ link }) => link);
+  const hops = transits.length === 0 ? undefined : returnHop(`oifname ${anyOf(quoted(transits))}`, INBOUND_HOPS);
   const forward = [
+    ...(hops?.forward ?? []),
     ...isolation.forward,
     // A container knows only its own link. If the way on has a smaller MTU, the peer would depend on ICMP errors.
     `${IS_SYN} jump clamp`,
@@ -96,6 +102,7 @@ export const hostRuleset = (
   const chains: Chain[] = [
     ...more,
     ...publish.chains,
+    ...(hops?.chains ?? []),
     { name: "clamp", rules: ["iifname", "oifname"].map((end) => `${end} ${all} tcp option maxseg size set rt mtu`) },
     { name: "between", rules: [...between, "drop"] },
     // These packets are not translated, and would leave with the address of their container.

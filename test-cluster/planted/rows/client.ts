@@ -94,17 +94,15 @@ export const CLIENT_ROWS: readonly Row[] = [
     IN_CLIENT,
     /pfifo/,
   ),
-  ...[1, 2].map((ttl) =>
-    row(
-      `answers with a TTL of ${ttl}`,
-      TO_OUTSIDE,
-      [filter("router", "output", `tcp sport 80 ip ttl set ${ttl}`)],
-      "ttl on node1",
-      /answer from 203\.0\.113\.10 arrives at node1/,
-      new RegExp(`TTL of ${ttl}`),
-    ),
+  row(
+    "answers with a TTL of 1",
+    TO_OUTSIDE,
+    [filter("router", "output", "tcp sport 80 ip ttl set 1")],
+    "ttl on node1",
+    /answer from 203\.0\.113\.10 arrives at node1/,
+    /TTL of 1/,
   ),
-  row("answers with a TTL that just suffices", TO_OUTSIDE, [filter("router", "output", "tcp sport 80 ip ttl set 3")]),
+  row("answers with a TTL that just suffices", TO_OUTSIDE, [filter("router", "output", "tcp sport 80 ip ttl set 2")]),
   using(
     "ping -c 1 -W 1 -s 1400 203.0.113.10",
     row(

@@ -32,7 +32,7 @@ export const ttl = causesIn("Routing")({
       return at.problem(
         packet.source,
         `the ${packet.isAnswer ? "answer" : "request"} from ${packet.source} arrives at ${at.name} by ${sighting.link} with a TTL of ${packet.ttl}, which runs out ${where}`,
-        `Raise the TTL (hop limit) at ${packet.source}, or at the router that lowers it: a container is up to two hops behind its node`,
+        `Raise the TTL (hop limit) at ${packet.source}, or at the router that lowers it: a container is one hop behind its node`,
       );
     if (low > 0 || sighting?.outgoing === false) return undefined;
     const state = await flow.stateAt(trace.hops()[0]!);
