@@ -92,7 +92,12 @@ export type NodeDataPath = {
   readonly managers: readonly ManagerAddress[];
   /** The IPv4 prefix from which the transit links of overlays get their addresses. Absent: `TRANSIT_V4`. */
   readonly transitRange?: string;
+  /** Absent: none. */
+  readonly pathLimits?: PathLimits;
 };
+
+/** The size of the largest packet that reaches a peer, in bytes, for those where it was once measured to be below the route's MTU. */
+export type PathLimits = Readonly<Record<string, number>>;
 
 export type ManagerAddress = { readonly address: string; readonly port: number };
 

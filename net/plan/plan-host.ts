@@ -73,8 +73,7 @@ export const targetOf = (desired: HostNetworks, observed: HostState, limits: Lim
     const on = {
       network,
       node: desired.node,
-      underlayMtuBytes: (peers: readonly { readonly vtep: string }[]) =>
-        underlayMtu(desired.node.vtep, peers, observed),
+      underlayMtuBytes: (peers: readonly { readonly vtep: string }[]) => underlayMtu(desired.node, peers, observed),
       espInUdp,
       bridgeNetfilter: observed.bridgeNetfilter,
       mtuOfLink: (name: string) => observed.namespaces.get("")?.links.get(name)?.mtuBytes,

@@ -62,8 +62,13 @@ export const findMtu = async (carrier: Carrier, timeoutMs: number): Promise<Path
 };
 
 /** Uses pings, whose answers are as large. So the result holds for both directions. */
-export const probePathMtu = (netnsPath: string | null, address: string, timeoutMs: number): Promise<PathMtu> =>
-  findMtu(CARRIERS.icmp({ netnsPath, address, port: 0 }), timeoutMs).catch((error: Error) => ({
+export const probePathMtu = (
+  netnsPath: string | null,
+  address: string,
+  timeoutMs: number,
+  pingSource = "",
+): Promise<PathMtu> =>
+  findMtu(CARRIERS.icmp({ netnsPath, address, port: 0, pingSource }), timeoutMs).catch((error: Error) => ({
     outcome: outcomeOf(errnoOf(error)),
     error: error.message,
     bytes: 0,

@@ -1,7 +1,7 @@
 // The desired state of the host networking. It is computed from the node view, the tasks on this node, and the
 // published ports that are available on the host.
 import type { Logger } from "#base/log.ts";
-import { emptyHostNetworks, type HostNetworks } from "#net/model/host-networks.ts";
+import { emptyHostNetworks, type HostNetworks, type PathLimits } from "#net/model/host-networks.ts";
 import { describeInvalid, type InvalidItem, withoutInvalid } from "#net/model/valid-networks.ts";
 import type { Encryption } from "#node-agent/encryption/encryption.ts";
 import { encryptionPeers } from "#node-agent/encryption/peers.ts";
@@ -26,6 +26,7 @@ export type NetworkingInputs = {
   /** Those of `tasks` that keep only their namespace, without interfaces and ports. */
   readonly disconnected: Set<string>;
   proxy?: ProxyProcess;
+  pathLimits?: PathLimits;
 };
 
 export type DesiredState = {
@@ -105,6 +106,7 @@ export const createDesiredState = ({
       const networks = desiredNetworks(withProxy, self, new Set(attached.keys()));
       const wanted = {
         ...networks,
+        node: { ...networks.node, ...(inputs.pathLimits && { pathLimits: inputs.pathLimits }) },
         networks: idleBridge.addTo(networks.networks, view.networks),
         published: withProxyPorts(networks.published, view, self.nodeId, inputs.proxy),
         restricted,

@@ -10,6 +10,7 @@ import { createTopic } from "#base/topic.ts";
 import { uptimeMs } from "#net/exec/fault-writer.ts";
 import { type ApplyReport, HostNetworking } from "#net/exec/host-networking.ts";
 import { hasEspStates } from "#net/exec/observe.ts";
+import type { HostNetworks } from "#net/model/host-networks.ts";
 import { describeInvalid, type InvalidItem } from "#net/model/valid-networks.ts";
 import { createEncryption, type Encryption } from "#node-agent/encryption/encryption.ts";
 import { encryptionPeers } from "#node-agent/encryption/peers.ts";
@@ -75,6 +76,8 @@ export type HostReconciler = {
   readonly tables: Pick<HostNetworking, "runNft">;
   readonly acknowledgements: Acknowledgements;
   readonly applyRunner: ApplyRunner;
+  /** The desired state that was computed last. */
+  readonly desired: () => HostNetworks;
   /** Whether the node is in a cluster. */
   readonly isMember: () => boolean;
   /** Whether this host needs any networking: it has tasks, published ports or an idle bridge. */
@@ -212,7 +215,6 @@ export const startHostReconciler = (options: HostReconcilerOptions): HostReconci
     invalid: desiredState.invalid,
     describeObject: (difference) => describeObject(difference, desiredState.last(), taskName),
   });
-
   return {
     inputs,
     ports,
@@ -224,6 +226,7 @@ export const startHostReconciler = (options: HostReconcilerOptions): HostReconci
     tables: networking,
     acknowledgements,
     applyRunner,
+    desired: desiredState.last,
     isMember,
     needsNetworking: () => isWired() || (!applyRunner.hasApplied() && mayHaveDefaultBridge(place.hostNetns ?? null)),
     apply,

@@ -15,6 +15,7 @@ import { startHostReconciler } from "#node-agent/networking/host-reconciler.ts";
 import { createLanAddresses } from "#node-agent/networking/lan/lan-addresses.ts";
 import { createNetworking, type NetworkingOptions } from "#node-agent/networking/networking.ts";
 import { pingSources } from "#node-agent/networking/node-pings.ts";
+import { followPathLimits } from "#node-agent/networking/path-limits.ts";
 import { type PathProbes, startPathProbes } from "#node-agent/networking/path-probes.ts";
 import { createHostPings } from "#node-agent/networking/peers/host-pings.ts";
 import { createPeerWatch } from "#node-agent/networking/peers/peer-watch.ts";
@@ -53,14 +54,28 @@ export const startNetworkParts = (options: Options) => {
   const host = startHostReconciler({ runDir, logger, supervisor, pidOf, lan, policy, ...kernel, onChange });
   const { inputs } = host;
   const peerWatch = createPeerWatch(createHostPings(runDir, clock, logger), clock, logger);
+  const pathLimits = followPathLimits({
+    runDir,
+    clock,
+    logger,
+    desired: host.desired,
+    onChange(limits) {
+      inputs.pathLimits = limits;
+      if (host.isMember()) host.applyView();
+    },
+  });
   const paths = startPathProbes({
     ...sparingFaults(pingSources(inputs, runDir, hasManager), () => inputs.view),
     view: () => inputs.view,
     nodeAddress: () => inputs.self.vtep,
-    onAnswer: peerWatch.containerAnswered,
+    onAnswer(node, taskId, address) {
+      peerWatch.containerAnswered(node);
+      pathLimits.containerAnswered(node, taskId, address);
+    },
     clock,
     logger,
   });
+  paths.onRound(() => void pathLimits.measure());
   const dnsServers = resumeDnsServers(runDir, {
     netnsPath,
     forwarder: new Forwarder({ upstreams: hostResolvers("/etc/resolv.conf"), clock, timeoutMs: UPSTREAM_TIMEOUT_MS }),
@@ -85,7 +100,7 @@ export const startNetworkParts = (options: Options) => {
 
   /** Changes nothing in the kernel. Containers keep their networks, but DNS is down until the agent runs again. */
   const stop = async (): Promise<void> => {
-    for (const part of [networking, paths, lan, host.doctor]) part.stop();
+    for (const part of [networking, paths, pathLimits, lan, host.doctor]) part.stop();
     await Promise.all([dnsServers.suspend(), nodeProxy.stop()]);
     await host.stop();
   };

@@ -54,8 +54,8 @@ export type PathProbesOptions = {
   /** The tasks of this node that have a network namespace. */
   readonly tasks: () => Iterable<Task>;
   readonly ping: (taskId: string, address: string, timeoutMs: number) => Promise<Measured>;
-  /** Called with the address of a node when one of its containers has answered. */
-  readonly onAnswer?: (node: string) => void;
+  /** Called with the address of a node when one of its containers, at `address`, has answered a task of this node. */
+  readonly onAnswer?: (node: string, taskId: string, address: string) => void;
   readonly clock: Clock;
   readonly logger: Logger;
 };
@@ -150,7 +150,7 @@ export const startPathProbes = (options: PathProbesOptions): PathProbes => {
       const isAnswered = outcome === "answered";
       const key = keyOf(target);
       counts[isAnswered ? "answered" : "unanswered"]++;
-      if (isAnswered) options.onAnswer?.(target.node);
+      if (isAnswered) options.onAnswer?.(target.node, id, target.address);
       // The container may have ended meanwhile.
       if (!read().pathOf.has(key)) return;
       states.set(key, afterPing(states.get(key), isAnswered, clock.now()));

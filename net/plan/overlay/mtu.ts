@@ -1,15 +1,15 @@
 import { familyOf, splitPrefix } from "#net/model/cidr.ts";
-import type { HostNetworks } from "#net/model/host-networks.ts";
+import type { HostNetworks, NodeDataPath } from "#net/model/host-networks.ts";
 import type { HostState, LinkState } from "#net/model/host-state.ts";
 
 /**
  * By family of the underlay: IP 20 or 40, UDP 8, VXLAN 8 and inner Ethernet 14 bytes (RFC 7348 §5). An MTU excludes the
  * outer Ethernet.
  */
-const VXLAN_OVERHEAD_BYTES = { 4: 50, 6: 70 } as const;
+export const VXLAN_OVERHEAD_BYTES = { 4: 50, 6: 70 } as const;
 
 /** Links with a smaller MTU can't have IPv6 (RFC 8200 §5). */
-const IPV6_MINIMUM_BYTES = 1280;
+export const IPV6_MINIMUM_BYTES = 1280;
 
 /**
  * The MTU of an overlay's links, in bytes. `askedBytes`: the one that the user wants; 0 for the largest that the
@@ -47,10 +47,13 @@ export const linkWithVtep = (vtep: string, { namespaces }: HostState): LinkState
   return own && links.get(own.link);
 };
 
-const ETHERNET_MTU_BYTES = 1500;
+export const ETHERNET_MTU_BYTES = 1500;
 
 /** The smallest MTU on the paths to the peers, in bytes; without a path to any of them, that of the link with the VTEP address. */
-export const underlayMtu = (vtep: string, peers: readonly Peer[], state: HostState): number => {
-  const ways = addressesOf(peers).flatMap((peer) => state.pathMtuBytes.get(peer) || []);
+export const underlayMtu = ({ vtep, pathLimits }: NodeDataPath, peers: readonly Peer[], state: HostState): number => {
+  const ways = addressesOf(peers).flatMap((peer) => {
+    const ofRoute = state.pathMtuBytes.get(peer);
+    return ofRoute ? Math.min(ofRoute, pathLimits?.[peer] ?? ofRoute) : [];
+  });
   return ways.length > 0 ? Math.min(...ways) : (linkWithVtep(vtep, state)?.mtuBytes ?? ETHERNET_MTU_BYTES);
 };

@@ -21,6 +21,8 @@ export type Destination = Steering & {
   readonly port: number;
   /** The source port or ping identifier of the first packet. */
   readonly firstFlow?: number | undefined;
+  /** The address from which pings are sent. Absent: the kernel chooses it. */
+  readonly pingSource?: string;
   readonly onExpiry?: (router: string) => void;
 };
 
@@ -65,7 +67,7 @@ const sourceFor = ({ netnsPath, address, link }: Destination): string => {
   return own.cidr.split("/")[0]!;
 };
 
-const icmp = ({ netnsPath, address, firstFlow }: Destination): Carrier => {
+const icmp = ({ netnsPath, address, firstFlow, pingSource }: Destination): Carrier => {
   const nextFlow = flowsFrom(firstFlow);
   return {
     send(bytes, onAnswer) {
@@ -74,7 +76,7 @@ const icmp = ({ netnsPath, address, firstFlow }: Destination): Carrier => {
       const onReply = (answered: number): void => {
         if (answered === sequence) onAnswer({});
       };
-      const socket = openEchoSocket(netnsPath, address, nextFlow(), onReply, () => {});
+      const socket = openEchoSocket(netnsPath, address, nextFlow(), onReply, () => {}, pingSource);
       socket.send(sequence, bytes || SMALL_BYTES);
       return { mtu: socket.mtu(), close: socket.close };
     },
