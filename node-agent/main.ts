@@ -364,14 +364,9 @@ const main = async (): Promise<void> => {
   const { supervisor, descriptionChanges, membership, kept } = core;
   const imageParts = await openImages(core);
   const { images, registry, builder } = imageParts;
-  const health = createNodeHealth({
-    config,
-    supervisor,
-    clock: realClock,
-    logger,
-    onChange: descriptionChanges.publish,
-  });
-  const floating = createFloating({ supervisor, clock: realClock, logger, onChange: descriptionChanges.publish });
+  const reporting = { supervisor, clock: realClock, logger, onChange: descriptionChanges.publish };
+  const health = createNodeHealth({ ...reporting, config });
+  const floating = createFloating({ ...reporting, hostname: () => config.hostname });
   const traffic = startNetwork(core);
   const { network, denials } = traffic;
   const { networking } = network;

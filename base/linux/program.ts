@@ -35,7 +35,7 @@ export const readLine = async (fd: number): Promise<string> => {
 };
 
 /** Kills a program with its children. */
-const killGroup = ({ pid }: Child): void => {
+export const killGroup = ({ pid }: Child): void => {
   try {
     // `spawn` has made the program the leader of its process group.
     process.kill(-pid, "SIGKILL");

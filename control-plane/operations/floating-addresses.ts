@@ -10,6 +10,7 @@ import { nodeName, objectName } from "#proto/model/object-names.ts";
 import type { Issues } from "#specs/issues.ts";
 
 export const MAX_FLOATING_ADDRESSES = 16;
+const MAX_HOOK_PATH_LENGTH = 255;
 
 const UNUSABLE: readonly { readonly prefix: string; readonly purpose: string }[] = [
   ...Object.entries({
@@ -55,7 +56,18 @@ const problemOf = (tx: ReadTx, address: string): Problem | undefined => {
   );
 };
 
-/** Returns the addresses as they are stored. Those that the cluster has already are not checked again. */
+/** Whether the program exists is up to each node. */
+const checkHook = (issues: Issues, hook: string): void => {
+  const field = "floating.hook";
+  const remedy = "Name a program on the nodes, such as /usr/local/bin/move-address";
+  const most = MAX_HOOK_PATH_LENGTH;
+  if (hook.length > most) issues.add(field, `it has ${hook.length} characters`, `Use at most ${most}`);
+  else if (/\p{C}/u.test(hook)) issues.add(field, "it contains a control character", remedy);
+  else if (!hook.startsWith("/")) issues.add(field, `${JSON.stringify(hook)} is not an absolute path`, remedy);
+  else if (hook.endsWith("/")) issues.add(field, `${JSON.stringify(hook)} is a folder`, remedy);
+};
+
+/** Returns the setting as it is stored. Addresses that the cluster has already are not checked again. */
 export const checkFloating = (
   issues: Issues,
   tx: ReadTx,
@@ -69,13 +81,15 @@ export const checkFloating = (
     `it has ${given.length} addresses`,
     `Use at most ${most}`,
   );
-  if (!fits || given.length === 0) return undefined;
+  const hook = floating?.hook;
+  if (hook) checkHook(issues, hook);
+  if (!fits || (given.length === 0 && !hook)) return undefined;
   const addresses = given.map((address) => (isAddress(address) ? canonicalAddress(address) : address));
   for (const [i, address] of addresses.entries()) {
     const problem = tx.cluster()?.spec?.floating?.addresses.includes(address) ? undefined : problemOf(tx, address);
     if (problem !== undefined) issues.add(`floating.addresses[${i}]`, problem.reason, problem.remedy);
   }
-  return { addresses: [...new Set(addresses)] };
+  return { addresses: [...new Set(addresses)], ...(hook && { hook }) };
 };
 
 /** Throws TswarmError `conflict` if a new or extended network would have a floating address. */

@@ -276,12 +276,13 @@ const readFeatures = ({ oomKillDisable, diskWeight, deviceWeights }: CgroupFeatu
 
 const MOST_FLOATING = 64;
 
-const readFloating = ({ addresses, since, problems }: FloatingStatus, read: Reader): FloatingStatus => ({
+const readFloating = ({ addresses, since, problems, hookErrors }: FloatingStatus, read: Reader): FloatingStatus => ({
   addresses: read.list("floating.addresses", addresses, MOST_FLOATING, tryAddress),
   since: read.map("floating.since", since, MOST_FLOATING, (ms) =>
     read.count("floating.since", ms, Number.MAX_SAFE_INTEGER),
   ),
   problems: read.map("floating.problems", problems, MOST_FLOATING, (text) => oneLine(text, 512)),
+  hookErrors: read.map("floating.hook_errors", hookErrors, MOST_FLOATING, (text) => oneLine(text, 1_024)),
 });
 
 const readDiskWarning = ({ path, spacePercent, inodePercent, since }: DiskWarning, read: Reader): DiskWarning => ({

@@ -95,6 +95,11 @@ const FAULTS: Readonly<Record<string, Changes>> = {
   floating_address_conflict: {
     cluster: { cluster: sampleAbout({ floating: [{ address: "192.0.2.50", node: "a", problem: "x" }] }) },
   },
+  floating_address_hook_failed: {
+    cluster: {
+      cluster: sampleAbout({ floating: [{ address: "192.0.2.50", node: "a", problem: "", hookError: "x" }] }),
+    },
+  },
   path_lost: drift({ path: { scope: "all", node: "", from: "a", to: "b" } }),
   containers_silent: drift({ path: { scope: "container", node: "", from: "a", to: "service-3.1" } }),
   node_drifted: drift({}),

@@ -26,6 +26,7 @@ export type Contender = {
 export const startContender = (
   placement: Placement,
   identity: () => Identity,
+  hasHook: () => boolean,
   onReport: (report: Report) => void,
 ): Contender => {
   const { address } = placement;
@@ -55,7 +56,7 @@ export const startContender = (
     onAcquired() {
       const hasLease = (): boolean => candidate.hasLease();
       try {
-        endHold = holdAddress({ netnsPath: null, placement, clock, hasLease, onStatus: report, onError });
+        endHold = holdAddress({ netnsPath: null, placement, clock, hasLease, hasHook, onStatus: report, onError });
       } catch (error) {
         onError(error);
       }

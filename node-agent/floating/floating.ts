@@ -12,6 +12,7 @@ import type { ManagerAccess } from "#node-agent/membership/state/known-managers.
 import type { View } from "#node-agent/session/view.ts";
 import type { FloatingStatus } from "#proto/gen/floating.ts";
 import type { Report } from "./contender.ts";
+import { createHooks } from "./hooks.ts";
 import { mayChangePlacements, type Placement, readPlacements } from "./placement.ts";
 import type { Candidacy } from "./worker.ts";
 
@@ -21,6 +22,7 @@ export type FloatingOptions = {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly supervisor: Pick<Supervisor, "keep">;
+  readonly hostname: () => string;
   /** Called when the result of `status` has changed. */
   readonly onChange: () => void;
 };
@@ -43,14 +45,20 @@ const startThread = (onReport: (report: Report) => void, onError: (error: unknow
   return { ended, send: (candidacy: Candidacy | null) => worker.postMessage(candidacy) };
 };
 
-/** Collects and logs what becomes of each address. */
-const createOutcomes = ({ clock, logger, onChange }: FloatingOptions) => {
+/** Collects and logs what becomes of each address, and has the hook run for those that are held. */
+const createOutcomes = ({ clock, logger, hostname, onChange }: FloatingOptions) => {
   const since = new Map<string, number>();
   const problems = new Map<string, string>();
   let placements: readonly Placement[] = [];
+  let hook: string | undefined;
   let status: FloatingStatus | undefined;
   const publish = (): void => {
-    const next: FloatingStatus = { addresses: [...since.keys()], since: Object.fromEntries(since), problems: {} };
+    const next: FloatingStatus = {
+      addresses: [...since.keys()],
+      since: Object.fromEntries(since),
+      problems: {},
+      hookErrors: hooks.errors(),
+    };
     for (const { address, problem: ofLink } of placements) {
       const problem = ofLink || problems.get(address);
       if (!problem) continue;
@@ -61,10 +69,13 @@ const createOutcomes = ({ clock, logger, onChange }: FloatingOptions) => {
     status = since.size + Object.keys(next.problems).length > 0 ? next : undefined;
     if (!isDeepStrictEqual(status, before)) onChange();
   };
+  const hooks = createHooks({ clock, logger, hostname, onChange: publish });
   return {
     status: () => status,
-    place(next: readonly Placement[]): void {
+    place(next: readonly Placement[], nextHook: string | undefined): void {
       placements = next;
+      hook = nextHook;
+      hooks.follow(hook, since.keys());
       publish();
     },
     report({ address, isHeld, problem, reason }: Report): void {
@@ -74,12 +85,14 @@ const createOutcomes = ({ clock, logger, onChange }: FloatingOptions) => {
       }
       if (!isHeld && since.delete(address)) logger.info("floating address released", { address, reason });
       problems.set(address, problem);
+      hooks.follow(hook, since.keys());
       publish();
     },
     clear(): void {
       since.clear();
       problems.clear();
       placements = [];
+      hooks.follow(undefined, []);
       publish();
     },
   };
@@ -88,6 +101,7 @@ const createOutcomes = ({ clock, logger, onChange }: FloatingOptions) => {
 export const createFloating = (options: FloatingOptions): Floating => {
   const outcomes = createOutcomes(options);
   let addresses: readonly string[] = [];
+  let hook: string | undefined;
   let access: ManagerAccess | undefined;
   let hasApplied = false;
   let isStopped = false;
@@ -108,11 +122,12 @@ export const createFloating = (options: FloatingOptions): Floating => {
     try {
       wake();
       for await (const _ of changes) {
-        const all = readPlacements(null, addresses);
-        outcomes.place(all);
+        const hasHook = hook !== undefined;
+        const all = readPlacements(null, addresses, hasHook);
+        outcomes.place(all, hook);
         const placements = all.filter(({ problem }) => problem === "");
         if (placements.length > 0) thread ??= startThread(outcomes.report, changes.fail);
-        if (access) thread?.send({ ...access, placements });
+        if (access) thread?.send({ ...access, placements, hasHook });
       }
     } finally {
       events.close();
@@ -137,9 +152,11 @@ export const createFloating = (options: FloatingOptions): Floating => {
   return {
     status: outcomes.status,
     update(view, applied) {
-      const before = addresses;
-      addresses = view.floating.values().next().value?.addresses ?? [];
-      if (!isDeepStrictEqual(addresses, before)) reconcile();
+      const before = [addresses, hook];
+      const setting = view.floating.values().next().value;
+      addresses = setting?.addresses ?? [];
+      hook = setting?.hook || undefined;
+      if (!isDeepStrictEqual([addresses, hook], before)) reconcile();
       if (hasApplied || addresses.length === 0) return applied;
       return () => {
         hasApplied = true;

@@ -29,12 +29,13 @@ for (const [prefix, length] of [
       for (let i = 0; i < 200 && !isDone(); i++) await sleep(50);
       expect(isDone(), String(isDone)).to.equal(true);
     };
-    const hold = (): void => {
+    const hold = (hasHook = false): void => {
       end = holdAddress({
         netnsPath: host.path,
-        placement: readPlacements(host.path, [address])[0]!,
+        placement: readPlacements(host.path, [address], hasHook)[0]!,
         clock,
         hasLease: () => true,
+        hasHook: () => hasHook,
         onStatus: (next) => (status = next),
         onError: (error) => expect.fail(String(error)),
       });
@@ -52,6 +53,21 @@ for (const [prefix, length] of [
     afterEach(() => {
       end?.();
       for (const netns of [host, peer]) netns.remove();
+    });
+
+    it("with a hook, belongs on the link of the default route if it is on no LAN", () => {
+      const far = prefix!.includes(":") ? "2001:db8:7::7" : "198.51.100.7";
+      const linksOf = (hasHook: boolean): string[] => readPlacements(host.path, [far], hasHook).map(({ link }) => link);
+      expect(linksOf(true)).to.deep.equal([]);
+      ip(host, `route add default via ${prefix}2`);
+      expect([linksOf(false), linksOf(true)]).to.deep.equal([[], ["eth0"]]);
+    });
+
+    it("with a hook, is held although the network answers for it", async () => {
+      ip(peer, `addr add ${address}/${length} dev eth0`);
+      hold(true);
+      await clock.pass(3_000);
+      expect(status).to.deep.equal({ isHeld: true, problem: "" });
     });
 
     it("redirects neighbours, is not the host's own, and expires without refreshes", async () => {

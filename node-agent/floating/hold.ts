@@ -25,6 +25,8 @@ export type HoldOptions = {
   readonly placement: Placement;
   readonly clock: Clock;
   readonly hasLease: () => boolean;
+  /** With a hook, other claims to the address don't count: a cloud answers for the former holder until the hook has run. */
+  readonly hasHook: () => boolean;
   /** Also called without a change. */
   readonly onStatus: (status: HoldStatus) => void;
   /** Nothing is refreshed any more. The caller must still end the hold. */
@@ -37,6 +39,7 @@ export const holdAddress = ({
   placement,
   clock,
   hasLease,
+  hasHook,
   onStatus,
   onError,
 }: HoldOptions): (() => void) => {
@@ -88,7 +91,8 @@ export const holdAddress = ({
     try {
       // On a busy host, this timer may run before the event loop has delivered an answer.
       socket.drain();
-      const action = isHeld || unanswered >= PROBES ? refresh : probe;
+      if (hasHook()) rival = undefined;
+      const action = isHeld || hasHook() || unanswered >= PROBES ? refresh : probe;
       cancel = clock.after(action(clock.monotonic()), step);
     } catch (error) {
       onError(error);

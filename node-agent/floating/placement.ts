@@ -4,7 +4,7 @@ import type { ReportedRoute } from "#net/codec/route.ts";
 import type { KernelEvent } from "#net/kernel/events.ts";
 import { withNetns } from "#net/kernel/netns.ts";
 import { Rtnl } from "#net/kernel/rtnl.ts";
-import { contains, splitPrefix } from "#net/model/cidr.ts";
+import { contains, familyOf, splitPrefix } from "#net/model/cidr.ts";
 import { MAIN_TABLE } from "#net/model/host-state.ts";
 import { isOurHostName } from "#net/model/ifname.ts";
 
@@ -21,14 +21,26 @@ export type Placement = {
 const leadsTo = ({ destination, gateway }: ReportedRoute, address: string): boolean =>
   gateway === undefined && destination !== "default" && contains(destination, address);
 
+const covers = ({ destination, family }: ReportedRoute, address: string): boolean =>
+  destination === "default" ? (family === "inet") === (familyOf(address) === 4) : contains(destination, address);
+
 /** Routes say what is on a link. Addresses don't: those from DHCPv6 have no prefix. */
 const isLanRoute = ({ table, type }: ReportedRoute): boolean => table === MAIN_TABLE && type === "unicast";
 
-const byPreference = (a: ReportedRoute, b: ReportedRoute): number =>
-  splitPrefix(b.destination).length - splitPrefix(a.destination).length || a.metric - b.metric;
+const lengthOf = ({ destination }: ReportedRoute): number =>
+  destination === "default" ? 0 : splitPrefix(destination).length;
 
-/** Leaves out the addresses that are on no LAN of this host. */
-export const readPlacements = (netnsPath: string | null, addresses: readonly string[]): Placement[] => {
+const byPreference = (a: ReportedRoute, b: ReportedRoute): number => lengthOf(b) - lengthOf(a) || a.metric - b.metric;
+
+/**
+ * Leaves out the addresses that are on no LAN of this host. A hook can bring those too: they belong on the link of the route
+ * that leads towards them, which is usually the default route.
+ */
+export const readPlacements = (
+  netnsPath: string | null,
+  addresses: readonly string[],
+  hasHook = false,
+): Placement[] => {
   using rtnl = Rtnl.open(netnsPath);
   const ethernet = rtnl
     .linkDump()
@@ -36,11 +48,15 @@ export const readPlacements = (netnsPath: string | null, addresses: readonly str
   const allRoutes = rtnl.routeDump();
   const own = new Set(rtnl.addrDump().map(({ cidr }) => splitPrefix(cidr).address));
   const withCarrier = withNetns(netnsPath, networkInterfaces);
-  return addresses.flatMap((address) => {
-    const routes = allRoutes.filter((route) => leadsTo(route, address)).sort(byPreference);
-    const links = routes
+  const linksOf = (routes: readonly ReportedRoute[]): typeof ethernet =>
+    routes
       .filter(isLanRoute)
+      .sort(byPreference)
       .flatMap((route) => ethernet.filter(({ index }) => index === route.linkIndex));
+  return addresses.flatMap((address) => {
+    const routes = allRoutes.filter((route) => leadsTo(route, address));
+    let links = linksOf(routes);
+    if (hasHook && links.length === 0) links = linksOf(allRoutes.filter((route) => covers(route, address)));
     const usable = links.find(({ name }) => Object.hasOwn(withCarrier, name));
     const link = usable ?? links[0];
     if (link === undefined) return [];
@@ -56,6 +72,6 @@ export const readPlacements = (netnsPath: string | null, addresses: readonly str
 export const mayChangePlacements = (event: KernelEvent, addresses: readonly string[]): boolean => {
   if (event.topic === "link") return !isOurHostName(event.link.name);
   if (event.topic === "addr") return !event.address.isFloating && event.address.scope !== "link";
-  if (event.topic === "route") return isLanRoute(event.route) && addresses.some((each) => leadsTo(event.route, each));
+  if (event.topic === "route") return isLanRoute(event.route) && addresses.some((each) => covers(event.route, each));
   return true;
 };

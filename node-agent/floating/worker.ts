@@ -12,6 +12,7 @@ export type Candidacy = {
   readonly identity: Identity;
   readonly managers: readonly string[];
   readonly placements: readonly Placement[];
+  readonly hasHook: boolean;
 };
 
 /** The nice value of managers. On Linux it applies only to the calling thread. Without the right to set it, leases work too. */
@@ -20,6 +21,7 @@ succeeds(() => setPriority(PRIORITY));
 
 const contenders = new Map<string, Contender>();
 let identity: Identity;
+let hasHook = false;
 
 const stopAllBut = async (kept: readonly Placement[]): Promise<void> => {
   const ended = [...contenders.values()].filter(
@@ -33,6 +35,7 @@ const start = (placement: Placement): Contender =>
   startContender(
     placement,
     () => identity,
+    () => hasHook,
     (report) => parentPort!.postMessage(report),
   );
 
@@ -44,7 +47,7 @@ parentPort!.on("message", (candidacy: Candidacy | null) => {
     void stopAllBut([]).then(() => setTimeout(() => process.exit()));
     return;
   }
-  identity = candidacy.identity;
+  ({ identity, hasHook } = candidacy);
   void stopAllBut(candidacy.placements);
   for (const placement of candidacy.placements) {
     const contender = contenders.get(placement.address) ?? start(placement);

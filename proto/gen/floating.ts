@@ -29,6 +29,8 @@ export interface FloatingStatus {
   since: { [key: string]: number };
   /** address -> why it can't hold it, or who else uses it */
   problems: { [key: string]: string };
+  /** address -> why the last run of the hook has failed */
+  hookErrors: { [key: string]: string };
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -44,6 +46,12 @@ export interface FloatingStatus_ProblemsEntry {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
+export interface FloatingStatus_HookErrorsEntry {
+  key: string;
+  value: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
 /** What the reports of all nodes say about an address. */
 export interface FloatingHolder {
   address: string;
@@ -53,6 +61,8 @@ export interface FloatingHolder {
   node: string;
   /** why nobody holds it, or who else uses it */
   problem: string;
+  /** why the hook fails on the holder */
+  hookError?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -195,7 +205,7 @@ export const FloatingAddresses: MessageFns<FloatingAddresses> = {
 };
 
 function createBaseFloatingStatus(): FloatingStatus {
-  return { addresses: [], since: {}, problems: {} };
+  return { addresses: [], since: {}, problems: {}, hookErrors: {} };
 }
 
 export const FloatingStatus: MessageFns<FloatingStatus> = {
@@ -208,6 +218,9 @@ export const FloatingStatus: MessageFns<FloatingStatus> = {
     });
     globalThis.Object.entries(message.problems).forEach(([key, value]: [string, string]) => {
       FloatingStatus_ProblemsEntry.encode({ key: key as any, value }, writer.uint32(26).fork()).join();
+    });
+    globalThis.Object.entries(message.hookErrors).forEach(([key, value]: [string, string]) => {
+      FloatingStatus_HookErrorsEntry.encode({ key: key as any, value }, writer.uint32(34).fork()).join();
     });
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -263,6 +276,17 @@ export const FloatingStatus: MessageFns<FloatingStatus> = {
             }
             continue;
           }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            const entry4 = FloatingStatus_HookErrorsEntry.decode(reader, reader.uint32());
+            if (entry4.value !== undefined) {
+              message.hookErrors[entry4.key] = entry4.value;
+            }
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -303,6 +327,15 @@ export const FloatingStatus: MessageFns<FloatingStatus> = {
       {},
     );
     message.problems = (globalThis.Object.entries(object.problems ?? {}) as [string, string][]).reduce(
+      (acc: { [key: string]: string }, [key, value]: [string, string]) => {
+        if (value !== undefined) {
+          acc[key] = globalThis.String(value);
+        }
+        return acc;
+      },
+      {},
+    );
+    message.hookErrors = (globalThis.Object.entries(object.hookErrors ?? {}) as [string, string][]).reduce(
       (acc: { [key: string]: string }, [key, value]: [string, string]) => {
         if (value !== undefined) {
           acc[key] = globalThis.String(value);
@@ -489,6 +522,93 @@ export const FloatingStatus_ProblemsEntry: MessageFns<FloatingStatus_ProblemsEnt
   },
 };
 
+function createBaseFloatingStatus_HookErrorsEntry(): FloatingStatus_HookErrorsEntry {
+  return { key: "", value: "" };
+}
+
+export const FloatingStatus_HookErrorsEntry: MessageFns<FloatingStatus_HookErrorsEntry> = {
+  encode(message: FloatingStatus_HookErrorsEntry, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.key !== "") {
+      writer.uint32(10).string(message.key);
+    }
+    if (message.value !== "") {
+      writer.uint32(18).string(message.value);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): FloatingStatus_HookErrorsEntry {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseFloatingStatus_HookErrorsEntry();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.key = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.value = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<FloatingStatus_HookErrorsEntry>): FloatingStatus_HookErrorsEntry {
+    return FloatingStatus_HookErrorsEntry.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<FloatingStatus_HookErrorsEntry>): FloatingStatus_HookErrorsEntry {
+    const message = createBaseFloatingStatus_HookErrorsEntry();
+    message.key = object.key ?? "";
+    message.value = object.value ?? "";
+    return message;
+  },
+};
+
 function createBaseFloatingHolder(): FloatingHolder {
   return { address: "", nodeId: "", node: "", problem: "" };
 }
@@ -506,6 +626,9 @@ export const FloatingHolder: MessageFns<FloatingHolder> = {
     }
     if (message.problem !== "") {
       writer.uint32(34).string(message.problem);
+    }
+    if (message.hookError !== undefined) {
+      writer.uint32(42).string(message.hookError);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -563,6 +686,14 @@ export const FloatingHolder: MessageFns<FloatingHolder> = {
             message.problem = reader.string();
             continue;
           }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.hookError = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -596,6 +727,7 @@ export const FloatingHolder: MessageFns<FloatingHolder> = {
     message.nodeId = object.nodeId ?? "";
     message.node = object.node ?? "";
     message.problem = object.problem ?? "";
+    message.hookError = object.hookError ?? undefined;
     return message;
   },
 };

@@ -32,7 +32,10 @@ const problemsOf = (address: string, nodes: readonly Node[]): string =>
 
 export const floatingHolder = (address: string, nodes: readonly Node[]): FloatingHolder => {
   const holder = holderOf(address, nodes);
-  if (holder) return { address, nodeId: holder.id, node: nodeName(holder), problem: problemsOf(address, [holder]) };
+  if (holder) {
+    const hookError = holder.description?.floating?.hookErrors?.[address];
+    return { address, nodeId: holder.id, node: nodeName(holder), problem: problemsOf(address, [holder]), hookError };
+  }
   const problem = problemsOf(address, nodes) || "no ready node has a link on its LAN, or it is just being assigned";
   return { address, nodeId: "", node: "", problem };
 };

@@ -1,4 +1,5 @@
 // The flags of `cluster update` for certificates, trusted proxies and floating addresses.
+import { resolve } from "node:path";
 import { fieldError } from "#base/errors.ts";
 import { AcmeConfig } from "#proto/gen/route.ts";
 import type { ClusterSpec } from "#proto/gen/types.ts";
@@ -56,12 +57,14 @@ const readAddresses = (flag: string, given: readonly string[]): string[] => {
 export const warnOfAddressesOffLan = async (cli: Cli, flags: RouteFlags): Promise<void> => {
   const addresses = readAddresses("--floating-address", flags.floatingAddress ?? []);
   if (addresses.length === 0) return;
-  const { nodes } = await (await cli.control()).listNodes({ filters: [] });
+  const control = await cli.control();
+  if ((await control.getCluster({})).view?.cluster?.spec?.floating?.hook) return;
+  const { nodes } = await control.listNodes({ filters: [] });
   for (const address of addresses)
     if (!nodes.some(({ node }) => mayBeOnLan(node, address)))
       warn(
         cli,
-        `${address} is on no node's LAN, so no node can hold it. Use a free address in the subnet of the nodes`,
+        `${address} is on no node's LAN, so no node can hold it. Use a free address in the subnet of the nodes, or set --floating-address-hook`,
       );
 };
 
@@ -100,9 +103,10 @@ export const readRouteFlags = async (cli: Cli, flags: RouteFlags): Promise<(spec
       ),
       eabSecret: changed("--acme-eab-secret", flags.acmeEabSecret, spec.acme?.eabSecret),
     });
+    const hook = changed("--floating-address-hook", flags.floatingAddressHook, spec.floating?.hook);
     const floating = {
       addresses: addresses ?? spec.floating?.addresses ?? [],
-      hook: changed("--floating-address-hook", flags.floatingAddressHook, spec.floating?.hook),
+      hook: hook === undefined || hook.startsWith("/") ? hook : resolve(hook),
     };
     return {
       ...spec,

@@ -102,8 +102,10 @@ const busText = (bus: EventBus | undefined, leader: QuorumManager | undefined): 
   return `${servers} (${status.connected ? "connected" : `not connected: ${status.error || "connecting"}`}${waiting})`;
 };
 
-const floatingText = ({ address, node, problem }: FloatingHolder): string =>
-  `${address} on ${node || "no node"}${problem && ` (${problem})`}`;
+const floatingText = ({ address, node, problem, hookError }: FloatingHolder): string => {
+  const trouble = hookError ? `the hook fails: ${hookError}` : problem;
+  return `${address} on ${node || "no node"}${trouble && ` (${trouble})`}`;
+};
 
 export const clusterStatus: Verb = (noun, cli) =>
   inspectOptions(

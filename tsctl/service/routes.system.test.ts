@@ -153,6 +153,22 @@ describe("routes with a manager", () => {
       .and.not.contain("192.0.2.50");
   });
 
+  it("keeps the hook of floating addresses, which may then be on no node's LAN", async () => {
+    const floating = () => state().cluster().spec.floating;
+    await ok("cluster update --floating-address none --floating-address-hook move");
+    expect(floating()).to.deep.equal({ addresses: [], hook: `${process.cwd()}/move` });
+    expect(await ok("cluster update --floating-address 198.51.100.50")).not.to.contain("LAN");
+    expect(floating().hook).to.equal(`${process.cwd()}/move`);
+    for (const [path, message] of [
+      ["/usr/bin/", /--floating-address-hook: .* is a folder/],
+      ["/a\u001bb", /control character/],
+      [`/${"a".repeat(255)}`, /256 characters/],
+    ] as const)
+      await refused(`cluster update --floating-address-hook ${path}`, message);
+    await ok("cluster update --floating-address-hook none");
+    expect(floating().hook).to.equal(undefined);
+  });
+
   it("refuses services that proxies can't reach", async () => {
     for (const network of ["host", "none"])
       await refused(create("web", `-p a.org:80 --network ${network}`), /--publish: the proxy can't reach/);

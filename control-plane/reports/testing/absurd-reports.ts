@@ -37,6 +37,7 @@ export const HONEST: NodeDescription = {
     addresses: ["192.0.2.50"],
     since: { "192.0.2.50": 1_800_000_000_000 },
     problems: { "2001:db8::50": "eth1 has no carrier" },
+    hookErrors: { "192.0.2.50": "exit code 1: forbidden" },
   },
   diskWarning: { path: "/var/lib/tswarm", spacePercent: 93, inodePercent: 12, since: 1_800_000_000_000 },
   addressMissing: true,

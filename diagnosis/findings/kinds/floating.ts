@@ -32,4 +32,17 @@ const conflict = declareKind({
   find: (cluster) => faultsOf(cluster, true),
 });
 
-export const FLOATING_KINDS: readonly Kind[] = [notHeld, conflict];
+const hookFailed = declareKind({
+  code: "floating_address_hook_failed",
+  severity: "wrong",
+  example: { address: "192.0.2.50", node: "node2", reason: "/usr/local/bin/move-address: exit code 1: unauthorized" },
+  title: ({ address, node }) => `The hook for the floating address ${address} fails on ${node}`,
+  text: ({ reason }) => `${reason}. The node tries again. To let another node take the address, drain this one`,
+  remedy: () => "tsctl cluster status",
+  find: ({ about }) =>
+    (about?.floating ?? []).flatMap(({ address, node, hookError }) =>
+      hookError ? { args: { address, node, reason: hookError }, since: 0, about: ["nodes"] } : [],
+    ),
+});
+
+export const FLOATING_KINDS: readonly Kind[] = [notHeld, conflict, hookFailed];
