@@ -1,10 +1,11 @@
 // The tests of a cluster whose hosts have profiles.
 import { readFileSync } from "node:fs";
+import { isIPv4 } from "node:net";
 import { join } from "node:path";
 import { expect } from "chai";
 import { eventually, refused } from "#test-cluster/e2e/fixture.ts";
 import { type Cell, gridOf, ROWS, type Row } from "#test-cluster/hosts/grid.ts";
-import { OUTSIDE_NAME, ROUTER } from "#test-cluster/hosts/outside.ts";
+import { OUTSIDE_NAME, ROUTER, runAt } from "#test-cluster/hosts/outside.ts";
 import { type Failures, holdConnections, probeCells } from "#test-cluster/hosts/probes.ts";
 import { has, type Profile } from "#test-cluster/hosts/profiles.ts";
 import { firewallRules, type Site, startSites, tswarmFirewall } from "#test-cluster/hosts/site.ts";
@@ -16,6 +17,8 @@ import {
   type TestCluster,
   tsctl,
 } from "#test-cluster/netns/cluster.ts";
+
+const PING_HEADER_BYTES = 28;
 
 type Options = Pick<ClusterOptions, "name" | "number"> & {
   /** The profiles of each node. */
@@ -90,6 +93,17 @@ export const describeHosts = (title: string, { profiles, ...options }: Options):
         expectNone(linesOf(failures, [row]));
       });
 
+    it("carries packets that fill the MTU of an overlay", async () => {
+      for (const [i, { containers }] of sites.entries()) {
+        const client = containers["overlay-client"];
+        const address = sites[(i + 1) % sites.length]!.containers["overlay-client"].addresses.find(isIPv4)!;
+        await eventually("a ping of full size is answered", 15_000, async () => {
+          const [{ mtu }] = JSON.parse(await runAt(client, "ip", "-j", "link", "show", "eth0"));
+          return runAt(client, "ping", "-c1", "-W1", "-Mdo", `-s${mtu - PING_HEADER_BYTES}`, address);
+        });
+      }
+    });
+
     it("has no findings of the doctor", async () => {
       for (const site of sites) await untilDoctorFindsNothing(site);
     });
@@ -139,4 +153,6 @@ export const describeHosts = (title: string, { profiles, ...options }: Options):
           await untilDoctorFindsNothing(site);
         }
       });
+
+    for (const { lastTest } of new Set(profiles.flat())) if (lastTest) it(lastTest.title, () => lastTest.run(sites));
   });

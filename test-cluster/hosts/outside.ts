@@ -72,7 +72,7 @@ const startOutside = ({ layout }: TestCluster, name: string, [program, ...args]:
   child.unref();
 };
 
-const routerOf = ({ layout }: TestCluster): Pick<Place, "enter"> => ({
+export const routerOf = ({ layout }: TestCluster): Pick<Place, "enter"> => ({
   enter: inNamespace(`/run/netns/${layout.switchNetns}`),
 });
 

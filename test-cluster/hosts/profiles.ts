@@ -48,6 +48,8 @@ export type Profile = {
   readonly filtersInput?: true;
   readonly lacksIpv6?: true;
   readonly hasProxy?: true;
+  /** Runs after all other tests, so it may change the cluster. */
+  readonly lastTest?: { readonly title: string; readonly run: (hosts: readonly Host[]) => Promise<void> };
 };
 
 export const has = (profiles: readonly Profile[], property: keyof Profile): boolean =>

@@ -92,7 +92,7 @@ const FEATURES = [
   ),
   area(
     "{control-plane,node-agent}/floating/** control-plane/operations/floating-addresses.ts",
-    "e2e/floating-address.long hosts/routes e2e/route-policy.long vm:node-agent/floating",
+    "e2e/floating-address.long hosts/{routes,profiles} e2e/route-policy.long vm:node-agent/floating",
   ),
   area(
     "{net,node-agent}/policy/** node-agent/networking/policy/** control-plane/node-view/policy-*.ts",
@@ -147,6 +147,7 @@ const NETWORKING = [
   area("node-agent/networking/*", "e2e/{load-balancing,lost-peers}.long hosts/dead-backends upgrade:format-3"),
   area("node-agent/networking/{parts,networking,host-reconciler}.ts", "e2e/policy-fail-closed.long"),
   area("node-agent/networking/{doctor,published-ports}.ts", "hosts/{firewall-doctor,port-addresses}"),
+  area("node-agent/networking/path-limits.ts", "hosts/profiles"),
   area("node-agent/networking/peers/**", "e2e/{lost-peers,witnesses}.long"),
 ];
 

@@ -83,7 +83,7 @@ const MINUTES: Readonly<Record<string, number>> = {
   "e2e/routes.long": 4,
   "e2e/silent-nodes.long": 2,
   "e2e/slow-clients.long": 2,
-  "hosts/profiles": 10,
+  "hosts/profiles": 12,
 };
 
 const nameOf = (file: string): string => file.replace(/^test-cluster\/|\.test\.ts$/g, "");
