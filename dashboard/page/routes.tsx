@@ -7,6 +7,7 @@ import {
   hasExpired,
   isExpiring,
   issuerText,
+  optionsText,
   type RouteRecord,
   routeError,
 } from "#diagnosis/records/routes.ts";
@@ -45,7 +46,7 @@ const COLUMNS: readonly Column<Row>[] = [
     cell: ({ serviceName, port }) => (
       <a href={linkTo("services", serviceName)}>
         {serviceName}
-        <span class="faint">:{port}</span>
+        {port > 0 && <span class="faint">:{port}</span>}
       </a>
     ),
     order: ({ serviceName }) => serviceName,
@@ -53,7 +54,7 @@ const COLUMNS: readonly Column<Row>[] = [
   {
     title: "Backends",
     kind: "num",
-    cell: ({ backends }) => <b class={backends === 0 ? "wrong" : ""}>{backends}</b>,
+    cell: ({ backends, redirect }) => (redirect ? "–" : <b class={backends === 0 ? "wrong" : ""}>{backends}</b>),
     order: ({ backends }) => backends,
   },
   {
@@ -77,6 +78,7 @@ const COLUMNS: readonly Column<Row>[] = [
     kind: "wrap",
     cell: ({ allowFrom }) => <span class="muted">{allowFrom.join(", ") || "all"}</span>,
   },
+  { title: "Options", kind: "wrap", cell: (route) => <span class="muted">{optionsText(route) || "–"}</span> },
 ];
 
 const noteOf = (route: Row) => {

@@ -139,6 +139,12 @@ const FAULTS: Readonly<Record<string, Changes>> = {
   proxy_failing: node({ proxy: { error: "x" } }),
   route_rejected: route({ rejections: [{ nodeId: "node-1", node: "node-1", error: "x" }] }),
   route_without_backends: route({ backends: 0 }),
+  route_redirect_loop: {
+    route: {
+      ...route({ redirect: "a.example" }).route,
+      ...route({ host: "a.example", redirect: "shop.example.com" }).route,
+    },
+  },
   route_denied: route({ denial: { reason: "x", remedy: "y" } }),
   route_backends_failing: {
     ...route(),
@@ -161,6 +167,16 @@ const clusterWith = (...faults: readonly Changes[]): Cluster => {
 
 const codesWith = (...faults: readonly Changes[]): string[] =>
   findingsOf(clusterWith(...faults)).map(({ code }) => code);
+
+describe("findings of routes", () => {
+  it("are none for redirects without tasks", () => {
+    const redirect = (host: string, to: string) => route({ host, redirect: to, port: 0, backends: 0 });
+    expect(codesWith(redirect("a.example", "b.example"), redirect("b.example", "c.example"))).to.eql([]);
+  });
+
+  it("don't advise an authority for a host that keeps the local CA", () =>
+    expect(codesWith(route({ issuer: "local" }, { source: "local" }))).to.eql([]));
+});
 
 describe("findings with causes", () => {
   const refused = (from: string, node: string) =>

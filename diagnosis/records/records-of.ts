@@ -198,7 +198,7 @@ export const serviceRecord = (service: Service, view: ServiceView) => ({
 
 /** See `RouteStatus` in proto/v1/route_status.proto. */
 export const routeRecord = ({ route, certificate, ...status }: RouteStatus) => {
-  const { certificate: secret, certificateId: _, ...settings } = route!;
+  const { certificate: secret, certificateId: _, basicAuthId: __, ...settings } = route!;
   // Later managers may have further codes.
   const { remedy } = ownValue(CERTIFICATE_FAILURES, certificate?.failure?.code ?? "") ?? CERTIFICATE_FAILURES.failed;
   return {

@@ -25,6 +25,14 @@ export const isExpiring = ({ certificate }: RouteRecord, now: number): boolean =
 export const isPublicOnLocalCa = ({ isLocal, issuer, certificate }: RouteRecord): boolean =>
   certificate?.source === "local" && !certificate.ordering && !certificate.failure && !isLocal && issuer !== "local";
 
+export const lacksBackends = ({ backends, redirect }: RouteRecord): boolean => backends === 0 && !redirect;
+
+/** As in flags. Those that have a column of their own are left out. */
+export const optionsText = ({ redirect, stripPath, backend, basicAuth, issuer }: RouteRecord): string =>
+  Object.entries({ redirect, "strip-path": stripPath, backend, "basic-auth": basicAuth, issuer })
+    .flatMap(([key, value]) => (value ? `${key}=${value}` : []))
+    .join(",");
+
 /** Empty for plain HTTP. */
 export const issuerText = ({ certificate }: RouteRecord): string => {
   if (certificate === undefined || certificate.notAfter > 0) return certificate?.issuer ?? "";
@@ -43,12 +51,12 @@ export const routeError = (
   route: RouteRecord,
   now: number,
 ): { readonly code: string; readonly text: string } | undefined => {
-  const { certificate, rejections, denial, backends } = route;
+  const { certificate, rejections, denial } = route;
   if (certificate?.failure) return { code: certificate.failure.code, text: certificate.failure.message };
   if (hasExpired(route, now)) return { code: "certificate_expired", text: "the certificate has expired" };
   const nodes = rejections.map(({ node }) => node);
   if (rejections[0]) return { code: "route_rejected", text: `rejected on ${someOf(nodes, 2)}: ${rejections[0].error}` };
   if (denial) return { code: "route_denied", text: denial.reason };
   if (route.closedPort) return { code: "route_backends_failing", text: route.closedPort.reason };
-  return backends === 0 ? { code: "route_without_backends", text: "no task gets requests" } : undefined;
+  return lacksBackends(route) ? { code: "route_without_backends", text: "no task gets requests" } : undefined;
 };

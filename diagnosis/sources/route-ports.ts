@@ -21,6 +21,7 @@ const whyClosed = (port: number, { outcome, sockets }: ProbeResult): string | un
 export const noteClosedPorts = (feed: Feed, results: ReadonlyMap<string, ProbeResult>): void => {
   const byService = Map.groupBy(results, ([id]) => feed.get("task", id)?.service);
   for (const [key, route] of [...feed.all("route")]) {
+    if (route.redirect) continue;
     const [closedPort] = (byService.get(route.serviceId) ?? []).flatMap(([task, result]) => {
       const why = whyClosed(route.port, result);
       return why ? { task, reason: `${feed.get("task", task)!.name} ${why}` } : [];

@@ -1,5 +1,5 @@
 import { routeRecord } from "#diagnosis/records/records-of.ts";
-import { expiryText, issuerText, type RouteRecord, routeError } from "#diagnosis/records/routes.ts";
+import { expiryText, issuerText, optionsText, type RouteRecord, routeError } from "#diagnosis/records/routes.ts";
 import { isNameOrId } from "#proto/model/object-names.ts";
 import { BOOLEANS, isTrue, select } from "#specs/filters.ts";
 import type { Verb } from "#tsctl/cli.ts";
@@ -19,6 +19,11 @@ const LAYOUT: ListLayout = {
     Backends: "BACKENDS",
     AllowFrom: "ALLOW FROM",
     Sticky: "STICKY",
+    Redirect: "REDIRECT",
+    StripPath: "STRIP PATH",
+    Backend: "BACKEND",
+    BasicAuth: "BASIC AUTH",
+    Options: "OPTIONS",
     Source: "SOURCE",
     Issuer: "ISSUER",
     Expires: "EXPIRES",
@@ -31,7 +36,8 @@ const LAYOUT: ListLayout = {
   flexible: "Error",
 };
 
-const WITH_ALLOW_FROM: ListLayout = { ...LAYOUT, columns: LAYOUT.columns.toSpliced(-1, 0, "AllowFrom") };
+/** These are only shown if a route has a value. */
+const RARE_COLUMNS = ["AllowFrom", "Options"];
 
 const SOURCES = ["acme", "local", "secret"];
 const FILTERS = ["host", "service", "stack", `source (${SOURCES.join(", ")})`, "failing"];
@@ -47,9 +53,14 @@ const toRow = (route: RouteRecord, now: number): Row => {
     Service: route.serviceName,
     Stack: route.stack,
     Port: route.port,
-    Backends: route.backends,
+    Backends: route.redirect ? 0 : route.backends,
     AllowFrom: route.allowFrom.join(","),
     Sticky: route.sticky,
+    Redirect: route.redirect ?? "",
+    StripPath: route.stripPath ?? false,
+    Backend: route.backend ?? "",
+    BasicAuth: route.basicAuth ?? "",
+    Options: optionsText(route),
     Source: certificate?.source ?? "",
     Issuer: issuerText(route),
     Expires: expiryText(route, now),
@@ -81,10 +92,7 @@ export const routeLs: Verb = (noun, cli) =>
         },
       });
       warn(cli, ...failedProxies.map(proxyFailureText));
-      printList(
-        cli,
-        selected.some(({ allowFrom }) => allowFrom.length > 0) ? WITH_ALLOW_FROM : LAYOUT,
-        selected.map((route) => toRow(route, now)),
-        options,
-      );
+      const rows = selected.map((route) => toRow(route, now));
+      const used = RARE_COLUMNS.filter((column) => rows.some((row) => row[column]));
+      printList(cli, { ...LAYOUT, columns: LAYOUT.columns.toSpliced(-1, 0, ...used) }, rows, options);
     });

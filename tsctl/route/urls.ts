@@ -42,7 +42,8 @@ export const printUrls = async (
     const { routes } = await readRoutes(await cli.control(), services);
     for (const route of routes.map(routeRecord)) {
       const note = escapeLine(noteOn(route, cli.now()));
-      cli.out.write(`${route.serviceName} is at ${route.url}${note && ` (${note})`}\n`);
+      const redirects = route.redirect ? `, which redirects to ${route.redirect}` : "";
+      cli.out.write(`${route.serviceName} is at ${route.url}${redirects}${note && ` (${note})`}\n`);
     }
   } catch (error) {
     warn(cli, `failed to read the routes: ${TswarmError.from(error).message}`);

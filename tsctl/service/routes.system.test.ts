@@ -100,6 +100,22 @@ describe("routes with a manager", () => {
     expect(usersOf()).to.equal(files.eve);
   });
 
+  it("lists their options, and no error for a redirect without tasks", async () => {
+    files.ann = `ann:$2y$05$${"a".repeat(53)}\n`;
+    await ok("secret create users ann");
+    await ok(create("web", "-p host=a.org,path=/a,port=80,strip-path=true,backend=h2c,basic-auth=users"));
+    await ok(create("www", "-p host=www.a.org,redirect=a.org,protocol=http"));
+    expect(await ok("route ls")).to.match(/OPTIONS.*\n.*strip-path=true,backend=h2c,basic-auth=users/);
+    const json = await ok("route ls --format json");
+    const [web, www] = json
+      .trim()
+      .split("\n")
+      .map((line) => JSON.parse(line));
+    expect(web).to.include({ StripPath: true, Backend: "h2c", BasicAuth: "users", Redirect: "" });
+    expect(www).to.include({ Redirect: "a.org", Port: 0, Error: "" });
+    expect(json).not.to.contain(service("web").spec.routes[0].basicAuthId);
+  });
+
   it("refuses routes of other services that need port 443 of a host differently", async () => {
     await ok(create("mail", "-p mail.a.org:8443/tls -p host=nas.a.org,port=80,issuer=local"));
     await refused(create("web", "-p mail.a.org/web:80"), /with https and with tls.*service mail/);

@@ -1,7 +1,15 @@
 // Routes, their certificates, and the proxies of the nodes.
 import type { Cluster } from "#diagnosis/records/cluster.ts";
-import { exampleUrl, hasExpired, isExpiring, isPublicOnLocalCa, type RouteRecord } from "#diagnosis/records/routes.ts";
+import {
+  exampleUrl,
+  hasExpired,
+  isExpiring,
+  isPublicOnLocalCa,
+  lacksBackends,
+  type RouteRecord,
+} from "#diagnosis/records/routes.ts";
 import { duration, someOf } from "#diagnosis/records/text.ts";
+import { routeKey } from "#proto/model/route.ts";
 import { commandLine } from "../command-line.ts";
 import { declareKind, type Fault, joined, type Kind } from "../kind.ts";
 import { serverHung } from "./connections.ts";
@@ -193,11 +201,11 @@ const routeWithoutBackends = declareKind({
   explainedBy: SERVICE_KINDS,
   title: ({ urls }) => `No task serves ${someOf(urls, 2)}`,
   text: ({ service, isScaledToZero }) =>
-    `${service} ${isScaledToZero ? "is scaled to 0" : "has no running task that the proxies can reach"}, so requests get status 503`,
+    `${service} ${isScaledToZero ? "is scaled to 0" : "has no running task that the proxies can reach"}, so requests fail`,
   remedy: ({ service, isScaledToZero }) =>
     isScaledToZero ? commandLine`tsctl service scale ${`${service}=1`}` : commandLine`tsctl service ps ${service}`,
   find: (cluster) =>
-    routesWhere(cluster, ({ backends }) => backends === 0).map((route) => {
+    routesWhere(cluster, lacksBackends).map((route) => {
       const service = cluster.records.service.get(route.serviceId);
       const isScaledToZero = service?.mode === "replicated" && service.desired === 0;
       return {
@@ -208,6 +216,29 @@ const routeWithoutBackends = declareKind({
       };
     }),
   join: (faults) => joined(faults, "urls", ({ service }) => service),
+});
+
+/** Only follows routes with the same path, because no other route can then take the request. */
+const routeRedirectLoop = declareKind({
+  code: "route_redirect_loop",
+  severity: "wrong",
+  example: { urls: ["https://example.com", "https://www.example.com"] },
+  title: ({ urls }) => `The redirects of ${someOf(urls, 2)} never end`,
+  text: () => "These routes redirect to each other. Give one of them a port instead",
+  remedy: () => "tsctl route ls",
+  find(cluster) {
+    const redirects = new Map(routesWhere(cluster, ({ redirect }) => redirect).map((each) => [routeKey(each), each]));
+    return [...redirects.values()].flatMap((route) => {
+      const passed = new Set([route]);
+      for (const { redirect, path } of passed) {
+        const next = redirects.get(routeKey({ host: redirect!, path }));
+        if (next === route) return faultOf(route, { urls: [...passed].map(({ url }) => url).sort() });
+        if (next) passed.add(next);
+      }
+      return [];
+    });
+  },
+  join: (faults) => joined(faults, "urls", ({ urls }) => urls.join()),
 });
 
 const routeDenied = declareKind({
@@ -297,6 +328,7 @@ export const ROUTE_KINDS: readonly Kind[] = [
   certificateFailing,
   certificateExpired,
   routeWithoutBackends,
+  routeRedirectLoop,
   routeDenied,
   backendsFailing,
   requestsFailing,
