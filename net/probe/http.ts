@@ -22,6 +22,9 @@ const SEARCHED_BYTES = 8 << 10;
 const LONGEST_EXCERPT = 160;
 const MOST_COOKIES = 30;
 
+/** Of the PROXY protocol. The server keeps the address of the connection. */
+export const PROXY_HEADER = "PROXY UNKNOWN\r\n";
+
 export type Headers = {
   readonly forwarded?: { readonly scheme: string; readonly client: string } | undefined;
   readonly cookie?: string | undefined;

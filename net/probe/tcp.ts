@@ -7,7 +7,16 @@ import { hostText, withPort } from "#base/text/host-port.ts";
 import { roundTripUs } from "#net/kernel/sockets.ts";
 import { clientSocket, type SocketOptions } from "#net/probe/client-socket.ts";
 import { inTime } from "#net/probe/deadline.ts";
-import { finalAnswer, type Headers, hasStatus, httpRequest, type Page, parsePage, statusOf } from "#net/probe/http.ts";
+import {
+  finalAnswer,
+  type Headers,
+  hasStatus,
+  httpRequest,
+  type Page,
+  PROXY_HEADER,
+  parsePage,
+  statusOf,
+} from "#net/probe/http.ts";
 import { failure, type Measured } from "#net/probe/outcome.ts";
 import { notePort } from "#net/probe/used-ports.ts";
 
@@ -112,7 +121,7 @@ export const readPage = async (socket: Socket, first: Buffer, timeoutMs: number)
 const requestOf = ({ httpPath, httpHost, dialogue }: TcpProbe): string => {
   const host = dialogue?.host || hostText(httpHost);
   if (dialogue?.tunnel) return httpRequest(`CONNECT ${host}`, host);
-  const header = dialogue?.proxyHeader ? "PROXY UNKNOWN\r\n" : "";
+  const header = dialogue?.proxyHeader ? PROXY_HEADER : "";
   return httpPath === "" ? "" : header + httpRequest(`GET ${httpPath}`, host, dialogue);
 };
 

@@ -16,5 +16,6 @@ export const readCluster = async (control: Control): Promise<ClusterView> => {
     services: services.flatMap(({ service }) => service ?? []),
     tasks,
     dataPathPort: view?.cluster?.spec?.dataPathPort ?? 0,
+    trustedProxies: view?.cluster?.spec?.trustedProxies,
   };
 };

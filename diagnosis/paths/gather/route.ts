@@ -18,6 +18,7 @@ import {
   pathFromProxy,
   pathToProxy,
   proxyErrorOf,
+  proxyProtocolRange,
 } from "#diagnosis/paths/model/proxies.ts";
 import {
   hostOf,
@@ -28,6 +29,8 @@ import {
   portOf,
   type RouteRequest,
   routeRequestOf,
+  speaksHttp1,
+  withoutPrefix,
   wrongAnswer,
 } from "#diagnosis/paths/model/route-request.ts";
 import { contains, familyOf, isLoopback } from "#net/model/cidr.ts";
@@ -69,15 +72,30 @@ const senderAt = ({ cluster, client }: RouteRequest, { node, address }: Entry): 
   return { nodeId: (other || node).id };
 };
 
+/** A node that stands in for a client outside must use the PROXY protocol if it is among the trusted proxies. */
+const requestToProxy = (request: Request, entry: Entry): Partial<Probe> => {
+  const probe = { ...senderAt(request, entry), ...requestTo(request, entry.address) };
+  const sender = request.client.outside !== undefined && request.cluster.nodes.find(({ id }) => id === probe.nodeId);
+  const isTrusted = sender && proxyProtocolRange(request.cluster, sender);
+  return isTrusted ? { ...probe, dialogue: { ...probe.dialogue!, proxyHeader: true } } : probe;
+};
+
 const ownEntry = (node: Node): Entry => ({ node, address: node.status?.addr ?? "" });
 const floatingEntries = (node: Node): Entry[] => floatingOn(node).map((address) => ({ node, address }));
 
-const forwardedBy = ({ url, host, route, client }: RouteRequest, node: Node): NonNullable<Path["forwards"]> => ({
+const forwardedBy = (
+  { url, host, route, client, localCaPem }: RouteRequest,
+  node: Node,
+): NonNullable<Path["forwards"]> => ({
   scheme: url.protocol.slice(0, -1),
   client: client.outside === undefined ? ownEntry(client.node ?? node).address : client.outside || FAR_AWAY[0],
   host,
-  prefix: route.path,
+  prefix: route.stripPath ? "" : route.path,
+  ...(route.backend === "https" && { caPem: localCaPem }),
 });
+
+const pageForTasks = ({ url, route }: RouteRequest): string =>
+  withoutPrefix(url.pathname + url.search, route.stripPath ? route.path : "");
 
 /** A client outside with an address needs one of its family. */
 const addressFor = ({ client }: RouteRequest, { status, description }: Node): string | undefined =>
@@ -112,11 +130,13 @@ const askTasks = (exam: Examination, request: Request, nodes: readonly Node[]): 
   );
   const tasks = isRedirected(request) ? [] : spread(backends, ({ nodeId }) => nodeId);
   const length = Math.min(tasks.length, Math.floor(MOST.direct / nodes.length));
+  const usesTls = route.scheme === "tls" || route.backend === "https";
+  const httpPath = route.backend === "h2c" ? "" : pageForTasks(request);
   const send = async (node: Node, index: number): Promise<TaskAnswer> => {
     const task = tasks[index % tasks.length]!;
-    const probe = requestTo(request, backendAddress(cluster, task)!, route.port, false);
-    const dialogue = { ...probe.dialogue!, forwarded: forwardedBy(request, node) };
-    return { node, task, result: await exam.ask({ taskId: proxyIdOf(node.id), ...probe, dialogue }) };
+    const probe = requestTo(request, backendAddress(cluster, task)!, route.port, usesTls);
+    const dialogue = { ...probe.dialogue!, forwarded: speaksHttp1(route) ? forwardedBy(request, node) : undefined };
+    return { node, task, result: await exam.ask({ taskId: proxyIdOf(node.id), ...probe, httpPath, dialogue }) };
   };
   return Promise.all(nodes.flatMap((node, i) => Array.from({ length }, (_, j) => send(node, i * length + j))));
 };
@@ -135,10 +155,8 @@ const followThroughProxy = (
       const sender = senderAt(request, answers[0]!);
       if (isOther && request.client.outside !== undefined)
         return { ...sender, kind: ProbeKind.PROBE_RESOLVE, target: host };
-      return {
-        ...sender,
-        ...requestTo({ ...request, url }, isOther ? host : answers[0]!.address),
-      };
+      const next = { ...request, url };
+      return isOther ? { ...sender, ...requestTo(next, host) } : requestToProxy(next, answers[0]!);
     },
   );
 
@@ -183,7 +201,7 @@ const examineRoute = async (exam: Examination, request: Request, thorough: boole
   const examineFront = async (): Promise<Pick<RouteEvidence, "answers" | "front" | "redirects">> => {
     const ask = async (entry: Entry): Promise<ProxyAnswer> => ({
       ...entry,
-      result: await exam.ask({ ...senderAt(request, entry), ...requestTo(request, entry.address) }),
+      result: await exam.ask(requestToProxy(request, entry)),
     });
     // Other clients may lack the family of a floating address.
     const floating = nodes
@@ -203,7 +221,9 @@ const examineRoute = async (exam: Examination, request: Request, thorough: boole
     const direct = await askTasks(exam, request, serving.length > 0 ? serving : nodes);
     const tried = new Set(direct.map(({ task }) => task)).size;
     if (tried > 0 && tried < route.backends) notes.push(`${tried} of the ${route.backends} backends were tried`);
-    const failing = direct.find(isBroken) ?? (thorough ? wrongAnswer(direct) : undefined);
+    const failing =
+      direct.find((each) => isBroken(route, each)) ??
+      (thorough && speaksHttp1(route) ? wrongAnswer(direct) : undefined);
     // Only the examination of the whole service reads the log of a task that has crashed.
     if (thorough && direct.length === 0 && nodes[0] && !isRedirected(request))
       return { direct, back: (await gatherOne(pathFromProxy(cluster, nodes[0], route)))[0] };
@@ -211,8 +231,7 @@ const examineRoute = async (exam: Examination, request: Request, thorough: boole
     const [back] = await gatherOne(
       pathOf({
         ...pathFromProxy(cluster, failing.node, route, failing.task),
-        httpPath: url.pathname + url.search,
-        forwards: forwardedBy(request, failing.node),
+        ...(speaksHttp1(route) && { httpPath: pageForTasks(request), forwards: forwardedBy(request, failing.node) }),
       }),
     );
     return { direct, back };

@@ -19,6 +19,8 @@ describe("the route of a URL", () => {
     { host: "*.b.test" },
     { host: "x.b.test", path: "/only" },
     { host: "plain.test", scheme: "http" },
+    { host: "mail.test", scheme: "tls" },
+    { host: "mail.test", path: "/web", scheme: "http" },
   ].map((route) => sampleRoute(route));
   for (const [url, expected] of [
     ["https://A.test./api?x", /^https:\/\/a.test\/api$/],
@@ -29,6 +31,8 @@ describe("the route of a URL", () => {
     ["https://deep.down.b.test/", /nearest is https:\/\/\*.b.test/],
     ["https://www.a.test/", /nearest is https:\/\/a.test/],
     ["https://plain.test/", /plain HTTP/],
+    ["https://mail.test/web", /^tls:\/\/mail.test$/],
+    ["http://mail.test/web", /^http:\/\/mail.test\/web$/],
     ["https://other.example/", /Add one/],
   ] as const)
     it(url, () => {
@@ -83,6 +87,14 @@ describe("a request for a route", () => {
   const restricted = { allowFrom: ["198.51.100.0/24"] };
   const unknownIssuer = answers(result(200, { code: "UNABLE_TO_VERIFY_LEAF_SIGNATURE" }));
   const silence = ProbeResult.fromPartial({ outcome: "timeout" });
+  const locked = { route: { basicAuth: "users" }, ...answers(result(401), result(401)) };
+  const passed = (seen: ProbeResult) => ({
+    route: { scheme: "tls", certificate: undefined },
+    ...answers(seen),
+    ...direct(seen),
+  });
+  const demanding = result(0, { outcome: "alert", code: "CERTIFICATE_REQUIRED" });
+  const ended = result(0, { outcome: "ended" });
 
   const CASES: readonly (readonly [when: string, verdict: string, Case])[] = [
     ["only the renewal fails", "works", { certificate: { failure } }],
@@ -130,6 +142,18 @@ describe("a request for a route", () => {
     ],
     ["the program fails", "http_error", { ...answers(result(500)), ...direct(result(500)) }],
     ["only one proxy fails", "answer", answers(result(200), result(503))],
+    ["the proxies and the program ask for a password", "works", { ...locked, ...direct(result(401)) }],
+    ["the page behind the password is missing", "warning at answer", { ...locked, ...direct(result(404)) }],
+    ["one proxy asks for no password", "answer", { ...locked, ...answers(result(401), result(200)) }],
+    ["passed TLS carries another protocol", "works", passed(result(0))],
+    ["its task has another name", "certificate_name", passed(result(200, { wrongName: true }))],
+    ["its task demands a client certificate", "warning at backends", passed(demanding)],
+    ["only a proxy ends it", "answer", { ...passed(result(0)), ...answers(ended) }],
+    [
+      "an HTTPS backend demands a client certificate",
+      "backends",
+      { route: { backend: "https" }, ...direct(demanding) },
+    ],
     ["a probe was not sent", "backends", direct(ProbeResult.fromPartial({ outcome: "failed" }))],
   ];
   for (const [when, verdict, given] of CASES)
@@ -170,6 +194,11 @@ describe("a request for a route", () => {
         expect(judgeRoute(test, explained({ ...answers(result(status)), ...direct(result(ofTask)) })).ok).to.equal(
           true,
         );
+  });
+
+  it("passes a test for the proxy's status 401 only if the tasks answer", () => {
+    const has401 = (given: Case): boolean => judgeRoute({ expect: "reachable", httpStatus: 401 }, explained(given)).ok;
+    expect([has401(locked), has401({ ...locked, ...direct(silence) })]).to.deep.equal([true, false]);
   });
 
   it("may have the status of a failure in a test, but no bad certificate", () => {

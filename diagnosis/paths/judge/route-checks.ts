@@ -4,7 +4,7 @@ import { firstFound } from "#diagnosis/paths/causes/cause.ts";
 import { policyDenied } from "#diagnosis/paths/causes/cluster/policy.ts";
 import { runningTasks } from "#diagnosis/paths/causes/cluster/tasks.ts";
 import { withBackends } from "#diagnosis/paths/causes/connection.ts";
-import { routeCertificate } from "#diagnosis/paths/causes/routes/certificate.ts";
+import { routeCertificate, taskHandshake } from "#diagnosis/paths/causes/routes/certificate.ts";
 import { noHttpRoute, wrongScheme } from "#diagnosis/paths/causes/routes/match.ts";
 import { routeName } from "#diagnosis/paths/causes/routes/name.ts";
 import {
@@ -13,6 +13,7 @@ import {
   headersRejected,
   pathRefused,
   proxyFailing,
+  proxyHeaderMissing,
   routeRejected,
   seeNode,
 } from "#diagnosis/paths/causes/routes/proxy.ts";
@@ -23,25 +24,32 @@ import { inTime } from "#diagnosis/paths/judge/path-checks.ts";
 import { pathVerdict } from "#diagnosis/paths/judge/path-verdict.ts";
 import {
   type Check,
+  isProblem,
   isWarning,
   noteText,
   runChecks,
   type Test,
   type Verdict,
 } from "#diagnosis/paths/judge/run-checks.ts";
-import { type Evidence, emptyEvidence, type TaskAnswer } from "#diagnosis/paths/model/evidence.ts";
+import { type Evidence, emptyEvidence, type ProxyAnswer, type TaskAnswer } from "#diagnosis/paths/model/evidence.ts";
 import type { Problem } from "#diagnosis/paths/model/problem.ts";
-import { pathFromProxy } from "#diagnosis/paths/model/proxies.ts";
+import { pathFromProxy, proxyProtocolRange } from "#diagnosis/paths/model/proxies.ts";
 import {
+  handshakeOf,
   hasBadBody,
   isBroken,
+  isPassedThrough,
   isRedirected,
+  isTurnedAway,
+  needsPassword,
   type RouteExchange,
   routeExchangeOf,
+  speaksHttp1,
   statusesOf,
+  statusText,
   wrongAnswer,
 } from "#diagnosis/paths/model/route-request.ts";
-import { named, outcomeText } from "#diagnosis/paths/model/words.ts";
+import { outcomeText } from "#diagnosis/paths/model/words.ts";
 import { count } from "#diagnosis/records/text.ts";
 import { isLoopback } from "#net/model/cidr.ts";
 import { nodeName } from "#proto/model/object-names.ts";
@@ -53,7 +61,7 @@ const seeLogs = ({ route }: Judged): string => `See \`tsctl service logs ${route
 
 const proxy: Test<Judged> = (judged) => [
   ...judged.answers.map((answer) => proxyFailing(judged, answer)),
-  routeRejected(judged) ?? judged.toProxy?.problem ?? accepting(judged),
+  routeRejected(judged) ?? proxyHeaderMissing(judged) ?? judged.toProxy?.problem ?? accepting(judged),
 ];
 
 const tasks: Test<Judged> = ({ cluster, route, answers, direct, toTask }) => {
@@ -66,45 +74,81 @@ const tasks: Test<Judged> = ({ cluster, route, answers, direct, toTask }) => {
 
 const backends: Test<Judged> = (judged) => {
   const { route, direct, toTask } = judged;
-  const failing = direct.find(isBroken) ?? direct.find(({ result }) => result.outcome === "failed");
-  if (failing === undefined)
-    return `the proxies reach port ${route.port} of ${count(new Set(direct.map(({ task }) => task)).size, "task")}`;
+  const failing =
+    direct.find((each) => isBroken(route, each)) ?? direct.find(({ result }) => result.outcome === "failed");
+  const handshakes = direct.map((each) => taskHandshake(judged, each));
+  // A lost packet may be why a handshake fails.
+  const isLost = toTask?.problem?.code && toTask.check !== "serving";
+  if (handshakes.some(isProblem)) return isLost ? toTask.problem : handshakes;
+  const reached = `the proxies reach port ${route.port} of ${count(new Set(direct.map(({ task }) => task)).size, "task")}`;
+  if (failing === undefined) return [reached, handshakes.find(Boolean)];
   const { node, task, result } = failing;
   const expectsTls = `${task.name} expects TLS on port ${route.port}, but the proxies send plain HTTP`;
   if (result.reply === "tls")
-    return tlsExpected.report({ subject: route.url, reason: expectsTls, remedy: "Give the route a port without TLS" });
+    return tlsExpected.report({
+      subject: route.url,
+      reason: expectsTls,
+      remedy: "Give the route the option backend=https, or a port without TLS",
+    });
   const isOpen = result.outcome === "answered";
   if (toTask?.problem && (toTask.problem.code || !isOpen)) return toTask.problem;
   const reason = `from the proxy of ${nodeName(node)}, port ${route.port} of ${task.name} ${isOpen ? `gives no HTTP answer${result.reply === "silent" ? " in time" : ""}` : outcomeText(result)}`;
   return { reason, remedy: seeLogs(judged) };
 };
 
+const isUnserved = (judged: Judged, answer: ProxyAnswer): boolean => {
+  const { httpStatus } = answer.result;
+  if (isTurnedAway(judged, answer)) return false;
+  if (needsPassword(judged)) return httpStatus !== 401;
+  // An alert is the task's demand for a client certificate.
+  const isPassed = isPassedThrough(judged) && ["completed", "alert"].includes(handshakeOf(answer.result) ?? "");
+  return httpStatus >= 500 || (httpStatus === 0 && !isPassed);
+};
+
+/** What a route's options keep the probes from seeing. */
+const unexamined = (judged: Judged): Problem[] =>
+  [
+    needsPassword(judged) &&
+      "The proxies ask for a password, so no request has passed them, and no redirect was followed",
+    judged.route.backend === "h2c" &&
+      judged.direct.length > 0 &&
+      "The probes don't speak HTTP/2, so each task got only a connection",
+    isPassedThrough(judged) &&
+      !statusesOf(judged).some(Boolean) &&
+      "The tasks don't answer in HTTP/1.1, so only the TLS handshake was examined",
+  ].flatMap((reason) => (reason ? { reason, remedy: "", isNote: true } : []));
+
 const answer: Test<Judged> = (judged) => {
   const { url, route, direct, answers, toTask } = judged;
   const refused = pathRefused(judged) ?? firstFound(direct, (each) => headersRejected(judged, each));
   if (refused) return refused;
+  // With a password, the client gets what the tasks answer. They may ask for it too.
+  const statuses = needsPassword(judged)
+    ? direct.map(({ result }) => result.httpStatus).filter((status) => status !== 401)
+    : statusesOf(judged);
   const wrong = wrongAnswer(direct);
   const wrongStatus = wrong?.result.httpStatus ?? 0;
   // A program may reject the direct request for a reason that the real one does not have.
   // For a client outside, only the direct one has the client's address.
   const isCertain = wrongStatus >= 500 || (wrong && hasBadBody(wrong.result));
   const isForClient = judged.client.outside !== undefined && proxyUntrusted.is(toTask?.problem);
-  const isReal = isCertain || isForClient || statusesOf(judged).includes(wrongStatus);
+  const isReal = isCertain || isForClient || statuses.includes(wrongStatus);
   if (wrong && isReal && toTask?.check === "serving" && toTask.problem?.code) return toTask.problem;
   if (wrong && wrongStatus >= 500) {
     const reason = `${wrong.task.name} answers GET ${url.pathname} with HTTP status ${wrongStatus}`;
     return httpError.report({ subject: route.url, reason, remedy: `The route works. ${seeLogs(judged)}` });
   }
-  const error = statusesOf(judged).find((status) => status >= 400);
+  const error = statuses.find((status) => status >= 400);
   // Tests follow no redirects, and pass with any status below 500.
-  if (judged.redirects && wrong === undefined && (error === 400 || error === 421)) {
+  if (judged.redirects && speaksHttp1(route) && wrong === undefined && (error === 400 || error === 421)) {
     const reason = `${route.serviceName} serves the request directly, but answers it with HTTP status ${error} as the proxies send it`;
     const remedy = `${seeLogs(judged)}. One difference is that the proxies send the names of headers in lower case`;
     return httpError.report({ subject: route.url, reason, remedy });
   }
-  const failing = answers.find(({ result }) => result.httpStatus === 0 || result.httpStatus >= 500);
+  const failing = answers.find((each) => isUnserved(judged, each));
   if (failing === undefined) {
-    const who = isReal ? `${wrong?.task.name} itself answers` : "only the requests through the proxies are answered";
+    const ofProxies = `${speaksHttp1(route) ? "only " : ""}the requests through the proxies are answered`;
+    const who = isReal ? `${wrong?.task.name} itself answers` : ofProxies;
     const note =
       (isReal && toTask?.warned) ||
       (error !== undefined && { reason: `${who} with HTTP status ${error}`, remedy: seeLogs(judged) });
@@ -112,16 +156,31 @@ const answer: Test<Judged> = (judged) => {
     return [
       note && { ...note, isNote: true, warning },
       routeRedirect(judged),
-      `HTTP status ${named(statusesOf(judged).map(String))}`,
+      ...unexamined(judged),
+      statusText(statusesOf(judged)),
     ];
   }
   const status = failing.result.httpStatus;
   const reason = `the request through the proxy of ${nodeName(failing.node)} gets ${status === 0 ? "no answer" : `HTTP status ${status}`}`;
+  if (needsPassword(judged))
+    return {
+      reason: `${reason} instead of 401`,
+      remedy: `The node may lack secret ${route.basicAuth}. ${seeNode(failing.node)}`,
+    };
+  if (route.backend === "h2c" && !isRedirected(judged))
+    return {
+      reason,
+      remedy: `${seeLogs(judged)}. If port ${route.port} does not speak HTTP/2 without TLS, remove backend=h2c from the route`,
+    };
   return { reason, remedy: `Try again if the service has just changed. ${seeNode(failing.node)}` };
 };
 
 const TO_PROXY: readonly Check<Judged>[] = [
-  ["route", ({ route }) => `${route.url} leads to port ${route.port} of ${route.serviceName}`],
+  [
+    "route",
+    ({ route: { url, redirect, port, serviceName } }) =>
+      redirect ? `${url} redirects to ${redirect}` : `${url} leads to port ${port} of ${serviceName}`,
+  ],
   ["name", routeName],
   ["proxy", proxy],
   ["certificate", routeCertificate],
@@ -134,8 +193,15 @@ const TO_TASKS: readonly Check<Judged>[] = [
   ["backends", backends],
 ];
 
-const failing = (all: readonly Evidence[] = []): Verdict | undefined => {
-  const verdicts = all.map(pathVerdict);
+/** Judges the way to a proxy. That gives no answer to a trusted node whose probes lack the PROXY protocol. */
+const entryVerdict = (evidence: Evidence): Verdict => {
+  const [{ cluster, client }, verdict] = [evidence.path, pathVerdict(evidence)];
+  return verdict.check === "serving" && proxyProtocolRange(cluster, client.node)
+    ? { ...verdict, problem: undefined }
+    : verdict;
+};
+
+const failing = (verdicts: readonly Verdict[] = []): Verdict | undefined => {
   return verdicts.find(({ problem }) => problem?.code) ?? verdicts.find(({ problem }) => problem) ?? verdicts[0];
 };
 
@@ -158,7 +224,7 @@ export const routeVerdict = (evidence: Evidence): Verdict => {
     return { ...checked, summary: checked.problem!.reason, stations: [], advice: [] };
   }
   const { client, url, route, front, back } = exchange;
-  const [toProxy, toTask] = [failing(front), failing(back && [back])];
+  const [toProxy, toTask] = [failing(front?.map(entryVerdict)), back && pathVerdict(back)];
   const checks: Check<Judged>[] = [...TO_PROXY, ...(isRedirected(exchange) ? [] : TO_TASKS), ["answer", answer]];
   // The way in may only have run out of time, which must not hide a cause behind it.
   const isOpen = evidence.isCutShort && toProxy?.problem?.code === undefined;
@@ -178,7 +244,7 @@ export const routeVerdict = (evidence: Evidence): Verdict => {
     ...(traced?.advice ?? []),
   ];
   if (!problem && isRedirected(exchange) && !exchange.redirects)
-    advice.push(`The proxies redirect to ${route.url}, which was not examined`);
+    advice.push(`The proxies redirect to ${route.redirect ?? route.url}, which was not examined`);
   const isUnresolved = exchange.lookup?.addresses.every(isLoopback);
   const ifInside = isUnresolved ? ", if it is given a node's address for that name" : "";
   const condition = client.outside === undefined ? ifInside : ", if its packets get as far as the nodes";

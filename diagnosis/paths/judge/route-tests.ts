@@ -4,7 +4,14 @@ import { sourceDenied } from "#diagnosis/paths/causes/routes/proxy.ts";
 import type { Explained } from "#diagnosis/paths/judge/diagnose.ts";
 import type { Judgement } from "#diagnosis/paths/judge/network-tests.ts";
 import type { Diagnosis } from "#diagnosis/paths/model/diagnosis.ts";
-import { isTurnedAway, type RouteExchange, routeExchangeOf, statusesOf } from "#diagnosis/paths/model/route-request.ts";
+import {
+  isTurnedAway,
+  needsPassword,
+  type RouteExchange,
+  routeExchangeOf,
+  statusesOf,
+  statusText,
+} from "#diagnosis/paths/model/route-request.ts";
 import { nodeName } from "#proto/model/object-names.ts";
 import type { NetworkTest } from "#specs/stack/network-tests.ts";
 
@@ -23,14 +30,15 @@ export const judgeRoute = (
   const [failed, exchange] = [{ ok: false, found: diagnosis.summary }, routeExchangeOf(evidence)];
   if (exchange === undefined) return failed;
   if (expect === "denied") return judgeDenied(diagnosis, exchange);
-  const statuses =
-    sourceDenied.is(diagnosis.cause) && exchange.client.outside !== undefined ? [403] : statusesOf(exchange);
+  const isDenied = sourceDenied.is(diagnosis.cause) && exchange.client.outside !== undefined;
+  const statuses = isDenied && exchange.route.scheme !== "tls" ? [403] : statusesOf(exchange);
   // A test may ask for the status of a failure.
   const isPastTls = !["proxy", "certificate"].includes(diagnosis.steps.at(-1)!.check);
-  const expectsFailure = isPastTls && (httpStatus ?? 0) >= 400 && statuses.join() === String(httpStatus);
+  const isFailure = (httpStatus ?? 0) >= 400 && !(httpStatus === 401 && needsPassword(exchange));
+  const expectsFailure = isPastTls && isFailure && statuses.join() === String(httpStatus);
   if (!diagnosis.reached && !expectsFailure) return failed;
   const other = statuses.find((status) => status !== (httpStatus ?? status));
   return other === undefined
-    ? { ok: true, found: `HTTP status ${statuses.join(", ")}` }
-    : { ok: false, found: `HTTP status ${other} instead of ${httpStatus}` };
+    ? { ok: true, found: statusText(statuses) }
+    : { ok: false, found: `${statusText([other])} instead of ${httpStatus}` };
 };

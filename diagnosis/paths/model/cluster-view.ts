@@ -3,6 +3,7 @@
 
 import { contains } from "#net/model/cidr.ts";
 import { driverProperties } from "#net/model/drivers.ts";
+import type { TrustedProxies } from "#proto/gen/route.ts";
 import type { Network, Node, Service, Task } from "#proto/gen/types.ts";
 import { nodeName, objectName, specName, stackOf } from "#proto/model/object-names.ts";
 import { isProxyId } from "#proto/model/route.ts";
@@ -16,6 +17,7 @@ export type ClusterView = {
   readonly tasks: readonly Task[];
   /** The UDP port of overlay networks. Encrypted ones use the next two. */
   readonly dataPathPort: number;
+  readonly trustedProxies?: TrustedProxies | undefined;
 };
 
 /** The name of a service in its stack file. */

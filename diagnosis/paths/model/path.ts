@@ -37,8 +37,8 @@ export type PathSpec = {
   readonly httpsPath?: string;
   /** The request for this URL passes the proxies. */
   readonly viaProxy?: Routing & { readonly url: URL };
-  /** The client is a proxy, which passes on a request for `host` that has matched the route's `prefix`. */
-  readonly forwards?: Forwarded & { readonly host: string; readonly prefix: string };
+  /** The client is a proxy, which passes on a request for `host` that has matched the route's `prefix`. With `caPem`, it uses TLS. */
+  readonly forwards?: Forwarded & { readonly host: string; readonly prefix: string; readonly caPem?: string };
   /** Also measure how many packets are lost. */
   readonly measuresLoss?: boolean;
   /** Measure the size of packets also under a tight bandwidth limit. */

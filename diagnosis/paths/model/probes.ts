@@ -50,7 +50,13 @@ const wayTo = (path: Path, server?: Server) =>
 export const dialogueWith = (path: Path, server?: Server): Partial<Probe> => ({
   ...connectionTo(path, wayTo(path, server), path.page ? REQUEST_MS : 0),
   httpPath: path.page ?? "",
-  dialogue: { listenMs: LISTEN_MS, host: path.authority, tunnel: false, forwarded: path.forwards },
+  dialogue: {
+    listenMs: LISTEN_MS,
+    host: path.authority,
+    tunnel: false,
+    forwarded: path.forwards,
+    httpsCaPem: path.forwards?.caPem,
+  },
 });
 
 export const handshakeWith = (path: Path, server: Server): Partial<Probe> => ({

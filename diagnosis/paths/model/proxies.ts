@@ -37,6 +37,12 @@ const proxyTask = (cluster: ClusterView, { id, proxy }: Node): Task =>
 
 export const proxyErrorOf = ({ description }: Node): string => description?.proxy?.error ?? "";
 
+/** The trusted range because of which the proxies expect the PROXY protocol from this node and its containers. */
+export const proxyProtocolRange = ({ trustedProxies }: ClusterView, node: Node | undefined): string | undefined => {
+  const address = trustedProxies?.proxyProtocol && node?.status?.addr;
+  return address ? trustedProxies.sources.find((range) => contains(range, address)) : undefined;
+};
+
 /** Adds the proxies that serve. The ports of a node whose proxy fails may belong to another program. */
 export const withProxies = (cluster: ClusterView): ClusterView => {
   const serving = cluster.nodes.filter((node) => isReady(node) && node.proxy && !proxyErrorOf(node));

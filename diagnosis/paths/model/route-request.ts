@@ -3,6 +3,7 @@
 import type { ClusterView } from "#diagnosis/paths/model/cluster-view.ts";
 import type { Evidence, ProxyAnswer, RouteEvidence, TaskAnswer } from "#diagnosis/paths/model/evidence.ts";
 import { nodeAt, type Path } from "#diagnosis/paths/model/path.ts";
+import { named } from "#diagnosis/paths/model/words.ts";
 import type { RouteRecord } from "#diagnosis/records/routes.ts";
 import { isLoopback } from "#net/model/cidr.ts";
 import type { ProbeResult } from "#proto/gen/control.ts";
@@ -29,11 +30,15 @@ export const nearestRoute = (routes: readonly RouteRecord[], host: string): Rout
   return routes.find((route) => route.host === similar) ?? routes.find((route) => isRelated(route.host));
 };
 
-/** The route with the longest path that the URL begins with. */
-export const matchRoute = (routes: readonly RouteRecord[], url: URL): RouteRecord | undefined =>
-  routesOfHost(routes, hostOf(url))
+/** The route with the longest path that the URL begins with. TLS is passed through before the path is known. */
+export const matchRoute = (routes: readonly RouteRecord[], url: URL): RouteRecord | undefined => {
+  const matching = routesOfHost(routes, hostOf(url))
     .filter(({ path }) => `${url.pathname}/`.startsWith(`${path}/`))
-    .sort((a, b) => b.path.length - a.path.length)[0];
+    .sort((a, b) => b.path.length - a.path.length);
+  return matching.find(({ scheme }) => scheme === "tls" && isSecure(url)) ?? matching[0];
+};
+
+export const withoutPrefix = (page: string, prefix: string): string => page.slice(prefix.length).replace(/^\/?/, "/");
 
 /** A client outside has no node, because it may enter at any. */
 export type RouteRequest = Pick<Path, "cluster" | "client"> &
@@ -56,14 +61,28 @@ export const routeExchangeOf = ({ path, client, route }: Evidence): RouteExchang
 };
 
 /** The proxy answers it itself, with a redirect. */
-export const isRedirected = ({ url, route }: RouteRequest): boolean => !isSecure(url) && route.scheme === "https";
+export const isRedirected = ({ url, route }: RouteRequest): boolean =>
+  Boolean(route.redirect) || (!isSecure(url) && route.scheme !== "http");
+
+/** The proxy answers it itself, with status 401. */
+export const needsPassword = (request: RouteRequest): boolean =>
+  Boolean(request.route.basicAuth) && !isRedirected(request);
+
+export const isPassedThrough = ({ url, route }: RouteRequest): boolean => route.scheme === "tls" && isSecure(url);
+
+export const handshakeOf = ({ program }: ProbeResult): string | undefined => program?.tls?.outcome;
+
+/** The tasks of other routes may not speak HTTP/1.1. */
+export const speaksHttp1 = ({ scheme, backend }: RouteRecord): boolean => scheme !== "tls" && backend !== "h2c";
 
 export const isElsewhere = (cluster: ClusterView, address: string): boolean =>
   !isLoopback(address) && nodeAt(cluster, address) === undefined;
 
-/** Whether the task gives no answer in plain HTTP. A probe that was not sent says nothing about it. */
-export const isBroken = ({ result }: TaskAnswer): boolean =>
-  result.outcome !== "failed" && (result.httpStatus === 0 || result.reply === "tls");
+/** Whether the task gives no answer. A probe that was not sent says nothing about it. */
+export const isBroken = (route: RouteRecord, { result }: TaskAnswer): boolean => {
+  if (result.outcome !== "answered") return result.outcome !== "failed";
+  return speaksHttp1(route) ? result.httpStatus === 0 || result.reply === "tls" : handshakeOf(result) === "silent";
+};
 
 export const hasBadBody = ({ page }: ProbeResult): boolean => Boolean(page?.missing || page?.bodyFault);
 
@@ -72,14 +91,28 @@ export const wrongAnswer = (direct: readonly TaskAnswer[]): TaskAnswer | undefin
   direct.find(({ result }) => result.httpStatus >= 500) ??
   direct.find(({ result }) => result.httpStatus >= 400 || hasBadBody(result));
 
-/** Whether status 403 is from `allow_from`, and not from the program. */
-export const isTurnedAway = ({ route, direct }: RouteExchange, { result }: ProxyAnswer): boolean =>
-  result.httpStatus === 403 && route.allowFrom.length > 0 && !direct.some((each) => each.result.httpStatus === 403);
+/** Whether the answer looks like that of `allow_from`. */
+export const isRefusal = (request: RouteRequest, { result }: Pick<ProxyAnswer, "result">): boolean =>
+  isPassedThrough(request) ? handshakeOf(result) === "ended" : result.httpStatus === 403;
+
+/** Whether a refusal is from `allow_from`, and not because of the tasks. */
+export const isTurnedAway = (exchange: RouteExchange, answer: ProxyAnswer): boolean => {
+  const { route, direct } = exchange;
+  if (route.allowFrom.length === 0 || !isRefusal(exchange, answer)) return false;
+  // The proxy also ends a connection that it can't pass through.
+  if (isPassedThrough(exchange) && !direct.some(({ result }) => handshakeOf(result))) return false;
+  return needsPassword(exchange) || !direct.some((each) => isRefusal(exchange, each));
+};
 
 /** The statuses that the client gets. If the nodes that stand in for one outside are turned away, those of the tasks. */
 export const statusesOf = (exchange: RouteExchange): number[] => {
   const admitted = exchange.answers.filter(
     (answer) => exchange.client.outside === undefined || !isTurnedAway(exchange, answer),
   );
+  if (admitted.length === 0 && needsPassword(exchange)) return [401];
   return [...new Set((admitted.length > 0 ? admitted : exchange.direct).map(({ result }) => result.httpStatus))];
 };
+
+/** A task that has passed its checks without a status need not speak HTTP/1.1. */
+export const statusText = (statuses: readonly number[]): string =>
+  statuses.some(Boolean) ? `HTTP status ${named(statuses.filter(Boolean).map(String))}` : "a connection to a task";

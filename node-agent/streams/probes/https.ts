@@ -1,6 +1,6 @@
-// Asks a proxy for the URL of a route.
+// Asks a proxy, or a task that speaks TLS, for the URL of a route.
 import { rootCertificates } from "node:tls";
-import { httpRequest } from "#net/probe/http.ts";
+import { httpRequest, PROXY_HEADER } from "#net/probe/http.ts";
 import { connectTcp } from "#net/probe/tcp.ts";
 import { shakeHands } from "#net/probe/tls.ts";
 import type { Place, Result } from "#node-agent/streams/probes/place.ts";
@@ -12,10 +12,12 @@ export const probeHttps = async ({ netnsPath, owner }: Place, probe: Probe, addr
   const { host, httpsCaPem } = probe.dialogue!;
   const { measured, socket } = await connectTcp(netnsPath, { ...probe, address, owner });
   if (socket === undefined) return measured;
+  if (probe.dialogue!.proxyHeader) socket.write(PROXY_HEADER);
   const trusted = [...rootCertificates, httpsCaPem].join("\n");
   const request = httpRequest(`GET ${probe.httpPath}`, host, probe.dialogue);
   const tls = await shakeHands(socket, host, trusted, probe.timeoutMs, request, {
     needsAnswer: true,
   });
-  return { ...measured, httpStatus: tls.httpStatus ?? 0, page: tls.page, program: ClientReport.fromPartial({ tls }) };
+  const answer = tls.httpStatus ? { httpStatus: tls.httpStatus, reply: "http", page: tls.page } : {};
+  return { ...measured, ...answer, program: ClientReport.fromPartial({ tls }) };
 };

@@ -1,8 +1,10 @@
 // Planted faults behind and in front of routes.
 
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
 import { eventually } from "#test-cluster/e2e/fixture.ts";
 import { run } from "#test-cluster/netns/system.ts";
-import { type Change, command, filter, listens, service } from "#test-cluster/planted/changes.ts";
+import { app, type Change, command, filter, listens, service } from "#test-cluster/planted/changes.ts";
 import { CLIENT, type Expected, type Row, row, socat, using } from "#test-cluster/planted/rows/row.ts";
 import { ask, OUTSIDE, runIn, TOOLS, WEB } from "#test-cluster/planted/site.ts";
 
@@ -39,14 +41,14 @@ const nginx = (settings: string, route?: string, before = ":"): Change =>
     WEB,
   );
 
-const withTls: Change = (site) => {
-  const pem = run("openssl", "req -x509 -newkey ed25519 -nodes -subj /CN=svc -keyout - -out -".split(" "));
-  return nginx(
-    "listen 80 ssl; ssl_certificate /tmp/pem; ssl_certificate_key /tmp/pem;",
-    undefined,
-    `echo '${pem}' >/tmp/pem`,
-  )(site);
-};
+/** nginx with TLS, and a certificate for `name` that it has signed itself. */
+const withTls =
+  (route?: string, settings = "", name = "svc"): Change =>
+  (site) => {
+    const pem = run("openssl", `req -x509 -newkey ed25519 -nodes -subj /CN=${name} -keyout - -out -`.split(" "));
+    const tls = "listen 80 ssl; ssl_certificate /tmp/pem; ssl_certificate_key /tmp/pem;";
+    return nginx(`${tls} ${settings}`, route, `echo '${pem}' >/tmp/pem`)(site);
+  };
 
 /** Answers each request with the head that a script prints. */
 const answering = (script: string): Change =>
@@ -108,6 +110,105 @@ const API = "shop.test/api:80/https";
 const byName = (name: string, url: string, changes: readonly Change[], ...expected: Expected): Row =>
   using(`curl -fsLk -m 2 ${url}`, row(`route: ${name}`, `${CLIENT} ${url}`, changes, ...expected));
 
+const OPTIONS = "host=shop.test,port=80";
+const PASSED = "shop.test:80/tls";
+const WWW = "https://www.shop.test/";
+const TO_SHOP = "host=www.shop.test,redirect=shop.test";
+const ONLY_HTTP2 = "listen 80 http2; return 200;";
+
+/** The secret `users`, with ann and her password "secret". */
+const users: Change = (site) => {
+  const file = join(site.layout.dir, "users");
+  writeFileSync(file, `ann:${run("openssl", ["passwd", "-6", "secret"])}`);
+  return command(`secret create users ${file}`, "secret rm users")(site);
+};
+
+const after = (first: Change, plain: Row): Row => ({ ...plain, changes: [first, ...plain.changes] });
+
+const withPassword = (name: string, url: string, change: Change, ...expected: Expected): Row => {
+  const plain = visit(name, url, [change], ...expected);
+  return using(`${plain.request} -u ann:secret`, after(users, plain));
+};
+
+/** Both nodes are among the proxies that must use the PROXY protocol. */
+const trustedNodes: Change = (site) => {
+  const flags = ["node1", "node2"].map((node) => `--trusted-proxy ${site.node(node).ipv4}`).join(" ");
+  return command(`cluster update --proxy-protocol ${flags}`, "cluster update --trusted-proxy none")(site);
+};
+
+const visitor: Change = (site) => app(`--network n_front --add-host shop.test:${site.node("node1").ipv4}`)(site);
+
+/** For a container on node1. */
+const fromClient = (name: string, changes: readonly Change[], ...expected: Expected): Row =>
+  using(
+    `curl -fsk -m 2 ${SHOP}`,
+    row(`route: ${name}`, `app ${SHOP}`, [...changes, proxiesKnown, visitor], ...expected),
+  );
+
+const OPTION_ROWS: readonly Row[] = [
+  using(
+    `curl -fsLk -m 2 --connect-to ::$NODE1: ${WWW}`,
+    visit("option redirect, healthy", WWW, [web(`shop.test:80/https -p ${TO_SHOP}`)]),
+  ),
+  visit("option redirect to a host without a route", WWW, [web(TO_SHOP)], "no_http_route", /redirect=shop\.test/),
+  using(
+    `curl -fsLk -m 2 --connect-to ::$NODE1: ${WWW}`,
+    visit(
+      "option redirect that leads back",
+      WWW,
+      [web(`${TO_SHOP} -p host=shop.test,redirect=www.shop.test`)],
+      "redirect_loop",
+      /Correct redirect=/,
+    ),
+  ),
+  visit("option strip_path, healthy", `${SHOP}api/a`, [
+    nginx("location = /a { return 200; } location / { return 500; }", `${OPTIONS},path=/api,strip-path=true`),
+  ]),
+  visit("option https, healthy", SHOP, [withTls(`${OPTIONS},backend=https`, "return 200;")]),
+  visit("option https to a plain port", SHOP, [web(`${OPTIONS},backend=https`)], "not_tls in svc.1", /remove backend/),
+  visit(
+    "option https with a list of allowed hosts",
+    SHOP,
+    [withTls(`${OPTIONS},backend=https`, "if ($host != localhost) { return 400; } return 200;")],
+    "host_rejected in svc.1",
+  ),
+  visit("option h2c, healthy", SHOP, [nginx(ONLY_HTTP2, `${OPTIONS},backend=h2c`)]),
+  visit("option h2c is missing", SHOP, [nginx(ONLY_HTTP2)], "not_http in svc.1", /backend=h2c/),
+  visit("option h2c to HTTP 1", SHOP, [web(`${OPTIONS},backend=h2c`)], "no cause at answer", /remove backend=h2c/),
+  visit(
+    "option tls, healthy with a private issuer",
+    SHOP,
+    [withTls(PASSED, "return 200;", "shop.test")],
+    "warning at certificate",
+    /no public authority/,
+  ),
+  visit("option tls to a plain port", SHOP, [web(PASSED)], "not_tls in svc.1", /write \/https/),
+  fromClient(
+    "option tls for a source that is not allowed",
+    [withTls(`${OPTIONS},protocol=tls,allow-from=192.0.2.0/24`, "return 200;", "shop.test")],
+    "source_denied",
+    /closed connection.*address of its node/,
+  ),
+  withPassword("option basic_auth, healthy", "http://shop.test/", web(`${OPTIONS},protocol=http,basic-auth=users`)),
+  withPassword(
+    "option basic_auth before status 500",
+    SHOP,
+    nginx("return 500;", `${OPTIONS},basic-auth=users`),
+    "http_error in svc.1",
+  ),
+  withPassword(
+    "option basic_auth in another spelling",
+    `${SHOP}%61dmin`,
+    web(`shop.test:80/https -p ${OPTIONS},path=/admin,basic-auth=users`),
+    "path_refused",
+  ),
+  fromClient("option allow_from, healthy with the address of the node", [
+    (site) => web(`${OPTIONS},allow-from=${site.node("node1").ipv4}`)(site),
+  ]),
+  after(trustedNodes, visit("option proxy-protocol, healthy for a client outside", "http://shop.test/", [web()])),
+  fromClient("option proxy-protocol for a client on a trusted node", [trustedNodes, web()], "proxy_protocol", /node1/),
+];
+
 export const ROUTE_ROWS: readonly Row[] = [
   visit("healthy", SHOP, [web()]),
   visit("healthy with a redirect to HTTPS", "http://shop.test/", [web()]),
@@ -144,7 +245,7 @@ export const ROUTE_ROWS: readonly Row[] = [
   ),
   visit("a policy without the proxies", SHOP, [web("shop.test:80/https --allow-from n_client")], "policy_denied"),
   visit("no tasks", SHOP, [web(), command("service scale svc=0", "ps")], "no_running_task"),
-  visit("a server that demands TLS with status 400", SHOP, [withTls], "tls_expected"),
+  visit("a server that demands TLS with status 400", SHOP, [withTls()], "tls_expected", /backend=https/),
   visit(
     "a list of allowed hosts",
     SHOP,
@@ -163,6 +264,7 @@ export const ROUTE_ROWS: readonly Row[] = [
     `${SHOP}api/a`,
     [nginx("location = /a { return 200; } location / { return 404; }", "shop.test/api:80/https")],
     "path_prefix in svc.1",
+    /strip-path=true/,
   ),
   visit(
     "a server for the PROXY protocol",
@@ -351,4 +453,5 @@ export const ROUTE_ROWS: readonly Row[] = [
     [answering("printf 'HTTP/1.1 103 Early Hints\\r\\n\\r\\n'; sleep 0.3; printf 'HTTP/1.1 500 Error\\r\\n'")],
     "http_error in svc.1",
   ),
+  ...OPTION_ROWS,
 ];

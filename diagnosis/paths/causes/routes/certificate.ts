@@ -1,17 +1,21 @@
-// Whether a route has a certificate, and each proxy presents one that clients accept.
+// Whether a route has a certificate, and each proxy presents one that clients accept. Also the TLS of its tasks.
 
 import { firstFound } from "#diagnosis/paths/causes/cause.ts";
 import { declareCause } from "#diagnosis/paths/causes/routes/match.ts";
 import * as tls from "#diagnosis/paths/causes/server/tls.ts";
-import type { ProxyAnswer } from "#diagnosis/paths/model/evidence.ts";
+import type { ProxyAnswer, TaskAnswer } from "#diagnosis/paths/model/evidence.ts";
 import { namespaceOf } from "#diagnosis/paths/model/namespace.ts";
+import { pathOf } from "#diagnosis/paths/model/path.ts";
 import type { Problem } from "#diagnosis/paths/model/problem.ts";
-import { isSecure, type RouteExchange } from "#diagnosis/paths/model/route-request.ts";
+import { pathFromProxy } from "#diagnosis/paths/model/proxies.ts";
+import { isPassedThrough, isSecure, type RouteExchange } from "#diagnosis/paths/model/route-request.ts";
 import { expiryText, hasExpired, isExpiring, isPublicOnLocalCa, type RouteRecord } from "#diagnosis/records/routes.ts";
 import { nodeName } from "#proto/model/object-names.ts";
 
-const replaceText = ({ secret }: RouteRecord): string =>
-  secret ? `Replace it: \`tsctl secret rotate ${secret} FILE\`` : "See `tsctl route ls`";
+const replaceText = ({ secret, scheme }: RouteRecord): string => {
+  if (scheme === "tls") return "The tasks have the certificate";
+  return secret ? `Replace it: \`tsctl secret rotate ${secret} FILE\`` : "See `tsctl route ls`";
+};
 
 const noCertificate = declareCause({
   code: "no_certificate",
@@ -57,7 +61,9 @@ const servedProblem = (
 
 /** Clients may trust a private authority that the probe does not know. */
 const unknownIssuer = ({ route, answers }: RouteExchange): Problem | undefined => {
-  const seen = answers.map(({ result }) => result.program?.tls).find((each) => each?.code);
+  const seen = answers
+    .map(({ result }) => result.program?.tls)
+    .find((each) => tls.UNKNOWN_ISSUER.test(each?.code ?? ""));
   if (seen === undefined) return undefined;
   const isAlone = seen.code === "UNABLE_TO_VERIFY_LEAF_SIGNATURE";
   const reason = `its issuer ${seen.issuer} ${isAlone ? "is no public root, and it has no intermediate certificate" : "leads to no public authority"}`;
@@ -85,6 +91,7 @@ export const certificateProblem = (exchange: RouteExchange): Problem | undefined
 
 export const routeCertificate = (exchange: RouteExchange): (Problem | string | undefined)[] => {
   const [{ route, url, now }, problem] = [exchange, certificateProblem(exchange)];
+  if (isPassedThrough(exchange)) return [unknownIssuer(exchange)];
   if (!isSecure(url) || route.certificate === undefined) return [];
   return problem
     ? [problem]
@@ -93,4 +100,24 @@ export const routeCertificate = (exchange: RouteExchange): (Problem | string | u
         unknownIssuer(exchange),
         ...notesOn(exchange),
       ];
+};
+
+/** The proxies verify nothing and have no client certificate. If they pass TLS through, the client decides about both. */
+export const taskHandshake = (
+  { cluster, route, host }: RouteExchange,
+  { node, task, result }: TaskAnswer,
+): Problem | undefined => {
+  const [seen, isPassed] = [result.program?.tls, route.scheme === "tls"];
+  if (seen === undefined) return undefined;
+  const toTask = pathFromProxy(cluster, node, route, task);
+  const path = pathOf({ ...toTask, to: { ...toTask.to, host } });
+  const found = tls.handshakeProblem(path, toTask.servers[0]!, seen, isPassed ? "certificate" : "nothing");
+  if (tls.notTls.is(found))
+    return {
+      ...found!,
+      remedy: `Correct the port, or ${isPassed ? "write /https in the route" : "remove backend=https from the route"}`,
+    };
+  if (!found?.isNote) return found;
+  if (isPassed) return { ...found, warning: "the route works only for some clients" };
+  return { ...found, isNote: false, remedy: "The proxies have none either. Turn that off, or write /tls in the route" };
 };

@@ -81,7 +81,8 @@ const inFront = (exchange: RouteExchange, address: string): Problem | undefined 
     return redirectLoop.report({
       subject: host,
       reason,
-      remedy: "Let that CDN or load balancer connect to the nodes by HTTPS",
+      remedy:
+        "Let that CDN or load balancer connect to the nodes by HTTPS. Or let it send X-Forwarded-Proto, and list its addresses with `tsctl cluster update --trusted-proxy CIDR`",
     });
   }
   const isOwn = hasOwnCertificate(exchange, result);

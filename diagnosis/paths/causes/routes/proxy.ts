@@ -1,11 +1,19 @@
 // Why the proxies don't pass a request on.
 
 import { declareCause } from "#diagnosis/paths/causes/routes/match.ts";
+import { proxyProtocol } from "#diagnosis/paths/causes/server/rejections.ts";
 import type { ProxyAnswer, TaskAnswer } from "#diagnosis/paths/model/evidence.ts";
 import { taskParty } from "#diagnosis/paths/model/path.ts";
 import type { Problem } from "#diagnosis/paths/model/problem.ts";
-import { proxyErrorOf } from "#diagnosis/paths/model/proxies.ts";
-import { isTurnedAway, portOf, type RouteExchange, routesOfHost } from "#diagnosis/paths/model/route-request.ts";
+import { proxyErrorOf, proxyProtocolRange } from "#diagnosis/paths/model/proxies.ts";
+import {
+  handshakeOf,
+  isRefusal,
+  isTurnedAway,
+  portOf,
+  type RouteExchange,
+  routesOfHost,
+} from "#diagnosis/paths/model/route-request.ts";
 import { outcomeText } from "#diagnosis/paths/model/words.ts";
 import { someOf } from "#diagnosis/records/text.ts";
 import { contains } from "#net/model/cidr.ts";
@@ -50,6 +58,18 @@ export const routeRejected = declareCause({
   },
 });
 
+export const proxyHeaderMissing = ({ cluster, client, answers }: RouteExchange): Problem | undefined => {
+  const range = proxyProtocolRange(cluster, client.node);
+  const isIgnored = ({ result }: ProxyAnswer): boolean =>
+    result.outcome === "answered" && result.httpStatus === 0 && handshakeOf(result) !== "completed";
+  if (range === undefined || !answers.some(isIgnored)) return undefined;
+  return proxyProtocol.report({
+    subject: range,
+    reason: `the proxies expect the PROXY protocol from ${client.name}, because the trusted range ${range} includes ${nodeName(client.node!)}`,
+    remedy: "List only the load balancers with `tsctl cluster update --trusted-proxy CIDR`, or connect through them",
+  });
+};
+
 export const accepting = ({ answers, url }: RouteExchange): Problem | string => {
   const closed = answers.find(({ result }) => result.outcome !== "answered");
   if (closed)
@@ -73,34 +93,39 @@ export const sourceDenied = declareCause({
 });
 
 export const allowFrom = (exchange: RouteExchange): Problem | string | false => {
-  const [{ name, outside }, { route, answers }] = [exchange.client, exchange];
+  const [{ name, outside, node }, { route, answers }] = [exchange.client, exchange];
   if (route.allowFrom.length === 0) return false;
+  const refusal = route.scheme === "tls" ? "a closed connection" : "status 403";
   if (outside !== undefined) {
     const range = route.allowFrom.find((prefix) => (outside ? contains(prefix, outside) : prefix.endsWith("/0")));
     if (range) return `allowed by ${range}`;
     if (outside)
-      return sourceDenied(exchange, `${outside} gets status 403`, "Add the address to the route's allow_from");
-    return sourceDenied(exchange, "others get status 403", "To test one client, write outside:ADDRESS");
+      return sourceDenied(exchange, `${outside} gets ${refusal}`, "Add the address to the route's allow_from");
+    return sourceDenied(exchange, `others get ${refusal}`, "To test one client, write outside:ADDRESS");
   }
   const refusing = answers.filter((answer) => isTurnedAway(exchange, answer));
-  if (refusing.length === 0) return answers.every(({ result }) => result.httpStatus !== 403) && `includes ${name}`;
-  const remedy =
-    "Add its address, which the body of that answer has, to the route's allow_from, or connect to the service on a common network";
-  return sourceDenied(exchange, `${name} gets status 403 from ${nodesOf(refusing)}`, remedy);
+  if (refusing.length === 0) return !answers.some((answer) => isRefusal(exchange, answer)) && `includes ${name}`;
+  const address = node?.status?.addr ?? "";
+  const isListed = address === "" || route.allowFrom.some((prefix) => contains(prefix, address));
+  const source = isListed ? "the address from which it reaches these nodes" : `${address}, the address of its node,`;
+  const remedy = `Add ${source} to the route's allow_from, or connect to the service on a common network`;
+  return sourceDenied(exchange, `${name} gets ${refusal} from ${nodesOf(refusing)}`, remedy);
 };
 
 const PATH_REFUSALS: Readonly<Record<number, string>> = {
   400: "has a dot segment or an invalid escape",
-  403: "is another spelling of a path that has allow_from",
+  403: "is another spelling of a path that has allow_from or basic_auth",
 };
 
 export const pathRefused = declareCause({
   code: "path_refused",
-  meaning: "The proxies refuse a path that a program could read as one that has `allow_from`.",
+  meaning: "The proxies refuse a path that a program could read as one that has `allow_from` or `basic_auth`.",
   find({ routes, route, host, url, answers, direct }: RouteExchange) {
     const status = answers[0]?.result.httpStatus ?? 0;
-    const isGuarded = routesOfHost(routes, host).some(({ path, allowFrom }) => path !== "" && allowFrom.length > 0);
-    if (!/[%;\\A-Z]|\/\//.test(url.pathname)) return undefined;
+    const isGuarded = routesOfHost(routes, host).some(
+      ({ path, allowFrom, basicAuth }) => path !== "" && (allowFrom.length > 0 || basicAuth),
+    );
+    if (route.scheme === "tls" || !/[%;\\A-Z]|\/\//.test(url.pathname)) return undefined;
     const isOwn =
       direct.every(({ result }) => result.httpStatus !== status) && (status === 400 || route.allowFrom.length === 0);
     const reason = `the proxies refuse ${url.pathname} with HTTP status ${status}, because it ${PATH_REFUSALS[status]}`;

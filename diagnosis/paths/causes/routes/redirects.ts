@@ -20,6 +20,7 @@ import type { RouteEvidence } from "#diagnosis/paths/model/evidence.ts";
 import { nodeAt } from "#diagnosis/paths/model/path.ts";
 import type { Problem } from "#diagnosis/paths/model/problem.ts";
 import {
+  handshakeOf,
   hostOf,
   matchRoute,
   nearestRoute,
@@ -56,7 +57,15 @@ export const routeRedirect = (exchange: RouteExchange): Problem | undefined => {
   const [{ cluster, client, route, routes }, { url, result }] = [exchange, last];
   const [host, page] = [hostOf(url), pageText(url)];
   const leads = `${pageText(exchange.url)} redirects to ${page}`;
-  const problem = (how: string, remedy = CORRECT_REDIRECTS): Problem => ({
+  // A relative redirect is a program's.
+  const previous = URL.parse(last.locations.at(-2) ?? exchange.url.href);
+  const [from, next] = [previous && matchRoute(routes, previous), matchRoute(routes, url)];
+  const redirecting = [from, last.isLoop ? next : undefined].find((each) => each?.redirect);
+  const ofProgram = from?.stripPath
+    ? `${CORRECT_REDIRECTS}, and let it begin paths with the header X-Forwarded-Prefix`
+    : CORRECT_REDIRECTS;
+  const correct = redirecting ? `Correct redirect=${redirecting.redirect} in the route ${redirecting.url}` : ofProgram;
+  const problem = (how: string, remedy = correct): Problem => ({
     subject: route.url,
     reason: leads + how,
     remedy,
@@ -64,21 +73,25 @@ export const routeRedirect = (exchange: RouteExchange): Problem | undefined => {
   const trust = `Let the program take the scheme from the header X-Forwarded-Proto, because the proxies send it plain HTTP. Otherwise: ${CORRECT_REDIRECTS}`;
   const losesSession = route.backends > 1 && !route.sticky && cookieHeader(last.cookies, url) !== "";
   const sticky = `The requests return a cookie, but go to ${route.backends} tasks in turn. If each keeps its own sessions, give the route the option sticky=cookie. Otherwise: `;
-  const [loop, remedy] = loopText(last, route.scheme === "https" ? trust : CORRECT_REDIRECTS);
+  const [loop, remedy] = loopText(
+    last,
+    next?.scheme !== "tls" && route.scheme === "https" && !redirecting ? trust : correct,
+  );
   if (last.isLoop) return redirectLoop.report(problem(loop, (losesSession ? sticky : "") + remedy));
   const unserved = (found: Problem): Problem => ({
     ...found,
     reason: `${leads}, but ${found.reason}`,
-    remedy: `${CORRECT_REDIRECTS}. Otherwise: ${found.remedy}`,
+    remedy: `${correct}. Otherwise: ${found.remedy}`,
   });
   if (!last.isForeign) {
-    const next = matchRoute(routes, url);
     const answers = result ? [{ ...exchange.answers[0]!, result }] : [];
     const unrouted = next
       ? (wrongScheme({ ...exchange, url }) ?? certificateProblem({ ...exchange, url, host, route: next, answers }))
       : noHttpRoute({ ...exchange, url });
     if (unrouted) return unserved(unrouted);
     const status = result?.httpStatus ?? 0;
+    if (status === 401 && next?.basicAuth) return undefined;
+    if (status === 0 && next?.scheme === "tls" && result && handshakeOf(result) === "completed") return undefined;
     const examine = `See \`tsctl net why ${shellWord(client.name)} ${shellWord(page)}\``;
     if (status === 0) return problem(", which gives no HTTP answer", examine);
     return status >= 400
@@ -95,9 +108,17 @@ export const routeRedirect = (exchange: RouteExchange): Problem | undefined => {
     return redirect.report(problem(`, but a client outside can't reach the server at ${host}`));
   const addresses = result?.outcome === "failed" ? undefined : result?.addresses;
   const leadsHere = addresses?.some((address) => !isLoopback(address) && nodeAt(cluster, address));
-  if (url.port === "" && (leadsHere || (addresses?.length === 0 && !isInner && nearestRoute(routes, host))))
-    return unserved(noHttpRoute({ ...exchange, url }));
+  if (
+    url.port === "" &&
+    (leadsHere || (addresses?.length === 0 && !isInner && (redirecting || nearestRoute(routes, host))))
+  )
+    return unserved(noHttpRoute({ ...exchange, routes: routes.filter((each) => each !== redirecting), url }));
+  // A route may redirect to another site on purpose.
   if (result === undefined || result.outcome === "failed" || (client.outside !== undefined && host !== exchange.host))
-    return { ...problem("", "The way there was not examined"), isNote: true, warning };
+    return {
+      ...problem("", "The way there was not examined"),
+      isNote: true,
+      warning: redirecting && addresses ? undefined : warning,
+    };
   return result.outcome === "answered" ? undefined : redirect.report(problem(`, which ${outcomeText(result)}`));
 };

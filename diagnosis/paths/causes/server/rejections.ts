@@ -6,6 +6,7 @@ import type { Variant } from "#diagnosis/paths/model/evidence.ts";
 import type { Server } from "#diagnosis/paths/model/parties.ts";
 import type { Path } from "#diagnosis/paths/model/path.ts";
 import type { Problem } from "#diagnosis/paths/model/problem.ts";
+import { withoutPrefix } from "#diagnosis/paths/model/route-request.ts";
 import type { Probe, ProbeResult } from "#proto/gen/control.ts";
 import type { Dialogue } from "#proto/gen/ends.ts";
 
@@ -17,8 +18,7 @@ export const isServed = (result: ProbeResult | undefined): boolean =>
 export const isEnded = (result: ProbeResult | undefined): boolean =>
   result?.reply === "closed" || result?.reply === "reset";
 
-const withoutPrefix = ({ page = "", forwards }: Path): string =>
-  page.slice(forwards!.prefix.length).replace(/^\/?/, "/");
+const unprefixed = ({ page = "", forwards }: Path): string => withoutPrefix(page, forwards!.prefix);
 
 /** The changes that are worth a try after this result. */
 export const variantsOf = (
@@ -40,7 +40,7 @@ export const variantsOf = (
   return {
     hyphens: dialogue!.host.includes("_") && saying({ host: dialogue!.host.replaceAll("_", "-") }),
     unforwarded: forwards !== undefined && httpStatus !== 404 && saying({ forwarded: undefined }),
-    unprefixed: isMissing && forwards.prefix !== "" && { httpPath: withoutPrefix(path) },
+    unprefixed: isMissing && forwards.prefix !== "" && { httpPath: unprefixed(path) },
     // A server that answers these has a default page or host, which makes other variants pass too.
     unknownPage: isMissing && forwards.prefix !== "" && { httpPath: "/no-such-page.tswarm" },
     unknownHost: isMissing && saying({ host: "no-such-host.invalid" }),
@@ -77,9 +77,10 @@ const hostRejected = declareCause({
   },
 });
 
-const proxyProtocol = declareCause({
+export const proxyProtocol = declareCause({
   code: "proxy_protocol",
-  meaning: "The server expects a header of the PROXY protocol.",
+  meaning:
+    "The server expects a header of the PROXY protocol. The proxies of routes do so if the client's node is among the trusted proxies.",
   find(exchange: Exchange, symptom: Problem) {
     const remedy = "Connect through its load balancer, or turn off the PROXY protocol on this port";
     return (
@@ -115,15 +116,12 @@ export const proxyUntrusted = declareCause({
 
 const pathPrefix = declareCause({
   code: "path_prefix",
-  meaning: "The server knows the page only without the path of its route, which the proxies don't remove.",
+  meaning: "The server knows the page only without the path of its route, which has no `strip_path`.",
   find(exchange: Exchange, symptom: Problem) {
     if (!givesPage(exchange, "unprefixed") || isServed(exchange.variants?.unknownPage)) return undefined;
     const { path, problem } = exchange;
-    const remedy = `If that page is meant, set the program's base path to ${path.forwards!.prefix}, or give it a route with a host of its own`;
-    return problem(
-      `${symptom.reason}, but serves ${withoutPrefix(path)}. The proxies pass the path on unchanged`,
-      remedy,
-    );
+    const remedy = `If that page is meant, give the route the option strip-path=true, or set the program's base path to ${path.forwards!.prefix}`;
+    return problem(`${symptom.reason}, but serves ${unprefixed(path)}. The proxies pass the path on unchanged`, remedy);
   },
 });
 

@@ -50,7 +50,7 @@ const notHttp = declareCause({
   find({ path, server, result, variants, program, problem }: Exchange, symptom?: Problem) {
     const other = problem(
       `${program} answers on port ${server.port}, but not with HTTP/1`,
-      "Correct the port. If the program speaks only HTTP/2 there, let it accept HTTP/1.1 too",
+      `Correct the port. If the program speaks only HTTP/2 there, ${path.forwards ? "give the route the option backend=h2c" : "let it accept HTTP/1.1 too"}`,
     );
     if (symptom === undefined) return result.reply === "data" && Boolean(path.httpPath) && other;
     if (variants?.idle?.reply !== "silent" || variants.garbage?.program?.tls?.outcome !== "ended") return undefined;

@@ -37,7 +37,7 @@ type Handshake = TlsHandshake & {
 const filterRemedy = ({ seeLog }: Server): string =>
   `${seeLog}. If it has no such connection, look for a firewall that filters by server name`;
 
-const notTls = declareCause({
+export const notTls = declareCause({
   code: "not_tls",
   meaning: "The server answers the handshake with another protocol.",
   find: ({ outcome, fails }: Handshake) =>
@@ -160,13 +160,31 @@ const certificateUntrusted = declareCause({
 });
 
 const OF_HANDSHAKE = [notTls, tlsEnded, tlsUnanswered, clientCertificate, tlsAlert, tlsFailed];
-const OF_CERTIFICATE = [
-  certificateExpired,
-  certificateEarly,
-  certificateName,
-  certificateInvalid,
-  certificateUntrusted,
-];
+const OF_CERTIFICATE = [certificateExpired, certificateEarly, certificateName, certificateInvalid];
+
+/** The causes to look for, by how much the client verifies. */
+const VERIFYING = {
+  nothing: OF_HANDSHAKE,
+  certificate: [...OF_HANDSHAKE, ...OF_CERTIFICATE],
+  issuer: [...OF_HANDSHAKE, ...OF_CERTIFICATE, certificateUntrusted],
+};
+
+export const handshakeProblem = (
+  path: Path,
+  server: Server,
+  seen: TlsHandshake,
+  verifies: keyof typeof VERIFYING,
+): Problem | undefined => {
+  const { name, port } = server;
+  const subject = server.address === undefined ? path.text : port;
+  const handshake: Handshake = {
+    ...{ ...seen, path, server, hello: `the TLS ClientHello for ${path.to.host}` },
+    fails: (how, remedy) =>
+      server.problem(subject, `${name} accepts the connection on port ${port}, but ${how}`, remedy),
+    isFlawed: (flaw, remedy) => server.problem(subject, `the TLS certificate of ${name}${flaw}`, remedy),
+  };
+  return firstFound(VERIFYING[verifies], (cause) => cause(handshake));
+};
 
 /** Only notes without `https://`: the program may bring its own trust store, or speak another protocol. */
 export const tlsProblems = (evidence: Evidence): (Problem | undefined)[] =>
@@ -180,13 +198,6 @@ export const tlsProblems = (evidence: Evidence): (Problem | undefined)[] =>
       `The network and TLS work. ${seeLog}`,
     );
     if (status >= 400) return httpError.report(byStatus(path, status, error));
-    const subject = server.address === undefined ? path.text : port;
-    const handshake: Handshake = {
-      ...{ ...seen, path, server, hello: `the TLS ClientHello for ${path.to.host}` },
-      fails: (how, remedy) =>
-        server.problem(subject, `${name} accepts the connection on port ${port}, but ${how}`, remedy),
-      isFlawed: (flaw, remedy) => server.problem(subject, `the TLS certificate of ${name}${flaw}`, remedy),
-    };
-    const found = firstFound([...OF_HANDSHAKE, ...OF_CERTIFICATE], (cause) => cause(handshake));
+    const found = handshakeProblem(path, server, seen, "issuer");
     return found && { ...found, isNote: found.isNote || path.tls !== "required" };
   });
