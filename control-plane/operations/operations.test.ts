@@ -167,7 +167,7 @@ const refused: [string, string, string, (tx: Tx, state: State) => unknown][] = [
     "overlap with a node's route",
     "conflict",
     "ipam[0].subnet",
-    (tx) => ops.createNetwork(tx, ctx, { spec: network("n", subnet("172.20.0.0/24")) }),
+    (tx) => ops.createNetwork(tx, ctx, { spec: network("n", subnet("172.16.0.0/12")) }),
   ],
   ["removal of a used network", "conflict", "network", (tx) => ops.removeNetwork(tx, ctx, { ref: "back" })],
   ["removal of a predefined network", "conflict", "network", (tx) => ops.removeNetwork(tx, ctx, { ref: "host" })],
