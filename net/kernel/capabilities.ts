@@ -23,6 +23,7 @@ export const CAPABILITIES = [
   "netem",
   "bandwidth",
   "policy",
+  "dns-filter",
 ] as const;
 export type Capability = (typeof CAPABILITIES)[number];
 
@@ -48,6 +49,7 @@ export const probeCapabilities = (): Readonly<Record<Capability, string>> =>
       esp: reasonOf(probeEsp),
       bandwidth: reasonOf(() => probeBandwidth(rtnl)),
       policy: reasonOf(() => probePolicy(rtnl)),
+      "dns-filter": reasonOf(() => rtnl.dnsFilterSet()),
       netem: reasonOf(() => probeNetem(rtnl.linkIndex("lo"))),
     };
   });

@@ -49,8 +49,7 @@ export const startNetworkParts = (options: Options) => {
   const netnsPath = (taskId: string): string => join(runDir, "netns", containerNs(taskId));
   const lan = createLanAddresses({ dir: join(runDir, "leases"), netnsPath, clock, random: systemRandom, logger });
   const policy = { obstacle: capabilities.policy, onKernel: denials.follow, beforeUnguard: denials.read };
-  // The DNS filter needs a part of what the filters of policies need.
-  const kernel = { canEncrypt: capabilities.esp === "", canFilterDns: capabilities.policy === "" };
+  const kernel = { canEncrypt: capabilities.esp === "", canFilterDns: capabilities["dns-filter"] === "" };
   const host = startHostReconciler({ runDir, logger, supervisor, pidOf, lan, policy, ...kernel, onChange });
   const { inputs } = host;
   const peerWatch = createPeerWatch(createHostPings(runDir, clock, logger), clock, logger);

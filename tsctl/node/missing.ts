@@ -9,6 +9,7 @@ const DESCRIPTIONS: Readonly<Record<string, string>> = {
   vxlan: "overlay networks (need the kernel module vxlan)",
   macvlan: "macvlan networks (need the kernel module macvlan)",
   ipvlan: "ipvlan networks (need the kernel module ipvlan)",
+  "dns-filter": "DNS servers on port 53 of all addresses in containers (need filters of eBPF)",
   "8021q": "VLANs for macvlan and ipvlan networks (need the kernel module 8021q)",
   nftables: "published ports and virtual IPs (need the kernel module nf_tables)",
   "nft-nat": "published ports and virtual IPs (need the kernel module nft_chain_nat)",
