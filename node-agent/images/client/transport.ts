@@ -64,6 +64,7 @@ const createAgent = async (host: HostConfig, url: URL, proxy: URL | undefined): 
 const timeoutFailure = (
   host: string,
   { limitMs = ANSWER_LIMIT_MS, maxSilenceMs, remedyIfLate }: Request,
+  isConnected: boolean,
 ): RegistryFailure => {
   const remedy = "Check the registry and the node's network, and try again";
   if (maxSilenceMs !== undefined)
@@ -71,10 +72,10 @@ const timeoutFailure = (
   return new RegistryFailure(
     "unavailable",
     `${host} did not answer within ${limitMs / 1_000} s`,
-    remedyIfLate ?? remedy,
+    (isConnected && remedyIfLate) || remedy,
     {
       retry: "always",
-      isLate: true,
+      isLate: isConnected,
     },
   );
 };
@@ -97,7 +98,10 @@ const exchange = (url: URL, request: Request, options: https.RequestOptions, pro
       outgoing.destroy();
     };
     const abort = (): void => fail(signal?.reason);
-    const timer = setTimeout(() => fail(timeoutFailure(url.host, request)), maxSilenceMs ?? limitMs);
+    const timer = setTimeout(
+      () => fail(timeoutFailure(url.host, request, outgoing.socket?.connecting === false)),
+      maxSilenceMs ?? limitMs,
+    );
     signal?.addEventListener("abort", abort);
     async function* chunksOf(incoming: IncomingMessage): AsyncGenerator<Buffer> {
       try {
