@@ -4,7 +4,7 @@ import type { CodedText } from "#base/coded-text.ts";
 import { fieldError } from "#base/errors.ts";
 import { sameData } from "#base/same-data.ts";
 import { previousOnPresentNetworks } from "#control-plane/orchestrator/present-networks.ts";
-import { removedSecretOf, withPresentSecrets } from "#control-plane/scheduler/present-secrets.ts";
+import { removedSecretOfService, withPresentSecrets } from "#control-plane/scheduler/present-secrets.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import { type Service, type ServiceSpec, UpdateState, UpdateStatus } from "#proto/gen/types.ts";
 import { coded } from "#proto/model/reasons.ts";
@@ -72,7 +72,7 @@ export const specToRestore = (tx: ReadTx, service: Service): ServiceSpec => {
   // A previous spec does not prevent the removal of its networks.
   const restored = previousOnPresentNetworks(tx, service);
   if (restored === undefined) throw refusal("a network of the previous spec was removed");
-  const removed = removedSecretOf(tx, restored.task, service.spec?.task);
+  const removed = removedSecretOfService(tx, restored, service.spec);
   if (removed !== undefined)
     throw fieldError(
       "conflict",

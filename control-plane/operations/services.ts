@@ -260,8 +260,7 @@ const storedSpec = (
   const container = task.container!;
   const hasOnlyIngress = task.networks.length === 0 && spec.routes.length > 0;
   const networks = hasOnlyIngress ? [] : resolveNetworks(tx, task.networks, spec.ports);
-  const formerRoutes = before?.spec?.routes ?? [];
-  const routes = resolveUsers(tx, resolveCertificates(tx, spec.routes, formerRoutes, now), formerRoutes);
+  const routes = resolveUsers(tx, resolveCertificates(tx, spec.routes, before?.spec?.routes ?? [], now), before);
   const files = {
     secrets: resolveReferences(tx, "secret", container.secrets),
     configs: resolveReferences(tx, "config", container.configs),

@@ -109,6 +109,9 @@ const routeOpenings = ({ spec: before }: Protection, { spec: after }: Protection
     const ofOptions = [
       old.scheme !== "http" && next.scheme === "http" && removes(`HTTPS of ${route}`, "deployment"),
       Boolean(old.basicAuth) && !next.basicAuth && removes(`basic_auth of ${route}`, "update"),
+      Boolean(old.basicAuth && next.basicAuth) &&
+        old.basicAuth !== next.basicAuth &&
+        adds(`the users of secret ${next.basicAuth} to ${route}`, "rollback"),
       !old.stripPath && Boolean(next.stripPath) && adds(`strip_path to ${route}`, "rollback"),
     ].filter((opening) => opening !== false);
     if (old.allowFrom.length === 0) return ofOptions;

@@ -2,7 +2,7 @@
 // and service.update_status, so a new leader continues where the old one stopped. It uses the leader's times from the
 // log, so a wrong clock on a node can't delay an update.
 
-import { removedSecretOf, withPresentSecrets } from "#control-plane/scheduler/present-secrets.ts";
+import { removedSecretOfService, withPresentSecrets } from "#control-plane/scheduler/present-secrets.ts";
 import {
   FailureAction,
   RestartCondition,
@@ -187,7 +187,7 @@ const haltOrRollBack = (pass: Pass, service: Service, reason: string): void => {
   if (updateConfigOf(service).failureAction !== FailureAction.FAILURE_ROLLBACK || previous === undefined)
     return void pause(reason);
   if (service.rotated) return void pause(`${reason}; no rollback: it would keep the new version of the secret`);
-  const removed = removedSecretOf(pass.tx, previous.task, service.spec?.task);
+  const removed = removedSecretOfService(pass.tx, previous, service.spec);
   if (removed !== undefined) return void pause(`${reason}; no rollback: secret ${removed} was removed`);
   const own = new Set([service.id]);
   const spec = withSharedCertificates(pass.tx, { ...previous, task: withPresentSecrets(pass.tx, previous.task) }, own);

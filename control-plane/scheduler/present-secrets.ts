@@ -1,7 +1,7 @@
 // A secret that was rotated or removed reaches no new container. Configs are different: they belong to a release, and return with it.
 
 import type { ReadTx } from "#control-plane/state/types.ts";
-import type { FileReference, TaskSpec } from "#proto/gen/types.ts";
+import type { FileReference, ServiceSpec, TaskSpec } from "#proto/gen/types.ts";
 
 type Files = Pick<ReadTx, "get" | "fileByName">;
 
@@ -25,3 +25,8 @@ export const removedSecretOf = (tx: Files, spec?: TaskSpec, current?: TaskSpec):
       tx.fileByName("secret", secret.name) === undefined &&
       !current?.container?.secrets.some(({ id }) => id === secret.id),
   )?.name;
+
+/** The same for a rollback, which must not bring back the passwords of a route either. */
+export const removedSecretOfService = (tx: Files, spec: ServiceSpec, current?: ServiceSpec): string | undefined =>
+  removedSecretOf(tx, spec.task, current?.task) ??
+  spec.routes.find(({ basicAuth }) => basicAuth && tx.fileByName("secret", basicAuth) === undefined)?.basicAuth;

@@ -98,6 +98,21 @@ describe("routes with a manager", () => {
     await ok("secret rotate -d users eve");
     await ok("service rollback -d web");
     expect(usersOf()).to.equal(files.eve);
+    await ok("secret create staff bob");
+    await ok(update("web", "--publish-add host=a.org,port=80,basic-auth=staff"));
+    await ok("secret rm users");
+    await refused("service rollback -d web", /secret users of the previous spec was removed/);
+  });
+
+  it("refuses users whose hashes would together keep the proxies from starting", async () => {
+    const slow = (count) => Array.from({ length: count }, (_, i) => `u${i}:$2y$12$${"a".repeat(53)}\n`).join("");
+    Object.assign(files, { five: slow(5), ten: slow(10) });
+    for (const name of ["a", "b"]) await ok(`secret create ${name} ten`);
+    await ok(create("a", "-p host=a.org,port=80,basic-auth=a"));
+    await refused(create("b", "-p host=b.org,port=80,basic-auth=b"), /secret b has too many slow hashes/);
+    await ok("secret rotate -d b five");
+    await ok(create("b", "-p host=b.org,port=80,basic-auth=b"));
+    await refused("secret rotate b ten", /too many slow hashes/);
   });
 
   it("lists their options, and no error for a redirect without tasks", async () => {

@@ -77,7 +77,7 @@ export const moveRouteSecrets = (tx: Tx, oldId: string, next: SharedFile, now: n
   });
   const services = [...tx.servicesByRouteSecret(oldId)];
   for (const service of services) {
-    const spec = moved(withNextUsers(service, oldId, next));
+    const spec = moved(withNextUsers(tx, service, oldId, next));
     const left = spec.routes.find(({ certificateId }) => certificateId === oldId);
     if (left !== undefined) {
       const { reason, remedy } = problemOf(next, left.host, now)!;
