@@ -3,9 +3,9 @@
 // That can't be undone, so it takes two facts: the host is silent, and the managers have removed the task's endpoint. A
 // suspicion alone may be wrong. A removal alone may concern a task that has ended with its last answer still in a buffer.
 import { join } from "node:path";
+import { setImmediate as nextTurn } from "node:timers/promises";
 import { containerNs } from "#net/model/ifname.ts";
 import { proxyEndpointOf } from "#node-agent/proxy/attachment.ts";
-import { endConnections } from "#node-agent/proxy/end-connections.ts";
 import type { View } from "#node-agent/session/view.ts";
 
 /** The addresses on a network that silent hosts have in the view `before`, and no longer in `after`. */
@@ -29,5 +29,12 @@ export const endLostConnections = async (
   if (!proxy) return;
   const lost = lostAddresses(before, after, proxy.networkId, silent);
   if (lost.size === 0) return;
-  await endConnections(join(runDir, "netns", containerNs(proxy.taskId)), ({ peer }) => lost.has(peer));
+  const { listSockets, STATE } = await import("#net/probe/socket-diag.ts");
+  const { destroyTcpSocket } = await import("#net/policy/sockets.ts");
+  const namespace = join(runDir, "netns", containerNs(proxy.taskId));
+  for (const socket of await listSockets(namespace, "tcp", [STATE.ESTABLISHED], 0, ({ peer }) => lost.has(peer))) {
+    destroyTcpSocket(namespace, socket);
+    // There may be thousands.
+    await nextTurn();
+  }
 };

@@ -85,7 +85,7 @@ const refuseDisguised = (reading: string): string => `
   http-request set-var(txn.reading) ${reading},${SINGLE_SLASHES},lower if guarded
   http-request return ${answer(403, "403: this is another spelling of a path that has allow_from or basic_auth.")} if guarded { var(txn.site),concat(,txn.reading,/),map_beg_int(${mapPath("restricted")},0),sub(txn.depth) gt 0 }`;
 
-/** Paths reach tasks unchanged, and programs differ in how they read them. Only for hosts that have a restricted path. */
+/** Paths reach tasks unchanged, and programs differ in how they read them. Only for hosts that have a restricted path, or several routes of which one is restricted. */
 const GUARD_PATHS = String.raw`
   acl ambiguous path -m reg '%(00|(?![0-9a-fA-F]{2}))|#'
   acl ambiguous path,url_dec -m reg '[/\x5c][.][.]?([/\x5c;]|$)'
@@ -96,17 +96,19 @@ const GUARD_PATHS = String.raw`
 
 const TLS = `ssl crt-list ${inFolder(CERTIFICATE_LIST)} strict-sni alpn h2,http/1.1`;
 
-/** One line, because each line has its own copy of the certificates. */
-const listeners = (port: number, options: string, { ipv6, proxyProtocol }: HostSettings & Features): string => `
-  bind 0.0.0.0:${port}${ipv6 ? `,:::${port} v6only` : ""} ${options}
+const addresses = (port: number, { ipv6 }: HostSettings): string => `0.0.0.0:${port}${ipv6 ? `,:::${port}` : ""}`;
+
+const listeners = (all: string, options: string, { ipv6, proxyProtocol }: HostSettings & Features): string => `
+  bind ${all} ${ipv6 ? "v6only" : ""} ${options}
   ${proxyProtocol ? `tcp-request connection expect-proxy layer4 if ${isTrusted("src")}` : ""}`;
 
-/** Reads the server name from the first message of TLS. All other connections go on to the frontend for HTTPS. */
+/** Waits for the first message of TLS, which may have several segments, and reads its server name. All other connections go on to the frontend for HTTPS. */
 const passThrough = (settings: HostSettings & Features): string => `
 frontend tls from connections
-  ${listeners(443, "", settings)}
+  ${listeners(addresses(443, settings), "", settings)}
   tcp-request inspect-delay 30s
   tcp-request content reject unless { req.len gt 0 }
+  tcp-request content accept unless ${found("req.ssl_sni")}
   tcp-request content set-var(txn.host) req.ssl_sni,lower
   tcp-request content accept unless { var(txn.host) -m reg '^[a-z0-9._-]+$' }
   tcp-request content ${FIND_SITE}
@@ -120,9 +122,14 @@ frontend tls from connections
 backend decrypt from connections
   server https abns@decrypt send-proxy-v2`;
 
+/**
+ * TLS has one line, because each line has its own copy of the certificates. It always has the socket for `passThrough`, to which a
+ * replaced process may still connect.
+ */
 const bindsOf = (scheme: Scheme, settings: HostSettings & Features): string => {
-  if (scheme === "http") return listeners(80, "", settings);
-  return settings.passesThrough ? `bind abns@decrypt accept-proxy ${TLS}` : listeners(443, TLS, settings);
+  if (scheme === "http") return listeners(addresses(80, settings), "", settings);
+  return `${listeners(`abns@decrypt${settings.passesThrough ? "" : `,${addresses(443, settings)}`}`, TLS, settings)}
+  tcp-request connection expect-proxy layer4 unless ${found("src")}`;
 };
 
 /**
@@ -239,7 +246,7 @@ backend ${REJECTIONS} from common
   stick-table type string len 32 size 1m store http_req_cnt
 `;
 
-/** With `http-reuse safe`, an HTTP/2 connection belongs to one client, so a stream that is not read blocks no other client. */
+/** With `http-reuse safe`, an HTTP/2 connection serves one client at a time, so a stream that is not read blocks no other client. */
 const FOR_REQUESTS = `from common
   http-reuse safe
   use-server %[var(txn.task)] if ${found("var(txn.task)")}`;

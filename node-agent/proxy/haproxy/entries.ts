@@ -90,7 +90,9 @@ export const poolsIn = (values: Iterable<string>): Map<string, number> =>
 /** Says which rules the requests for a host need. With a single open route for all paths, one lookup is enough. */
 export const hostEntries = (host: string, routes: readonly PlacedRoute[], isChallenged: boolean): Entry[] => {
   if (routes.length === 0) return [];
-  if (routes.some(({ route }) => isGuarded(route))) return [["hosts", host, "guarded"]];
+  // A path such as "/open/../secret" leads from one route to the pages of another.
+  if (routes.some(({ route }) => (routes.length > 1 ? isRestricted(route) : isGuarded(route))))
+    return [["hosts", host, "guarded"]];
   if (isChallenged) return [["hosts", host, "challenged"]];
   const entries: Entry[] = [["hosts", host, "plain"]];
   const { route } = routes[0]!;

@@ -51,7 +51,10 @@ export const direct = (listener: Scheme): Forwarding => ({
   uses: (scheme) => (scheme === listener ? "" : "FALSE"),
 });
 
-/** Traefik calls the scheme of a WebSocket "ws" or "wss". */
+/**
+ * Traefik calls the scheme of a WebSocket "ws" or "wss". HAProxy does not split a list after a quote, so a client could hide what
+ * its proxy appends behind one.
+ */
 export const behindProxies = (listener: Scheme): Forwarding => ({
   rules: `
   http-request set-var(txn.client) src
@@ -59,6 +62,7 @@ export const behindProxies = (listener: Scheme): Forwarding => ({
   http-request set-var(txn.hops) int(0) if ${isTrusted("src")}
   http-request del-header '^(${OF_CDNS})$' -m reg unless ${found("var(txn.hops)")}
   http-request set-var(txn.scheme) req.hdr(x-forwarded-proto,1),lower,regsub(^ws,http) if ${found("var(txn.hops)")} { req.hdr(x-forwarded-proto,1) -i -m str http https ws wss }
+  http-request replace-header x-forwarded-for '^.*"(.*)' '\\1' if ${found("var(txn.hops)")}
   ${Array.from({ length: MOST_HOPS }, (_, i) => hop(i + 1)).join("\n  ")}
   http-request del-header '${FORGED}' -m reg
   http-request add-header x-forwarded-for %[var(txn.client)]

@@ -8,8 +8,6 @@ import { TswarmError } from "#base/errors.ts";
 import { Mutex } from "#base/flow-control/mutex.ts";
 import { type ProcessWatch, watchProcess } from "#base/linux/pidfd.ts";
 import { readTextIfExists } from "#base/node/files.ts";
-import { withPort } from "#base/text/host-port.ts";
-import { endConnections } from "#node-agent/proxy/end-connections.ts";
 import type { FailingRequests } from "#proto/gen/control.ts";
 import { routeKey } from "#proto/model/route.ts";
 import { APR1_FILE, APR1_SCRIPT, type UserLists } from "./basic-auth.ts";
@@ -42,8 +40,6 @@ const MIN_POOLS = 64;
 const MAX_THREADS = 16;
 /** HAProxy does not report when a disabled server has become unused. */
 const DELETE_DELAY_MS = 30_000;
-/** Nor does it report the end of the last request to a removed task, which waits for its connections to end. */
-const DRAIN_CHECK_MS = 250;
 const SAMPLE_MS = 10_000;
 /** The answers of new tasks only count from the next reading on, so it follows a change soon. */
 const SAMPLE_SOON_MS = 1_000;
@@ -76,7 +72,6 @@ class Haproxy implements RunningProxy {
   #process: ProxyProcess | undefined;
   #watch: ProcessWatch | undefined;
   #deletion: NodeJS.Timeout | undefined;
-  #drainCheck: NodeJS.Timeout | undefined;
   #isClosed = false;
 
   constructor(options: ProxyOptions) {
@@ -117,7 +112,6 @@ class Haproxy implements RunningProxy {
         await this.#replace(features);
       await this.#apply();
       this.#deleteServersLater();
-      this.#endIdleConnectionsLater();
       this.#earlySample ??= setTimeout(() => {
         this.#earlySample = undefined;
         void this.#sample();
@@ -148,7 +142,6 @@ class Haproxy implements RunningProxy {
   close(): void {
     this.#isClosed = true;
     clearTimeout(this.#deletion);
-    clearTimeout(this.#drainCheck);
     clearInterval(this.#sampling);
     clearTimeout(this.#earlySample);
     this.#watch?.close();
@@ -286,23 +279,6 @@ class Haproxy implements RunningProxy {
       else this.#certificates.errors.delete(host);
     }
     changed.hosts.clear();
-  }
-
-  #endIdleConnectionsLater(): void {
-    if (this.#isClosed || !this.#servers.isDraining) return;
-    const end = async (): Promise<void> => {
-      const idle = await this.#servers.takeIdle();
-      // A replaced process may still have a request there.
-      if (idle.size > 0 && findProcesses(this.#folder.path).length === 1)
-        await endConnections(this.#options.namespace, ({ peer, peerPort }) => idle.has(withPort(peer, peerPort)));
-    };
-    this.#drainCheck ??= setTimeout(async () => {
-      await this.#mutex
-        .run(end)
-        .catch((error) => this.#options.logger.debug("failed to end idle connections", { error }));
-      this.#drainCheck = undefined;
-      this.#endIdleConnectionsLater();
-    }, DRAIN_CHECK_MS);
   }
 
   #deleteServersLater(): void {

@@ -3,6 +3,8 @@ import { execFileSync } from "node:child_process";
 import { once } from "node:events";
 import { createSecureServer, createServer } from "node:http2";
 import type { Server } from "node:net";
+import { Duplex, Transform } from "node:stream";
+import { connect } from "node:tls";
 import { withNetns } from "#net/kernel/netns.ts";
 import { readUsers } from "#specs/route/htpasswd.ts";
 import { certificate, Site, service, until } from "./testing/site.ts";
@@ -99,6 +101,50 @@ describe("the options of routes in HAProxy", () => {
     assert.match((await site.echo("https://mail.test")).task, /127\.0\.0\.4$/);
     await until(async () => !(await site.ask("show servers state")).includes("127.0.0.3"));
     assert.deepEqual(await site.proxy.failingRequests(), []);
+  });
+
+  it("waits for a first message of TLS that comes in two segments", async () => {
+    await serve({ host: "mail.test", scheme: "tls", port: 9443 });
+    const socket = site.connect(443);
+    let isFirst = true;
+    const slow = new Transform({
+      transform(chunk, _, done) {
+        if (!isFirst) return done(null, chunk);
+        isFirst = false;
+        this.push(chunk.subarray(0, 100));
+        setTimeout(done, 100, null, chunk.subarray(100));
+      },
+    });
+    slow.pipe(socket);
+    const client = connect({
+      socket: Duplex.from({ readable: socket, writable: slow }),
+      servername: "mail.test",
+      rejectUnauthorized: false,
+    });
+    await once(client, "secureConnect");
+    assert.equal(client.getPeerCertificate().subject.CN, "of-the-task.test");
+    client.on("error", () => {}).destroy();
+  });
+
+  it("loses no connection to other hosts while passed TLS begins and ends", async () => {
+    let isDone = false;
+    const visit = async () => {
+      while (!isDone) assert.equal(await site.certificateName("a.test"), "a.test");
+    };
+    const change = async () => {
+      for (let i = 0; i < 6; i++) await (i % 2 ? serve() : serve({ host: "mail.test", scheme: "tls" }));
+    };
+    await Promise.all([visit(), visit(), visit(), change().finally(() => (isDone = true))]);
+  });
+
+  it("lets no open path lead to the rest of a restricted host", async () => {
+    for (const restriction of [{ allowFrom: ["192.0.2.0/24"] }, { basicAuth: "users", basicAuthId: "none" }]) {
+      const host = { host: "half.test", scheme: "http" };
+      await serve({ ...host, ...restriction }, { ...host, path: "/hooks" });
+      assert.equal(await site.reach("http://half.test/hooks/x"), 3);
+      for (const dots of ["..", "%2e%2e", "..;"])
+        assert.equal(await site.reach(`http://half.test/hooks/${dots}/secret`), 400);
+    }
   });
 
   describe("with basic authentication", () => {

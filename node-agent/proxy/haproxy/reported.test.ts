@@ -129,8 +129,10 @@ describe("HAProxy between real clients and programs", () => {
     const routes = ["/large", "/echo"].map((path) => ({ path, port: GRPC_PORT }));
     // HAProxy 2.6 only reuses HTTP/2 connections to the servers that it had at its start.
     beforeEach(async () => {
-      await site.update({ grpc: service([6], ...routes) });
+      // Deleting a server closes its connections too, so that must not happen here.
+      await site.open({ web: service([2], {}), grpc: service([6], ...routes) }, undefined, 3_600_000);
       await site.configure({ trusted: ["192.0.2.1/32"] });
+      await until(() => findProcesses(site.folder).length === 1);
     });
     afterEach(async () => {
       for (const client of clients.splice(0)) client.destroy();
@@ -166,6 +168,7 @@ describe("HAProxy between real clients and programs", () => {
       const stream = call(client, "/echo");
       stream.write("first ");
       await once(stream, "response");
+      await text(call(await open(), "/echo").end("leaves an idle connection"));
       await site.update({ grpc: service([7], ...routes) });
       await sleep(600);
       assert.equal(await text(stream.end("second")), "first second");

@@ -49,10 +49,10 @@ export const run = async (ask: Ask, command: string, success = /^$/): Promise<vo
 };
 
 /** Reads a table whose heading begins with "# ". */
-export const rowsOf = (answer: string, separator = " "): Record<string, string>[] => {
+export const rowsOf = (answer: string): Record<string, string>[] => {
   const [heading = "", ...lines] = answer.slice(answer.indexOf("# ") + 2).split("\n");
-  const names = heading.split(separator);
+  const names = heading.split(" ");
   return lines
     .filter((line) => line !== "")
-    .map((line) => Object.fromEntries(line.split(separator).map((value, i) => [names[i], value])));
+    .map((line) => Object.fromEntries(line.split(" ").map((value, i) => [names[i], value])));
 };

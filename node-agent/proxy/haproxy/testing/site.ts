@@ -88,10 +88,14 @@ export class Site {
   }
 
   /** As a new agent does. */
-  async open(services: Items<ProxiedService>, certificates?: Items<ServedCertificate>): Promise<void> {
+  async open(
+    services: Items<ProxiedService>,
+    certificates?: Items<ServedCertificate>,
+    deleteDelayMs = 100,
+  ): Promise<void> {
     this.proxy?.close();
     const logger = { ...silentLogger, warn: (...line: unknown[]) => this.warnings.push(JSON.stringify(line)) };
-    const options = { namespace: this.netns.path, folder: this.folder, logger, deleteDelayMs: 100 };
+    const options = { namespace: this.netns.path, folder: this.folder, logger, deleteDelayMs };
     this.proxy = await openProxy(options, changesOf(services, certificates));
   }
 
