@@ -4,7 +4,6 @@ import type { Dispatcher } from "#control-plane/dispatcher/dispatcher.ts";
 import type { ReplicatedState } from "#control-plane/replicated/replicated-state.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { Route } from "#proto/gen/route.ts";
-import { isOutstanding } from "#proto/model/certificate.ts";
 import { isReady } from "#proto/model/node.ts";
 import { untilNodesCaughtUp } from "./nodes.ts";
 import { routeCertificate } from "./route-certificate.ts";
@@ -14,8 +13,7 @@ const LIMIT_MS = 10_000;
 
 const isAwaited = (tx: ReadTx, route: Route, hosts: ReadonlySet<string>): boolean => {
   const certificate = routeCertificate(tx, route);
-  if (hosts.has(route.host)) return isOutstanding(certificate) && !certificate!.failure;
-  return certificate?.source === "local" && certificate.ordering;
+  return certificate?.ordering === true && (certificate.source === "local" || hosts.has(route.host));
 };
 
 const lacksProxy = (tx: ReadTx, nodeId: string): boolean => {

@@ -1,6 +1,5 @@
 // Who issues the certificate of a host, and why that can fail.
 import type { AcmeConfig } from "#proto/gen/route.ts";
-import type { RouteCertificate } from "#proto/gen/route_status.ts";
 
 const LETS_ENCRYPT = "https://acme-v02.api.letsencrypt.org/directory";
 
@@ -31,10 +30,6 @@ export const authorityFor = <T extends AcmeConfig>(host: string, acme: T | undef
   if (isLetsEncrypt(acme) || /(^|\.)localhost$/.test(host)) return undefined;
   return isWildcard(host) && !acme.dnsProvider ? undefined : authority;
 };
-
-/** Whether the first certificate of a route, or one that a user has asked for, is still missing. */
-export const isOutstanding = (certificate: RouteCertificate | undefined): boolean =>
-  certificate !== undefined && (certificate.renewing === true || certificate.notAfter === 0);
 
 /** By `CertificateFailure.code`. Its message is the summary with details. */
 export const CERTIFICATE_FAILURES = {

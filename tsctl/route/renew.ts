@@ -3,7 +3,6 @@ import { type Issue, issueOf, validationError } from "#base/errors.ts";
 import { retried } from "#client/retry.ts";
 import { someOf } from "#diagnosis/records/text.ts";
 import type { ListRoutesResponse, RenewCertificatesResponse, RouteStatus } from "#proto/gen/route_status.ts";
-import { isOutstanding } from "#proto/model/certificate.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
 import { escapeLine } from "#tsctl/output/control-characters.ts";
 import { proxyFailureText } from "#tsctl/route/urls.ts";
@@ -26,7 +25,7 @@ const untilSettled = async (
   const list = (): Promise<ListRoutesResponse> =>
     retried(cli, async () => (await cli.control()).listRoutes({ serviceIds, wait: true, awaited: { hosts } }));
   const isPending = ({ route, certificate }: RouteStatus): boolean =>
-    awaited.has(route!.host) && isOutstanding(certificate) && !certificate!.failure;
+    awaited.has(route!.host) && certificate?.ordering === true;
   // A certificate may arrive after a call has stopped waiting for it. Only the next call then waits for the proxies.
   for (let wasSettled = false; ; ) {
     const listed = await list();
@@ -41,8 +40,7 @@ const issueOfHost = (host: string, statuses: readonly RouteStatus[]): Issue | un
   const certificate = statuses.find((status) => status.certificate)?.certificate;
   if (certificate === undefined || certificate.source === "secret")
     return issueOf(host, "its route has changed meanwhile", "See `tsctl route ls`");
-  if (isOutstanding(certificate))
-    return issueOf(host, certificate.failure!.message, `The cluster keeps trying. ${SEE_STATUS}`);
+  if (certificate.failure) return issueOf(host, certificate.failure.message, `The cluster keeps trying. ${SEE_STATUS}`);
   const [rejection] = statuses.flatMap(({ rejections }) => rejections);
   return rejection && issueOf(host, `the proxy of ${rejection.node} rejects it: ${rejection.error}`, SEE_STATUS);
 };
