@@ -48,9 +48,8 @@ const addressesOf = async (resolver: Resolver, hosts: readonly string[]): Promis
 };
 
 /** @param resolvers empty: those of this host */
-export const findPlace = async (host: string, resolvers: readonly string[]): Promise<Place> => {
+export const placeOf = async (name: string, resolvers: readonly string[]): Promise<Place> => {
   const resolver = resolverAt(resolvers);
-  const name = await followAliases(resolver, `_acme-challenge.${host.replace(/^\*\./, "")}`);
   for (let zone = name; zone.includes("."); zone = parentOf(zone)) {
     const hosts = await orNone(resolver.resolveNs(zone));
     // For an alias, a resolver returns the servers of its target.
@@ -60,6 +59,9 @@ export const findPlace = async (host: string, resolvers: readonly string[]): Pro
   }
   return { name, zone: parentOf(name), servers: resolver.getServers() };
 };
+
+export const findPlace = async (host: string, resolvers: readonly string[]): Promise<Place> =>
+  placeOf(await followAliases(resolverAt(resolvers), `_acme-challenge.${host.replace(/^\*\./, "")}`), resolvers);
 
 /** The errors of a server that has answered. */
 const ANSWERS = ["ENODATA", "ENOTFOUND"];

@@ -18,7 +18,17 @@ export type Change = "create" | "delete";
 const commandFor = (change: Change, { provider, name, zone, value }: ChallengeRecord, execPath: string): string[] =>
   provider === EXEC_PROVIDER
     ? [execPath, change === "create" ? "present" : "cleanup", `${name}.`, value]
-    : ["lexicon", `--delegated=${zone}`, provider, change, zone, "TXT", `--name=${name}`, `--content=${value}`];
+    : [
+        "lexicon",
+        `--delegated=${zone}`,
+        provider,
+        change,
+        zone,
+        "TXT",
+        `--name=${name}`,
+        `--content=${value}`,
+        "--output=JSON",
+      ];
 
 const environmentFor = ({ zone }: ChallengeRecord, { variables }: DnsSettings): NodeJS.ProcessEnv => {
   const proxies = Object.entries(process.env).filter(([name]) => /^(https?|no)_proxy$/i.test(name));
@@ -26,17 +36,20 @@ const environmentFor = ({ zone }: ChallengeRecord, { variables }: DnsSettings): 
   return { PATH, TLDEXTRACT_CACHE_PATH: "", ...Object.fromEntries(proxies), ...variables, TSWARM_DNS_ZONE: zone };
 };
 
-type Ending = { readonly problem: string | undefined; readonly stderr: string };
+type Ending = { readonly problem: string | undefined; readonly stdout: string; readonly stderr: string };
 
 /** The manager does not load the native code that base/linux/program.ts needs. */
 const run = ([program, ...args]: string[], env: NodeJS.ProcessEnv, signal: AbortSignal): Promise<Ending> =>
   new Promise((resolve) => {
     const { spawn } = process.getBuiltinModule("node:child_process");
-    const child = spawn(program!, args, { env, cwd: "/", detached: true, stdio: ["ignore", "ignore", "pipe"] });
-    let stderr = "";
-    child.stderr?.setEncoding("utf8").on("data", (text) => {
-      if (stderr.length < MAX_OUTPUT_LENGTH) stderr += text;
-    });
+    const child = spawn(program!, args, { env, cwd: "/", detached: true, stdio: ["ignore", "pipe", "pipe"] });
+    const output = { stdout: "", stderr: "" };
+    for (const name of ["stdout", "stderr"] as const) {
+      child[name]?.setEncoding("utf8").on("data", (text) => {
+        output[name] = (output[name] + text).slice(-MAX_OUTPUT_LENGTH);
+      });
+      child.on("exit", () => setTimeout(() => child[name]?.destroy(), OUTPUT_GRACE_MS).unref());
+    }
     const kill = (): void => {
       try {
         process.kill(-child.pid!, "SIGKILL");
@@ -47,7 +60,7 @@ const run = ([program, ...args]: string[], env: NodeJS.ProcessEnv, signal: Abort
     const end = (problem: string | undefined): void => {
       clearTimeout(timer);
       signal.removeEventListener("abort", kill);
-      resolve({ problem, stderr });
+      resolve({ problem, ...output });
     };
     const timer = setTimeout(() => {
       kill();
@@ -57,27 +70,33 @@ const run = ([program, ...args]: string[], env: NodeJS.ProcessEnv, signal: Abort
     child.on("error", ({ code }: NodeJS.ErrnoException) =>
       end(code === "ENOENT" ? "is not installed on the leader" : `can't be started on the leader (${code})`),
     );
-    child.on("exit", () => setTimeout(() => child.stderr?.destroy(), OUTPUT_GRACE_MS).unref());
     child.on("close", (code, killer) =>
       end(code === 0 ? undefined : `has ended with ${killer ?? `exit code ${code}`}`),
     );
   });
 
-/** Throws AttemptError, or the reason of `signal`. */
+/**
+ * Throws AttemptError, or the reason of `signal`. Success proves nothing: some providers of lexicon ignore a refusal.
+ * @returns the error that lexicon has logged nevertheless, or ""
+ */
 export const changeRecord = async (
   change: Change,
   record: ChallengeRecord,
   settings: DnsSettings,
   signal: AbortSignal,
-): Promise<void> => {
+): Promise<string> => {
   signal.throwIfAborted();
   const command = commandFor(change, record, settings.execPath);
   const env = environmentFor(record, settings);
-  const { problem, stderr } = await run(command, env, signal);
+  const { problem, stdout, stderr } = await run(command, env, signal);
   signal.throwIfAborted();
-  if (problem === undefined) return;
+  // lexicon prints its log and then its result, and exits with 0 even if that is false.
+  const printed = record.provider === EXEC_PROVIDER ? [] : stdout.trim().split("\n");
+  const isRefused = printed.pop() === "false";
   // The last line of a traceback has the reason.
-  const line = withoutCredentials(stderr.trim().split("\n").at(-1)!, Object.values(settings.variables));
-  const detail = `${command[0]} ${problem} for ${record.name}${line && `: ${printable(line)}`}`;
+  const last = (problem ? stderr : printed.join("\n")).trim().split("\n").at(-1)!;
+  const line = printable(withoutCredentials(last, Object.values(settings.variables)));
+  if (problem === undefined && !isRefused) return line;
+  const detail = `${command[0]} ${problem ?? "reports a refusal"} for ${record.name}${line && `: ${line}`}`;
   throw new AttemptError({ code: "dns_provider_failed", detail });
 };

@@ -10,16 +10,21 @@ import type { Store } from "#control-plane/certificates/store.ts";
 import { type DnsSettings, readDnsSettings } from "#control-plane/operations/routes/acme-secrets.ts";
 import { ChallengeRecord } from "#proto/gen/certificate.ts";
 import type { AcmeConfig } from "#proto/gen/route.ts";
-import { askServers, findPlace, type Place } from "./lookup.ts";
+import { askServers, findPlace, type Place, placeOf } from "./lookup.ts";
 import { type Change, changeRecord } from "./provider.ts";
 
 /** DNS can't notify. */
 const POLL_MS = 2_000;
+/** With anycast, the leader sees only the nearest servers. The authority also asks those that get the record later. */
+const SPREAD_PAUSE = { firstMs: 5_000, factor: 3 };
 const REMOVAL_BACKOFF = { firstMs: 5_000, longestMs: 3_600_000 };
 /** About a day. */
 const MAX_REMOVALS = 34;
 
 type Job = { readonly host: string; readonly store: Store; readonly signal: AbortSignal };
+
+/** Why a record may still be in DNS. */
+type Remainder = { readonly reason: string; readonly mayBeUnderWay?: boolean };
 
 export type Records = {
   /** Resolves when the authority can find the record. Throws AttemptError, or the error of a write. */
@@ -47,7 +52,7 @@ const storeRecord = ({ host, store }: Job, record: ChallengeRecord, isKept: bool
 export const createRecords = (clock: Clock, logger: Logger): Records => {
   // Some providers can only replace all records of a name or of a zone.
   const zones = new KeyedMutex();
-  const change = (what: Change, record: ChallengeRecord, { store, signal }: Job): Promise<void> =>
+  const change = (what: Change, record: ChallengeRecord, { store, signal }: Job): Promise<string> =>
     zones.run(record.zone, async () =>
       changeRecord(what, record, settingsOf(store, record.provider, record.secret), signal),
     );
@@ -66,19 +71,31 @@ export const createRecords = (clock: Clock, logger: Logger): Records => {
     }
   };
 
+  /** The zone's servers decide whether a record is gone. The program's word counts only if none of them answers. */
+  const tryRemoval = async (job: Job, record: ChallengeRecord): Promise<Remainder | undefined> => {
+    const { resolvers, waitMs } = settingsOf(job.store, record.provider, record.secret);
+    const { hasFailed, said } = await change("delete", record, job).then(
+      (logged) => ({ hasFailed: false, said: logged }),
+      (error) => ({ hasFailed: true, said: failureOf(error).detail }),
+    );
+    job.signal.throwIfAborted();
+    const { having, lacking } = await askServers(await placeOf(record.name, resolvers), record.value);
+    if (having.length === 0 && (lacking.length > 0 || !hasFailed)) return undefined;
+    const mayBeUnderWay = said === "" && backoffMs(record.failedRemovals, REMOVAL_BACKOFF) <= waitMs;
+    return { reason: said || `the server ${having[0]} still has it`, mayBeUnderWay };
+  };
+
   const removeOne = async (job: Job, record: ChallengeRecord): Promise<void> => {
-    try {
-      await change("delete", record, job);
-    } catch (error) {
-      job.signal.throwIfAborted();
-      const failedRemovals = record.failedRemovals + 1;
-      const isKept = failedRemovals < MAX_REMOVALS;
-      const fields = { name: record.name, value: record.value, reason: failureOf(error).detail };
+    const remainder = await tryRemoval(job, record).catch((error): Remainder => ({ reason: failureOf(error).detail }));
+    job.signal.throwIfAborted();
+    if (remainder === undefined) return storeRecord(job, record, false);
+    const failedRemovals = record.failedRemovals + 1;
+    const isKept = failedRemovals < MAX_REMOVALS;
+    const fields = { name: record.name, value: record.value, reason: remainder.reason };
+    if (!(isKept && remainder.mayBeUnderWay))
       logger.warn(`failed to remove a TXT record, ${isKept ? "retrying" : "giving up"}`, fields);
-      const retryAt = clock.now() + backoffMs(record.failedRemovals, REMOVAL_BACKOFF);
-      return storeRecord(job, { ...record, failedRemovals, retryAt }, isKept);
-    }
-    return storeRecord(job, record, false);
+    const retryAt = clock.now() + backoffMs(record.failedRemovals, REMOVAL_BACKOFF);
+    return storeRecord(job, { ...record, failedRemovals, retryAt }, isKept);
   };
 
   return {
@@ -90,6 +107,9 @@ export const createRecords = (clock: Clock, logger: Logger): Records => {
         await storeRecord(job, record, true);
         await change("create", record, job);
         await untilVisible(place, value, waitMs, job.signal);
+        const rejections = job.store.get(job.host)?.failure?.rejections?.count ?? 0;
+        await sleepWith(clock)(backoffMs(rejections, { ...SPREAD_PAUSE, longestMs: waitMs }), job.signal);
+        job.signal.throwIfAborted();
       } catch (error) {
         // The order may yet succeed by HTTP-01, and then nothing else tells.
         if (error instanceof AttemptError)
