@@ -10,5 +10,6 @@ export const crossSign = bind("crossSign");
 export const createKeyAndRequest = bind("createKeyAndRequest");
 export const issueCertificate = bind("issueCertificate");
 export const requestKeyDigest = bind("requestKeyDigest");
+export const createKey = bind("createKey");
 export const createLocalCa = bind("createLocalCa");
 export const issueHostCertificate = bind("issueHostCertificate");

@@ -4,12 +4,14 @@ import { createServer as createHttpServer, type ServerResponse } from "node:http
 import { createServer } from "node:https";
 import { type AddressInfo, connect, type Server } from "node:net";
 import { pipeline } from "node:stream";
+import { json as readJson } from "node:stream/consumers";
 import { expect } from "chai";
 import type { KeyAndCertificate } from "#base/node/pki.ts";
 import { createThread } from "#base/node/thread.ts";
 import { createServerCertificate } from "#base/node/x509.ts";
 import type { AcmeConfig } from "#proto/gen/route.ts";
 import type * as Requests from "./acme/requests.ts";
+import { ATTEMPT_LIMIT_MS } from "./order.ts";
 import { renewalTime } from "./plan.ts";
 import { httpsRoute, startLeader, type TestLeader } from "./testing/leader.ts";
 
@@ -116,7 +118,12 @@ describe("an authority", function () {
     const detail = `Your account is temporarily prevented. Please visit: ${base}/sfe/v1/unpause?jwt=${"j".repeat(700)}`;
     answer.writeHead(429).end(JSON.stringify({ type: "urn:ietf:params:acme:error:rateLimited", detail }));
   };
-  const slow: Reply = (answer, base) => order("processing")(answer.setHeader("retry-after", "900"), base);
+  const slow =
+    (reply: Reply): Reply =>
+    (answer, base) => {
+      leader.age(ATTEMPT_LIMIT_MS);
+      reply(answer.setHeader("retry-after", "86400"), base);
+    };
   const CASES: readonly (readonly [
     what: string,
     replies: Record<string, Reply>,
@@ -126,7 +133,7 @@ describe("an authority", function () {
     ["has an outage", { "/order": (answer) => answer.writeHead(503).end("<html>") }, /is down.*503/, true],
     ["closes the connection", { "/order": (answer) => answer.destroy() }, /is down/, true],
     ["sends too much", { "/order": json("x".repeat(100_000)) }, /exceeded/, true],
-    ["needs long", { "/order": slow }, /not finished/, true],
+    ["needs long", { "/order": slow(order("processing")) }, /not finished/, true],
     ["rejects all nonces", { "/order": problem(400, "badNonce") }, /could not be issued/, true],
     ["has lost the order", { "/order": problem(404, "malformed") }, /could not be issued/, false],
     ["finds a CAA record", { "/order": order("invalid"), "/authz": caa }, /CAA/, false],
@@ -158,13 +165,35 @@ describe("an authority", function () {
       expect(leader.state.get("certificate", HOST)!.order !== undefined).to.equal(keepsOrder);
     });
 
-  it("that is validating already keeps its order", async () => {
-    replies["/authz"] = (answer, base) =>
-      challenge({ url: `${base}/start` })(answer.setHeader("retry-after", "900"), base);
+  it("that is validating already keeps its order, and is asked again after a minute at most", async () => {
+    replies["/authz"] = slow((answer, base) => challenge({ url: `${base}/start` })(answer, base));
     replies["/start"] = problem(409, "conflict");
     await leader.route(HOST);
-    expect((await leader.failed(HOST)).message).to.contain("not finished");
+    const { message, since, retryAt } = await leader.failed(HOST);
+    expect(message).to.contain("not finished");
+    expect(retryAt - since).to.equal(60_000);
     expect(leader.state.get("certificate", HOST)!.order!.challenges).to.have.length(1);
+  });
+
+  it("whose answer to a binding is lost sees the same key again, and the former account stays until then", async () => {
+    replies["/new"] = problem(403, "caa");
+    await leader.route(HOST);
+    await leader.failed(HOST);
+    const former = leader.state.cluster()!.issuers!.account;
+    const keys: string[] = [];
+    replies["/sign-up"] = async (answer) => {
+      const body = (await readJson(answer.req)) as { protected: string };
+      keys.push(JSON.parse(Buffer.from(body.protected, "base64url").toString()).jwk.x);
+      answer.destroy();
+    };
+    await leader.setSecret("eab", `EAB_KID=once\nEAB_HMAC_KEY=${"k".repeat(43)}`);
+    await leader.configure({ ...acme, eabSecret: "eab" });
+    await leader.until(HOST, (stored) => stored?.failure?.code === "authority_down");
+    leader.replace();
+    leader.skipTo((await leader.failed(HOST)).retryAt);
+    await leader.failed(HOST, 2);
+    expect(keys).to.deep.equal([keys[0], keys[0]]);
+    expect(leader.state.cluster()!.issuers!.account).to.deep.equal(former);
   });
 
   it("that has never delivered leaves the host with the local CA", async () => {

@@ -26,6 +26,8 @@ export type Failure = {
   readonly addressUsed?: string | undefined;
   /** The authority has succeeded from its main location, and failed from others. */
   readonly isSecondary?: boolean;
+  /** The authority's text, if it has not found the TXT record. */
+  readonly dnsDetail?: string | undefined;
   /** The authority is already doing what it was asked for. */
   readonly isInProgress?: boolean;
   /** What the self-check has found, if it has failed. */
@@ -80,7 +82,8 @@ export const recordFailure = (
   let delayMs = shortDelayMs(attempts);
   if (isRejection) {
     const count = (rejections?.count ?? 0) + 1;
-    rejections = { ...reason, count, waitUntil: now + longDelayMs(count), selfCheck: selfCheck ?? "" };
+    const dnsDetail = failure.dnsDetail && printable(failure.dnsDetail);
+    rejections = { ...reason, count, waitUntil: now + longDelayMs(count), selfCheck: selfCheck ?? "", dnsDetail };
     // A self-check that fails can notice the repair, and costs the authority nothing.
     if (selfCheck === undefined) delayMs = longDelayMs(count);
   }

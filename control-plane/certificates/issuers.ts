@@ -1,7 +1,7 @@
 // The local CA and the account at the authority. Each is created when the first host needs it.
 import { X509Certificate } from "node:crypto";
 import type { Clock } from "#base/clock.ts";
-import { createLocalCa, issueHostCertificate } from "#base/node/x509-thread.ts";
+import { createKey, createLocalCa, issueHostCertificate } from "#base/node/x509-thread.ts";
 import { type ExternalAccount, readExternalAccount } from "#control-plane/operations/routes/acme-secrets.ts";
 import type { AcmeAccount, IssuedCertificate, LocalCa } from "#proto/gen/certificate.ts";
 import type { AcmeConfig } from "#proto/gen/route.ts";
@@ -50,6 +50,15 @@ export const createIssuers = (store: Store, clock: Clock): Issuers => {
     return created;
   });
 
+  /** Some authorities bind only one key to an external account, so it must outlive an answer that is lost. */
+  const keyToBind = async ({ directory }: AcmeConfig, { kid }: ExternalAccount): Promise<string> => {
+    const pending = store.issuers().pendingAccount;
+    if (pending?.directory === directory && pending.eabKeyId === kid) return pending.keyPem;
+    const keyPem = await createKey();
+    await store.updateIssuers({ pendingAccount: { directory, email: "", url: "", keyPem, eabKeyId: kid } });
+    return keyPem;
+  };
+
   return {
     async issueLocally(host) {
       const ca = await localCa();
@@ -63,9 +72,10 @@ export const createIssuers = (store: Store, clock: Clock): Issuers => {
       const isBound = external === undefined || external.kid === stored?.eabKeyId;
       const known = isBound && stored?.directory === authority.directory ? stored : undefined;
       if (known?.email === authority.email) return known;
-      const registered = await registerAccount(authority, known?.keyPem, external);
+      const keyPem = known?.keyPem ?? (external && (await keyToBind(authority, external)));
+      const registered = await registerAccount(authority, keyPem, external);
       const account = { ...registered, eabKeyId: external?.kid ?? known?.eabKeyId };
-      await store.updateIssuers({ account });
+      await store.updateIssuers({ account, pendingAccount: undefined });
       return account;
     }),
     async forget({ keyPem }) {

@@ -16,6 +16,8 @@ import type { Store } from "./store.ts";
 
 export const ATTEMPT_LIMIT_MS = 180_000;
 const POLL_MS = 1_000;
+/** ZeroSSL asks for a day while it needs seconds. The Retry-After of an error is obeyed in full. */
+const LONGEST_POLL_MS = 60_000;
 /** The proxies of a cluster's first route may still be starting. */
 const SELF_CHECK_PAUSES_MS = [1_000, 1_500, 1_500];
 
@@ -71,7 +73,8 @@ type Setbacks = { dns?: Failure; selfCheck?: Failure | undefined };
 
 /**
  * Puts a challenge in place, and returns its URL. DNS-01 comes first, because it does not depend on the way to the nodes.
- * HTTP-01 remains for the domains that the provider does not have.
+ * HTTP-01 remains for the domains that the provider does not have. A rejection ends the order, so the next one
+ * takes HTTP-01 if the authority has not found the record.
  */
 const prepareChallenge = async (
   attempt: Attempt,
@@ -80,12 +83,15 @@ const prepareChallenge = async (
   setbacks: Setbacks,
 ): Promise<string> => {
   const { host, authority, store } = attempt;
-  if (authority.dnsProvider && dns)
+  const hasChoice = http !== undefined && !isWildcard(host);
+  const rejected = store.get(host)?.failure?.rejections?.dnsDetail;
+  if (hasChoice && rejected !== undefined) setbacks.dns = { code: "dns_record_missing", detail: rejected };
+  else if (authority.dnsProvider && dns)
     try {
       await attempt.publishRecord(dns.value);
       return dns.url;
     } catch (error) {
-      if (http === undefined || isWildcard(host) || !(error instanceof AttemptError)) throw error;
+      if (!hasChoice || !(error instanceof AttemptError)) throw error;
       setbacks.dns = error.failure;
     }
   if (http === undefined) {
@@ -147,7 +153,8 @@ const completeOrder = async (
       });
       continue;
     }
-    const retryAfterMs = Math.max(POLL_MS, state.needs === "request" ? 0 : state.retryAfterMs);
+    const wantedMs = state.needs === "request" ? 0 : state.retryAfterMs;
+    const retryAfterMs = Math.min(Math.max(POLL_MS, wantedMs), LONGEST_POLL_MS);
     if (clock.monotonic() + retryAfterMs > end)
       throw new AttemptError({ code: "authority_down", detail: "it has not finished the order yet", retryAfterMs });
     await sleepWith(clock)(retryAfterMs, signal);

@@ -87,6 +87,8 @@ export interface Rejections {
   /** of the last rejection */
   code: string;
   message: string;
+  /** the authority's text, if the last one was for a TXT record that it has not found */
+  dnsDetail?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -108,7 +110,11 @@ export interface LocalCa {
 
 export interface Issuers {
   account?: AcmeAccount | undefined;
-  localCa?: LocalCa | undefined;
+  localCa?:
+    | LocalCa
+    | undefined;
+  /** without URL: the authority may have bound its key, but has not answered */
+  pendingAccount?: AcmeAccount | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -798,6 +804,9 @@ export const Rejections: MessageFns<Rejections> = {
     if (message.message !== "") {
       writer.uint32(42).string(message.message);
     }
+    if (message.dnsDetail !== undefined) {
+      writer.uint32(50).string(message.dnsDetail);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -862,6 +871,14 @@ export const Rejections: MessageFns<Rejections> = {
             message.message = reader.string();
             continue;
           }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.dnsDetail = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -896,6 +913,7 @@ export const Rejections: MessageFns<Rejections> = {
     message.selfCheck = object.selfCheck ?? "";
     message.code = object.code ?? "";
     message.message = object.message ?? "";
+    message.dnsDetail = object.dnsDetail ?? undefined;
     return message;
   },
 };
@@ -1122,6 +1140,9 @@ export const Issuers: MessageFns<Issuers> = {
     if (message.localCa !== undefined) {
       LocalCa.encode(message.localCa, writer.uint32(18).fork()).join();
     }
+    if (message.pendingAccount !== undefined) {
+      AcmeAccount.encode(message.pendingAccount, writer.uint32(26).fork()).join();
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -1162,6 +1183,14 @@ export const Issuers: MessageFns<Issuers> = {
             message.localCa = LocalCa.decode(reader, reader.uint32());
             continue;
           }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.pendingAccount = AcmeAccount.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1196,6 +1225,9 @@ export const Issuers: MessageFns<Issuers> = {
       : undefined;
     message.localCa = (object.localCa !== undefined && object.localCa !== null)
       ? LocalCa.fromPartial(object.localCa)
+      : undefined;
+    message.pendingAccount = (object.pendingAccount !== undefined && object.pendingAccount !== null)
+      ? AcmeAccount.fromPartial(object.pendingAccount)
       : undefined;
     return message;
   },

@@ -1,16 +1,28 @@
 // DNS-01 with pebble, Knot and lexicon, and a leader in this process whose clock can be set forward.
 import { X509Certificate } from "node:crypto";
+import { once } from "node:events";
+import { createServer } from "node:http";
+import type { AddressInfo } from "node:net";
 import { expect } from "chai";
+import { Command } from "commander";
+import { silentLogger } from "#base/log.ts";
 import { HOSTS_FOR_WILDCARD } from "#control-plane/certificates/demand.ts";
 import { findPlace } from "#control-plane/certificates/dns/lookup.ts";
+import { createRecords } from "#control-plane/certificates/dns/records.ts";
 import { renewalTime, WILDCARD_PATIENCE_MS } from "#control-plane/certificates/plan.ts";
 import { routeCertificate } from "#control-plane/certificates/route-certificate.ts";
+import { openStore } from "#control-plane/certificates/store.ts";
 import { type Knot, startKnot } from "#control-plane/certificates/testing/knot.ts";
 import { httpsRoute, type TestLeader } from "#control-plane/certificates/testing/leader.ts";
 import type { Pebble } from "#control-plane/certificates/testing/pebble.ts";
 import { ADDRESSES, type Site, startSite } from "#control-plane/certificates/testing/site.ts";
+import { untilServed } from "#control-plane/certificates/until-served.ts";
 import type { IssuedCertificate } from "#proto/gen/certificate.ts";
+import { CertificateFailure } from "#proto/gen/certificate.ts";
+import { ListRoutesResponse } from "#proto/gen/route_status.ts";
 import { eventually } from "#test-cluster/e2e/fixture.ts";
+import type { Cli } from "#tsctl/cli.ts";
+import { routeRenew } from "#tsctl/route/renew.ts";
 
 const DNS = "127.0.101.53";
 const WILDCARD = "*.example.com";
@@ -152,6 +164,96 @@ describe("a challenge in DNS", function () {
     expect((await leader.failed(WILDCARD)).code).to.equal("dns_record_missing");
     await expectNoRecords();
     expect([pebble.count("validations"), knot.calls().length]).to.deep.equal([1, 2]);
+  });
+
+  it("reports a refusal after which lexicon exits with 0, and forgets the record that never came", async () => {
+    const api = createServer(({ url }, answer) =>
+      url!.includes("SHOW_DOMAINS")
+        ? answer.setHeader("content-type", "text/plain").end("list[]=example.com")
+        : answer.setHeader("content-type", "application/json").end('{"records": [], "success": "no"}'),
+    ).unref();
+    await once(api.listen(0, "127.0.0.1"), "listening");
+    const endpoint = `http://127.0.0.1:${(api.address() as AddressInfo).port}`;
+    const lines = [`ENDPOINT=${endpoint}`, "AUTH_USERNAME=user", "AUTH_PASSWORD=word"].map(
+      (line) => `LEXICON_DIRECTADMIN_${line}`,
+    );
+    await leader.setSecret("dns", [...lines, `TSWARM_DNS_RESOLVERS=${DNS}`, "TSWARM_DNS_WAIT=1"].join("\n"));
+    await leader.configure({ ...pebble.acme, dnsProvider: "directadmin", dnsSecret: "dns" });
+    await leader.route(WILDCARD);
+    expect((await leader.failed(WILDCARD)).message).to.contain("lexicon reports a refusal");
+    await expectNoRecords();
+    api.close();
+  });
+
+  it("is gone when the servers say so, whatever the program says, and gets more time after each rejection", async () => {
+    const { signal } = new AbortController();
+    const job = { host: WILDCARD, store: openStore(leader, signal), signal };
+    const pauses: number[] = [];
+    const after = (ms: number, callback: () => void): (() => void) => {
+      pauses.push(ms);
+      return leader.clock.after(0, callback);
+    };
+    const records = createRecords({ ...leader.clock, after }, silentLogger);
+    const publish = (): Promise<void> =>
+      records.publish(job, { ...pebble.acme, dnsProvider: "exec", dnsSecret: "dns" }, "v");
+    const leftBy = async (secret: string): Promise<number> => {
+      await leader.setSecret("dns", secret);
+      leader.skipTo(leader.clock.now() + 3_600_000);
+      await records.remove(job);
+      return job.store.get(WILDCARD)!.records.length;
+    };
+    const only = (program: string): string => `EXEC_PATH=${program}\nTSWARM_DNS_RESOLVERS=${DNS}`;
+    leader.stop();
+    await leader.setSecret("dns", only("/bin/false"));
+    await publish().catch(() => {});
+    const left = [await leftBy(withoutSight(only("/bin/false"))), await leftBy(only("/bin/false"))];
+    await leader.setSecret("dns", knot.secretFor("exec"));
+    for (const count of [0, 1, 9]) {
+      await job.store.update(WILDCARD, { failure: CertificateFailure.fromPartial({ rejections: { count } }) });
+      await publish();
+    }
+    left.push(await leftBy(only("/bin/true")), await leftBy(knot.secretFor("exec")));
+    expect({ left, pauses }).to.deep.equal({ left: [1, 0, 1, 0], pauses: [5_000, 15_000, 120_000] });
+  });
+
+  it("takes turns with HTTP-01 after rejections", async () => {
+    await site.stop();
+    site = await startSite();
+    ({ leader, pebble } = site);
+    const [open, closed] = ["open.example.com", "closed.example.com"];
+    await site.point(closed, ADDRESSES.closed, [ADDRESSES.node]);
+    await useDns("exec");
+    await leader.route(open, closed);
+    for (const host of [open, closed]) expect((await leader.failed(host)).code).to.equal("dns_record_missing");
+    leader.skipTo(leader.clock.now() + 60_000);
+    const stored = await leader.until(open, (one) => (one?.issued || one?.failure?.attempts === 2) && one);
+    expect(stored.failure?.message).to.equal(undefined);
+    const second = await leader.failed(closed, 2);
+    expect(second.message).to.match(/TXT.*HTTP-01 has failed too/);
+    leader.skipTo(second.retryAt);
+    expect((await leader.failed(closed, 3)).message)
+      .to.contain("TXT")
+      .and.not.contain("HTTP-01");
+  });
+
+  it("makes `route renew` fail, although the local CA stands in with a new key", async () => {
+    const route = httpsRoute("*.wiki.internal");
+    await useDns("exec", `EXEC_PATH=/bin/false\nTSWARM_DNS_RESOLVERS=${DNS}`);
+    await leader.route(route);
+    const first = await leader.issued(route.host);
+    const { state, clock } = leader;
+    const control = {
+      renewCertificates: async () => ({ hosts: await leader.renew(route.host), serviceIds: [], secrets: [] }),
+      async listRoutes() {
+        await untilServed(state, [route], site, clock, new AbortController().signal, new Set([route.host]));
+        return ListRoutesResponse.fromPartial({ routes: [{ route, certificate: routeCertificate(state, route) }] });
+      },
+    };
+    const noun = new Command();
+    routeRenew(noun, { ...clock, control: async () => control, out: { write() {} } } as unknown as Cli);
+    const outcome = await noun.parseAsync(["renew", "--all"], { from: "user" }).then(() => "success", String);
+    expect(outcome).to.contain("/bin/false has ended");
+    expect(state.get("certificate", route.host)!.issued!.keyPem).not.to.equal(first.keyPem);
   });
 
   it("is continued by the next leader, and removed by it if the route has gone", async () => {

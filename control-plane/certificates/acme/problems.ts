@@ -48,7 +48,8 @@ export const validationFailure = (problem: unknown, challenge?: unknown): Failur
   const code = isByDns && ["unauthorized", "dns", "incorrectResponse"].includes(type) ? "dns_record_missing" : byHttp;
   const detail = detailOf(problem, "the order is invalid or has expired");
   const isSecondary = SECONDARY_VALIDATION.test(detail);
-  return { code, detail, isRejection: true, isSecondary, addressUsed: addressUsedFor(challenge, detail) };
+  const dnsDetail = code === "dns_record_missing" ? detail : undefined;
+  return { code, detail, dnsDetail, isRejection: true, isSecondary, addressUsed: addressUsedFor(challenge, detail) };
 };
 
 /** For an answer with an error status. */

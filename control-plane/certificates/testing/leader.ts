@@ -29,6 +29,8 @@ export type TestLeader = Pick<ReplicatedState, "state" | "write"> & {
   failed(host: string, attempts?: number): Promise<CertificateFailure>;
   /** Sets the wall clock forward, and ends all waits. */
   skipTo(time: number): void;
+  /** Sets the monotonic clock forward. */
+  age(ms: number): void;
   /** Continues with nothing but the state, as a new leader does. */
   replace(): void;
   stop(): void;
@@ -41,10 +43,11 @@ export const httpsRoute = (host: string): Route => Route.fromPartial({ host, por
 /** Its cluster has the nodes n1, n2 and n3, at 127.0.0.1 to 127.0.0.3. Pauses are shortened, but not back-offs. */
 export const startLeader = async (options: Partial<CertificateOptions> = {}): Promise<TestLeader> => {
   let skippedMs = 0;
+  let agedMs = 0;
   const timers = new Set<() => void>();
   const clock: Clock = {
     now: () => Date.now() + skippedMs,
-    monotonic: realClock.monotonic,
+    monotonic: () => realClock.monotonic() + agedMs,
     after(ms, callback) {
       const fire = (): void => {
         if (cancel()) callback();
@@ -115,6 +118,9 @@ export const startLeader = async (options: Partial<CertificateOptions> = {}): Pr
       until(host, (stored) => stored?.issued?.chainPem !== otherThan?.chainPem && stored?.issued),
     failed: (host, attempts = 1) =>
       until(host, (stored) => (stored?.failure?.attempts ?? 0) >= attempts && stored?.failure),
+    age(ms) {
+      agedMs += ms;
+    },
     skipTo(time) {
       skippedMs = Math.max(skippedMs, time - Date.now());
       for (const fire of [...timers]) fire();
