@@ -40,12 +40,15 @@ export const entryFor = (netnsPath: string | null, address: string, wanted: stri
   using rtnl = Rtnl.open(netnsPath);
   // The kernel has several errors for an address without a route.
   const linkTo = (remote: string): number | undefined => unlessErrno(() => rtnl.routeGet(remote))?.linkIndex;
-  const own = rtnl
-    .addrDump({ withFloating: true })
-    .find(({ cidr }) => splitPrefix(cidr).address === canonicalAddress(address));
+  const addresses = rtnl.addrDump({ withFloating: true });
+  const own = addresses.find(({ cidr }) => splitPrefix(cidr).address === canonicalAddress(address));
   const farAway = FAR_AWAY[familyOf(address) === 4 ? 0 : 1];
   const noDefaultRoute = wanted === "" && linkTo(farAway) === undefined;
-  const neighbour = noDefaultRoute && own !== undefined ? strangerIn(own.cidr) : undefined;
+  // A floating address has no subnet, but its link has one.
+  const beside = addresses.filter(
+    ({ linkIndex, family, scope }) => linkIndex === own?.linkIndex && family === own.family && scope !== "link",
+  );
+  const neighbour = noDefaultRoute && own && [own, ...beside].map(({ cidr }) => strangerIn(cidr)).find(Boolean);
   const source = canonicalAddress(wanted || neighbour || farAway);
   const links = rtnl.linkDump();
   const holder = links.find(({ index }) => index === own?.linkIndex);
