@@ -174,6 +174,12 @@ describe("findings of routes", () => {
     expect(codesWith(redirect("a.example", "b.example"), redirect("b.example", "c.example"))).to.eql([]);
   });
 
+  it("name a wildcard that redirects to a host which it covers, unless that has its own route", () => {
+    const wildcard = route({ host: "*.a.example", redirect: "www.a.example", port: 0, backends: 0 });
+    expect(codesWith(wildcard)).to.eql(["route_redirect_loop"]);
+    expect(codesWith(wildcard, route({ host: "www.a.example" }))).to.eql([]);
+  });
+
   it("don't advise an authority for a host that keeps the local CA", () =>
     expect(codesWith(route({ issuer: "local" }, { source: "local" }))).to.eql([]));
 });

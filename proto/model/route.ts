@@ -27,6 +27,15 @@ export const secretIdsOf = ({ certificateId, basicAuthId }: Route): string[] =>
 /** The ports of containers to which the routes lead. A redirect has none. */
 export const routedPorts = (routes: readonly Route[]): number[] => routes.flatMap(({ port }) => port || []);
 
+type Restriction = Pick<Route, "path" | "allowFrom" | "basicAuth">;
+
+export const isRestricted = ({ allowFrom, basicAuth }: Restriction): boolean =>
+  allowFrom.length > 0 || Boolean(basicAuth);
+
+/** Whether a path such as "//admin" or "/open/../secret" could lead past a restriction among these routes of one host. */
+export const needsPathGuard = (routes: readonly Restriction[]): boolean =>
+  routes.some((route) => isRestricted(route) && (route.path !== "" || routes.length > 1));
+
 /** The proxies answer it on port 80, for load balancers. */
 export const READY_PATH = "/.tswarm/ready";
 

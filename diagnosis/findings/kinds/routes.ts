@@ -224,14 +224,17 @@ const routeRedirectLoop = declareKind({
   severity: "wrong",
   example: { urls: ["https://example.com", "https://www.example.com"] },
   title: ({ urls }) => `The redirects of ${someOf(urls, 2)} never end`,
-  text: () => "These routes redirect to each other. Give one of them a port instead",
+  text: () =>
+    "These routes redirect to each other, or a wildcard to a host that it covers. Give that host a route with a port",
   remedy: () => "tsctl route ls",
   find(cluster) {
     const redirects = new Map(routesWhere(cluster, ({ redirect }) => redirect).map((each) => [routeKey(each), each]));
+    const hosts = new Set(routesWhere(cluster, () => true).map(({ host }) => host));
     return [...redirects.values()].flatMap((route) => {
       const passed = new Set([route]);
       for (const { redirect, path } of passed) {
-        const next = redirects.get(routeKey({ host: redirect!, path }));
+        const host = hosts.has(redirect!) ? redirect! : redirect!.replace(/^[^.]+/, "*");
+        const next = redirects.get(routeKey({ host, path }));
         if (next === route) return faultOf(route, { urls: [...passed].map(({ url }) => url).sort() });
         if (next) passed.add(next);
       }

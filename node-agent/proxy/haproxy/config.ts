@@ -85,7 +85,7 @@ const refuseDisguised = (reading: string): string => `
   http-request set-var(txn.reading) ${reading},${SINGLE_SLASHES},lower if guarded
   http-request return ${answer(403, "403: this is another spelling of a path that has allow_from or basic_auth.")} if guarded { var(txn.site),concat(,txn.reading,/),map_beg_int(${mapPath("restricted")},0),sub(txn.depth) gt 0 }`;
 
-/** Paths reach tasks unchanged, and programs differ in how they read them. Only for hosts that have a restricted path, or several routes of which one is restricted. */
+/** Paths reach tasks unchanged, and programs differ in how they read them. Only for hosts that need it (`needsPathGuard`). */
 const GUARD_PATHS = String.raw`
   acl ambiguous path -m reg '%(00|(?![0-9a-fA-F]{2}))|#'
   acl ambiguous path,url_dec -m reg '[/\x5c][.][.]?([/\x5c;]|$)'

@@ -4,7 +4,7 @@ import { attempt } from "#base/attempt.ts";
 import { familyOf, parseAddress, splitPrefix } from "#net/model/cidr.ts";
 import type { Challenge } from "#proto/gen/certificate.ts";
 import type { Route } from "#proto/gen/route.ts";
-import { routeKey } from "#proto/model/route.ts";
+import { isRestricted, needsPathGuard, routeKey } from "#proto/model/route.ts";
 import { backendsOf, LEAVING, type PoolProtocol, poolOf } from "./config.ts";
 import { type MapName, ROUTE_FIELDS, type RouteField } from "./syntax.ts";
 import type { ProxySettings } from "./types.ts";
@@ -49,9 +49,6 @@ export const hexPrefixes = (prefix: string): string[] =>
     return Array.from({ length: 2 ** freeBits }, (_, i) => `${bits / 4}:${hex(first + BigInt(i))}`);
   }) ?? [];
 
-const isRestricted = (route: Route): boolean => route.allowFrom.length > 0 || Boolean(route.basicAuth);
-const isGuarded = (route: Route): boolean => isRestricted(route) && route.path !== "";
-
 /** The backend for requests with this scheme, if they need no further rule. */
 const openBackend = ({ route, pool }: PlacedRoute, scheme: string): string | undefined => {
   const isOpen = route.scheme === scheme && !isRestricted(route) && route.sticky === "" && !route.stripPath;
@@ -79,7 +76,7 @@ export const routeEntries = (placed: PlacedRoute): Entry[] => {
   };
   const entries = route.allowFrom.flatMap(hexPrefixes).map((hex): Entry => ["sources", `${sources}:${hex}`, "1"]);
   entries.push(["routes", key, ROUTE_FIELDS.map((name) => fields[name] || "-").join("|")]);
-  if (isGuarded(route)) entries.push(["restricted", key.toLowerCase(), depth]);
+  if (needsPathGuard([route])) entries.push(["restricted", key.toLowerCase(), depth]);
   return entries;
 };
 
@@ -90,9 +87,7 @@ export const poolsIn = (values: Iterable<string>): Map<string, number> =>
 /** Says which rules the requests for a host need. With a single open route for all paths, one lookup is enough. */
 export const hostEntries = (host: string, routes: readonly PlacedRoute[], isChallenged: boolean): Entry[] => {
   if (routes.length === 0) return [];
-  // A path such as "/open/../secret" leads from one route to the pages of another.
-  if (routes.some(({ route }) => (routes.length > 1 ? isRestricted(route) : isGuarded(route))))
-    return [["hosts", host, "guarded"]];
+  if (needsPathGuard(routes.map(({ route }) => route))) return [["hosts", host, "guarded"]];
   if (isChallenged) return [["hosts", host, "challenged"]];
   const entries: Entry[] = [["hosts", host, "plain"]];
   const { route } = routes[0]!;

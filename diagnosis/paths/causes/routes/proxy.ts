@@ -19,7 +19,7 @@ import { someOf } from "#diagnosis/records/text.ts";
 import { contains } from "#net/model/cidr.ts";
 import type { Node } from "#proto/gen/types.ts";
 import { nodeName } from "#proto/model/object-names.ts";
-import { PROXY_HEADERS } from "#proto/model/route.ts";
+import { needsPathGuard, PROXY_HEADERS } from "#proto/model/route.ts";
 
 const nodesOf = (answers: readonly ProxyAnswer[]): string =>
   someOf([...new Set(answers.map(({ node }) => nodeName(node)))], 3);
@@ -99,6 +99,12 @@ export const allowFrom = (exchange: RouteExchange): Problem | string | false => 
   if (outside !== undefined) {
     const range = route.allowFrom.find((prefix) => (outside ? contains(prefix, outside) : prefix.endsWith("/0")));
     if (range) return `allowed by ${range}`;
+    const trusted = outside && exchange.cluster.trustedProxies?.sources.find((prefix) => contains(prefix, outside));
+    if (trusted) {
+      const remedy =
+        "The clients of a trusted proxy are judged by their own addresses. To test one, write outside:ADDRESS";
+      return sourceDenied(exchange, `${outside} itself gets ${refusal}, although ${trusted} is trusted`, remedy);
+    }
     if (outside)
       return sourceDenied(exchange, `${outside} gets ${refusal}`, "Add the address to the route's allow_from");
     return sourceDenied(exchange, `others get ${refusal}`, "To test one client, write outside:ADDRESS");
@@ -122,9 +128,7 @@ export const pathRefused = declareCause({
   meaning: "The proxies refuse a path that a program could read as one that has `allow_from` or `basic_auth`.",
   find({ routes, route, host, url, answers, direct }: RouteExchange) {
     const status = answers[0]?.result.httpStatus ?? 0;
-    const isGuarded = routesOfHost(routes, host).some(
-      ({ path, allowFrom, basicAuth }) => path !== "" && (allowFrom.length > 0 || basicAuth),
-    );
+    const isGuarded = needsPathGuard(routesOfHost(routes, host));
     if (route.scheme === "tls" || !/[%;\\A-Z]|\/\//.test(url.pathname)) return undefined;
     const isOwn =
       direct.every(({ result }) => result.httpStatus !== status) && (status === 400 || route.allowFrom.length === 0);
