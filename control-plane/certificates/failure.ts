@@ -64,7 +64,7 @@ export const failureWith = (
 
 const shortDelayMs = (attempts: number): number =>
   backoffMs(attempts - 1, { firstMs: 5_000, longestMs: 5 * MINUTE_MS });
-/** Allows four validations in the first hour. Let's Encrypt allows five that fail. */
+/** Allows four validations in the first hour, and a fifth with the other kind of challenge. Let's Encrypt allows five that fail. */
 const longDelayMs = (count: number): number =>
   backoffMs(count - 1, { firstMs: MINUTE_MS, longestMs: 6 * HOUR_MS, factor: 4 });
 

@@ -24,7 +24,12 @@ const refuseEarlierManagers = (tx: ReadTx): void => {
 const routeOf = (routes: ReadonlyMap<string, Route>, host: string): Route => {
   const route = routes.get(host);
   if (route === undefined)
-    throw fieldError("not_found", "host", `${JSON.stringify(host)} has no route with HTTPS`, "See `tsctl route ls`");
+    throw fieldError(
+      "not_found",
+      "host",
+      `${JSON.stringify(host)} has no route with HTTPS`,
+      "Write the host of a route without its scheme, and a wildcard with its star. See `tsctl route ls`",
+    );
   if (route.certificate === "") return route;
   throw fieldError(
     "invalid",

@@ -54,7 +54,8 @@ const runOnce = async (
 ): Promise<string> => {
   const { clock, hostname } = options;
   const refusal = await access(program, constants.X_OK).catch(({ code }: NodeJS.ErrnoException) => code);
-  if (refusal === "ENOENT") return "it does not exist on this node";
+  if (refusal === "ENOENT")
+    return `it does not exist on this node${program.includes(" ") ? ". A hook is a path, without arguments" : ""}`;
   if (refusal !== undefined) return `it can't be executed (${refusal})`;
   signal.throwIfAborted();
   const [readEnd, writeEnd] = pipe();

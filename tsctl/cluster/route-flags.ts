@@ -68,11 +68,14 @@ export const warnOfAddressesOffLan = async (cli: Cli, flags: RouteFlags): Promis
       );
 };
 
-export const warnOfWideTrust = async (cli: Cli, flags: RouteFlags): Promise<void> => {
+/** @param before the spec that the flags have changed */
+export const warnOfTrust = async (cli: Cli, flags: RouteFlags, before: ClusterSpec | undefined): Promise<void> => {
   if ((flags.trustedProxy ?? flags.proxyProtocol) === undefined) return;
   const control = await cli.control();
   const [{ view }, { nodes }] = await Promise.all([control.getCluster({}), control.listNodes({ filters: [] })]);
   const trusted = view?.cluster?.spec?.trustedProxies;
+  if (before?.trustedProxies?.proxyProtocol && trusted === undefined && flags.proxyProtocol === undefined)
+    warn(cli, "the PROXY protocol is now off too. Add --proxy-protocol when you list load balancers again");
   const all = nodes.flatMap(({ node }) => node ?? []);
   for (const warning of trusted ? wideTrustWarnings(trusted, all) : []) warn(cli, warning);
 };

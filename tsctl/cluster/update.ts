@@ -16,7 +16,7 @@ import {
   readRouteFlags,
   readSwitch,
   warnOfAddressesOffLan,
-  warnOfWideTrust,
+  warnOfTrust,
 } from "#tsctl/cluster/route-flags.ts";
 import type { InitFlags } from "#tsctl/cluster/spec.ts";
 import { collect } from "#tsctl/output/list.ts";
@@ -134,7 +134,7 @@ export const clusterUpdate: Verb = (noun, cli) =>
     .option("--task-history-limit <n>", "number of ended tasks to keep for each slot")
     .option(
       "--trusted-proxy <cidr>",
-      'believe this CDN or load balancer about the clients of routes; replaces the former ones. "none" removes all (repeatable)',
+      'believe this CDN or load balancer about the clients of routes; replaces the former ones. "none" removes all and ends --proxy-protocol (repeatable)',
       collect,
     )
     .option("--userns <auto|host>", "default for new containers: their own range of user ids, or those of the node")
@@ -143,14 +143,16 @@ export const clusterUpdate: Verb = (noun, cli) =>
       const changes = changesOf(flags);
       const withRouteFlags = await readRouteFlags(cli, flags);
       const control = await cli.control();
+      let before: ClusterSpec | undefined;
       const { unlockKey } = await retryConflicts(async () => {
         const { view } = await control.getCluster({});
         const { meta, spec } = view!.cluster!;
+        before = spec;
         const next = ClusterSpec.fromPartial({ ...spec, ...changes, eventBus: changedBus(spec?.eventBus, flags) });
         return control.updateCluster({ version: meta?.version ?? 0, spec: withRouteFlags(withPoolFlags(next, flags)) });
       });
       cli.out.write("Cluster updated.\n");
       if (unlockKey !== "") cli.out.write(`\n${unlockHelp(unlockKey)}`);
       await warnOfAddressesOffLan(cli, flags);
-      await warnOfWideTrust(cli, flags);
+      await warnOfTrust(cli, flags, before);
     });

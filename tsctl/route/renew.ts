@@ -3,8 +3,10 @@ import { type Issue, issueOf, validationError } from "#base/errors.ts";
 import { retried } from "#client/retry.ts";
 import { someOf } from "#diagnosis/records/text.ts";
 import type { ListRoutesResponse, RenewCertificatesResponse, RouteStatus } from "#proto/gen/route_status.ts";
+import { isReady } from "#proto/model/node.ts";
+import { nodeName } from "#proto/model/object-names.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
-import { escapeLine } from "#tsctl/output/control-characters.ts";
+import { escapeLine, warn } from "#tsctl/output/control-characters.ts";
 import { proxyFailureText } from "#tsctl/route/urls.ts";
 
 const HELP = `
@@ -59,6 +61,14 @@ const issueOfSecret = (name: string): Issue =>
     `Get one with a new key from its issuer, and run \`tsctl secret rotate ${name} FILE\``,
   );
 
+/** That is no error, because a stolen node is among them. */
+const warnOfAbsentNodes = async (cli: Cli): Promise<void> => {
+  const { nodes } = await (await cli.control()).listNodes({ filters: [] });
+  const absent = nodes.flatMap(({ node }) => (node && !isReady(node) ? nodeName(node) : []));
+  if (absent.length > 0)
+    warn(cli, `nodes that are not ready keep the former keys until they return: ${someOf(absent, 3)}`);
+};
+
 /** Prints the hosts that have a new certificate, and returns what is wrong with the others. */
 const followRenewal = async (cli: Cli, begun: RenewCertificatesResponse): Promise<Issue[]> => {
   if (begun.hosts.length === 0) return [];
@@ -72,6 +82,7 @@ const followRenewal = async (cli: Cli, begun: RenewCertificatesResponse): Promis
     if (issue) issues.push(issue);
     else cli.out.write(`${host} has a new key and a certificate from ${escapeLine(issuer)}\n`);
   }
+  await warnOfAbsentNodes(cli);
   return [...issuesOfNodes(listed), ...issues];
 };
 

@@ -151,7 +151,7 @@ describe("routes with a manager", () => {
     expect(await ok("cluster update --trusted-proxy 10.1.0.0/16 --trusted-proxy ::/0")).to.match(
       /10.1.0.0\/16 includes .* containers can claim any address, and must use the PROXY.*\n.*::\/0 includes all clients/,
     );
-    await ok("cluster update --trusted-proxy none");
+    expect(await ok("cluster update --trusted-proxy none")).to.contain("PROXY protocol is now off");
     expect(trusted()).to.equal(undefined);
   });
 
