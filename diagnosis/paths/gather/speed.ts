@@ -36,7 +36,10 @@ export const shapersOn = async (exam: Examination, path: Path, { probe, result, 
   const flow = flowOf(exam, path, probe, result, seen());
   const linksOf = async (hop: PacketTrace): Promise<Link[]> => {
     const state = await flow.stateAt(hop);
-    return hop.flatMap(({ sighting }) => (sighting?.outgoing && state?.link(sighting.link)) || []);
+    const left = hop.flatMap(({ sighting }) => (sighting?.outgoing && state?.link(sighting.link)) || []);
+    // A packet that still waits in a queue has not been seen to leave.
+    const waiting = left.length === 0 && result.outcome !== "answered" && state?.link(state.route?.link);
+    return waiting ? [waiting] : left;
   };
   const hops = flow.packets.flatMap((trace) => (trace.stage === "open" ? trace.hops() : []));
   const links = (await Promise.all(hops.map(linksOf))).flat();
