@@ -17,6 +17,8 @@ const makefile = readFileSync(join(projectRoot, "Makefile"), "utf8");
 /** The packages that `make install` installs on a host, packages that every Debian system has, SSH and the kernel. */
 const PACKAGES = [
   .../^PACKAGES := (.+)$/m.exec(makefile)![1]!.split(" "),
+  // For the tests of port 53 in containers.
+  "socat",
   ...["dash", "coreutils", "perl-base", "findutils", "grep", "sed", "mawk", "mount", "libstdc++6", "kmod"],
   ...["bash", "libc-bin", "apparmor", "openssh-server", "linux-image-cloud-amd64"],
 ];
