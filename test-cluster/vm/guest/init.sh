@@ -16,12 +16,16 @@ mount -t devpts -o gid=5,mode=620,ptmxmode=666 devpts /dev/pts
 mount -t tmpfs -o mode=1777 shm /dev/shm
 mount -t tmpfs -o mode=755 run /run
 mount -t tmpfs -o mode=1777 tmp /tmp
-# Both may be in one of the folders above.
-mkdir -p "$PROJECT" "$DISK"
-mount -t erofs -o ro /dev/vdb "$PROJECT"
+# The disk and the project may be in one of the folders that are mounted before them.
+mkdir -p "$DISK"
 mount -t ext4 /dev/vdc "$DISK"
-mkdir -p "$DISK/run"
+mkdir -p "$DISK/run" "$DISK/var-tmp"
 mount -t tmpfs -o mode=755 run "$DISK/run"
+# Tests expect a real file system there, and the root is an overlay.
+chmod 1777 "$DISK/var-tmp"
+mount --bind "$DISK/var-tmp" /var/tmp
+mkdir -p "$PROJECT"
+mount -t erofs -o ro /dev/vdb "$PROJECT"
 ln -s /proc/self/fd /dev/fd
 echo "$NAME" >/proc/sys/kernel/hostname
 echo "127.0.0.1 localhost $NAME" >/etc/hosts
