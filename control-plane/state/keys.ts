@@ -42,6 +42,7 @@ export const groupKey = {
   servicesByHostPort: (protocol: PortProtocol, port: number): string =>
     `services//host-port/${portKey(protocol, port)}`,
   routedServices: "services//routed",
+  servicesWithUsers: "services//users",
   servicesByHost: (host: string): string => `services//host/${host}`,
   servicesByRouteSecret: (secretId: string): string => `services//certificate/${secretId}`,
   /** The services that need the cluster's own certificate for a host. */
@@ -223,6 +224,7 @@ const serviceGroups = (service: Service): string[] => {
   for (const route of routesOf(service)) {
     keys.push(groupKey.servicesByHost(route.host), ...secretIdsOf(route).map(groupKey.servicesByRouteSecret));
     if (route.scheme === "https" && !route.certificateId) keys.push(groupKey.servicesByIssuedHost(route.host));
+    if (route.basicAuth) keys.push(groupKey.servicesWithUsers);
     if (route.issuer === "local") keys.push(groupKey.servicesWithLocalIssuer(route.host));
   }
   for (const { mode, protocol, published } of service.ports)

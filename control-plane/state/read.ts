@@ -75,6 +75,10 @@ export class TableReader implements ReadTx {
     return this.group<Service>(groupKey.routedServices);
   }
 
+  servicesWithUsers(): readonly Service[] {
+    return this.group<Service>(groupKey.servicesWithUsers);
+  }
+
   hasRoutes(): boolean {
     return this.hasMembers(groupKey.routedServices);
   }

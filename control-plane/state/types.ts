@@ -58,6 +58,8 @@ export interface ReadTx {
   tasksByPort(protocol: PortProtocol, port: number): readonly Task[];
   /** Services with routes. This and the other lookups of routes leave out services that are being removed. */
   routedServices(): readonly Service[];
+  /** The services with a route that has basic authentication. */
+  servicesWithUsers(): readonly Service[];
   hasRoutes(): boolean;
   servicesByHost(host: string): readonly Service[];
   /** The services with a route whose certificate is in this secret. */

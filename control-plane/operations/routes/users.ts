@@ -21,7 +21,7 @@ const loadingMs = (secret: SharedFile | undefined): number => {
 const problemOf = (tx: ReadTx, secret: SharedFile, routes: readonly Route[], id?: string): Problem | undefined => {
   const users = readUsers(secret.spec!.data);
   if ("reason" in users) return users;
-  const all = [...routes, ...tx.routedServices().flatMap((other) => (other.id === id ? [] : routesOf(other)))];
+  const all = [...routes, ...tx.servicesWithUsers().flatMap((other) => (other.id === id ? [] : routesOf(other)))];
   const names = new Set(all.flatMap(({ basicAuth }) => basicAuth || []));
   const totalMs = [...names].reduce((sum, name) => sum + loadingMs(tx.fileByName("secret", name)), 0);
   if (totalMs <= MAX_LOADING_MS) return undefined;
