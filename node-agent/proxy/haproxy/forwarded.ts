@@ -17,7 +17,11 @@ export type Forwarding = {
 const MOST_HOPS = 5;
 
 /** CGI and PHP read other punctuation in a name as "-". */
-const FORGED = "^(x_|forwarded$|x[^a-z0-9](forwarded|real[^a-z0-9]ip$))";
+const FORGED = "^x(_|[^a-z0-9](forwarded|real[^a-z0-9]ip$))";
+
+/** The expression is tried on each header. Browsers send a dozen, and usually no name has an "x". */
+const REMOVE_FORGED = `http-request del-header forwarded
+  http-request del-header '${FORGED}' -m reg if { req.hdr_names -m sub x }`;
 
 /** A program behind a CDN may believe these. */
 const OF_CDNS = [
@@ -42,7 +46,7 @@ const TELL_HOST = "http-request add-header x-forwarded-host %[req.fhdr(host,1)]"
 /** For a cluster without trusted proxies. */
 export const direct = (listener: Scheme): Forwarding => ({
   rules: `
-  http-request del-header '${FORGED}' -m reg
+  ${REMOVE_FORGED}
   option forwardfor
   http-request add-header x-forwarded-proto ${listener}
   ${TELL_HOST}`,
@@ -64,7 +68,7 @@ export const behindProxies = (listener: Scheme): Forwarding => ({
   http-request set-var(txn.scheme) req.hdr(x-forwarded-proto,1),lower,regsub(^ws,http) if ${found("var(txn.hops)")} { req.hdr(x-forwarded-proto,1) -i -m str http https ws wss }
   http-request replace-header x-forwarded-for '^.*"(.*)' '\\1' if ${found("var(txn.hops)")}
   ${Array.from({ length: MOST_HOPS }, (_, i) => hop(i + 1)).join("\n  ")}
-  http-request del-header '${FORGED}' -m reg
+  ${REMOVE_FORGED}
   http-request add-header x-forwarded-for %[var(txn.client)]
   http-request add-header x-forwarded-proto %[var(txn.scheme)]
   ${TELL_HOST}`,
