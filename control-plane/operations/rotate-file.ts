@@ -17,17 +17,26 @@ const withVersion = (spec: ServiceSpec, file: SharedFile): ServiceSpec => {
   return { ...spec, task: { ...spec.task!, container: { ...container, ...files } } };
 };
 
+type Rotation = {
+  readonly file: SharedFile;
+  /** The names of the changed services. */
+  readonly services: string[];
+  /** All services whose containers get the file. */
+  readonly userIds: string[];
+  /** All services whose routes use it. */
+  readonly routedIds: string[];
+};
+
 /**
  * Publishes a new version of a secret or config, and updates the services that use any version. Each replaces its tasks as its
  * update settings say, unless only its routes use it. The same data only continues paused updates, and updates the services that
  * have a former version. Throws TswarmError: not_found, invalid.
- * @return the new version, the names of the changed services, and the ids of all whose containers get the file
  */
 export const rotateFile = function* (
   tx: Tx,
   ctx: WriteContext,
   input: { readonly kind: FileKind; readonly ref: string; readonly data: Buffer },
-): Steps<{ readonly file: SharedFile; readonly services: string[]; readonly userIds: string[] }> {
+): Steps<Rotation> {
   const old = resolveFile(tx, input.kind, input.ref);
   const file = old.spec!.data.equals(input.data) ? old : rotateData(tx, ctx, old, input.data);
   const routed = file === old ? [] : moveRouteSecrets(tx, old.id, file, ctx.now);
@@ -41,5 +50,10 @@ export const rotateFile = function* (
   yield* forEachInSteps(behind, ({ id, meta, spec }) => {
     updateService(tx, ctx, { id, version: meta?.version ?? 0, spec: withVersion(spec!, file), rollback: false });
   });
-  return { file, services: [...new Set([...behind, ...routed].map(objectName))], userIds: users.map(({ id }) => id) };
+  return {
+    file,
+    services: [...new Set([...behind, ...routed].map(objectName))],
+    userIds: users.map(({ id }) => id),
+    routedIds: tx.servicesByRouteSecret(file.id).map(({ id }) => id),
+  };
 };

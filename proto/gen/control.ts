@@ -745,6 +745,8 @@ export interface RotateFileResponse {
   file: SharedFile | undefined;
   services: string[];
   userIds: string[];
+  /** the services whose routes use the secret */
+  routedIds: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -9541,7 +9543,7 @@ export const RotateFileRequest: MessageFns<RotateFileRequest> = {
 };
 
 function createBaseRotateFileResponse(): RotateFileResponse {
-  return { file: undefined, services: [], userIds: [] };
+  return { file: undefined, services: [], userIds: [], routedIds: [] };
 }
 
 export const RotateFileResponse: MessageFns<RotateFileResponse> = {
@@ -9554,6 +9556,9 @@ export const RotateFileResponse: MessageFns<RotateFileResponse> = {
     }
     for (const v of message.userIds) {
       writer.uint32(26).string(v!);
+    }
+    for (const v of message.routedIds) {
+      writer.uint32(34).string(v!);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -9603,6 +9608,14 @@ export const RotateFileResponse: MessageFns<RotateFileResponse> = {
             message.userIds.push(reader.string());
             continue;
           }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.routedIds.push(reader.string());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -9637,6 +9650,7 @@ export const RotateFileResponse: MessageFns<RotateFileResponse> = {
       : undefined;
     message.services = object.services?.map((e) => e) || [];
     message.userIds = object.userIds?.map((e) => e) || [];
+    message.routedIds = object.routedIds?.map((e) => e) || [];
     return message;
   },
 };

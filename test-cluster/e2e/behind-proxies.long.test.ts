@@ -131,7 +131,6 @@ describe("routes behind a CDN and a load balancer", () => {
     ];
     at("service", "update", ...routes.map((route) => `--publish-add=${route}`), "web");
     at("secret", "rotate", "users", users("two"));
-    await visitor.untilServed("https://a.test/stats", "-u", "ann:two");
     const expectAll = () => {
       for (const { ipv4 } of cluster.layout.nodes) {
         const { url, headers } = JSON.parse(

@@ -14,6 +14,7 @@ import { ago } from "#tsctl/output/human.ts";
 import { type InspectOptions, inspectOptions, printWithDockerPaths } from "#tsctl/output/inspect.ts";
 import { collect, type ListOptions, listOptions, printList, shortId, toFilters } from "#tsctl/output/list.ts";
 import { plain } from "#tsctl/output/plain.ts";
+import { waitForRoutes } from "#tsctl/route/urls.ts";
 import { type FollowOptions, followServices } from "#tsctl/service/follow.ts";
 import { followOptions } from "#tsctl/service/options.ts";
 import { timeoutOption } from "#tsctl/waiting.ts";
@@ -144,13 +145,14 @@ const rotate =
         const data = Buffer.from(await readFileOf(cli, "FILE", path));
         const control = await cli.control();
         const secret = kind === "secret";
-        const { file, services, userIds } = await control.rotateFile({ secret, ref, data }).catch(namingFile(path));
+        const rotation = await control.rotateFile({ secret, ref, data }).catch(namingFile(path));
+        const { file, services, userIds, routedIds } = rotation;
         cli.out.write(`${ref}\n`);
         for (const service of services) cli.out.write(`Updating service ${service}\n`);
         if (options.detach) return;
-        const readUsers = async (): Promise<Service[]> => {
+        const readUsers = async (ids = userIds): Promise<Service[]> => {
           const users: Service[] = [];
-          for (const id of userIds) {
+          for (const id of ids) {
             const found = await undefinedIfMissing(control.getService({ ref: id }));
             if (found !== undefined) users.push(found.service!);
           }
@@ -158,6 +160,7 @@ const rotate =
         };
         // Scripts read the lines above, so the progress goes elsewhere.
         if ((await followServices({ ...cli, out: cli.err }, await readUsers(), options)) !== "stable") return;
+        await waitForRoutes(cli, await readUsers(routedIds));
         const isOther = ({ id, name }: FileReference): boolean =>
           isSameName(name, specName(file!.spec)) && id !== file!.id;
         const others = (await readUsers()).filter(({ spec }) => spec!.task!.container![`${kind}s`].some(isOther));

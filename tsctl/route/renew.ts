@@ -3,11 +3,9 @@ import { type Issue, issueOf, validationError } from "#base/errors.ts";
 import { retried } from "#client/retry.ts";
 import { someOf } from "#diagnosis/records/text.ts";
 import type { ListRoutesResponse, RenewCertificatesResponse, RouteStatus } from "#proto/gen/route_status.ts";
-import { isReady } from "#proto/model/node.ts";
-import { nodeName } from "#proto/model/object-names.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
-import { escapeLine, warn } from "#tsctl/output/control-characters.ts";
-import { proxyFailureText } from "#tsctl/route/urls.ts";
+import { escapeLine } from "#tsctl/output/control-characters.ts";
+import { proxyFailureText, warnOfAbsentNodes } from "#tsctl/route/urls.ts";
 
 const HELP = `
 It ends when all nodes that are ready serve the new certificates. Hosts that share a wildcard certificate are renewed together.
@@ -60,14 +58,6 @@ const issueOfSecret = (name: string): Issue =>
     "the cluster can't renew its certificate",
     `Get one with a new key from its issuer, and run \`tsctl secret rotate ${name} FILE\``,
   );
-
-/** That is no error, because a stolen node is among them. */
-const warnOfAbsentNodes = async (cli: Cli): Promise<void> => {
-  const { nodes } = await (await cli.control()).listNodes({ filters: [] });
-  const absent = nodes.flatMap(({ node }) => (node && !isReady(node) ? nodeName(node) : []));
-  if (absent.length > 0)
-    warn(cli, `nodes that are not ready keep the former keys until they return: ${someOf(absent, 3)}`);
-};
 
 /** Prints the hosts that have a new certificate, and returns what is wrong with the others. */
 const followRenewal = async (cli: Cli, begun: RenewCertificatesResponse): Promise<Issue[]> => {

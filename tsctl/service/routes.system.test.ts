@@ -104,6 +104,25 @@ describe("routes with a manager", () => {
     await refused("service rollback -d web", /secret users of the previous spec was removed/);
   });
 
+  it("waits for the proxies when a secret of routes is rotated, and names the nodes that may lack it", async () => {
+    for (const name of ["ann", "bob"]) files[name] = `${name}:$2y$05$${"a".repeat(53)}\n`;
+    for (const name of ["users", "other"]) await ok(`secret create ${name} ann`);
+    await ok(create("web", "-p host=a.org,port=80,basic-auth=users"));
+    const awaited = [];
+    const real = control;
+    control = {
+      ...real,
+      async listRoutes({ serviceIds, wait }) {
+        if (wait) awaited.push(serviceIds);
+        return { ...(await real.listRoutes({ serviceIds })), lateNodes: ["alpha"] };
+      },
+    };
+    expect(await ok("secret rotate other bob")).not.to.contain("warning");
+    for (const _ of ["first", "repeated"])
+      expect(await ok("secret rotate users bob")).to.match(/alpha may not serve.*\n.*until they return: beta/);
+    expect(awaited).to.deep.equal([[service("web").id], [service("web").id]]);
+  });
+
   it("refuses users whose hashes would together keep the proxies from starting", async () => {
     const slow = (count) => Array.from({ length: count }, (_, i) => `u${i}:$2y$12$${"a".repeat(53)}\n`).join("");
     Object.assign(files, { five: slow(5), ten: slow(10) });
@@ -292,7 +311,7 @@ describe("routes with a manager", () => {
     await ok(update("web", "--replicas 2"));
     await refused("secret rm tls", /web, api|api, web/);
     await refused("secret rotate tls foreign", /^tsctl: content of foreign: .*new version has a certificate for b.org/);
-    await ok("secret rotate tls two");
+    await ok("secret rotate -d tls two");
     await ok("service rollback -d web");
     expect([pemOf("web"), pemOf("api")]).to.deep.equal([two, two]);
     expect([service("web").specVersion, service("web").spec.replicas]).to.deep.equal([1, 1]);
