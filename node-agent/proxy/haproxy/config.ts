@@ -98,9 +98,13 @@ const TLS = `ssl crt-list ${inFolder(CERTIFICATE_LIST)} strict-sni alpn h2,http/
 
 const addresses = (port: number, { ipv6 }: HostSettings): string => `0.0.0.0:${port}${ipv6 ? `,:::${port}` : ""}`;
 
+/** A load balancer with one socket for both families names IPv4 clients as ::ffff:192.0.2.7. */
+const PROXY_PROTOCOL = `tcp-request connection expect-proxy layer4 if ${isTrusted("src")}
+  tcp-request session set-src src,regsub(^::ffff:,) if { src,regsub(^::ffff:.*[.].*,mapped) -m str mapped }`;
+
 const listeners = (all: string, options: string, { ipv6, proxyProtocol }: HostSettings & Features): string => `
   bind ${all} ${ipv6 ? "v6only" : ""} ${options}
-  ${proxyProtocol ? `tcp-request connection expect-proxy layer4 if ${isTrusted("src")}` : ""}`;
+  ${proxyProtocol ? PROXY_PROTOCOL : ""}`;
 
 /** Waits for the first message of TLS, which may have several segments, and reads its server name. All other connections go on to the frontend for HTTPS. */
 const passThrough = (settings: HostSettings & Features): string => `
@@ -128,8 +132,8 @@ backend decrypt from connections
  */
 const bindsOf = (scheme: Scheme, settings: HostSettings & Features): string => {
   if (scheme === "http") return listeners(addresses(80, settings), "", settings);
-  return `${listeners(`abns@decrypt${settings.passesThrough ? "" : `,${addresses(443, settings)}`}`, TLS, settings)}
-  tcp-request connection expect-proxy layer4 unless ${found("src")}`;
+  return `tcp-request connection expect-proxy layer4 unless ${found("src")}
+  ${listeners(`abns@decrypt${settings.passesThrough ? "" : `,${addresses(443, settings)}`}`, TLS, settings)}`;
 };
 
 /**

@@ -18,6 +18,7 @@ describe("HAProxy behind CDNs and load balancers", () => {
       { path: "/office", allowFrom: ["203.0.113.0/28", "2001:db8:1::/48"] },
       { host: "simple.test", certificateId: "a.test" },
       { host: "plain.test", scheme: "http", sticky: "cookie" },
+      { host: "plain.test", scheme: "http", path: "/office", allowFrom: ["203.0.113.0/28", "2001:db8:1::/48"] },
     ];
     await site.open({ web: service([2], ...routes) }, { "a.test": await certificate("a.test") });
   });
@@ -115,7 +116,8 @@ describe("HAProxy behind CDNs and load balancers", () => {
       const sendFrom = async (client, request) => {
         const socket = site.connect(80);
         await once(socket, "connect");
-        socket.write(`PROXY TCP4 ${client} 127.0.0.1 4711 80\r\n${request}\r\nConnection: close\r\n\r\n`);
+        const ends = client.includes(":") ? `TCP6 ${client} ::1` : `TCP4 ${client} 127.0.0.1`;
+        socket.write(`PROXY ${ends} 4711 80\r\n${request}\r\nConnection: close\r\n\r\n`);
         return text(socket);
       };
       before(async () => {
@@ -128,6 +130,13 @@ describe("HAProxy behind CDNs and load balancers", () => {
         assert.match(await sendFrom("203.0.113.5", request), /"x-forwarded-for":"203\.0\.113\.5"/);
         assert.match(await sendFrom("198.51.100.7", request), /"x-forwarded-for":"10\.0\.0\.1"/);
         assert.equal(await clientOf(...CDN, "--haproxy-protocol"), "127.0.9.1");
+      });
+
+      it("takes an IPv4 address that is written as IPv6 for what it is", async () => {
+        const request = "GET /office HTTP/1.1\r\nHost: plain.test";
+        assert.match(await sendFrom("::ffff:203.0.113.5", request), /"x-forwarded-for":"203\.0\.113\.5"/);
+        assert.match(await sendFrom("::ffff:203.0.113.99", request), /does not include 203\.0\.113\.99/);
+        assert.match(await sendFrom("2001:db8:1::5", request), /"x-forwarded-for":"2001:db8:1::5"/);
       });
 
       it("demands it of trusted sources, and refuses it from others", async () => {
