@@ -193,7 +193,9 @@ describe("a challenge in DNS", function () {
       pauses.push(ms);
       return leader.clock.after(0, callback);
     };
-    const records = createRecords({ ...leader.clock, after }, silentLogger);
+    const warnings: string[] = [];
+    const warn = (message: string): void => void warnings.push(message);
+    const records = createRecords({ ...leader.clock, after }, { ...silentLogger, warn });
     const publish = (): Promise<void> =>
       records.publish(job, { ...pebble.acme, dnsProvider: "exec", dnsSecret: "dns" }, "v");
     const leftBy = async (secret: string): Promise<number> => {
@@ -207,10 +209,13 @@ describe("a challenge in DNS", function () {
     await leader.setSecret("dns", only("/bin/false"));
     await publish().catch(() => {});
     const left = [await leftBy(withoutSight(only("/bin/false"))), await leftBy(only("/bin/false"))];
+    expect(warnings.at(-1)).to.contain("the zone's servers lack it");
     await leader.setSecret("dns", knot.secretFor("exec"));
     for (const count of [0, 1, 9]) {
       await job.store.update(WILDCARD, { failure: CertificateFailure.fromPartial({ rejections: { count } }) });
       await publish();
+      // This provider refuses to create the record again.
+      await leader.setSecret("dns", only("/bin/false"));
     }
     left.push(await leftBy(only("/bin/true")), await leftBy(knot.secretFor("exec")));
     expect({ left, pauses }).to.deep.equal({ left: [1, 0, 1, 0], pauses: [5_000, 15_000, 120_000] });

@@ -80,7 +80,11 @@ export const createRecords = (clock: Clock, logger: Logger): Records => {
     );
     job.signal.throwIfAborted();
     const { having, lacking } = await askServers(await placeOf(record.name, resolvers), record.value);
-    if (having.length === 0 && (lacking.length > 0 || !hasFailed)) return undefined;
+    if (having.length === 0 && (lacking.length > 0 || !hasFailed)) {
+      const fields = { name: record.name, value: record.value, reason: said };
+      if (hasFailed) logger.warn("failed to remove a TXT record, but the zone's servers lack it", fields);
+      return undefined;
+    }
     const mayBeUnderWay = said === "" && backoffMs(record.failedRemovals, REMOVAL_BACKOFF) <= waitMs;
     return { reason: said || `the server ${having[0]} still has it`, mayBeUnderWay };
   };
@@ -105,7 +109,10 @@ export const createRecords = (clock: Clock, logger: Logger): Records => {
         const place = await findPlace(job.host, resolvers);
         const record = ChallengeRecord.fromPartial({ name: place.name, zone: place.zone, value, provider, secret });
         await storeRecord(job, record, true);
-        await change("create", record, job);
+        await change("create", record, job).catch(async (error) => {
+          // Some providers refuse a record that a former leader has created.
+          if ((await askServers(place, value)).having.length === 0) throw error;
+        });
         await untilVisible(place, value, waitMs, job.signal);
         const rejections = job.store.get(job.host)?.failure?.rejections?.count ?? 0;
         await sleepWith(clock)(backoffMs(rejections, { ...SPREAD_PAUSE, longestMs: waitMs }), job.signal);
