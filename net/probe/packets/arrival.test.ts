@@ -10,6 +10,10 @@ describe("the client that stands for the outside", () => {
       for (const cidr of ["192.0.2.50/32", "192.0.2.1/24"]) host.ip("addr", "add", cidr, "dev", "eth0");
       for (const address of ["192.0.2.1", "192.0.2.50"])
         expect(entryFor(host.path, address, "")).to.include({ source: "192.0.2.254", noDefaultRoute: true });
+      host.ip("addr", "add", "192.0.2.254/32", "dev", "eth0");
+      expect(entryFor(host.path, "192.0.2.254", "").source).to.equal("192.0.2.253");
+      host.ip("addr", "add", "198.51.100.7/31", "dev", "eth0");
+      expect(entryFor(host.path, "198.51.100.7", "").source).to.equal("198.51.100.6");
     } finally {
       host.remove();
     }

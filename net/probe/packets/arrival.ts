@@ -48,7 +48,8 @@ export const entryFor = (netnsPath: string | null, address: string, wanted: stri
   const beside = addresses.filter(
     ({ linkIndex, family, scope }) => linkIndex === own?.linkIndex && family === own.family && scope !== "link",
   );
-  const neighbour = noDefaultRoute && own && [own, ...beside].map(({ cidr }) => strangerIn(cidr)).find(Boolean);
+  const taken = addresses.map(({ cidr }) => splitPrefix(cidr).address);
+  const neighbour = noDefaultRoute && own && [own, ...beside].map(({ cidr }) => strangerIn(cidr, taken)).find(Boolean);
   const source = canonicalAddress(wanted || neighbour || farAway);
   const links = rtnl.linkDump();
   const holder = links.find(({ index }) => index === own?.linkIndex);
