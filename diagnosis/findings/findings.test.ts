@@ -145,6 +145,7 @@ const FAULTS: Readonly<Record<string, Changes>> = {
       ...route({ host: "a.example", redirect: "shop.example.com" }).route,
     },
   },
+  wildcard_redirect_loop: route({ host: "*.a.example", redirect: "www.a.example" }),
   route_denied: route({ denial: { reason: "x", remedy: "y" } }),
   route_backends_failing: {
     ...route(),
@@ -176,7 +177,7 @@ describe("findings of routes", () => {
 
   it("name a wildcard that redirects to a host which it covers, unless that has its own route", () => {
     const wildcard = route({ host: "*.a.example", redirect: "www.a.example", port: 0, backends: 0 });
-    expect(codesWith(wildcard)).to.eql(["route_redirect_loop"]);
+    expect(codesWith(wildcard)).to.eql(["wildcard_redirect_loop"]);
     expect(codesWith(wildcard, route({ host: "www.a.example" }))).to.eql([]);
   });
 

@@ -218,29 +218,44 @@ const routeWithoutBackends = declareKind({
   join: (faults) => joined(faults, "urls", ({ service }) => service),
 });
 
-/** Only follows routes with the same path, because no other route can then take the request. */
+/** The routes of each loop. Only follows routes with the same path, because no other route can then take the request. */
+const redirectLoops = (cluster: Cluster, hasWildcard: boolean) => {
+  const redirects = new Map(routesWhere(cluster, ({ redirect }) => redirect).map((each) => [routeKey(each), each]));
+  const hosts = new Set(routesWhere(cluster, () => true).map(({ host }) => host));
+  return [...redirects.values()].flatMap((route) => {
+    const passed = new Set([route]);
+    for (const { redirect, path } of passed) {
+      const host = hosts.has(redirect!) ? redirect! : redirect!.replace(/^[^.]+/, "*");
+      const next = redirects.get(routeKey({ host, path }));
+      if (next === route && [...passed].some((each) => each.host.startsWith("*")) === hasWildcard)
+        return faultOf(route, { urls: [...passed].map(({ url }) => url).sort() });
+      if (next) passed.add(next);
+    }
+    return [];
+  });
+};
+
 const routeRedirectLoop = declareKind({
   code: "route_redirect_loop",
   severity: "wrong",
   example: { urls: ["https://example.com", "https://www.example.com"] },
   title: ({ urls }) => `The redirects of ${someOf(urls, 2)} never end`,
-  text: () =>
-    "These routes redirect to each other, or a wildcard to a host that it covers. Give that host a route with a port",
+  text: () => "These routes redirect to each other. Give one of the hosts a route with a port",
   remedy: () => "tsctl route ls",
-  find(cluster) {
-    const redirects = new Map(routesWhere(cluster, ({ redirect }) => redirect).map((each) => [routeKey(each), each]));
-    const hosts = new Set(routesWhere(cluster, () => true).map(({ host }) => host));
-    return [...redirects.values()].flatMap((route) => {
-      const passed = new Set([route]);
-      for (const { redirect, path } of passed) {
-        const host = hosts.has(redirect!) ? redirect! : redirect!.replace(/^[^.]+/, "*");
-        const next = redirects.get(routeKey({ host, path }));
-        if (next === route) return faultOf(route, { urls: [...passed].map(({ url }) => url).sort() });
-        if (next) passed.add(next);
-      }
-      return [];
-    });
-  },
+  find: (cluster) => redirectLoops(cluster, false),
+  join: (faults) => joined(faults, "urls", ({ urls }) => urls.join()),
+});
+
+/** Only advice, because the target may have a record of its own that leads to another site. */
+const wildcardRedirectLoop = declareKind({
+  code: "wildcard_redirect_loop",
+  severity: "advice",
+  example: { urls: ["https://*.example.com"] },
+  title: ({ urls }) => `The redirects of ${someOf(urls, 2)} may never end`,
+  text: () =>
+    "They lead to a host that only the wildcard covers. If that host points to this cluster, give it a route with a port",
+  remedy: () => "tsctl route ls",
+  find: (cluster) => redirectLoops(cluster, true),
   join: (faults) => joined(faults, "urls", ({ urls }) => urls.join()),
 });
 
@@ -337,5 +352,6 @@ export const ROUTE_KINDS: readonly Kind[] = [
   requestsFailing,
   certificateOrdering,
   certificateExpiring,
+  wildcardRedirectLoop,
   acmeUnset,
 ];

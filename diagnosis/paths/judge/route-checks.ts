@@ -118,6 +118,9 @@ const unexamined = (judged: Judged): Problem[] =>
       "The tasks don't answer in HTTP/1.1, so only the TLS handshake was examined",
   ].flatMap((reason) => (reason ? { reason, remedy: "", isNote: true } : []));
 
+/** The status with which a server of gRPC answers other requests. */
+const NOT_GRPC = 415;
+
 const answer: Test<Judged> = (judged) => {
   const { url, route, direct, answers, toTask } = judged;
   const refused = pathRefused(judged) ?? firstFound(direct, (each) => headersRejected(judged, each));
@@ -152,7 +155,8 @@ const answer: Test<Judged> = (judged) => {
     const note =
       (isReal && toTask?.warned) ||
       (error !== undefined && { reason: `${who} with HTTP status ${error}`, remedy: seeLogs(judged) });
-    const warning = `the route works, but ${judged.client.name} does not get the page ${url.href}`;
+    const isGrpc = route.backend === "h2c" && error === NOT_GRPC;
+    const warning = isGrpc ? undefined : `the route works, but ${judged.client.name} does not get the page ${url.href}`;
     return [
       note && { ...note, isNote: true, warning },
       routeRedirect(judged),

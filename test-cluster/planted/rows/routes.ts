@@ -150,6 +150,13 @@ const OPTION_ROWS: readonly Row[] = [
     `curl -fsLk -m 2 --connect-to ::$NODE1: ${WWW}`,
     visit("option redirect, healthy", WWW, [web(`shop.test:80/https -p ${TO_SHOP}`)]),
   ),
+  using(
+    `curl -fsLk -m 2 --interface ${OUTSIDE.client} --connect-to ::$NODE1: ${WWW}`,
+    row("route: option redirect, healthy for an allowed source", `outside:${OUTSIDE.client} ${WWW}`, [
+      web(`${OPTIONS},allow-from=${OUTSIDE.client} -p ${TO_SHOP}`),
+      proxiesKnown,
+    ]),
+  ),
   visit("option redirect to a host without a route", WWW, [web(TO_SHOP)], "no_http_route", /redirect=shop\.test/),
   using(
     `curl -fsLk -m 2 --connect-to ::$NODE1: ${WWW}`,
@@ -173,6 +180,10 @@ const OPTION_ROWS: readonly Row[] = [
     "host_rejected in svc.1",
   ),
   visit("option h2c, healthy", SHOP, [nginx(ONLY_HTTP2, `${OPTIONS},backend=h2c`)]),
+  using(
+    `curl -sk -m 2 --connect-to ::$NODE1: ${SHOP}`,
+    visit("option h2c, healthy with gRPC", SHOP, [nginx("listen 80 http2; return 415;", `${OPTIONS},backend=h2c`)]),
+  ),
   visit("option h2c is missing", SHOP, [nginx(ONLY_HTTP2)], "not_http in svc.1", /backend=h2c/),
   visit("option h2c to HTTP 1", SHOP, [web(`${OPTIONS},backend=h2c`)], "no cause at answer", /remove backend=h2c/),
   visit(

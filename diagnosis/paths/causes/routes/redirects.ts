@@ -29,7 +29,7 @@ import {
   routesOfHost,
 } from "#diagnosis/paths/model/route-request.ts";
 import { outcomeText } from "#diagnosis/paths/model/words.ts";
-import { isLoopback } from "#net/model/cidr.ts";
+import { contains, isLoopback } from "#net/model/cidr.ts";
 
 /** Follows the first proxy's answer. */
 export const lastRouteRedirect = (
@@ -93,6 +93,10 @@ export const routeRedirect = (exchange: RouteExchange): Problem | undefined => {
     if (status === 401 && next?.basicAuth) return undefined;
     if (status === 0 && next?.scheme === "tls" && result && handshakeOf(result) === "completed") return undefined;
     const examine = `See \`tsctl net why ${shellWord(client.name)} ${shellWord(page)}\``;
+    const { outside } = client;
+    // The node that stands in for the client is turned away.
+    if (status === 403 && outside && next?.allowFrom.some((prefix) => contains(prefix, outside)))
+      return { ...problem(", which was not examined", examine), isNote: true };
     if (status === 0) return problem(", which gives no HTTP answer", examine);
     return status >= 400
       ? httpError.report(byStatus(exchange.path, status, problem(`, which has HTTP status ${status}`, examine)))
