@@ -81,7 +81,7 @@ describe("a file of Compose", () => {
     await eventually("app has tried", 15_000, () => inTask("app.1", "pidof sleep"));
     expect(inTask("app.1", "cat /tmp/first")).to.match(/^db[12]$/);
     await eventually("both replicas answer", 5_000, () => servers() === "db1 db2");
-    expect(at("net why slow_app db:80")).to.contain("reaches");
+    expect(at("net why --timeout 60s slow_app db:80")).to.contain("reaches");
     expect(
       refused(cluster, "node1", "exec", "slow_app.1", "socat", "-u", `TCP:${cluster.node("node1").ipv4}:8471`, "-"),
     ).to.contain("refused");

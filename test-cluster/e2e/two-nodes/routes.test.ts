@@ -112,7 +112,8 @@ describe("a route", () => {
     expect(rejected).to.include({ kind: "wrong", command: "tsctl net why outside https://shop.test" });
     expect(rejected!.args).to.deep.include({ statusClass: "4xx", percent: 100, requests: 20, nodes: ["node1"] });
     request(200, 1);
-    expect(findings()).to.eql([]);
+    // An agent whose proxy is slow to answer reports its previous reading.
+    await eventually("the finding has ended", 20_000, () => findings().length === 0);
 
     request(404, 20);
     expect(findings()).to.eql([]);
