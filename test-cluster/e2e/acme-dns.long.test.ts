@@ -20,6 +20,7 @@ import { untilServed } from "#control-plane/certificates/until-served.ts";
 import type { IssuedCertificate } from "#proto/gen/certificate.ts";
 import { CertificateFailure } from "#proto/gen/certificate.ts";
 import { ListRoutesResponse } from "#proto/gen/route_status.ts";
+import { Node } from "#proto/gen/types.ts";
 import { eventually } from "#test-cluster/e2e/fixture.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { routeRenew } from "#tsctl/route/renew.ts";
@@ -249,15 +250,19 @@ describe("a challenge in DNS", function () {
     const { state, clock } = leader;
     const control = {
       renewCertificates: async () => ({ hosts: await leader.renew(route.host), serviceIds: [], secrets: [] }),
+      listNodes: async () => ({ nodes: [{ node: Node.fromPartial({ description: { hostname: "away" } }) }] }),
       async listRoutes() {
         await untilServed(state, [route], site, clock, new AbortController().signal, new Set([route.host]));
         return ListRoutesResponse.fromPartial({ routes: [{ route, certificate: routeCertificate(state, route) }] });
       },
     };
     const noun = new Command();
-    routeRenew(noun, { ...clock, control: async () => control, out: { write() {} } } as unknown as Cli);
+    const printed: string[] = [];
+    const out = { write: (text: string) => printed.push(text) };
+    routeRenew(noun, { ...clock, control: async () => control, out, err: out } as unknown as Cli);
     const outcome = await noun.parseAsync(["renew", "--all"], { from: "user" }).then(() => "success", String);
     expect(outcome).to.contain("/bin/false has ended");
+    expect(printed.join("")).to.contain("until they return: away");
     expect(state.get("certificate", route.host)!.issued!.keyPem).not.to.equal(first.keyPem);
   });
 
