@@ -68,10 +68,12 @@ type ProcessStat = {
   readonly group: number;
   readonly session: number;
   readonly flags: number;
+  /** Stopped by a signal or by a debugger. */
+  readonly isStopped: boolean;
 };
 
 /**
- * Returns the start time, process group, session and flags of a process: fields 22, 5, 6 and 9 of /proc/pid/stat (proc(5)).
+ * Returns the start time, process group, session, flags and state of a process: fields 22, 5, 6, 9 and 3 of /proc/pid/stat (proc(5)).
  * Undefined when the process has ended. Throws when the file can't be read for another reason, such as EMFILE.
  */
 export const processStat = (pid: number): ProcessStat | undefined => {
@@ -87,6 +89,7 @@ export const processStat = (pid: number): ProcessStat | undefined => {
     group: Number(fields[2]),
     session: Number(fields[3]),
     flags: Number(fields[6]),
+    isStopped: fields[0] === "T" || fields[0] === "t",
   };
 };
 

@@ -3,6 +3,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { connect, createServer, type Server, type Socket } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 import { expect } from "chai";
 import { startTestManager, type TestManager } from "#control-plane/manager/testing/manager.ts";
 import { type ControlChannel, createControlChannel } from "#node-agent/membership/control-channel.ts";
@@ -23,6 +24,7 @@ describe("the control channel", () => {
   /** The connections to the own manager. It is frozen while they are not piped. */
   let links: [Socket, Socket][];
   let isFrozen: boolean;
+  let isStopped: boolean;
 
   const pipe = ([outer, inner]: [Socket, Socket]): void => void outer.pipe(inner).pipe(outer);
   const freeze = (): void => {
@@ -36,7 +38,11 @@ describe("the control channel", () => {
   const start = async (role: "manager" | "worker", managers: string[]): Promise<void> => {
     const identity = { ...(await other.identity(role === "manager" ? "m1" : "w1", role)), role };
     const state = { identity, addresses: { advertise: "127.0.0.1:1", managers }, managerProblem: "" } as NodeState;
-    channel = createControlChannel({ state: () => state }, { managerSocket: join(dir, "manager.sock") });
+    channel = createControlChannel(
+      { state: () => state },
+      { managerSocket: join(dir, "manager.sock") },
+      () => isStopped,
+    );
   };
   /** Only the other manager has networks. */
   const whoAnswers = async (): Promise<string> => {
@@ -53,6 +59,7 @@ describe("the control channel", () => {
     await listenLocally(grpcListen(own), join(dir, "own.sock"));
     links = [];
     isFrozen = false;
+    isStopped = false;
     relay = createServer((outer) => {
       const link: [Socket, Socket] = [outer, connect(join(dir, "own.sock"))];
       for (const socket of link) socket.on("error", () => {});
@@ -80,11 +87,28 @@ describe("the control channel", () => {
     while ((await whoAnswers()) !== "own");
   });
 
-  it("names the reason if the only manager is frozen", async () => {
+  it("names the reason if the only manager is stopped", async () => {
     await start("manager", ["127.0.0.1:1"]);
+    expect(await whoAnswers()).to.equal("own");
     freeze();
+    isStopped = true;
     for (const _ of [1, 2]) expect(await whoAnswers().catch(({ message }) => message)).to.match(/stopped or blocked/);
+    thaw();
+    isStopped = false;
+    expect(await whoAnswers()).to.equal("own");
   });
+
+  for (const [when, isConnected] of [
+    ["during a call", true],
+    ["during the handshake", false],
+  ] as const)
+    it(`waits for the only manager if it is busy ${when}`, async () => {
+      await start("manager", ["127.0.0.1:1"]);
+      if (isConnected) await whoAnswers();
+      freeze();
+      const [answer] = await Promise.all([whoAnswers(), sleep(5_500).then(thaw)]);
+      expect(answer).to.equal("own");
+    });
 
   it("leads a worker past a manager that does not answer", async () => {
     await start("worker", ["127.0.0.1:1", other.address]);

@@ -1,5 +1,6 @@
 // The channel for requests of this node's users about the cluster. On a manager node it leads to the local manager, and
-// on a worker to the first of the cluster's managers. If that one does not respond, it leads to another one.
+// on a worker to the first of the cluster's managers. If that one does not respond, it leads to another one. Giving up on
+// a cluster's only manager helps nobody, so its own node waits longer for it.
 import { type Client, type ClientOptions, connectivityState } from "@grpc/grpc-js";
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { lockedError } from "#base/unlock-key.ts";
@@ -13,14 +14,17 @@ const WAIT_MS = 5_000;
 const PREFERRED_MS = 500;
 /** Ends the calls to a frozen manager, so that clients can repeat them. A busy one is silent for a shorter time. */
 const OWN_KEEPALIVE: ClientOptions = { ...MANAGER_KEEPALIVE, "grpc.keepalive_timeout_ms": 3_000 };
+/** For the only manager. By then, the watchdog has reported it as silent (base/watchdog.ts). */
+const PATIENT_MS = 20_000;
+const PATIENT_KEEPALIVE: ClientOptions = { ...MANAGER_KEEPALIVE, "grpc.keepalive_timeout_ms": PATIENT_MS };
 
 export type ControlChannel = {
-  /** Waits up to 5 s for a manager, which may be starting. Then rejects with `unavailable`. */
+  /** Waits up to 5 s for a manager, which may be starting, and 20 s for the only one if it is busy. Then rejects with `unavailable`. */
   get(): Promise<Client>;
   close(): void;
 };
 
-type Open = { readonly channel: Client; readonly certificatePem: string };
+type Open = { readonly address: string; readonly channel: Client; readonly certificatePem: string };
 
 const isLocal = (address: string): boolean => address.startsWith("unix:");
 
@@ -37,28 +41,31 @@ const firstConnected = (channels: readonly Client[], timeoutMs: number): Promise
 export const createControlChannel = (
   store: Pick<NodeStore, "state">,
   { managerSocket }: Pick<NodePaths, "managerSocket">,
+  /** Whether a signal or a debugger has stopped the process of the own manager. */
+  isStopped: () => boolean,
 ): ControlChannel => {
   const open = new Map<string, Open>();
   /** The preferred channel, if it did not respond the last time. Further requests don't wait for it. */
   let unresponsive: Client | undefined;
 
-  const channelTo = (address: string, identity: Identity): Client => {
+  const channelTo = (address: string, identity: Identity, isPatient = false): Client => {
     const { certificatePem } = identity;
-    const known = open.get(address);
+    const key = `${address} ${isPatient}`;
+    const known = open.get(key);
     if (known?.certificatePem === certificatePem) return known.channel;
     // After a renewal of the certificate, the old channel stays open for the requests that are in progress.
     const channel = isLocal(address)
-      ? openChannel(address, undefined, OWN_KEEPALIVE)
+      ? openChannel(address, undefined, isPatient ? PATIENT_KEEPALIVE : OWN_KEEPALIVE)
       : openChannel(address, clientCredentials(identity), MANAGER_KEEPALIVE);
-    open.set(address, { channel, certificatePem });
+    open.set(key, { address, channel, certificatePem });
     return channel;
   };
 
   const closeAllBut = (addresses: readonly string[]): void => {
-    for (const [address, { channel }] of open) {
+    for (const [key, { address, channel }] of open) {
       if (addresses.includes(address)) continue;
       channel.close();
-      open.delete(address);
+      open.delete(key);
     }
   };
 
@@ -70,7 +77,8 @@ export const createControlChannel = (
   };
 
   const connect = async (address: string, others: readonly string[], identity: Identity): Promise<Client> => {
-    const preferred = channelTo(address, identity);
+    const isPatient = isLocal(address) && others.length === 0 && !store.state().managerProblem && !isStopped();
+    const preferred = channelTo(address, identity, isPatient);
     const wasUnresponsive = unresponsive === preferred;
     if (await connected(preferred, wasUnresponsive ? 1 : PREFERRED_MS)) {
       unresponsive = undefined;
@@ -80,7 +88,8 @@ export const createControlChannel = (
     // The node waits for an own manager that is starting, so that its users learn why if it can't start.
     const alternatives = isFrozen || !isLocal(address) ? others.map((other) => channelTo(other, identity)) : [];
     if (isFrozen && wasUnresponsive && alternatives.length === 0) throw noAnswer(address, isFrozen);
-    const channel = await firstConnected([preferred, ...alternatives], WAIT_MS - PREFERRED_MS);
+    const waitMs = isPatient && isFrozen ? PATIENT_MS : WAIT_MS;
+    const channel = await firstConnected([preferred, ...alternatives], waitMs - PREFERRED_MS);
     unresponsive = channel === preferred ? undefined : preferred;
     if (channel === undefined) throw noAnswer(address, isFrozen);
     return channel;
