@@ -17,7 +17,8 @@ describe("an encrypted overlay between two nodes", function () {
   const net = (...args: string[]) => ["--host", `unix:${cluster.node("node1").socket}`, "net", ...args];
   const request = () => exec(cluster, "client.1", "curl", "-sSm10", "http://web/");
   const why = (): Diagnosis => {
-    const args = net("why", "client", "web:80", "--timeout", "2m", "--format", "json");
+    // An emulated node needs minutes to load the code for its first examination.
+    const args = net("why", "client", "web:80", "--timeout", "5m", "--format", "json");
     const { stdout, stderr } = spawnSync(TSCTL, args, { encoding: "utf8" });
     assert.equal(stderr, "");
     return JSON.parse(stdout);
