@@ -17,7 +17,7 @@ describe("an encrypted overlay between two nodes", function () {
   const net = (...args: string[]) => ["--host", `unix:${cluster.node("node1").socket}`, "net", ...args];
   const request = () => exec(cluster, "client.1", "curl", "-sSm10", "http://web/");
   const why = (): Diagnosis => {
-    // An emulated node needs minutes to load the code for its first examination.
+    // On a slow host, emulated nodes need more than two minutes for an examination.
     const args = net("why", "client", "web:80", "--timeout", "5m", "--format", "json");
     const { stdout, stderr } = spawnSync(TSCTL, args, { encoding: "utf8" });
     assert.equal(stderr, "");
