@@ -8,6 +8,7 @@ import { freePort } from "#base/testing/free-port.ts";
 import { commandLine, installDebian, type Suite, type System } from "#test-cluster/install/debian-system.ts";
 import { ROOT } from "#test-cluster/netns/cluster.ts";
 import { run, sleep } from "#test-cluster/netns/system.ts";
+import { FIXED_ADDRESSES, SOFTWARE } from "#test-cluster/vm/accelerator.ts";
 
 export type DebianMachine = {
   /** Configuration file for `ssh`. It defines the host "machine", with the users root and admin, who can use sudo. */
@@ -66,10 +67,10 @@ export const startDebianMachine = async (suite: Suite, options: Options = {}): P
   for (const port of [SSH_PORT, ...ports]) forwarded.set(port, await freePort());
   const forwards = [...forwarded].map(([inner, outer]) => `hostfwd=tcp:127.0.0.1:${outer}-:${inner}`);
   const args = [
-    ...["-accel", "tcg,tb-size=256", "-cpu", "max", "-m", "1024"],
+    ...[...SOFTWARE, "-m", "1024"],
     ...["-nodefaults", "-no-user-config", "-display", "none", "-serial", `file:${join(dir, "console")}`],
     ...["-kernel", join(dir, "vmlinuz"), "-initrd", join(dir, "initrd.img")],
-    ...["-append", commandLine()],
+    ...["-append", `${commandLine()} ${FIXED_ADDRESSES}`],
     ...["-drive", `if=virtio,format=raw,snapshot=on,file=${join(dir, "disk")}`, "-device", "virtio-rng-pci"],
     ...["-netdev", `user,id=net,restrict=on,${forwards.join(",")}`, "-device", "virtio-net-pci,netdev=net"],
   ];

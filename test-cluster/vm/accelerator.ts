@@ -4,8 +4,10 @@ import { accessSync, constants, existsSync, mkdirSync, readFileSync, writeFileSy
 import { join } from "node:path";
 import { bootFilesFolder, ensureBootFiles } from "#test-cluster/vm/root-image.ts";
 
-/** Without tb-size, a software-emulated machine grows by a gigabyte of translated code. */
-const SOFTWARE = ["-accel", "tcg,tb-size=128", "-cpu", "max"];
+/** A machine grows by up to `tb-size` MiB of translated code. With much less, QEMU translates Node.js again and again. */
+export const SOFTWARE = ["-accel", "tcg,tb-size=1024", "-cpu", "max"];
+/** A parameter of the kernel. Programs start faster in software if their addresses are the same each time. */
+export const FIXED_ADDRESSES = "norandmaps";
 const KVM = ["-accel", "kvm", "-cpu", "host"];
 const PROBE_MS = 10_000;
 
