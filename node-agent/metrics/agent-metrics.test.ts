@@ -13,13 +13,13 @@ import { metricsServer } from "#node-agent/metrics/server.ts";
 import { NodeRole, TaskState } from "#proto/gen/types.ts";
 
 describe("the metrics of the agent", () => {
-  const collect = (role: NodeRole) =>
+  const collect = (role: NodeRole, control = () => Promise.reject(new Error("the manager is being restarted"))) =>
     createAgentMetrics({
       denials: { totals: () => ({ web: 3 }) },
       node: {
         info: () => ({ role }) as never,
         session: () => ({ leader: () => "192.0.2.1:2377" }) as never,
-        control: () => Promise.reject(new Error("the manager is being restarted")),
+        control,
       },
       tasks: {
         statuses: () => [{ taskId: "t", status: { state: TaskState.TASK_RUNNING } }] as never,
@@ -74,6 +74,10 @@ describe("the metrics of the agent", () => {
       "tswarm_manager_up 0",
     ]);
     expect(await collect(NodeRole.WORKER)(100)).not.to.contain("tswarm_manager_up");
+  });
+
+  it("don't wait for a manager that accepts no connection", async () => {
+    expect(await collect(NodeRole.MANAGER, () => new Promise(() => {}))(10)).to.contain("tswarm_manager_up 0");
   });
 });
 

@@ -4,6 +4,7 @@ import type { Client } from "@grpc/grpc-js";
 import { formatMetrics, type MetricValues } from "#base/metrics.ts";
 import type { Supervisor } from "#base/supervisor.ts";
 import { VERSION } from "#base/version.ts";
+import { inTime } from "#net/probe/deadline.ts";
 import type { Floating } from "#node-agent/floating/floating.ts";
 import type { Denials } from "#node-agent/flows/denials/denials.ts";
 import type { NodeHealth } from "#node-agent/health/node-health.ts";
@@ -50,7 +51,8 @@ export const createAgentMetrics = (options: AgentMetricsOptions): CollectMetrics
   const serviceOf = (taskId: string): string | undefined => tasks.get(taskId)?.task.serviceName;
   return async (managerMs) => {
     const isManager = node.info().role === NodeRole.MANAGER;
-    const ofManager = isManager ? await askManager(node.control(), managerMs).catch(() => "") : "";
+    const answer = isManager ? askManager(node.control(), managerMs).catch(() => "") : Promise.resolve("");
+    const ofManager = (await inTime(managerMs, answer)) ?? "";
     const usage = usageOf(await meter.containers(), serviceOf);
     const ofServices = (value: (usage: ValueOf<ServiceUsage>) => number): Record<string, number> =>
       Object.fromEntries([...usage].map(([service, sums]) => [service, value(sums)]));
