@@ -7,6 +7,7 @@ import type { Readable } from "node:stream";
 import { fileURLToPath } from "node:url";
 import type { Clock } from "#base/clock.ts";
 import { TswarmError } from "#base/errors.ts";
+import { processStat } from "#base/linux/pidfd.ts";
 import type { Logger } from "#base/log.ts";
 import { MANAGER_BUFFER_ACCOUNTING, MANAGER_YOUNG_GENERATION } from "#base/node/manager-heap.ts";
 import { mainThreadTimes } from "#base/node/thread-times.ts";
@@ -24,6 +25,8 @@ export type ManagerProcess = {
   readonly ready: Promise<void>;
   /** Rejects with the reason when the process ends. */
   readonly ended: Promise<never>;
+  /** Whether a signal or a debugger has stopped the process. False if that can't be read, as without a free descriptor. */
+  isStopped(): boolean;
   /** Lets a manager with the flag --early read the node's files. */
   proceed(): void;
   /** Makes the manager load the node's new certificate from disk. Resolves when it uses it, or after 5 s. */
@@ -153,6 +156,13 @@ export const startManagerProcess = (
     ready: ready.promise,
     ended: ended.promise,
     pid: () => child.pid ?? 0,
+    isStopped() {
+      try {
+        return processStat(child.pid ?? 0)?.isStopped === true;
+      } catch {
+        return false;
+      }
+    },
     proceed: () => send({ proceed: true }),
     async reload() {
       // Until the manager is ready, SIGHUP would end it. But it may already have read the old certificate, so reload

@@ -228,6 +228,7 @@ describe("membership of a node", () => {
           if (!args.includes("--early")) proceed();
           return {
             pid: () => 1,
+            isStopped: () => false,
             proceed,
             ready: ready.promise,
             ended: new Promise(() => {}),

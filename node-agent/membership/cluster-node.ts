@@ -5,7 +5,6 @@
 import { isDeepStrictEqual } from "node:util";
 import type { Client } from "@grpc/grpc-js";
 import type { Clock } from "#base/clock.ts";
-import { processStat } from "#base/linux/pidfd.ts";
 import type { Logger } from "#base/log.ts";
 import { loadIdentity } from "#base/node/identity-files.ts";
 import type { Random } from "#base/random.ts";
@@ -217,8 +216,7 @@ const unlock = async (parts: NodeParts, input: string): Promise<void> => {
 export const createClusterNode = (options: NodeOptions): ClusterNode => {
   const parts = createParts(options);
   const { store, session, manager, certificate } = parts;
-  const isManagerStopped = (): boolean => processStat(manager.process()?.pid() ?? 0)?.isStopped === true;
-  const channel = createControlChannel(store, parts.paths, isManagerStopped);
+  const channel = createControlChannel(store, parts.paths, () => manager.process()?.isStopped() === true);
   let announced: Member | undefined;
   store.onChange(() => {
     options.onAccess?.(managerAccess(store.state()));

@@ -14,12 +14,12 @@ const WAIT_MS = 5_000;
 const PREFERRED_MS = 500;
 /** Ends the calls to a frozen manager, so that clients can repeat them. A busy one is silent for a shorter time. */
 const OWN_KEEPALIVE: ClientOptions = { ...MANAGER_KEEPALIVE, "grpc.keepalive_timeout_ms": 3_000 };
-/** For the only manager. By then, the watchdog has reported it as silent (base/watchdog.ts). */
-const PATIENT_MS = 20_000;
+/** For the only manager. Clients still repeat a read that has failed after this time (`ELECTION_MS`), and learn the reason. */
+const PATIENT_MS = 8_000;
 const PATIENT_KEEPALIVE: ClientOptions = { ...MANAGER_KEEPALIVE, "grpc.keepalive_timeout_ms": PATIENT_MS };
 
 export type ControlChannel = {
-  /** Waits up to 5 s for a manager, which may be starting, and 20 s for the only one if it is busy. Then rejects with `unavailable`. */
+  /** Waits up to 5 s for a manager, which may be starting, and 8 s for the only one if it is busy. Then rejects with `unavailable`. */
   get(): Promise<Client>;
   close(): void;
 };
