@@ -12,6 +12,15 @@ describe("HAProxy", () => {
   });
   afterEach(() => site.remove());
 
+  it("is adopted by an agent that stalls between its connection and its first command", async () => {
+    const pid = site.proxy.pid();
+    const opened = site.open({ web: service([2], { certificateId: "own" }) });
+    // Longer than HAProxy waits for a command by default.
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 12_000);
+    await opened;
+    assert.equal(site.proxy.pid(), pid);
+  });
+
   it("carries Chromium's WebSockets over HTTP/2", async () => {
     const log = `${site.parent}/net.json`;
     const flags = [

@@ -215,12 +215,16 @@ const CONNECTIONS = `
   srvtcpka-intvl 5s
   srvtcpka-cnt 3`;
 
-/** All but the pools. The runtime API listens on descriptor 3. */
+/**
+ * All but the pools. The runtime API listens on descriptor 3. It must wait for the command of an agent that stalls, because a
+ * closed connection looks like a process that is ending.
+ */
 export const commonConfig = (settings: HostSettings & Features): string => `
 global
   nbthread ${settings.threads}
   fd-hard-limit 131072
   stats socket fd@3 level admin expose-fd listeners
+  stats timeout 1h
   ssl-default-bind-options ssl-min-ver TLSv1.2
   ssl-default-bind-ciphers ECDHE+AESGCM:ECDHE+CHACHA20
   ssl-load-extra-files none

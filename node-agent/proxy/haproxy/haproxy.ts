@@ -82,11 +82,17 @@ class Haproxy implements RunningProxy {
   }
 
   async adopt(): Promise<void> {
+    const { logger } = this.#options;
     const namespace = statSync(this.#options.namespace).ino;
     for (const process of findProcesses(this.#folder.path)) {
-      if (process.namespace !== namespace) await kill(process);
-      else if (this.#process === undefined && (await this.#isServing(process))) this.#follow(process);
-      else retire(process);
+      if (process.namespace !== namespace) {
+        logger.warn("proxy is in a former network namespace, killing it", { pid: process.pid });
+        await kill(process);
+      } else if (this.#process === undefined && (await this.#isServing(process))) this.#follow(process);
+      else {
+        logger.info("proxy is not adopted, and ends with its last connection", { pid: process.pid });
+        retire(process);
+      }
     }
     if (this.#process === undefined) return;
     const isCurrent = this.#process.version === this.#version;
@@ -100,7 +106,7 @@ class Haproxy implements RunningProxy {
     for (const pool of this.#desired.changed.pools)
       if (!used.has(pool)) await this.#servers.disableOthers(pool, undefined);
     await this.#counters.reset();
-    this.#options.logger.info("proxy adopted", { pid: this.pid() });
+    logger.info("proxy adopted", { pid: this.pid() });
   }
 
   update(changes: ProxyChanges): Promise<void> {
