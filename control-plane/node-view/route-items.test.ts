@@ -116,11 +116,9 @@ describe("routes in node views", () => {
       const changeRoutes = (tx: Tx): void => {
         const service = tx.get("service", pick("web", "db", "agent"));
         if (service === undefined) return;
-        const more = {
-          path: `/${service.id}`,
-          scheme: pick("https", "https", "http"),
-          certificateId: pick("", "file1"),
-        };
+        const [scheme, secret] = [pick("https", "https", "http"), pick("", "file1")];
+        // The API refuses a certificate for plain HTTP.
+        const more = { path: `/${service.id}`, scheme, certificateId: scheme === "http" ? "" : secret };
         const spec = {
           ...service.spec!,
           routes: pick([], [route(host(), more)]),
