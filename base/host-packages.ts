@@ -32,6 +32,8 @@ export const HOST_PACKAGES = [
   { name: "busybox", neededFor: "features" },
   // The proxy of routes. The agent adds servers while it runs.
   { name: "haproxy", minimum: "2.6", neededFor: "features" },
+  // It copies volumes to other nodes. The version is for zstd.
+  { name: "rsync", minimum: "3.2", neededFor: "features" },
   // For --skip-unused-stages.
   { name: "buildah", minimum: "1.28", neededFor: "builds" },
 ] as const satisfies readonly HostPackage[];

@@ -106,7 +106,13 @@ await withCluster(
     const network = await createOverlay(control, "bench");
     const start = async (name: string, node: string, ports: ServiceSpec["ports"] = []) => {
       const base = idleService(name, network, 1);
-      const placement = { constraints: [`node.hostname==${node}`], spread: [], maxReplicasPerNode: 0, platforms: [] };
+      const placement = {
+        constraints: [`node.hostname==${node}`],
+        spread: [],
+        maxReplicasPerNode: 0,
+        platforms: [],
+        avoid: [],
+      };
       const { service } = await control.createService({ spec: { ...base, ports, task: { ...base.task!, placement } } });
       await watch.until(`${name} running`, (tasks) => tasks.some(isRunning), service!.id);
       const { tasks } = await control.listTasks({ filters: [{ key: "service", values: [name] }] });

@@ -11,8 +11,8 @@ const REPEATABLE = [
   ...["createService", "updateService", "removeService", "deployStack", "rollBackStack", "removeStack"],
   ...["createNetwork", "updateNetwork", "removeNetwork", "pruneNetworks", "rekeyNetworks"],
   ...["runContainer", "startContainer", "stopContainer", "restartContainer", "updateContainer", "removeContainer"],
-  ...["connectNetwork", "disconnectNetwork", "debug", "addFault", "removeFault", "renewCertificates"],
-  ...["createFile", "updateFile", "removeFile", "rotateFile", "updateNode", "removeNode"],
+  ...["connectNetwork", "disconnectNetwork", "runInService", "debug", "addFault", "removeFault", "renewCertificates"],
+  ...["createFile", "updateFile", "removeFile", "rotateFile", "updateNode", "removeNode", "moveVolume"],
   ...["updateCluster", "rebalanceCluster", "getJoinTokens", "getUnlockKey", "getCa", "createViewer", "removeViewer"],
 ] as const satisfies readonly (keyof Control)[];
 

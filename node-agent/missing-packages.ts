@@ -27,6 +27,7 @@ const IS_PRESENT: Readonly<Record<HostPackageName, () => boolean>> = {
   tcpdump: () => isInstalled("tcpdump"),
   busybox: () => isInstalled("busybox"),
   haproxy: () => isInstalled("haproxy"),
+  rsync: () => isInstalled("rsync"),
   buildah: () => isInstalled("buildah"),
 };
 

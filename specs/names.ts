@@ -14,9 +14,13 @@ const LOCAL_NAME = /^[^\s\p{C}]([^\p{C}]*[^\s\p{C}])?$/u;
 /** Docker has no limit for containers and local networks. Compose and CI runners generate long names for them. */
 export const MAX_LENGTHS = { service: 63, object: 63, container: 255, local: 255 };
 
+const hasDnsLabels = (name: string): boolean => name.split(".").every((label) => SERVICE_LABEL.test(label));
+
+export const isServiceName = (name: string): boolean => name.length <= MAX_LENGTHS.service && hasDnsLabels(name);
+
 const checkServiceName = (issues: Issues, field: string, name: string, stack: string | undefined): void => {
   issues.check(
-    name.split(".").every((label) => SERVICE_LABEL.test(label)),
+    hasDnsLabels(name),
     field,
     coded("invalid_dns_name", { name }, `${JSON.stringify(name)} is not a DNS name`),
     'Use letters, digits, "-", "_" and "."; begin and end each part between dots with a letter or digit',

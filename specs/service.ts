@@ -67,6 +67,7 @@ export const withDefaults = (spec: ServiceSpec): ServiceSpec => {
     task: {
       ...task,
       ...(task.policy && isNoPolicy(task.policy) && { policy: undefined }),
+      ...((task.onUnhealthy === "replace" || task.onUnhealthy === "") && { onUnhealthy: undefined }),
       ...(task.ingressBits === 0 && { ingressBits: undefined }),
       ...(task.egressBits === 0 && { egressBits: undefined }),
       networks: task.networks.map(attachmentDefaults),

@@ -4,19 +4,11 @@ import type { Cli, Verb } from "#tsctl/cli.ts";
 import { connectTerminal, needTerminal } from "#tsctl/connect-terminal.ts";
 import { waitUntilRemoved } from "#tsctl/connection/wait-until-removed.ts";
 import { disableOptimizer } from "#tsctl/disable-optimizer.ts";
+import { commandAfterFlags } from "#tsctl/flags/command-after-flags.ts";
 import { writeLine } from "#tsctl/output/control-characters.ts";
 import { collect } from "#tsctl/output/list.ts";
 
 type Flags = { image?: string; capAdd: string[]; tty?: boolean };
-
-/** Flags may also stand between the task and the command. Parses them, and returns the command. */
-const commandAfterFlags = (verb: Command, words: string[]): string[] => {
-  const { operands, unknown } = verb.parseOptions(words);
-  const [flag] = unknown;
-  if (flag === "--help" || flag === "-h") verb.help();
-  if (flag !== undefined) verb.error(`error: unknown option '${flag}'`);
-  return operands;
-};
 
 /** Returns the command's exit code. */
 const runDebug = async (cli: Cli, ref: string, command: string[], flags: Flags): Promise<number> => {

@@ -1,14 +1,13 @@
 // Runs a command in a task's container on any node, connected to the user's terminal.
 
-import { type Issue, throwIfInvalid } from "#base/errors.ts";
 import type { ExecInput, ExecStart } from "#proto/gen/control.ts";
 import { DETACH_KEYS } from "#specs/container/detach-keys.ts";
-import { splitPair } from "#specs/quantities.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
 import { connectTerminal, needTerminal } from "#tsctl/connect-terminal.ts";
 import { checkKeys } from "#tsctl/container/detach-keys.ts";
 import { disableOptimizer } from "#tsctl/disable-optimizer.ts";
 import { readEnvFiles } from "#tsctl/flags/env-file.ts";
+import { environment } from "#tsctl/flags/environment.ts";
 import { collect } from "#tsctl/output/list.ts";
 
 type Options = {
@@ -25,22 +24,6 @@ type Options = {
 
 /** The exit codes for a program that can't be executed, and for one that was not found. */
 const NOT_STARTED = [126, 127];
-
-const environment = (written: readonly string[], cli: Cli): Record<string, string> => {
-  const issues: Issue[] = [];
-  const env: Record<string, string> = {};
-  for (const item of written) {
-    const [name, value] = splitPair(item);
-    if (name === "")
-      issues.push({ field: "--env", reason: `"${item}" has no name`, remedy: "Write it like NAME=value" });
-    else if (item.includes("=")) env[name] = value;
-    // NAME alone passes on the user's value. If the variable is not set here, the container's value stays, as for
-    // `run`.
-    else if (Object.hasOwn(cli.env, name)) env[name] = cli.env[name] ?? "";
-  }
-  throwIfInvalid("The command", issues);
-  return env;
-};
 
 /** Starts a command that continues without this client. Returns 0, or the exit code of a command that can't be started. */
 const runDetached = async (cli: Cli, start: ExecStart): Promise<number> => {

@@ -109,6 +109,7 @@ import { serviceLs } from "#tsctl/service/ls.ts";
 import { servicePs } from "#tsctl/service/ps.ts";
 import { serviceRm } from "#tsctl/service/rm.ts";
 import { serviceRollback } from "#tsctl/service/rollback.ts";
+import { serviceRun } from "#tsctl/service/run.ts";
 import { serviceScale } from "#tsctl/service/scale.ts";
 import { serviceUpdate } from "#tsctl/service/update.ts";
 import { serviceWait } from "#tsctl/service/wait.ts";
@@ -130,6 +131,7 @@ import { volumeClone } from "#tsctl/volume/clone.ts";
 import { volumeCreate } from "#tsctl/volume/create.ts";
 import { volumeInspect } from "#tsctl/volume/inspect.ts";
 import { volumeLs } from "#tsctl/volume/ls.ts";
+import { volumeMove } from "#tsctl/volume/move.ts";
 import { volumePrune } from "#tsctl/volume/prune.ts";
 import { volumeRestore } from "#tsctl/volume/restore.ts";
 import { volumeRm } from "#tsctl/volume/rm.ts";
@@ -177,6 +179,7 @@ export const NOUNS: readonly Noun[] = [
       servicePs,
       serviceInspect,
       serviceLogs,
+      serviceRun,
       serviceScale,
       serviceUpdate,
       serviceRollback,
@@ -206,7 +209,17 @@ export const NOUNS: readonly Noun[] = [
     name: "volume",
     text: "Manage volumes: files on the nodes that outlive the tasks that use them",
     group: "Workloads:",
-    verbs: [volumeCreate, volumeLs, volumeInspect, volumeRm, volumePrune, volumeBackup, volumeRestore, volumeClone],
+    verbs: [
+      volumeCreate,
+      volumeLs,
+      volumeInspect,
+      volumeRm,
+      volumePrune,
+      volumeBackup,
+      volumeRestore,
+      volumeClone,
+      volumeMove,
+    ],
   },
   {
     name: "container",

@@ -8,7 +8,7 @@ import type { ReadTx, State } from "#control-plane/state/types.ts";
 import type { ExecInput, ExecOutput } from "#proto/gen/control.ts";
 import type { AgentContainerRequest, AgentFrame } from "#proto/gen/dispatcher.ts";
 import type { Task } from "#proto/gen/types.ts";
-import { hasEnded, isRunning, isStandalone } from "#proto/model/task.ts";
+import { hasEnded, isStandalone, isStarted } from "#proto/model/task.ts";
 import { firstInput } from "#proto/rpc/inputs.ts";
 import { unknownOutcome } from "#proto/rpc/lost-connection.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
@@ -44,7 +44,7 @@ export async function* streamAttach(
 ): AsyncGenerator<ExecOutput> {
   const [start, rest] = await firstInput(inputs, "attach", "attach");
   const task = resolveTask(state, start.ref);
-  if (!isStandalone(task) && !isRunning(task)) throw notRunning(task);
+  if (!isStandalone(task) && !isStarted(task)) throw notRunning(task);
   const nodeId = await untilAssigned(state, task, signal);
   const request = { $case: "attach", value: { taskId: task.id, start } } as const;
   yield* connectClient(await broker.open(nodeId, request), rest, signal);

@@ -22,6 +22,7 @@ import { watchState } from "#control-plane/api/watch.ts";
 import type { Dispatcher } from "#control-plane/dispatcher/dispatcher.ts";
 import type { ReplicatedLog } from "#control-plane/log/log.ts";
 import type { ReplicatedState } from "#control-plane/replicated/replicated-state.ts";
+import { moveVolume } from "#control-plane/volume-moves/begin.ts";
 import type { ControlDefinition } from "#proto/gen/control.ts";
 import type { Handlers } from "#proto/rpc/server.ts";
 import { clusterHandlers, credentialHandlers } from "./handlers/cluster.ts";
@@ -74,6 +75,11 @@ export const createControlService = (options: ControlOptions): Handlers<ControlD
     listVolumes: (request) => listVolumes(state, broker, request),
     createVolume: (request) => createVolume(state, broker, request),
     removeVolume: (request) => removeVolume(state, broker, request),
+    async moveVolume(request, call) {
+      const { volumes } = await listVolumes(state, broker, { filters: [], size: false });
+      return { move: await access.writeAlone(call, (tx, ctx) => moveVolume(tx, ctx, request, volumes)) };
+    },
+    listVolumeMoves: async () => access.read((tx) => ({ moves: [...tx.all("move")] })),
 
     async *followService(request, context) {
       await log.readBarrier();

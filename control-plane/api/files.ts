@@ -4,6 +4,7 @@ import { nodeOfVolume } from "#control-plane/api/volumes.ts";
 import type { Broker } from "#control-plane/dispatcher/broker.ts";
 import { resolveNode, resolveTask } from "#control-plane/operations/references.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
+import { refuseIfMoving } from "#control-plane/volume-moves/begin.ts";
 import type { FilesInput, FilesOutput, FilesStart } from "#proto/gen/control.ts";
 import { firstInput } from "#proto/rpc/inputs.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
@@ -32,6 +33,7 @@ export async function* streamFiles(
 ): AsyncGenerator<FilesOutput> {
   const [start, rest] = await firstInput(inputs, "start", "a call for files");
   const { nodeId, taskId } = await placeOf(state, broker, start);
+  if (start.volume !== "" && start.request?.$case === "write") refuseIfMoving(state, start.volume, nodeId);
   const stream = await broker.open(nodeId, { $case: "files", value: { taskId, start } });
   if (signal.aborted) stream.close();
   signal.addEventListener("abort", () => stream.close(), { once: true });

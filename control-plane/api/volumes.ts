@@ -4,6 +4,7 @@ import { fieldError, TswarmError } from "#base/errors.ts";
 import type { Broker } from "#control-plane/dispatcher/broker.ts";
 import { resolveNode } from "#control-plane/operations/references.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
+import { refuseIfMoving } from "#control-plane/volume-moves/begin.ts";
 import {
   type CreateVolumeRequest,
   type CreateVolumeResponse,
@@ -124,6 +125,7 @@ export const removeVolume = async (
   const lost = found.find(({ error }) => error !== undefined)?.error;
   if (lost !== undefined) throw lost;
   if (found.length === 0) throw noVolume(name);
+  for (const { volume } of found) refuseIfMoving(state, name, volume.nodeId);
   const usersOf = ({ tasks, nodeId }: Volume): readonly string[] =>
     tasks.length > 0 ? tasks : keepersOf(name, state.tasksOfNode(nodeId)).map((task) => task.name);
   const users = found.flatMap(({ volume }) => usersOf(volume));

@@ -33,7 +33,9 @@ const selectorOf = ({ table, object }: StateEvent): WatchSelector => {
 
 /** Its time does not depend on the number of selectors, because it runs for every change while the client watches. */
 const matcherOf = (selectors: readonly WatchSelector[]): Matcher => {
-  if (selectors.length === 0) return () => true;
+  // Clients of earlier versions don't know this table.
+  const hasMoves = selectors.some(({ table }) => table === "move");
+  if (selectors.length === 0) return ({ table }) => table !== "move";
   const usedFields = (selector: WatchSelector): Field[] => FIELDS.filter((field) => selector[field] !== "");
   const groups = [...Map.groupBy(selectors, (selector) => usedFields(selector).join()).values()].map((group) => {
     const fields = usedFields(group[0]!);
@@ -41,6 +43,7 @@ const matcherOf = (selectors: readonly WatchSelector[]): Matcher => {
     return { keyOf, keys: new Set(group.map(keyOf)) };
   });
   return (event) => {
+    if (event.table === "move" && !hasMoves) return false;
     const selector = selectorOf(event);
     return groups.some(({ keyOf, keys }) => keys.has(keyOf(selector)));
   };

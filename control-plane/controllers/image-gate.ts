@@ -12,7 +12,7 @@ import { hasImages } from "#control-plane/scheduler/filters.ts";
 import type { StateBatch, Tx } from "#control-plane/state/types.ts";
 import type { Node, Task } from "#proto/gen/types.ts";
 import { nodeName } from "#proto/model/object-names.ts";
-import { isLive, isRunning } from "#proto/model/task.ts";
+import { isLive, isRecovering, isRunning } from "#proto/model/task.ts";
 import { usedImages } from "#proto/model/used-images.ts";
 
 /** How long a node's answer counts. By then its description has the image, or it should try again. */
@@ -46,7 +46,7 @@ const stoppedIn = (tx: Tx): Map<string, Task> => {
   const stopped = new Map<string, Task>();
   for (const { before, after } of tx.written("task")) {
     if (before === undefined || after === undefined || !isLive(before) || isLive(after)) continue;
-    if (isRunning(before) && !isGivenUp(tx, before)) stopped.set(slotKey(before), before);
+    if ((isRunning(before) || isRecovering(before)) && !isGivenUp(tx, before)) stopped.set(slotKey(before), before);
   }
   return stopped;
 };

@@ -8,7 +8,7 @@ import { affectsNodes, Candidates } from "#control-plane/scheduler/candidates.ts
 import type { ReadTx, StateBatch, StateEvent } from "#control-plane/state/types.ts";
 import type { Service, Task } from "#proto/gen/types.ts";
 import { objectName } from "#proto/model/object-names.ts";
-import { isUnplaced, observed } from "#proto/model/task.ts";
+import { isUnhealthy, isUnplaced, observed } from "#proto/model/task.ts";
 import { liveSettings } from "#specs/policy/live-settings.ts";
 
 /** The maximum number of tasks that get an address and a node in one pass. */
@@ -32,6 +32,7 @@ export type Work = {
 const isRelevant = (before: Task, after: Task): boolean =>
   observed(before) !== observed(after) ||
   Boolean(before.status?.startedAt) !== Boolean(after.status?.startedAt) ||
+  isUnhealthy(before) !== isUnhealthy(after) ||
   before.desiredState !== after.desiredState ||
   before.revocable !== after.revocable ||
   before.nodeId !== after.nodeId ||
@@ -85,6 +86,7 @@ export class WorkQueue {
         this.candidates.nodeChanged(event.object.id);
         this.#capacityChanged = true;
       } else if (event.action === "remove") this.#retryAll();
+      else if (event.table === "move" && event.object.phase !== event.previous?.phase) this.#retryAll();
     }
   }
 

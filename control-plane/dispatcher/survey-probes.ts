@@ -9,7 +9,7 @@ import { type DeepPartial, type Node, PortProtocol, type Task } from "#proto/gen
 import { routedPorts, routesOf } from "#proto/model/route.ts";
 import { byAge, changedAt, createdAt, hasEnded, isReplica, isRunning } from "#proto/model/task.ts";
 import { type Party, verdictOf } from "#specs/policy/verdict.ts";
-import { type NetworkOf, workloadOfContainer, workloadOfService } from "#specs/policy/workload.ts";
+import { type NetworkOf, workloadIdOf, workloadOfContainer, workloadOfService } from "#specs/policy/workload.ts";
 
 export const TIMEOUT_MS = 600;
 /** Agents of earlier cluster versions can't send probes from the ingress network. */
@@ -123,7 +123,7 @@ export class ProbePlan {
 
   #partyOf(task: Task): Party {
     const networkOf: NetworkOf = (id) => this.#state.get("network", id);
-    const service = this.#state.get("service", task.serviceId);
+    const service = this.#state.get("service", workloadIdOf(task));
     const workload = service ? workloadOfService(service, networkOf) : workloadOfContainer(task, networkOf);
     return { kind: "workload", workload };
   }

@@ -33,6 +33,7 @@ const about = ({ table, object, previous }: StateEvent, command: AppliedCommand)
     return { id, name: objectName(object), stack: stackOf(object), driver: spec?.driver, scope: scopeOf(object) };
   }
   if (table === "file") return { id, name: specName(object.spec) || specName(previous?.spec), stack: stackOf(object) };
+  if (table === "move") return { id, name: object.volumes.join(", ") };
   return table === "certificate" ? { id, name: id } : { id };
 };
 

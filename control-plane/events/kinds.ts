@@ -6,10 +6,10 @@ import { sameData } from "#base/same-data.ts";
 import { kindOfFile } from "#control-plane/state/keys.ts";
 import type { TableName } from "#control-plane/state/types.ts";
 import type { Event } from "#proto/gen/control.ts";
-import { NodeState, type Service, TaskState, UpdateState } from "#proto/gen/types.ts";
+import { MovePhase, NodeState, type Service, TaskState, UpdateState } from "#proto/gen/types.ts";
 import { eventReason } from "#proto/model/event-info.ts";
 import { isDisconnected, nodeRole, stateOf } from "#proto/model/node.ts";
-import { specName } from "#proto/model/object-names.ts";
+import { nodeNameOr, specName } from "#proto/model/object-names.ts";
 import { hasEnded, isUnhealthy, isWanted, observed } from "#proto/model/task.ts";
 import { errorInfoOf, restartInfoOf, withoutTaskPrefix } from "#proto/model/task-error.ts";
 import { checkText, failedCheck } from "#proto/model/task-progress.ts";
@@ -555,6 +555,28 @@ const CERTIFICATE = kindsOf("certificate", [
   },
 ]);
 
+const moveBecomes =
+  (phase: MovePhase) =>
+  ({ before, after, command }: Change<"move">): string | undefined => {
+    if (after?.phase !== phase || before?.phase === phase) return undefined;
+    const [from, to] = [after.fromNodeId, after.toNodeId].map((id) => nodeNameOr(command.state.get("node", id), id));
+    return `from ${from} to ${to}${after.message && `: ${after.message}`}`;
+  };
+
+const MOVE = kindsOf("move", [
+  {
+    action: "start",
+    text: "Volumes are copied to another node, again if the move was interrupted while the tasks were stopped.",
+    find: moveBecomes(MovePhase.MOVE_COPYING),
+  },
+  {
+    action: "complete",
+    text: "The volumes have moved, their tasks are stable, and the originals are removed.",
+    find: moveBecomes(MovePhase.MOVE_DONE),
+  },
+  { action: "fail", text: "The move has failed or was cancelled.", find: moveBecomes(MovePhase.MOVE_FAILED) },
+]);
+
 /** By the table whose changes cause the events. */
 export const EVENT_KINDS: { readonly [T in TableName]: readonly EventKind<T>[] } = {
   service: SERVICE,
@@ -565,4 +587,5 @@ export const EVENT_KINDS: { readonly [T in TableName]: readonly EventKind<T>[] }
   cluster: [...CAPTURES, ...FAULTS],
   lease: [],
   certificate: CERTIFICATE,
+  move: MOVE,
 };

@@ -50,6 +50,7 @@ import { followLeadership, type Leadership } from "#control-plane/replicated/lea
 import { createReplicatedState } from "#control-plane/replicated/replicated-state.ts";
 import { callerAddress, comesFrom } from "#control-plane/reports/node-report.ts";
 import { createState } from "#control-plane/state/state.ts";
+import { followVolumeMoves } from "#control-plane/volume-moves/mover.ts";
 import { readCluster } from "#diagnosis/sources/read-cluster.ts";
 import type { Cluster } from "#diagnosis/sources/sources.ts";
 import { CaDefinition } from "#proto/gen/ca.ts";
@@ -202,6 +203,7 @@ const main = async (): Promise<void> => {
       followCaRotation({ replicated, dispatcher, clock: realClock, logger }),
       followRekey({ replicated, dispatcher, clock: realClock, logger }),
       followCertificates({ replicated, dispatcher, clock: realClock, logger }),
+      followVolumeMoves({ replicated, dispatcher, clock: realClock, logger }),
       eventBus,
     ],
     realClock,

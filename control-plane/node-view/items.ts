@@ -23,6 +23,7 @@ import {
   hasExited,
   isRunning,
   isStandalone,
+  isWanted,
   observed,
 } from "#proto/model/task.ts";
 import { ENCRYPTION_KEY, FLOATING_KEY, fileKey, TRUSTED_KEY, taskKey, type ViewItem } from "#proto/node-view/keys.ts";
@@ -114,7 +115,8 @@ export const endpointItem = (state: ReadTx, networkId: string, taskId: string): 
   const { spansNodes } = driverProperties(network?.driver);
   const vtep = spansNodes ? (node?.status?.addr ?? "") : "";
   const accepts = network?.ingress ? isRunning(task) : acceptsByName(task, state.get("service", task.serviceId));
-  const served = accepts && !isTakenForDead(node, taskId) ? servedBy(state, networkId, task) : undefined;
+  const roleOf = accepts ? servedBy : unreadyFor;
+  const served = isTakenForDead(node, taskId) ? undefined : roleOf(state, networkId, task);
   if (vtep === "" && served === undefined) return undefined;
   const [ipv4, ipv6] = [withoutLength(attachment.ipv4), withoutLength(attachment.ipv6)];
   const endpoint = { networkId: "", taskId, nodeId: "", vtep, ipv4, ipv6, ...(served ?? NONE_SERVED) };
@@ -122,7 +124,7 @@ export const endpointItem = (state: ReadTx, networkId: string, taskId: string): 
   return shared({ $case: "endpoint", value: { ...endpoint, mac } });
 };
 
-type Served = Pick<Endpoint, "serviceId" | "slot" | "taskName">;
+type Served = Pick<Endpoint, "serviceId" | "slot" | "taskName" | "unreadyFor">;
 const NONE_SERVED: Served = { serviceId: "", slot: 0, taskName: "" };
 
 /** The service for which a task accepts connections on this network, or its own name there. */
@@ -130,6 +132,14 @@ const servedBy = (state: ReadTx, networkId: string, task: Task): Served | undefi
   if (hasOwnName(state, networkId, task)) return { serviceId: task.id, slot: 0, taskName: "" };
   const { serviceId, slot, name: taskName } = task;
   return servesNetwork(state, networkId, serviceId) ? { serviceId, slot, taskName } : undefined;
+};
+
+/** The members of a clustered program must find each other in order to become healthy. */
+const unreadyFor = (state: ReadTx, networkId: string, task: Task): Served | undefined => {
+  const { serviceId, slot, name: taskName } = task;
+  const service = state.get("service", serviceId);
+  const isNamed = service !== undefined && !service.pendingDelete && networksOfService(service).has(networkId);
+  return isNamed && isWanted(task) ? { serviceId: "", slot, taskName, unreadyFor: serviceId } : undefined;
 };
 
 /**
@@ -210,10 +220,10 @@ export const serviceItem = (state: ReadTx, networkId: string, serviceId: string)
 
 /**
  * Checks whether a task is reachable by its own name on a network, instead of its service's name. That is the case for
- * standalone containers, and for tasks that were connected to the network while they ran.
+ * standalone containers except those of `service run`, and for tasks that were connected to the network while they ran.
  */
 const hasOwnName = (state: ReadTx, networkId: string, task: Task): boolean => {
-  if (isStandalone(task)) return true;
+  if (isStandalone(task)) return task.runsAs === undefined;
   const service = state.get("service", task.serviceId);
   if (service === undefined || service.pendingDelete || state.get("network", networkId)?.spec?.ingress) return false;
   return !networksOfService(service).has(networkId);

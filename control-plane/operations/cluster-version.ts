@@ -4,7 +4,7 @@
 
 import { fieldError } from "#base/errors.ts";
 import type { ReadTx, Tx } from "#control-plane/state/types.ts";
-import type { Cluster, Node, NodeDescription, Service, StoreObject } from "#proto/gen/types.ts";
+import type { Cluster, Node, NodeDescription, Service, StoreObject, Task } from "#proto/gen/types.ts";
 import { objectName } from "#proto/model/object-names.ts";
 import { isStandalone } from "#proto/model/task.ts";
 import {
@@ -67,6 +67,12 @@ const dottedName = (known: number, service: Service): Setting[] => {
   return objectName(service).includes(".") && version > known ? [{ path: "a dot in its name", version }] : [];
 };
 
+/** Earlier agents would not apply the policy of its service to it. */
+const oneOff = (known: number, { runsAs }: Task): Setting[] => {
+  const version = versionOfField("Task.runsAs");
+  return runsAs && version > known ? [{ path: "service run", version }] : [];
+};
+
 const injectedFaults = (known: number, { injected }: Cluster): Setting[] => {
   const version = versionOfField("Cluster.injected");
   return injected && version > known ? [{ path: "injected faults", version }] : [];
@@ -86,7 +92,10 @@ const settingsOf = (known: number, { $case, value }: Stored): Setting[] => {
   if ($case === "file") return newerSettings(known, "SharedFileSpec", value.spec);
   // The tasks of a service have its settings.
   if ($case !== "task" || !isStandalone(value)) return [];
-  return newerSettings(known, "ServiceSpec", { task: value.spec, ports: value.requestedPorts });
+  return [
+    ...newerSettings(known, "ServiceSpec", { task: value.spec, ports: value.requestedPorts }),
+    ...oneOff(known, value),
+  ];
 };
 
 /** What a write begins to use. Settings that the object had before don't count, so that it can still be changed. */

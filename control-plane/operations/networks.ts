@@ -26,7 +26,7 @@ import { hasEnded, isLeaving, isStandalone, observed } from "#proto/model/task.t
 import { isPruned, PRUNE_FILTERS } from "#specs/filters.ts";
 import { Issues } from "#specs/issues.ts";
 import { applyConfigFrom, checkNetworkSpec } from "#specs/network/network.ts";
-import { deniesByDefault } from "#specs/policy/workload.ts";
+import { deniesByDefault, workloadIdOf } from "#specs/policy/workload.ts";
 import { refuseFloatingIn } from "./floating-addresses.ts";
 import { listSome } from "./list-some.ts";
 import { resolveNetwork, resolveNode } from "./references.ts";
@@ -203,7 +203,7 @@ export const removalInProgress = (tx: ReadTx, network: Network): TswarmError => 
 };
 
 const isBeingRemoved = (tx: ReadTx, task: Task): boolean =>
-  isLeaving(task) || (!isStandalone(task) && tx.get("service", task.serviceId)?.pendingDelete !== false);
+  isLeaving(task) || (workloadIdOf(task) !== task.id && tx.get("service", workloadIdOf(task))?.pendingDelete !== false);
 
 const leavingTasks = (tx: ReadTx, network: Network): Task[] =>
   tx.tasksOfNetwork(network.id).filter((task) => !hasEnded(task) && isBeingRemoved(tx, task));

@@ -23,7 +23,7 @@ import { withLanAddresses } from "#proto/model/network.ts";
 import { isGone, isManager, isReady, isSilent, stateOf } from "#proto/model/node.ts";
 import { nodeName, specName } from "#proto/model/object-names.ts";
 import { coded } from "#proto/model/reasons.ts";
-import { hasEnded } from "#proto/model/task.ts";
+import { hasEnded, isUnhealthy } from "#proto/model/task.ts";
 import { checkNodeSpec } from "#specs/node.ts";
 import { claimHostAddresses, claimHostname, releaseHostname } from "./node-claims.ts";
 import { resolveNode } from "./references.ts";
@@ -198,7 +198,8 @@ const isNewer = (status: TaskStatus, task: Task): boolean => {
 const runningSince = (status: TaskStatus, task: Task, now: number): number | undefined => {
   if (status.state !== TaskState.TASK_RUNNING) return undefined;
   const goesOn = task.status?.state === status.state && task.status.restarts === status.restarts;
-  return goesOn ? task.runningSince : now;
+  const hasRecovered = isUnhealthy(task) && !isUnhealthy({ status });
+  return goesOn && !hasRecovered ? task.runningSince : now;
 };
 
 /**

@@ -19,7 +19,7 @@ import { type Node, NodeAvailability, RestartCondition, type Service, Task, Upda
 import { isDrained } from "#proto/model/node.ts";
 import { nodeName, objectName } from "#proto/model/object-names.ts";
 import { isGlobal, isJob } from "#proto/model/service.ts";
-import { isLive, isRunning, isStarted, writtenVolumes } from "#proto/model/task.ts";
+import { isLive, isRecovering, isRunning, isStarted, writtenVolumes } from "#proto/model/task.ts";
 import { matchesConstraints, matchesPlacement } from "#specs/constraint.ts";
 
 /** Only so many tasks of an update are examined, because the leader does nothing else meanwhile. */
@@ -63,7 +63,11 @@ export const updateWarnings = (tx: ReadTx, service: Service, room: Room = create
     .values()
     .filter(
       (task) =>
-        isLive(task) && isRunning(task) && stays(task) && !isHeld(tx, task) && !isCurrent({ tx, service }, task),
+        isLive(task) &&
+        (isRunning(task) || isRecovering(task)) &&
+        stays(task) &&
+        !isHeld(tx, task) &&
+        !isCurrent({ tx, service }, task),
     );
   for (const task of outdated.take(MOST_TASKS)) {
     const obstacle = room.take(service, task, { keepsOld });

@@ -42,6 +42,7 @@ import { usesLanAddresses } from "#specs/network/network.ts";
 import { checkPortsOnDrivers, hostPorts, ingressPorts, samePorts } from "#specs/network/ports.ts";
 import { liveSettings, withoutLiveSettings } from "#specs/policy/live-settings.ts";
 import { checkServiceSpec } from "#specs/service.ts";
+import { avoidWarnings } from "./avoid-warnings.ts";
 import { resolveReferences } from "./files.ts";
 import { openPortWarnings, withHostBinding } from "./host-binding.ts";
 import { imageWarnings, type RegistryAnswers } from "./images.ts";
@@ -308,6 +309,7 @@ export const serviceWarnings = (tx: ReadTx, service: Service, answers?: Registry
     ...enforcementWarnings(tx, spec!.task),
     ...startFirstWarnings(tx, spec),
     ...volumeWarnings(tx, spec!),
+    ...avoidWarnings(tx, spec!),
     ...updateWarnings(tx, service),
     ...silenceWarnings(tx, [spec]),
     ...policyWarnings(tx, [{ id, spec, ports }]),

@@ -140,7 +140,10 @@ const orchestrateService = (id: string, outer: TaskPass): Pass | undefined => {
   reapRemoved(outer);
   if (known === undefined || isFull()) return;
   if (known.pendingDelete) {
-    if (tasks().length === 0) tx.delete("service", id);
+    if (tasks().length > 0) return;
+    // The containers of `service run` would be left without its network policy.
+    for (const task of tx.tasksOfService("")) if (task.runsAs === id) endTask(tx, task, TaskState.TASK_REMOVE);
+    tx.delete("service", id);
     return;
   }
   const passFor = (service: Service): Pass => ({

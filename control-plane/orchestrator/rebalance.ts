@@ -12,8 +12,9 @@ import { isOnMesh } from "#control-plane/state/keys.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { Node, Service, Task } from "#proto/gen/types.ts";
 import { isDrained, isLost, isReady } from "#proto/model/node.ts";
+import { objectName } from "#proto/model/object-names.ts";
 import { isGlobal, isJob } from "#proto/model/service.ts";
-import { createdAt, isLive, isLocalVolume, isRebalanced, isRunning } from "#proto/model/task.ts";
+import { createdAt, isLive, isLocalVolume, isRebalanced, isRecovering, isRunning } from "#proto/model/task.ts";
 import { hostPorts } from "#specs/network/ports.ts";
 import { add, countMove, IMBALANCE, type Spread, spreadChange, spreadOf } from "./evenness.ts";
 import { isExclusive } from "./needs-patience.ts";
@@ -165,6 +166,7 @@ const whyFixed = (tx: ReadTx, service: Service): string | undefined => {
 
 /** Why this task does not move, although others of its service may. */
 const whyTaskStays = (task: Task): string | undefined => {
+  if (isRecovering(task)) return "it is unhealthy";
   if (!isRunning(task)) return "it does not run yet";
   if (runsOnce(task.spec)) return "its restart condition allows no other task";
   // Volumes with driver options, such as an NFS export, can be used on any node.
@@ -188,7 +190,7 @@ const groupOf = (tx: ReadTx, service: Service, now: number, mayMove = canMove): 
   const group: Group = {
     service,
     ...spreadOf(tx, service, tasks),
-    wanted: requirementsOf(tx, spec, hostPorts(service.spec?.ports ?? []), isOnMesh(service)),
+    wanted: requirementsOf(tx, objectName(service), spec, hostPorts(service.spec?.ports ?? []), isOnMesh(service)),
     taken: new Map(),
     failing: failingNodes(tasks, service.specVersion, now),
     movable: new Map(),

@@ -11,6 +11,7 @@ import {
   hasExited,
   isAssigned,
   isLive,
+  isRecovering,
   isRevocable,
   isRunning,
   isStartingUp,
@@ -73,7 +74,8 @@ export const reclaim = (pass: Pass): void => {
   const isKept = (task: Task, { live }: Slot): boolean => {
     if (hasExited(task)) return false;
     const serving = live.find((other) => serves(pass, other));
-    return serving === undefined ? isRunning(task) || isStartingUp(task.status) : winsAgainst(task, serving);
+    if (serving !== undefined) return winsAgainst(task, serving);
+    return isRunning(task) || isStartingUp(task.status) || isRecovering(task);
   };
 
   for (const slot of pass.slots().values()) {

@@ -1,6 +1,7 @@
 // Groups a service's tasks by slot. The state of a slot is derived from its tasks only, so a new leader sees the same.
 
 import { sameData } from "#base/same-data.ts";
+import { avoids } from "#control-plane/scheduler/anti-affinity.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
 import {
   type FileReference,
@@ -12,7 +13,7 @@ import {
 } from "#proto/gen/types.ts";
 import { isLost } from "#proto/model/node.ts";
 import { isGlobal } from "#proto/model/service.ts";
-import { changedAt, isLive, isRunning } from "#proto/model/task.ts";
+import { avoidedBy, changedAt, hasEnded, isLive, isRunning, isWanted } from "#proto/model/task.ts";
 import { withPlainName } from "#proto/model/used-images.ts";
 import { matchesPlacement } from "#specs/constraint.ts";
 import { hostPorts, ingressPorts, samePort } from "#specs/network/ports.ts";
@@ -29,7 +30,10 @@ export type Slot = {
 };
 
 /** A service together with the state it was read from. */
-export type ServiceInState = { readonly tx: Pick<ReadTx, "get" | "all" | "ingressNetwork">; readonly service: Service };
+export type ServiceInState = {
+  readonly tx: Pick<ReadTx, "get" | "all" | "ingressNetwork" | "tasksOfNode">;
+  readonly service: Service;
+};
 
 /** Like `filter`, but returns the same array if it has no other tasks. That is the case in most slots. */
 const only = (tasks: readonly Task[], matches: (task: Task) => boolean): readonly Task[] =>
@@ -116,8 +120,8 @@ const comparable = (spec: TaskSpec): TaskSpec => ({
 });
 
 /**
- * The task can keep running with the new spec: only constraints or placement preferences differ, and the task's node
- * satisfies the new constraints, or versions of files that are replaced while it runs.
+ * The task can keep running with the new spec: only its placement differs, and the task's node
+ * satisfies the new one, or versions of files that are replaced while it runs.
  */
 const canAdopt = ({ tx, service }: ServiceInState, task: Task): boolean => {
   const wanted = withoutLiveSettings(service.spec?.task);
@@ -131,9 +135,15 @@ const canAdopt = ({ tx, service }: ServiceInState, task: Task): boolean => {
   return (
     maxReplicas(spec.placement) === maxReplicas(wanted.placement) &&
     sameData(comparable(spec), comparable(wanted)) &&
-    matchesPlacement(node, wanted.placement)
+    matchesPlacement(node, wanted.placement) &&
+    !meetsAvoided(tx, { ...task, spec: wanted })
   );
 };
+
+/** An avoided task that stops or has crashed counts too, because its replacement may need the node. */
+const meetsAvoided = (tx: Pick<ReadTx, "tasksOfNode">, task: Task): boolean =>
+  avoidedBy(task.spec).length > 0 &&
+  tx.tasksOfNode(task.nodeId).some((other) => (isWanted(other) || !hasEnded(other)) && avoids(task, other));
 
 /**
  * Checks whether the task has the wanted host ports and, if the service has ingress ports or routes, an attachment to the ingress

@@ -3,7 +3,7 @@
 import { createRoom, type Obstacle } from "#control-plane/scheduler/replacement.ts";
 import { hasVolumes } from "#control-plane/scheduler/volumes.ts";
 import { type Task, TaskState, type UpdateConfig, UpdateOrder } from "#proto/gen/types.ts";
-import { isAssigned, isLive, isRunning } from "#proto/model/task.ts";
+import { isAssigned, isLive, isRecovering, isRunning } from "#proto/model/task.ts";
 import { isHeld } from "./needs-patience.ts";
 import type { ImageWait, Pass } from "./pass.ts";
 import { isFinal, isOutdated, type Slot, settledSince } from "./slot.ts";
@@ -26,7 +26,8 @@ type Step = {
 
 /**
  * Chooses outdated slots. Those without a running task get their new one immediately, because that costs no
- * capacity. The other slots need a node for it, and have two limits:
+ * capacity. So do those that were waiting for their health before the update, if there is a node for it: members of a cluster
+ * may only recover together. The other slots need a node too, and have two limits:
  * - At most `parallelism` slots are updated at the same time. An update of a slot ends when its new task has run for
  *   `delay`.
  * - The new tasks that have run for less than the monitor time may not outnumber those that have run longer, except
@@ -46,7 +47,7 @@ export const nextStep = (
   const { tx, ctx, service } = pass;
   if (outdated.length === 0) return { next: [], isStuck: false };
   const updated = slots.filter((slot) => !isOutdated(slot) && !failed.has(slot) && !waitsForNode(slot));
-  const down = outdated.filter((slot) => !hasRunning(slot));
+  const down = outdated.filter((slot) => processIn(slot) === undefined);
   const starting = updated.filter((slot) => !isStable(pass, slot, config.delayMs)).length;
   const unproven = updated.filter((slot) => !isStable(pass, slot, config.monitorMs)).length;
   const proven = pass.omitted.counts.current + updated.length - unproven;
@@ -54,14 +55,25 @@ export const nextStep = (
   const onTrial = unproven + down.length;
   const batch = config.parallelism === 0 ? Number.POSITIVE_INFINITY : config.parallelism;
   const free = Math.max(0, Math.min(batch - busy, Math.max(batch, proven) - onTrial));
-  const up = outdated.filter((slot) => hasRunning(slot) && imageWaitOf(pass, slot)?.error === undefined);
+  const alive = outdated.filter((slot) => processIn(slot) && imageWaitOf(pass, slot)?.error === undefined);
+  const wasUnhealthy = (slot: Slot): boolean =>
+    !hasRunning(slot) && (processIn(slot)!.status!.health!.failingSince ?? 0) < startedAt;
+  const up = alive.filter((slot) => !wasUnhealthy(slot)).sort((a, b) => Number(hasRunning(a)) - Number(hasRunning(b)));
   const room = createRoom(tx);
   const next: Slot[] = [];
   const obstacles: Obstacle[] = [];
+  const unhealthy = alive
+    .filter(wasUnhealthy)
+    .slice(0, MOST_CHECKED)
+    .filter((slot) => {
+      const found = room.take(service, processIn(slot)!);
+      if (found !== undefined) obstacles.push(found);
+      return found === undefined;
+    });
   const most = Math.min(Math.max(free, Math.min(down.length, 1)), MOST_CHECKED);
   for (const slot of up) {
     if (next.length >= most || obstacles.length >= MOST_CHECKED) break;
-    const old = slot.live.find(isRunning)!;
+    const old = processIn(slot)!;
     const keepsOld = keptIn(pass, config, slot) !== undefined;
     const found = room.take(service, old, { keepsOld });
     // Beside a task that is kept, the new one can wait, unless it would hold up those of other nodes.
@@ -72,8 +84,15 @@ export const nextStep = (
   const obstacle = obstacles.find(({ kind }) => kind !== "passing") ?? obstacles[0];
   // While old tasks serve, a version must not reach those slots that are down and for which it can have no node.
   const canRun = (slot: Slot): boolean => room.take(service, slot.live[0] ?? slot.tasks[0]!)?.kind !== "lasting";
-  const restored = obstacle?.kind === "lasting" ? down.slice(0, MOST_CHECKED).filter(canRun) : down;
-  const step = { next: [...restored, ...next.slice(0, free)], obstacle, isStuck: false };
+  const restored = [
+    ...unhealthy,
+    ...(obstacle?.kind === "lasting" ? down.slice(0, MOST_CHECKED).filter(canRun) : down),
+  ];
+  const step = {
+    next: [...restored, ...next.slice(0, Math.max(0, free - unhealthy.length))],
+    obstacle,
+    isStuck: false,
+  };
   if (obstacle === undefined) return step;
   pass.awaitRoom();
   if (obstacle.kind === "passing" || next.length + restored.length + busy > 0) return step;
@@ -97,7 +116,9 @@ export const replaceTasks = (pass: Pass, config: UpdateConfig, slots: readonly S
     const kept = keptIn(pass, config, slot);
     const replaced = slot.tasks.filter((task) => isFinal(task) || (isLive(task) && task !== kept));
     for (const task of replaced) endTask(tx, task, TaskState.TASK_SHUTDOWN);
-    const replacesRunning = replaced.some((task) => isLive(task) && (isRunning(task) || isPendingReplacement(task)));
+    const replacesRunning = replaced.some(
+      (task) => isLive(task) && (isRunning(task) || isRecovering(task) || isPendingReplacement(task)),
+    );
     createTask(tx, ctx, service, slot.number, { replacesRunning, fixedNodeId: slot.tasks[0]!.fixedNodeId });
   }
 };
@@ -107,6 +128,9 @@ export const imageWaitOf = ({ imageWaits }: Pass, slot: Slot): ImageWait | undef
   slot.tasks.map(({ id }) => imageWaits?.get(id)).find((wait) => wait !== undefined);
 
 const hasRunning = (slot: Slot): boolean => slot.live.some(isRunning);
+
+/** The task that must not be stopped without a node for its replacement. */
+const processIn = ({ live }: Slot): Task | undefined => live.find(isRunning) ?? live.find(isRecovering);
 
 /** The task does not run yet, and an update has stopped a running task to replace it with this one. */
 const isPendingReplacement = (task: Task): boolean => task.replacesRunning && !isRunning(task);

@@ -23,6 +23,8 @@ export const becomeOnlyManager = (tx: Tx, nodeId: string): Node[] => {
   if (own?.spec === undefined)
     throw fieldError("conflict", "node", `${nodeId} is not a node of this cluster`, "Restore a backup on it instead");
   if (own.spec.role !== NodeRole.MANAGER) tx.put("node", { ...own, spec: { ...own.spec, role: NodeRole.MANAGER } });
+  // The nodes may be further than this state, and an outdated move could remove the copy that is in use.
+  for (const { id } of [...tx.all("move")]) tx.delete("move", id);
   const others = [...tx.all("node")].filter((n) => n.id !== nodeId && isManager(n));
   for (const node of others) {
     // Revokes their manager certificates, as any demotion does.

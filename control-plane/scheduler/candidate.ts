@@ -5,6 +5,7 @@ import type { ReadTx } from "#control-plane/state/types.ts";
 import type { Node, Resources, Task } from "#proto/gen/types.ts";
 import { TaskState } from "#proto/gen/types.ts";
 import { changedAt, hasEnded, isLive, observed } from "#proto/model/task.ts";
+import { Tenants } from "./anti-affinity.ts";
 import { FreeResources } from "./generic-resources.ts";
 import { HostPorts, type InMesh } from "./host-ports.ts";
 
@@ -14,6 +15,7 @@ export type Candidate = {
   freeMemory: number;
   readonly generic: FreeResources;
   readonly ports: HostPorts;
+  readonly tenants: Tenants;
   /** Live tasks of all services. */
   tasks: number;
   /** The same by service id. */
@@ -53,6 +55,7 @@ export const candidateOf = (
     freeMemory: node.description?.resources?.memoryBytes ?? 0,
     generic: new FreeResources(node),
     ports: new HostPorts(node, tasks, inMesh),
+    tenants: new Tenants(),
     tasks: 0,
     tasksByService: new Map(),
     failures: new Map(),
@@ -97,6 +100,7 @@ export const reserve = (candidate: Candidate, task: Task): void => {
   candidate.freeMemory -= task.spec?.reservations?.memoryBytes ?? 0;
   candidate.generic.add(task);
   candidate.ports.add(task);
+  candidate.tenants.add(task);
 };
 
 /** The nodes on which a version of a service has recently failed several times. @param tasks those of the service */

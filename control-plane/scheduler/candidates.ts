@@ -1,9 +1,10 @@
 // Caches the scheduler's view of all nodes between runs. Only nodes whose tasks or description have changed are
 // computed again.
 
+import { sameData } from "#base/same-data.ts";
 import type { ReadTx, Tx } from "#control-plane/state/types.ts";
 import type { Node, PortProtocol, Task } from "#proto/gen/types.ts";
-import { hasEnded, isLive } from "#proto/model/task.ts";
+import { avoidedBy, hasEnded, isLive } from "#proto/model/task.ts";
 import { type Candidate, candidateOf } from "./candidate.ts";
 
 /** Checks whether a change of a task affects the resources or task counts of a node. Most status reports don't. */
@@ -12,6 +13,7 @@ export const affectsNodes = (before: Task | undefined, after: Task | undefined):
   after === undefined ||
   before.nodeId !== after.nodeId ||
   before.spec?.reservations?.memoryBytes !== after.spec?.reservations?.memoryBytes ||
+  !sameData(avoidedBy(before.spec), avoidedBy(after.spec)) ||
   hasEnded(before) !== hasEnded(after) ||
   isLive(before) !== isLive(after);
 

@@ -30,6 +30,8 @@ import { portsText } from "./host-ports.ts";
 /** The requirements of a group of tasks. */
 export type Wanted = {
   readonly spec: TaskSpec;
+  /** Empty for a standalone container. */
+  readonly serviceName: string;
   /** Ports in mode host. */
   readonly ports: readonly PortConfig[];
   /** The node of a standalone container, as in `homeOf`. */
@@ -270,6 +272,23 @@ const replicas: Filter = {
     `max replicas per node limit reached on ${nodes(refused)}: add a node, or allow more replicas per node`,
 };
 
+const antiAffinity: Filter = {
+  name: "avoid",
+  accepts: ({ tenants }, wanted) => tenants.conflictWith(wanted) === undefined,
+  explain: (refused, wanted) => {
+    const textOf = ({ tenants }: Candidate): string => {
+      const { avoider, avoided } = tenants.conflictWith(wanted)!;
+      return avoider === wanted.serviceName
+        ? `it avoids ${avoided}, which runs`
+        : `it is avoided by ${avoider}, which runs`;
+    };
+    return [...Map.groupBy(refused, textOf)]
+      .map(([text, of]) => `${text} on ${nodes(of)}`)
+      .sort()
+      .join("; ");
+  },
+};
+
 /** Filters run in this order. */
 export const fixedFilters: readonly Filter[] = [
   available,
@@ -285,7 +304,7 @@ export const fixedFilters: readonly Filter[] = [
   encryption,
   capability,
 ];
-export const countingFilters: readonly Filter[] = [resources, genericResources, hostPort, replicas];
+export const countingFilters: readonly Filter[] = [resources, genericResources, hostPort, replicas, antiAffinity];
 export const allFilters: readonly Filter[] = [...fixedFilters, ...countingFilters];
 
 /** Whether the node has all images of a task. */

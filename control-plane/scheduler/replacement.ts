@@ -14,6 +14,7 @@ import { withLiveSettings } from "#specs/policy/live-settings.ts";
 import { type Candidate, candidateOf, countLive, reserve } from "./candidate.ts";
 import { missingCapability } from "./capabilities.ts";
 import { countingFilters, fixedFilters, hasImages, isActive, lacksNetwork, type Wanted } from "./filters.ts";
+import { rivalsOf } from "./rivals.ts";
 import { nodeGroupOf } from "./same-node.ts";
 import { type Allowed, refusalText, requirementsOf, withData, withGroup } from "./schedule.ts";
 import { hasVolumes, MOVE_VOLUME } from "./volumes.ts";
@@ -101,9 +102,13 @@ export const createRoom = (tx: ReadTx, trial?: Plan): Room => {
   const take: Room["take"] = (service, old, { keepsOld = false, keepsSpec = false, to = old.fixedNodeId } = {}) => {
     const spec = (keepsSpec ? old.spec : service.spec?.task)!;
     const ports = hostPorts(service.spec?.ports ?? []);
-    if (!hasEarlier && (competes(spec, ports) || spec.placement?.maxReplicasPerNode)) planEarlier();
+    const serviceName = objectName(service);
+    const isExclusive = (): boolean =>
+      Boolean(spec.placement?.maxReplicasPerNode) || rivalsOf(tx, { serviceName, spec }).length > 0;
+    if (!hasEarlier && (competes(spec, ports) || isExclusive())) planEarlier();
     const wanted =
-      requirements.get(spec) ?? requirementsOf(tx, withLiveSettings(spec, service), ports, isOnMesh(service));
+      requirements.get(spec) ??
+      requirementsOf(tx, serviceName, withLiveSettings(spec, service), ports, isOnMesh(service));
     requirements.set(spec, wanted);
     const task: Task = { ...old, id: "new", spec, ports, nodeId: "", expanded: undefined, genericResources: [] };
     const isOfSlot = (other: Task): boolean => other.serviceId === old.serviceId && other.slot === old.slot;

@@ -6,8 +6,10 @@ import { homeOf } from "#control-plane/state/keys.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import type { FileReference, Network, Node, PortConfig, Task, TaskSpec } from "#proto/gen/types.ts";
 import { TaskState, TaskStatus } from "#proto/gen/types.ts";
-import { isStandalone, isWanted, observed } from "#proto/model/task.ts";
+import { nodeNameOr } from "#proto/model/object-names.ts";
+import { avoidedBy, isStandalone, isWanted, observed } from "#proto/model/task.ts";
 import { errorFields, taskError } from "#proto/model/task-error.ts";
+import { volumesText } from "#proto/model/volume-move.ts";
 import { withLiveSettings } from "#specs/policy/live-settings.ts";
 import { expandTemplates, templateObjects } from "#specs/templates.ts";
 import { nodesWithSameBridge } from "./bridge-names.ts";
@@ -22,14 +24,16 @@ import {
   missingImages,
   type Wanted,
 } from "./filters.ts";
+import { closesNode, movesOf } from "./moving-volumes.ts";
 import { obstacleOf } from "./obstacle.ts";
 import { withPresentSecrets } from "./present-secrets.ts";
 import { waitForReturns } from "./returning-nodes.ts";
+import { rivalsOf, spareRivals } from "./rivals.ts";
 import { type NodeGroup, nodeGroupOf, nodesOfGroup } from "./same-node.ts";
 import { spread } from "./spread.ts";
 import { getsUserNamespace } from "./user-namespaces.ts";
 import { nodesForSharing } from "./volume-sharing.ts";
-import { hasVolumes, nodesWithData } from "./volumes.ts";
+import { hasVolumes, nodesWithData, volumesFor } from "./volumes.ts";
 
 export type Scope = {
   readonly tasks: Iterable<string>;
@@ -59,12 +63,18 @@ export const schedule = (
   }
   if (waiting.length === 0) return [];
   // What an update has freed belongs to the replacement, and not to other tasks that wait.
-  waiting.sort((a, b) => Number(b.replacesRunning) - Number(a.replacesRunning));
+  const hasRivals = (task: Task): boolean => rivalsOf(tx, task).length > 0;
+  // A primary matters more than the replicas that avoid it. A global service could leave its rivals no node at all.
+  const yields = (task: Task): number =>
+    task.fixedNodeId !== "" && hasRivals(task) ? 2 : Number(avoidedBy(task.spec).length > 0);
+  waiting.sort((a, b) => Number(b.replacesRunning) - Number(a.replacesRunning) || yields(a) - yields(b));
   const nodes = known.in(tx, only);
   const services = new Set(waiting.map(({ serviceId }) => serviceId));
   const tied = new Map([...services].map((id) => [id, nodeGroupOf(tx, id)]));
+  const isAlone = (task: Task): boolean =>
+    isStandalone(task) || task.fixedNodeId !== "" || task.moveTo !== "" || hasVolumes(task) || hasRivals(task);
   const groups = Map.groupBy(waiting, (task) =>
-    isStandalone(task) || task.fixedNodeId !== "" || task.moveTo !== "" || hasVolumes(task) || tied.get(task.serviceId)
+    isAlone(task) || tied.get(task.serviceId)
       ? `task/${task.id}`
       : `${task.serviceId}/${task.specVersion}/${task.userNamespace}/${JSON.stringify(task.ports)}`,
   );
@@ -73,7 +83,8 @@ export const schedule = (
   for (const group of groups.values()) {
     const first = group[0]!;
     countForService(known.byId, tx, first, ctx.now);
-    const allowed = withSharers(tx, first, withGroup(tx, allowedNodes(tx, first, nodes), tied.get(first.serviceId)));
+    const own = withMoves(tx, first, withGroup(tx, allowedNodes(tx, first, nodes), tied.get(first.serviceId)));
+    const allowed = withSharers(tx, first, hasRivals(first) ? withRivals(tx, first, nodes, own) : own);
     const wait = waitOf(group, () => (first.spec ? allowed.nodes.filter(fitsTask(tx, first)) : []));
     if (wait.tasks.size > 0) retryAt?.(wait.until);
     for (const { id } of wait.tasks) left.delete(id);
@@ -129,6 +140,20 @@ export const withGroup = <C extends Pick<Candidate, "node">>(
   return { nodes, because: [...allowed.because, `the services of network ${group.networks} must share a node`] };
 };
 
+const withMoves = (tx: ReadTx, task: Task, allowed: Allowed): Allowed => {
+  if (!hasVolumes(task) || tx.count("move") === 0) return allowed;
+  return movesOf(tx, volumesFor(tx, task)).reduce((before, move): Allowed => {
+    const nodes = before.nodes.filter(({ node }) => !closesNode(tx, move, node.id));
+    const text = `${volumesText(move)} is being moved to ${nodeNameOr(tx.get("node", move.toNodeId), move.toNodeId)}`;
+    return nodes.length === before.nodes.length ? before : { nodes, because: [...before.because, text] };
+  }, allowed);
+};
+
+const withRivals = (tx: Tx, task: Task, all: readonly Candidate[], allowed: Allowed): Allowed => {
+  const { nodes, because } = spareRivals(tx, task, all, allowed.nodes, fitsTask(tx, task));
+  return { nodes, because: [...allowed.because, ...because] };
+};
+
 /** A task that is free to choose goes where the services that share volumes with it can join it. */
 const withSharers = (tx: Tx, task: Task, allowed: Allowed): Allowed => {
   if (!hasVolumes(task) || allowed.because.length > 0 || allowed.nodes.length < 2) return allowed;
@@ -144,6 +169,7 @@ export const networksFor = (tx: ReadTx, spec: TaskSpec, isPublished: boolean): r
 /** What a task with this spec and these host ports needs from its node. `isPublished` as in `networksFor`. */
 export const requirementsOf = (
   tx: ReadTx,
+  serviceName: string,
   spec: TaskSpec,
   ports: readonly PortConfig[],
   isPublished: boolean,
@@ -151,6 +177,7 @@ export const requirementsOf = (
   const networks = networksFor(tx, spec, isPublished);
   return {
     spec,
+    serviceName,
     ports,
     networks,
     missingImages: missingImages(tx.all("node"), spec),
@@ -171,7 +198,7 @@ const requirementsOfTask = (tx: ReadTx, task: Task, own: TaskSpec): Wanted => {
   const ingress = tx.ingressNetwork()?.id;
   const isPublished = task.attachments.some(({ networkId }) => networkId === ingress);
   return {
-    ...requirementsOf(tx, spec, task.ports, isPublished),
+    ...requirementsOf(tx, task.serviceName, spec, task.ports, isPublished),
     namesakes: namesakesOf(tx, task),
     home: homeOf(task),
     userNamespace: task.userNamespace ?? false,
@@ -242,7 +269,7 @@ const expandedOn = (tx: Tx, task: Task, node: Node): Task["expanded"] => {
 };
 
 const templateObjectsFor = (tx: Tx, task: Task, node: Node): Task["templateObjects"] => {
-  const service = tx.get("service", task.serviceId);
+  const service = tx.get("service", task.runsAs ?? task.serviceId);
   const isTemplate = ({ id }: FileReference): boolean => (tx.get("file", id)?.spec?.templateDriver ?? "") !== "";
   const { secrets = [], configs = [] } = task.spec?.container ?? {};
   return service && [...secrets, ...configs].some(isTemplate) ? templateObjects(service, node) : undefined;

@@ -19,6 +19,7 @@ import {
 } from "#proto/model/task.ts";
 import { matchesPlacement } from "#specs/constraint.ts";
 import { expandText, newBudget } from "#specs/templates.ts";
+import { movesOf, staleNodeOf } from "./moving-volumes.ts";
 
 type Candidate = { readonly node: Node };
 
@@ -34,6 +35,10 @@ const mountsOf = (tx: ReadTx, task: Task): Mount[] => {
     .filter((mount) => isLocalVolume(mount) && !mount.source.includes(".Node."))
     .map((mount) => ({ ...mount, source: expandText(mount.source, context, undefined, budget) }));
 };
+
+/** The names of the local volumes that a task needs, wherever it will run. */
+export const volumesFor = (tx: ReadTx, task: Task): Set<string> =>
+  new Set(mountsOf(tx, task).map(({ source }) => source));
 
 /** The names of the local volumes of a task that has a node. */
 export const volumesOn = ({ expanded, spec }: Task): string[] =>
@@ -77,6 +82,11 @@ export const holdersOf = (
     const node = tx.get("node", task.nodeId);
     if (node !== undefined && mayHaveCreated(task, node)) add(node.id, volumesOn(task));
   }
+  for (const move of movesOf(tx, names))
+    for (const name of move.volumes) {
+      holders.get(name)?.delete(staleNodeOf(tx, move));
+      if (holders.get(name)?.size === 0) holders.delete(name);
+    }
   return holders;
 };
 
@@ -161,8 +171,7 @@ export type DataPlacement<C> = {
 };
 
 /** What users do if a volume is on the wrong node. */
-export const MOVE_VOLUME =
-  "To move a volume, scale its services to 0, copy it with tsctl volume clone, and start them with a constraint";
+export const MOVE_VOLUME = "To move a volume, use tsctl volume move";
 
 const namesOf = (nodes: readonly Candidate[]): string => nodes.map(({ node }) => nodeName(node)).join(", ");
 
@@ -216,7 +225,13 @@ export const nodesWithData = <C extends Candidate>(
 
   const ids = new Set(holders.map(({ node }) => node.id));
   const [last] = replicas.filter(({ slot, nodeId }) => slot === task.slot && ids.has(nodeId)).sort(byAge);
-  const home = holders.find(({ node }) => node.id === last?.nodeId);
+  const wanted = service?.spec?.replicas ?? Number.POSITIVE_INFINITY;
+  const claim = (holder: C): Claim => claimOf(holder, task, names, wanted);
+  // The slot's volume may have been moved away from there, and that of another slot may have taken its place.
+  const hasMovedAway = (holder: C): boolean =>
+    claimOf(holder, task, names, Number.POSITIVE_INFINITY) === "foreign" &&
+    holders.some((other) => claim(other) === "own");
+  const home = holders.find((holder) => holder.node.id === last?.nodeId && !hasMovedAway(holder));
   if (home !== undefined && hasNeeded(home)) return only([home]);
   const complete = holders.filter(hasNeeded);
   if (needed.length > 0 && (complete.length === 0 || (home !== undefined && ![...names].every(reads))))
@@ -227,9 +242,8 @@ export const nodesWithData = <C extends Candidate>(
     names,
   );
   const isUnused = ({ node }: C): boolean => !taken.has(node.id);
-  const wanted = service?.spec?.replicas ?? Number.POSITIVE_INFINITY;
-  const byClaim = Map.groupBy(complete, (holder) => claimOf(holder, task, names, wanted));
-  const having = (claim: Claim): C[] => byClaim.get(claim) ?? [];
+  const byClaim = Map.groupBy(complete, claim);
+  const having = (kind: Claim): C[] => byClaim.get(kind) ?? [];
   const choices = [
     having("own"),
     having("shared").filter((holder) => isLost(holder.node) || fits(holder)),

@@ -16,7 +16,7 @@ import {
 } from "#proto/gen/types.ts";
 import { specName } from "#proto/model/object-names.ts";
 import { isRouted, routeKey, routesOf, secretIdsOf } from "#proto/model/route.ts";
-import { hasEnded, isStandalone, isUnplaced, needsDrain, observed } from "#proto/model/task.ts";
+import { avoidedBy, hasEnded, isStandalone, isUnplaced, needsDrain, observed } from "#proto/model/task.ts";
 import type { FileKind, TableName, Tables } from "./types.ts";
 
 /**
@@ -41,6 +41,7 @@ export const groupKey = {
   servicesByPort: (protocol: PortProtocol, port: number): string => `services//port/${portKey(protocol, port)}`,
   servicesByHostPort: (protocol: PortProtocol, port: number): string =>
     `services//host-port/${portKey(protocol, port)}`,
+  servicesAvoiding: (name: string): string => `services//avoiding/${nameKey(name)}`,
   routedServices: "services//routed",
   servicesWithUsers: "services//users",
   servicesByHost: (host: string): string => `services//host/${host}`,
@@ -217,6 +218,7 @@ const serviceGroups = (service: Service): string[] => {
     if (ipv4.length + ipv6.length > 0 || mac !== "") keys.push(groupKey.pinningServices(target));
   }
   for (const vip of service.vips) keys.push(groupKey.networkServices(vip.networkId));
+  keys.push(...avoidedBy(service.spec?.task).map(groupKey.servicesAvoiding));
   if (meshPorts(service).length > 0) keys.push(groupKey.publishedServices);
   for (const { protocol, published } of portsOnAddresses(service))
     keys.push(groupKey.servicesByPort(protocol, published));

@@ -48,6 +48,10 @@ export class TableReader implements ReadTx {
     return this.group<Service>(groupKey.pinningServices(networkId));
   }
 
+  servicesAvoiding(name: string): readonly Service[] {
+    return this.group<Service>(groupKey.servicesAvoiding(name));
+  }
+
   publishedServices(): readonly Service[] {
     return this.group<Service>(groupKey.publishedServices);
   }

@@ -11,6 +11,7 @@ export const TABLE_NAMES = [
   "lease",
   "file",
   "certificate",
+  "move",
 ] as const satisfies readonly TableName[];
 
 export const isTableName = (name: string): name is TableName => (TABLE_NAMES as readonly string[]).includes(name);

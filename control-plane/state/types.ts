@@ -13,12 +13,13 @@ import type {
   Service,
   SharedFile,
   Task,
+  VolumeMove,
 } from "#proto/gen/types.ts";
 import type { Checkpoint } from "./digest.ts";
 
 /**
  * Table names with the types of their objects. The table `lease` has the quarantined addresses, `file` the secrets and
- * configs, `certificate` those that the cluster gets for the hosts of routes.
+ * configs, `certificate` those that the cluster gets for the hosts of routes, `move` the moves of volumes.
  */
 export type Tables = {
   node: Node;
@@ -29,6 +30,7 @@ export type Tables = {
   lease: Lease;
   file: SharedFile;
   certificate: HostCertificate;
+  move: VolumeMove;
 };
 export type TableName = keyof Tables;
 export type FileKind = "secret" | "config";
@@ -46,6 +48,8 @@ export interface ReadTx {
   servicesOfNetwork(networkId: string): readonly Service[];
   /** The services whose spec pins addresses or a MAC on this network. */
   pinningServices(networkId: string): readonly Service[];
+  /** The services whose present spec avoids the service with this name. */
+  servicesAvoiding(name: string): readonly Service[];
   /** Services with ports in mode ingress, without those that are being removed. */
   publishedServices(): readonly Service[];
   /** The service for which the routing mesh publishes this port. */

@@ -1,4 +1,5 @@
 // The remedy for a task that finds no node, by the filter of the scheduler that rejects the closest node.
+import { isSameName } from "#base/text/same-name.ts";
 import type { Cluster, Task } from "#diagnosis/records/cluster.ts";
 import { commandLine } from "./command-line.ts";
 
@@ -43,6 +44,10 @@ export const placementRemedy = (args: typeof OBSTACLE & { readonly service: stri
       return "tsctl image load --input FILE";
     case "max-replicas":
       return commandLine`tsctl service update --replicas-max-per-node 0 ${service}`;
+    case "avoid":
+      // If the service is the avoided one, its tasks show which other service has the rule.
+      if (isSameName(subject, service)) return commandLine`tsctl service ps --no-trunc ${service}`;
+      return commandLine`tsctl service update --avoid-rm ${subject} ${service}`;
     case "wanted-platform":
       return commandLine`tsctl service update --platform-add OS/ARCH ${service}`;
     case "host-port":

@@ -7,7 +7,7 @@ import type { Workload } from "#proto/gen/policy.ts";
 import type { PortConfig } from "#proto/gen/types.ts";
 import { flowProtocol } from "#proto/model/flow-sums.ts";
 import { isProxyPort, isRouted, PROXY_PEER } from "#proto/model/route.ts";
-import { hasEnded, isStandalone } from "#proto/model/task.ts";
+import { hasEnded } from "#proto/model/task.ts";
 import { ingressPorts, portDefaults, protocolName, sameHostIp } from "#specs/network/ports.ts";
 import { peerOf } from "#specs/policy/peer.ts";
 import { type Connection, type Consent, hasPort, type Party, PROXY_PARTY } from "#specs/policy/verdict.ts";
@@ -26,7 +26,9 @@ export const withWorkloads = (cluster: ClusterView): PolicyCluster => {
     (tasks.get(id) ?? []).flatMap(({ attachments }) => attachments.map(({ networkId }) => networkId));
   const all = [
     ...cluster.services.map((service) => workloadOfService(service, networkOf, attached(service.id))),
-    ...cluster.tasks.filter(isStandalone).map((task) => workloadOfContainer(task, networkOf)),
+    ...cluster.tasks
+      .filter((task) => workloadIdOf(task) === task.id)
+      .map((task) => workloadOfContainer(task, networkOf)),
   ];
   return { ...cluster, workloads: new Map(all.map((workload) => [workload.id, workload])) };
 };

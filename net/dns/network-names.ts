@@ -5,9 +5,10 @@
 // For a service S (full name, name within its stack, aliases):
 //   S                                     the service: its virtual address, or every backend in mode dnsrr
 //   tasks.S                               every backend
-//   <slot>.S, S.<slot>                    one backend
-//   <container name>, <task id>, <first 12 characters of it>   one backend; the last is the container's default hostname
-//   <short id in Docker's form>           one backend; the default hostname if a client of Docker has created it
+//   peers.S                               every task, also those that are no backends because they start or are unhealthy
+//   <slot>.S, S.<slot>                    one task; a backend if the slot has one
+//   <container name>, <task id>, <first 12 characters of it>   one task; the last is the container's default hostname
+//   <short id in Docker's form>           one task; the default hostname if a client of Docker has created it
 import { nameKey } from "#base/text/same-name.ts";
 import type { DnsBackend, DnsService } from "#net/model/dns.ts";
 import { KIND, type Kind } from "#net/model/name-precedence.ts";
@@ -17,6 +18,8 @@ export type Holder = {
   readonly service: DnsService;
   /** undefined: the service's virtual address. */
   readonly backends: readonly DnsBackend[] | undefined;
+  /** The name stands for these tasks, whether or not they are healthy. */
+  readonly ignoresHealth?: boolean;
 };
 /**
  * Undefined: the name has nothing to do with this network. Empty: it is derived from a name on it, such as `tasks.web`,
@@ -62,20 +65,30 @@ export class NetworkNames {
   }
 
   #derived(name: string, isOfService = false): Holders {
-    const { base, slot } = splitDerived(name) ?? {};
-    const holders = base === undefined ? undefined : this.#names.get(base);
-    const bases = holders?.filter((h) => h.kind !== KIND.DERIVED && !(isOfService && h.service.isContainer)) ?? [];
-    if (bases.length === 0) return undefined;
-    return bases.flatMap(({ service }) => {
-      const backends = slot === undefined ? service.backends : this.#slot(service, slot);
-      return backends ? [{ kind: KIND.DERIVED, service, backends }] : [];
-    });
+    for (const { base, tasks } of derivations(name)) {
+      const holders = this.#names.get(base) ?? [];
+      const bases = holders.filter((h) => h.kind !== KIND.DERIVED && !(isOfService && h.service.isContainer));
+      if (bases.length === 0) continue;
+      return bases.flatMap(({ service }) => {
+        const backends = this.#select(service, tasks);
+        return backends ? [{ kind: KIND.DERIVED, service, backends, ignoresHealth: tasks !== "tasks" }] : [];
+      });
+    }
+    return undefined;
   }
 
-  #slot(service: DnsService, slot: string): readonly DnsBackend[] | undefined {
+  /** @param tasks as in `Derivation` */
+  #select(service: DnsService, tasks: string): readonly DnsBackend[] | undefined {
+    if (tasks === "tasks") return service.backends;
+    if (tasks === "peers") return peersOf(service);
     let slots = this.#slots.get(service);
-    if (!slots) this.#slots.set(service, (slots = Map.groupBy(service.backends, (b) => b.slot)));
-    return slots.get(slot);
+    if (!slots) {
+      const bySlot = (list: readonly DnsBackend[] = []) => Map.groupBy(list, ({ slot }) => slot);
+      // During an update with the order start-first, the name stays with the task that serves.
+      slots = new Map([...bySlot(service.unready), ...bySlot(service.backends)]);
+      this.#slots.set(service, slots);
+    }
+    return slots.get(tasks);
   }
 
   #index(): void {
@@ -112,13 +125,20 @@ const drop = <T extends Held>(map: Map<string, T[]>, key: string, service: DnsSe
 
 const isSlot = (label: string): boolean => /^\d{1,9}$/.test(label);
 
-/** Splits `tasks.S`, `<slot>.S` and `S.<slot>`. */
-const splitDerived = (name: string): { readonly base: string; readonly slot?: string } | undefined => {
+const peersOf = ({ backends, unready = [] }: DnsService): readonly DnsBackend[] => [...backends, ...unready];
+
+/** `tasks`: "tasks", "peers" or the number of a slot. */
+type Derivation = { readonly base: string; readonly tasks: string };
+
+/** The ways to read a name as `tasks.S`, `<slot>.S`, `S.<slot>` or `peers.S`, in the order of their precedence. */
+const derivations = (name: string): Derivation[] => {
   const [first, last] = [name.indexOf("."), name.lastIndexOf(".")];
-  if (first < 0) return undefined;
-  if (name.startsWith("tasks.")) return { base: name.slice(6) };
-  if (isSlot(name.slice(0, first))) return { base: name.slice(first + 1), slot: name.slice(0, first) };
-  return isSlot(name.slice(last + 1)) ? { base: name.slice(0, last), slot: name.slice(last + 1) } : undefined;
+  if (first < 0) return [];
+  const prefixed = { base: name.slice(first + 1), tasks: name.slice(0, first) };
+  if (prefixed.tasks === "tasks" || isSlot(prefixed.tasks)) return [prefixed];
+  const suffixed = { base: name.slice(0, last), tasks: name.slice(last + 1) };
+  // A service may be called `peers`, or `peers.db`.
+  return [...(isSlot(suffixed.tasks) ? [suffixed] : []), ...(prefixed.tasks === "peers" ? [prefixed] : [])];
 };
 
 function* namesOf(service: DnsService): Generator<[name: string, holder: Holder]> {
@@ -129,8 +149,8 @@ function* namesOf(service: DnsService): Generator<[name: string, holder: Holder]
   if (stack !== "" && name.startsWith(`${stack}_`)) kinds.set(nameKey(name.slice(stack.length + 1)), KIND.NAME);
   const own = service.mode === "vip" ? undefined : backends;
   for (const [base, kind] of kinds) yield [base, { kind, service, backends: own }];
-  for (const backend of backends) {
-    const holder = { kind: KIND.DERIVED, service, backends: [backend] } as const;
+  for (const backend of peersOf(service)) {
+    const holder = { kind: KIND.DERIVED, service, backends: [backend], ignoresHealth: true } as const;
     const { taskId, containerId = "" } = backend;
     for (const extra of new Set([nameKey(backend.name), taskId, taskId.slice(0, HOSTNAME_LENGTH), containerId])) {
       // Names like "web.3" are not indexed: `#derived` recognises them.
@@ -141,7 +161,7 @@ function* namesOf(service: DnsService): Generator<[name: string, holder: Holder]
 
 function* pointersOf(service: DnsService): Generator<[address: string, name: string]> {
   if (service.mode === "vip") for (const address of some(service.vip4, service.vip6)) yield [address, service.name];
-  for (const backend of service.backends)
+  for (const backend of peersOf(service))
     for (const address of some(backend.ipv4, backend.ipv6)) yield [address, backendName(service, backend)];
 }
 

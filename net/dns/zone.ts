@@ -159,7 +159,7 @@ const addresses = (zone: Zone, found: readonly Found[], type: string, random: Ra
 const ownAddress = ({ own, networks }: Zone, { holder, network }: Found, family: "ipv4" | "ipv6") => {
   const { name, backends, isStarting } = holder.service;
   const hasOthers = isStarting ? holder.kind === KIND.DERIVED : backends.length > 0;
-  if (own?.service !== name || hasOthers) return undefined;
+  if (own?.service !== name || hasOthers || holder.ignoresHealth) return undefined;
   return some(own.addresses[networks.indexOf(network)]?.[family] ?? "");
 };
 

@@ -15,6 +15,8 @@ export type DnsService = {
   readonly vip4: string;
   readonly vip6: string;
   readonly backends: readonly DnsBackend[];
+  /** Its other tasks, which start or are unhealthy. They have only their own names and `peers.S`. */
+  readonly unready?: readonly DnsBackend[];
   /** None of the backends is healthy yet. */
   readonly isStarting?: boolean;
   /** Ports with SRV records `_<name>._<protocol>.<service>`. */

@@ -63,10 +63,10 @@ export const ownersOf = (
   for (const { addresses } of view.floating.values()) set(nodeAt(nodeAddress), ...addresses);
   for (const { nodeId, addresses } of view.nodes.values()) set(nodeAt(nodeId), ...addresses);
   set(nodeAt(nodeAddress), nodeAddress, ...subnets.map(({ gateway }) => gateway));
-  for (const { vtep, taskId, networkId, serviceId, ipv4, ipv6 } of view.endpoints.values()) {
+  for (const { vtep, taskId, networkId, serviceId, unreadyFor, ipv4, ipv6 } of view.endpoints.values()) {
     set(nodeAt(vtep), vtep);
     if (isProxyId(taskId)) set(PROXY, ipv4, ipv6);
-    else set(taskId === "" ? nodeAt(vtep) : containerOf(serviceId || taskId, networkId), ipv4, ipv6);
+    else set(taskId === "" ? nodeAt(vtep) : containerOf(serviceId || unreadyFor || taskId, networkId), ipv4, ipv6);
   }
   for (const { networkId, serviceId, vip4, vip6 } of view.services.values())
     set(containerOf(serviceId, networkId), vip4, vip6);

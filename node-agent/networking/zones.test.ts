@@ -37,6 +37,8 @@ describe("zones of containers", () => {
       ["b", db],
     ]),
     tasks: new Map<string, Task>(),
+    backends: new Map(),
+    unready: new Map(),
   };
   const task = (stack: string, ...ids: string[]) =>
     Task.fromPartial({ stack, attachments: ids.map((networkId) => ({ networkId })) });
@@ -145,6 +147,7 @@ describe("zones of containers", () => {
         backends: [{ taskId: id, ipv4: `10.9.0.${id}` }],
       });
     const zone = new Zones({
+      ...view,
       networks: new Map([
         ["o", network("o", "over", { spec: { driver: "overlay" } })],
         ["b", network("b", "lab", { spec: { driver: "bridge" } })],

@@ -4,18 +4,27 @@
 import { nameKey } from "#base/text/same-name.ts";
 import { NetworkNames } from "#net/dns/network-names.ts";
 import type { Zone, ZoneNetwork } from "#net/dns/zone.ts";
-import type { DnsService } from "#net/model/dns.ts";
+import type { DnsBackend, DnsService } from "#net/model/dns.ts";
 import { driverProperties } from "#net/model/drivers.ts";
 import { PROTOCOLS } from "#node-agent/networking/desired-networks.ts";
-import type { View } from "#node-agent/session/view.ts";
-import type { ServiceEndpoint } from "#proto/gen/dispatcher.ts";
+import { backendsKey, type View } from "#node-agent/session/view.ts";
+import type { Backend, ServiceEndpoint } from "#proto/gen/dispatcher.ts";
 import type { Network, NetworkAttachment, Task } from "#proto/gen/types.ts";
 import { shortContainerId } from "#proto/model/container-id.ts";
 import { specName } from "#proto/model/object-names.ts";
 
-export type ZoneView = Pick<View, "networks" | "services" | "tasks">;
+export type ZoneView = Pick<View, "networks" | "services" | "tasks" | "backends" | "unready">;
 
-const toService = (endpoint: ServiceEndpoint, backends: ServiceEndpoint["backends"]): DnsService => ({
+const toBackend = ({ slot, taskName, ipv4, ipv6, taskId }: Backend): DnsBackend => ({
+  slot: slot === 0 ? "" : String(slot),
+  name: taskName,
+  ipv4,
+  ipv6,
+  taskId,
+  containerId: shortContainerId(taskId),
+});
+
+const toService = (endpoint: ServiceEndpoint, backends: Backend[], unready: Backend[]): DnsService => ({
   name: endpoint.name,
   stack: endpoint.stack,
   isContainer: backends.some(({ taskId }) => taskId === endpoint.serviceId),
@@ -24,14 +33,8 @@ const toService = (endpoint: ServiceEndpoint, backends: ServiceEndpoint["backend
   mode: endpoint.vip4 === "" && endpoint.vip6 === "" ? "dnsrr" : "vip",
   vip4: endpoint.vip4,
   vip6: endpoint.vip6,
-  backends: backends.map((b) => ({
-    slot: b.slot === 0 ? "" : String(b.slot),
-    name: b.taskName,
-    ipv4: b.ipv4,
-    ipv6: b.ipv6,
-    taskId: b.taskId,
-    containerId: shortContainerId(b.taskId),
-  })),
+  backends: backends.map(toBackend),
+  unready: unready.map(toBackend),
   ports: endpoint.ports.flatMap(({ name, protocol, target }) => {
     const known = PROTOCOLS[protocol];
     return name !== "" && known ? [{ name, protocol: known, port: target }] : [];
@@ -68,7 +71,7 @@ export class Zones {
   readonly #names = new Map<string, NetworkNames>();
   readonly #zones = new Map<string, Zone>();
   /** A cache. An unchanged endpoint is the same object in the next view. */
-  readonly #converted = new WeakMap<ServiceEndpoint, DnsService>();
+  readonly #converted = new WeakMap<ServiceEndpoint, { readonly service: DnsService; readonly unready: unknown }>();
   #view: ZoneView;
 
   constructor(view: ZoneView) {
@@ -81,14 +84,14 @@ export class Zones {
    * again.
    */
   update(view: ZoneView): boolean {
-    const { networks, services } = this.#view;
+    const { networks, services, unready } = this.#view;
     this.#view = view;
     const renewed = view.networks !== networks;
     if (renewed) {
       this.#zones.clear();
       for (const id of this.#names.keys()) if (!view.networks.has(id)) this.#names.delete(id);
     }
-    if (renewed || view.services !== services) this.#distribute();
+    if (renewed || view.services !== services || view.unready !== unready) this.#distribute();
     return renewed;
   }
 
@@ -145,13 +148,19 @@ export class Zones {
   }
 
   #convert(endpoint: ServiceEndpoint): DnsService {
-    let service = this.#converted.get(endpoint);
-    if (!service) {
-      const { tasks, networks } = this.#view;
-      const local = isLocal(networks.get(endpoint.networkId));
-      const backends = local ? endpoint.backends.filter((b) => tasks.has(b.taskId)) : endpoint.backends;
-      this.#converted.set(endpoint, (service = toService(endpoint, backends)));
-    }
+    const key = backendsKey(endpoint.networkId, endpoint.serviceId);
+    const unready = this.#view.unready.get(key);
+    const known = this.#converted.get(endpoint);
+    if (known !== undefined && known.unready === unready) return known.service;
+    const { tasks, networks, backends } = this.#view;
+    const local = isLocal(networks.get(endpoint.networkId));
+    const isReachable = ({ taskId }: Backend): boolean => !local || tasks.has(taskId);
+    // This node may know better than the managers that a backend can't serve (usable-backends.ts).
+    const usable = new Set(endpoint.backends.map(({ taskId }) => taskId));
+    const excluded = [...(backends.get(key)?.values() ?? [])].filter(({ taskId }) => !usable.has(taskId));
+    const others = [...excluded, ...(unready?.values() ?? [])];
+    const service = toService(endpoint, endpoint.backends.filter(isReachable), others.filter(isReachable));
+    this.#converted.set(endpoint, { service, unready });
     return service;
   }
 }

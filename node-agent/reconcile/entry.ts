@@ -10,7 +10,7 @@ import type { Counters } from "#node-agent/usage/counters.ts";
 import type { HealthLog } from "#proto/gen/node.ts";
 import { HealthState, type Task, TaskState, TaskStatus } from "#proto/gen/types.ts";
 import { isOnlyCreated } from "#proto/model/container.ts";
-import { isEnded, isStandalone, isWanted as isTaskWanted } from "#proto/model/task.ts";
+import { isEnded, isStandalone, isWanted as isTaskWanted, waitsForHealth } from "#proto/model/task.ts";
 import { taskError } from "#proto/model/task-error.ts";
 
 export type Entry = {
@@ -84,10 +84,11 @@ export const beginRun = (entry: Entry): void => {
 export const withOwnStatus = ({ task, status }: Entry): Task => ({ ...task, status });
 
 /** How the container has ended. One that still runs would only be stopped for a failure. */
-export const endOf = ({ exit, status }: Entry): End => {
+export const endOf = ({ task, exit, status }: Entry): End => {
   if (exit?.nodeRestarted) return "node restart";
   const hasFault =
-    status.health?.state === HealthState.HEALTH_UNHEALTHY || status.postStart.some(({ exitCode }) => exitCode !== 0);
+    (status.health?.state === HealthState.HEALTH_UNHEALTHY && !waitsForHealth(task)) ||
+    status.postStart.some(({ exitCode }) => exitCode !== 0);
   return exit?.code === 0 && !hasFault ? "success" : "failure";
 };
 

@@ -128,6 +128,45 @@ describe("health checks", () => {
     expect(probes()).to.equal(before);
   });
 
+  describe("with on-unhealthy wait", () => {
+    const waiting = () => {
+      const task = checked("a");
+      return { ...task, spec: { ...task.spec!, onUnhealthy: "wait" } };
+    };
+    const states = () => [last("a").state, last("a").health?.state];
+    const stops = () => host.runtime.calls.filter((call) => call.startsWith("stop"));
+
+    it("keeps an unhealthy container, also over a restart of the agent, and reports its recovery", async () => {
+      const first = await host.agent();
+      first.runner.assign(view(waiting()));
+      await settle();
+      await pass(1);
+      host.runtime.probes.set("a", { code: 1, output: "no quorum" });
+      await pass(10);
+      expect(states()).to.deep.equal([TASK_RUNNING, HEALTH_UNHEALTHY]);
+      await first.runner.close();
+      (await host.agent()).runner.assign(view(waiting()));
+      await settle();
+      await pass(3);
+      expect(states()).to.deep.equal([TASK_RUNNING, HEALTH_UNHEALTHY]);
+      host.runtime.probes.clear();
+      await pass(2);
+      expect([states(), stops()]).to.deep.equal([[TASK_RUNNING, HEALTH_HEALTHY], []]);
+    });
+
+    it("lets a container start for longer than its start period, and does not call it RUNNING before it is healthy", async () => {
+      const { runner } = await host.agent();
+      host.runtime.probes.set("a", { code: 1, output: "recovering" });
+      runner.assign(view(waiting()));
+      await settle();
+      await pass(10);
+      expect(states()).to.deep.equal([TASK_STARTING, HEALTH_UNHEALTHY]);
+      host.runtime.probes.clear();
+      await pass(1);
+      expect([states(), stops()]).to.deep.equal([[TASK_RUNNING, HEALTH_HEALTHY], []]);
+    });
+  });
+
   it("does not check a paused container, and ignores a check that the pause has frozen", async () => {
     const frozen = Promise.withResolvers<ProbeResult>();
     const late = { code: undefined, output: "" };

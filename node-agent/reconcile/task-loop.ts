@@ -14,7 +14,7 @@ import { type Action, type Observed, type Step, step } from "#node-agent/task/st
 import { HealthState, TaskState } from "#proto/gen/types.ts";
 import { isOnlyCreated } from "#proto/model/container.ts";
 import { startFailureCode } from "#proto/model/crun-error.ts";
-import { hasEnded, isEnded, isStandalone, isWithdrawn } from "#proto/model/task.ts";
+import { hasEnded, isEnded, isStandalone, isWithdrawn, waitsForHealth } from "#proto/model/task.ts";
 import { errorFields, failedStep } from "#proto/model/task-error.ts";
 
 /** The delay before a failed step is retried. */
@@ -42,13 +42,14 @@ const healthOf = ({ task, status }: Entry): HealthState =>
 /** Whether the container's health check or the hooks after its start have not succeeded yet. */
 const isStarting = (entry: Entry): boolean =>
   healthOf(entry) === HealthState.HEALTH_STARTING ||
+  healthOf(entry) === HealthState.HEALTH_UNHEALTHY ||
   hooksState(entry.task.spec?.container?.postStart ?? [], entry.status.postStart) === "running";
 
 const faultOf = (entry: Entry): Observed["fault"] => {
   const { status } = entry;
   const error = hookError("post_start", status.postStart);
   if (error !== undefined) return { message: "hook failed", error };
-  if (healthOf(entry) !== HealthState.HEALTH_UNHEALTHY) return undefined;
+  if (healthOf(entry) !== HealthState.HEALTH_UNHEALTHY || waitsForHealth(entry.task)) return undefined;
   return { message: "unhealthy", error: unhealthyError(status.health) };
 };
 

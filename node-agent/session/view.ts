@@ -40,6 +40,8 @@ export type View = {
   readonly published: ReadonlyMap<ViewKey<"publish">, PublishedService>;
   /** By network and service (`backendsKey`), then by task id. */
   readonly backends: ReadonlyMap<string, ReadonlyMap<string, Backend>>;
+  /** Like `backends`: the tasks that should run, but accept no connections for their service. */
+  readonly unready: ReadonlyMap<string, ReadonlyMap<string, Backend>>;
   /** The epochs of the keys for encrypted networks. Has one item at most. */
   readonly encryption: ReadonlyMap<ViewKey<"encryption">, EncryptionEpochs>;
   /** Nodes with tasks on encrypted networks. */
@@ -81,6 +83,7 @@ export const emptyView: View = {
   services: new Map(),
   published: new Map(),
   backends: new Map(),
+  unready: new Map(),
   encryption: new Map(),
   peers: new Map(),
   drained: new Map(),
@@ -117,18 +120,20 @@ export const applyAssignments = (view: View, message: Assignments): View => {
     if (map === undefined) parts.set(name, (map = new Map<string, unknown>(base[name])));
     return map;
   };
-  /** Keys of the services whose backends have changed. */
-  const changed = new Set<string>();
+  /** Keys of the services whose tasks have changed. */
+  const changed = { backends: new Set<string>(), unready: new Set<string>() };
   const setBackend = (item: Item | undefined, present: boolean): void => {
-    if (item?.$case !== "endpoint" || item.value.serviceId === "") return;
-    const { networkId, serviceId, taskId, slot, taskName, ipv4, ipv6 } = item.value;
-    const key = backendsKey(networkId, serviceId);
-    const byService = part("backends") as Map<string, ReadonlyMap<string, Backend>>;
+    if (item?.$case !== "endpoint") return;
+    const { networkId, serviceId, unreadyFor, taskId, slot, taskName, ipv4, ipv6 } = item.value;
+    if (!serviceId && !unreadyFor) return;
+    const kind = serviceId ? "backends" : "unready";
+    const key = backendsKey(networkId, serviceId || unreadyFor!);
+    const byService = part(kind) as Map<string, ReadonlyMap<string, Backend>>;
     const previous = byService.get(key);
     // Copy the backends of a service only once per message.
-    const isCopy = previous !== undefined && changed.has(key);
+    const isCopy = previous !== undefined && changed[kind].has(key);
     const backends = isCopy ? (previous as Map<string, Backend>) : new Map(previous);
-    changed.add(key);
+    changed[kind].add(key);
     if (present) backends.set(taskId, { taskId, slot, taskName, ipv4, ipv6 });
     else backends.delete(taskId);
     if (backends.size > 0) byService.set(key, backends);
@@ -151,7 +156,7 @@ export const applyAssignments = (view: View, message: Assignments): View => {
     if (item?.$case === "service" || item?.$case === "publish") put.add(key);
   }
   const next = { ...base, ...Object.fromEntries(parts), items, sequence: message.sequence } as View;
-  return changed.size + put.size === 0 ? next : withBackends(next, changed, put);
+  return changed.backends.size + put.size === 0 ? next : withBackends(next, changed.backends, put);
 };
 
 export const ingressOf = ({ networks }: Pick<View, "networks">): Network | undefined =>
@@ -180,7 +185,7 @@ const withBackends = (view: View, changed: ReadonlySet<string>, put: ReadonlySet
 };
 
 type Item = NonNullable<Assignment["item"]>;
-type Part = (typeof PARTS)[keyof typeof PARTS] | "backends";
+type Part = (typeof PARTS)[keyof typeof PARTS] | "backends" | "unready";
 const PARTS = {
   task: "tasks",
   network: "networks",

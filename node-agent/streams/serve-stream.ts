@@ -17,6 +17,7 @@ import { sendLogs } from "#node-agent/streams/logs.ts";
 import { prefetchImage } from "#node-agent/streams/prefetch.ts";
 import { MAX_WAITING_BYTES, type StreamContext } from "#node-agent/streams/stream-context.ts";
 import { serveTunnel } from "#node-agent/streams/tunnel.ts";
+import { serveMove } from "#node-agent/streams/volume-move.ts";
 import { manageVolumes } from "#node-agent/streams/volumes.ts";
 import { manageDisk } from "#node-agent/usage/disk.ts";
 import { type AgentFrame, type ClientFrame, DispatcherDefinition, type StreamRequest } from "#proto/gen/dispatcher.ts";
@@ -77,6 +78,7 @@ export const answer = async (
   else if (request?.$case === "trace") await context.tracer.serve(request.value, out, input);
   else if (request?.$case === "volumes")
     out.push({ frame: { $case: "volumes", value: await manageVolumes(request.value, context) } });
+  else if (request?.$case === "move") await serveMove(request.value, context, out, input, signal);
   else if (request?.$case === "image") await serveImage(request.value, context, out, signal);
   else if (request?.$case === "prefetch") out.push(await prefetchImage(request.value, context, signal));
   else if (request?.$case === "files") await serveFiles(request.value, context, out, input, signal);

@@ -2,6 +2,7 @@
 //   _data         its files, as in Docker
 //   _new, _ready  the image's files on their way into _data, see image-files.ts
 //   volume.json   its options, labels and owners
+//   move.json     from its arrival by a move until a task uses it, see moves.ts
 //   mount-…       where a filesystem with driver options is mounted, one folder for each set of options
 // A filesystem may be mounted at each of these folders, also at that of the volume. If its server is down, reading it would
 // block the agent. So call `checkFilesystem` before the functions that read a folder.
@@ -42,6 +43,7 @@ export type VolumeSpec = {
 export const REMOVED = ".removed-";
 const DATA = "_data";
 const SPEC = "volume.json";
+export const MOVE_RECORD = "move.json";
 const MOUNT = "mount-";
 
 export const checkVolumeName = (name: string): void => {
@@ -118,6 +120,8 @@ export const writeSpec = (folder: string, spec: VolumeSpec): void => {
 export const markUsed = (folder: string): void => {
   const path = join(folder, SPEC);
   const now = new Date();
+  // No move may take the volume back any more, whatever a restored state says.
+  rmSync(join(folder, MOVE_RECORD), { force: true });
   if (existsSync(path)) {
     utimesSync(path, now, now);
     return;

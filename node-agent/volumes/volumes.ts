@@ -16,6 +16,7 @@ import { checkArchive } from "#node-agent/images/layers/tar-entries.ts";
 import { createChanges } from "#node-agent/volumes/changes.ts";
 import { checkFilesystem, isMounted, mountPoints, unmountFilesystem } from "#node-agent/volumes/filesystem.ts";
 import { isEmpty } from "#node-agent/volumes/image-files.ts";
+import { createVolumeMoves, type VolumeMoves } from "#node-agent/volumes/moves.ts";
 import { ownerName } from "#node-agent/volumes/owners.ts";
 import {
   createTaskVolumes,
@@ -73,6 +74,7 @@ export type Volumes = TaskVolumes & {
    * @throws TswarmError `conflict` if the volume must be empty and is not, or if somebody else changes it meanwhile
    */
   fill(volume: Pick<Volume, "name" | "mountpoint">, filling: Filling): Promise<void>;
+  readonly moves: VolumeMoves;
   /** Deletes a volume. Throws `conflict` if a task uses it. */
   remove(name: string): Promise<void>;
   /** Reports each volume that is created or removed after this call. Ends with an error when `signal` is aborted. */
@@ -190,12 +192,17 @@ export const openVolumes = (options: TaskVolumesOptions): Volumes => {
 
   const isStaying = ({ id }: Task): boolean => !hasEnded(id);
   /** For users who remove a container, and then its volumes. The managers don't wait until the node has unmounted them. */
-  const untilReleased = async (name: string): Promise<void> => {
+  const untilUnused = async (name: string): Promise<void> => {
     const signal = AbortSignal.timeout(RELEASE_LIMIT_MS);
     while (usersOf(name, tasks()).length > 0 && !signal.aborted) {
       refuseIfUsed(name, tasks().filter(isStaying));
       await once(releases, "release", { signal }).catch(() => {});
     }
+    refuseIfUsed(name, tasks());
+  };
+  const announce = (name: string, isRemoved: boolean): void => {
+    changes.report(name, isRemoved);
+    onChange();
   };
 
   // The agent may have ended while it deleted a volume.
@@ -218,6 +225,7 @@ export const openVolumes = (options: TaskVolumesOptions): Volumes => {
     },
     names,
     watch: changes.watch,
+    moves: createVolumeMoves({ dir, runDir: options.runDir, untilUnused, onChange: announce }),
     uses: (all) => Object.fromEntries(readable(dir, all).map((name) => [name, lastUse(join(dir, name))])),
     owners: (all) =>
       readable(dir, all).flatMap((volume) => ownersOf(join(dir, volume)).map((owner) => ({ volume, ...owner }))),
@@ -236,8 +244,7 @@ export const openVolumes = (options: TaskVolumesOptions): Volumes => {
       if (existing === undefined) {
         const all = wanted === "" ? { ...labels, [ANONYMOUS_LABEL]: "" } : labels;
         createVolume(folder, { driverOpts, labels: all, createdAt: Date.now() });
-        changes.report(name, false);
-        onChange();
+        announce(name, false);
       } else if (hasOptions(driverOpts) && !isDeepStrictEqual(existing.driverOpts, driverOpts))
         throw fieldError("name_conflict", "volume", `${name} exists with other options`, "Choose another name");
       return describe(name);
@@ -257,15 +264,13 @@ export const openVolumes = (options: TaskVolumesOptions): Volumes => {
         throw fieldError("conflict", "volume", `a filesystem is mounted at ${mounted}`, "Unmount it first");
       if (!isVolume(folder))
         throw fieldError("not_found", "volume", `${name} is not on this node`, "See `tsctl volume ls`");
-      await untilReleased(name);
-      refuseIfUsed(name, tasks());
+      await untilUnused(name);
       for (const path of mountedFilesystems(folder)) await unmountFilesystem(path);
       // A task may have begun to use it meanwhile.
       refuseIfUsed(name, tasks());
       const removed = mkdtempSync(join(dir, REMOVED));
       renameSync(folder, join(removed, name));
-      changes.report(name, true);
-      onChange();
+      announce(name, true);
       deleteFolder(removed, logger);
     },
   };

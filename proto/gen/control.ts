@@ -46,6 +46,7 @@ import {
   TaskSpec,
   TaskState,
   Viewer,
+  VolumeMove,
 } from "./types.ts";
 
 export const protobufPackage = "tswarm.v1";
@@ -391,6 +392,34 @@ export interface RunContainerRequest {
 export interface RunContainerResponse {
   task: Task | undefined;
   warnings: string[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/**
+ * A standalone container with the settings of a service, on the node of its data. It starts when a client has attached to it,
+ * and is removed when it has ended. Empty fields keep the setting of the service.
+ */
+export interface RunInServiceRequest {
+  service: string;
+  /** the replica whose volumes and templates it gets; 0: the first */
+  slot: number;
+  args: string[];
+  /** if empty, the container has none */
+  entrypoint?:
+    | string
+    | undefined;
+  /** added to the variables of the service */
+  env: { [key: string]: string };
+  user: string;
+  dir: string;
+  tty: boolean;
+  interactive: boolean;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface RunInServiceRequest_EnvEntry {
+  key: string;
+  value: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -834,6 +863,33 @@ export interface RemoveVolumeRequest {
 }
 
 export interface RemoveVolumeResponse {
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** Begins to move a volume, and the other volumes of its tasks. If that move is in progress, it is returned. */
+export interface MoveVolumeRequest {
+  name: string;
+  /** needed if several nodes have the volume */
+  from: string;
+  /** if empty, the managers choose a node */
+  to: string;
+  /** end the move in progress instead, if the tasks have not been started on the destination */
+  cancel: boolean;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface MoveVolumeResponse {
+  move?: VolumeMove | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** Those that have ended are kept for an hour. */
+export interface ListVolumeMovesRequest {
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface ListVolumeMovesResponse {
+  moves: VolumeMove[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -5038,6 +5094,275 @@ export const RunContainerResponse: MessageFns<RunContainerResponse> = {
     const message = createBaseRunContainerResponse();
     message.task = (object.task !== undefined && object.task !== null) ? Task.fromPartial(object.task) : undefined;
     message.warnings = object.warnings?.map((e) => e) || [];
+    return message;
+  },
+};
+
+function createBaseRunInServiceRequest(): RunInServiceRequest {
+  return { service: "", slot: 0, args: [], env: {}, user: "", dir: "", tty: false, interactive: false };
+}
+
+export const RunInServiceRequest: MessageFns<RunInServiceRequest> = {
+  encode(message: RunInServiceRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.service !== "") {
+      writer.uint32(10).string(message.service);
+    }
+    if (message.slot !== 0) {
+      writer.uint32(16).uint32(message.slot);
+    }
+    for (const v of message.args) {
+      writer.uint32(26).string(v!);
+    }
+    if (message.entrypoint !== undefined) {
+      writer.uint32(34).string(message.entrypoint);
+    }
+    globalThis.Object.entries(message.env).forEach(([key, value]: [string, string]) => {
+      RunInServiceRequest_EnvEntry.encode({ key: key as any, value }, writer.uint32(42).fork()).join();
+    });
+    if (message.user !== "") {
+      writer.uint32(50).string(message.user);
+    }
+    if (message.dir !== "") {
+      writer.uint32(58).string(message.dir);
+    }
+    if (message.tty !== false) {
+      writer.uint32(64).bool(message.tty);
+    }
+    if (message.interactive !== false) {
+      writer.uint32(72).bool(message.interactive);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RunInServiceRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRunInServiceRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.service = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.slot = reader.uint32();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.args.push(reader.string());
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.entrypoint = reader.string();
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            const entry5 = RunInServiceRequest_EnvEntry.decode(reader, reader.uint32());
+            if (entry5.value !== undefined) {
+              message.env[entry5.key] = entry5.value;
+            }
+            continue;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.user = reader.string();
+            continue;
+          }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.dir = reader.string();
+            continue;
+          }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.tty = reader.bool();
+            continue;
+          }
+          case 9: {
+            if (tag !== 72) {
+              break;
+            }
+
+            message.interactive = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RunInServiceRequest>): RunInServiceRequest {
+    return RunInServiceRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RunInServiceRequest>): RunInServiceRequest {
+    const message = createBaseRunInServiceRequest();
+    message.service = object.service ?? "";
+    message.slot = object.slot ?? 0;
+    message.args = object.args?.map((e) => e) || [];
+    message.entrypoint = object.entrypoint ?? undefined;
+    message.env = (globalThis.Object.entries(object.env ?? {}) as [string, string][]).reduce(
+      (acc: { [key: string]: string }, [key, value]: [string, string]) => {
+        if (value !== undefined) {
+          acc[key] = globalThis.String(value);
+        }
+        return acc;
+      },
+      {},
+    );
+    message.user = object.user ?? "";
+    message.dir = object.dir ?? "";
+    message.tty = object.tty ?? false;
+    message.interactive = object.interactive ?? false;
+    return message;
+  },
+};
+
+function createBaseRunInServiceRequest_EnvEntry(): RunInServiceRequest_EnvEntry {
+  return { key: "", value: "" };
+}
+
+export const RunInServiceRequest_EnvEntry: MessageFns<RunInServiceRequest_EnvEntry> = {
+  encode(message: RunInServiceRequest_EnvEntry, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.key !== "") {
+      writer.uint32(10).string(message.key);
+    }
+    if (message.value !== "") {
+      writer.uint32(18).string(message.value);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RunInServiceRequest_EnvEntry {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRunInServiceRequest_EnvEntry();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.key = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.value = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RunInServiceRequest_EnvEntry>): RunInServiceRequest_EnvEntry {
+    return RunInServiceRequest_EnvEntry.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RunInServiceRequest_EnvEntry>): RunInServiceRequest_EnvEntry {
+    const message = createBaseRunInServiceRequest_EnvEntry();
+    message.key = object.key ?? "";
+    message.value = object.value ?? "";
     return message;
   },
 };
@@ -10760,6 +11085,332 @@ export const RemoveVolumeResponse: MessageFns<RemoveVolumeResponse> = {
   },
   fromPartial(_: DeepPartial<RemoveVolumeResponse>): RemoveVolumeResponse {
     const message = createBaseRemoveVolumeResponse();
+    return message;
+  },
+};
+
+function createBaseMoveVolumeRequest(): MoveVolumeRequest {
+  return { name: "", from: "", to: "", cancel: false };
+}
+
+export const MoveVolumeRequest: MessageFns<MoveVolumeRequest> = {
+  encode(message: MoveVolumeRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.name !== "") {
+      writer.uint32(10).string(message.name);
+    }
+    if (message.from !== "") {
+      writer.uint32(18).string(message.from);
+    }
+    if (message.to !== "") {
+      writer.uint32(26).string(message.to);
+    }
+    if (message.cancel !== false) {
+      writer.uint32(32).bool(message.cancel);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): MoveVolumeRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseMoveVolumeRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.name = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.from = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.to = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.cancel = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<MoveVolumeRequest>): MoveVolumeRequest {
+    return MoveVolumeRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<MoveVolumeRequest>): MoveVolumeRequest {
+    const message = createBaseMoveVolumeRequest();
+    message.name = object.name ?? "";
+    message.from = object.from ?? "";
+    message.to = object.to ?? "";
+    message.cancel = object.cancel ?? false;
+    return message;
+  },
+};
+
+function createBaseMoveVolumeResponse(): MoveVolumeResponse {
+  return {};
+}
+
+export const MoveVolumeResponse: MessageFns<MoveVolumeResponse> = {
+  encode(message: MoveVolumeResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.move !== undefined) {
+      VolumeMove.encode(message.move, writer.uint32(10).fork()).join();
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): MoveVolumeResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseMoveVolumeResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.move = VolumeMove.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<MoveVolumeResponse>): MoveVolumeResponse {
+    return MoveVolumeResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<MoveVolumeResponse>): MoveVolumeResponse {
+    const message = createBaseMoveVolumeResponse();
+    message.move = (object.move !== undefined && object.move !== null)
+      ? VolumeMove.fromPartial(object.move)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseListVolumeMovesRequest(): ListVolumeMovesRequest {
+  return {};
+}
+
+export const ListVolumeMovesRequest: MessageFns<ListVolumeMovesRequest> = {
+  encode(message: ListVolumeMovesRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ListVolumeMovesRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseListVolumeMovesRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ListVolumeMovesRequest>): ListVolumeMovesRequest {
+    return ListVolumeMovesRequest.fromPartial(base ?? {});
+  },
+  fromPartial(_: DeepPartial<ListVolumeMovesRequest>): ListVolumeMovesRequest {
+    const message = createBaseListVolumeMovesRequest();
+    return message;
+  },
+};
+
+function createBaseListVolumeMovesResponse(): ListVolumeMovesResponse {
+  return { moves: [] };
+}
+
+export const ListVolumeMovesResponse: MessageFns<ListVolumeMovesResponse> = {
+  encode(message: ListVolumeMovesResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.moves) {
+      VolumeMove.encode(v!, writer.uint32(10).fork()).join();
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ListVolumeMovesResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseListVolumeMovesResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.moves.push(VolumeMove.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ListVolumeMovesResponse>): ListVolumeMovesResponse {
+    return ListVolumeMovesResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ListVolumeMovesResponse>): ListVolumeMovesResponse {
+    const message = createBaseListVolumeMovesResponse();
+    message.moves = object.moves?.map((e) => VolumeMove.fromPartial(e)) || [];
     return message;
   },
 };
@@ -22500,6 +23151,14 @@ export const ControlDefinition = {
       responseStream: false,
       options: {},
     },
+    runInService: {
+      name: "RunInService",
+      requestType: RunInServiceRequest as typeof RunInServiceRequest,
+      requestStream: false,
+      responseType: RunContainerResponse as typeof RunContainerResponse,
+      responseStream: false,
+      options: {},
+    },
     startContainer: {
       name: "StartContainer",
       requestType: StartContainerRequest as typeof StartContainerRequest,
@@ -22707,6 +23366,22 @@ export const ControlDefinition = {
       requestType: RemoveVolumeRequest as typeof RemoveVolumeRequest,
       requestStream: false,
       responseType: RemoveVolumeResponse as typeof RemoveVolumeResponse,
+      responseStream: false,
+      options: {},
+    },
+    moveVolume: {
+      name: "MoveVolume",
+      requestType: MoveVolumeRequest as typeof MoveVolumeRequest,
+      requestStream: false,
+      responseType: MoveVolumeResponse as typeof MoveVolumeResponse,
+      responseStream: false,
+      options: {},
+    },
+    listVolumeMoves: {
+      name: "ListVolumeMoves",
+      requestType: ListVolumeMovesRequest as typeof ListVolumeMovesRequest,
+      requestStream: false,
+      responseType: ListVolumeMovesResponse as typeof ListVolumeMovesResponse,
       responseStream: false,
       options: {},
     },

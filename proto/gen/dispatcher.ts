@@ -386,7 +386,11 @@ export interface Endpoint {
   slot: number;
   taskName: string;
   /** of a proxy: its node is drained */
-  drained?: boolean | undefined;
+  drained?:
+    | boolean
+    | undefined;
+  /** Instead of `service_id`, if the task should run but starts or is unhealthy. It then has only its own names and `peers.S`. */
+  unreadyFor?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -447,6 +451,7 @@ export interface StreamRequest {
     | { $case: "capture"; value: AgentCaptureRequest }
     | { $case: "tunnel"; value: AgentTunnelRequest }
     | { $case: "debug"; value: AgentDebugRequest }
+    | { $case: "move"; value: AgentMoveRequest }
     | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -508,6 +513,42 @@ export interface AgentVolumesRequest {
     $case: "remove";
     value: RemoveVolumeRequest;
   } | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** One step of a `VolumeMove`. The leader passes the frames of `send` and `receive` on to the other node. */
+export interface AgentMoveRequest {
+  moveId: string;
+  volume: string;
+  step:
+    | //
+    /** true: the last pass, for which no task may use the volume */
+    { $case: "send"; value: boolean }
+    | //
+    /** `began_at` of the sender */
+    { $case: "receive"; value: number }
+    | //
+    /** make the received files a volume; answered with `done` */
+    { $case: "adopt"; value: boolean }
+    | //
+    /** remove them, also if they were adopted; answered with `done` */
+    { $case: "discard"; value: boolean }
+    | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface MoveFrame {
+  frame:
+    | //
+    /** ms, by the sender's clock; its first frame */
+    { $case: "beganAt"; value: number }
+    | //
+    /** rsync's protocol */
+    { $case: "data"; value: Buffer }
+    | //
+    /** the last frame of each node: why files are missing in the copy, or empty */
+    { $case: "ended"; value: string }
+    | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -619,6 +660,7 @@ export interface AgentFrame {
     | { $case: "capture"; value: CaptureOutput }
     | { $case: "tunnel"; value: TunnelOutput }
     | { $case: "debug"; value: AgentDebug }
+    | { $case: "move"; value: MoveFrame }
     | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -630,6 +672,7 @@ export interface ClientFrame {
     | { $case: "files"; value: FilesInput }
     | { $case: "finishTrace"; value: boolean }
     | { $case: "tunnel"; value: TunnelFrame }
+    | { $case: "move"; value: MoveFrame }
     | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -3639,6 +3682,9 @@ export const Endpoint: MessageFns<Endpoint> = {
     if (message.drained !== undefined) {
       writer.uint32(88).bool(message.drained);
     }
+    if (message.unreadyFor !== undefined) {
+      writer.uint32(98).string(message.unreadyFor);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -3751,6 +3797,14 @@ export const Endpoint: MessageFns<Endpoint> = {
             message.drained = reader.bool();
             continue;
           }
+          case 12: {
+            if (tag !== 98) {
+              break;
+            }
+
+            message.unreadyFor = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3791,6 +3845,7 @@ export const Endpoint: MessageFns<Endpoint> = {
     message.slot = object.slot ?? 0;
     message.taskName = object.taskName ?? "";
     message.drained = object.drained ?? undefined;
+    message.unreadyFor = object.unreadyFor ?? undefined;
     return message;
   },
 };
@@ -4190,6 +4245,9 @@ export const StreamRequest: MessageFns<StreamRequest> = {
       case "debug":
         AgentDebugRequest.encode(message.request.value, writer.uint32(258).fork()).join();
         break;
+      case "move":
+        AgentMoveRequest.encode(message.request.value, writer.uint32(266).fork()).join();
+        break;
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -4375,6 +4433,14 @@ export const StreamRequest: MessageFns<StreamRequest> = {
             message.request = { $case: "debug", value: AgentDebugRequest.decode(reader, reader.uint32()) };
             continue;
           }
+          case 33: {
+            if (tag !== 266) {
+              break;
+            }
+
+            message.request = { $case: "move", value: AgentMoveRequest.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4517,6 +4583,12 @@ export const StreamRequest: MessageFns<StreamRequest> = {
       case "debug": {
         if (object.request?.value !== undefined && object.request?.value !== null) {
           message.request = { $case: "debug", value: AgentDebugRequest.fromPartial(object.request.value) };
+        }
+        break;
+      }
+      case "move": {
+        if (object.request?.value !== undefined && object.request?.value !== null) {
+          message.request = { $case: "move", value: AgentMoveRequest.fromPartial(object.request.value) };
         }
         break;
       }
@@ -5264,6 +5336,283 @@ export const AgentVolumesRequest: MessageFns<AgentVolumesRequest> = {
       case "remove": {
         if (object.request?.value !== undefined && object.request?.value !== null) {
           message.request = { $case: "remove", value: RemoveVolumeRequest.fromPartial(object.request.value) };
+        }
+        break;
+      }
+    }
+    return message;
+  },
+};
+
+function createBaseAgentMoveRequest(): AgentMoveRequest {
+  return { moveId: "", volume: "", step: undefined };
+}
+
+export const AgentMoveRequest: MessageFns<AgentMoveRequest> = {
+  encode(message: AgentMoveRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.moveId !== "") {
+      writer.uint32(10).string(message.moveId);
+    }
+    if (message.volume !== "") {
+      writer.uint32(18).string(message.volume);
+    }
+    switch (message.step?.$case) {
+      case "send":
+        writer.uint32(24).bool(message.step.value);
+        break;
+      case "receive":
+        writer.uint32(32).uint64(message.step.value);
+        break;
+      case "adopt":
+        writer.uint32(40).bool(message.step.value);
+        break;
+      case "discard":
+        writer.uint32(48).bool(message.step.value);
+        break;
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): AgentMoveRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseAgentMoveRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.moveId = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.volume = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.step = { $case: "send", value: reader.bool() };
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.step = { $case: "receive", value: longToNumber(reader.uint64()) };
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.step = { $case: "adopt", value: reader.bool() };
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.step = { $case: "discard", value: reader.bool() };
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<AgentMoveRequest>): AgentMoveRequest {
+    return AgentMoveRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<AgentMoveRequest>): AgentMoveRequest {
+    const message = createBaseAgentMoveRequest();
+    message.moveId = object.moveId ?? "";
+    message.volume = object.volume ?? "";
+    switch (object.step?.$case) {
+      case "send": {
+        if (object.step?.value !== undefined && object.step?.value !== null) {
+          message.step = { $case: "send", value: object.step.value };
+        }
+        break;
+      }
+      case "receive": {
+        if (object.step?.value !== undefined && object.step?.value !== null) {
+          message.step = { $case: "receive", value: object.step.value };
+        }
+        break;
+      }
+      case "adopt": {
+        if (object.step?.value !== undefined && object.step?.value !== null) {
+          message.step = { $case: "adopt", value: object.step.value };
+        }
+        break;
+      }
+      case "discard": {
+        if (object.step?.value !== undefined && object.step?.value !== null) {
+          message.step = { $case: "discard", value: object.step.value };
+        }
+        break;
+      }
+    }
+    return message;
+  },
+};
+
+function createBaseMoveFrame(): MoveFrame {
+  return { frame: undefined };
+}
+
+export const MoveFrame: MessageFns<MoveFrame> = {
+  encode(message: MoveFrame, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    switch (message.frame?.$case) {
+      case "beganAt":
+        writer.uint32(8).uint64(message.frame.value);
+        break;
+      case "data":
+        writer.uint32(18).bytes(message.frame.value);
+        break;
+      case "ended":
+        writer.uint32(26).string(message.frame.value);
+        break;
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): MoveFrame {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseMoveFrame();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.frame = { $case: "beganAt", value: longToNumber(reader.uint64()) };
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.frame = { $case: "data", value: Buffer.from(reader.bytes()) };
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.frame = { $case: "ended", value: reader.string() };
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<MoveFrame>): MoveFrame {
+    return MoveFrame.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<MoveFrame>): MoveFrame {
+    const message = createBaseMoveFrame();
+    switch (object.frame?.$case) {
+      case "beganAt": {
+        if (object.frame?.value !== undefined && object.frame?.value !== null) {
+          message.frame = { $case: "beganAt", value: object.frame.value };
+        }
+        break;
+      }
+      case "data": {
+        if (object.frame?.value !== undefined && object.frame?.value !== null) {
+          message.frame = { $case: "data", value: object.frame.value };
+        }
+        break;
+      }
+      case "ended": {
+        if (object.frame?.value !== undefined && object.frame?.value !== null) {
+          message.frame = { $case: "ended", value: object.frame.value };
         }
         break;
       }
@@ -6384,6 +6733,9 @@ export const AgentFrame: MessageFns<AgentFrame> = {
       case "debug":
         AgentDebug.encode(message.frame.value, writer.uint32(258).fork()).join();
         break;
+      case "move":
+        MoveFrame.encode(message.frame.value, writer.uint32(266).fork()).join();
+        break;
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -6561,6 +6913,14 @@ export const AgentFrame: MessageFns<AgentFrame> = {
             message.frame = { $case: "debug", value: AgentDebug.decode(reader, reader.uint32()) };
             continue;
           }
+          case 33: {
+            if (tag !== 266) {
+              break;
+            }
+
+            message.frame = { $case: "move", value: MoveFrame.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -6705,6 +7065,12 @@ export const AgentFrame: MessageFns<AgentFrame> = {
         }
         break;
       }
+      case "move": {
+        if (object.frame?.value !== undefined && object.frame?.value !== null) {
+          message.frame = { $case: "move", value: MoveFrame.fromPartial(object.frame.value) };
+        }
+        break;
+      }
     }
     return message;
   },
@@ -6731,6 +7097,9 @@ export const ClientFrame: MessageFns<ClientFrame> = {
         break;
       case "tunnel":
         TunnelFrame.encode(message.frame.value, writer.uint32(250).fork()).join();
+        break;
+      case "move":
+        MoveFrame.encode(message.frame.value, writer.uint32(266).fork()).join();
         break;
     }
     if (message._unknownFields !== undefined) {
@@ -6797,6 +7166,14 @@ export const ClientFrame: MessageFns<ClientFrame> = {
             message.frame = { $case: "tunnel", value: TunnelFrame.decode(reader, reader.uint32()) };
             continue;
           }
+          case 33: {
+            if (tag !== 266) {
+              break;
+            }
+
+            message.frame = { $case: "move", value: MoveFrame.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -6854,6 +7231,12 @@ export const ClientFrame: MessageFns<ClientFrame> = {
       case "tunnel": {
         if (object.frame?.value !== undefined && object.frame?.value !== null) {
           message.frame = { $case: "tunnel", value: TunnelFrame.fromPartial(object.frame.value) };
+        }
+        break;
+      }
+      case "move": {
+        if (object.frame?.value !== undefined && object.frame?.value !== null) {
+          message.frame = { $case: "move", value: MoveFrame.fromPartial(object.frame.value) };
         }
         break;
       }

@@ -244,6 +244,36 @@ export namespace HealthState {
   export type HEALTH_UNHEALTHY = typeof HealthState.HEALTH_UNHEALTHY;
 }
 
+/** The copy on the source counts until MOVE_STARTING, and again if the move fails. See docs/design/volume-moves.md. */
+export const MovePhase = {
+  MOVE_PHASE_UNSPECIFIED: 0,
+  /** MOVE_COPYING - the files are copied while the tasks run */
+  MOVE_COPYING: 1,
+  /** MOVE_STOPPING - the tasks are stopped, and the rest is copied */
+  MOVE_STOPPING: 2,
+  /** MOVE_STARTING - the tasks start on the destination */
+  MOVE_STARTING: 3,
+  /** MOVE_CLEANING - they are stable, and the original is removed */
+  MOVE_CLEANING: 4,
+  MOVE_DONE: 5,
+  /** MOVE_CANCELLING - the copy on the destination is removed */
+  MOVE_CANCELLING: 6,
+  MOVE_FAILED: 7,
+} as const;
+
+export type MovePhase = typeof MovePhase[keyof typeof MovePhase];
+
+export namespace MovePhase {
+  export type MOVE_PHASE_UNSPECIFIED = typeof MovePhase.MOVE_PHASE_UNSPECIFIED;
+  export type MOVE_COPYING = typeof MovePhase.MOVE_COPYING;
+  export type MOVE_STOPPING = typeof MovePhase.MOVE_STOPPING;
+  export type MOVE_STARTING = typeof MovePhase.MOVE_STARTING;
+  export type MOVE_CLEANING = typeof MovePhase.MOVE_CLEANING;
+  export type MOVE_DONE = typeof MovePhase.MOVE_DONE;
+  export type MOVE_CANCELLING = typeof MovePhase.MOVE_CANCELLING;
+  export type MOVE_FAILED = typeof MovePhase.MOVE_FAILED;
+}
+
 export interface Meta {
   /** log index of the last change; an update must contain the version that it is based on */
   version: number;
@@ -1002,6 +1032,8 @@ export interface Placement {
   maxReplicasPerNode: number;
   /** a node must have one of them; empty: any */
   platforms: Platform[];
+  /** names of services whose tasks never share a node with this one */
+  avoid: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1045,6 +1077,10 @@ export interface TaskSpec {
   /** maximum time to wait for connections to end before a task is stopped; absent: 10 s */
   drainMs?:
     | number
+    | undefined;
+  /** "wait": an unhealthy container is not stopped; absent: its task fails */
+  onUnhealthy?:
+    | string
     | undefined;
   /** A change of the following replaces no task. */
   policy?:
@@ -1522,6 +1558,10 @@ export interface Task {
   startRefusal?:
     | string
     | undefined;
+  /** `tsctl service run`: the id of the service that this standalone container stands for in network policies */
+  runsAs?:
+    | string
+    | undefined;
   /** absent in standalone containers, and in tasks of earlier versions */
   serviceTraits: ServiceTraits | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
@@ -1768,7 +1808,35 @@ export interface StoreObject {
     | //
     /** never sent to clients */
     { $case: "certificate"; value: HostCertificate }
+    | //
+    /** only sent to clients that select this table */
+    { $case: "move"; value: VolumeMove }
     | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface MovedSlot {
+  serviceId: string;
+  slot: number;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** Volumes on their way to another node. They move together, because a task needs all of its volumes on one node. */
+export interface VolumeMove {
+  id: string;
+  meta: Meta | undefined;
+  volumes: string[];
+  fromNodeId: string;
+  toNodeId: string;
+  phase: MovePhase;
+  /** what it waits for, or why it has failed */
+  message: string;
+  /** whose tasks must become stable */
+  slots: MovedSlot[];
+  /** how often it has stopped the tasks */
+  stops: number;
+  /** over the network, written every few seconds */
+  sentBytes: number;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -9358,7 +9426,7 @@ export const RestartPolicy: MessageFns<RestartPolicy> = {
 };
 
 function createBasePlacement(): Placement {
-  return { constraints: [], spread: [], maxReplicasPerNode: 0, platforms: [] };
+  return { constraints: [], spread: [], maxReplicasPerNode: 0, platforms: [], avoid: [] };
 }
 
 export const Placement: MessageFns<Placement> = {
@@ -9374,6 +9442,9 @@ export const Placement: MessageFns<Placement> = {
     }
     for (const v of message.platforms) {
       Platform.encode(v!, writer.uint32(34).fork()).join();
+    }
+    for (const v of message.avoid) {
+      writer.uint32(42).string(v!);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -9431,6 +9502,14 @@ export const Placement: MessageFns<Placement> = {
             message.platforms.push(Platform.decode(reader, reader.uint32()));
             continue;
           }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.avoid.push(reader.string());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -9464,6 +9543,7 @@ export const Placement: MessageFns<Placement> = {
     message.spread = object.spread?.map((e) => e) || [];
     message.maxReplicasPerNode = object.maxReplicasPerNode ?? 0;
     message.platforms = object.platforms?.map((e) => Platform.fromPartial(e)) || [];
+    message.avoid = object.avoid?.map((e) => e) || [];
     return message;
   },
 };
@@ -9865,6 +9945,9 @@ export const TaskSpec: MessageFns<TaskSpec> = {
     if (message.drainMs !== undefined) {
       writer.uint32(64).uint64(message.drainMs);
     }
+    if (message.onUnhealthy !== undefined) {
+      writer.uint32(98).string(message.onUnhealthy);
+    }
     if (message.policy !== undefined) {
       Policy.encode(message.policy, writer.uint32(74).fork()).join();
     }
@@ -9962,6 +10045,14 @@ export const TaskSpec: MessageFns<TaskSpec> = {
             message.drainMs = longToNumber(reader.uint64());
             continue;
           }
+          case 12: {
+            if (tag !== 98) {
+              break;
+            }
+
+            message.onUnhealthy = reader.string();
+            continue;
+          }
           case 9: {
             if (tag !== 74) {
               break;
@@ -10033,6 +10124,7 @@ export const TaskSpec: MessageFns<TaskSpec> = {
     message.networks = object.networks?.map((e) => NetworkAttachmentConfig.fromPartial(e)) || [];
     message.forceUpdate = object.forceUpdate ?? 0;
     message.drainMs = object.drainMs ?? undefined;
+    message.onUnhealthy = object.onUnhealthy ?? undefined;
     message.policy = (object.policy !== undefined && object.policy !== null)
       ? Policy.fromPartial(object.policy)
       : undefined;
@@ -13379,6 +13471,9 @@ export const Task: MessageFns<Task> = {
     if (message.startRefusal !== undefined) {
       writer.uint32(322).string(message.startRefusal);
     }
+    if (message.runsAs !== undefined) {
+      writer.uint32(650).string(message.runsAs);
+    }
     if (message.serviceTraits !== undefined) {
       ServiceTraits.encode(message.serviceTraits, writer.uint32(250).fork()).join();
     }
@@ -13694,6 +13789,14 @@ export const Task: MessageFns<Task> = {
             message.startRefusal = reader.string();
             continue;
           }
+          case 81: {
+            if (tag !== 650) {
+              break;
+            }
+
+            message.runsAs = reader.string();
+            continue;
+          }
           case 31: {
             if (tag !== 250) {
               break;
@@ -13777,6 +13880,7 @@ export const Task: MessageFns<Task> = {
     message.runningSince = object.runningSince ?? undefined;
     message.revocable = object.revocable ?? undefined;
     message.startRefusal = object.startRefusal ?? undefined;
+    message.runsAs = object.runsAs ?? undefined;
     message.serviceTraits = (object.serviceTraits !== undefined && object.serviceTraits !== null)
       ? ServiceTraits.fromPartial(object.serviceTraits)
       : undefined;
@@ -15897,6 +16001,9 @@ export const StoreObject: MessageFns<StoreObject> = {
       case "certificate":
         HostCertificate.encode(message.object.value, writer.uint32(66).fork()).join();
         break;
+      case "move":
+        VolumeMove.encode(message.object.value, writer.uint32(74).fork()).join();
+        break;
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -15986,6 +16093,14 @@ export const StoreObject: MessageFns<StoreObject> = {
             message.object = { $case: "certificate", value: HostCertificate.decode(reader, reader.uint32()) };
             continue;
           }
+          case 9: {
+            if (tag !== 74) {
+              break;
+            }
+
+            message.object = { $case: "move", value: VolumeMove.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -16064,7 +16179,294 @@ export const StoreObject: MessageFns<StoreObject> = {
         }
         break;
       }
+      case "move": {
+        if (object.object?.value !== undefined && object.object?.value !== null) {
+          message.object = { $case: "move", value: VolumeMove.fromPartial(object.object.value) };
+        }
+        break;
+      }
     }
+    return message;
+  },
+};
+
+function createBaseMovedSlot(): MovedSlot {
+  return { serviceId: "", slot: 0 };
+}
+
+export const MovedSlot: MessageFns<MovedSlot> = {
+  encode(message: MovedSlot, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.serviceId !== "") {
+      writer.uint32(10).string(message.serviceId);
+    }
+    if (message.slot !== 0) {
+      writer.uint32(16).uint32(message.slot);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): MovedSlot {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseMovedSlot();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.serviceId = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.slot = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<MovedSlot>): MovedSlot {
+    return MovedSlot.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<MovedSlot>): MovedSlot {
+    const message = createBaseMovedSlot();
+    message.serviceId = object.serviceId ?? "";
+    message.slot = object.slot ?? 0;
+    return message;
+  },
+};
+
+function createBaseVolumeMove(): VolumeMove {
+  return {
+    id: "",
+    meta: undefined,
+    volumes: [],
+    fromNodeId: "",
+    toNodeId: "",
+    phase: 0,
+    message: "",
+    slots: [],
+    stops: 0,
+    sentBytes: 0,
+  };
+}
+
+export const VolumeMove: MessageFns<VolumeMove> = {
+  encode(message: VolumeMove, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.id !== "") {
+      writer.uint32(10).string(message.id);
+    }
+    if (message.meta !== undefined) {
+      Meta.encode(message.meta, writer.uint32(18).fork()).join();
+    }
+    for (const v of message.volumes) {
+      writer.uint32(26).string(v!);
+    }
+    if (message.fromNodeId !== "") {
+      writer.uint32(34).string(message.fromNodeId);
+    }
+    if (message.toNodeId !== "") {
+      writer.uint32(42).string(message.toNodeId);
+    }
+    if (message.phase !== 0) {
+      writer.uint32(48).int32(message.phase);
+    }
+    if (message.message !== "") {
+      writer.uint32(58).string(message.message);
+    }
+    for (const v of message.slots) {
+      MovedSlot.encode(v!, writer.uint32(66).fork()).join();
+    }
+    if (message.stops !== 0) {
+      writer.uint32(72).uint32(message.stops);
+    }
+    if (message.sentBytes !== 0) {
+      writer.uint32(80).uint64(message.sentBytes);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): VolumeMove {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseVolumeMove();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.id = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.meta = Meta.decode(reader, reader.uint32());
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.volumes.push(reader.string());
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.fromNodeId = reader.string();
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.toNodeId = reader.string();
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.phase = reader.int32() as any;
+            continue;
+          }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.message = reader.string();
+            continue;
+          }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.slots.push(MovedSlot.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 9: {
+            if (tag !== 72) {
+              break;
+            }
+
+            message.stops = reader.uint32();
+            continue;
+          }
+          case 10: {
+            if (tag !== 80) {
+              break;
+            }
+
+            message.sentBytes = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<VolumeMove>): VolumeMove {
+    return VolumeMove.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<VolumeMove>): VolumeMove {
+    const message = createBaseVolumeMove();
+    message.id = object.id ?? "";
+    message.meta = (object.meta !== undefined && object.meta !== null) ? Meta.fromPartial(object.meta) : undefined;
+    message.volumes = object.volumes?.map((e) => e) || [];
+    message.fromNodeId = object.fromNodeId ?? "";
+    message.toNodeId = object.toNodeId ?? "";
+    message.phase = object.phase ?? 0;
+    message.message = object.message ?? "";
+    message.slots = object.slots?.map((e) => MovedSlot.fromPartial(e)) || [];
+    message.stops = object.stops ?? 0;
+    message.sentBytes = object.sentBytes ?? 0;
     return message;
   },
 };

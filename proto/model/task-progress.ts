@@ -1,7 +1,7 @@
 // What a task that starts is busy with, in words.
 
 import { type CommandResult, type ImageTransfer, type Task, TaskState } from "#proto/gen/types.ts";
-import { hasEnded, observed } from "./task.ts";
+import { hasEnded, isUnhealthy, observed, waitsForHealth } from "./task.ts";
 
 const megabytes = (bytes: number): string => `${(bytes / 1e6).toFixed(1)} MB`;
 
@@ -29,9 +29,9 @@ export const failedCheck = (task: Pick<Task, "status">): CommandResult | undefin
   return health?.failingSince === undefined || hasEnded(task) ? undefined : health.results.at(-1);
 };
 
-/** The transfer of the task's image, or the failing health check that keeps it from running. Undefined if there is neither. */
-export const progressOf = (task: Pick<Task, "status">): string | undefined => {
-  if (observed(task) >= TaskState.TASK_RUNNING) return undefined;
+/** The transfer of the task's image, or the failing health check that keeps it from serving. Undefined if there is neither. */
+export const progressOf = (task: Pick<Task, "status" | "spec">): string | undefined => {
+  if (observed(task) >= TaskState.TASK_RUNNING && !(isUnhealthy(task) && waitsForHealth(task))) return undefined;
   if (task.status?.transfer !== undefined) return transferText(task.status.transfer);
   const failed = failedCheck(task);
   return failed && `the health check fails: ${checkText(failed)}`;

@@ -31,14 +31,20 @@ export const isLive = (task: Task): boolean => isWanted(task) && !hasEnded(task)
 /** The task should stop but has not ended yet. It still holds its addresses and resources. */
 export const isLeaving = (task: Task): boolean => !isWanted(task) && !hasEnded(task);
 
-export const isUnhealthy = (task: Task | undefined): boolean =>
+export const isUnhealthy = (task: Pick<Task, "status"> | undefined): boolean =>
   task?.status?.health?.state === HealthState.HEALTH_UNHEALTHY;
 
 /** The task runs and should go on, whatever its health is. */
 export const isStarted = (task: Task): boolean =>
   task.desiredState === TaskState.TASK_RUNNING && observed(task) === TaskState.TASK_RUNNING;
 
-/** The agent stops a task with an unhealthy container, so this one gets no connections any more. */
+/** The agent keeps the task's container running while it is unhealthy. */
+export const waitsForHealth = ({ spec }: Pick<Task, "spec">): boolean => spec?.onUnhealthy === "wait";
+
+/** The task is unhealthy, and is given time to recover. */
+export const isRecovering = (task: Task): boolean => waitsForHealth(task) && isUnhealthy(task) && isLive(task);
+
+/** The task gets connections. An unhealthy one is stopped by its agent, unless it `waitsForHealth`. */
 export const isRunning = (task: Task): boolean => isStarted(task) && !isUnhealthy(task);
 
 /** The task has a node. From then on only the agent can report that it ended. */
@@ -112,3 +118,8 @@ export const isReplica = ({ serviceId, slot, fixedNodeId, serviceTraits }: Task)
 /** Whether the spec chooses an IP address or a MAC address on one of its networks. */
 export const hasPinnedAddress = ({ spec }: Task): boolean =>
   spec?.networks.some(({ ipv4, ipv6, mac }) => ipv4.length + ipv6.length > 0 || mac !== "") ?? false;
+
+const NO_NAMES: readonly string[] = [];
+
+/** The names of the services with which a task of this spec never shares a node. */
+export const avoidedBy = (spec: TaskSpec | undefined): readonly string[] => spec?.placement?.avoid ?? NO_NAMES;

@@ -6,7 +6,8 @@ import { STACK_LABEL, specName, stackOfContainer } from "#proto/model/object-nam
 /** Finds the network that a spec or an attachment refers to. */
 export type NetworkOf = (target: string) => Pick<Network, "spec"> | undefined;
 
-export const workloadIdOf = ({ id, serviceId }: Pick<Task, "id" | "serviceId">): string => serviceId || id;
+export const workloadIdOf = ({ id, serviceId, runsAs }: Pick<Task, "id" | "serviceId" | "runsAs">): string =>
+  serviceId || runsAs || id;
 
 export const deniesByDefault = (network: Pick<Network, "spec"> | undefined): boolean =>
   network?.spec?.policyDefault === "deny";

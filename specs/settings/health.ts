@@ -1,5 +1,6 @@
 // The settings `--health-cmd` and `--no-healthcheck`. Both set the test of a health check, which has the format of
 // Docker's API: a list that begins with CMD, CMD-SHELL or NONE.
+import { isNot } from "#proto/model/reasons.ts";
 import type { Issues } from "#specs/issues.ts";
 import { joinCommand } from "#specs/quantities.ts";
 import * as stack from "#specs/stack/reader.ts";
@@ -48,4 +49,10 @@ export const checkHealthTest = (issues: Issues, field: string, [kind, ...words]:
   if (kind === "CMD") issues.check(words.length > 0, field, "it has no program", "Add a program after CMD");
   if (kind === "CMD-SHELL")
     issues.check(words.length === 1, field, "CMD-SHELL needs one command line", "Write it as one string, or use CMD");
+};
+
+export const ON_UNHEALTHY = { replace: "replace", wait: "wait" } as const;
+
+export const checkOnUnhealthy = (issues: Issues, field: string, action: string): void => {
+  issues.check(Object.hasOwn(ON_UNHEALTHY, action), field, isNot(action, "an action"), "Use replace or wait");
 };

@@ -35,9 +35,10 @@ import {
   UPDATE_ORDERS,
 } from "#specs/policies.ts";
 import { checkCron, checkTimeZone } from "#specs/schedule.ts";
+import { avoided, checkAvoided } from "./avoid.ts";
 import { bandwidth } from "./bandwidth.ts";
 import { diskLimits } from "./disk-limits.ts";
-import { checkHealthTest, healthTest, noHealthCheck } from "./health.ts";
+import { checkHealthTest, checkOnUnhealthy, healthTest, noHealthCheck, ON_UNHEALTHY } from "./health.ts";
 import { isolation } from "./isolation.ts";
 import {
   capabilities,
@@ -642,6 +643,16 @@ const health: readonly Setting[] = [
     preset: "the image's, or 3",
     example: "7",
   }),
+  setting("task.onUnhealthy", choice<string>("<action>", ON_UNHEALTHY), {
+    service: "--on-unhealthy",
+    stack: "x-on-unhealthy",
+    title: "On unhealthy",
+    text: "action for an unhealthy task, which gets no connections in either case",
+    preset: "replace",
+    example: "wait",
+    docker: "not available in Docker",
+    check: checkOnUnhealthy,
+  }),
   setting("task.container.health.startPeriodMs", duration, {
     flag: "--health-start-period",
     stack: "healthcheck.start_period",
@@ -806,6 +817,15 @@ const scheduling: readonly Setting[] = [
     hint: '"spread=node.labels.dc"',
     example: "spread=node.labels.a",
     check: checkSpread,
+  }),
+  setting("task.placement.avoid", avoided, {
+    service: "--avoid",
+    stack: "x-avoid",
+    title: "Avoids",
+    text: "a service whose tasks never share a node with those of this one",
+    example: "db",
+    docker: "not available in Docker",
+    check: checkAvoided,
   }),
   setting("task.placement.maxReplicasPerNode", count, {
     service: "--replicas-max-per-node",

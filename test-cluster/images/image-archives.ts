@@ -14,7 +14,7 @@ import {
   writeFileSync,
 } from "node:fs";
 import { dirname, join, posix } from "node:path";
-import { promisify } from "node:util";
+import { isDeepStrictEqual, promisify } from "node:util";
 import { type Header, pack } from "tar-stream";
 import { OWN_ARCHITECTURE } from "#tsctl/deb/architectures.ts";
 import { findLibrary, librariesOf, realPathInside, unpackPackages } from "./debian-root.ts";
@@ -90,7 +90,9 @@ const addApplets = async (root: string, base: Content): Promise<void> => {
 };
 
 const withoutBase = (content: Content, base: Content): Content =>
-  new Map([...content].filter(([path, entry]) => entry.content === undefined || base.get(path)?.content === undefined));
+  new Map(
+    [...content].filter(([path, entry]) => entry.content === undefined || !isDeepStrictEqual(base.get(path), entry)),
+  );
 
 const layerTar = (content: Content): Promise<Uint8Array> => {
   const complete = new Map(content);

@@ -25,6 +25,7 @@ export type LayerRecipe = {
 };
 
 const NGINX_STREAM = "/usr/lib/nginx/modules/ngx_stream_module.so";
+const POSTGRES = "/usr/lib/postgresql/15";
 const PATH = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 /**
@@ -111,6 +112,27 @@ export const layers: Readonly<Record<string, LayerRecipe>> = {
     directories: { data: 0o755 },
   },
   nats: { packages: ["nats-server"], programs: ["/usr/sbin/nats-server"], directories: { data: 0o755 } },
+  etcd: {
+    packages: ["etcd-server", "etcd-client"],
+    programs: ["/usr/bin/etcd", "/usr/bin/etcdctl"],
+    directories: { data: 0o700 },
+  },
+  postgres: {
+    packages: ["postgresql-15", "postgresql-client-15", "tzdata"],
+    programs: [
+      ...["postgres", "initdb", "psql", "pg_isready", "pg_basebackup", "pg_dumpall", "pg_dump", "pg_amcheck"].map(
+        (name) => `${POSTGRES}/bin/${name}`,
+      ),
+      ...["plpgsql", "dict_snowball", "libpqwalreceiver", "amcheck"].map((name) => `${POSTGRES}/lib/${name}.so`),
+    ],
+    folders: ["usr/share/postgresql/15", "usr/share/zoneinfo/Etc"],
+    // The server refuses to run as root, and creates its own folder below this one.
+    directories: { data: 0o1777, "run/postgresql": 0o1777 },
+    files: {
+      "etc/passwd": "root:x:0:0:root:/root:/bin/sh\npostgres:x:999:999:postgres:/data:/bin/sh\n",
+      "etc/group": "root:x:0:\npostgres:x:999:\n",
+    },
+  },
   prometheus: {
     packages: ["prometheus"],
     programs: ["/usr/bin/prometheus", "/usr/bin/promtool"],
@@ -154,6 +176,13 @@ export const recipes: readonly Recipe[] = [
     name: "localhost/nats:1",
     layers: ["nats"],
     config: { Env: [PATH], Entrypoint: ["/usr/sbin/nats-server"], ExposedPorts: { "4222/tcp": {}, "6222/tcp": {} } },
+  },
+  { name: "localhost/etcd:1", layers: ["etcd"], isLarge: true, config: { Env: [PATH], Cmd: ["/usr/bin/etcd"] } },
+  {
+    name: "localhost/postgres:1",
+    layers: ["postgres"],
+    isLarge: true,
+    config: { Env: [`${PATH}:${POSTGRES}/bin`], User: "postgres", Cmd: ["postgres"] },
   },
   {
     name: "localhost/prometheus:1",

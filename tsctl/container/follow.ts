@@ -37,6 +37,8 @@ export type FollowOptions = {
   readonly sigProxy: boolean;
   /** "stdout" and "stderr". Without them, only the input is sent. Default: both. */
   readonly outputs?: readonly string[];
+  /** Throw `unknown_outcome` if the connection is lost, instead of going on without a part of the output. */
+  readonly needsAllOutput?: boolean;
 };
 
 /** The reasons why a container waits are only looked up for one that has not started after this time. */
@@ -97,6 +99,11 @@ export const followContainer = async (cli: Cli, started: Task, options: FollowOp
   try {
     return await connectTerminal(cli, program);
   } catch (error) {
+    if (options.needsAllOutput && TswarmError.from(error).retryable)
+      throw new TswarmError(
+        "unknown_outcome",
+        `the connection to ${started.name} was lost, so its output is incomplete and its exit code is unknown. It may still run: see tsctl ps`,
+      );
     // Input can't be read again.
     if (interactive || !TswarmError.from(error).retryable) throw error;
     for (;;) {

@@ -74,7 +74,7 @@ export const hostRemove: Verb = (noun, cli) =>
     .option("--purge", "also remove the images and all other data")
     .addHelpText(
       "after",
-      `\nThe host stays in the cluster if its tasks have not left within --timeout (default: ${DRAIN_MINUTES}m).\nServices with volumes there then start without their data. Copy it first with tsctl volume clone.`,
+      `\nThe host stays in the cluster if its tasks have not left within --timeout (default: ${DRAIN_MINUTES}m).\nServices with volumes there then start without their data. Move it first with tsctl volume move.`,
     )
     .action(async (given: string, options: Options) => {
       const host = sshHost(given);

@@ -10,6 +10,7 @@ import type { Verb } from "#tsctl/cli.ts";
 import { withoutLabels } from "#tsctl/flags/removals.ts";
 import { changeNode } from "#tsctl/node/change.ts";
 import { followDrain } from "#tsctl/node/drain.ts";
+import { withMovedVolumes } from "#tsctl/node/move-volumes.ts";
 import { warn } from "#tsctl/output/control-characters.ts";
 import { collect } from "#tsctl/output/list.ts";
 import { type TimeoutOption, timeoutOption } from "#tsctl/waiting.ts";
@@ -18,6 +19,7 @@ type Options = TimeoutOption & {
   availability?: keyof typeof NODE_AVAILABILITIES;
   role?: keyof typeof NODE_ROLES;
   wait?: true;
+  moveVolumes?: true;
   deadline?: number;
   acceptHost?: string;
   labelAdd: string[];
@@ -28,14 +30,15 @@ const parseDeadline = (written: string): number | undefined =>
   readFlags((read) => read.duration("--deadline", written));
 
 /** Refuses flags that have no effect without others. */
-const checkOptions = ({ availability, wait, timeout, deadline }: Options): void => {
+const checkOptions = ({ availability, wait, timeout, deadline, moveVolumes: moves }: Options): void => {
   for (const [flag, isGiven] of [
     ["--wait", wait],
+    ["--move-volumes", moves],
     ["--deadline", deadline !== undefined],
   ] as const)
     if (isGiven && availability !== "drain")
       throw fieldError("invalid", flag, "it is only supported when a node is drained", "Add --availability drain");
-  if (timeout !== undefined && !wait)
+  if (timeout !== undefined && !wait && !moves)
     throw fieldError("invalid", "--timeout", "it limits the time of --wait, which is missing", "Add --wait");
 };
 
@@ -55,6 +58,7 @@ export const nodeUpdate: Verb = (noun, cli) =>
       parseDeadline,
     )
     .option("--wait", "with --availability drain: wait until the node's tasks have left")
+    .option("--move-volumes", "with --availability drain: first move the node's volumes and their tasks to other nodes")
     .addOption(new Option("--role <role>", "promote or demote the node").choices(["worker", "manager"]))
     .option("--accept-host <address>", "let the refused host with a copy of the node's disk become the node")
     .option("--label-add <key=value>", "add or change a label (repeatable)", collect, [])
@@ -81,7 +85,10 @@ export const nodeUpdate: Verb = (noun, cli) =>
         ...(options.availability === "drain" && { drainDeadlineMs: deadline }),
         ...(acceptHost !== undefined && { acceptHost }),
       };
-      const changed = await changeNode(cli, ref, change, further, (warnings) => warn(cli, ...warnings));
+      const update = (): Promise<boolean> =>
+        changeNode(cli, ref, change, further, (warnings) => warn(cli, ...warnings));
+      const changed = await (options.moveVolumes ? withMovedVolumes(cli, ref, options, update) : update());
+      if (changed === undefined) return;
       cli.out.write(`${ref}\n`);
       if (options.availability === "drain") await followDrain(cli, ref, options);
       if (options.availability === "active" && changed)

@@ -208,7 +208,12 @@ export class FakeCluster {
 
   /** Computed by the function that the managers use. */
   #rollout(id: string): ServiceRollout {
-    const tx = { get: () => undefined, all: () => [][Symbol.iterator](), ingressNetwork: () => undefined };
+    const tx = {
+      get: () => undefined,
+      all: () => [][Symbol.iterator](),
+      ingressNetwork: () => undefined,
+      tasksOfNode: () => [],
+    };
     const tasks = [...this.tasks.values()].filter((task) => task.serviceId === id);
     const service = this.services.get(id) ?? Service.fromPartial({ pendingDelete: true });
     return rolloutOf({ tx, service }, tasks, NOW);

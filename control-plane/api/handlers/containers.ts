@@ -5,6 +5,7 @@ import { askContainer } from "#control-plane/api/attach.ts";
 import type { ImageResolver } from "#control-plane/api/resolve-images.ts";
 import type { Dispatcher } from "#control-plane/dispatcher/dispatcher.ts";
 import { recordRefusedStart } from "#control-plane/operations/container/container-runs.ts";
+import { runInService } from "#control-plane/operations/container/run-in-service.ts";
 import * as ops from "#control-plane/operations/index.ts";
 import { enforcementWarnings } from "#control-plane/operations/policy/enforceable.ts";
 import { policyWarnings } from "#control-plane/operations/policy/warnings.ts";
@@ -83,6 +84,10 @@ export const containerHandlers = (
         task: current("task", task),
         warnings: [...discarded, ...ofPolicy, ...ops.containerWarnings(state, task)],
       };
+    },
+    async runInService(request, call) {
+      const task = await write(call, (tx, ctx) => runInService(tx, ctx, request));
+      return { task: current("task", task), warnings: ops.containerWarnings(state, task) };
     },
     startContainer: beginRun(access, ops.startContainer),
     restartContainer: beginRun(access, ops.restartContainer),

@@ -18,6 +18,7 @@ import type { CreateServiceRequest, ServiceView } from "#proto/gen/control.ts";
 import { type ContainerSpec, type Service, type Task, TaskState } from "#proto/gen/types.ts";
 import { isUnanswered } from "#proto/model/node.ts";
 import { objectName } from "#proto/model/object-names.ts";
+import { isRecovering } from "#proto/model/task.ts";
 import { withDigests } from "#proto/model/used-images.ts";
 import type { RpcContext } from "#proto/rpc/server.ts";
 import type { ControlHandlers, StateAccess } from "./state-access.ts";
@@ -31,7 +32,7 @@ const serviceView = (tx: ReadTx, service: Service, now: number): ServiceView => 
   const desired = service.pendingDelete ? 0 : service.spec?.maxConcurrent || rollout.desired;
   const isInDoubt = (task: Task): boolean =>
     isSuspended(tx, task) || isUnanswered(tx.get("node", task.nodeId), task.id);
-  const running = tasks.filter((task) => isRunning(task) && !isInDoubt(task)).length;
+  const running = tasks.filter((task) => isRunning(task) && !isRecovering(task) && !isInDoubt(task)).length;
   return { service, running, desired, rollout: { ...rollout, slots: [] } };
 };
 

@@ -8,6 +8,7 @@ import type { ImageResolver } from "#control-plane/api/resolve-images.ts";
 import { withKnownImage } from "#control-plane/api/resolve-images.ts";
 import { checkPlan, planOf } from "#control-plane/api/stack-plan.ts";
 import type { Broker } from "#control-plane/dispatcher/broker.ts";
+import { avoidWarnings } from "#control-plane/operations/avoid-warnings.ts";
 import { openPortWarnings } from "#control-plane/operations/host-binding.ts";
 import { imageWarnings } from "#control-plane/operations/images.ts";
 import * as ops from "#control-plane/operations/index.ts";
@@ -62,6 +63,7 @@ export const stackHandlers = (
           ...enforcementWarnings(tx, spec.task).map((warning) => `${specName(spec)}: ${warning}`),
           ...lostOptionWarnings(state.serviceByName(specName(spec))?.spec, spec),
           ...volumeWarnings(tx, spec),
+          ...avoidWarnings(tx, spec),
           ...updateWarnings(tx, written[i]!, room),
         );
       });

@@ -208,6 +208,8 @@ export const updateContainer = (tx: Tx, _ctx: WriteContext, input: UpdateContain
     ...(memoryBytes === undefined ? {} : { memoryBytes }),
     ...(pids === undefined ? {} : { pids }),
   };
+  if (task.runsAs !== undefined && input.policy !== undefined && !sameData(input.policy, task.spec!.policy))
+    throw fieldError("invalid", "policy", `${task.name} has the policy of its service`, "Change it there");
   const policy = input.policy ?? task.spec!.policy;
   const spec = {
     ...task.spec!,

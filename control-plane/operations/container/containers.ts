@@ -61,6 +61,9 @@ export const refuseUnattachable = (tx: ReadTx, field: string, networkId: string)
   );
 };
 
+/** What a container of `service run` has of its service, besides the spec. */
+type Identity = Pick<Task, "id" | "runsAs" | "slot" | "stack">;
+
 /**
  * Creates a standalone container and, unless `noStart` is set, begins its first run. Throws TswarmError: invalid,
  * name_conflict, not_found (network, node, image or joined container on that node), forbidden (privileged, network not attachable), conflict
@@ -69,11 +72,12 @@ export const refuseUnattachable = (tx: ReadTx, field: string, networkId: string)
 export const runContainer = (
   tx: Tx,
   ctx: WriteContext,
-  input: RunContainerRequest & Partial<Pick<Task, "byWorker">>,
+  input: RunContainerRequest & Partial<Pick<Task, "byWorker">> & { readonly identity?: Identity },
   answers?: RegistryAnswers,
 ): Task => {
   const given = input.spec;
-  const id = given?.container?.dockerSettings ? withLetterInShortId(ctx.newId()) : ctx.newId();
+  const { identity } = input;
+  const id = identity?.id ?? (given?.container?.dockerSettings ? withLetterInShortId(ctx.newId()) : ctx.newId());
   const name = input.name || generatedName(given?.container?.image ?? "", id);
   const ports = input.ports.map((port) => ({ ...port, mode: port.mode || PortMode.HOST }));
   const ingress = ports.findIndex((port) => port.mode === PortMode.INGRESS);
@@ -103,7 +107,7 @@ export const runContainer = (
     task: {
       ...spec.task!,
       networks,
-      placement: { constraints, spread: [], maxReplicasPerNode: 0, platforms: [] },
+      placement: { constraints, spread: [], maxReplicasPerNode: 0, platforms: [], avoid: [] },
       // A client of the node knows its images before the managers do.
       container: withDigests(
         container,
@@ -111,7 +115,8 @@ export const runContainer = (
       ),
     },
   });
-  for (const [i, { target }] of networks.entries()) refuseUnattachable(tx, `task.networks[${i}]`, target);
+  if (identity === undefined)
+    for (const [i, { target }] of networks.entries()) refuseUnattachable(tx, `task.networks[${i}]`, target);
   checkOnNetworks(tx, stored);
   if (!input.noStart) {
     checkPins(tx, stored, "");
@@ -121,6 +126,7 @@ export const runContainer = (
   }
   const made: Task = {
     ...Task.fromPartial({}),
+    ...identity,
     id,
     name,
     spec: stored.task,

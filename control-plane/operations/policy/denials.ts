@@ -18,7 +18,7 @@ const KEPT_DENIALS = 10;
 const workloadOf = (state: ReadTx, id: string): Workload | undefined => {
   const networkOf = (target: string) => state.get("network", target);
   const task = state.get("task", id);
-  const service = state.get("service", task?.serviceId || id);
+  const service = state.get("service", task ? workloadIdOf(task) : id);
   return service ? workloadOfService(service, networkOf) : task && workloadOfContainer(task, networkOf);
 };
 

@@ -8,7 +8,7 @@ import type { Network, Node, Service, Task } from "#proto/gen/types.ts";
 import { nodeName, objectName, specName, stackOf } from "#proto/model/object-names.ts";
 import { isProxyId } from "#proto/model/route.ts";
 import { type Party, PROXY_PARTY } from "#specs/policy/verdict.ts";
-import { workloadOfContainer, workloadOfService } from "#specs/policy/workload.ts";
+import { workloadIdOf, workloadOfContainer, workloadOfService } from "#specs/policy/workload.ts";
 
 export type ClusterView = {
   readonly nodes: readonly Node[];
@@ -91,7 +91,7 @@ export const partyOfTask = (cluster: ClusterView, task: Task, address?: string):
   if (isProxyId(task.id)) return { ...PROXY_PARTY, ...at };
   if (isOnHostNetwork(cluster, task)) return { kind: "node", ...at };
   const owner = (task.networkOwner !== "" && cluster.tasks.find(({ id }) => id === task.networkOwner)) || task;
-  const service = cluster.services.find(({ id }) => id === owner.serviceId);
+  const service = cluster.services.find(({ id }) => id === workloadIdOf(owner));
   const networkOf = (target: string): Network | undefined => cluster.networks.find(({ id }) => id === target);
   const attached = owner.attachments.map(({ networkId }) => networkId);
   const workload = service ? workloadOfService(service, networkOf, attached) : workloadOfContainer(owner, networkOf);

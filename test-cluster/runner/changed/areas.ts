@@ -47,6 +47,12 @@ const CONTROL_PLANE = [
   ),
   area("control-plane/orchestrator/**", "control e2e/{rebalance,silent-nodes,example-stacks}.long"),
   area("control-plane/{scheduler,allocator}/** net/ipam/**", "control properties scale/turns hosts/address-ranges"),
+  area(
+    `control-plane/volume-moves/** control-plane/scheduler/{moving-volumes,anti-affinity,rivals}.ts node-agent/volumes/{moves,rsync}.ts
+     node-agent/streams/volume-move.ts tsctl/volume/{move,follow-move}.ts tsctl/node/move-volumes.ts`,
+    "e2e/{volume-moves,databases}.long",
+  ),
+  area("deploy/stacks/{postgres,etcd}.yaml control-plane/operations/container/run-in-service.ts", "e2e/databases.long"),
   area("control-plane/node-view/** proto/node-view/**", "control scale/large-service upgrade:format-3"),
   area(
     "control-plane/dispatcher/**",

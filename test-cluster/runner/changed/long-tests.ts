@@ -65,6 +65,8 @@ const MINUTES: Readonly<Record<string, number>> = {
   "e2e/dns-in-containers.long": 2,
   "e2e/etcd-failures.long": 2,
   "e2e/example-stacks.long": 3,
+  "e2e/databases.long": 5,
+  "e2e/volume-moves.long": 5,
   "e2e/findings.long": 4,
   "e2e/floating-address.long": 2,
   "e2e/haproxy.long": 3,

@@ -1,0 +1,20 @@
+// While a volume moves, two nodes may have it. Only one copy counts, and no task starts on the other one.
+
+import type { ReadTx } from "#control-plane/state/types.ts";
+import { MovePhase, type VolumeMove } from "#proto/gen/types.ts";
+import { hasSwitched, isOver } from "#proto/model/volume-move.ts";
+
+/** The moves in progress of any of these volumes. */
+export const movesOf = (tx: Pick<ReadTx, "all">, names: ReadonlySet<string>): VolumeMove[] =>
+  [...tx.all("move")].filter((move) => !isOver(move) && move.volumes.some((name) => names.has(name)));
+
+export const hasAllVolumes = (tx: Pick<ReadTx, "get">, nodeId: string, { volumes }: VolumeMove): boolean =>
+  volumes.every((name) => tx.get("node", nodeId)?.description?.volumes.includes(name));
+
+/** The id of the node whose copy does not count. If the new copy is lost, the original is better than none. */
+export const staleNodeOf = (tx: Pick<ReadTx, "get">, move: VolumeMove): string =>
+  hasSwitched(move) && hasAllVolumes(tx, move.toNodeId, move) ? move.fromNodeId : move.toNodeId;
+
+/** Whether the move keeps new tasks with its volumes off this node. */
+export const closesNode = (tx: Pick<ReadTx, "get">, move: VolumeMove, nodeId: string): boolean =>
+  nodeId === staleNodeOf(tx, move) || (nodeId === move.fromNodeId && move.phase === MovePhase.MOVE_STOPPING);

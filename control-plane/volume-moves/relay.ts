@@ -1,0 +1,80 @@
+// Asks the two nodes of a move for their steps. Agents don't connect to each other, so the leader passes the data on.
+
+import { TswarmError } from "#base/errors.ts";
+import type { AgentStream, Broker } from "#control-plane/dispatcher/broker.ts";
+import type { AgentMoveRequest, MoveFrame, StreamRequest } from "#proto/gen/dispatcher.ts";
+import type { VolumeMove } from "#proto/gen/types.ts";
+
+type Opener = Pick<Broker, "open">;
+type Request = NonNullable<StreamRequest["request"]>;
+
+const interrupted = (): TswarmError => new TswarmError("unavailable", "the connection to a node was lost");
+
+/** The stream is closed when `signal` is aborted. */
+const open = async (broker: Opener, nodeId: string, request: Request, signal: AbortSignal): Promise<AgentStream> => {
+  signal.throwIfAborted();
+  const stream = await broker.open(nodeId, request);
+  if (signal.aborted) stream.close();
+  signal.addEventListener("abort", () => stream.close(), { once: true });
+  return stream;
+};
+
+export const moveStep = ({ id }: VolumeMove, volume: string, step: AgentMoveRequest["step"]): Request => ({
+  $case: "move",
+  value: { moveId: id, volume, step },
+});
+
+/** Resolves when the node has answered. Throws its error, or `unavailable`. */
+export const ask = async (broker: Opener, nodeId: string, request: Request, signal: AbortSignal): Promise<void> => {
+  const over = new AbortController();
+  try {
+    const { frames } = await open(broker, nodeId, request, AbortSignal.any([signal, over.signal]));
+    // This request is answered by the end of the stream.
+    let hasAnswered = request.$case === "describe";
+    for await (const _ of frames) hasAnswered = true;
+    if (!hasAnswered || signal.aborted) throw interrupted();
+  } finally {
+    over.abort();
+  }
+};
+
+async function* moveFrames({ frames }: AgentStream): AsyncGenerator<NonNullable<MoveFrame["frame"]>> {
+  for await (const { frame } of frames) if (frame?.$case === "move" && frame.value.frame) yield frame.value.frame;
+}
+
+type Pass = { readonly isLast: boolean; readonly signal: AbortSignal; readonly onBytes: (bytes: number) => void };
+
+/** Makes the destination's copy equal to the volume. Returns why some files are missing in it, or "". */
+export const copyOnce = async (broker: Opener, move: VolumeMove, volume: string, pass: Pass): Promise<string> => {
+  const over = new AbortController();
+  const signal = AbortSignal.any([pass.signal, over.signal]);
+  const passOn = async (frames: ReturnType<typeof moveFrames>, to: AgentStream): Promise<string> => {
+    for await (const frame of frames) {
+      await to.send({ frame: { $case: "move", value: { frame } } });
+      if (frame.$case === "ended") return frame.value;
+      if (frame.$case === "data") pass.onBytes(frame.value.length);
+    }
+    throw interrupted();
+  };
+  try {
+    const sender = await open(
+      broker,
+      move.fromNodeId,
+      moveStep(move, volume, { $case: "send", value: pass.isLast }),
+      signal,
+    );
+    const sent = moveFrames(sender);
+    const { value: first } = await sent.next();
+    if (first?.$case !== "beganAt") throw interrupted();
+    const receiver = await open(
+      broker,
+      move.toNodeId,
+      moveStep(move, volume, { $case: "receive", value: first.value }),
+      signal,
+    );
+    const problems = await Promise.all([passOn(sent, receiver), passOn(moveFrames(receiver), sender)]);
+    return problems.find((problem) => problem !== "") ?? "";
+  } finally {
+    over.abort();
+  }
+};

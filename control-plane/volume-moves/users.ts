@@ -1,0 +1,127 @@
+// The tasks that a move concerns, and whether they can follow their volumes.
+
+import { runsOnce } from "#control-plane/orchestrator/slot.ts";
+import { isActive } from "#control-plane/scheduler/filters.ts";
+import { createRoom } from "#control-plane/scheduler/replacement.ts";
+import { nodeGroupOf } from "#control-plane/scheduler/same-node.ts";
+import {
+  hasVolumes,
+  nodesWithData,
+  volumesFor,
+  volumesOfService,
+  volumesOn,
+} from "#control-plane/scheduler/volumes.ts";
+import type { ReadTx } from "#control-plane/state/types.ts";
+import { type Task, UpdateState, type VolumeMove } from "#proto/gen/types.ts";
+import { isAutoRemoved } from "#proto/model/container.ts";
+import { keepersOf } from "#proto/model/container-volumes.ts";
+import { isReady } from "#proto/model/node.ts";
+import { nodeName, nodeNameOr } from "#proto/model/object-names.ts";
+import { isGlobal, isInProgress, isJob } from "#proto/model/service.ts";
+import { hasEnded, isLive, isStandalone } from "#proto/model/task.ts";
+import { matchesPlacement } from "#specs/constraint.ts";
+
+export type Route = Pick<VolumeMove, "volumes" | "fromNodeId" | "toNodeId">;
+
+/** The tasks and containers that may write to the volumes on the source. */
+export const usersOf = (tx: ReadTx, { volumes, fromNodeId }: Omit<Route, "toNodeId">): Task[] =>
+  tx
+    .tasksOfNode(fromNodeId)
+    .filter((task) => !hasEnded(task) && volumesOn(task).some((name) => volumes.includes(name)));
+
+/** The tasks that wait for a node, for example a drained one, because their data is there. */
+const waitingFor = (tx: ReadTx, nodeId: string): Task[] => {
+  const waiting = tx.unplacedTasks().filter((task) => isLive(task) && !isStandalone(task) && hasVolumes(task));
+  const nodes = waiting.length === 0 ? [] : [...tx.all("node")].map((node) => ({ node }));
+  return waiting.filter((task) => nodesWithData(tx, task, nodes)?.nodes.some(({ node }) => node.id === nodeId));
+};
+
+/** The tasks of services that should run with the volumes after the move. */
+export const followersOf = (tx: ReadTx, route: Route): Task[] => [
+  ...usersOf(tx, route).filter((task) => isLive(task) && !isStandalone(task)),
+  ...waitingFor(tx, route.fromNodeId).filter((task) => route.volumes.some((name) => volumesFor(tx, task).has(name))),
+];
+
+/**
+ * The volume, and those that must be on the same node because of a task or a service, also by way of others.
+ * @param present the volumes whose files are on the node
+ */
+export const withCompanions = (tx: ReadTx, nodeId: string, name: string, present: ReadonlySet<string>): string[] => {
+  const sets = [
+    ...[...tx.all("service")].filter(({ pendingDelete }) => !pendingDelete).map(volumesOfService),
+    ...tx.tasksOfNode(nodeId).filter(isLive).map(volumesOn),
+    ...waitingFor(tx, nodeId).map((task) => [...volumesFor(tx, task)]),
+  ];
+  const names = new Set([name]);
+  // The loop also visits the names that it adds.
+  for (const known of names)
+    for (const other of sets.filter((set) => set.includes(known)).flat()) if (present.has(other)) names.add(other);
+  return [...names].sort();
+};
+
+/** Without a `remedy`, it ends by itself. */
+export type Obstacle = { readonly reason: string; readonly remedy?: string };
+
+const containerObstacle = (tx: ReadTx, { volumes, fromNodeId }: Route): Obstacle | undefined => {
+  const keepers = volumes.flatMap((name) => keepersOf(name, tx.tasksOfNode(fromNodeId)));
+  const kept = keepers.find((task) => !isAutoRemoved(task));
+  if (kept !== undefined)
+    return {
+      reason: `container ${kept.name} has the volume, and containers don't move`,
+      remedy: `Remove it: tsctl rm ${kept.name}`,
+    };
+  return keepers[0] && { reason: `container ${keepers[0].name} still uses the volume` };
+};
+
+const taskObstacles = (tx: ReadTx, route: Route): Obstacle[] => {
+  const followers = followersOf(tx, route);
+  const to = tx.get("node", route.toNodeId)!;
+  const room = createRoom(tx);
+  return followers.flatMap((task): Obstacle | [] => {
+    const { name, serviceName } = task;
+    const service = tx.get("service", task.serviceId);
+    if (service === undefined) return [];
+    if (isGlobal(service.spec))
+      return {
+        reason: `${serviceName} is a global service, whose tasks stay on their nodes`,
+        remedy: "Copy the files with tsctl volume clone",
+      };
+    if (task.nodeId !== "" && isJob(service.spec)) return { reason: `the job ${name} still uses the volume` };
+    if (task.nodeId !== "" && runsOnce(task.spec))
+      return {
+        reason: `the restart condition of ${name} allows no other task`,
+        remedy: `Scale ${serviceName} to 0 first`,
+      };
+    if (!matchesPlacement(to, task.spec?.placement))
+      return {
+        reason: `${nodeName(to)} does not satisfy the constraints of ${name}`,
+        remedy: `Choose another node, or remove the constraint, which restarts nothing: tsctl service update --constraint-rm CONSTRAINT ${serviceName}`,
+      };
+    if (task.nodeId !== "" && isInProgress(service.updateStatus?.state ?? UpdateState.UPDATE_STATE_UNSPECIFIED))
+      return { reason: `${serviceName} is being updated` };
+    const group = nodeGroupOf(tx, service.id);
+    const stays = ({ id }: { readonly id: string }): boolean =>
+      tx
+        .tasksOfService(id)
+        .some((other) => isLive(other) && other.nodeId === route.fromNodeId && !followers.includes(other));
+    if (group?.others.some(stays))
+      return {
+        reason: `the services of network ${group.networks} must share a node`,
+        remedy: "Scale the other ones to 0 first",
+      };
+    const found = room.take(service, task, { keepsSpec: true, to: to.id });
+    if (found === undefined) return [];
+    return { reason: found.reason(), ...(found.kind !== "passing" && { remedy: "Choose another node" }) };
+  });
+};
+
+/** Why the tasks can't be stopped and started on the destination now. Lasting obstacles come first. */
+export const obstacleOf = (tx: ReadTx, route: Route): Obstacle | undefined => {
+  const away = [route.fromNodeId, route.toNodeId].find((id) => !isReady(tx.get("node", id)));
+  if (away !== undefined) return { reason: `${nodeNameOr(tx.get("node", away), away)} is not ready` };
+  const to = tx.get("node", route.toNodeId)!;
+  if (!isActive(to))
+    return { reason: `${nodeName(to)} is paused or drained`, remedy: "Choose another node, or make it active" };
+  const all = [containerObstacle(tx, route) ?? [], taskObstacles(tx, route)].flat();
+  return all.find(({ remedy }) => remedy !== undefined) ?? all[0];
+};

@@ -1,0 +1,142 @@
+// This node's part in the move of a volume (docs/design/volume-moves.md). The destination collects the files in
+// `.incoming-<move>-<name>`, which is no volume until it is adopted.
+
+import { existsSync, mkdirSync, renameSync } from "node:fs";
+import { join } from "node:path";
+import { attempt } from "#base/attempt.ts";
+import { fieldError } from "#base/errors.ts";
+import { KeyedMutex } from "#base/flow-control/mutex.ts";
+import { syncFilesystem } from "#base/linux/files.ts";
+import { runProgram } from "#base/linux/program.ts";
+import { removeFolders } from "#base/linux/remove-folders.ts";
+import { readTextIfExists, syncFolder, writeFileDurably } from "#base/node/files.ts";
+import { BOOT_ID } from "#node-agent/runtime/container-record.ts";
+import { mountPoints } from "#node-agent/volumes/filesystem.ts";
+import { type Link, receiveFolder, sendFolder } from "#node-agent/volumes/rsync.ts";
+import {
+  checkVolumeName,
+  filesPath,
+  hasOwnFiles,
+  isVolume,
+  lastUse,
+  MOVE_RECORD,
+} from "#node-agent/volumes/volume-folder.ts";
+
+export type Moved = { readonly moveId: string; readonly volume: string };
+
+export type VolumeMoves = {
+  /**
+   * Serves one pass. Calls `onBegin` with the time (ms) from which on changes of files may be missed.
+   * @param isLast no task may use the volume meanwhile
+   */
+  send(moved: Moved, isLast: boolean, onBegin: (at: number) => void, link: Link): Promise<void>;
+  /** Resolves when the files of the pass are on the disk. Returns why some are missing, or "". */
+  receive(moved: Moved, beganAt: number, link: Link): Promise<string>;
+  /** Makes the received files a volume. */
+  adopt(moved: Moved): Promise<void>;
+  /** Removes the received files, also if they were adopted. */
+  discard(moved: Moved): Promise<void>;
+};
+
+type Options = {
+  /** The folder of all volumes. */
+  readonly dir: string;
+  readonly runDir: string;
+  /** Resolves when no task uses the volume. Throws `conflict` if one goes on. */
+  readonly untilUnused: (name: string) => Promise<void>;
+  readonly onChange: (name: string, isRemoved: boolean) => void;
+};
+
+/** In the received folder. It tells an adopted copy from another volume of the same name. `beganAt` is that of the last pass. */
+type MoveRecord = { readonly moveId: string; readonly beganAt: number; readonly bootId: string };
+
+/** The times of files come from a coarse clock, and some filesystems round them. */
+const MARGIN_MS = 2_000;
+const FIND_LIMIT_MS = 3_600_000;
+
+const readRecord = (folder: string): MoveRecord | undefined =>
+  attempt(() => JSON.parse(readTextIfExists(join(folder, MOVE_RECORD)) ?? ""));
+
+/**
+ * rsync skips files whose size and time are the same. But a file can change after it was read and keep its time: within one
+ * tick of the clock, or through a mapped page that is dirty already. So the files that have changed since the last pass began are
+ * compared again. After a reboot all are, because a part of them may not have reached the disk.
+ */
+const distrustRecentFiles = async (folder: string): Promise<void> => {
+  const record = readRecord(folder);
+  if (!hasOwnFiles(folder)) return;
+  const recent = record?.bootId === BOOT_ID ? ["-newermt", `@${Math.floor((record.beganAt - MARGIN_MS) / 1_000)}`] : [];
+  const touch = ["-exec", "touch", "--no-dereference", "--date=@1", "{}", "+"];
+  await runProgram(
+    "failed to examine the copy",
+    ["find", filesPath(folder, {}), "-type", "f", ...recent, ...touch],
+    FIND_LIMIT_MS,
+  );
+};
+
+export const createVolumeMoves = ({ dir, runDir, untilUnused, onChange }: Options): VolumeMoves => {
+  /** The rsync of an interrupted pass may still be ending. */
+  const turns = new KeyedMutex();
+  const inTurn = <T>({ moveId, volume }: Moved, work: (folder: string, incoming: string) => Promise<T>): Promise<T> => {
+    for (const name of [moveId, volume]) checkVolumeName(name);
+    return turns.run(volume, () => work(join(dir, volume), join(dir, `.incoming-${moveId}-${volume}`.slice(0, 255))));
+  };
+
+  /** If the managers have not switched to an adopted copy, it is no volume any more. */
+  const takeBack = async ({ moveId, volume }: Moved, folder: string, incoming: string): Promise<void> => {
+    if (readRecord(folder)?.moveId !== moveId) return;
+    await untilUnused(volume);
+    renameSync(folder, incoming);
+    syncFolder(dir);
+    onChange(volume, true);
+  };
+
+  const refuseNamesake = (volume: string, folder: string): void => {
+    if (isVolume(folder))
+      throw fieldError("conflict", "volume", `the destination has a volume ${volume} already`, "Remove it");
+  };
+
+  return {
+    send: (moved, isLast, onBegin, link) =>
+      inTurn(moved, async (folder) => {
+        const { volume } = moved;
+        const [mounted] = mountPoints(folder).filter((path) => path === folder || path.startsWith(`${folder}/`));
+        if (mounted !== undefined)
+          throw fieldError("conflict", "volume", `a filesystem is mounted at ${mounted}`, "Unmount it first");
+        if (!hasOwnFiles(folder))
+          throw fieldError("not_found", "volume", `the source has no files of ${volume}`, "See `tsctl volume ls`");
+        if (isLast) await untilUnused(volume);
+        const [usedAt, beganAt] = [lastUse(folder), Date.now()];
+        // The next write to a mapped page then changes the time of its file.
+        if (!isLast) await syncFilesystem(folder);
+        onBegin(beganAt);
+        await sendFolder(folder, runDir, link);
+        if (isLast && lastUse(folder) !== usedAt)
+          throw fieldError("conflict", "volume", `${volume} was used or removed meanwhile`, "Try again");
+      }),
+    receive: (moved, beganAt, link) =>
+      inTurn(moved, async (folder, incoming) => {
+        await takeBack(moved, folder, incoming);
+        refuseNamesake(moved.volume, folder);
+        mkdirSync(incoming, { recursive: true });
+        await distrustRecentFiles(incoming);
+        const record: MoveRecord = { moveId: moved.moveId, beganAt, bootId: BOOT_ID };
+        writeFileDurably(join(incoming, MOVE_RECORD), JSON.stringify(record));
+        const problem = await receiveFolder(incoming, MOVE_RECORD, link);
+        await syncFilesystem(incoming);
+        return problem;
+      }),
+    adopt: (moved) =>
+      inTurn(moved, async (folder, incoming) => {
+        refuseNamesake(moved.volume, folder);
+        renameSync(incoming, folder);
+        syncFolder(dir);
+        onChange(moved.volume, false);
+      }),
+    discard: (moved) =>
+      inTurn(moved, async (folder, incoming) => {
+        await takeBack(moved, folder, incoming);
+        if (existsSync(incoming)) await removeFolders(incoming);
+      }),
+  };
+};

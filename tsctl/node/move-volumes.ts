@@ -1,0 +1,95 @@
+// `node update --move-volumes`: moves the volumes of a node one after the other, so that only one database is down at a time.
+
+import { TswarmError } from "#base/errors.ts";
+import { isAutoRemoved } from "#proto/model/container.ts";
+import { isLive, isStandalone } from "#proto/model/task.ts";
+import type { Cli } from "#tsctl/cli.ts";
+import { readNode } from "#tsctl/node/self.ts";
+import { warn, writeLine } from "#tsctl/output/control-characters.ts";
+import { checkMoved, followMove } from "#tsctl/volume/follow-move.ts";
+import { startWaiting, type TimeoutOption } from "#tsctl/waiting.ts";
+
+/** The volumes with files on the node, without those that belong there: of containers and of global services. */
+const movableVolumes = async (cli: Cli, nodeId: string): Promise<{ names: string[]; staying: string[] }> => {
+  const control = await cli.control();
+  const { volumes } = await control.listVolumes({ filters: [], size: false });
+  const { tasks } = await control.listTasks({ filters: [{ key: "node", values: [nodeId] }] });
+  const stays = (name: string): boolean => {
+    const users = tasks.filter(({ expanded, spec }) =>
+      (expanded ?? spec?.container)?.mounts.some(({ source }) => source === name),
+    );
+    // The drain would leave such a task without its data.
+    if (users.some((task) => !isStandalone(task) && task.fixedNodeId === "")) return false;
+    return users.some((task) => (isStandalone(task) ? !isAutoRemoved(task) : isLive(task)));
+  };
+  const own = volumes
+    .filter((volume) => volume.nodeId === nodeId && Object.keys(volume.driverOpts).length === 0)
+    .map(({ name }) => name);
+  return { names: own.filter((name) => !stays(name)), staying: own.filter(stays) };
+};
+
+/**
+ * Returns the volumes that belong to the node, or undefined if `signal` is aborted. Throws `conflict` after it has tried all
+ * volumes, if one could not be moved.
+ * @param known the result of an earlier call
+ */
+const moveVolumes = async (
+  cli: Cli,
+  ref: string,
+  signal: AbortSignal,
+  known: readonly string[] = [],
+): Promise<string[] | undefined> => {
+  const from = (await readNode(cli, ref)).node!.id;
+  const { names, staying } = await movableVolumes(cli, from);
+  const news = staying.filter((name) => !known.includes(name));
+  if (news.length > 0) warn(cli, `these volumes of containers and global services stay on ${ref}: ${news.join(", ")}`);
+  const tried = new Set(known);
+  const failed: string[] = [];
+  const errors = new Set<string>();
+  for (const name of names) {
+    if (tried.has(name)) continue;
+    try {
+      const { move } = await (await cli.control()).moveVolume({ name, from, to: "", cancel: false });
+      if (move === undefined) continue;
+      for (const volume of move.volumes) tried.add(volume);
+      const ended = await followMove(cli, move, signal);
+      if (ended === undefined) return undefined;
+      checkMoved(ended);
+    } catch (error) {
+      const { message } = TswarmError.from(error);
+      // Volumes that belong together have the same error.
+      if (!errors.has(message)) writeLine(cli.err, `error: ${message}`);
+      errors.add(message);
+      failed.push(name);
+    }
+  }
+  if (failed.length > 0)
+    throw new TswarmError(
+      "conflict",
+      `these volumes are still on ${ref}: ${failed.join(", ")}. Remove the cause, and repeat the command`,
+    );
+  return [...known, ...news];
+};
+
+/**
+ * Calls `drain` after the volumes have moved, because a drain would stop their tasks at once. If one can't move, the node is not
+ * drained. Returns undefined if Ctrl-C or the timeout has ended the wait.
+ */
+export const withMovedVolumes = async <T>(
+  cli: Cli,
+  ref: string,
+  limit: TimeoutOption,
+  drain: () => Promise<T>,
+): Promise<T | undefined> => {
+  const waiting = startWaiting(cli, limit);
+  try {
+    const staying = await moveVolumes(cli, ref, waiting.signal);
+    const result = staying && (await drain());
+    // The node has accepted new tasks until now.
+    if (staying && (await moveVolumes(cli, ref, waiting.signal, staying))) return result;
+  } finally {
+    waiting.stop();
+  }
+  waiting.reportEarlyEnd("the move of a volume", "the same command, which also does the rest");
+  return undefined;
+};
