@@ -21,6 +21,7 @@ import { RESTART_DEFAULTS, UPDATE_DEFAULTS } from "#specs/policies.ts";
 import { withLabelPolicy } from "#specs/policy/labels.ts";
 import { routeDefaults } from "#specs/route/defaults.ts";
 import { checkAllFields } from "./all-fields.ts";
+import { checkBackupPolicies, policiesInUse } from "./backup-policy.ts";
 import { Issues } from "./issues.ts";
 import { checkName } from "./names.ts";
 import { valueAt } from "./settings/spec-path.ts";
@@ -62,6 +63,7 @@ export const withDefaults = (spec: ServiceSpec): ServiceSpec => {
     rollback: updateDefaults(spec.rollback),
     ports: spec.ports.map(givenPort).map(portDefaults),
     routes: spec.routes.map(routeDefaults),
+    backups: policiesInUse(spec),
     ...((spec.loadBalancing === "random" || spec.loadBalancing === "") && { loadBalancing: undefined }),
     schedule: spec.schedule && isNoSchedule(spec.schedule) ? undefined : spec.schedule,
     task: {
@@ -140,6 +142,7 @@ export const checkServiceSpec = (
     const value = valueAt(filledIn, field);
     if (value !== undefined) check?.(issues, field, value, filledIn);
   }
+  checkBackupPolicies(issues, spec);
   checkProtectedPaths(issues, "task.container", container);
   checkReservations(issues, spec.task!.limits, spec.task!.reservations);
   if (issues.list.length === 0) checkSizeOfTasks(issues, spec, container);

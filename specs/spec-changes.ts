@@ -4,6 +4,7 @@ import { sameData } from "#base/same-data.ts";
 import type { SpecChange } from "#proto/gen/control.ts";
 import { type Dependency, type IpamConfig, type NetworkSpec, ServiceSpec, type VirtualIp } from "#proto/gen/types.ts";
 import { specName } from "#proto/model/object-names.ts";
+import { backupPolicyText } from "#specs/backup-policy.ts";
 import { mapping } from "#specs/settings/lists.ts";
 import type { List, Setting } from "#specs/settings/setting.ts";
 import { GROUPS, valueAt } from "#specs/settings/spec-path.ts";
@@ -138,6 +139,7 @@ export const serviceChanges = (
   return [
     ...DESCRIBED.flatMap((setting) => settingChanges(setting, a, b)),
     ...listChanges("depends_on", dependency, a.dependsOn, b.dependsOn),
+    ...listChanges("x-backup", { render: backupPolicyText }, a.backups, b.backups),
   ];
 };
 

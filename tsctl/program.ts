@@ -1,6 +1,8 @@
 // Defines all commands of tsctl and their groups in the help.
 
 import type { Command } from "commander";
+import { backupLs } from "#tsctl/backup/ls.ts";
+import { backupNow } from "#tsctl/backup/now.ts";
 import { build } from "#tsctl/build/build.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
 import { clusterBackup } from "#tsctl/cluster/backup.ts";
@@ -220,6 +222,12 @@ export const NOUNS: readonly Noun[] = [
       volumeClone,
       volumeMove,
     ],
+  },
+  {
+    name: "backup",
+    text: "Save volumes and the state of the cluster in a restic repository",
+    group: "Workloads:",
+    verbs: [backupNow, backupLs],
   },
   {
     name: "container",

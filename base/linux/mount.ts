@@ -9,6 +9,7 @@ export const MS_NOSUID = 0x2;
 export const MS_NODEV = 0x4;
 export const MS_NOEXEC = 0x8;
 export const MS_REMOUNT = 0x20;
+export const MS_NOSYMFOLLOW = 0x100;
 export const MS_BIND = 0x1000;
 export const MS_PRIVATE = 0x4_0000;
 

@@ -1,5 +1,6 @@
 // Runs short-lived programs, and reports their stderr as the error message when they fail.
 import { Socket } from "node:net";
+import { attempt } from "#base/attempt.ts";
 import { TswarmError } from "#base/errors.ts";
 import { openPairs, pipe } from "./descriptors.ts";
 import { type Child, PROGRAM_ENV, spawnAndClose } from "./spawn.ts";
@@ -79,11 +80,31 @@ export const programOutput = async (
   return { code, text: await text };
 };
 
-const exitOrAbort = (child: Child, signal: AbortSignal | undefined): Promise<number> => {
-  const kill = (): void => killGroup(child);
+/** @param graceMs the program gets SIGINT first, and this much time to end */
+const exitOrAbort = (child: Child, signal: AbortSignal | undefined, graceMs = 0): Promise<number> => {
+  let timer: NodeJS.Timeout | undefined;
+  const kill = (): void => {
+    if (graceMs === 0) killGroup(child);
+    else {
+      timer = setTimeout(() => killGroup(child), graceMs);
+      attempt(() => process.kill(child.pid, "SIGINT"));
+    }
+  };
   signal?.addEventListener("abort", kill, { once: true });
-  return child.exit.finally(() => signal?.removeEventListener("abort", kill));
+  return child.exit.finally(() => {
+    clearTimeout(timer);
+    signal?.removeEventListener("abort", kill);
+  });
 };
+
+/**
+ * The command line for a long job beside the containers. It gets `signal` when this process ends, however that happens. If memory
+ * runs out, the kernel kills it first.
+ */
+export const asBackgroundJob = (signal: "INT" | "KILL", argv: readonly string[]): string[] => [
+  ...["setpriv", "--pdeathsig", signal, "choom", "-n", "1000", "--"],
+  ...argv,
+];
 
 export type CaptureOptions = {
   readonly env?: readonly string[];
@@ -91,6 +112,15 @@ export type CaptureOptions = {
   readonly input?: string;
   /** Kills the program with its children. */
   readonly signal?: AbortSignal;
+};
+
+type FollowOptions = Omit<CaptureOptions, "input"> & {
+  /** A file descriptor, which is closed. */
+  readonly stdin?: number | "null";
+  readonly cwd?: string;
+  /** See `exitOrAbort`. */
+  readonly graceMs?: number;
+  readonly onStart?: (pid: number) => void;
 };
 
 /** Runs a program that may take long, and returns its exit code and both outputs. */
@@ -133,7 +163,7 @@ const followLines = async (fd: number, onLine: (line: string) => void | Promise<
  */
 export const followProgram = async (
   argv: readonly string[],
-  { env = PROGRAM_ENV, signal }: Pick<CaptureOptions, "env" | "signal">,
+  { env = PROGRAM_ENV, signal, stdin = "null", cwd, graceMs, onStart }: FollowOptions,
   onLine: (line: string, isStderr: boolean) => void | Promise<void>,
 ): Promise<number> => {
   signal?.throwIfAborted();
@@ -144,8 +174,9 @@ export const followProgram = async (
   ]);
   // Errors are handled below. This only prevents an unhandled rejection until then.
   outputs.catch(() => {});
-  const child = spawnAndClose(argv, ["null", stdout[1], stderr[1]], env);
-  const code = await exitOrAbort(child, signal);
+  const child = spawnAndClose(argv, [stdin, stdout[1], stderr[1]], env, cwd);
+  onStart?.(child.pid);
+  const code = await exitOrAbort(child, signal, graceMs);
   await outputs;
   return code;
 };

@@ -1,5 +1,6 @@
 // The Control API, which the leader answers. Reads wait for a read barrier and are linearizable; writes go through the
 // replicated log.
+
 import type { Clock } from "#base/clock.ts";
 import type { Random } from "#base/random.ts";
 import { streamAttach } from "#control-plane/api/attach.ts";
@@ -25,6 +26,7 @@ import type { ReplicatedState } from "#control-plane/replicated/replicated-state
 import { moveVolume } from "#control-plane/volume-moves/begin.ts";
 import type { ControlDefinition } from "#proto/gen/control.ts";
 import type { Handlers } from "#proto/rpc/server.ts";
+import { backupHandlers } from "./handlers/backups.ts";
 import { clusterHandlers, credentialHandlers } from "./handlers/cluster.ts";
 import { containerHandlers } from "./handlers/containers.ts";
 import { faultHandlers } from "./handlers/faults.ts";
@@ -70,6 +72,7 @@ export const createControlService = (options: ControlOptions): Handlers<ControlD
     ...routeHandlers(access, dispatcher, clock),
     ...stackHandlers(access, broker, clock, resolve),
     ...sharedFileHandlers(access),
+    ...backupHandlers(access),
     findImage: async (request, context) => access.read((tx) => findImage(tx, dispatcher.prefetch, request, context)),
     getRepeatWindow: async () => access.read(() => ({ windowMs: replicated.repeatWindowMs() })),
     listVolumes: (request) => listVolumes(state, broker, request),

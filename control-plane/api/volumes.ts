@@ -86,7 +86,11 @@ export const listVolumes = async (
 ): Promise<ListVolumesResponse> => {
   const found = await findVolumes(state, broker, size);
   const warnings = new Set(found.flatMap((one) => problemOf(one) ?? []));
-  const volumes = found.map(({ volume }) => volume);
+  const saved = new Map([...state.all("backup")].map(({ nodeId, volume, last }) => [`${nodeId}/${volume}`, last]));
+  const volumes = found.map(({ volume }) => {
+    const lastBackup = saved.get(`${volume.nodeId}/${volume.name}`);
+    return lastBackup ? { ...volume, lastBackup } : volume;
+  });
   return { volumes: selectVolumes(volumes, filters), warnings: [...warnings] };
 };
 

@@ -31,11 +31,13 @@ const selectorOf = ({ table, object }: StateEvent): WatchSelector => {
   return { table, id: object.id, serviceId, nodeId };
 };
 
+/** Clients of earlier versions don't know these tables. */
+const ON_REQUEST = ["move", "backup", "restore"];
+
 /** Its time does not depend on the number of selectors, because it runs for every change while the client watches. */
 const matcherOf = (selectors: readonly WatchSelector[]): Matcher => {
-  // Clients of earlier versions don't know this table.
-  const hasMoves = selectors.some(({ table }) => table === "move");
-  if (selectors.length === 0) return ({ table }) => table !== "move";
+  const hidden = new Set(ON_REQUEST.filter((name) => !selectors.some(({ table }) => table === name)));
+  if (selectors.length === 0) return ({ table }) => !hidden.has(table);
   const usedFields = (selector: WatchSelector): Field[] => FIELDS.filter((field) => selector[field] !== "");
   const groups = [...Map.groupBy(selectors, (selector) => usedFields(selector).join()).values()].map((group) => {
     const fields = usedFields(group[0]!);
@@ -43,7 +45,7 @@ const matcherOf = (selectors: readonly WatchSelector[]): Matcher => {
     return { keyOf, keys: new Set(group.map(keyOf)) };
   });
   return (event) => {
-    if (event.table === "move" && !hasMoves) return false;
+    if (hidden.has(event.table)) return false;
     const selector = selectorOf(event);
     return groups.some(({ keyOf, keys }) => keys.has(keyOf(selector)));
   };

@@ -28,6 +28,12 @@ export type Work = {
   readonly capacityChanged: boolean;
 };
 
+/** Whether tasks that wait for a volume may get it now, or have another reason to wait. */
+const changesFence = ({ table, object, previous }: StateEvent): boolean => {
+  if (table === "move") return object.phase !== previous?.phase;
+  return table === "backup" ? object.holdsTasks !== (previous?.holdsTasks ?? false) : table === "restore";
+};
+
 /** Checks whether a change of a task can affect the orchestrator. Most status reports don't. */
 const isRelevant = (before: Task, after: Task): boolean =>
   observed(before) !== observed(after) ||
@@ -86,7 +92,7 @@ export class WorkQueue {
         this.candidates.nodeChanged(event.object.id);
         this.#capacityChanged = true;
       } else if (event.action === "remove") this.#retryAll();
-      else if (event.table === "move" && event.object.phase !== event.previous?.phase) this.#retryAll();
+      else if (changesFence(event)) this.#retryAll();
     }
   }
 

@@ -37,7 +37,15 @@ type Waiting = {
 type Request = NonNullable<StreamRequest["request"]>;
 
 /** These wait for a node that is still looking for the new leader. A diagnosis reports its absence at once. */
-const USER_COMMANDS: ReadonlySet<Request["$case"]> = new Set(["exec", "container", "files", "debug", "move"]);
+const USER_COMMANDS: ReadonlySet<Request["$case"]> = new Set([
+  "exec",
+  "container",
+  "files",
+  "debug",
+  "move",
+  "backup",
+  "restore",
+]);
 
 export type Broker = {
   /**

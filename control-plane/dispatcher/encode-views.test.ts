@@ -8,7 +8,7 @@ describe("encoding of node views", () => {
     const put = Array.from({ length: 300 }, (_, i) =>
       Assignment.fromPartial({
         key: `endpoint/net/t${i}`,
-        item: { $case: "endpoint", value: { taskId: `t${i}`, vtep: "192.0.2.1", drained: i === 1 } },
+        item: { $case: "endpoint", value: { taskId: `t${i}`, vtep: "192.0.2.1", drained: i === 1, unreadyFor: "" } },
       }),
     );
     const packed = Buffer.alloc(0);

@@ -4,9 +4,9 @@
 import type { NetworkChange, ViewChanges, ViewUpdate } from "#control-plane/node-view/node-views.ts";
 import { isOnMesh } from "#control-plane/state/keys.ts";
 import type { ReadTx, StateEvent } from "#control-plane/state/types.ts";
-import type { Task } from "#proto/gen/types.ts";
+import { type Task, TaskState } from "#proto/gen/types.ts";
 import { isLost } from "#proto/model/node.ts";
-import { hasEnded, needsDrain } from "#proto/model/task.ts";
+import { hasEnded, needsDrain, observed } from "#proto/model/task.ts";
 import { drainedKey, endpointKey, type ViewItem } from "#proto/node-view/keys.ts";
 import { createDrains, WITHOUT_SESSION } from "./drains.ts";
 
@@ -92,9 +92,12 @@ export const trackLeavingTasks = ({ state, sequenceOf, send }: LeavingTasksOptio
   /** The changes that remove backends, by service. Before, nodes on these networks had the tasks as backends. */
   const removalsOf = (leaving: readonly Task[], networks: ViewUpdate["networks"]): Map<string, Set<NetworkChange>> => {
     const removals = new Map<string, Set<NetworkChange>>();
-    for (const { id, serviceId, attachments } of leaving) {
+    for (const task of leaving) {
+      const { id, serviceId, attachments } = task;
       const known = removals.get(serviceId) ?? new Set();
       removals.set(serviceId, known);
+      // Its endpoint gave it only a name.
+      if (observed(task) < TaskState.TASK_STARTING) continue;
       for (const { networkId } of attachments) {
         const change = networks.get(networkId);
         if (change?.keys.has(endpointKey(id))) known.add(change);

@@ -34,7 +34,8 @@ const about = ({ table, object, previous }: StateEvent, command: AppliedCommand)
   }
   if (table === "file") return { id, name: specName(object.spec) || specName(previous?.spec), stack: stackOf(object) };
   if (table === "move") return { id, name: object.volumes.join(", ") };
-  return table === "certificate" ? { id, name: id } : { id };
+  if (table === "restore") return { id, name: object.series };
+  return table === "certificate" || table === "backup" ? { id, name: id } : { id };
 };
 
 const eventsOfKind = (

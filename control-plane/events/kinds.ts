@@ -6,7 +6,7 @@ import { sameData } from "#base/same-data.ts";
 import { kindOfFile } from "#control-plane/state/keys.ts";
 import type { TableName } from "#control-plane/state/types.ts";
 import type { Event } from "#proto/gen/control.ts";
-import { MovePhase, NodeState, type Service, TaskState, UpdateState } from "#proto/gen/types.ts";
+import { MovePhase, NodeState, RestorePhase, type Service, TaskState, UpdateState } from "#proto/gen/types.ts";
 import { eventReason } from "#proto/model/event-info.ts";
 import { isDisconnected, nodeRole, stateOf } from "#proto/model/node.ts";
 import { nodeNameOr, specName } from "#proto/model/object-names.ts";
@@ -577,6 +577,38 @@ const MOVE = kindsOf("move", [
   { action: "fail", text: "The move has failed or was cancelled.", find: moveBecomes(MovePhase.MOVE_FAILED) },
 ]);
 
+const BACKUP = kindsOf("backup", [
+  {
+    action: "complete",
+    text: "A volume or the cluster's state was saved in the repository.",
+    find: ({ before, after }) =>
+      after?.last && after.last.id !== before?.last?.id ? `snapshot ${after.last.id}` : undefined,
+  },
+  {
+    action: "fail",
+    text: "An attempt to save it has failed.",
+    find: ({ before, after }) =>
+      (after?.failure?.attempts ?? 0) > (before?.failure?.attempts ?? 0) ? after!.failure!.reason : undefined,
+  },
+]);
+
+const RESTORE = kindsOf("restore", [
+  {
+    action: "complete",
+    text: "Tasks now get the volume that was restored from a snapshot.",
+    find: ({ before, after }) =>
+      before?.phase === RestorePhase.RESTORE_SWITCHING && after && after.phase > before.phase && !after.message
+        ? `snapshot ${after.snapshot}`
+        : undefined,
+  },
+  {
+    action: "fail",
+    text: "The restore has failed or was cancelled.",
+    find: ({ before, after }) =>
+      after?.phase === RestorePhase.RESTORE_FAILED && before?.phase !== after.phase ? after.message : undefined,
+  },
+]);
+
 /** By the table whose changes cause the events. */
 export const EVENT_KINDS: { readonly [T in TableName]: readonly EventKind<T>[] } = {
   service: SERVICE,
@@ -588,4 +620,6 @@ export const EVENT_KINDS: { readonly [T in TableName]: readonly EventKind<T>[] }
   lease: [],
   certificate: CERTIFICATE,
   move: MOVE,
+  backup: BACKUP,
+  restore: RESTORE,
 };

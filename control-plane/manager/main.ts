@@ -50,6 +50,7 @@ import { followLeadership, type Leadership } from "#control-plane/replicated/lea
 import { createReplicatedState } from "#control-plane/replicated/replicated-state.ts";
 import { callerAddress, comesFrom } from "#control-plane/reports/node-report.ts";
 import { createState } from "#control-plane/state/state.ts";
+import { followBackups } from "#control-plane/volume-backups/runner.ts";
 import { followVolumeMoves } from "#control-plane/volume-moves/mover.ts";
 import { readCluster } from "#diagnosis/sources/read-cluster.ts";
 import type { Cluster } from "#diagnosis/sources/sources.ts";
@@ -204,6 +205,7 @@ const main = async (): Promise<void> => {
       followRekey({ replicated, dispatcher, clock: realClock, logger }),
       followCertificates({ replicated, dispatcher, clock: realClock, logger }),
       followVolumeMoves({ replicated, dispatcher, clock: realClock, logger }),
+      followBackups({ replicated, broker: dispatcher.broker, log, clock: realClock, logger }),
       eventBus,
     ],
     realClock,

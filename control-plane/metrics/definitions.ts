@@ -86,6 +86,21 @@ export const LEADER_METRICS = {
     label: "code",
     help: "Hosts whose certificate could not be issued or renewed, by the code of the failure. Only on the leader.",
   },
+  tswarm_cluster_backup_success_timestamp_seconds: {
+    type: "gauge",
+    label: "backup",
+    help: "When each volume, or the cluster's state, was last saved in the repository. 0: never. Only on the leader.",
+  },
+  tswarm_cluster_backup_failing: {
+    type: "gauge",
+    label: "backup",
+    help: "1 if the last attempt of a backup with a schedule has failed. Only on the leader.",
+  },
+  tswarm_cluster_backup_late: {
+    type: "gauge",
+    label: "backup",
+    help: "1 if a scheduled backup should have ended by now. Only on the leader.",
+  },
 } as const satisfies MetricDefinitions;
 
 export const MANAGER_METRICS = { ...OWN_METRICS, ...LEADER_METRICS };

@@ -1,10 +1,12 @@
 // Collects the metrics of this manager from the components that count them.
+
 import type { HistogramCounts } from "#base/histogram.ts";
 import { formatMetrics, type MetricValues } from "#base/metrics.ts";
 import { certificateMetrics } from "#control-plane/certificates/metrics.ts";
 import type { ReplicatedLog } from "#control-plane/log/log.ts";
 import { LEADER_METRICS, OWN_METRICS } from "#control-plane/metrics/definitions.ts";
 import type { ReadTx } from "#control-plane/state/types.ts";
+import { backupMetrics } from "#control-plane/volume-backups/metrics.ts";
 import { type Finding, KINDS } from "#diagnosis/findings/findings.ts";
 import type { Kind } from "#diagnosis/findings/kind.ts";
 import { type Node, TaskState } from "#proto/gen/types.ts";
@@ -69,6 +71,7 @@ export const createManagerMetrics = (options: ManagerMetricsOptions): (() => Pro
       tswarm_cluster_certificate_expiry_timestamp_seconds: certificates.expiries,
       tswarm_cluster_certificate_lifetime_seconds: certificates.lifetimes,
       tswarm_cluster_certificates_failing: certificates.failing,
+      ...backupMetrics(state, Date.now()),
     };
   };
 

@@ -13,6 +13,7 @@ import { Issues } from "#specs/issues.ts";
 import { DEFAULT_POOLS } from "#specs/network/address-pools.ts";
 import { ingressSubnetIssues } from "#specs/network/address-ranges.ts";
 import { checkChangedPools } from "./address-pools.ts";
+import { checkBackupSettings } from "./backup-settings.ts";
 import { retireFile } from "./files.ts";
 import { checkFloating } from "./floating-addresses.ts";
 import { checkAcme } from "./routes/acme.ts";
@@ -63,7 +64,7 @@ const checkUsernsMode = ({ usernsMode }: ClusterSpec): void => {
     throw fieldError("invalid", "usernsMode", `${JSON.stringify(usernsMode)} is not a mode`, "Use auto or host");
 };
 
-/** The spec with its settings for routes as they are stored. Throws TswarmError `invalid`. */
+/** The spec with its settings for routes as they are stored, if those for backups are valid too. Throws TswarmError `invalid`. */
 const withRouteSettings = (tx: Tx, spec: ClusterSpec): ClusterSpec => {
   const issues = new Issues();
   const checked = {
@@ -72,6 +73,7 @@ const withRouteSettings = (tx: Tx, spec: ClusterSpec): ClusterSpec => {
     floating: checkFloating(issues, tx, spec.floating),
     trustedProxies: checkTrustedProxies(issues, spec.trustedProxies),
   };
+  checkBackupSettings(issues, tx, spec.backup);
   throwIfInvalid("The cluster", issues.list);
   return checked;
 };
@@ -176,7 +178,14 @@ export const closeCluster = (
   tx.put("cluster", {
     ...cluster,
     private: true,
-    spec: { ...cluster.spec!, autolock: false, acme: undefined, floating: undefined, trustedProxies: undefined },
+    spec: {
+      ...cluster.spec!,
+      autolock: false,
+      acme: undefined,
+      floating: undefined,
+      trustedProxies: undefined,
+      backup: undefined,
+    },
     joinTokenWorker: tokens.worker,
     joinTokenManager: tokens.manager,
     ...lockFor(cluster, ""),
@@ -200,6 +209,7 @@ const CHANGEABLE = [
   "acme",
   "floating",
   "trustedProxies",
+  "backup",
 ] as const;
 
 /**
@@ -223,7 +233,7 @@ export const updateCluster = (
       "invalid",
       "spec",
       "ingress subnets and data path port can't be changed after the cluster was initialised",
-      "Change only name, address pools, heartbeat, task history, certificate validity, autolock, allow-privileged, userns, ACME, floating addresses and the event bus",
+      "Change only name, address pools, heartbeat, task history, certificate validity, autolock, allow-privileged, userns, ACME, floating addresses, backups and the event bus",
     );
   for (const field of ["heartbeatMs", "certValidityMs"] as const)
     if (spec[field] === 0) throw fieldError("invalid", field, "it must not be 0", "Give a longer time");

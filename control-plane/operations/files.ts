@@ -25,6 +25,7 @@ import { secretIdsOf } from "#proto/model/route.ts";
 import { isLive } from "#proto/model/task.ts";
 import { Issues } from "#specs/issues.ts";
 import { checkName } from "#specs/names.ts";
+import { refuseBackupSecret } from "./backup-settings.ts";
 import { byIdPrefix, pick } from "./references.ts";
 import { checkAcmeRotation, refuseAcmeSecret } from "./routes/acme.ts";
 import { moveRouteSecrets } from "./routes/certificates.ts";
@@ -126,6 +127,7 @@ export const updateFile = (tx: Tx, ctx: WriteContext, input: UpdateFileRequest):
   const stack = before.annotations?.labels[STACK_LABEL];
   if (isChanged && (stack === undefined || stack !== spec.annotations?.labels[STACK_LABEL]))
     throw fieldError("invalid", "data", ONLY_LABELS, `Publish new data with \`tsctl ${kind} rotate\``);
+  if (spec.annotations?.labels[STACK_LABEL] !== stack) refuseBackupSecret(tx, file);
   if (specName(spec) !== specName(before))
     throw fieldError("invalid", "annotations.name", coded("no_rename", { kind }), `Keep the name ${specName(before)}`);
   if (wasRotated(file, spec.data))
@@ -174,6 +176,7 @@ export const removeFile = (tx: Tx, input: { readonly kind: FileKind; readonly re
       "Remove the services, or update them so that they don't use it",
     );
   refuseAcmeSecret(tx, file);
+  refuseBackupSecret(tx, file);
   retireFile(tx, file);
 };
 

@@ -1,9 +1,11 @@
 // The removal of a node gives up its volumes. Their services then start without the data, which must not go unnoticed.
 
 import { naturalOrder } from "#base/text/natural-order.ts";
+import { restoresOf } from "#control-plane/scheduler/saved-volumes.ts";
 import { volumesOfService, volumesOn } from "#control-plane/scheduler/volumes.ts";
 import type { Tx, WriteContext } from "#control-plane/state/types.ts";
 import type { Node, Service, Task } from "#proto/gen/types.ts";
+import { isUnfinished } from "#proto/model/backup.ts";
 import { nodeName, objectName } from "#proto/model/object-names.ts";
 import { isGlobal } from "#proto/model/service.ts";
 import { byAge, hasEnded, isAssigned } from "#proto/model/task.ts";
@@ -28,11 +30,15 @@ export const giveUpVolumes = (tx: Tx, ctx: WriteContext, node: Node): string[] =
       .tasksOfService(serviceId)
       .filter((other) => other.slot === slot && isAssigned(other))
       .sort(byAge)[0]?.id === id;
+  // Their tasks wait for a snapshot.
+  const awaited = new Set(
+    restoresOf(tx, volumes).flatMap((restore) => (isUnfinished(restore) && restore.isRecovery ? restore.volume : [])),
+  );
   const byService = Map.groupBy(tasks, ({ serviceId }) => serviceId);
   const lostBy = (service: Service): string[] => {
     const used = (byService.get(service.id) ?? []).filter((task) => volumesOn(task).length > 0 && isLastOfSlot(task));
     const names = [...used.flatMap(volumesOn), ...volumesOfService(service).filter((name) => !elsewhere.has(name))];
-    return [...new Set(names)].filter((name) => volumes.has(name)).sort(naturalOrder);
+    return [...new Set(names)].filter((name) => volumes.has(name) && !awaited.has(name)).sort(naturalOrder);
   };
   const name = nodeName(node);
   const warnings = [
@@ -47,7 +53,9 @@ export const giveUpVolumes = (tx: Tx, ctx: WriteContext, node: Node): string[] =
     );
     const instead =
       copies.length === 0 ? "" : ` It may get the files on ${listed(copies.map(nodeName))} instead, which can be old.`;
-    const remedy = "To restore a backup, scale it to 0 and use tsctl volume restore";
+    const remedy = tx.cluster()?.spec?.backup
+      ? `To restore its backup: tsctl volume restore --snapshot latest ${lost[0]}`
+      : "To restore a backup, scale it to 0 and use tsctl volume restore";
     warnings.push(`${objectName(service)} starts without the data of volume ${listed(lost)}.${instead} ${remedy}`);
   }
   return warnings;

@@ -115,7 +115,7 @@ export const applyNodeSession = (
     description = { ...session.description, hostname: claim.hostname, addresses: own.addresses };
     refused = [...claim.refused, ...own.refused, ...(session.refused ?? [])];
   }
-  const next = { ...node, description, refused, status, joinKey: "" };
+  const next = { ...node, description, refused, status, joinKey: "", missingSince: undefined };
   if (!sameData(next, node)) tx.put("node", next);
   return next;
 };

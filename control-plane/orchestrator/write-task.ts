@@ -85,6 +85,13 @@ export const endTask = (
   else if (task.desiredState < desired) tx.put("task", { ...task, desiredState: desired });
 };
 
+/** Stops a task so that its volumes are at rest. Returns its replacement, which has the same spec. */
+export const replaceInPlace = (tx: Tx, ctx: WriteContext, task: Task): Task => {
+  endTask(tx, task, TaskState.TASK_SHUTDOWN);
+  const options = { from: task, replacesRunning: true, fixedNodeId: task.fixedNodeId };
+  return createTask(tx, ctx, tx.get("service", task.serviceId)!, task.slot, options);
+};
+
 /** Ends a task whose node can't be told. If it has started, reclaim.ts may keep it when the node returns. */
 export const endRevocably = (tx: Tx, task: Task): void => {
   const revocable = observed(task) >= TaskState.TASK_STARTING;

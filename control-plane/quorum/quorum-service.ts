@@ -1,24 +1,23 @@
 // The gRPC service Quorum. Every manager answers it itself, also without a leader.
 
-import { randomBytes } from "node:crypto";
 import type { Client } from "@grpc/grpc-js";
 import type { Clock } from "#base/clock.ts";
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { parseUnlockKey } from "#base/unlock-key.ts";
-import { VERSION } from "#base/version.ts";
 import { withoutSecrets } from "#control-plane/api/without-secrets.ts";
-import { encodeBackup } from "#control-plane/backup/format.ts";
+import { encodeState } from "#control-plane/backup/encode-state.ts";
 import { heartbeatPeriodMs } from "#control-plane/controllers/heartbeats.ts";
 import type { Refusals } from "#control-plane/identity/refusals.ts";
 import type { ReplicatedLog } from "#control-plane/log/log.ts";
 import { clusterVersion } from "#control-plane/operations/index.ts";
 import { type DatastoreAccess, datastoreAdvice } from "#control-plane/quorum/datastore.ts";
 import { lockWarnings, quorumView, rotationWarnings, versionWarnings } from "#control-plane/quorum/status.ts";
-import { SALT_BYTES } from "#control-plane/raft-host/keys.ts";
 import type { Peer } from "#control-plane/raft-host/peers.ts";
 import type { State } from "#control-plane/state/types.ts";
+import { troubledSeries } from "#control-plane/volume-backups/series.ts";
 import { Datastore } from "#proto/gen/datastore.ts";
 import { type EventBusStatus, QuorumDefinition, type QuorumMember } from "#proto/gen/quorum.ts";
+import { isRestoreOver } from "#proto/model/backup.ts";
 import { floatingHolder } from "#proto/model/floating.ts";
 import { nodeName } from "#proto/model/object-names.ts";
 import { createClient } from "#proto/rpc/client.ts";
@@ -117,6 +116,10 @@ export const createQuorumService = (options: QuorumOptions): Handlers<QuorumDefi
         clusterVersion: clusterVersion(state),
         floating: cluster?.spec?.floating?.addresses.map((each) => floatingHolder(each, [...state.all("node")])) ?? [],
         heartbeatMs: heartbeatPeriodMs(state),
+        troubledBackups: troubledSeries(state, clock.now()),
+        waitingRestores: [...state.all("restore")].filter(
+          (restore) => !isRestoreOver(restore) && (restore.needsUser || restore.failure),
+        ),
       };
     },
     async updateDatastore({ datastore: change = Datastore.create(), onlyHere }) {
@@ -143,8 +146,6 @@ export const createQuorumService = (options: QuorumOptions): Handlers<QuorumDefi
       const cluster = state.cluster();
       if (cluster === undefined)
         throw new TswarmError("unavailable", "the cluster is being set up: try again in a moment");
-      const { raftIds } = log.health();
-      const clusterId = cluster.id;
       const unlockKey = request.key === "" ? cluster.unlockKey : parseUnlockKey(request.key);
       if (unlockKey === "" && [...state.all("file")].some(({ spec }) => spec?.secret))
         throw fieldError(
@@ -153,10 +154,7 @@ export const createQuorumService = (options: QuorumOptions): Handlers<QuorumDefi
           "the cluster has secrets, which everybody could read in a backup without encryption",
           "Add `--key-file FILE`, which creates a key if the file does not exist, or turn on autolock",
         );
-      const header = { clusterId, createdAt: clock.now(), index: state.index, version: VERSION, raftIds: [...raftIds] };
-      // The state is captured here. The backup does not contain changes that are committed while it is being sent.
-      const lock = unlockKey === "" ? undefined : { unlockKey, salt: randomBytes(SALT_BYTES) };
-      for (const data of encodeBackup(header, state.snapshot(), lock)) yield { data };
+      for (const data of encodeState(state, log.health().raftIds, clock.now(), unlockKey)) yield { data };
     },
   };
 };

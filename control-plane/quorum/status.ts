@@ -16,7 +16,10 @@ const LAG_WARNING_ENTRIES = 1_000;
 /** Half of the election timeout. A manager whose syncs take longer may miss elections. */
 const SLOW_SYNC_WARNING_MS = 500;
 
-export type QuorumView = Omit<QuorumStatusResponse, "cluster" | "nodes" | "heartbeatMs" | "answeredBy" | "floating">;
+export type QuorumView = Omit<
+  QuorumStatusResponse,
+  "cluster" | "nodes" | "heartbeatMs" | "answeredBy" | "floating" | "troubledBackups" | "waitingRestores"
+>;
 
 const named = (managers: readonly Pick<QuorumManager, "name" | "nodeId">[]): string =>
   managers.map((m) => m.name || m.nodeId).join(", ");

@@ -14,6 +14,7 @@ import { liveFolder } from "#control-plane/recovery/folder-swap.ts";
 import { recoverLog } from "#control-plane/recovery/recover.ts";
 import { restoreBackup, restoreInPlace } from "#control-plane/recovery/restore.ts";
 import type { Datastore } from "#proto/gen/datastore.ts";
+import type { RestoreRepository } from "#proto/gen/node.ts";
 
 /** The request, as JSON on standard input. It is not passed as arguments, because it may contain keys. */
 type Request =
@@ -39,6 +40,7 @@ type LogRequest = {
   readonly unlockKey: string;
   readonly datastore?: Datastore;
   readonly recoverySecret?: string;
+  readonly repository?: RestoreRepository;
 } & (
   | { readonly kind: "replace"; readonly backup: string; readonly backupKey: string }
   | { readonly kind: "recover" }

@@ -2,6 +2,7 @@
 
 import { fieldError } from "#base/errors.ts";
 import type { State, Tx, WriteContext } from "#control-plane/state/types.ts";
+import { restartRestores } from "#control-plane/volume-restores/recovery.ts";
 import { Command } from "#proto/gen/store.ts";
 import { type Node, NodeRole } from "#proto/gen/types.ts";
 import { isManager } from "#proto/model/node.ts";
@@ -25,6 +26,7 @@ export const becomeOnlyManager = (tx: Tx, nodeId: string): Node[] => {
   if (own.spec.role !== NodeRole.MANAGER) tx.put("node", { ...own, spec: { ...own.spec, role: NodeRole.MANAGER } });
   // The nodes may be further than this state, and an outdated move could remove the copy that is in use.
   for (const { id } of [...tx.all("move")]) tx.delete("move", id);
+  restartRestores(tx);
   const others = [...tx.all("node")].filter((n) => n.id !== nodeId && isManager(n));
   for (const node of others) {
     // Revokes their manager certificates, as any demotion does.

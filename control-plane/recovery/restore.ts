@@ -21,8 +21,10 @@ import { createInDatastore, markAsMoved, readDatastore, type Source } from "#con
 import { finishFolderSwap, installFolder, unfinishedFolder } from "#control-plane/recovery/folder-swap.ts";
 import { applyWithoutLog, becomeOnlyManager, INDEX_GAP } from "#control-plane/recovery/only-manager.ts";
 import { folderTimestamp, RAFT_ID_GAP } from "#control-plane/recovery/recover.ts";
+import { fetchState } from "#control-plane/recovery/repository.ts";
 import type { Tx, WriteContext } from "#control-plane/state/types.ts";
 import type { Datastore } from "#proto/gen/datastore.ts";
+import type { RestoreRepository } from "#proto/gen/node.ts";
 import { NodeRole } from "#proto/gen/types.ts";
 import { recoverySecretOf } from "#proto/model/datastore.ts";
 
@@ -35,6 +37,8 @@ export type RestoreOptions = {
   readonly datastore?: Datastore | undefined;
   /** Opens the state that the datastore has, which is then restored instead of the backup. */
   readonly recoverySecret?: string | undefined;
+  /** Has the backup, and those of the volumes. */
+  readonly repository?: RestoreRepository | undefined;
   readonly dataDir: string;
   readonly nodeId: string;
   readonly hostname: string;
@@ -107,12 +111,16 @@ const createLog = async (
  */
 export const restoreBackup = async (options: RestoreOptions): Promise<Restored> => {
   const { dataDir, datastore, recoverySecret, nodeId, context } = options;
+  const prepare = options.repository && (await fetchState(options.repository, options.backup));
   const source = await (datastore && recoverySecret ? readDatastore(datastore, recoverySecret) : readBackup(options));
   const contents = stateContents(source.state);
   const { keyPem, csrPem } = await createKeyAndRequest();
   const subject = { nodeId, role: "manager" } as const;
   const identity = { keyPem, ...(await issueNodeCertificate(source.state.cluster()!, csrPem, subject, context.now)) };
-  await createLog(options, source, identity, (tx) => registerManager(tx, context, options));
+  await createLog(options, source, identity, (tx) => {
+    prepare?.(tx, context);
+    registerManager(tx, context, options);
+  });
   installFolder(dataDir, "raft.before-restore");
   return { identity, contents };
 };

@@ -30,10 +30,11 @@ import { withPresentSecrets } from "./present-secrets.ts";
 import { waitForReturns } from "./returning-nodes.ts";
 import { rivalsOf, spareRivals } from "./rivals.ts";
 import { type NodeGroup, nodeGroupOf, nodesOfGroup } from "./same-node.ts";
+import { backupFences, type Fence } from "./saved-volumes.ts";
 import { spread } from "./spread.ts";
 import { getsUserNamespace } from "./user-namespaces.ts";
 import { nodesForSharing } from "./volume-sharing.ts";
-import { hasVolumes, nodesWithData, volumesFor } from "./volumes.ts";
+import { hasVolumes, nodesWithData, volumesFor, volumesOn } from "./volumes.ts";
 
 export type Scope = {
   readonly tasks: Iterable<string>;
@@ -83,7 +84,7 @@ export const schedule = (
   for (const group of groups.values()) {
     const first = group[0]!;
     countForService(known.byId, tx, first, ctx.now);
-    const own = withMoves(tx, first, withGroup(tx, allowedNodes(tx, first, nodes), tied.get(first.serviceId)));
+    const own = withFences(tx, first, withGroup(tx, allowedNodes(tx, first, nodes), tied.get(first.serviceId)));
     const allowed = withSharers(tx, first, hasRivals(first) ? withRivals(tx, first, nodes, own) : own);
     const wait = waitOf(group, () => (first.spec ? allowed.nodes.filter(fitsTask(tx, first)) : []));
     if (wait.tasks.size > 0) retryAt?.(wait.until);
@@ -140,11 +141,21 @@ export const withGroup = <C extends Pick<Candidate, "node">>(
   return { nodes, because: [...allowed.because, `the services of network ${group.networks} must share a node`] };
 };
 
-const withMoves = (tx: ReadTx, task: Task, allowed: Allowed): Allowed => {
-  if (!hasVolumes(task) || tx.count("move") === 0) return allowed;
-  return movesOf(tx, volumesFor(tx, task)).reduce((before, move): Allowed => {
-    const nodes = before.nodes.filter(({ node }) => !closesNode(tx, move, node.id));
-    const text = `${volumesText(move)} is being moved to ${nodeNameOr(tx.get("node", move.toNodeId), move.toNodeId)}`;
+/** Leaves out the nodes that moves, restores and backups of the task's volumes have closed. */
+const withFences = (tx: Tx, task: Task, allowed: Allowed): Allowed => {
+  if (!hasVolumes(task)) return allowed;
+  const names = volumesFor(tx, task);
+  const dependsOnNode = task.spec!.container!.mounts.some(({ source }) => source.includes(".Node."));
+  const volumesAt = (node: Node): ReadonlySet<string> =>
+    dependsOnNode ? new Set(volumesOn({ ...task, expanded: expandedOn(tx, task, node) })) : names;
+  const ofMoves = movesOf(tx, names).map(
+    (move): Fence => ({
+      text: `${volumesText(move)} is being moved to ${nodeNameOr(tx.get("node", move.toNodeId), move.toNodeId)}`,
+      closes: ({ id }) => closesNode(tx, move, id),
+    }),
+  );
+  return [...ofMoves, ...backupFences(tx, task, volumesAt)].reduce((before, { text, closes }): Allowed => {
+    const nodes = before.nodes.filter(({ node }) => !closes(node));
     return nodes.length === before.nodes.length ? before : { nodes, because: [...before.because, text] };
   }, allowed);
 };

@@ -20,6 +20,7 @@ import {
 import { matchesPlacement } from "#specs/constraint.ts";
 import { expandText, newBudget } from "#specs/templates.ts";
 import { movesOf, staleNodeOf } from "./moving-volumes.ts";
+import { restoresOf, staleNodesOf } from "./saved-volumes.ts";
 
 type Candidate = { readonly node: Node };
 
@@ -82,11 +83,12 @@ export const holdersOf = (
     const node = tx.get("node", task.nodeId);
     if (node !== undefined && mayHaveCreated(task, node)) add(node.id, volumesOn(task));
   }
-  for (const move of movesOf(tx, names))
-    for (const name of move.volumes) {
-      holders.get(name)?.delete(staleNodeOf(tx, move));
-      if (holders.get(name)?.size === 0) holders.delete(name);
-    }
+  const drop = (name: string, id: string): void => {
+    holders.get(name)?.delete(id);
+    if (holders.get(name)?.size === 0) holders.delete(name);
+  };
+  for (const move of movesOf(tx, names)) for (const name of move.volumes) drop(name, staleNodeOf(tx, move));
+  for (const restore of restoresOf(tx, names)) for (const id of staleNodesOf(restore)) drop(restore.volume, id);
   return holders;
 };
 

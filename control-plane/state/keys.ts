@@ -42,6 +42,8 @@ export const groupKey = {
   servicesByHostPort: (protocol: PortProtocol, port: number): string =>
     `services//host-port/${portKey(protocol, port)}`,
   servicesAvoiding: (name: string): string => `services//avoiding/${nameKey(name)}`,
+  servicesWithBackups: "services//backups",
+  holdingBackups: "backups//holding",
   routedServices: "services//routed",
   servicesWithUsers: "services//users",
   servicesByHost: (host: string): string => `services//host/${host}`,
@@ -219,6 +221,7 @@ const serviceGroups = (service: Service): string[] => {
   }
   for (const vip of service.vips) keys.push(groupKey.networkServices(vip.networkId));
   keys.push(...avoidedBy(service.spec?.task).map(groupKey.servicesAvoiding));
+  if (service.spec?.backups.length && !service.pendingDelete) keys.push(groupKey.servicesWithBackups);
   if (meshPorts(service).length > 0) keys.push(groupKey.publishedServices);
   for (const { protocol, published } of portsOnAddresses(service))
     keys.push(groupKey.servicesByPort(protocol, published));
@@ -255,6 +258,7 @@ const groupsOf = <T extends TableName>(table: T, object: Tables[T]): string[] =>
   if (table === "service") return serviceGroups(object as Service);
   if (table === "network") return networkGroups(object as Network);
   if (table === "node") return nodeGroups(object as Node);
+  if (table === "backup") return (object as Tables["backup"]).holdsTasks ? [groupKey.holdingBackups] : [];
   return table === "file" ? fileGroups(object as SharedFile) : [];
 };
 

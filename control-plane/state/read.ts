@@ -52,6 +52,14 @@ export class TableReader implements ReadTx {
     return this.group<Service>(groupKey.servicesAvoiding(name));
   }
 
+  servicesWithBackups(): readonly Service[] {
+    return this.group<Service>(groupKey.servicesWithBackups);
+  }
+
+  holdingBackups(): readonly Tables["backup"][] {
+    return this.group<Tables["backup"]>(groupKey.holdingBackups);
+  }
+
   publishedServices(): readonly Service[] {
     return this.group<Service>(groupKey.publishedServices);
   }

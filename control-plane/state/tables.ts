@@ -12,6 +12,8 @@ export const TABLE_NAMES = [
   "file",
   "certificate",
   "move",
+  "backup",
+  "restore",
 ] as const satisfies readonly TableName[];
 
 export const isTableName = (name: string): name is TableName => (TABLE_NAMES as readonly string[]).includes(name);

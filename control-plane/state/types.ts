@@ -4,6 +4,7 @@
 import type { Event } from "#proto/gen/control.ts";
 import type { Change, Command } from "#proto/gen/store.ts";
 import type {
+  BackupSeries,
   Cluster,
   HostCertificate,
   Lease,
@@ -14,6 +15,7 @@ import type {
   SharedFile,
   Task,
   VolumeMove,
+  VolumeRestore,
 } from "#proto/gen/types.ts";
 import type { Checkpoint } from "./digest.ts";
 
@@ -31,6 +33,8 @@ export type Tables = {
   file: SharedFile;
   certificate: HostCertificate;
   move: VolumeMove;
+  backup: BackupSeries;
+  restore: VolumeRestore;
 };
 export type TableName = keyof Tables;
 export type FileKind = "secret" | "config";
@@ -50,6 +54,10 @@ export interface ReadTx {
   pinningServices(networkId: string): readonly Service[];
   /** The services whose present spec avoids the service with this name. */
   servicesAvoiding(name: string): readonly Service[];
+  /** Without those that are being removed. */
+  servicesWithBackups(): readonly Service[];
+  /** The backups for which tasks must wait. */
+  holdingBackups(): readonly BackupSeries[];
   /** Services with ports in mode ingress, without those that are being removed. */
   publishedServices(): readonly Service[];
   /** The service for which the routing mesh publishes this port. */

@@ -5,9 +5,11 @@ import { naturalOrder } from "#base/text/natural-order.ts";
 import { resolveNode } from "#control-plane/operations/references.ts";
 import { isActive } from "#control-plane/scheduler/filters.ts";
 import { movesOf } from "#control-plane/scheduler/moving-volumes.ts";
+import { restoresOf } from "#control-plane/scheduler/saved-volumes.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import type { MoveVolumeRequest, Volume } from "#proto/gen/control.ts";
 import { MovePhase, type Node, VolumeMove } from "#proto/gen/types.ts";
+import { isUnfinished } from "#proto/model/backup.ts";
 import { isReady } from "#proto/model/node.ts";
 import { nodeName, nodeNameOr } from "#proto/model/object-names.ts";
 import { isLive } from "#proto/model/task.ts";
@@ -42,6 +44,11 @@ const lastingObstacle = (tx: ReadTx, route: Route, found: readonly Volume[]): Ob
   );
   if (other !== undefined)
     return { reason: movingText(tx, other), remedy: "Wait until that has ended, or use --cancel" };
+  const [restore] = restoresOf(tx, new Set(route.volumes)).filter(
+    (each) => isUnfinished(each) || each.replacedNodeIds.some((id) => id === to.id || id === route.fromNodeId),
+  );
+  if (restore !== undefined)
+    return { reason: `${restore.volume} is being restored`, remedy: "Wait until that has ended" };
   const namesake = found.find(({ name, nodeId }) => nodeId === to.id && route.volumes.includes(name));
   if (namesake !== undefined)
     return {

@@ -7,6 +7,7 @@ import { TswarmError } from "#base/errors.ts";
 import type { Logger } from "#base/log.ts";
 import { sameData } from "#base/same-data.ts";
 import { sleepWith } from "#base/sleep.ts";
+import { ask, isPassing } from "#control-plane/dispatcher/ask-node.ts";
 import type { Broker } from "#control-plane/dispatcher/broker.ts";
 import type { Prefetch } from "#control-plane/dispatcher/prefetch.ts";
 import type { ReplicatedState } from "#control-plane/replicated/replicated-state.ts";
@@ -17,7 +18,7 @@ import { isReady } from "#proto/model/node.ts";
 import { usedImages } from "#proto/model/used-images.ts";
 import { isOver } from "#proto/model/volume-move.ts";
 import { afterFailure, afterLoss, stableAt, stopTasks, switchCopies } from "./phases.ts";
-import { ask, copyOnce, moveStep } from "./relay.ts";
+import { copyOnce, moveStep } from "./relay.ts";
 import { followersOf, usersOf } from "./users.ts";
 
 /** The tasks are stopped after a pass that was this short, because the last one will not take longer. */
@@ -193,9 +194,8 @@ const work = async (worker: Worker): Promise<void> => {
       if (signal.aborted) return;
       const error = TswarmError.from(thrown);
       logger.warn("a step of a volume move has failed", { volumes: move.volumes, error });
-      const isPassing = error.retryable || error.code === "unavailable" || error.code === "unknown_outcome";
       if (!isOver(move))
-        await change(worker, (now) => afterFailure(now, error.message, isPassing)).catch((failure) =>
+        await change(worker, (now) => afterFailure(now, error.message, isPassing(error))).catch((failure) =>
           logger.warn("failed to record the failure of a volume move, retrying", { error: failure }),
         );
     }

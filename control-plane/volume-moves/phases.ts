@@ -1,7 +1,7 @@
 // The changes of a move's phase. Each reads the state anew, so it can be repeated by any leader.
 
 import { updateConfigOf } from "#control-plane/orchestrator/update.ts";
-import { createTask, endTask } from "#control-plane/orchestrator/write-task.ts";
+import { replaceInPlace } from "#control-plane/orchestrator/write-task.ts";
 import { hasAllVolumes } from "#control-plane/scheduler/moving-volumes.ts";
 import type { ReadTx, Tx, WriteContext } from "#control-plane/state/types.ts";
 import { MovePhase, TaskState, type VolumeMove } from "#proto/gen/types.ts";
@@ -46,10 +46,7 @@ export const stopTasks = (tx: Tx, ctx: WriteContext, move: VolumeMove): VolumeMo
   const obstacle = obstacleOf(tx, move);
   if (obstacle !== undefined) return afterFailure(move, obstacle.reason, obstacle.remedy === undefined);
   const followers = followersOf(tx, move);
-  for (const task of followers.filter(isAssigned)) {
-    endTask(tx, task, TaskState.TASK_SHUTDOWN);
-    createTask(tx, ctx, tx.get("service", task.serviceId)!, task.slot, { from: task, replacesRunning: true });
-  }
+  for (const task of followers.filter(isAssigned)) replaceInPlace(tx, ctx, task);
   const lasting = followers.filter(({ serviceId }) => !isJob(tx.get("service", serviceId)?.spec));
   const slots = lasting.map(({ serviceId, slot }) => ({ serviceId, slot }));
   return { ...move, phase: MovePhase.MOVE_STOPPING, message: "", slots, stops: move.stops + 1 };

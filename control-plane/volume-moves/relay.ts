@@ -1,42 +1,14 @@
 // Asks the two nodes of a move for their steps. Agents don't connect to each other, so the leader passes the data on.
 
-import { TswarmError } from "#base/errors.ts";
-import type { AgentStream, Broker } from "#control-plane/dispatcher/broker.ts";
-import type { AgentMoveRequest, MoveFrame, StreamRequest } from "#proto/gen/dispatcher.ts";
+import { interrupted, type Opener, openUntil, type Request } from "#control-plane/dispatcher/ask-node.ts";
+import type { AgentStream } from "#control-plane/dispatcher/broker.ts";
+import type { AgentMoveRequest, MoveFrame } from "#proto/gen/dispatcher.ts";
 import type { VolumeMove } from "#proto/gen/types.ts";
-
-type Opener = Pick<Broker, "open">;
-type Request = NonNullable<StreamRequest["request"]>;
-
-const interrupted = (): TswarmError => new TswarmError("unavailable", "the connection to a node was lost");
-
-/** The stream is closed when `signal` is aborted. */
-const open = async (broker: Opener, nodeId: string, request: Request, signal: AbortSignal): Promise<AgentStream> => {
-  signal.throwIfAborted();
-  const stream = await broker.open(nodeId, request);
-  if (signal.aborted) stream.close();
-  signal.addEventListener("abort", () => stream.close(), { once: true });
-  return stream;
-};
 
 export const moveStep = ({ id }: VolumeMove, volume: string, step: AgentMoveRequest["step"]): Request => ({
   $case: "move",
   value: { moveId: id, volume, step },
 });
-
-/** Resolves when the node has answered. Throws its error, or `unavailable`. */
-export const ask = async (broker: Opener, nodeId: string, request: Request, signal: AbortSignal): Promise<void> => {
-  const over = new AbortController();
-  try {
-    const { frames } = await open(broker, nodeId, request, AbortSignal.any([signal, over.signal]));
-    // This request is answered by the end of the stream.
-    let hasAnswered = request.$case === "describe";
-    for await (const _ of frames) hasAnswered = true;
-    if (!hasAnswered || signal.aborted) throw interrupted();
-  } finally {
-    over.abort();
-  }
-};
 
 async function* moveFrames({ frames }: AgentStream): AsyncGenerator<NonNullable<MoveFrame["frame"]>> {
   for await (const { frame } of frames) if (frame?.$case === "move" && frame.value.frame) yield frame.value.frame;
@@ -57,7 +29,7 @@ export const copyOnce = async (broker: Opener, move: VolumeMove, volume: string,
     throw interrupted();
   };
   try {
-    const sender = await open(
+    const sender = await openUntil(
       broker,
       move.fromNodeId,
       moveStep(move, volume, { $case: "send", value: pass.isLast }),
@@ -66,7 +38,7 @@ export const copyOnce = async (broker: Opener, move: VolumeMove, volume: string,
     const sent = moveFrames(sender);
     const { value: first } = await sent.next();
     if (first?.$case !== "beganAt") throw interrupted();
-    const receiver = await open(
+    const receiver = await openUntil(
       broker,
       move.toNodeId,
       moveStep(move, volume, { $case: "receive", value: first.value }),

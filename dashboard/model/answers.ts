@@ -36,6 +36,8 @@ export type Item = {
   readonly nodes?: readonly string[];
   /** ms */
   readonly createdAt?: number;
+  /** ms; the last backup of a volume */
+  readonly savedAt?: number;
   readonly bytes?: number;
 };
 

@@ -69,7 +69,12 @@ const columnsFor = (cluster: Cluster, kind: string): Column<Item>[] => {
     cell: ({ createdAt }) => <span class="faint">{createdAt ? duration(now.value - createdAt) : "–"}</span>,
     order: ({ createdAt = 0 }) => -createdAt,
   };
-  if (kind === "volumes") return [name, nodes, users, age];
+  const backup: Column<Item> = {
+    title: "Last backup",
+    cell: ({ savedAt }) => (savedAt ? `${duration(now.value - savedAt)} ago` : <span class="faint">none</span>),
+    order: ({ savedAt = 0 }) => -savedAt,
+  };
+  if (kind === "volumes") return [name, nodes, users, backup, age];
   if (kind !== "images") return [name, users, age];
   return [
     name,

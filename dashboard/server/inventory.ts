@@ -30,12 +30,13 @@ const readUsers = async (
 const readVolumes: Read = async (control, signal) => {
   const { volumes, warnings } = await control.listVolumes({ ...ALL, size: false }, { signal });
   const items = volumes.map(
-    ({ name, nodeId, tasks, createdAt }): Item => ({
+    ({ name, nodeId, tasks, createdAt, lastBackup }): Item => ({
       id: `${nodeId}/${name}`,
       name,
       users: tasks,
       nodes: [nodeId],
       createdAt,
+      ...(lastBackup && { savedAt: lastBackup.at }),
     }),
   );
   return { items, warnings };

@@ -79,6 +79,22 @@ groups:
         annotations:
           summary: "The resolvers of {{ $labels.node }} don't answer {{ $value | humanizePercentage }} of the containers' queries"
 
+  - name: backups
+    rules:
+      # A failed backup is tried again three times within six minutes.
+      - alert: TswarmBackupFailing
+        expr: max without (instance) (tswarm_cluster_backup_failing) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "The backup of {{ $labels.backup }} fails. See `tsctl status`"
+      - alert: TswarmBackupLate
+        expr: max without (instance) (tswarm_cluster_backup_late) > 0
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "The scheduled backup of {{ $labels.backup }} is missing. See `tsctl status`"
+
   - name: certificates
     rules:
       - alert: TswarmCertificateFailing

@@ -63,6 +63,12 @@ networks:
 
 volumes:
   primary:
+    # This needs a repository: tsctl cluster update --backup-repository
+    x-backup:
+      schedule: "0 3 * * *"
+      keep: { daily: 7, weekly: 4 }
+      # The restored server then has less of its log to replay.
+      before: psql -c CHECKPOINT
   replica:
 
 secrets:

@@ -6,6 +6,7 @@ import type { Cause } from "#diagnosis/records/records.ts";
 import { duration } from "#diagnosis/records/text.ts";
 import { type Args, byCause, type Fault, type Kind, merged, type Suspect } from "./kind.ts";
 import { ADVICE_KINDS } from "./kinds/advice.ts";
+import { BACKUP_KINDS } from "./kinds/backups.ts";
 import { CONNECTION_KINDS } from "./kinds/connections.ts";
 import { DRIFT_KINDS } from "./kinds/drift.ts";
 import { FLOATING_KINDS } from "./kinds/floating.ts";
@@ -40,6 +41,7 @@ export const KINDS: readonly Kind[] = [
   NETWORKING_KINDS,
   SERVICE_KINDS,
   WAIT_KINDS,
+  BACKUP_KINDS,
   ROUTE_KINDS,
   POLICY_KINDS,
   ADVICE_KINDS,

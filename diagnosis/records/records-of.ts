@@ -9,6 +9,7 @@ import type { FaultEnd, FaultSpec } from "#proto/gen/fault.ts";
 import type { QuorumManager, QuorumStatusResponse } from "#proto/gen/quorum.ts";
 import type { RouteStatus } from "#proto/gen/route_status.ts";
 import {
+  type BackupSeries,
   FailureAction,
   type Network,
   type Node,
@@ -19,7 +20,9 @@ import {
   TaskState,
   type UpdateConfig,
   UpdateOrder,
+  type VolumeRestore,
 } from "#proto/gen/types.ts";
+import { isFailing, lateAt, seriesText } from "#proto/model/backup.ts";
 import { CERTIFICATE_FAILURES, isLocalName } from "#proto/model/certificate.ts";
 import { isAtRest } from "#proto/model/container.ts";
 import { withFields } from "#proto/model/earlier-drift.ts";
@@ -320,6 +323,25 @@ const missingSince = ({ members, voters, reachableVoters, needed }: QuorumStatus
 
 const busStatus = ({ members }: QuorumStatusResponse) => members.find(({ leader }) => leader)?.own?.eventBus;
 
+/** A backup that fails or is late. `node` is an id, and times are in ms. */
+const backupRecord = (series: BackupSeries) => ({
+  volume: series.volume,
+  subject: seriesText(series.id),
+  node: series.nodeId,
+  error: isFailing(series) ? series.failure!.reason : "",
+  failingSince: series.failure?.since ?? 0,
+  dueAt: series.dueAt,
+  lateAt: lateAt(series),
+  cleanupError: series.cleanupError,
+});
+
+const restoreRecord = ({ volume, series, message, meta }: VolumeRestore) => ({
+  volume,
+  subject: seriesText(series),
+  reason: message,
+  since: meta?.createdAt ?? 0,
+});
+
 export const clusterRecord = (status: QuorumStatusResponse) => ({
   name: status.cluster?.spec?.name ?? "",
   term: status.term,
@@ -338,6 +360,8 @@ export const clusterRecord = (status: QuorumStatusResponse) => ({
   missingSince: missingSince(status),
   /** `node`: the name of the holder, or "". */
   ...(status.floating.length > 0 && { floating: status.floating }),
+  ...(status.troubledBackups.length > 0 && { backups: status.troubledBackups.map(backupRecord) }),
+  ...(status.waitingRestores.length > 0 && { restores: status.waitingRestores.map(restoreRecord) }),
   /** Why the leader can't publish events on the event bus. Empty if it can, or if there is none. */
   busError: busStatus(status)?.error ?? "",
   /** ms; 0 without an error */

@@ -22,7 +22,7 @@ const restoreAsNewNode = (parts: NodeParts, start: RestoreStart, pieces: Pieces)
   enterCluster(parts, async () => {
     const { paths, store, runRecovery } = parts;
     const { managerDir, identityDir } = paths;
-    const { unlockKey, datastore, recoverySecret } = start;
+    const { unlockKey, datastore, recoverySecret, repository } = start;
     const addresses = chooseAddresses(parts, start);
     const { advertise } = addresses;
     mkdirSync(managerDir, { recursive: true, mode: 0o700 });
@@ -41,6 +41,7 @@ const restoreAsNewNode = (parts: NodeParts, start: RestoreStart, pieces: Pieces)
       unlockKey,
       datastore,
       recoverySecret,
+      repository,
     });
     // Without a backup, the datastore has the only copy of the state.
     const created = recoverySecret ? undefined : datastore;
@@ -94,6 +95,8 @@ export const restoreCluster = async (
   const first = (await pieces.next()).value?.piece;
   if (first?.$case !== "start")
     throw new TswarmError("invalid", "the restore stream must begin with the start message");
+  if (first.value.inPlace && first.value.repository)
+    throw fieldError("invalid", "repository", "it can't be restored in place", "Use a node that is in no cluster");
   if (first.value.inPlace) return restoreInPlace(parts, first.value, pieces);
   if (parts.store.state().identity?.role === "manager")
     throw alreadyMember(

@@ -4,6 +4,7 @@ import { fieldError } from "#base/errors.ts";
 import { parseSignal } from "#base/signal.ts";
 import type { Attached, Attachments } from "#node-agent/reconcile/attachments.ts";
 import type { Entry } from "#node-agent/reconcile/entry.ts";
+import { createHoldWriters } from "#node-agent/reconcile/hold-writers.ts";
 import type { StatusContext } from "#node-agent/reconcile/statuses.ts";
 
 export type ContainerRequestsOptions = StatusContext & {
@@ -62,6 +63,7 @@ export const createContainerRequests = (options: ContainerRequestsOptions) => {
       await runtime.pause(taskId, isPaused);
       statuses.update(entry, { paused: isPaused });
     },
+    holdWriters: createHoldWriters(entries, runtime),
     /** Connects to a running container at once, and to another one when it is started. Runs before `run` are ignored. */
     attach(taskId: string, run = 0): { readonly attached: Promise<Attached>; cancel(): void } {
       const entry = entries.get(taskId);

@@ -35,6 +35,8 @@ export type Entry = {
   healthLog?: HealthLog | undefined;
   /** How often this agent has paused the container. */
   pauses: number;
+  /** The container is frozen for a backup. */
+  isHeld?: boolean;
   /** What the container had used when it ended. */
   used: Counters | undefined;
   /** Whether draining has found that no clients are left. */

@@ -77,7 +77,7 @@ export const createHealthChecks = (options: StatusContext) => {
     let result: HealthLogEntry | undefined;
     try {
       await limiter.run(serviceId || id, async () => {
-        if (running.get(entry) !== checked || entry.status.paused) return;
+        if (running.get(entry) !== checked || entry.status.paused || entry.isHeld) return;
         began = clock.monotonic();
         pauses = entry.pauses;
         const at = clock.now();

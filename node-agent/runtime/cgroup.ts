@@ -89,6 +89,18 @@ export const freeze = (layout: CgroupLayout, path: string, isFrozen: boolean): b
     ? write(layout, "", path, "cgroup.freeze", isFrozen ? "1" : "0")
     : write(layout, "freezer", path, "freezer.state", isFrozen ? "FROZEN" : "THAWED");
 
+/** The file that continues a frozen group, and the text to write to it. */
+export const thawCommand = (layout: CgroupLayout, path: string): [file: string, text: string] =>
+  layout.version === 2
+    ? [fileOf(layout, "", path, "cgroup.freeze"), "0"]
+    : [fileOf(layout, "freezer", path, "freezer.state"), "THAWED"];
+
+/** False while the group is frozen, or is being frozen. */
+export const isThawed = (layout: CgroupLayout, path: string): boolean => {
+  const [file, text] = thawCommand(layout, path);
+  return (attempt(() => readFileSync(file, "utf8").trim()) ?? text) === text;
+};
+
 /** The range of weights in v2 is 1 to 10000, and that of shares in v1 2 to 262144. crun converts them in the same way. */
 const cpuWeight = (shares: number): number =>
   shares === 0 ? 100 : 1 + Math.floor(((Math.min(Math.max(shares, 2), 262_144) - 2) * 9999) / 262_142);

@@ -16,6 +16,7 @@ import { type Logger, silentLogger } from "#base/log.ts";
 import { parseSignal } from "#base/signal.ts";
 import { AppArmorProfiles } from "#node-agent/apparmor/profiles.ts";
 import { type Rotation, startLogRotation } from "#node-agent/logs/rotate.ts";
+import { holdGroup, releaseStaleHold } from "#node-agent/runtime/hold.ts";
 import { inUserNamespace, setOtherSysctls } from "#node-agent/runtime/oci/user-namespace.ts";
 import type { LogLimits } from "#specs/container/logging.ts";
 import { attachToConmon } from "./attach.ts";
@@ -213,6 +214,11 @@ export class CrunRuntime implements Runtime {
       throw new TswarmError("unsupported", "the kernel of this node can't freeze control groups");
   }
 
+  async hold(id: string, limitMs: number) {
+    this.#running(id);
+    return holdGroup(this.#cgroups, this.#cgroup(id), this.#bundle(id), limitMs);
+  }
+
   async limit(id: string, limits: Limits): Promise<void> {
     this.#running(id);
     setLimits(this.#cgroups, this.#cgroup(id), limits);
@@ -250,6 +256,7 @@ export class CrunRuntime implements Runtime {
       );
     }
     const known = ids.filter((id) => this.#isRecorded(id));
+    for (const id of known) releaseStaleHold(this.#cgroups, this.#cgroup(id), this.#bundle(id));
     return Promise.all(known.map((id) => this.#info(this.#entry(id))));
   }
 

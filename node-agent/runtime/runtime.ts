@@ -129,6 +129,12 @@ export type ContainerInfo = {
 };
 
 export type TerminalSize = { readonly columns: number; readonly rows: number };
+export type Hold = {
+  /** Whether the processes have been frozen all the time. */
+  isIntact(): boolean;
+  release(staysFrozen: boolean): void;
+};
+
 export type ExecSpec = {
   readonly args: readonly string[];
   /** Added to the container's environment. */
@@ -237,6 +243,8 @@ export type Runtime = {
   stop(id: string, graceMs: number, signal?: string, unrecordedSignal?: string): Promise<ExitStatus>;
   /** Freezes all processes of a running container, or continues them. */
   pause(id: string, isPaused: boolean): Promise<void>;
+  /** Like `pause`, but resolves when the processes are frozen. They continue after `limitMs`, or when this process ends. */
+  hold(id: string, limitMs: number): Promise<Hold>;
   /** Applies other limits to a running container. */
   limit(id: string, limits: Limits): Promise<void>;
   /**

@@ -7,6 +7,7 @@ import { messageBytes } from "#base/message-bytes.ts";
 import { createQueue, type Queue } from "#base/queue.ts";
 import { serveCapture } from "#node-agent/capture/serve-capture.ts";
 import { serveAttach } from "#node-agent/streams/attach.ts";
+import { serveBackup, serveRestore } from "#node-agent/streams/backups.ts";
 import { serveContainerRequest } from "#node-agent/streams/container.ts";
 import { prepareDebug } from "#node-agent/streams/debug.ts";
 import { examineNode } from "#node-agent/streams/doctor.ts";
@@ -79,6 +80,8 @@ export const answer = async (
   else if (request?.$case === "volumes")
     out.push({ frame: { $case: "volumes", value: await manageVolumes(request.value, context) } });
   else if (request?.$case === "move") await serveMove(request.value, context, out, input, signal);
+  else if (request?.$case === "backup") await serveBackup(request.value, context, { out, input, signal });
+  else if (request?.$case === "restore") await serveRestore(request.value, context, { out, input, signal });
   else if (request?.$case === "image") await serveImage(request.value, context, out, signal);
   else if (request?.$case === "prefetch") out.push(await prefetchImage(request.value, context, signal));
   else if (request?.$case === "files") await serveFiles(request.value, context, out, input, signal);

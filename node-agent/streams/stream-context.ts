@@ -34,7 +34,7 @@ export type StreamContext = {
   readonly logger: Logger;
   readonly tasks: TaskRunner;
   readonly runtime: Runtime;
-  readonly volumes: Pick<Volumes, "list" | "create" | "fill" | "remove" | "moves">;
+  readonly volumes: Pick<Volumes, "list" | "create" | "fill" | "remove" | "moves" | "save" | "restore">;
   readonly images: Pick<ImageStore, "save" | "inspect" | "receive" | "resolve">;
   readonly supplyImage: ImageSupply;
   readonly registry: Pick<Registry, "describe">;

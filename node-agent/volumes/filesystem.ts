@@ -1,7 +1,7 @@
 // Mounts the filesystems of volumes with driver options. mount(2) can hang for minutes, for example when an NFS server
 // is down. So programs of util-linux call it, which the agent gives up after a while.
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
-import { TswarmError } from "#base/errors.ts";
+import { fieldError, TswarmError } from "#base/errors.ts";
 import { lookUpHost } from "#base/linux/look-up-host.ts";
 import { runProgram } from "#base/linux/program.ts";
 
@@ -111,4 +111,11 @@ export const unmountFilesystem = (target: string): Promise<void> => {
   const work = unmounting.get(target) ?? start().finally(() => unmounting.delete(target));
   unmounting.set(target, work);
   return work;
+};
+
+/** Throws `conflict` if a filesystem is mounted at or below the folder of a volume. */
+export const refuseMounts = (folder: string): void => {
+  const [mounted] = mountPoints(folder).filter((path) => path === folder || path.startsWith(`${folder}/`));
+  if (mounted !== undefined)
+    throw fieldError("conflict", "volume", `a filesystem is mounted at ${mounted}`, "Unmount it first");
 };

@@ -7,12 +7,11 @@ import { attempt } from "#base/attempt.ts";
 import { fieldError } from "#base/errors.ts";
 import { KeyedMutex } from "#base/flow-control/mutex.ts";
 import { syncFilesystem } from "#base/linux/files.ts";
-import { runProgram } from "#base/linux/program.ts";
 import { removeFolders } from "#base/linux/remove-folders.ts";
 import { readTextIfExists, syncFolder, writeFileDurably } from "#base/node/files.ts";
 import { BOOT_ID } from "#node-agent/runtime/container-record.ts";
-import { mountPoints } from "#node-agent/volumes/filesystem.ts";
-import { type Link, receiveFolder, sendFolder } from "#node-agent/volumes/rsync.ts";
+import { refuseMounts } from "#node-agent/volumes/filesystem.ts";
+import { distrustChangedFiles, type Link, receiveFolder, sendFolder } from "#node-agent/volumes/rsync.ts";
 import {
   checkVolumeName,
   filesPath,
@@ -50,28 +49,14 @@ type Options = {
 /** In the received folder. It tells an adopted copy from another volume of the same name. `beganAt` is that of the last pass. */
 type MoveRecord = { readonly moveId: string; readonly beganAt: number; readonly bootId: string };
 
-/** The times of files come from a coarse clock, and some filesystems round them. */
-const MARGIN_MS = 2_000;
-const FIND_LIMIT_MS = 3_600_000;
-
 const readRecord = (folder: string): MoveRecord | undefined =>
   attempt(() => JSON.parse(readTextIfExists(join(folder, MOVE_RECORD)) ?? ""));
 
-/**
- * rsync skips files whose size and time are the same. But a file can change after it was read and keep its time: within one
- * tick of the clock, or through a mapped page that is dirty already. So the files that have changed since the last pass began are
- * compared again. After a reboot all are, because a part of them may not have reached the disk.
- */
+/** After a reboot no file is trusted, because a part of them may not have reached the disk. */
 const distrustRecentFiles = async (folder: string): Promise<void> => {
   const record = readRecord(folder);
-  if (!hasOwnFiles(folder)) return;
-  const recent = record?.bootId === BOOT_ID ? ["-newermt", `@${Math.floor((record.beganAt - MARGIN_MS) / 1_000)}`] : [];
-  const touch = ["-exec", "touch", "--no-dereference", "--date=@1", "{}", "+"];
-  await runProgram(
-    "failed to examine the copy",
-    ["find", filesPath(folder, {}), "-type", "f", ...recent, ...touch],
-    FIND_LIMIT_MS,
-  );
+  const since = record?.bootId === BOOT_ID ? record.beganAt : undefined;
+  if (hasOwnFiles(folder)) await distrustChangedFiles(filesPath(folder, {}), since, "mark");
 };
 
 export const createVolumeMoves = ({ dir, runDir, untilUnused, onChange }: Options): VolumeMoves => {
@@ -100,9 +85,7 @@ export const createVolumeMoves = ({ dir, runDir, untilUnused, onChange }: Option
     send: (moved, isLast, onBegin, link) =>
       inTurn(moved, async (folder) => {
         const { volume } = moved;
-        const [mounted] = mountPoints(folder).filter((path) => path === folder || path.startsWith(`${folder}/`));
-        if (mounted !== undefined)
-          throw fieldError("conflict", "volume", `a filesystem is mounted at ${mounted}`, "Unmount it first");
+        refuseMounts(folder);
         if (!hasOwnFiles(folder))
           throw fieldError("not_found", "volume", `the source has no files of ${volume}`, "See `tsctl volume ls`");
         if (isLast) await untilUnused(volume);

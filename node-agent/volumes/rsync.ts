@@ -1,11 +1,11 @@
-// Copies a folder between two nodes with rsync. The two programs speak its daemon protocol, which the agents pass on.
+// Copies folders with rsync. Between two nodes, the two programs speak its daemon protocol, which the agents pass on.
 
 import { Socket } from "node:net";
 import { join } from "node:path";
 import { pipeline } from "node:stream/promises";
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { openPairs, pipe } from "#base/linux/descriptors.ts";
-import { cleanMessage, killGroup, readPipe } from "#base/linux/program.ts";
+import { asBackgroundJob, captureProgram, cleanMessage, killGroup, readPipe, runProgram } from "#base/linux/program.ts";
 import { isInstalled, PROGRAM_ENV, spawnAndClose } from "#base/linux/spawn.ts";
 import { writeFileDurably } from "#base/node/files.ts";
 
@@ -34,10 +34,13 @@ read only = yes
 /** rsync starts this in the place of ssh. It connects rsync with the descriptors 3 and 4, and like ssh ends with the other side. */
 const TRANSPORT = "sh -c 'exec 5<&0 2>&-; cat <&5 >&4 & exec cat <&3'";
 
+/** Times are compared to the nanosecond. */
+const EXACT = "--archive --hard-links --acls --xattrs --sparse --numeric-ids --delete --modify-window=-1".split(" ");
+
 const FLAGS = [
-  ...["--archive", "--hard-links", "--acls", "--xattrs", "--sparse", "--numeric-ids", "--delete"],
-  // Compare times to the nanosecond, and keep the part of a large file that an interrupted pass has received.
-  ...["--modify-window=-1", "--partial", "--timeout=60"],
+  ...EXACT,
+  // Keep the part of a large file that an interrupted pass has received.
+  ...["--partial", "--timeout=60"],
   // Holes would otherwise be sent as zeros. The transport can't write to a socket that does not block.
   ...["--compress", "--compress-choice=zstd", "--compress-level=1", "--blocking-io"],
 ];
@@ -52,19 +55,25 @@ const STOP_MS = 2_000;
 
 type Result = { readonly code: number; readonly errors: string };
 
+const requireRsync = (): void => {
+  if (!isInstalled("rsync"))
+    throw fieldError("unsupported", "rsync", "it is not installed on a node", "Install it: apt-get install rsync");
+};
+
+/** Why some files are missing, or "". Files that have vanished meanwhile don't count. */
+const problemOf = ({ code, errors }: Result): string => {
+  if (code === 0 || code === FILES_VANISHED) return "";
+  if (code === SOME_FILES_FAILED) return errors;
+  throw new TswarmError("internal", errors);
+};
+
 const runRsync = async (
   args: readonly string[],
   env: readonly string[],
   link: Link,
   isDaemon: boolean,
 ): Promise<Result> => {
-  if (!isInstalled("rsync"))
-    throw fieldError(
-      "unsupported",
-      "rsync",
-      "it is not installed on one of the nodes",
-      "Install it: apt-get install rsync",
-    );
+  requireRsync();
   link.signal.throwIfAborted();
   const [input, output, errors] = openPairs(pipe, pipe, pipe);
   const toRsync = new Socket({ fd: input[1], readable: false, writable: true });
@@ -112,8 +121,35 @@ export const sendFolder = async (folder: string, runDir: string, link: Link): Pr
  */
 export const receiveFolder = async (folder: string, kept: string, link: Link): Promise<string> => {
   const args = [...FLAGS, `--exclude=/${kept}`, `--rsh=${TRANSPORT}`, "source::volume/", `${folder}/`];
-  const { code, errors } = await runRsync(args, [], link, false);
-  if (code === 0 || code === FILES_VANISHED) return "";
-  if (code === SOME_FILES_FAILED) return errors;
-  throw new TswarmError("internal", errors);
+  return problemOf(await runRsync(args, [], link, false));
+};
+
+/** Makes a folder equal to another one of this node. Returns like `receiveFolder`. */
+export const copyFolder = async (from: string, to: string, signal: AbortSignal): Promise<string> => {
+  requireRsync();
+  // With --inplace, rsync would write through hard links that the source no longer has.
+  const argv = asBackgroundJob("KILL", ["rsync", ...EXACT, `${from}/`, `${to}/`]);
+  const { code, stderr } = await captureProgram(argv, { signal });
+  signal.throwIfAborted();
+  return problemOf({ code, errors: cleanMessage(stderr) || `rsync has ended with exit code ${code}` });
+};
+
+/** The times of files come from a coarse clock, and some filesystems round them. */
+const MARGIN_MS = 2_000;
+const FIND_LIMIT_MS = 3_600_000;
+
+/**
+ * rsync skips files whose size and time are the same. But a file can change after it was read and keep its time: within one
+ * tick of the clock, or through a mapped page that is dirty already. So the files of a copy that have changed since its last pass
+ * began (ms) are marked, and the next pass reads them again.
+ * @param how "delete" frees their space, for a pass that copies them whole anyway
+ */
+export const distrustChangedFiles = (
+  copy: string,
+  since: number | undefined,
+  how: "mark" | "delete",
+): Promise<void> => {
+  const recent = since === undefined ? [] : ["-newermt", `@${Math.floor((since - MARGIN_MS) / 1_000)}`];
+  const action = how === "delete" ? ["-delete"] : ["-exec", "touch", "--no-dereference", "--date=@1", "{}", "+"];
+  return runProgram("failed to examine the copy", ["find", copy, "-type", "f", ...recent, ...action], FIND_LIMIT_MS);
 };

@@ -5,12 +5,23 @@ import { join } from "node:path";
 import { fieldError, TswarmError } from "#base/errors.ts";
 import { closeFd } from "#base/linux/descriptors.ts";
 import { openBelow } from "#base/linux/files.ts";
-import { MNT_DETACH, MS_BIND, mount, UMOUNT_NOFOLLOW, umount } from "#base/linux/mount.ts";
+import {
+  MNT_DETACH,
+  MS_BIND,
+  MS_NOSYMFOLLOW,
+  MS_RDONLY,
+  MS_REMOUNT,
+  mount,
+  UMOUNT_NOFOLLOW,
+  umount,
+} from "#base/linux/mount.ts";
 import { runProgram } from "#base/linux/program.ts";
 import { ANSWER_LIMIT_MS, isMounted } from "#node-agent/volumes/filesystem.ts";
+import { DATA } from "#node-agent/volumes/volume-folder.ts";
 
 /** The mount points are in folders with this prefix, which is not possible for volumes. */
 const PREFIX = ".subpath-";
+const VIEW_PREFIX = ".view-";
 const FOLDER = "folder";
 const FILE = "file";
 
@@ -19,7 +30,7 @@ const release = (place: string): void => {
   for (const name of readdirSync(place)) {
     const path = join(place, name);
     if (isMounted(path)) umount(path, MNT_DETACH | UMOUNT_NOFOLLOW);
-    if (name === FOLDER) rmdirSync(path);
+    if (name === FOLDER || name === DATA) rmdirSync(path);
     else unlinkSync(path);
   }
   rmdirSync(place);
@@ -27,7 +38,8 @@ const release = (place: string): void => {
 
 /** Unmounts what an earlier agent process has left in the folder of all volumes. */
 export const releaseSubpaths = (dir: string): void => {
-  for (const name of readdirSync(dir)) if (name.startsWith(PREFIX)) release(join(dir, name));
+  for (const name of readdirSync(dir))
+    if (name.startsWith(PREFIX) || name.startsWith(VIEW_PREFIX)) release(join(dir, name));
 };
 
 const openPart = async (volume: string, files: string, subpath: string): Promise<number> => {
@@ -64,5 +76,22 @@ export const mountSubpath = async (
     throw error;
   } finally {
     closeFd(part);
+  }
+};
+
+/**
+ * Mounts `files` at `_data` of the returned folder, for a program that reads them as root. The kernel follows no symbolic links
+ * there. The path is the same each time, so restic finds the snapshot before.
+ */
+export const mountView = (dir: string, volume: string, files: string): Disposable & { readonly path: string } => {
+  const path = join(dir, `${VIEW_PREFIX}${volume}`.slice(0, 255));
+  mkdirSync(join(path, DATA), { recursive: true });
+  try {
+    mount(files, join(path, DATA), "", MS_BIND, "");
+    mount("", join(path, DATA), "", MS_REMOUNT | MS_BIND | MS_RDONLY | MS_NOSYMFOLLOW, "");
+    return { path, [Symbol.dispose]: () => release(path) };
+  } catch (error) {
+    release(path);
+    throw error;
   }
 };

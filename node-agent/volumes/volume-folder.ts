@@ -3,6 +3,7 @@
 //   _new, _ready  the image's files on their way into _data, see image-files.ts
 //   volume.json   its options, labels and owners
 //   move.json     from its arrival by a move until a task uses it, see moves.ts
+//   restore.id    if a snapshot was restored, see backup/restore.ts
 //   mount-…       where a filesystem with driver options is mounted, one folder for each set of options
 // A filesystem may be mounted at each of these folders, also at that of the volume. If its server is down, reading it would
 // block the agent. So call `checkFilesystem` before the functions that read a folder.
@@ -41,8 +42,8 @@ export type VolumeSpec = {
 
 /** The prefix of the folders of removed volumes, and of files that are not complete yet. It can't be that of a volume. */
 export const REMOVED = ".removed-";
-const DATA = "_data";
-const SPEC = "volume.json";
+export const DATA = "_data";
+export const SPEC = "volume.json";
 export const MOVE_RECORD = "move.json";
 const MOUNT = "mount-";
 

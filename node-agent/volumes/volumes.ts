@@ -7,17 +7,19 @@ import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { isDeepStrictEqual } from "node:util";
 import { fieldError, TswarmError } from "#base/errors.ts";
+import { KeyedMutex } from "#base/flow-control/mutex.ts";
 import { exchangePaths, syncFilesystem } from "#base/linux/files.ts";
 import { sizesOf } from "#base/linux/folder-sizes.ts";
 import { runProgram } from "#base/linux/program.ts";
 import { removeFolders } from "#base/linux/remove-folders.ts";
 import type { Logger } from "#base/log.ts";
 import { checkArchive } from "#node-agent/images/layers/tar-entries.ts";
+import { type RestoreOptions, type Restoring, restoreVolume } from "#node-agent/volumes/backup/restore.ts";
+import { type Saving, saveVolume } from "#node-agent/volumes/backup/save.ts";
 import { createChanges } from "#node-agent/volumes/changes.ts";
 import { checkFilesystem, isMounted, mountPoints, unmountFilesystem } from "#node-agent/volumes/filesystem.ts";
 import { isEmpty } from "#node-agent/volumes/image-files.ts";
 import { createVolumeMoves, type VolumeMoves } from "#node-agent/volumes/moves.ts";
-import { ownerName } from "#node-agent/volumes/owners.ts";
 import {
   createTaskVolumes,
   type TaskVolumes,
@@ -38,8 +40,10 @@ import {
   type VolumeSpec,
 } from "#node-agent/volumes/volume-folder.ts";
 import { type CreateVolumeRequest, Volume } from "#proto/gen/control.ts";
+import type { AgentRestoreRequest } from "#proto/gen/dispatcher.ts";
 import type { WatchVolumesResponse } from "#proto/gen/node.ts";
-import type { Task, VolumeOwner } from "#proto/gen/types.ts";
+import type { BackupSnapshot, Task, VolumeOwner } from "#proto/gen/types.ts";
+import { ownerName } from "#proto/model/backup.ts";
 import { ANONYMOUS_LABEL } from "#proto/model/container-volumes.ts";
 import { isVolumeName } from "#specs/container/mount-text.ts";
 
@@ -75,6 +79,8 @@ export type Volumes = TaskVolumes & {
    */
   fill(volume: Pick<Volume, "name" | "mountpoint">, filling: Filling): Promise<void>;
   readonly moves: VolumeMoves;
+  save(saving: Saving): Promise<BackupSnapshot>;
+  restore(request: AgentRestoreRequest, restoring: Restoring): Promise<void>;
   /** Deletes a volume. Throws `conflict` if a task uses it. */
   remove(name: string): Promise<void>;
   /** Reports each volume that is created or removed after this call. Ends with an error when `signal` is aborted. */
@@ -159,6 +165,16 @@ const readable = (dir: string, names: readonly string[]): string[] => {
   return names.filter((name) => !mounted.has(join(dir, name)));
 };
 
+const createTransfers = (options: RestoreOptions & { runDir: string }): Pick<Volumes, "moves" | "save" | "restore"> => {
+  /** The work for a former leader may still be ending. */
+  const turns = new KeyedMutex();
+  return {
+    moves: createVolumeMoves(options),
+    save: (saving) => turns.run("", () => saveVolume(options.dir, saving)),
+    restore: (request, restoring) => turns.run(request.volume, () => restoreVolume(options, request, restoring)),
+  };
+};
+
 export const openVolumes = (options: TaskVolumesOptions): Volumes => {
   const { tasks, hasEnded, onChange, logger } = options;
   const dir = prepareFolder(options.dir);
@@ -225,7 +241,7 @@ export const openVolumes = (options: TaskVolumesOptions): Volumes => {
     },
     names,
     watch: changes.watch,
-    moves: createVolumeMoves({ dir, runDir: options.runDir, untilUnused, onChange: announce }),
+    ...createTransfers({ dir, runDir: options.runDir, untilUnused, onChange: announce }),
     uses: (all) => Object.fromEntries(readable(dir, all).map((name) => [name, lastUse(join(dir, name))])),
     owners: (all) =>
       readable(dir, all).flatMap((volume) => ownersOf(join(dir, volume)).map((owner) => ({ volume, ...owner }))),

@@ -51,6 +51,7 @@ import {
 } from "./tools.ts";
 import { AgentTraceRequest, TraceOutput } from "./trace.ts";
 import {
+  BackupSnapshot,
   EncryptionKey,
   Network,
   NodeDescription,
@@ -60,6 +61,7 @@ import {
   PullPolicy,
   Task,
   TaskStatus,
+  VolumeOwner,
 } from "./types.ts";
 
 export const protobufPackage = "tswarm.v1";
@@ -452,6 +454,8 @@ export interface StreamRequest {
     | { $case: "tunnel"; value: AgentTunnelRequest }
     | { $case: "debug"; value: AgentDebugRequest }
     | { $case: "move"; value: AgentMoveRequest }
+    | { $case: "backup"; value: AgentBackupRequest }
+    | { $case: "restore"; value: AgentRestoreRequest }
     | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -661,6 +665,7 @@ export interface AgentFrame {
     | { $case: "tunnel"; value: TunnelOutput }
     | { $case: "debug"; value: AgentDebug }
     | { $case: "move"; value: MoveFrame }
+    | { $case: "backup"; value: BackupFrame }
     | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -673,6 +678,7 @@ export interface ClientFrame {
     | { $case: "finishTrace"; value: boolean }
     | { $case: "tunnel"; value: TunnelFrame }
     | { $case: "move"; value: MoveFrame }
+    | { $case: "proceed"; value: boolean }
     | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -692,6 +698,61 @@ export interface ReportedDenial {
 }
 
 export interface ReportDenialResponse {
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** The node keeps it only in memory, and only for one request. */
+export interface RepositoryAccess {
+  url: string;
+  variables: { [key: string]: string };
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface RepositoryAccess_VariablesEntry {
+  key: string;
+  value: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface AgentBackupRequest {
+  repository:
+    | RepositoryAccess
+    | undefined;
+  /** without id, time and size */
+  snapshot:
+    | BackupSnapshot
+    | undefined;
+  /** see BackupPolicy */
+  consistent: string;
+  before: string[];
+  /** that runs `before` */
+  taskId: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface AgentRestoreRequest {
+  restoreId: string;
+  volume: string;
+  /** the new name of the node's present volume. Empty: it must not have one */
+  keptAs: string;
+  /** absent: only rename the present volume */
+  repository?: RepositoryAccess | undefined;
+  snapshot: string;
+  owners: VolumeOwner[];
+  bytes: number;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface BackupFrame {
+  frame:
+    | //
+    /** for the tasks to be stopped. The node waits for `proceed` */
+    { $case: "ready"; value: boolean }
+    | //
+    /** they may start again */
+    { $case: "released"; value: boolean }
+    | { $case: "saved"; value: BackupSnapshot }
+    | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -4248,6 +4309,12 @@ export const StreamRequest: MessageFns<StreamRequest> = {
       case "move":
         AgentMoveRequest.encode(message.request.value, writer.uint32(266).fork()).join();
         break;
+      case "backup":
+        AgentBackupRequest.encode(message.request.value, writer.uint32(274).fork()).join();
+        break;
+      case "restore":
+        AgentRestoreRequest.encode(message.request.value, writer.uint32(282).fork()).join();
+        break;
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -4441,6 +4508,22 @@ export const StreamRequest: MessageFns<StreamRequest> = {
             message.request = { $case: "move", value: AgentMoveRequest.decode(reader, reader.uint32()) };
             continue;
           }
+          case 34: {
+            if (tag !== 274) {
+              break;
+            }
+
+            message.request = { $case: "backup", value: AgentBackupRequest.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 35: {
+            if (tag !== 282) {
+              break;
+            }
+
+            message.request = { $case: "restore", value: AgentRestoreRequest.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4589,6 +4672,18 @@ export const StreamRequest: MessageFns<StreamRequest> = {
       case "move": {
         if (object.request?.value !== undefined && object.request?.value !== null) {
           message.request = { $case: "move", value: AgentMoveRequest.fromPartial(object.request.value) };
+        }
+        break;
+      }
+      case "backup": {
+        if (object.request?.value !== undefined && object.request?.value !== null) {
+          message.request = { $case: "backup", value: AgentBackupRequest.fromPartial(object.request.value) };
+        }
+        break;
+      }
+      case "restore": {
+        if (object.request?.value !== undefined && object.request?.value !== null) {
+          message.request = { $case: "restore", value: AgentRestoreRequest.fromPartial(object.request.value) };
         }
         break;
       }
@@ -6736,6 +6831,9 @@ export const AgentFrame: MessageFns<AgentFrame> = {
       case "move":
         MoveFrame.encode(message.frame.value, writer.uint32(266).fork()).join();
         break;
+      case "backup":
+        BackupFrame.encode(message.frame.value, writer.uint32(274).fork()).join();
+        break;
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -6921,6 +7019,14 @@ export const AgentFrame: MessageFns<AgentFrame> = {
             message.frame = { $case: "move", value: MoveFrame.decode(reader, reader.uint32()) };
             continue;
           }
+          case 34: {
+            if (tag !== 274) {
+              break;
+            }
+
+            message.frame = { $case: "backup", value: BackupFrame.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -7071,6 +7177,12 @@ export const AgentFrame: MessageFns<AgentFrame> = {
         }
         break;
       }
+      case "backup": {
+        if (object.frame?.value !== undefined && object.frame?.value !== null) {
+          message.frame = { $case: "backup", value: BackupFrame.fromPartial(object.frame.value) };
+        }
+        break;
+      }
     }
     return message;
   },
@@ -7100,6 +7212,9 @@ export const ClientFrame: MessageFns<ClientFrame> = {
         break;
       case "move":
         MoveFrame.encode(message.frame.value, writer.uint32(266).fork()).join();
+        break;
+      case "proceed":
+        writer.uint32(272).bool(message.frame.value);
         break;
     }
     if (message._unknownFields !== undefined) {
@@ -7174,6 +7289,14 @@ export const ClientFrame: MessageFns<ClientFrame> = {
             message.frame = { $case: "move", value: MoveFrame.decode(reader, reader.uint32()) };
             continue;
           }
+          case 34: {
+            if (tag !== 272) {
+              break;
+            }
+
+            message.frame = { $case: "proceed", value: reader.bool() };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -7237,6 +7360,12 @@ export const ClientFrame: MessageFns<ClientFrame> = {
       case "move": {
         if (object.frame?.value !== undefined && object.frame?.value !== null) {
           message.frame = { $case: "move", value: MoveFrame.fromPartial(object.frame.value) };
+        }
+        break;
+      }
+      case "proceed": {
+        if (object.frame?.value !== undefined && object.frame?.value !== null) {
+          message.frame = { $case: "proceed", value: object.frame.value };
         }
         break;
       }
@@ -7517,6 +7646,585 @@ export const ReportDenialResponse: MessageFns<ReportDenialResponse> = {
   },
   fromPartial(_: DeepPartial<ReportDenialResponse>): ReportDenialResponse {
     const message = createBaseReportDenialResponse();
+    return message;
+  },
+};
+
+function createBaseRepositoryAccess(): RepositoryAccess {
+  return { url: "", variables: {} };
+}
+
+export const RepositoryAccess: MessageFns<RepositoryAccess> = {
+  encode(message: RepositoryAccess, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.url !== "") {
+      writer.uint32(10).string(message.url);
+    }
+    globalThis.Object.entries(message.variables).forEach(([key, value]: [string, string]) => {
+      RepositoryAccess_VariablesEntry.encode({ key: key as any, value }, writer.uint32(18).fork()).join();
+    });
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RepositoryAccess {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRepositoryAccess();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.url = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            const entry2 = RepositoryAccess_VariablesEntry.decode(reader, reader.uint32());
+            if (entry2.value !== undefined) {
+              message.variables[entry2.key] = entry2.value;
+            }
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RepositoryAccess>): RepositoryAccess {
+    return RepositoryAccess.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RepositoryAccess>): RepositoryAccess {
+    const message = createBaseRepositoryAccess();
+    message.url = object.url ?? "";
+    message.variables = (globalThis.Object.entries(object.variables ?? {}) as [string, string][]).reduce(
+      (acc: { [key: string]: string }, [key, value]: [string, string]) => {
+        if (value !== undefined) {
+          acc[key] = globalThis.String(value);
+        }
+        return acc;
+      },
+      {},
+    );
+    return message;
+  },
+};
+
+function createBaseRepositoryAccess_VariablesEntry(): RepositoryAccess_VariablesEntry {
+  return { key: "", value: "" };
+}
+
+export const RepositoryAccess_VariablesEntry: MessageFns<RepositoryAccess_VariablesEntry> = {
+  encode(message: RepositoryAccess_VariablesEntry, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.key !== "") {
+      writer.uint32(10).string(message.key);
+    }
+    if (message.value !== "") {
+      writer.uint32(18).string(message.value);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RepositoryAccess_VariablesEntry {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRepositoryAccess_VariablesEntry();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.key = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.value = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RepositoryAccess_VariablesEntry>): RepositoryAccess_VariablesEntry {
+    return RepositoryAccess_VariablesEntry.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RepositoryAccess_VariablesEntry>): RepositoryAccess_VariablesEntry {
+    const message = createBaseRepositoryAccess_VariablesEntry();
+    message.key = object.key ?? "";
+    message.value = object.value ?? "";
+    return message;
+  },
+};
+
+function createBaseAgentBackupRequest(): AgentBackupRequest {
+  return { repository: undefined, snapshot: undefined, consistent: "", before: [], taskId: "" };
+}
+
+export const AgentBackupRequest: MessageFns<AgentBackupRequest> = {
+  encode(message: AgentBackupRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.repository !== undefined) {
+      RepositoryAccess.encode(message.repository, writer.uint32(10).fork()).join();
+    }
+    if (message.snapshot !== undefined) {
+      BackupSnapshot.encode(message.snapshot, writer.uint32(18).fork()).join();
+    }
+    if (message.consistent !== "") {
+      writer.uint32(26).string(message.consistent);
+    }
+    for (const v of message.before) {
+      writer.uint32(34).string(v!);
+    }
+    if (message.taskId !== "") {
+      writer.uint32(42).string(message.taskId);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): AgentBackupRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseAgentBackupRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.repository = RepositoryAccess.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.snapshot = BackupSnapshot.decode(reader, reader.uint32());
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.consistent = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.before.push(reader.string());
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.taskId = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<AgentBackupRequest>): AgentBackupRequest {
+    return AgentBackupRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<AgentBackupRequest>): AgentBackupRequest {
+    const message = createBaseAgentBackupRequest();
+    message.repository = (object.repository !== undefined && object.repository !== null)
+      ? RepositoryAccess.fromPartial(object.repository)
+      : undefined;
+    message.snapshot = (object.snapshot !== undefined && object.snapshot !== null)
+      ? BackupSnapshot.fromPartial(object.snapshot)
+      : undefined;
+    message.consistent = object.consistent ?? "";
+    message.before = object.before?.map((e) => e) || [];
+    message.taskId = object.taskId ?? "";
+    return message;
+  },
+};
+
+function createBaseAgentRestoreRequest(): AgentRestoreRequest {
+  return { restoreId: "", volume: "", keptAs: "", snapshot: "", owners: [], bytes: 0 };
+}
+
+export const AgentRestoreRequest: MessageFns<AgentRestoreRequest> = {
+  encode(message: AgentRestoreRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.restoreId !== "") {
+      writer.uint32(10).string(message.restoreId);
+    }
+    if (message.volume !== "") {
+      writer.uint32(18).string(message.volume);
+    }
+    if (message.keptAs !== "") {
+      writer.uint32(26).string(message.keptAs);
+    }
+    if (message.repository !== undefined) {
+      RepositoryAccess.encode(message.repository, writer.uint32(34).fork()).join();
+    }
+    if (message.snapshot !== "") {
+      writer.uint32(42).string(message.snapshot);
+    }
+    for (const v of message.owners) {
+      VolumeOwner.encode(v!, writer.uint32(50).fork()).join();
+    }
+    if (message.bytes !== 0) {
+      writer.uint32(56).uint64(message.bytes);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): AgentRestoreRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseAgentRestoreRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.restoreId = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.volume = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.keptAs = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.repository = RepositoryAccess.decode(reader, reader.uint32());
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.snapshot = reader.string();
+            continue;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.owners.push(VolumeOwner.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.bytes = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<AgentRestoreRequest>): AgentRestoreRequest {
+    return AgentRestoreRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<AgentRestoreRequest>): AgentRestoreRequest {
+    const message = createBaseAgentRestoreRequest();
+    message.restoreId = object.restoreId ?? "";
+    message.volume = object.volume ?? "";
+    message.keptAs = object.keptAs ?? "";
+    message.repository = (object.repository !== undefined && object.repository !== null)
+      ? RepositoryAccess.fromPartial(object.repository)
+      : undefined;
+    message.snapshot = object.snapshot ?? "";
+    message.owners = object.owners?.map((e) => VolumeOwner.fromPartial(e)) || [];
+    message.bytes = object.bytes ?? 0;
+    return message;
+  },
+};
+
+function createBaseBackupFrame(): BackupFrame {
+  return { frame: undefined };
+}
+
+export const BackupFrame: MessageFns<BackupFrame> = {
+  encode(message: BackupFrame, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    switch (message.frame?.$case) {
+      case "ready":
+        writer.uint32(8).bool(message.frame.value);
+        break;
+      case "released":
+        writer.uint32(16).bool(message.frame.value);
+        break;
+      case "saved":
+        BackupSnapshot.encode(message.frame.value, writer.uint32(26).fork()).join();
+        break;
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): BackupFrame {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseBackupFrame();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.frame = { $case: "ready", value: reader.bool() };
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.frame = { $case: "released", value: reader.bool() };
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.frame = { $case: "saved", value: BackupSnapshot.decode(reader, reader.uint32()) };
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<BackupFrame>): BackupFrame {
+    return BackupFrame.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<BackupFrame>): BackupFrame {
+    const message = createBaseBackupFrame();
+    switch (object.frame?.$case) {
+      case "ready": {
+        if (object.frame?.value !== undefined && object.frame?.value !== null) {
+          message.frame = { $case: "ready", value: object.frame.value };
+        }
+        break;
+      }
+      case "released": {
+        if (object.frame?.value !== undefined && object.frame?.value !== null) {
+          message.frame = { $case: "released", value: object.frame.value };
+        }
+        break;
+      }
+      case "saved": {
+        if (object.frame?.value !== undefined && object.frame?.value !== null) {
+          message.frame = { $case: "saved", value: BackupSnapshot.fromPartial(object.frame.value) };
+        }
+        break;
+      }
+    }
     return message;
   },
 };

@@ -164,7 +164,20 @@ export interface RestoreStart {
     | string
     | undefined;
   /** in place, although there are other managers, if they can't work */
-  forceNewCluster?: boolean | undefined;
+  forceNewCluster?:
+    | boolean
+    | undefined;
+  /** has the state and the volumes. No backup follows then */
+  repository?: RestoreRepository | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface RestoreRepository {
+  url: string;
+  /** lines with restic's variables */
+  secret: string;
+  /** of the state; empty: the latest */
+  snapshot: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -2038,6 +2051,9 @@ export const RestoreStart: MessageFns<RestoreStart> = {
     if (message.forceNewCluster !== undefined) {
       writer.uint32(56).bool(message.forceNewCluster);
     }
+    if (message.repository !== undefined) {
+      RestoreRepository.encode(message.repository, writer.uint32(66).fork()).join();
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -2118,6 +2134,14 @@ export const RestoreStart: MessageFns<RestoreStart> = {
             message.forceNewCluster = reader.bool();
             continue;
           }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.repository = RestoreRepository.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2156,6 +2180,108 @@ export const RestoreStart: MessageFns<RestoreStart> = {
     message.inPlace = object.inPlace ?? undefined;
     message.recoverySecret = object.recoverySecret ?? undefined;
     message.forceNewCluster = object.forceNewCluster ?? undefined;
+    message.repository = (object.repository !== undefined && object.repository !== null)
+      ? RestoreRepository.fromPartial(object.repository)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseRestoreRepository(): RestoreRepository {
+  return { url: "", secret: "", snapshot: "" };
+}
+
+export const RestoreRepository: MessageFns<RestoreRepository> = {
+  encode(message: RestoreRepository, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.url !== "") {
+      writer.uint32(10).string(message.url);
+    }
+    if (message.secret !== "") {
+      writer.uint32(18).string(message.secret);
+    }
+    if (message.snapshot !== "") {
+      writer.uint32(26).string(message.snapshot);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RestoreRepository {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRestoreRepository();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.url = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.secret = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.snapshot = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RestoreRepository>): RestoreRepository {
+    return RestoreRepository.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RestoreRepository>): RestoreRepository {
+    const message = createBaseRestoreRepository();
+    message.url = object.url ?? "";
+    message.secret = object.secret ?? "";
+    message.snapshot = object.snapshot ?? "";
     return message;
   },
 };

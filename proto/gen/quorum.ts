@@ -8,7 +8,7 @@
 import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
 import { DatastoreStatus, UpdateDatastoreRequest, UpdateDatastoreResponse } from "./datastore.ts";
 import { FloatingHolder } from "./floating.ts";
-import { Cluster } from "./types.ts";
+import { BackupSeries, Cluster, VolumeRestore } from "./types.ts";
 
 export const protobufPackage = "tswarm.v1";
 
@@ -161,7 +161,12 @@ export interface QuorumStatusResponse {
   advice: string[];
   floating: FloatingHolder[];
   /** absent with the embedded log */
-  datastore?: DatastoreStatus | undefined;
+  datastore?:
+    | DatastoreStatus
+    | undefined;
+  /** those that fail or are late */
+  troubledBackups: BackupSeries[];
+  waitingRestores: VolumeRestore[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1387,6 +1392,8 @@ function createBaseQuorumStatusResponse(): QuorumStatusResponse {
     heartbeatMs: 0,
     advice: [],
     floating: [],
+    troubledBackups: [],
+    waitingRestores: [],
   };
 }
 
@@ -1445,6 +1452,12 @@ export const QuorumStatusResponse: MessageFns<QuorumStatusResponse> = {
     }
     if (message.datastore !== undefined) {
       DatastoreStatus.encode(message.datastore, writer.uint32(146).fork()).join();
+    }
+    for (const v of message.troubledBackups) {
+      BackupSeries.encode(v!, writer.uint32(154).fork()).join();
+    }
+    for (const v of message.waitingRestores) {
+      VolumeRestore.encode(v!, writer.uint32(162).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -1614,6 +1627,22 @@ export const QuorumStatusResponse: MessageFns<QuorumStatusResponse> = {
             message.datastore = DatastoreStatus.decode(reader, reader.uint32());
             continue;
           }
+          case 19: {
+            if (tag !== 154) {
+              break;
+            }
+
+            message.troubledBackups.push(BackupSeries.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 20: {
+            if (tag !== 162) {
+              break;
+            }
+
+            message.waitingRestores.push(VolumeRestore.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1665,6 +1694,8 @@ export const QuorumStatusResponse: MessageFns<QuorumStatusResponse> = {
     message.datastore = (object.datastore !== undefined && object.datastore !== null)
       ? DatastoreStatus.fromPartial(object.datastore)
       : undefined;
+    message.troubledBackups = object.troubledBackups?.map((e) => BackupSeries.fromPartial(e)) || [];
+    message.waitingRestores = object.waitingRestores?.map((e) => VolumeRestore.fromPartial(e)) || [];
     return message;
   },
 };

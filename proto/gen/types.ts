@@ -274,6 +274,32 @@ export namespace MovePhase {
   export type MOVE_FAILED = typeof MovePhase.MOVE_FAILED;
 }
 
+export const RestorePhase = {
+  RESTORE_PHASE_UNSPECIFIED: 0,
+  /** RESTORE_WAITING - for a node */
+  RESTORE_WAITING: 1,
+  /** RESTORE_FETCHING - the node downloads the files, while the tasks run */
+  RESTORE_FETCHING: 2,
+  /** RESTORE_SWITCHING - the tasks are stopped, and the files become the volume */
+  RESTORE_SWITCHING: 3,
+  /** RESTORE_CLEANING - tasks use the restored volume, and other nodes have yet to rename their copies */
+  RESTORE_CLEANING: 4,
+  RESTORE_DONE: 5,
+  RESTORE_FAILED: 6,
+} as const;
+
+export type RestorePhase = typeof RestorePhase[keyof typeof RestorePhase];
+
+export namespace RestorePhase {
+  export type RESTORE_PHASE_UNSPECIFIED = typeof RestorePhase.RESTORE_PHASE_UNSPECIFIED;
+  export type RESTORE_WAITING = typeof RestorePhase.RESTORE_WAITING;
+  export type RESTORE_FETCHING = typeof RestorePhase.RESTORE_FETCHING;
+  export type RESTORE_SWITCHING = typeof RestorePhase.RESTORE_SWITCHING;
+  export type RESTORE_CLEANING = typeof RestorePhase.RESTORE_CLEANING;
+  export type RESTORE_DONE = typeof RestorePhase.RESTORE_DONE;
+  export type RESTORE_FAILED = typeof RestorePhase.RESTORE_FAILED;
+}
+
 export interface Meta {
   /** log index of the last change; an update must contain the version that it is based on */
   version: number;
@@ -560,6 +586,8 @@ export interface Node {
   /** of its proxy, while the cluster has routes */
   proxy?: IngressAddress | undefined;
   secondHosts: SecondHost[];
+  /** ms; when the cluster was restored from a repository, if the node has had no session since. It is removed unless its host answers. */
+  missingSince?: number | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1186,7 +1214,11 @@ export interface ServiceSpec {
     | string
     | undefined;
   /** replicas that still answer are replaced when their node has been down for this long; absent: 5 minutes */
-  silentNodeMs?: number | undefined;
+  silentNodeMs?:
+    | number
+    | undefined;
+  /** of its volumes. A change replaces no task */
+  backups: BackupPolicy[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1617,6 +1649,7 @@ export interface ClusterSpec {
   acme?: AcmeConfig | undefined;
   floating?: FloatingAddresses | undefined;
   trustedProxies?: TrustedProxies | undefined;
+  backup?: BackupSettings | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1809,8 +1842,10 @@ export interface StoreObject {
     /** never sent to clients */
     { $case: "certificate"; value: HostCertificate }
     | //
-    /** only sent to clients that select this table */
+    /** These are only sent to clients that select their tables. */
     { $case: "move"; value: VolumeMove }
+    | { $case: "backup"; value: BackupSeries }
+    | { $case: "restore"; value: VolumeRestore }
     | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -1853,6 +1888,142 @@ export interface Lease {
   freeAfter: number;
   /** what had the address: "task/ID" */
   formerHolder: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** Backups in a restic repository, see docs/design/backups.md. */
+export interface BackupSettings {
+  repository: string;
+  /** name; it has restic's variables */
+  secret: string;
+  /** cron, in UTC, for the state of the cluster; empty: only on request */
+  schedule: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** `x-backup` of a volume. */
+export interface BackupPolicy {
+  /** as in the mount, so it may have templates */
+  volume: string;
+  /** cron, in UTC; empty: only on request */
+  schedule: string;
+  /** absent: all snapshots stay */
+  keep?:
+    | Retention
+    | undefined;
+  /** "pause", "stop" or "none" */
+  consistent: string;
+  /** a command that runs in the task */
+  before: string[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** As the flags --keep-… of `restic forget`. */
+export interface Retention {
+  last: number;
+  hourly: number;
+  daily: number;
+  weekly: number;
+  monthly: number;
+  yearly: number;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface BackupSnapshot {
+  /** the first 8 digits of restic's id */
+  id: string;
+  /** see BackupSeries.id */
+  series: string;
+  /** empty for the state of a cluster */
+  volume: string;
+  owners: VolumeOwner[];
+  /** name */
+  node: string;
+  /** ms */
+  at: number;
+  /** on the node's disk */
+  bytes: number;
+  clusterId: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** The backups of one volume of one replica, or those of the cluster's state. */
+export interface BackupSeries {
+  /** "data/db.1", "data/@node2" if the volume has no owner, or "cluster" */
+  id: string;
+  meta: Meta | undefined;
+  volume: string;
+  /** that has the volume */
+  nodeId: string;
+  /** from which `due_at` follows */
+  schedule: string;
+  /** ms; the first scheduled time since the last backup; 0: none */
+  dueAt: number;
+  /** counts the requests of users */
+  requested: number;
+  /** the last request that has ended */
+  answered: number;
+  last?:
+    | BackupSnapshot
+    | undefined;
+  /** of the last backup */
+  durationMs: number;
+  /** of the last attempt */
+  failure?:
+    | BackupFailure
+    | undefined;
+  /** the tasks with the volume are stopped, and their replacements wait */
+  holdsTasks: boolean;
+  /** old snapshots have not been removed since the last backup */
+  needsCleanup: boolean;
+  cleanupError: string;
+  /** that has `last` */
+  repository: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface BackupFailure {
+  reason: string;
+  /** ms */
+  since: number;
+  attempts: number;
+  /** ms */
+  retryAt: number;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** Replaces a volume by a snapshot. */
+export interface VolumeRestore {
+  id: string;
+  meta: Meta | undefined;
+  volume: string;
+  series: string;
+  /** of the restored volume */
+  owners: VolumeOwner[];
+  /** empty if `cluster restore` has found none. The tasks then wait for the user */
+  snapshot: string;
+  phase: RestorePhase;
+  /** empty while it waits */
+  nodeId: string;
+  /** their copies don't count after the switch. A node is deleted here once it has renamed its copy */
+  replacedNodeIds: string[];
+  /** new tasks wait from the beginning, because they could get an empty volume */
+  holdsTasks: boolean;
+  /** by `cluster restore`: it is not needed if a node still has the volume */
+  isRecovery: boolean;
+  /** what it waits for, or why it has ended without a restore */
+  message: string;
+  failure?:
+    | BackupFailure
+    | undefined;
+  /** the new name of the replaced copies; empty if there are none */
+  keptAs: string;
+  /** of the snapshot */
+  bytes: number;
+  /** it waits for something that only a user can do */
+  needsUser: boolean;
+  /** that mount the volume; set at the switch */
+  serviceIds: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -4453,6 +4624,9 @@ export const Node: MessageFns<Node> = {
     for (const v of message.secondHosts) {
       SecondHost.encode(v!, writer.uint32(130).fork()).join();
     }
+    if (message.missingSince !== undefined) {
+      writer.uint32(136).uint64(message.missingSince);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -4605,6 +4779,14 @@ export const Node: MessageFns<Node> = {
             message.secondHosts.push(SecondHost.decode(reader, reader.uint32()));
             continue;
           }
+          case 17: {
+            if (tag !== 136) {
+              break;
+            }
+
+            message.missingSince = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4660,6 +4842,7 @@ export const Node: MessageFns<Node> = {
       ? IngressAddress.fromPartial(object.proxy)
       : undefined;
     message.secondHosts = object.secondHosts?.map((e) => SecondHost.fromPartial(e)) || [];
+    message.missingSince = object.missingSince ?? undefined;
     return message;
   },
 };
@@ -10777,6 +10960,7 @@ function createBaseServiceSpec(): ServiceSpec {
     dependsOn: [],
     schedule: undefined,
     routes: [],
+    backups: [],
   };
 }
 
@@ -10826,6 +11010,9 @@ export const ServiceSpec: MessageFns<ServiceSpec> = {
     }
     if (message.silentNodeMs !== undefined) {
       writer.uint32(128).uint64(message.silentNodeMs);
+    }
+    for (const v of message.backups) {
+      BackupPolicy.encode(v!, writer.uint32(138).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -10971,6 +11158,14 @@ export const ServiceSpec: MessageFns<ServiceSpec> = {
             message.silentNodeMs = longToNumber(reader.uint64());
             continue;
           }
+          case 17: {
+            if (tag !== 138) {
+              break;
+            }
+
+            message.backups.push(BackupPolicy.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -11023,6 +11218,7 @@ export const ServiceSpec: MessageFns<ServiceSpec> = {
     message.routes = object.routes?.map((e) => Route.fromPartial(e)) || [];
     message.loadBalancing = object.loadBalancing ?? undefined;
     message.silentNodeMs = object.silentNodeMs ?? undefined;
+    message.backups = object.backups?.map((e) => BackupPolicy.fromPartial(e)) || [];
     return message;
   },
 };
@@ -14138,6 +14334,9 @@ export const ClusterSpec: MessageFns<ClusterSpec> = {
     if (message.trustedProxies !== undefined) {
       TrustedProxies.encode(message.trustedProxies, writer.uint32(146).fork()).join();
     }
+    if (message.backup !== undefined) {
+      BackupSettings.encode(message.backup, writer.uint32(154).fork()).join();
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -14306,6 +14505,14 @@ export const ClusterSpec: MessageFns<ClusterSpec> = {
             message.trustedProxies = TrustedProxies.decode(reader, reader.uint32());
             continue;
           }
+          case 19: {
+            if (tag !== 154) {
+              break;
+            }
+
+            message.backup = BackupSettings.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -14360,6 +14567,9 @@ export const ClusterSpec: MessageFns<ClusterSpec> = {
       : undefined;
     message.trustedProxies = (object.trustedProxies !== undefined && object.trustedProxies !== null)
       ? TrustedProxies.fromPartial(object.trustedProxies)
+      : undefined;
+    message.backup = (object.backup !== undefined && object.backup !== null)
+      ? BackupSettings.fromPartial(object.backup)
       : undefined;
     return message;
   },
@@ -16004,6 +16214,12 @@ export const StoreObject: MessageFns<StoreObject> = {
       case "move":
         VolumeMove.encode(message.object.value, writer.uint32(74).fork()).join();
         break;
+      case "backup":
+        BackupSeries.encode(message.object.value, writer.uint32(82).fork()).join();
+        break;
+      case "restore":
+        VolumeRestore.encode(message.object.value, writer.uint32(90).fork()).join();
+        break;
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -16101,6 +16317,22 @@ export const StoreObject: MessageFns<StoreObject> = {
             message.object = { $case: "move", value: VolumeMove.decode(reader, reader.uint32()) };
             continue;
           }
+          case 10: {
+            if (tag !== 82) {
+              break;
+            }
+
+            message.object = { $case: "backup", value: BackupSeries.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 11: {
+            if (tag !== 90) {
+              break;
+            }
+
+            message.object = { $case: "restore", value: VolumeRestore.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -16182,6 +16414,18 @@ export const StoreObject: MessageFns<StoreObject> = {
       case "move": {
         if (object.object?.value !== undefined && object.object?.value !== null) {
           message.object = { $case: "move", value: VolumeMove.fromPartial(object.object.value) };
+        }
+        break;
+      }
+      case "backup": {
+        if (object.object?.value !== undefined && object.object?.value !== null) {
+          message.object = { $case: "backup", value: BackupSeries.fromPartial(object.object.value) };
+        }
+        break;
+      }
+      case "restore": {
+        if (object.object?.value !== undefined && object.object?.value !== null) {
+          message.object = { $case: "restore", value: VolumeRestore.fromPartial(object.object.value) };
         }
         break;
       }
@@ -16602,6 +16846,1180 @@ export const Lease: MessageFns<Lease> = {
     message.address = object.address ?? "";
     message.freeAfter = object.freeAfter ?? 0;
     message.formerHolder = object.formerHolder ?? "";
+    return message;
+  },
+};
+
+function createBaseBackupSettings(): BackupSettings {
+  return { repository: "", secret: "", schedule: "" };
+}
+
+export const BackupSettings: MessageFns<BackupSettings> = {
+  encode(message: BackupSettings, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.repository !== "") {
+      writer.uint32(10).string(message.repository);
+    }
+    if (message.secret !== "") {
+      writer.uint32(18).string(message.secret);
+    }
+    if (message.schedule !== "") {
+      writer.uint32(26).string(message.schedule);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): BackupSettings {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseBackupSettings();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.repository = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.secret = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.schedule = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<BackupSettings>): BackupSettings {
+    return BackupSettings.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<BackupSettings>): BackupSettings {
+    const message = createBaseBackupSettings();
+    message.repository = object.repository ?? "";
+    message.secret = object.secret ?? "";
+    message.schedule = object.schedule ?? "";
+    return message;
+  },
+};
+
+function createBaseBackupPolicy(): BackupPolicy {
+  return { volume: "", schedule: "", consistent: "", before: [] };
+}
+
+export const BackupPolicy: MessageFns<BackupPolicy> = {
+  encode(message: BackupPolicy, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.volume !== "") {
+      writer.uint32(10).string(message.volume);
+    }
+    if (message.schedule !== "") {
+      writer.uint32(18).string(message.schedule);
+    }
+    if (message.keep !== undefined) {
+      Retention.encode(message.keep, writer.uint32(26).fork()).join();
+    }
+    if (message.consistent !== "") {
+      writer.uint32(34).string(message.consistent);
+    }
+    for (const v of message.before) {
+      writer.uint32(42).string(v!);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): BackupPolicy {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseBackupPolicy();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.volume = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.schedule = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.keep = Retention.decode(reader, reader.uint32());
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.consistent = reader.string();
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.before.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<BackupPolicy>): BackupPolicy {
+    return BackupPolicy.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<BackupPolicy>): BackupPolicy {
+    const message = createBaseBackupPolicy();
+    message.volume = object.volume ?? "";
+    message.schedule = object.schedule ?? "";
+    message.keep = (object.keep !== undefined && object.keep !== null) ? Retention.fromPartial(object.keep) : undefined;
+    message.consistent = object.consistent ?? "";
+    message.before = object.before?.map((e) => e) || [];
+    return message;
+  },
+};
+
+function createBaseRetention(): Retention {
+  return { last: 0, hourly: 0, daily: 0, weekly: 0, monthly: 0, yearly: 0 };
+}
+
+export const Retention: MessageFns<Retention> = {
+  encode(message: Retention, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.last !== 0) {
+      writer.uint32(8).uint32(message.last);
+    }
+    if (message.hourly !== 0) {
+      writer.uint32(16).uint32(message.hourly);
+    }
+    if (message.daily !== 0) {
+      writer.uint32(24).uint32(message.daily);
+    }
+    if (message.weekly !== 0) {
+      writer.uint32(32).uint32(message.weekly);
+    }
+    if (message.monthly !== 0) {
+      writer.uint32(40).uint32(message.monthly);
+    }
+    if (message.yearly !== 0) {
+      writer.uint32(48).uint32(message.yearly);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Retention {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRetention();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.last = reader.uint32();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.hourly = reader.uint32();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.daily = reader.uint32();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.weekly = reader.uint32();
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.monthly = reader.uint32();
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.yearly = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<Retention>): Retention {
+    return Retention.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<Retention>): Retention {
+    const message = createBaseRetention();
+    message.last = object.last ?? 0;
+    message.hourly = object.hourly ?? 0;
+    message.daily = object.daily ?? 0;
+    message.weekly = object.weekly ?? 0;
+    message.monthly = object.monthly ?? 0;
+    message.yearly = object.yearly ?? 0;
+    return message;
+  },
+};
+
+function createBaseBackupSnapshot(): BackupSnapshot {
+  return { id: "", series: "", volume: "", owners: [], node: "", at: 0, bytes: 0, clusterId: "" };
+}
+
+export const BackupSnapshot: MessageFns<BackupSnapshot> = {
+  encode(message: BackupSnapshot, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.id !== "") {
+      writer.uint32(10).string(message.id);
+    }
+    if (message.series !== "") {
+      writer.uint32(18).string(message.series);
+    }
+    if (message.volume !== "") {
+      writer.uint32(26).string(message.volume);
+    }
+    for (const v of message.owners) {
+      VolumeOwner.encode(v!, writer.uint32(34).fork()).join();
+    }
+    if (message.node !== "") {
+      writer.uint32(42).string(message.node);
+    }
+    if (message.at !== 0) {
+      writer.uint32(48).uint64(message.at);
+    }
+    if (message.bytes !== 0) {
+      writer.uint32(56).uint64(message.bytes);
+    }
+    if (message.clusterId !== "") {
+      writer.uint32(66).string(message.clusterId);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): BackupSnapshot {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseBackupSnapshot();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.id = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.series = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.volume = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.owners.push(VolumeOwner.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.node = reader.string();
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.at = longToNumber(reader.uint64());
+            continue;
+          }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.bytes = longToNumber(reader.uint64());
+            continue;
+          }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.clusterId = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<BackupSnapshot>): BackupSnapshot {
+    return BackupSnapshot.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<BackupSnapshot>): BackupSnapshot {
+    const message = createBaseBackupSnapshot();
+    message.id = object.id ?? "";
+    message.series = object.series ?? "";
+    message.volume = object.volume ?? "";
+    message.owners = object.owners?.map((e) => VolumeOwner.fromPartial(e)) || [];
+    message.node = object.node ?? "";
+    message.at = object.at ?? 0;
+    message.bytes = object.bytes ?? 0;
+    message.clusterId = object.clusterId ?? "";
+    return message;
+  },
+};
+
+function createBaseBackupSeries(): BackupSeries {
+  return {
+    id: "",
+    meta: undefined,
+    volume: "",
+    nodeId: "",
+    schedule: "",
+    dueAt: 0,
+    requested: 0,
+    answered: 0,
+    durationMs: 0,
+    holdsTasks: false,
+    needsCleanup: false,
+    cleanupError: "",
+    repository: "",
+  };
+}
+
+export const BackupSeries: MessageFns<BackupSeries> = {
+  encode(message: BackupSeries, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.id !== "") {
+      writer.uint32(10).string(message.id);
+    }
+    if (message.meta !== undefined) {
+      Meta.encode(message.meta, writer.uint32(18).fork()).join();
+    }
+    if (message.volume !== "") {
+      writer.uint32(26).string(message.volume);
+    }
+    if (message.nodeId !== "") {
+      writer.uint32(34).string(message.nodeId);
+    }
+    if (message.schedule !== "") {
+      writer.uint32(42).string(message.schedule);
+    }
+    if (message.dueAt !== 0) {
+      writer.uint32(48).uint64(message.dueAt);
+    }
+    if (message.requested !== 0) {
+      writer.uint32(56).uint64(message.requested);
+    }
+    if (message.answered !== 0) {
+      writer.uint32(64).uint64(message.answered);
+    }
+    if (message.last !== undefined) {
+      BackupSnapshot.encode(message.last, writer.uint32(74).fork()).join();
+    }
+    if (message.durationMs !== 0) {
+      writer.uint32(80).uint64(message.durationMs);
+    }
+    if (message.failure !== undefined) {
+      BackupFailure.encode(message.failure, writer.uint32(90).fork()).join();
+    }
+    if (message.holdsTasks !== false) {
+      writer.uint32(96).bool(message.holdsTasks);
+    }
+    if (message.needsCleanup !== false) {
+      writer.uint32(104).bool(message.needsCleanup);
+    }
+    if (message.cleanupError !== "") {
+      writer.uint32(114).string(message.cleanupError);
+    }
+    if (message.repository !== "") {
+      writer.uint32(122).string(message.repository);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): BackupSeries {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseBackupSeries();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.id = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.meta = Meta.decode(reader, reader.uint32());
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.volume = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.nodeId = reader.string();
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.schedule = reader.string();
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.dueAt = longToNumber(reader.uint64());
+            continue;
+          }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.requested = longToNumber(reader.uint64());
+            continue;
+          }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.answered = longToNumber(reader.uint64());
+            continue;
+          }
+          case 9: {
+            if (tag !== 74) {
+              break;
+            }
+
+            message.last = BackupSnapshot.decode(reader, reader.uint32());
+            continue;
+          }
+          case 10: {
+            if (tag !== 80) {
+              break;
+            }
+
+            message.durationMs = longToNumber(reader.uint64());
+            continue;
+          }
+          case 11: {
+            if (tag !== 90) {
+              break;
+            }
+
+            message.failure = BackupFailure.decode(reader, reader.uint32());
+            continue;
+          }
+          case 12: {
+            if (tag !== 96) {
+              break;
+            }
+
+            message.holdsTasks = reader.bool();
+            continue;
+          }
+          case 13: {
+            if (tag !== 104) {
+              break;
+            }
+
+            message.needsCleanup = reader.bool();
+            continue;
+          }
+          case 14: {
+            if (tag !== 114) {
+              break;
+            }
+
+            message.cleanupError = reader.string();
+            continue;
+          }
+          case 15: {
+            if (tag !== 122) {
+              break;
+            }
+
+            message.repository = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<BackupSeries>): BackupSeries {
+    return BackupSeries.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<BackupSeries>): BackupSeries {
+    const message = createBaseBackupSeries();
+    message.id = object.id ?? "";
+    message.meta = (object.meta !== undefined && object.meta !== null) ? Meta.fromPartial(object.meta) : undefined;
+    message.volume = object.volume ?? "";
+    message.nodeId = object.nodeId ?? "";
+    message.schedule = object.schedule ?? "";
+    message.dueAt = object.dueAt ?? 0;
+    message.requested = object.requested ?? 0;
+    message.answered = object.answered ?? 0;
+    message.last = (object.last !== undefined && object.last !== null)
+      ? BackupSnapshot.fromPartial(object.last)
+      : undefined;
+    message.durationMs = object.durationMs ?? 0;
+    message.failure = (object.failure !== undefined && object.failure !== null)
+      ? BackupFailure.fromPartial(object.failure)
+      : undefined;
+    message.holdsTasks = object.holdsTasks ?? false;
+    message.needsCleanup = object.needsCleanup ?? false;
+    message.cleanupError = object.cleanupError ?? "";
+    message.repository = object.repository ?? "";
+    return message;
+  },
+};
+
+function createBaseBackupFailure(): BackupFailure {
+  return { reason: "", since: 0, attempts: 0, retryAt: 0 };
+}
+
+export const BackupFailure: MessageFns<BackupFailure> = {
+  encode(message: BackupFailure, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.reason !== "") {
+      writer.uint32(10).string(message.reason);
+    }
+    if (message.since !== 0) {
+      writer.uint32(16).uint64(message.since);
+    }
+    if (message.attempts !== 0) {
+      writer.uint32(24).uint32(message.attempts);
+    }
+    if (message.retryAt !== 0) {
+      writer.uint32(32).uint64(message.retryAt);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): BackupFailure {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseBackupFailure();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.reason = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.since = longToNumber(reader.uint64());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.attempts = reader.uint32();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.retryAt = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<BackupFailure>): BackupFailure {
+    return BackupFailure.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<BackupFailure>): BackupFailure {
+    const message = createBaseBackupFailure();
+    message.reason = object.reason ?? "";
+    message.since = object.since ?? 0;
+    message.attempts = object.attempts ?? 0;
+    message.retryAt = object.retryAt ?? 0;
+    return message;
+  },
+};
+
+function createBaseVolumeRestore(): VolumeRestore {
+  return {
+    id: "",
+    meta: undefined,
+    volume: "",
+    series: "",
+    owners: [],
+    snapshot: "",
+    phase: 0,
+    nodeId: "",
+    replacedNodeIds: [],
+    holdsTasks: false,
+    isRecovery: false,
+    message: "",
+    keptAs: "",
+    bytes: 0,
+    needsUser: false,
+    serviceIds: [],
+  };
+}
+
+export const VolumeRestore: MessageFns<VolumeRestore> = {
+  encode(message: VolumeRestore, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.id !== "") {
+      writer.uint32(10).string(message.id);
+    }
+    if (message.meta !== undefined) {
+      Meta.encode(message.meta, writer.uint32(18).fork()).join();
+    }
+    if (message.volume !== "") {
+      writer.uint32(26).string(message.volume);
+    }
+    if (message.series !== "") {
+      writer.uint32(34).string(message.series);
+    }
+    for (const v of message.owners) {
+      VolumeOwner.encode(v!, writer.uint32(42).fork()).join();
+    }
+    if (message.snapshot !== "") {
+      writer.uint32(50).string(message.snapshot);
+    }
+    if (message.phase !== 0) {
+      writer.uint32(56).int32(message.phase);
+    }
+    if (message.nodeId !== "") {
+      writer.uint32(66).string(message.nodeId);
+    }
+    for (const v of message.replacedNodeIds) {
+      writer.uint32(74).string(v!);
+    }
+    if (message.holdsTasks !== false) {
+      writer.uint32(80).bool(message.holdsTasks);
+    }
+    if (message.isRecovery !== false) {
+      writer.uint32(88).bool(message.isRecovery);
+    }
+    if (message.message !== "") {
+      writer.uint32(98).string(message.message);
+    }
+    if (message.failure !== undefined) {
+      BackupFailure.encode(message.failure, writer.uint32(106).fork()).join();
+    }
+    if (message.keptAs !== "") {
+      writer.uint32(114).string(message.keptAs);
+    }
+    if (message.bytes !== 0) {
+      writer.uint32(120).uint64(message.bytes);
+    }
+    if (message.needsUser !== false) {
+      writer.uint32(128).bool(message.needsUser);
+    }
+    for (const v of message.serviceIds) {
+      writer.uint32(138).string(v!);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): VolumeRestore {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseVolumeRestore();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.id = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.meta = Meta.decode(reader, reader.uint32());
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.volume = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.series = reader.string();
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.owners.push(VolumeOwner.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.snapshot = reader.string();
+            continue;
+          }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.phase = reader.int32() as any;
+            continue;
+          }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.nodeId = reader.string();
+            continue;
+          }
+          case 9: {
+            if (tag !== 74) {
+              break;
+            }
+
+            message.replacedNodeIds.push(reader.string());
+            continue;
+          }
+          case 10: {
+            if (tag !== 80) {
+              break;
+            }
+
+            message.holdsTasks = reader.bool();
+            continue;
+          }
+          case 11: {
+            if (tag !== 88) {
+              break;
+            }
+
+            message.isRecovery = reader.bool();
+            continue;
+          }
+          case 12: {
+            if (tag !== 98) {
+              break;
+            }
+
+            message.message = reader.string();
+            continue;
+          }
+          case 13: {
+            if (tag !== 106) {
+              break;
+            }
+
+            message.failure = BackupFailure.decode(reader, reader.uint32());
+            continue;
+          }
+          case 14: {
+            if (tag !== 114) {
+              break;
+            }
+
+            message.keptAs = reader.string();
+            continue;
+          }
+          case 15: {
+            if (tag !== 120) {
+              break;
+            }
+
+            message.bytes = longToNumber(reader.uint64());
+            continue;
+          }
+          case 16: {
+            if (tag !== 128) {
+              break;
+            }
+
+            message.needsUser = reader.bool();
+            continue;
+          }
+          case 17: {
+            if (tag !== 138) {
+              break;
+            }
+
+            message.serviceIds.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<VolumeRestore>): VolumeRestore {
+    return VolumeRestore.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<VolumeRestore>): VolumeRestore {
+    const message = createBaseVolumeRestore();
+    message.id = object.id ?? "";
+    message.meta = (object.meta !== undefined && object.meta !== null) ? Meta.fromPartial(object.meta) : undefined;
+    message.volume = object.volume ?? "";
+    message.series = object.series ?? "";
+    message.owners = object.owners?.map((e) => VolumeOwner.fromPartial(e)) || [];
+    message.snapshot = object.snapshot ?? "";
+    message.phase = object.phase ?? 0;
+    message.nodeId = object.nodeId ?? "";
+    message.replacedNodeIds = object.replacedNodeIds?.map((e) => e) || [];
+    message.holdsTasks = object.holdsTasks ?? false;
+    message.isRecovery = object.isRecovery ?? false;
+    message.message = object.message ?? "";
+    message.failure = (object.failure !== undefined && object.failure !== null)
+      ? BackupFailure.fromPartial(object.failure)
+      : undefined;
+    message.keptAs = object.keptAs ?? "";
+    message.bytes = object.bytes ?? 0;
+    message.needsUser = object.needsUser ?? false;
+    message.serviceIds = object.serviceIds?.map((e) => e) || [];
     return message;
   },
 };

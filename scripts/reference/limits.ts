@@ -4,7 +4,9 @@ import { MAX_SHOWN_ISSUES } from "#base/errors.ts";
 import { MANAGER_PORT } from "#base/manager-port.ts";
 import { MAX_CHAIN_LENGTH, MAX_PEM_BYTES } from "#base/node/key-and-chain.ts";
 import { HELPER_LIMIT_MS } from "#base/node/stored-credentials.ts";
+import { MAX_URL_LENGTH } from "#base/restic-repository.ts";
 import { MAX_TEXT_FILE_BYTES } from "#base/text/decode-text.ts";
+import { MOST_VARIABLE_BYTES } from "#base/text/variables.ts";
 import { FIRST_DYNAMIC, LAST_DYNAMIC } from "#control-plane/allocator/ports.ts";
 import { KEPT_NAMES } from "#control-plane/allocator/predecessors.ts";
 import { MISSED_PERIODS, PERIOD_MS_PER_NODE } from "#control-plane/controllers/heartbeats.ts";
@@ -57,6 +59,7 @@ import { TRACE_LIMITS } from "#proto/model/trace-limits.ts";
 import { MAX_RESPONSE_BYTES } from "#proto/rpc/client.ts";
 import { MAX_REQUEST_BYTES } from "#proto/rpc/request.ts";
 import { MAX_ENTRIES, MAX_NAME, MAX_BYTES as MAX_SPEC_BYTES, MAX_TEXT } from "#specs/all-fields.ts";
+import { MOST_KEPT } from "#specs/backup-policy.ts";
 import { MAX_ENV_LINES } from "#specs/container/env-file.ts";
 import { MOST_HOOKS } from "#specs/container/hooks.ts";
 import { MAX_LENGTH as MAX_HOSTNAME } from "#specs/container/hostname.ts";
@@ -156,6 +159,7 @@ ${HEAD}
 | certificates in the secret of a route | ${MAX_CHAIN_LENGTH} | with the key at most ${count(MAX_PEM_BYTES)} bytes |
 | CA certificates for the ACME directory | ${count(ACME_LIMITS.caPem)} characters | its URL has at most ${count(ACME_LIMITS.directory)}, the email address ${ACME_LIMITS.email} |
 | secret of a DNS provider or an external account | ${count(ACME_SECRET_LIMITS.bytes)} bytes | with up to ${ACME_SECRET_LIMITS.resolvers} resolvers, and a wait of ${count(ACME_SECRET_LIMITS.waitSeconds)} s |
+| address of the [repository for backups](backups.md) | ${count(MAX_URL_LENGTH)} characters | its secret has at most ${count(MOST_VARIABLE_BYTES)} bytes, and each number of \`keep\` is at most ${count(MOST_KEPT)} |
 | users of a route | ${count(MAX_ROUTE_USERS)} | bcrypt may have a cost of ${MAX_BCRYPT_COST} |
 | trusted proxies | ${MAX_ROUTE_SOURCES} | |
 | floating addresses | ${MAX_FLOATING_ADDRESSES} | |

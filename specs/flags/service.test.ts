@@ -118,6 +118,7 @@ describe("newServiceSpec", () => {
           constraints: ["node.role==worker"],
           spread: ["node.labels.dc"],
           maxReplicasPerNode: 1,
+          avoid: [],
           platforms: [],
         },
       },
@@ -310,6 +311,7 @@ describe("changedServiceSpec", () => {
       constraints: ["node.id==x"],
       spread: [],
       maxReplicasPerNode: 0,
+      avoid: [],
       platforms: [],
     });
     expect(after.task!.networks).to.deep.equal([attached({ target: "front" })]);

@@ -1,6 +1,7 @@
 // The keys of a stack file, except those of a service (`service-keys.ts`): supported keys, keys that are ignored as in
 // Docker, and refused keys with their remedy. They are documented in docs/reference/stack-files.md, which a test
 // compares with these tables.
+import { RETENTION_KEYS } from "#specs/backup-policy.ts";
 import { ROUTE_KEYS } from "#specs/route/text.ts";
 import { keys } from "#specs/stack/key-set.ts";
 
@@ -47,7 +48,9 @@ export const USED_FILE = keys("secrets and configs of a service", [
 
 export const PREFERENCE = keys("deploy.placement.preferences", ["spread"]);
 
-export const VOLUME = keys("a volume", ["name", "external", "driver", "driver_opts", "labels"]);
+export const VOLUME = keys("a volume", ["name", "external", "driver", "driver_opts", "labels", "x-backup"]);
+export const BACKUP = keys("x-backup", ["schedule", "keep", "consistent", "before"]);
+export const RETENTION = keys("keep of x-backup", RETENTION_KEYS);
 
 export const MOUNT = keys(
   "volumes of a service",

@@ -193,6 +193,7 @@ networks:
         constraints: ["node.role==worker"],
         spread: ["node.labels.dc"],
         maxReplicasPerNode: 1,
+        avoid: [],
         platforms: [],
       },
       networks: [
@@ -679,7 +680,13 @@ devices: ["/dev/sda:/dev/disk:r", { source: /dev/fuse }, { source: /dev/a, targe
     expect(services[0]!.task).to.deep.include({
       limits: { nanoCpus: 5e8, memoryBytes: 64 << 20, pids: 9, generic: [] },
       reservations: { nanoCpus: 0, memoryBytes: 32 << 20, pids: 0, generic: [] },
-      placement: { constraints: ["node.platform.arch==amd64"], spread: [], maxReplicasPerNode: 0, platforms: [] },
+      placement: {
+        constraints: ["node.platform.arch==amd64"],
+        spread: [],
+        maxReplicasPerNode: 0,
+        platforms: [],
+        avoid: [],
+      },
     });
     expect(parseStack(service("pids_limit: -1"), { name: "s" }).services[0]!.task!.limits).to.equal(undefined);
     expect(refusals(service("mem_limit: 1m"))[0]).to.contain("services.a.mem_limit, line 4: ");

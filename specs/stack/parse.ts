@@ -5,6 +5,7 @@ import { firstOf, type Issue, TswarmError, throwIfInvalid } from "#base/errors.t
 import type { NetworkSpec, ServiceSpec, SharedFileSpec } from "#proto/gen/types.ts";
 import { checkNetworkSpec } from "#specs/network/network.ts";
 import { checkServiceSpec } from "#specs/service.ts";
+import { withBackups } from "#specs/stack/backup.ts";
 import { bridgeWarnings, withSameNodeLabels } from "#specs/stack/bridges.ts";
 import { withReadLimit } from "#specs/stack/budget.ts";
 import type { Variables } from "#specs/stack/interpolate.ts";
@@ -181,7 +182,7 @@ export const parseStack = (files: string | readonly StackText[], options: StackO
   ]);
   // The next step follows the services from one to another, so they must not form a circle.
   throwIfFound(found);
-  const services = withVolumesFrom(new Map(separate));
+  const services = withBackups(withVolumesFrom(new Map(separate)), volumes.values(), found);
   throwIfFound(found);
 
   const used = new Set(services.flatMap(({ spec }) => spec.task?.networks.map((n) => n.target) ?? []));

@@ -4,18 +4,14 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
 import { eventually, exec, list, ROOT, startCluster, tsctl } from "#test-cluster/e2e/fixture.ts";
+import { guideCommands } from "#test-cluster/e2e/guide-commands.ts";
 import { testImages } from "#test-cluster/images/images.ts";
 import type { TestCluster } from "#test-cluster/netns/cluster.ts";
 import { loadImages } from "#test-cluster/netns/form.ts";
 import { run } from "#test-cluster/netns/system.ts";
 
 const NODES = ["node1", "node2", "node3", "node4"];
-const SECTIONS = new Map(
-  readFileSync(join(ROOT, "docs/guides/databases.md"), "utf8")
-    .split(/^## /m)
-    .map((text) => [text.split("\n")[0], [...text.matchAll(/^ {4}(\S.*)$/gm)].map(([, line]) => line)] as const)
-    .filter(([, commands]) => commands.length > 0),
-);
+const SECTIONS = guideCommands("databases");
 
 /** Each prints the numbers whose writes were acknowledged. */
 const WRITERS = {
@@ -129,9 +125,9 @@ describe("the guide to databases", function () {
   });
 
   it("writes a dump", () => {
-    follow("Backups");
+    follow("Dumps");
     expect(readFileSync(join(folder, "dump.sql"), "utf8")).to.include("COPY public.notes");
-    expect([...left]).to.deep.equal([]);
+    expect([...left], "the sections of disaster.long.test.ts").to.deep.equal(["Backups", "When all machines are lost"]);
   });
 
   it("keeps a member without a quorum, and goes on when the lost nodes return", async () => {

@@ -43,6 +43,7 @@ describe("the move of a volume", function () {
   const expectOneCompleteCopy = async (node: string): Promise<void> => {
     await eventually("one copy is left", 20_000, () => holders().join() === node);
     at("service wait -q db");
+    await eventually("its agent is connected", 20_000, () => exec(cluster, "db.1", "echo", "yes") !== "");
     const printed = numbers(at("service logs --raw db"));
     const stored = numbers(exec(cluster, "db.1", "cat", "/data/log"));
     expect(stored).to.deep.equal(stored.map((_, i) => i + 1));

@@ -1,4 +1,4 @@
-import { Option } from "commander";
+import { type Command, Option } from "commander";
 import { fieldError, TswarmError } from "#base/errors.ts";
 import type { RestorePiece, RestoreResponse, RestoreStart } from "#proto/gen/node.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
@@ -9,6 +9,7 @@ import {
   newDatastoreOptions,
   readDatastore,
 } from "#tsctl/cluster/datastore-flags.ts";
+import { awaitVolumes } from "#tsctl/cluster/restore-volumes.ts";
 import { readTextOf } from "#tsctl/flags/read-file.ts";
 import { askSecret } from "#tsctl/output/ask-secret.ts";
 
@@ -16,6 +17,9 @@ type Flags = DatastoreFlags & {
   advertiseAddr?: string;
   listenAddr?: string;
   keyFile?: string;
+  repository?: string;
+  secretFile?: string;
+  snapshot?: string;
   inPlace?: true;
   forceNewCluster?: true;
 };
@@ -40,6 +44,12 @@ const fromBackup = async (cli: Cli, start: RestoreStart, { keyFile }: Flags, pat
   return { what: describeBackup(contents), answer: await send(cli, { ...start, unlockKey }, path) };
 };
 
+const outcomeOf = (answer: RestoreResponse, source: string): Outcome => {
+  const { clusterId, services, networks, nodes, tasks } = answer;
+  const contents = `${services} services, ${networks} networks, ${nodes} nodes, ${tasks} tasks`;
+  return { what: `cluster ${clusterId} from ${source}: ${contents}`, answer };
+};
+
 const fromDatastore = async (cli: Cli, start: RestoreStart, { keyFile }: Flags): Promise<Outcome> => {
   const wanted = "the join token for managers, or with autolock the unlock key";
   const text = await (keyFile === undefined
@@ -48,16 +58,36 @@ const fromDatastore = async (cli: Cli, start: RestoreStart, { keyFile }: Flags):
   if (text === undefined) throw new TswarmError("cancelled", "cancelled");
   if (text.trim() === "") throw fieldError("invalid", "key", "it is empty", `Give ${wanted}`);
   const answer = await send(cli, { ...start, recoverySecret: text.trim() });
-  const { clusterId, services, networks, nodes, tasks } = answer;
-  return {
-    what: `cluster ${clusterId} from etcd: ${services} services, ${networks} networks, ${nodes} nodes, ${tasks} tasks`,
-    answer,
-  };
+  return outcomeOf(answer, "etcd");
+};
+
+const fromRepository = async (cli: Cli, start: RestoreStart, flags: Flags, url: string): Promise<Outcome> => {
+  const { secretFile, snapshot = "", keyFile } = flags;
+  if (secretFile === undefined)
+    throw fieldError("invalid", "--secret-file", "it is missing", "Name a file with a line RESTIC_PASSWORD=…");
+  const repository = { url, secret: await readTextOf(cli, "--secret-file", secretFile), snapshot };
+  const withKey = async () => send(cli, { ...start, repository, unlockKey: await keyOfBackup(cli, keyFile) });
+  // The state of a cluster with autolock is sealed with its unlock key.
+  const askForKey = (error: unknown) =>
+    TswarmError.from(error).code === "forbidden" ? withKey() : Promise.reject(error);
+  return outcomeOf(await (keyFile ? withKey() : send(cli, { ...start, repository }).catch(askForKey)), url);
+};
+
+const checkSource = (path: string | undefined, flags: Flags, command: Command): void => {
+  if (flags.repository !== undefined) {
+    if (path !== undefined) throw fieldError("invalid", "--repository", "a file is given too", "Leave out one of them");
+  } else if ((flags.secretFile ?? flags.snapshot) !== undefined)
+    throw fieldError("invalid", "--repository", "--secret-file and --snapshot need it", "Add --repository URL");
+  else if (path === undefined && (flags.datastore === undefined || flags.inPlace))
+    command.error("error: missing required argument 'file'", { code: "commander.missingArgument" });
 };
 
 const HELP = `
 Stop all former managers of the cluster first. Nodes reconnect automatically if they know the address of this
 node as that of a manager. On the other nodes run: tsctl cluster join --token TOKEN ADDRESS
+
+With --repository, former nodes that neither connect nor answer pings within 30 s are removed, and their volumes are
+restored from the latest snapshots. Each task waits for its volumes.
 
 To move a running cluster into etcd or out of it, demote the other managers, make a backup, and restore it with
 --in-place. Without --datastore, the state is kept on the managers afterwards.`;
@@ -73,17 +103,27 @@ const nextSteps = (address: string, inPlace = false): string =>
 export const clusterRestore: Verb = (noun, cli) =>
   newDatastoreOptions(noun.command("restore"))
     .description("Restore a cluster from a backup, with this node as its only manager")
-    .argument("[file]", "backup, written by `tsctl cluster backup`. Without it: the state that --datastore has")
+    .argument(
+      "[file]",
+      "backup, written by `tsctl cluster backup`. Without it: the state that --repository or --datastore has",
+    )
     .option("--advertise-addr <address>", "advertised address, at which other nodes reach this one: address[:port]")
     .option(
       "--listen-addr <address>",
       "listen address of the manager: address[:port] (default: the advertised address; needed behind NAT)",
     )
     .option("--key-file <file>", "file with the key of an encrypted backup or datastore (default: ask for the key)")
+    .option("--repository <url>", "restic repository with the state and the volumes, see `tsctl backup`")
+    .option(
+      "--secret-file <file>",
+      "file with the variables that open the repository, such as a line RESTIC_PASSWORD=…",
+    )
+    .option("--snapshot <id>", "snapshot of the state in the repository (default: the latest)")
     .addOption(
       new Option("--in-place", "replace the state of this manager's own cluster, and keep the containers").conflicts([
         "advertiseAddr",
         "listenAddr",
+        "repository",
       ]),
     )
     .option(
@@ -92,9 +132,8 @@ export const clusterRestore: Verb = (noun, cli) =>
     )
     .addHelpText("after", HELP)
     .action(async (path: string | undefined, flags: Flags, command) => {
-      const { advertiseAddr = "", listenAddr = "", inPlace, forceNewCluster } = flags;
-      if (path === undefined && (flags.datastore === undefined || inPlace))
-        command.error("error: missing required argument 'file'", { code: "commander.missingArgument" });
+      const { advertiseAddr = "", listenAddr = "", inPlace, forceNewCluster, repository } = flags;
+      checkSource(path, flags, command);
       const datastore = await readDatastore(cli, flags);
       const start = {
         advertiseAddr,
@@ -103,12 +142,15 @@ export const clusterRestore: Verb = (noun, cli) =>
         ...(datastore && { datastore }),
         ...(inPlace && { inPlace, forceNewCluster }),
       };
-      const { what, answer } = await (path === undefined
-        ? fromDatastore(cli, start, flags)
-        : fromBackup(cli, start, flags, path));
+      const restore = (): Promise<Outcome> => {
+        if (repository !== undefined) return fromRepository(cli, start, flags, repository);
+        return path === undefined ? fromDatastore(cli, start, flags) : fromBackup(cli, start, flags, path);
+      };
+      const { what, answer } = await restore();
       cli.out.write(`Restored ${what}
 This node (${answer.nodeId}) is now the only manager. Its advertised address is ${answer.advertiseAddr}.
 
 ${nextSteps(answer.advertiseAddr, inPlace)}`);
-      if (datastore && path !== undefined) cli.out.write(`\n${datastoreHelp(datastore)}`);
+      if (datastore && (path ?? repository) !== undefined) cli.out.write(`\n${datastoreHelp(datastore)}`);
+      if (repository !== undefined) await awaitVolumes(cli);
     });

@@ -131,6 +131,7 @@ export const clusterStatus: Verb = (noun, cli) =>
         ["Autolock", spec && (spec.autolock ? "on" : "off")],
         ["Privileged containers", spec && (spec.allowPrivileged ? "allowed" : "refused")],
         ["User namespaces", spec?.usernsMode],
+        ["Backup repository", spec?.backup?.repository],
         ["Event bus", busText(spec?.eventBus, leader)],
         ...status.floating.map((holder): [string, string] => ["Floating address", floatingText(holder)]),
         ["Floating address hook", spec?.floating?.hook],

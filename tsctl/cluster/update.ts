@@ -3,6 +3,7 @@ import { retryConflicts } from "#client/retry.ts";
 import { ClusterSpec, type EventBus } from "#proto/gen/types.ts";
 import { readFlags } from "#specs/flags/amounts.ts";
 import type { Cli, Verb } from "#tsctl/cli.ts";
+import { type BackupFlags, backupOptions, backupWarnings, changedBackup } from "#tsctl/cluster/backup-flags.ts";
 import {
   type DatastoreFlags,
   datastoreOptions,
@@ -19,12 +20,14 @@ import {
   warnOfTrust,
 } from "#tsctl/cluster/route-flags.ts";
 import type { InitFlags } from "#tsctl/cluster/spec.ts";
+import { warn } from "#tsctl/output/control-characters.ts";
 import { collect } from "#tsctl/output/list.ts";
 
 /** `true` when the flag has no value. */
 type Switch = string | true;
 
 type Flags = RouteFlags &
+  BackupFlags &
   DatastoreFlags &
   PoolFlags &
   Pick<InitFlags, "certExpiry" | "dispatcherHeartbeat" | "taskHistoryLimit" | "userns"> & {
@@ -80,7 +83,7 @@ const updateDatastore = async (cli: Cli, flags: Flags): Promise<void> => {
 };
 
 export const clusterUpdate: Verb = (noun, cli) =>
-  datastoreOptions(noun.command("update"), "new addresses of the etcd that has the cluster's state")
+  datastoreOptions(backupOptions(noun.command("update")), "new addresses of the etcd that has the cluster's state")
     .description("Change settings of the cluster")
     .option(
       "--acme-ca <file>",
@@ -144,15 +147,21 @@ export const clusterUpdate: Verb = (noun, cli) =>
       const withRouteFlags = await readRouteFlags(cli, flags);
       const control = await cli.control();
       let before: ClusterSpec | undefined;
-      const { unlockKey } = await retryConflicts(async () => {
+      const { unlockKey, cluster, createdRepository } = await retryConflicts(async () => {
         const { view } = await control.getCluster({});
         const { meta, spec } = view!.cluster!;
         before = spec;
-        const next = ClusterSpec.fromPartial({ ...spec, ...changes, eventBus: changedBus(spec?.eventBus, flags) });
+        const [eventBus, backup] = [changedBus(spec?.eventBus, flags), changedBackup(spec?.backup, flags)];
+        const next = ClusterSpec.fromPartial({ ...spec, ...changes, eventBus, backup });
         return control.updateCluster({ version: meta?.version ?? 0, spec: withRouteFlags(withPoolFlags(next, flags)) });
       });
       cli.out.write("Cluster updated.\n");
       if (unlockKey !== "") cli.out.write(`\n${unlockHelp(unlockKey)}`);
+      if (createdRepository)
+        cli.out.write(
+          "Created a new repository. Keep its password outside of the cluster: no restore works without it.\n",
+        );
+      warn(cli, ...backupWarnings(cluster?.spec?.backup, flags));
       await warnOfAddressesOffLan(cli, flags);
       await warnOfTrust(cli, flags, before);
     });

@@ -15,6 +15,7 @@ const LAYOUT = {
     Tasks: "TASKS",
     Owners: "OWNERS",
     Size: "SIZE",
+    LastBackup: "LAST BACKUP",
     Links: "LINKS",
     Labels: "LABELS",
     Mountpoint: "MOUNTPOINT",
@@ -24,13 +25,14 @@ const LAYOUT = {
   key: "Name",
 };
 
-const toRow = ({ name, hostname, tasks, owners, sizeBytes, labels, mountpoint }: Volume): Row => ({
+const toRow = ({ name, hostname, tasks, owners, sizeBytes, labels, mountpoint, lastBackup }: Volume): Row => ({
   Driver: "local",
   Name: name,
   Node: hostname,
   Tasks: tasks.join(","),
   Owners: owners.join(","),
   Size: sizeBytes === undefined ? "N/A" : humanSize(sizeBytes),
+  LastBackup: lastBackup ? new Date(lastBackup.at).toISOString() : "",
   Links: tasks.length,
   Labels: Object.entries(labels)
     .map((label) => label.join("="))

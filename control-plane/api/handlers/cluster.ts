@@ -1,4 +1,5 @@
 // The calls of the Control API for the cluster as a whole: its settings, tokens, keys and viewers.
+
 import { fieldError } from "#base/errors.ts";
 import { certificateDigest } from "#base/node/pki.ts";
 import type { Random } from "#base/random.ts";
@@ -13,6 +14,7 @@ import type { ReplicatedState } from "#control-plane/replicated/replicated-state
 import type { ReadTx } from "#control-plane/state/types.ts";
 import type { ClusterView } from "#proto/gen/control.ts";
 import { newJoinToken } from "#proto/model/join-token.ts";
+import { prepareRepository } from "./backups.ts";
 import type { ControlHandlers, StateAccess } from "./state-access.ts";
 
 /** Rebalancing writes this many tasks at once. A leader that is busy for half a second is replaced. */
@@ -51,12 +53,17 @@ export const clusterHandlers = (
     },
     async updateCluster({ version, spec }, call) {
       const freshKey = newUnlockKey(random);
+      const isNew = spec?.backup && (await read((tx) => prepareRepository(tx, spec.backup)));
       const { cluster, unlockKey } = await writeAlone(call, (tx, ctx) => {
         keepSettings(call, "ClusterSpec", "cluster", tx.cluster()?.spec, spec);
         const updated = ops.updateCluster(tx, ctx, { version, spec, freshKey });
         return { cluster: updated, unlockKey: updated.unlockKey === freshKey ? freshKey : "" };
       });
-      return { cluster: withoutSecrets(current("cluster", cluster)), unlockKey };
+      return {
+        cluster: withoutSecrets(current("cluster", cluster)),
+        unlockKey,
+        ...(isNew && { createdRepository: true }),
+      };
     },
     async openCluster({ spec }, call) {
       const freshKey = newUnlockKey(random);

@@ -1,12 +1,14 @@
 // The calls of the Control API for secrets and configs.
+
 import * as ops from "#control-plane/operations/index.ts";
 import type { FileKind } from "#control-plane/state/types.ts";
 import { objectName } from "#proto/model/object-names.ts";
+import { checkBackupRotation } from "./backups.ts";
 import type { ControlHandlers, StateAccess } from "./state-access.ts";
 
 const kindOf = (secret: boolean): FileKind => (secret ? "secret" : "config");
 
-export const sharedFileHandlers = ({ read, write, writeAlone, writeInSteps, current }: StateAccess) =>
+export const sharedFileHandlers = ({ state, read, write, writeAlone, writeInSteps, current }: StateAccess) =>
   ({
     async createFile({ spec }, call) {
       const file = await write(call, (tx, ctx) => ops.withoutData(ops.createFile(tx, ctx, { spec })));
@@ -28,6 +30,7 @@ export const sharedFileHandlers = ({ read, write, writeAlone, writeInSteps, curr
       return {};
     },
     async rotateFile({ secret, ref, data }, call) {
+      await checkBackupRotation(state, { secret, ref, data });
       const request = { kind: kindOf(secret), ref, data };
       const rotated = await writeInSteps(call, (tx, ctx) => ops.rotateFile(tx, ctx, request));
       return { ...rotated, file: ops.withoutData(current("file", rotated.file)) };

@@ -9,6 +9,7 @@ import { withKnownImage } from "#control-plane/api/resolve-images.ts";
 import { checkPlan, planOf } from "#control-plane/api/stack-plan.ts";
 import type { Broker } from "#control-plane/dispatcher/broker.ts";
 import { avoidWarnings } from "#control-plane/operations/avoid-warnings.ts";
+import { backupWarnings } from "#control-plane/operations/backup-settings.ts";
 import { openPortWarnings } from "#control-plane/operations/host-binding.ts";
 import { imageWarnings } from "#control-plane/operations/images.ts";
 import * as ops from "#control-plane/operations/index.ts";
@@ -64,6 +65,7 @@ export const stackHandlers = (
           ...lostOptionWarnings(state.serviceByName(specName(spec))?.spec, spec),
           ...volumeWarnings(tx, spec),
           ...avoidWarnings(tx, spec),
+          ...backupWarnings(tx, spec),
           ...updateWarnings(tx, written[i]!, room),
         );
       });

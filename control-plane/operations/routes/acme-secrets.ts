@@ -1,12 +1,13 @@
 // The secrets of --acme-dns and --acme-eab-secret, which have lines NAME=VALUE. A problem never quotes their text. Its reason
 // completes "the secret …".
 import type { Problem } from "#base/errors.ts";
+import { MOST_VARIABLE_BYTES, readVariables } from "#base/text/variables.ts";
 import { isAddress } from "#net/model/cidr.ts";
 
 /** The provider that runs a program of the user. All others are those of lexicon. */
 export const EXEC_PROVIDER = "exec";
 
-export const ACME_SECRET_LIMITS = { bytes: 32_768, resolvers: 8, waitSeconds: 3_600 } as const;
+export const ACME_SECRET_LIMITS = { bytes: MOST_VARIABLE_BYTES, resolvers: 8, waitSeconds: 3_600 } as const;
 const DEFAULT_WAIT_SECONDS = 120;
 
 export type DnsSettings = {
@@ -20,26 +21,6 @@ export type DnsSettings = {
 };
 
 export type ExternalAccount = { readonly kid: string; readonly hmacKey: string };
-
-const readVariables = (data: Buffer): Map<string, string> | Problem => {
-  if (data.length > ACME_SECRET_LIMITS.bytes)
-    return { reason: `has ${data.length} bytes`, remedy: `Use at most ${ACME_SECRET_LIMITS.bytes}` };
-  const variables = new Map<string, string>();
-  // `trim` also removes a byte order mark.
-  const lines = data
-    .toString()
-    .split(/\r\n?|\n/)
-    .map((line) => line.trim());
-  for (const [i, line] of lines.entries()) {
-    if (line === "" || line.startsWith("#")) continue;
-    const [, name, value] = /^(?:export\s+)?([a-z_]\w*)\s*=([^\0]*)$/i.exec(line) ?? [];
-    if (name === undefined)
-      return { reason: `has no NAME=VALUE in line ${i + 1}`, remedy: "Write one variable in each line, in UTF-8" };
-    if (variables.has(name)) return { reason: `repeats a name in line ${i + 1}`, remedy: "Keep one of the lines" };
-    variables.set(name, value!.trim().replace(/^(["'])(.*)\1$/, "$2"));
-  }
-  return variables;
-};
 
 export const readDnsSettings = (provider: string, data: Buffer): DnsSettings | Problem => {
   const read = readVariables(data);

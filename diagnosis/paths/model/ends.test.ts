@@ -13,7 +13,8 @@ describe("ends of connections", () => {
   it("are found by the names that users and programs write", () => {
     for (const name of ["web", "shop_web", "SHOP_WEB", "web-back", "10.0.2.100"])
       expect(found(name)).to.equal("tasks shop_web");
-    for (const name of ["web.1", "shop_web.1", "t-web", "10.0.2.3"]) expect(found(name)).to.equal("tasks shop_web.1");
+    for (const name of ["web.1", "1.web", "shop_web.1", "t-web", "10.0.2.3"])
+      expect(found(name)).to.equal("tasks shop_web.1");
     for (const name of ["node2", "192.0.2.2", "id-node2"]) expect(found(name)).to.equal("node node2");
     for (const name of ["web.9", "example.com", "192.0.2.9"]) expect(found(name)).to.equal(`outside ${name}`);
   });

@@ -52,9 +52,9 @@ const servicesCalled = ({ services }: ClusterView, name: string, stack: string):
   return Number.isFinite(best) ? ranks.flatMap((each) => (each.rank === best ? each.service : [])) : [];
 };
 
-/** The newest task of a slot, such as "web.2", or of a global service on a node, such as "agent.node1". */
+/** The newest task of a slot, such as "web.2" or "2.web", or of a global service on a node, such as "agent.node1". */
 const taskCalled = (cluster: ClusterView, name: string, stack: string): Task | undefined => {
-  const [, ofService = "", slot = ""] = /^(.+)\.([^.]+)$/.exec(name) ?? [];
+  const [, ofService = "", slot = ""] = /^(.+)\.([^.]+)$/.exec(name.replace(/^(\d+)\.(.*[a-z].*)$/i, "$2.$1")) ?? [];
   const [service] = servicesCalled(cluster, ofService, stack);
   const isCalled = (task: Task): boolean => {
     if (task.id === name || isSameName(task.name, name)) return true;

@@ -102,6 +102,11 @@ export class FakeRuntime implements Runtime {
     this.#call("pause", id, `${isPaused}`);
   }
 
+  async hold(id: string) {
+    await this.pause(id, true);
+    return { isIntact: () => true, release: (staysFrozen: boolean) => void this.pause(id, staysFrozen) };
+  }
+
   async limit(id: string, limits: Limits): Promise<void> {
     this.#call("limit", id, `${limits.memoryBytes}`);
   }

@@ -52,6 +52,12 @@ const CONTROL_PLANE = [
      node-agent/streams/volume-move.ts tsctl/volume/{move,follow-move}.ts tsctl/node/move-volumes.ts`,
     "e2e/{volume-moves,databases}.long",
   ),
+  area(
+    `base/linux/restic.ts base/restic-repository.ts control-plane/volume-{backups,restores}/** control-plane/scheduler/saved-volumes.ts control-plane/recovery/repository.ts
+     node-agent/volumes/backup/** node-agent/streams/backups.ts node-agent/runtime/hold.ts node-agent/reconcile/hold-writers.ts
+     tsctl/backup/** tsctl/volume/restore-snapshot.ts tsctl/cluster/restore-volumes.ts`,
+    "e2e/{backups,disaster}.long",
+  ),
   area("deploy/stacks/{postgres,etcd}.yaml control-plane/operations/container/run-in-service.ts", "e2e/databases.long"),
   area("control-plane/node-view/** proto/node-view/**", "control scale/large-service upgrade:format-3"),
   area(

@@ -1,0 +1,84 @@
+// Serves the leader's requests to save and to restore a volume (docs/design/backups.md).
+
+import { TswarmError } from "#base/errors.ts";
+import { cleanMessage } from "#base/linux/program.ts";
+import type { Queue } from "#base/queue.ts";
+import type { StreamContext } from "#node-agent/streams/stream-context.ts";
+import { HOLD_LIMIT_MS } from "#node-agent/volumes/backup/local-copy.ts";
+import type {
+  AgentBackupRequest,
+  AgentFrame,
+  AgentRestoreRequest,
+  BackupFrame,
+  ClientFrame,
+} from "#proto/gen/dispatcher.ts";
+
+/** For the command `before`. */
+const COMMAND_LIMIT_MS = 6 * 3_600_000;
+const KEPT_OUTPUT = 1_000;
+
+type Stream = {
+  readonly out: Queue<AgentFrame>;
+  readonly input: AsyncIterable<ClientFrame>;
+  readonly signal: AbortSignal;
+};
+
+const send = ({ out }: Stream, frame: BackupFrame["frame"]): void =>
+  out.push({ frame: { $case: "backup", value: { frame } } });
+
+const untilTasksAreStopped = async (stream: Stream): Promise<void> => {
+  send(stream, { $case: "ready", value: true });
+  const { value } = await stream.input[Symbol.asyncIterator]().next();
+  if (value?.frame?.$case !== "proceed") throw new TswarmError("cancelled", "the leader has disconnected");
+};
+
+const runBefore = async (
+  { before, taskId }: AgentBackupRequest,
+  { tasks, runtime }: Pick<StreamContext, "tasks" | "runtime">,
+  outer: AbortSignal,
+): Promise<void> => {
+  if (taskId === "") return;
+  const task = tasks.get(taskId);
+  if (!task?.pid) throw new TswarmError("unavailable", "the task for the command `before` has ended");
+  const { dir } = task.task.spec!.container!;
+  const handle = await runtime.exec(taskId, { args: before, ...(dir && { cwd: dir }) });
+  handle.stdin.end();
+  let output = "";
+  // Its standard output may be a dump, which viewers must not see.
+  handle.stdout.resume();
+  const reading = (async () => {
+    for await (const data of handle.stderr) output = (output + data).slice(-KEPT_OUTPUT);
+  })();
+  const signal = AbortSignal.any([outer, AbortSignal.timeout(COMMAND_LIMIT_MS)]);
+  const kill = (): void => handle.kill();
+  signal.addEventListener("abort", kill, { once: true });
+  if (signal.aborted) kill();
+  const [code] = await Promise.all([handle.exit.finally(() => signal.removeEventListener("abort", kill)), reading]);
+  if (code === 0) return;
+  const end = signal.aborted ? "has taken too long" : `has ended with exit code ${code}`;
+  throw new TswarmError("internal", [`the command \`before\` ${end}`, cleanMessage(output) || []].flat().join(": "));
+};
+
+export const serveBackup = async (request: AgentBackupRequest, context: StreamContext, stream: Stream) => {
+  const { repository, snapshot, consistent } = request;
+  const { signal } = stream;
+  const writers = {
+    beforeLastPass: async () => (consistent === "stop" ? untilTasksAreStopped(stream) : undefined),
+    whileHeld: (work: () => Promise<void>) => context.tasks.requests.holdWriters(snapshot!.volume, HOLD_LIMIT_MS, work),
+    onCopied: () => send(stream, { $case: "released", value: true }),
+  };
+  const saved = await context.volumes.save({
+    repository: repository!,
+    snapshot: snapshot!,
+    signal,
+    prepare: () => runBefore(request, context, signal),
+    writers: consistent === "none" ? undefined : writers,
+  });
+  send(stream, { $case: "saved", value: saved });
+};
+
+export const serveRestore = async (request: AgentRestoreRequest, context: StreamContext, stream: Stream) => {
+  await context.volumes.restore(request, { signal: stream.signal, untilAllowed: () => untilTasksAreStopped(stream) });
+  await context.describe();
+  stream.out.push({ frame: { $case: "done", value: true } });
+};

@@ -1,0 +1,82 @@
+// Questions about backups and restores, and the tags by which snapshots describe themselves.
+import {
+  type BackupSeries,
+  type BackupSnapshot,
+  RestorePhase,
+  type VolumeOwner,
+  type VolumeRestore,
+} from "#proto/gen/types.ts";
+
+/** The id of the series with the cluster's state. */
+export const STATE_SERIES = "cluster";
+
+/** The only file in its snapshots. */
+export const STATE_FILE = "cluster.backup";
+
+type Owner = Pick<VolumeOwner, "service" | "slot">;
+
+export const ownerName = ({ service, slot }: Owner): string => `${service}.${slot}`;
+
+/** Stays the same when the volume moves, unless it has no owner. */
+export const seriesOf = (volume: string, [first]: readonly Owner[], nodeName: string): string =>
+  `${volume}/${first ? ownerName(first) : `@${nodeName}`}`;
+
+/** Such as "volume data of db.1". */
+export const seriesText = (series: string): string => {
+  const [volume, owner] = series.split("/");
+  if (owner === undefined) return "the cluster's state";
+  return owner.startsWith("@") ? `volume ${volume} on ${owner.slice(1)}` : `volume ${volume} of ${owner}`;
+};
+
+/** A backup may wait for others, and the first one takes longer than those that follow. */
+export const LATE_AFTER_MS = 1_800_000;
+
+/** ms */
+export const lateAt = ({ dueAt, durationMs }: BackupSeries): number =>
+  dueAt === 0 ? Number.MAX_SAFE_INTEGER : dueAt + LATE_AFTER_MS + 2 * durationMs;
+
+/** Without a schedule, only the user who has asked for a backup expects one. */
+export const isFailing = ({ failure, schedule }: BackupSeries): boolean => failure !== undefined && schedule !== "";
+
+export const isRequested = ({ requested, answered }: BackupSeries): boolean => requested > answered;
+
+/** Tasks don't use the restored files yet. */
+export const isUnfinished = ({ phase }: VolumeRestore): boolean => phase < RestorePhase.RESTORE_CLEANING;
+
+export const isRestoreOver = ({ phase }: VolumeRestore): boolean => phase >= RestorePhase.RESTORE_DONE;
+
+/** The value for restic's `--tag`, which selects the snapshots of one series. */
+export const seriesTags = (clusterId: string, series: string): string => `tswarm-cluster=${clusterId},series=${series}`;
+
+/** The flags of `restic backup` that describe a snapshot. */
+export const snapshotFlags = ({ clusterId, series, volume, owners, node, bytes }: BackupSnapshot): string[] => {
+  const tags = [
+    seriesTags(clusterId, series),
+    ...(volume === "" ? [] : [`volume=${volume}`]),
+    ...owners.map((owner) => `owner=${ownerName(owner)}`),
+    `bytes=${bytes}`,
+  ];
+  return [`--host=${node}`, `--tag=${tags.join(",")}`];
+};
+
+/** An entry of `restic snapshots --json`. */
+export type ListedSnapshot = { id: string; time: string; hostname?: string; tags?: string[] | null };
+
+/** Undefined for the snapshots of other programs. */
+export const snapshotOf = ({ id, time, hostname = "", tags }: ListedSnapshot): BackupSnapshot | undefined => {
+  const values = (name: string): string[] =>
+    (tags ?? []).flatMap((tag) => (tag.startsWith(`${name}=`) ? tag.slice(name.length + 1) : []));
+  const [[clusterId], [series], [volume = ""], [bytes]] = [
+    values("tswarm-cluster"),
+    values("series"),
+    values("volume"),
+    values("bytes"),
+  ];
+  if (clusterId === undefined || series === undefined) return undefined;
+  const owners = values("owner").flatMap((owner) => {
+    const [, service, slot] = /^(.+)\.(\d{1,9})$/.exec(owner) ?? [];
+    return service === undefined ? [] : { volume, service, slot: Number(slot) };
+  });
+  const at = Date.parse(time) || 0;
+  return { id: id.slice(0, 8), series, volume, owners, node: hostname, at, bytes: Number(bytes) || 0, clusterId };
+};

@@ -1,0 +1,39 @@
+import { expect } from "chai";
+import { checkServiceSpec } from "#specs/service.ts";
+import { serviceChanges } from "#specs/spec-changes.ts";
+import { parseStack } from "./parse.ts";
+
+const parse = (volume, mounts = "[data:/data]") =>
+  parseStack(`services:\n  db: { image: db, volumes: ${mounts} }\nvolumes:\n  data: ${volume}\n`, { name: "s" });
+
+describe("x-backup", () => {
+  it("becomes a setting of the services with the volume, which plans show", () => {
+    const [spec] = parse('{ x-backup: { schedule: "@daily", keep: { daily: 7 }, before: dump > /data/d } }').services;
+    const after = 's_data: @daily, pause, keep daily 7, before ["/bin/sh","-c","dump > /data/d"]';
+    expect(serviceChanges(String, parse("{}").services[0], spec)).to.deep.equal([
+      { field: "x-backup", before: "", after },
+    ]);
+  });
+
+  it("ends with the mount", () => {
+    const [spec] = parse('{ external: true, x-backup: { schedule: "@daily" } }').services;
+    expect(checkServiceSpec(spec).backups[0].volume).to.equal("data");
+    expect(checkServiceSpec({ ...spec, task: parse("{}", "[]").services[0].task }).backups).to.deep.equal([]);
+  });
+
+  it("warns if it saves nothing by itself", () => {
+    expect(parse("{ x-backup: }").warnings.join()).to.include("has no schedule");
+    expect(parse('{ x-backup: { schedule: "@daily" } }', "[]").warnings.join()).to.include("no service mounts it");
+  });
+
+  for (const [volume, error] of [
+    ["{ x-backup: { schedule: daily } }", /x-backup.schedule.*five fields/],
+    ["{ x-backup: { shedule: daily } }", /shedule/],
+    ["{ x-backup: { keep: { daily: 0 } } }", /x-backup.keep.*keeps no snapshot/],
+    ["{ x-backup: { keep: { daily: 1000000 } } }", /keep.daily.*at most/],
+    ["{ x-backup: { keep: 7 } }", /x-backup.keep/],
+    ["{ x-backup: { consistent: yes } }", /pause, stop, none/],
+    ["{ x-backup: {}, driver_opts: { type: tmpfs, device: tmpfs } }", /not on a node/],
+  ])
+    it(`refuses ${volume}`, () => expect(() => parse(volume)).to.throw(error));
+});

@@ -1,0 +1,49 @@
+// The flags of `cluster update` for backups.
+
+import type { Command } from "commander";
+import { fieldError } from "#base/errors.ts";
+import { isFolder } from "#base/restic-repository.ts";
+import type { BackupSettings } from "#proto/gen/types.ts";
+
+export type BackupFlags = {
+  readonly backupRepository?: string;
+  readonly backupSecret?: string;
+  readonly backupSchedule?: string;
+};
+
+export const backupOptions = (command: Command): Command =>
+  command
+    .option(
+      "--backup-repository <url>",
+      'restic repository for backups: a folder on all nodes, sftp:user@host:/path or s3:URL/bucket. "none" ends backups',
+    )
+    .option(
+      "--backup-schedule <cron>",
+      `when to save the cluster's state there, in UTC, such as "0 * * * *". "none" ends it`,
+    )
+    .option("--backup-secret <secret>", "secret with the variables of restic, such as a line RESTIC_PASSWORD=…");
+
+/** Flags that are not given keep their part of the setting. */
+export const changedBackup = (before: BackupSettings | undefined, flags: BackupFlags): BackupSettings | undefined => {
+  const { backupRepository: repository = before?.repository, backupSecret, backupSchedule } = flags;
+  if (repository === "none") return undefined;
+  if (repository === undefined) {
+    if (backupSecret === undefined && backupSchedule === undefined) return undefined;
+    throw fieldError("invalid", "--backup-repository", "the cluster has none", "Add --backup-repository URL");
+  }
+  const schedule = backupSchedule === "none" ? "" : (backupSchedule ?? before?.schedule ?? "");
+  return { repository, secret: backupSecret ?? before?.secret ?? "", schedule };
+};
+
+export const backupWarnings = (settings: BackupSettings | undefined, flags: BackupFlags): string[] => {
+  if (settings === undefined || flags.backupRepository === undefined) return [];
+  const { repository, schedule } = settings;
+  return [
+    ...(isFolder(repository)
+      ? [`${repository} must be the same folder on all nodes, such as an NFS mount, and must outlive them`]
+      : []),
+    ...(schedule === ""
+      ? ["only tsctl backup now saves the cluster's state. To save it regularly, add --backup-schedule"]
+      : []),
+  ];
+};

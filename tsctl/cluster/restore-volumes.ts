@@ -1,0 +1,32 @@
+// The second part of `cluster restore --repository`: the new manager restores the volumes, and the command watches it.
+
+import { TswarmError } from "#base/errors.ts";
+import { RestorePhase } from "#proto/gen/types.ts";
+import { isUnfinished, seriesText } from "#proto/model/backup.ts";
+import { followRestores, isStuck } from "#tsctl/backup/follow-restores.ts";
+import type { Cli } from "#tsctl/cli.ts";
+import { warn } from "#tsctl/output/control-characters.ts";
+import { startWaiting } from "#tsctl/waiting.ts";
+
+export const awaitVolumes = async (cli: Cli): Promise<void> => {
+  const ids = (await (await cli.control()).listBackups({})).restores.map(({ id }) => id);
+  const waiting = startWaiting(cli, {});
+  const restores = await followRestores(cli, ids, waiting.signal).finally(waiting.stop);
+  if (restores === undefined) return void waiting.reportEarlyEnd("the volumes", "tsctl status");
+  const waits = restores.filter((restore) => isUnfinished(restore) && restore.needsUser);
+  warn(
+    cli,
+    ...waits.map(({ series, message }) => `${seriesText(series)} is not restored yet, and its tasks wait: ${message}`),
+  );
+  const failed = restores.filter((restore) => isStuck(restore) || restore.phase === RestorePhase.RESTORE_FAILED);
+  if (failed.length > 0) {
+    const reasons = failed.map(({ series, message }) => `${seriesText(series)} (${message})`).join(", ");
+    throw new TswarmError("conflict", `the cluster is restored, but not ${reasons}. See: tsctl status`);
+  }
+  const { restored = [], kept = [] } = Object.groupBy(
+    restores.filter((restore) => !isUnfinished(restore)),
+    ({ nodeId }) => (nodeId === "" ? "kept" : "restored"),
+  );
+  const counts = `${restored.length} restored, ${kept.length} still on their nodes, ${waits.length} waiting`;
+  cli.out.write(`Volumes: ${counts}. To see the services start: tsctl service ls\n`);
+};

@@ -1,0 +1,35 @@
+// `tsctl volume restore --snapshot` and `--cancel`.
+
+import { TswarmError } from "#base/errors.ts";
+import { RestorePhase } from "#proto/gen/types.ts";
+import { isUnfinished, seriesText } from "#proto/model/backup.ts";
+import { followRestores } from "#tsctl/backup/follow-restores.ts";
+import type { Cli } from "#tsctl/cli.ts";
+import { resolveSelf } from "#tsctl/node/self.ts";
+import { writeLine } from "#tsctl/output/control-characters.ts";
+import { followServices } from "#tsctl/service/follow.ts";
+import { startWaiting, type TimeoutOption } from "#tsctl/waiting.ts";
+
+export type SnapshotOptions = TimeoutOption & { snapshot?: string; node?: string; cancel?: true; detach?: true };
+
+/** Resolves when the services with the volume run again. */
+export const restoreSnapshot = async (cli: Cli, name: string, options: SnapshotOptions): Promise<void> => {
+  const { snapshot = "", cancel = false, detach, timeout } = options;
+  const control = await cli.control();
+  const node = await resolveSelf(cli, options.node ?? "");
+  const { restores } = await control.restoreVolume({ name, snapshot, node, cancel });
+  if (cancel) for (const { series } of restores) writeLine(cli.err, `cancelled the restore of ${seriesText(series)}`);
+  if (cancel || detach) return writeLine(cli.out, name);
+  const waiting = startWaiting(cli, { timeout });
+  const [ended] = (await followRestores(cli, [restores[0]!.id], waiting.signal).finally(waiting.stop)) ?? [];
+  if (ended === undefined)
+    return void waiting.reportEarlyEnd(`the restore of ${name}`, "tsctl events --filter type=restore");
+  if (ended.phase === RestorePhase.RESTORE_FAILED || isUnfinished(ended))
+    throw new TswarmError("conflict", `the restore of ${name} has failed: ${ended.message}`);
+  if (ended.keptAs !== "")
+    writeLine(cli.err, `The former files are kept as a volume. To delete them: tsctl volume rm ${ended.keptAs}`);
+  const { services } = await control.listServices({ filters: [] });
+  const users = services.flatMap(({ service }) => (service && ended.serviceIds.includes(service.id) ? service : []));
+  if (users.length > 0) await followServices(cli, users, { timeout, quiet: true });
+  writeLine(cli.out, name);
+};
