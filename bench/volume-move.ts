@@ -1,7 +1,7 @@
 // Moves a volume of 1 GiB with 10,000 files of random data, of which a task rewrites 1 % each second, and compares that with rsync
 // between the same nodes. That rsync uses its daemon without encryption, and waits for the disk too. The goals: the move takes at most
 // 1.5 times as long until the task runs again, and the task is stopped for at most a tenth of that time.
-// Usage, as root: node bench/volume-move.ts [MiB]
+// Usage, as root: node bench/volume-move.ts [MiB] [RATE]. RATE, such as 1gbit, limits the link of the source.
 import { execFile, spawn } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
@@ -13,6 +13,7 @@ import { printFigures } from "./measure/figures.ts";
 
 const FILES = 10_000;
 const MEBIBYTES = Number(process.argv[2] ?? 1_024);
+const RATE = process.argv[3];
 const [NUMBER, PORT] = [174, 8_730];
 const CHANGE = `while :; do for i in $(seq ${FILES / 100}); do echo $i >> /data/$i; done; sleep 1; done`;
 
@@ -55,15 +56,18 @@ try {
   at("service update --constraint-rm node.hostname==node2 db");
   const files = join(cluster.node("node2").dir, "data/volumes/data/_data");
   for (let i = 1; i <= FILES; i++)
-    writeFileSync(join(files, String(i)), randomBytes(Math.floor((MEBIBYTES << 20) / FILES)));
+    writeFileSync(join(files, String(i)), randomBytes(Math.floor((MEBIBYTES * 2 ** 20) / FILES)));
   cluster.onHost("node2", "sync", "-f", files);
+  if (RATE)
+    cluster.onHost("node2", "tc", ...`qdisc add dev eth0 root tbf rate ${RATE} burst 1mb latency 20ms`.split(" "));
   const rsync = await timeRsync(files);
   const before = ["node2", "node3"].map(peakMiB);
   const began = performance.now();
   const move = startTsctl(cluster.node("node1").socket, ["volume", "move", "data", "--to", "node3"]);
-  await move.printed(/copying the rest/);
+  const printed = (pattern: RegExp) => eventually(`tsctl prints ${pattern}`, 60_000, () => pattern.test(move.text()));
+  await printed(/copying the rest/);
   const stoppedAt = performance.now();
-  await move.printed(/does not run there yet\n.*starting its tasks on node3\n/);
+  await printed(/does not run there yet\n.*starting its tasks on node3\n/);
   const runsAt = performance.now();
   if ((await move.exit) !== 0) throw new Error(move.text());
   const seconds = (runsAt - began) / 1_000;

@@ -111,3 +111,11 @@ export const unreadBytes = (fd: number): number => {
   check("ioctl SIOCOUTQ", cIoctl(fd, 0x5411, count));
   return count.readInt32LE(0);
 };
+
+/** A pipe for much data, whose ends wake each other less often. It keeps its usual size if the kernel refuses this one. */
+export const widePipe = (): [number, number] => {
+  const F_SETPIPE_SZ = 1031;
+  const ends = pipe();
+  libc.fcntl(ends[0], F_SETPIPE_SZ, 1 << 20);
+  return ends;
+};

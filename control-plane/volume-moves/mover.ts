@@ -71,12 +71,17 @@ const nextChange = async ({ replicated, clock, move, signal }: Worker, ms: numbe
 
 /** One pass over all volumes. Returns why files are missing, or "". */
 const copyAll = async (worker: Worker, isLast: boolean, onBytes?: () => void): Promise<string> => {
-  const { dispatcher, clock, move, signal, logger } = worker;
+  const { replicated, dispatcher, clock, move, signal, logger } = worker;
+  // Each attempt to connect may take seconds, also while the tasks are stopped.
+  let isRelayed = replicated.state.get("move", move.id)?.isRelayed ?? false;
+  const onRelay = (): void => {
+    isRelayed = true;
+  };
   let [unreported, reportedAt] = [0, clock.monotonic()];
   const report = (): Promise<void> => {
     const bytes = unreported;
     [unreported, reportedAt] = [0, clock.monotonic()];
-    return change(worker, (now) => ({ ...now, message: "", sentBytes: now.sentBytes + bytes }));
+    return change(worker, (now) => ({ ...now, message: "", isRelayed, sentBytes: now.sentBytes + bytes }));
   };
   const count = (bytes: number): void => {
     onBytes?.();
@@ -85,7 +90,8 @@ const copyAll = async (worker: Worker, isLast: boolean, onBytes?: () => void): P
       report().catch((error) => logger.debug("failed to record the progress of a move", { error }));
   };
   for (const volume of move.volumes) {
-    const problem = await copyOnce(dispatcher.broker, move, volume, { isLast, signal, onBytes: count });
+    const host = isRelayed ? "" : (replicated.state.get("node", move.fromNodeId)?.status?.addr ?? "");
+    const problem = await copyOnce(dispatcher.broker, move, volume, { isLast, signal, host, onBytes: count, onRelay });
     if (problem !== "") return problem;
   }
   await report();

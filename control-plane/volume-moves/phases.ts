@@ -20,7 +20,13 @@ export const afterFailure = (move: VolumeMove, reason: string, isPassing: boolea
   if (move.phase === MovePhase.MOVE_CANCELLING) return move;
   if (hasSwitched(move)) return { ...move, message: reason };
   const goesOn = isPassing && move.stops < MOST_STOPS;
-  return { ...move, phase: goesOn ? MovePhase.MOVE_COPYING : MovePhase.MOVE_CANCELLING, message: reason };
+  // The nodes may not have been ready for each other.
+  return {
+    ...move,
+    isRelayed: false,
+    phase: goesOn ? MovePhase.MOVE_COPYING : MovePhase.MOVE_CANCELLING,
+    message: reason,
+  };
 };
 
 /** What follows if one of the nodes was removed, or a copy that the move relies on. Undefined if nothing was. */

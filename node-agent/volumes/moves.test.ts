@@ -11,6 +11,7 @@ import {
 } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { pipeline } from "node:stream";
 import { expect } from "chai";
 import { createQueue } from "#base/queue.ts";
 import { createVolumeMoves } from "./moves.ts";
@@ -26,12 +27,16 @@ describe("the nodes' part in the move of a volume", () => {
   const pass = async (): Promise<string> => {
     const [there, back] = [createQueue<Uint8Array>(), createQueue<Uint8Array>()];
     const link = (input, output) => ({
-      input,
-      send: async (data) => output.push(data),
+      pipeTo: (rsync) => pipeline(input, rsync, () => {}),
+      send: async (data) => output.push(Buffer.from(data)),
       signal: new AbortController().signal,
     });
     const began = Promise.withResolvers<number>();
-    const sent = nodeOf("from").send(MOVED, true, began.resolve, link(back, there)).finally(there.end);
+    const connect = async (at) => {
+      began.resolve(at);
+      return link(back, there);
+    };
+    const sent = nodeOf("from").send(MOVED, true, connect).finally(there.end);
     const received = Promise.race([began.promise, sent]).then((at) =>
       nodeOf("to").receive(MOVED, at, link(there, back)),
     );

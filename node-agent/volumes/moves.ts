@@ -25,10 +25,10 @@ export type Moved = { readonly moveId: string; readonly volume: string };
 
 export type VolumeMoves = {
   /**
-   * Serves one pass. Calls `onBegin` with the time (ms) from which on changes of files may be missed.
+   * Serves one pass. Calls `connect` with the time (ms) from which on changes of files may be missed.
    * @param isLast no task may use the volume meanwhile
    */
-  send(moved: Moved, isLast: boolean, onBegin: (at: number) => void, link: Link): Promise<void>;
+  send(moved: Moved, isLast: boolean, connect: (beganAt: number) => Promise<Link>): Promise<void>;
   /** Resolves when the files of the pass are on the disk. Returns why some are missing, or "". */
   receive(moved: Moved, beganAt: number, link: Link): Promise<string>;
   /** Makes the received files a volume. */
@@ -82,7 +82,7 @@ export const createVolumeMoves = ({ dir, runDir, untilUnused, onChange }: Option
   };
 
   return {
-    send: (moved, isLast, onBegin, link) =>
+    send: (moved, isLast, connect) =>
       inTurn(moved, async (folder) => {
         const { volume } = moved;
         refuseMounts(folder);
@@ -92,8 +92,7 @@ export const createVolumeMoves = ({ dir, runDir, untilUnused, onChange }: Option
         const [usedAt, beganAt] = [lastUse(folder), Date.now()];
         // The next write to a mapped page then changes the time of its file.
         if (!isLast) await syncFilesystem(folder);
-        onBegin(beganAt);
-        await sendFolder(folder, runDir, link);
+        await sendFolder(folder, runDir, await connect(beganAt));
         if (isLast && lastUse(folder) !== usedAt)
           throw fieldError("conflict", "volume", `${volume} was used or removed meanwhile`, "Try again");
       }),

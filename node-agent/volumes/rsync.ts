@@ -1,19 +1,23 @@
 // Copies folders with rsync. Between two nodes, the two programs speak its daemon protocol, which the agents pass on.
 
+import { once } from "node:events";
 import { Socket } from "node:net";
 import { join } from "node:path";
-import { pipeline } from "node:stream/promises";
+import type { Writable } from "node:stream";
 import { fieldError, TswarmError } from "#base/errors.ts";
-import { openPairs, pipe } from "#base/linux/descriptors.ts";
+import { openPairs, pipe, widePipe } from "#base/linux/descriptors.ts";
 import { asBackgroundJob, captureProgram, cleanMessage, killGroup, readPipe, runProgram } from "#base/linux/program.ts";
 import { isInstalled, PROGRAM_ENV, spawnAndClose } from "#base/linux/spawn.ts";
 import { writeFileDurably } from "#base/node/files.ts";
 
 /** The connection to the other node's rsync. */
 export type Link = {
-  readonly input: AsyncIterable<Uint8Array>;
-  /** Resolves when more can be sent. */
+  /** Writes what arrives to `output`, and ends it. */
+  pipeTo(output: Writable): void;
+  /** Resolves when more can be sent. `data` is overwritten afterwards. */
   send(data: Buffer): Promise<void>;
+  /** Called when nothing more is sent. */
+  end?(): void;
   /** Kills the program. */
   readonly signal: AbortSignal;
 };
@@ -49,6 +53,7 @@ const FLAGS = [
 const SOME_FILES_FAILED = 23;
 const FILES_VANISHED = 24;
 const TIMED_OUT = 30;
+const DISCONNECTED = [5, 10, 12];
 const SIGNALS = [19, 20, 137, 143];
 
 const STOP_MS = 2_000;
@@ -67,6 +72,22 @@ const problemOf = ({ code, errors }: Result): string => {
   throw new TswarmError("internal", errors);
 };
 
+const PIECE_BYTES = 1 << 20;
+
+/** All pieces share one buffer. With a new one for each, the agent would spend most of its time on collecting garbage. */
+const sendPipe = (fd: number, link: Link): Socket => {
+  const buffer = Buffer.allocUnsafe(PIECE_BYTES);
+  const callback = (length: number): boolean => {
+    link.send(buffer.subarray(0, length)).then(
+      () => socket.resume(),
+      (error) => socket.destroy(error),
+    );
+    return false;
+  };
+  const socket = new Socket({ fd, readable: true, writable: false, onread: { buffer, callback } });
+  return socket.on("end", () => link.end?.()).resume();
+};
+
 const runRsync = async (
   args: readonly string[],
   env: readonly string[],
@@ -75,14 +96,17 @@ const runRsync = async (
 ): Promise<Result> => {
   requireRsync();
   link.signal.throwIfAborted();
-  const [input, output, errors] = openPairs(pipe, pipe, pipe);
+  const [input, output, stderr] = openPairs(widePipe, widePipe, pipe);
   const toRsync = new Socket({ fd: input[1], readable: false, writable: true });
-  const fromRsync = new Socket({ fd: output[0], readable: true, writable: false });
-  const text = readPipe(errors[0]);
+  // If rsync no longer reads, its exit code says why.
+  toRsync.on("error", () => {});
+  const fromRsync = sendPipe(output[0], link);
+  const sending = once(fromRsync, "close");
+  const text = readPipe(stderr[0]);
   try {
     const fds = isDaemon
-      ? [input[0], output[1], errors[1]]
-      : (["null", "null", errors[1], input[0], output[1]] as const);
+      ? [input[0], output[1], stderr[1]]
+      : (["null", "null", stderr[1], input[0], output[1]] as const);
     const child = spawnAndClose(["rsync", ...args], fds, [...PROGRAM_ENV, ...env]);
     // rsync ends when its input does. That keeps a partial file, but it may also hang in a system call.
     const stop = (): void => {
@@ -91,17 +115,16 @@ const runRsync = async (
       void child.exit.then(() => clearTimeout(timer));
     };
     link.signal.addEventListener("abort", stop, { once: true });
-    // If rsync no longer reads, its exit code says why.
-    pipeline(link.input, toRsync).catch(() => {});
-    const sending = (async () => {
-      for await (const data of fromRsync) await link.send(data);
-    })();
+    link.pipeTo(toRsync);
     const [code] = await Promise.all([child.exit.finally(() => toRsync.destroy()), sending]);
     link.signal.removeEventListener("abort", stop);
     link.signal.throwIfAborted();
-    if (SIGNALS.includes(code) || code === TIMED_OUT)
-      throw new TswarmError("unavailable", `rsync was interrupted, with exit code ${code}`);
-    return { code, errors: cleanMessage(await text) || `rsync has ended with exit code ${code}` };
+    const errors = cleanMessage(await text) || `rsync has ended with exit code ${code}`;
+    // The daemon's refusals have the exit code of a connection that ends before its greeting.
+    const isCutOff = !isDaemon && DISCONNECTED.includes(code) && !errors.includes("@ERROR");
+    if (isCutOff || SIGNALS.includes(code) || code === TIMED_OUT)
+      throw new TswarmError("unavailable", `rsync was interrupted: ${errors}`);
+    return { code, errors };
   } finally {
     toRsync.destroy();
     fromRsync.destroy();

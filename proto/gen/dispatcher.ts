@@ -528,9 +528,7 @@ export interface AgentMoveRequest {
     | //
     /** true: the last pass, for which no task may use the volume */
     { $case: "send"; value: boolean }
-    | //
-    /** `began_at` of the sender */
-    { $case: "receive"; value: number }
+    | { $case: "receive"; value: MoveOffer }
     | //
     /** make the received files a volume; answered with `done` */
     { $case: "adopt"; value: boolean }
@@ -541,14 +539,31 @@ export interface AgentMoveRequest {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
+export interface MoveOffer {
+  /** ms, by the sender's clock */
+  beganAt: number;
+  /** set by the leader; empty: the receiver does not try to connect */
+  host: string;
+  port: number;
+  /** for TLS, only for this connection */
+  key: Buffer;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
 export interface MoveFrame {
   frame:
     | //
-    /** ms, by the sender's clock; its first frame */
-    { $case: "beganAt"; value: number }
+    /** the sender's first frame */
+    { $case: "offer"; value: MoveOffer }
     | //
-    /** rsync's protocol */
+    /** the receiver's first frame: it has connected to the sender */
+    { $case: "isDirect"; value: boolean }
+    | //
+    /** otherwise, rsync's protocol */
     { $case: "data"; value: Buffer }
+    | //
+    /** over the direct connection, since the last such frame */
+    { $case: "sentBytes"; value: number }
     | //
     /** the last frame of each node: why files are missing in the copy, or empty */
     { $case: "ended"; value: string }
@@ -5456,7 +5471,7 @@ export const AgentMoveRequest: MessageFns<AgentMoveRequest> = {
         writer.uint32(24).bool(message.step.value);
         break;
       case "receive":
-        writer.uint32(32).uint64(message.step.value);
+        MoveOffer.encode(message.step.value, writer.uint32(34).fork()).join();
         break;
       case "adopt":
         writer.uint32(40).bool(message.step.value);
@@ -5514,11 +5529,11 @@ export const AgentMoveRequest: MessageFns<AgentMoveRequest> = {
             continue;
           }
           case 4: {
-            if (tag !== 32) {
+            if (tag !== 34) {
               break;
             }
 
-            message.step = { $case: "receive", value: longToNumber(reader.uint64()) };
+            message.step = { $case: "receive", value: MoveOffer.decode(reader, reader.uint32()) };
             continue;
           }
           case 5: {
@@ -5577,7 +5592,7 @@ export const AgentMoveRequest: MessageFns<AgentMoveRequest> = {
       }
       case "receive": {
         if (object.step?.value !== undefined && object.step?.value !== null) {
-          message.step = { $case: "receive", value: object.step.value };
+          message.step = { $case: "receive", value: MoveOffer.fromPartial(object.step.value) };
         }
         break;
       }
@@ -5598,6 +5613,117 @@ export const AgentMoveRequest: MessageFns<AgentMoveRequest> = {
   },
 };
 
+function createBaseMoveOffer(): MoveOffer {
+  return { beganAt: 0, host: "", port: 0, key: Buffer.alloc(0) };
+}
+
+export const MoveOffer: MessageFns<MoveOffer> = {
+  encode(message: MoveOffer, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.beganAt !== 0) {
+      writer.uint32(8).uint64(message.beganAt);
+    }
+    if (message.host !== "") {
+      writer.uint32(18).string(message.host);
+    }
+    if (message.port !== 0) {
+      writer.uint32(24).uint32(message.port);
+    }
+    if (message.key.length !== 0) {
+      writer.uint32(34).bytes(message.key);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): MoveOffer {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseMoveOffer();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.beganAt = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.host = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.port = reader.uint32();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.key = Buffer.from(reader.bytes());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        if (message._unknownFields === undefined) {
+          message._unknownFields = {};
+        }
+
+        const list = message._unknownFields[tag];
+
+        if (list === undefined) {
+          message._unknownFields[tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<MoveOffer>): MoveOffer {
+    return MoveOffer.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<MoveOffer>): MoveOffer {
+    const message = createBaseMoveOffer();
+    message.beganAt = object.beganAt ?? 0;
+    message.host = object.host ?? "";
+    message.port = object.port ?? 0;
+    message.key = object.key ?? Buffer.alloc(0);
+    return message;
+  },
+};
+
 function createBaseMoveFrame(): MoveFrame {
   return { frame: undefined };
 }
@@ -5605,11 +5731,17 @@ function createBaseMoveFrame(): MoveFrame {
 export const MoveFrame: MessageFns<MoveFrame> = {
   encode(message: MoveFrame, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     switch (message.frame?.$case) {
-      case "beganAt":
-        writer.uint32(8).uint64(message.frame.value);
+      case "offer":
+        MoveOffer.encode(message.frame.value, writer.uint32(10).fork()).join();
+        break;
+      case "isDirect":
+        writer.uint32(32).bool(message.frame.value);
         break;
       case "data":
         writer.uint32(18).bytes(message.frame.value);
+        break;
+      case "sentBytes":
+        writer.uint32(40).uint64(message.frame.value);
         break;
       case "ended":
         writer.uint32(26).string(message.frame.value);
@@ -5640,11 +5772,19 @@ export const MoveFrame: MessageFns<MoveFrame> = {
         const tag = reader.uint32();
         switch (tag >>> 3) {
           case 1: {
-            if (tag !== 8) {
+            if (tag !== 10) {
               break;
             }
 
-            message.frame = { $case: "beganAt", value: longToNumber(reader.uint64()) };
+            message.frame = { $case: "offer", value: MoveOffer.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.frame = { $case: "isDirect", value: reader.bool() };
             continue;
           }
           case 2: {
@@ -5653,6 +5793,14 @@ export const MoveFrame: MessageFns<MoveFrame> = {
             }
 
             message.frame = { $case: "data", value: Buffer.from(reader.bytes()) };
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.frame = { $case: "sentBytes", value: longToNumber(reader.uint64()) };
             continue;
           }
           case 3: {
@@ -5693,15 +5841,27 @@ export const MoveFrame: MessageFns<MoveFrame> = {
   fromPartial(object: DeepPartial<MoveFrame>): MoveFrame {
     const message = createBaseMoveFrame();
     switch (object.frame?.$case) {
-      case "beganAt": {
+      case "offer": {
         if (object.frame?.value !== undefined && object.frame?.value !== null) {
-          message.frame = { $case: "beganAt", value: object.frame.value };
+          message.frame = { $case: "offer", value: MoveOffer.fromPartial(object.frame.value) };
+        }
+        break;
+      }
+      case "isDirect": {
+        if (object.frame?.value !== undefined && object.frame?.value !== null) {
+          message.frame = { $case: "isDirect", value: object.frame.value };
         }
         break;
       }
       case "data": {
         if (object.frame?.value !== undefined && object.frame?.value !== null) {
           message.frame = { $case: "data", value: object.frame.value };
+        }
+        break;
+      }
+      case "sentBytes": {
+        if (object.frame?.value !== undefined && object.frame?.value !== null) {
+          message.frame = { $case: "sentBytes", value: object.frame.value };
         }
         break;
       }

@@ -1872,6 +1872,8 @@ export interface VolumeMove {
   stops: number;
   /** over the network, written every few seconds */
   sentBytes: number;
+  /** the destination can't connect to the source, so the leader passes the data on */
+  isRelayed: boolean;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -16533,6 +16535,7 @@ function createBaseVolumeMove(): VolumeMove {
     slots: [],
     stops: 0,
     sentBytes: 0,
+    isRelayed: false,
   };
 }
 
@@ -16567,6 +16570,9 @@ export const VolumeMove: MessageFns<VolumeMove> = {
     }
     if (message.sentBytes !== 0) {
       writer.uint32(80).uint64(message.sentBytes);
+    }
+    if (message.isRelayed !== false) {
+      writer.uint32(88).bool(message.isRelayed);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -16672,6 +16678,14 @@ export const VolumeMove: MessageFns<VolumeMove> = {
             message.sentBytes = longToNumber(reader.uint64());
             continue;
           }
+          case 11: {
+            if (tag !== 88) {
+              break;
+            }
+
+            message.isRelayed = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -16711,6 +16725,7 @@ export const VolumeMove: MessageFns<VolumeMove> = {
     message.slots = object.slots?.map((e) => MovedSlot.fromPartial(e)) || [];
     message.stops = object.stops ?? 0;
     message.sentBytes = object.sentBytes ?? 0;
+    message.isRelayed = object.isRelayed ?? false;
     return message;
   },
 };

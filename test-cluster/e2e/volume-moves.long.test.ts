@@ -79,6 +79,17 @@ describe("the move of a volume", function () {
         await expectOneCompleteCopy(to);
       });
 
+  it("goes through the leader if a firewall is between the nodes", async () => {
+    const { from, to } = route();
+    const rule = `ip saddr ${cluster.node(to).ipv4} meta l4proto tcp drop`;
+    cluster.onHost(from, "nft", `table ip closed { chain in { type filter hook input priority 0; ${rule}; }; }`);
+    const move = start(`volume move data --to ${to}`);
+    expect(await move.exit, move.text()).to.equal(0);
+    cluster.onHost(from, "nft", "delete table ip closed");
+    expect(move.text()).to.include("through the leader");
+    await expectOneCompleteCopy(to);
+  });
+
   it("starts the task on the source again if the destination is lost while it is stopped, and can be cancelled", async () => {
     const { from, to } = route();
     const move = start(`volume move data --to ${to}`);

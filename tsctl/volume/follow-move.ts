@@ -12,8 +12,9 @@ import { humanSize } from "#tsctl/output/human.ts";
 /** The sent bytes get a line at most this often. */
 const LINE_MS = 3_000;
 
-const phaseText = ({ phase, slots }: VolumeMove, from: string, to: string): string => {
-  if (phase === MovePhase.MOVE_COPYING) return `copying from ${from} to ${to}`;
+const phaseText = ({ phase, slots, isRelayed }: VolumeMove, from: string, to: string): string => {
+  if (phase === MovePhase.MOVE_COPYING)
+    return `copying from ${from} to ${to}${isRelayed ? ` through the leader, because ${to} can't connect to ${from}` : ""}`;
   if (phase === MovePhase.MOVE_STOPPING) return `${slots.length > 0 ? "stopping its tasks, and " : ""}copying the rest`;
   if (phase === MovePhase.MOVE_STARTING) return slots.length > 0 ? `starting its tasks on ${to}` : `now on ${to}`;
   if (phase === MovePhase.MOVE_CLEANING) return `removing the original on ${from}`;

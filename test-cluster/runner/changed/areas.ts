@@ -48,7 +48,7 @@ const CONTROL_PLANE = [
   area("control-plane/orchestrator/**", "control e2e/{rebalance,silent-nodes,example-stacks}.long"),
   area("control-plane/{scheduler,allocator}/** net/ipam/**", "control properties scale/turns hosts/address-ranges"),
   area(
-    `control-plane/volume-moves/** control-plane/scheduler/{moving-volumes,anti-affinity,rivals}.ts node-agent/volumes/{moves,rsync}.ts
+    `control-plane/volume-moves/** control-plane/scheduler/{moving-volumes,anti-affinity,rivals}.ts node-agent/volumes/{moves,rsync,direct-link}.ts
      node-agent/streams/volume-move.ts tsctl/volume/{move,follow-move}.ts tsctl/node/move-volumes.ts`,
     "e2e/{volume-moves,databases}.long",
   ),
