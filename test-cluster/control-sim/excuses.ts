@@ -3,6 +3,7 @@
 import { isDeepStrictEqual } from "node:util";
 import type { State, StateEvent } from "#control-plane/state/types.ts";
 import {
+  MovePhase,
   type Node,
   NodeAvailability,
   NodeState,
@@ -25,6 +26,7 @@ const versionOf = (spec: TaskSpec | undefined): unknown => [
   spec?.container?.env,
   spec?.container?.secrets,
   spec?.placement?.constraints,
+  spec?.placement?.avoid,
   spec?.reservations?.nanoCpus,
   spec?.forceUpdate,
 ];
@@ -79,6 +81,8 @@ export class Excuses {
     for (const event of events) {
       if (event.table === "service") this.#service(event.object, event.previous);
       if (event.table === "task" && event.action !== "remove") this.#task(event.object, event.previous);
+      if (event.table === "move")
+        for (const task of this.#state.tasksOfNode(event.object.fromNodeId)) this.#checkWishes(task);
       if (event.table !== "node") continue;
       this.lookAtLinks();
       for (const task of this.#state.tasksOfNode(event.object.id)) this.#checkWishes(task);
@@ -120,6 +124,14 @@ export class Excuses {
   }
 
   #checkWishes(task: Task): void {
+    const mounts = (task.expanded ?? task.spec?.container)?.mounts ?? [];
+    for (const { phase, fromNodeId, volumes } of this.#state.all("move"))
+      if (
+        phase === MovePhase.MOVE_COPYING &&
+        fromNodeId === task.nodeId &&
+        mounts.some(({ source }) => volumes.includes(source))
+      )
+        this.#asked.add(task.id);
     if (task.serviceId === "") return;
     const service = this.#state.get("service", task.serviceId);
     const isOutdated = !isDeepStrictEqual(versionOf(service?.spec?.task), versionOf(task.spec));

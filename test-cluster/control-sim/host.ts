@@ -4,6 +4,7 @@
 
 import { mkdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
+import type { Client } from "@grpc/grpc-js";
 import { TswarmError } from "#base/errors.ts";
 import type { Random } from "#base/random.ts";
 import { createSupervisor } from "#base/supervisor.ts";
@@ -21,6 +22,7 @@ import { openViewStore, type ViewStore } from "#node-agent/session/view-store.ts
 import { Witness } from "#node-agent/session/witness.ts";
 import { serveStream } from "#node-agent/streams/serve-stream.ts";
 import type { StreamContext } from "#node-agent/streams/stream-context.ts";
+import type { StreamRequest } from "#proto/gen/dispatcher.ts";
 import { NodeDescription, type NodeRole, type Task, type TaskStatus } from "#proto/gen/types.ts";
 import { CLUSTER_VERSION } from "#proto/versions.ts";
 import type { SimNet } from "#test-cluster/control-sim/grpc.ts";
@@ -76,6 +78,14 @@ export type HostWatch = {
   reported(host: SimHost, taskId: string, status: TaskStatus): void;
 };
 
+export type Agent = {
+  /** Those that hold resources. */
+  tasks(): readonly Task[];
+  describe(): Promise<void>;
+  /** Never resolves if the agent ends meanwhile. */
+  wait(ms: number): Promise<unknown>;
+};
+
 /** The programs and volumes of a host. Without it, containers only end at random, and volumes are not reported. */
 export type Workload = {
   volumes(): Pick<NodeDescription, "volumes" | "volumeOwners" | "volumeUses">;
@@ -85,6 +95,7 @@ export type Workload = {
   /** How long the agent takes to report a change of its volumes. */
   readonly reportMs: number;
   run(task: Task, exit: (code: number) => void): void;
+  serve(agent: Agent, stream: StreamRequest, channel: Client): void;
 };
 
 /** One run of the agent's process, from its start to its crash. */
@@ -324,6 +335,9 @@ export class SimHost {
       },
       onStream: (stream, channel) => {
         if (stream.request?.$case === "probe") void serveStream(stream, channel, { prober } as StreamContext);
+        const describe = async (): Promise<void> => instance.session?.describe();
+        const wait = (ms: number) => world.time.wait(ms, instance.actor);
+        this.workload?.serve({ tasks: runner.holders, describe, wait }, stream, channel);
       },
       onRemoved: () => {
         world.note(`${actor.name} was removed`);

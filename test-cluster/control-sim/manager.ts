@@ -1,5 +1,6 @@
 // A simulated manager: a disk that persists, and a process that crashes and starts again. The process consists of the
 // same parts as in control-plane/manager/main.ts.
+
 import { newId } from "#base/ids.ts";
 import type { Random } from "#base/random.ts";
 import { createControlService } from "#control-plane/api/control-service.ts";
@@ -20,6 +21,7 @@ import { testKeys } from "#control-plane/raft-host/testing/keys.ts";
 import { followLeadership, type Leadership } from "#control-plane/replicated/leadership.ts";
 import { createReplicatedState, type ReplicatedState } from "#control-plane/replicated/replicated-state.ts";
 import { createState } from "#control-plane/state/state.ts";
+import { followVolumeMoves } from "#control-plane/volume-moves/mover.ts";
 import { ControlDefinition } from "#proto/gen/control.ts";
 import { DispatcherDefinition } from "#proto/gen/dispatcher.ts";
 import { QuorumDefinition } from "#proto/gen/quorum.ts";
@@ -177,6 +179,7 @@ export class SimManager {
         dispatcher,
         managerMembership({ log, state: replicated.state, dispatcher, clock, logger }),
         expireRegistrations({ log, replicated, clock, logger }),
+        followVolumeMoves({ replicated, dispatcher, clock, logger }),
       ],
       clock,
       logger,

@@ -152,8 +152,8 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: "the tasks of a silent node are no backends",
     file: "control-plane/node-view/items.ts",
-    from: "accepts && !isTakenForDead(node, taskId)",
-    to: "accepts && isReady(node)",
+    from: "const served = isTakenForDead(node, taskId) ?",
+    to: "const served = !isReady(node) ?",
     faults: SILENCES,
   },
   {

@@ -1,7 +1,9 @@
 // `node update --move-volumes`: moves the volumes of a node one after the other, so that only one database is down at a time.
 
-import { TswarmError } from "#base/errors.ts";
+import { fieldError, TswarmError } from "#base/errors.ts";
 import { isAutoRemoved } from "#proto/model/container.ts";
+import { isReady } from "#proto/model/node.ts";
+import { nodeName } from "#proto/model/object-names.ts";
 import { isLive, isStandalone } from "#proto/model/task.ts";
 import type { Cli } from "#tsctl/cli.ts";
 import { readNode } from "#tsctl/node/self.ts";
@@ -13,6 +15,15 @@ import { startWaiting, type TimeoutOption } from "#tsctl/waiting.ts";
 const movableVolumes = async (cli: Cli, nodeId: string): Promise<{ names: string[]; staying: string[] }> => {
   const control = await cli.control();
   const { volumes } = await control.listVolumes({ filters: [], size: false });
+  // The list lacks the volumes that a node has not reported.
+  const { node } = await readNode(cli, nodeId);
+  if (!isReady(node))
+    throw fieldError(
+      "conflict",
+      "--move-volumes",
+      `${nodeName(node!)} is not ready`,
+      "Wait until it is, or leave out the flag",
+    );
   const { tasks } = await control.listTasks({ filters: [{ key: "node", values: [nodeId] }] });
   const stays = (name: string): boolean => {
     const users = tasks.filter(({ expanded, spec }) =>

@@ -93,6 +93,27 @@ const interrupted = (random: Random, action: Action): Action => {
   return inTurn({ ...action, signal }, action);
 };
 
+/** Drawn apart from the others, so that most runs have only those. */
+export const drawDataAction = (random: Random, shop: Shop, hosts: readonly SimHost[]): Action => {
+  const [from, to] = [pick(random, hosts), pick(random, hosts)];
+  const volume = pick(random, ["shop_data", "shop_uploads", shop.layout.hasSlotNames ? "shop_queue-1" : "shop_queue"]);
+  const move: Action = {
+    line: `volume move --timeout 30s ${volume === "shop_queue" ? `--from ${from.name}` : ""} --to ${to.name} ${volume}`,
+    isTrue: () => shop.disks.get(to)!.volumes.has(volume),
+  };
+  return pick(random, [
+    move,
+    move,
+    interrupted(random, move),
+    inTurn({ line: `${move.line} --detach` }, { line: `volume move --timeout 30s --cancel ${volume}` }),
+    {
+      line: `node update --availability drain --move-volumes --timeout 60s ${from.name}`,
+      isTrue: () => shop.disks.get(from)!.volumes.size === 0,
+    },
+    { line: `${UPDATE} --avoid-add shop_db ${pick(random, ["shop_app", "shop_queue", "shop_web"])}` },
+  ]);
+};
+
 /** @param number makes releases and secrets unique */
 export const drawAction = (random: Random, shop: Shop, hosts: readonly SimHost[], number: number): Action => {
   const host = pick(random, hosts);

@@ -6,13 +6,22 @@ import { EPOCH, type World } from "#test-cluster/control-sim/world.ts";
 
 export const mountsOf = ({ expanded, spec }: Task): readonly Mount[] => (expanded ?? spec!.container!).mounts;
 
-type Volume = { readonly owners: readonly Owner[]; readonly usedAt: number };
+export type DiskVolume = {
+  readonly owners: readonly Owner[];
+  readonly usedAt: number;
+  /** The ids of the tasks of which it has all writes. */
+  readonly writers: readonly string[];
+  /** Of the move that has brought it, until a task uses it. */
+  readonly moveId?: string;
+};
 
 export class Disk {
   readonly #world: World;
   /** How long the agent takes to report a change. */
   readonly reportMs: number;
-  readonly #volumes = new Map<string, Volume>();
+  readonly volumes = new Map<string, DiskVolume>();
+  /** The copies that moves have not adopted yet. */
+  readonly incoming = new Map<string, DiskVolume>();
 
   constructor(world: World, reportMs: number) {
     this.#world = world;
@@ -24,16 +33,24 @@ export class Disk {
     const { time } = this.#world;
     let hasNews = false;
     for (const { source } of mountsOf(task)) {
-      const before = this.#volumes.get(source)?.owners;
+      const before = this.volumes.get(source)?.owners;
       const owners = withOwner(before ?? [], source, task);
       hasNews ||= owners !== before;
-      this.#volumes.set(source, { owners, usedAt: Math.round(EPOCH + time.now) });
+      const writers = this.volumes.get(source)?.writers ?? [];
+      this.volumes.set(source, { owners, writers, usedAt: Math.round(EPOCH + time.now) });
     }
     return hasNews;
   };
 
+  write(task: Task): void {
+    for (const { source } of mountsOf(task)) {
+      const volume = this.volumes.get(source);
+      if (volume !== undefined) this.volumes.set(source, { ...volume, writers: [...volume.writers, task.id] });
+    }
+  }
+
   readonly describe: Workload["volumes"] = () => {
-    const all = [...this.#volumes];
+    const all = [...this.volumes];
     return {
       volumes: all.map(([name]) => name),
       volumeOwners: all.flatMap(([volume, { owners }]) => owners.map((owner) => ({ volume, ...owner }))),

@@ -19,8 +19,12 @@ describe("simulated operators", function () {
 
   it("meet faults and failing commands, and follow remedies", () => {
     const stories = runs.flatMap(({ story }) => story).join("\n");
-    for (const text of ["FAULT", "exit code 1 of stack deploy", "the remedy for"]) expect(stories).to.contain(text);
+    for (const text of ["FAULT", "exit code 1 of stack deploy", "the remedy for", "exit code 0 of volume move"])
+      expect(stories).to.contain(text);
   });
+
+  it("do not call a node empty whose agent hangs before it has reported a volume", async () =>
+    expect([...(await operate(191)).violations]).to.deep.equal([]));
 
   it("do the same for the same seed, and something else for another one", async () => {
     expect((await operate(1)).story).to.deep.equal(runs[0].story);

@@ -8,6 +8,7 @@ import {
   createSecret,
   deploy,
   drawAction,
+  drawDataAction,
 } from "#test-cluster/control-sim/operators/actions.ts";
 import { describeChange } from "#test-cluster/control-sim/operators/describe-change.ts";
 import { Disk } from "#test-cluster/control-sim/operators/disk.ts";
@@ -50,6 +51,7 @@ class Operation implements Operated {
   readonly #cluster: QuietCluster;
   readonly #shop: Shop;
   readonly #rules: OperatorRules;
+  readonly #movesData: boolean;
   #lastDeployment: Action;
   #commands = 0;
   #faults = 0;
@@ -71,6 +73,7 @@ class Operation implements Operated {
     });
     this.#options = options;
     this.#random = random;
+    this.#movesData = seed % 4 === 3;
     this.#cluster = cluster;
     this.#shop = shop;
     this.#rules = rules;
@@ -118,7 +121,8 @@ class Operation implements Operated {
       if (chance(random, faultRate)) this.#inject(drawFault(random, cluster));
       else {
         await this.#until(() => this.#commands < OPERATORS);
-        this.#begin(chance(random, 0.1) ? FOLLOW_REMEDY : drawAction(random, this.#shop, cluster.hosts, number));
+        if (this.#movesData && chance(random, 0.4)) this.#begin(drawDataAction(random, this.#shop, cluster.hosts));
+        else this.#begin(chance(random, 0.1) ? FOLLOW_REMEDY : drawAction(random, this.#shop, cluster.hosts, number));
       }
       await cluster.pass(100 + between(random, 0, pick(random, [0, 1_000, 8_000, 8_000])));
     }

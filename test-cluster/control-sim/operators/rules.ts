@@ -122,6 +122,7 @@ export class OperatorRules {
 
   /** Call this often. Another command may end what one has reached, just before that one exits. */
   look(): void {
+    this.#followMoves();
     for (const running of this.#commands) running.wasTrue ||= running.action.isTrue?.() ?? true;
   }
 
@@ -173,11 +174,25 @@ export class OperatorRules {
     return this.#state.get("node", task.nodeId) !== undefined;
   }
 
+  #hasData(host: SimHost, { volume, task }: Home): boolean {
+    return this.#shop.disks.get(host)!.volumes.get(volume)?.writers.includes(task.id) ?? false;
+  }
+
+  /** Where a move has taken the data, once the former host no longer has it. */
+  #followMoves(): void {
+    for (const [key, home] of this.#homes) {
+      const host = this.#hasData(home.host, home)
+        ? undefined
+        : [...this.#shop.disks.keys()].find((each) => this.#hasData(each, home));
+      if (host !== undefined) this.#homes.set(key, { ...home, host, task: { ...home.task, nodeId: host.nodeId } });
+    }
+  }
+
   #checkData({ host, task }: Instance): void {
     for (const { source: volume, readOnly } of mountsOf(task)) {
       const key = task.serviceName === "shop_queue" ? `${volume} of slot ${task.slot}` : volume;
       const home = this.#homes.get(key);
-      if (home !== undefined && home.host !== host && this.#exists(home))
+      if (home !== undefined && !this.#hasData(host, home) && this.#exists(home))
         this.#violate("data", `${task.name} starts on ${host.name}, but ${key} is on ${home.host.name}`);
       if (!readOnly) this.#homes.set(key, { volume, task, host });
     }

@@ -1,4 +1,5 @@
 // The application that simulated operators run: its stack file, and what its programs do.
+
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { Random } from "#base/random.ts";
@@ -6,6 +7,7 @@ import type { State } from "#control-plane/state/types.ts";
 import { type Task, TaskState } from "#proto/gen/types.ts";
 import { IMAGE, type SimHost, type Workload } from "#test-cluster/control-sim/host.ts";
 import type { Disk } from "#test-cluster/control-sim/operators/disk.ts";
+import { serveVolumes } from "#test-cluster/control-sim/operators/volume-streams.ts";
 import type { World } from "#test-cluster/control-sim/world.ts";
 import { chance, pick } from "#test-cluster/sim-kit/draw.ts";
 
@@ -81,6 +83,7 @@ export class Shop {
   isMigrationBroken = false;
   /** The values of the secret that a rotation has replaced. */
   readonly leaked = new Set<string>();
+  readonly disks = new Map<SimHost, Disk>();
   onStart: (instance: Instance) => void = () => {};
   readonly #world: World;
   readonly #state: State;
@@ -136,7 +139,9 @@ export class Shop {
 
   workloadOn(host: SimHost, disk: Disk): Workload {
     const written = new Map<string, string[]>();
+    this.disks.set(host, disk);
     return {
+      serve: (...call) => void serveVolumes(disk, ...call),
       volumes: disk.describe,
       useVolumes: disk.use,
       reportMs: disk.reportMs,
@@ -149,6 +154,7 @@ export class Shop {
         const instance = { host, task, secrets, password: secrets[0] };
         this.#instances.set(task.id, instance);
         this.onStart(instance);
+        disk.write(task);
         this.#runProgram(instance, exit);
       },
     };

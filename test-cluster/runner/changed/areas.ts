@@ -50,7 +50,7 @@ const CONTROL_PLANE = [
   area(
     `control-plane/volume-moves/** control-plane/scheduler/{moving-volumes,anti-affinity,rivals}.ts node-agent/volumes/{moves,rsync,direct-link}.ts
      node-agent/streams/volume-move.ts tsctl/volume/{move,follow-move}.ts tsctl/node/move-volumes.ts`,
-    "e2e/{volume-moves,databases}.long",
+    "e2e/{volume-moves,databases}.long operators",
   ),
   area(
     `base/linux/restic.ts base/restic-repository.ts control-plane/volume-{backups,restores}/** control-plane/scheduler/saved-volumes.ts control-plane/recovery/repository.ts

@@ -1,0 +1,81 @@
+// What the agent of a simulated host answers when the leader lists, removes or moves its volumes.
+import type { Client } from "@grpc/grpc-js";
+import { TswarmError } from "#base/errors.ts";
+import { createQueue } from "#base/queue.ts";
+import { Volume } from "#proto/gen/control.ts";
+import {
+  type AgentFrame,
+  type AgentMoveRequest,
+  DispatcherDefinition,
+  MoveOffer,
+  type StreamRequest,
+} from "#proto/gen/dispatcher.ts";
+import { createClient } from "#proto/rpc/client.ts";
+import { toErrorDetail } from "#proto/rpc/error-detail.ts";
+import type { Agent } from "#test-cluster/control-sim/host.ts";
+import { type Disk, type DiskVolume, mountsOf } from "#test-cluster/control-sim/operators/disk.ts";
+
+/** A pass is long enough for faults and other commands to meet it. */
+const PASS_MS = 1_500;
+
+type Send = (frame: NonNullable<AgentFrame["frame"]>) => void;
+
+const usersOf = ({ tasks }: Agent, name: string) =>
+  tasks().filter((task) => mountsOf(task).some(({ source }) => source === name));
+
+/** As the real agent, it waits for tasks that are about to release the volume. */
+const untilUnused = async (agent: Agent, name: string): Promise<void> => {
+  for (let tries = 0; tries < 20 && usersOf(agent, name).length > 0; tries++) await agent.wait(500);
+  if (usersOf(agent, name).length > 0) throw new TswarmError("conflict", `${name} is in use`);
+};
+
+/** The files travel in the key of the offer. What a running task writes during the pass is missing in them. */
+const moveStep = async (disk: Disk, agent: Agent, { moveId, volume, step }: AgentMoveRequest, send: Send) => {
+  if (step?.$case === "send") {
+    if (step.value) await untilUnused(agent, volume);
+    const found = disk.volumes.get(volume);
+    if (found === undefined) throw new TswarmError("not_found", `the source has no files of ${volume}`);
+    const writers = found.writers.filter((id) => !usersOf(agent, volume).some((task) => task.id === id));
+    const key = Buffer.from(JSON.stringify({ ...found, writers, moveId }));
+    send({ $case: "move", value: { frame: { $case: "offer", value: MoveOffer.fromPartial({ key }) } } });
+  } else if (step?.$case === "adopt") {
+    if (disk.volumes.has(volume)) throw new TswarmError("conflict", `the destination has ${volume} already`);
+    disk.volumes.set(volume, disk.incoming.get(moveId + volume)!);
+  } else {
+    if (disk.volumes.get(volume)?.moveId === moveId) disk.volumes.delete(volume);
+    if (step?.$case === "receive") disk.incoming.set(moveId + volume, JSON.parse(String(step.value.key)) as DiskVolume);
+  }
+  const isPass = step?.$case === "send" || step?.$case === "receive";
+  if (isPass) await agent.wait(PASS_MS);
+  send(isPass ? { $case: "move", value: { frame: { $case: "ended", value: "" } } } : { $case: "done", value: true });
+  if (step?.$case !== "send") void agent.describe();
+};
+
+const answer = async (disk: Disk, agent: Agent, request: StreamRequest["request"], send: Send): Promise<void> => {
+  if (request?.$case === "move") return moveStep(disk, agent, request.value, send);
+  if (request?.$case !== "volumes") return agent.describe();
+  if (request.value.request?.$case === "remove") {
+    await untilUnused(agent, request.value.request.value.name);
+    disk.volumes.delete(request.value.request.value.name);
+  }
+  const volumes = [...disk.volumes.keys()].map((name) =>
+    Volume.fromPartial({ name, tasks: usersOf(agent, name).map((task) => task.name) }),
+  );
+  send({ $case: "volumes", value: { volumes } });
+};
+
+export const serveVolumes = async (disk: Disk, agent: Agent, stream: StreamRequest, channel: Client): Promise<void> => {
+  if (!["move", "volumes", "describe"].includes(stream.request?.$case ?? "")) return;
+  const out = createQueue<AgentFrame>();
+  const send: Send = (frame) => out.push({ frame });
+  send({ $case: "streamId", value: stream.streamId });
+  const input = createClient(DispatcherDefinition, channel).serve(out);
+  const reading = (async () => {
+    for await (const _ of input);
+  })().catch(() => {});
+  await answer(disk, agent, stream.request, send).catch((error) =>
+    send({ $case: "error", value: toErrorDetail(error) }),
+  );
+  out.end();
+  await reading;
+};
